@@ -34,8 +34,11 @@ use crate::base::hlc::Stamp;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::origin::Origin;
 
-/// The version of the record format.
-pub(crate) const FORMAT: u8 = 1;
+/// The format of a store that has never held a long key or a large value. Release 0.2.0 reads it.
+pub(crate) const BASE_FORMAT: u8 = 1;
+
+/// The latest format, which allows long keys and large values.
+pub(crate) const FORMAT: u8 = 2;
 
 /// A set of changes to a node's store, which must be applied atomically.
 ///
@@ -49,6 +52,10 @@ pub struct StoreBatch {
     len: usize,
     /// The number of changes that remained after the batch was last compacted by `settle`.
     settled: usize,
+    /// The total size of the new values.
+    bytes: usize,
+    /// The value of `bytes` after the batch was last compacted.
+    settled_bytes: usize,
 }
 
 /// Consecutive changes of a batch.
@@ -91,6 +98,8 @@ type KeyBytes = heapless::Vec<u8, 25>;
 
 /// The number of changes by which a batch may grow, beyond doubling, before it is compacted.
 const BATCH_SLACK_CHANGES: usize = 65_536;
+/// The same for the bytes of its values.
+const BATCH_SLACK_BYTES: usize = 32 << 20;
 
 impl StoreBatch {
     /// The changes in order: each is a key of at most 25 bytes with its new value, or `None` for a
@@ -138,6 +147,7 @@ impl StoreBatch {
                 .for_each(|(key, value)| self.push(key.clone(), value));
         } else {
             self.len = self.len.saturating_add(later.len);
+            self.bytes = self.bytes.saturating_add(later.bytes);
             self.segments.append(&mut later.segments);
         }
     }
@@ -146,11 +156,21 @@ impl StoreBatch {
     /// again.
     #[must_use]
     pub const fn should_settle(&self) -> bool {
-        self.len
-            > self
-                .settled
-                .saturating_mul(2)
-                .saturating_add(BATCH_SLACK_CHANGES)
+        let max_changes = self
+            .settled
+            .saturating_mul(2)
+            .saturating_add(BATCH_SLACK_CHANGES);
+        let max_bytes = self
+            .settled_bytes
+            .saturating_mul(2)
+            .saturating_add(BATCH_SLACK_BYTES);
+        self.len > max_changes || self.bytes > max_bytes
+    }
+
+    /// The total size of the new values.
+    #[cfg(feature = "map")]
+    pub(crate) const fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// Compacts the batch: keeps only the last change of each key, and sorts by key. O(n log n).
@@ -174,14 +194,16 @@ impl StoreBatch {
                 None => {}
             }
         }
-        self.settled = self.len;
+        (self.settled, self.settled_bytes) = (self.len, self.bytes);
     }
 
     /// Drops the last few thousand changes. Returns whether there were any.
     pub(crate) fn drop_segment(&mut self) -> bool {
         let segment = self.segments.pop();
         let changes = segment.as_ref().map_or(0, |segment| segment.changes.len());
+        let bytes = segment.as_ref().map_or(0, |segment| segment.values.len());
         self.len = self.len.saturating_sub(changes);
+        self.bytes = self.bytes.saturating_sub(bytes);
         segment.is_some()
     }
 
@@ -206,6 +228,7 @@ impl StoreBatch {
             begin..values.len()
         });
         changes.push((key, at));
+        self.bytes = self.bytes.saturating_add(value.map_or(0, <[u8]>::len));
         self.len = self.len.saturating_add(1);
     }
 }
@@ -336,6 +359,17 @@ mod tests {
             assert_eq!(RecordKey::decode(&bytes[..bytes.len() - 1]), None);
         }
         assert_eq!(RecordKey::decode(&[9]), None);
+    }
+
+    #[test]
+    fn a_batch_of_overwritten_large_values_is_compacted() {
+        let (mut batch, value) = (StoreBatch::default(), alloc::vec![1; 1 << 20]);
+        for _ in 0..100 {
+            let mut later = StoreBatch::default();
+            later.put(RecordKey::Stamp, &value);
+            batch.append(later);
+            assert!(batch.len() <= 34, "{}", batch.len());
+        }
     }
 
     #[test]

@@ -21,8 +21,8 @@ pub(super) struct Stored {
     /// The configured attributes. They are not stored, so that removing them from the configuration
     /// deletes them (rule K4).
     pub(super) configured: Vec<Key>,
-    /// Whether the `Format` record, which names the owner, has been written.
-    pub(super) is_marked: bool,
+    /// The format in the `Format` record, which also names the owner, once that is written.
+    pub(super) format: Option<u8>,
     pub(super) stamp: Stamp,
     /// The generation and latest version of this node's log when its attributes were last compared
     /// with the stored ones.
@@ -56,8 +56,7 @@ impl Records {
             let key = RecordKey::decode(key.as_ref()).ok_or(Damaged)?;
             match key {
                 RecordKey::Format => {
-                    check_owner(config, identity, value)?;
-                    read.stored.is_marked = true;
+                    read.stored.format = Some(check_owner(config, identity, value)?);
                 }
                 RecordKey::Stamp => {
                     let bits = value.try_into().map_err(|_| Damaged)?;
@@ -74,15 +73,15 @@ impl Records {
                 _ => {}
             }
         }
-        if !is_empty && !read.stored.is_marked {
+        if !is_empty && read.stored.format.is_none() {
             return Err(RestoreError::Damaged);
         }
         Ok(read)
     }
 }
 
-/// Checks that a store belongs to this node and has a supported format.
-fn check_owner(config: &Config, identity: &Identity, value: &[u8]) -> Result<(), RestoreError> {
+/// Checks that a store belongs to this node and has a supported format, which it returns.
+fn check_owner(config: &Config, identity: &Identity, value: &[u8]) -> Result<u8, RestoreError> {
     let (format, owner) = value.split_first().ok_or(Damaged)?;
     if *format > FORMAT {
         return Err(RestoreError::Later(*format));
@@ -94,5 +93,5 @@ fn check_owner(config: &Config, identity: &Identity, value: &[u8]) -> Result<(),
             cluster: cluster.to_string(),
         });
     }
-    Ok(())
+    Ok(*format)
 }

@@ -8,7 +8,7 @@ use core::time::Duration;
 use super::machine::Node;
 use super::stored::{Records, Stored};
 use crate::api::config::Config;
-use crate::api::store::{Damaged, FORMAT, RecordKey, RestoreError, StoreBatch};
+use crate::api::store::{BASE_FORMAT, Damaged, RecordKey, RestoreError, StoreBatch};
 use crate::base::codec;
 use crate::base::identity::{Identity, NodeId};
 use crate::base::key_value::{Key, Value};
@@ -120,15 +120,26 @@ impl Node {
             stored.stamp = stamp;
             batch.put(RecordKey::Stamp, &stamp.to_bits().to_be_bytes());
         }
-        if !stored.is_marked && !batch.is_empty() {
-            stored.is_marked = true;
-            let mut owner = alloc::vec![FORMAT];
+        let format = self.store_format();
+        if stored.format < Some(format) && !batch.is_empty() {
+            stored.format = Some(format);
+            let mut owner = alloc::vec![format];
             let name = self.members.name_of(self.env.own_id);
             codec::append(&mut owner, &(name.as_str(), &*self.env.config.cluster));
             batch.put(RecordKey::Format, &owner);
         }
         self.stored = Some(stored);
         (!batch.is_empty()).then_some(batch)
+    }
+
+    /// The earliest format that can hold the node's state, so that a downgrade stays possible for as
+    /// long as it can.
+    const fn store_format(&self) -> u8 {
+        #[cfg(feature = "map")]
+        if self.shared_map.map().has_extended_writes() {
+            return crate::api::store::FORMAT;
+        }
+        BASE_FORMAT
     }
 
     fn store_attributes(&self, stored: &mut Stored, batch: &mut StoreBatch) {

@@ -16,6 +16,11 @@ pub(super) const fn write_cost(bytes: usize) -> usize {
     bytes.div_euclid(64).saturating_add(16)
 }
 
+/// The cost of freeing an allocation of `bytes` bytes. A large one goes back to the operating system.
+pub(super) const fn free_cost(bytes: usize) -> usize {
+    bytes.div_euclid(1024).saturating_add(LOOKUP_COST)
+}
+
 /// The units of work that one step of a long operation may still do. The last action may overdraw
 /// them, so every step makes progress.
 #[derive(Debug)]

@@ -6,8 +6,21 @@ use alloc::vec::Vec;
 
 use crate::base::hlc::Stamp;
 use crate::base::identity::NodeId;
-use crate::base::key_value::{Key, Value};
+use crate::base::key_value::{Key, MAX_VALUE, Value};
 use crate::base::origin::Version;
+
+/// The maximum total size of the values above [`MAX_VALUE`] that are copied for change events: in
+/// the queue, and in the step that commits a delta. The number of events bounds smaller values.
+pub(super) const MAX_LARGE_CHANGE_BYTES: usize = 32 << 20;
+
+/// How much a value counts towards [`MAX_LARGE_CHANGE_BYTES`].
+pub(super) const fn large_bytes(value: &[u8]) -> usize {
+    if value.len() > MAX_VALUE {
+        value.len()
+    } else {
+        0
+    }
+}
 
 /// An event returned by [`Map::poll_change`](super::Map::poll_change).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,6 +34,21 @@ pub enum MapChange {
     Dropped(Box<DroppedValue>),
     /// The queue overflowed and changes were lost.
     Lagged,
+}
+
+impl MapChange {
+    fn large_bytes(&self) -> usize {
+        let size =
+            |value: &Option<Value>| value.as_ref().map_or(0, |of| large_bytes(of.as_bytes()));
+        match self {
+            Self::Value(change) => size(&change.old).saturating_add(size(&change.new)),
+            Self::Conflict(conflict) => (conflict.standing.iter().chain(&conflict.lost))
+                .map(|version| size(&version.value))
+                .fold(0, usize::saturating_add),
+            Self::Dropped(value) => size(&value.dropped.value),
+            Self::Lagged => 0,
+        }
+    }
 }
 
 /// A change of the value that `get` returns for a key.
@@ -71,6 +99,8 @@ pub struct DroppedValue {
 pub(super) struct ChangeQueue {
     queue: VecDeque<MapChange>,
     capacity: usize,
+    /// The total size of the large values in the queue.
+    large_bytes: usize,
     /// The key prefixes whose changes are queued. Empty means all keys.
     prefixes: Vec<Key>,
 }
@@ -80,6 +110,7 @@ impl ChangeQueue {
         Self {
             queue: VecDeque::new(),
             capacity,
+            large_bytes: 0,
             prefixes: Vec::new(),
         }
     }
@@ -119,9 +150,11 @@ impl ChangeQueue {
             return;
         }
         if self.is_open() {
+            self.large_bytes = self.large_bytes.saturating_add(change.large_bytes());
             self.queue.push_back(change);
         }
-        if !self.is_open() {
+        if !self.is_open() || self.large_bytes > MAX_LARGE_CHANGE_BYTES {
+            self.large_bytes = 0;
             self.queue.clear();
             self.queue.resize(self.capacity.max(1), MapChange::Lagged);
         }
@@ -129,7 +162,10 @@ impl ChangeQueue {
 
     pub(super) fn pop(&mut self) -> Option<MapChange> {
         let change = self.queue.pop_front();
+        let bytes = change.as_ref().map_or(0, MapChange::large_bytes);
+        self.large_bytes = self.large_bytes.saturating_sub(bytes);
         if change == Some(MapChange::Lagged) {
+            self.large_bytes = 0;
             self.queue.clear();
         }
         change

@@ -16,7 +16,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use super::apply_order::Applied;
-use super::budget::{Budget, LOOKUP_COST, SCAN_COST, write_cost};
+use super::budget::{Budget, LOOKUP_COST, SCAN_COST, free_cost, write_cost};
 use super::chunk::ChunkEnd;
 use super::delta_receiver::ChunkOutcome;
 use super::key_index::KeyPosition;
@@ -398,7 +398,8 @@ impl Map {
             if !budget.has_remaining() {
                 return false;
             }
-            budget.spend(write_cost(0));
+            let bytes = self.slab.get(slot).map_or(0, |held| held.bytes.len());
+            budget.spend(write_cost(0).max(free_cost(bytes)));
             let key = self.slab.get(slot).map(|held| held.key());
             let Some(Ok(key_pos)) = key.map(|key| self.key_index.find(&self.slab, key)) else {
                 debug_assert!(false, "the key of a held write is in the index");

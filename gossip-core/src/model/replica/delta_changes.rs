@@ -6,7 +6,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use super::change_queue::{DroppedValue, MapChange};
+use super::change_queue::{DroppedValue, MapChange, large_bytes};
 use super::map::Map;
 use super::merge::{DeltaChanges, Effect};
 use super::slab::{Held, WriteSlot};
@@ -44,7 +44,7 @@ impl Map {
         if changes.has_overflowed
             || !self.changes.covers(held.key())
             || !self.slab.linked(first).any(has_value)
-            || !changes.has_capacity(self.changes.capacity())
+            || !changes.has_capacity(self.changes.capacity(), self.large_bytes_of(first))
         {
             return;
         }
@@ -56,6 +56,13 @@ impl Map {
         }
     }
 
+    /// The size of the large values among a key's writes, visible or hidden.
+    pub(super) fn large_bytes_of(&self, first: WriteSlot) -> usize {
+        (self.slab.linked(first))
+            .filter_map(|(_, held)| held.write().value.map(large_bytes))
+            .fold(0, usize::saturating_add)
+    }
+
     /// Records a value that is dropped although no node is known to have replaced it.
     pub(super) fn record_lost_value(
         &self,
@@ -65,7 +72,7 @@ impl Map {
     ) {
         if write.value.is_some()
             && let Ok(key) = Key::new(write.key_text())
-            && changes.has_capacity(self.changes.capacity())
+            && changes.has_capacity(self.changes.capacity(), write.value.map_or(0, large_bytes))
         {
             let dropped = Version {
                 writer: origin.id,

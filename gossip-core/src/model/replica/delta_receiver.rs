@@ -12,6 +12,7 @@ use alloc::vec::Vec;
 
 use super::budget::{Budget, DEFAULT_STEP_BUDGET};
 use super::chunk::{ChunkEnd, ChunkHead, Cursor, DeltaPiece};
+use super::delta_fragments::{Assembled, Reassembly};
 use super::live_set::{LivePartKind, LiveSetPart};
 use super::logs::Frontier;
 use super::map::Map;
@@ -91,27 +92,10 @@ struct StagedDelta {
     as_of: u64,
     /// The greatest stamp so far that is not in the future.
     latest: Stamp,
-    fragments: Option<Fragments>,
-    /// The size of the sender's list of live versions. `content.bytes` counts only the writes.
+    fragments: Reassembly,
+    /// The size of the sender's list of live versions. `content.bytes` counts only whole writes.
     live_set_bytes: usize,
     content: ReceivedDelta,
-}
-
-/// A partially reassembled write.
-#[derive(Clone, Debug)]
-struct Fragments {
-    origin: Origin,
-    /// The total length of the write.
-    total: u32,
-    bytes: Vec<u8>,
-}
-
-/// The result of adding a fragment to a write that is being reassembled.
-enum Assembled {
-    Whole(Box<[u8]>),
-    Part,
-    /// The fragment belongs to a different write, or the write has changed since it was started.
-    WrongWrite,
 }
 
 impl DeltaReceiver {
@@ -263,7 +247,7 @@ impl StagedDelta {
             cursor: Cursor::default(),
             as_of: 0,
             latest: Stamp::ZERO,
-            fragments: None,
+            fragments: Reassembly::default(),
             live_set_bytes: 0,
             content: ReceivedDelta::default(),
         }
@@ -356,14 +340,11 @@ impl StagedDelta {
                 total,
                 offset,
                 bytes,
-            } => {
-                self.content.bytes = self.content.bytes.saturating_add(bytes.len());
-                match self.assemble(origin, total, offset, bytes) {
-                    Assembled::Whole(whole) => self.add_write(origin, whole, limit),
-                    Assembled::Part => Ok(overhead::of_write(None)),
-                    Assembled::WrongWrite => Err(ChunkOutcome::Inconsistent),
-                }
-            }
+            } => match self.fragments.add(origin, total, offset, bytes) {
+                Assembled::Whole(whole) => self.add_write(origin, whole, limit),
+                Assembled::Part => Ok(overhead::of_write(None)),
+                Assembled::WrongWrite => Err(ChunkOutcome::Inconsistent),
+            },
         }
     }
 
@@ -386,6 +367,7 @@ impl StagedDelta {
             self.latest = self.latest.max(write.stamp);
         }
         let overhead = overhead::of_write(Some(&write));
+        self.content.bytes = self.content.bytes.saturating_add(bytes.len());
         self.content.writes.push((origin, bytes));
         Ok(overhead)
     }
@@ -395,34 +377,7 @@ impl StagedDelta {
         let frontier_bytes = size_of::<Frontier>().saturating_mul(self.content.frontiers.len());
         let log_bytes = frontier_bytes.saturating_add(self.live_set_bytes);
         let free = free_logs.saturating_mul(overhead::LOG_OVERHEAD_BYTES);
-        (self.content.bytes).saturating_add(log_bytes.saturating_sub(free))
-    }
-
-    /// Reassembles a fragmented write.
-    fn assemble(&mut self, origin: Origin, total: u32, offset: u32, bytes: &[u8]) -> Assembled {
-        let total_bytes = usize::try_from(total).unwrap_or(usize::MAX);
-        let partial = self.fragments.take();
-        if offset == 0 && bytes.len() >= total_bytes {
-            return Assembled::Whole(bytes.into());
-        }
-        let mut read = match partial {
-            Some(partial) if offset > 0 && (partial.origin, partial.total) == (origin, total) => {
-                partial.bytes
-            }
-            _ => Vec::new(),
-        };
-        if u32::try_from(read.len()) != Ok(offset) {
-            return Assembled::WrongWrite;
-        }
-        read.extend_from_slice(bytes);
-        if read.len() >= total_bytes {
-            return Assembled::Whole(read.into_boxed_slice());
-        }
-        self.fragments = Some(Fragments {
-            origin,
-            total,
-            bytes: read,
-        });
-        Assembled::Part
+        let write_bytes = self.content.bytes.saturating_add(self.fragments.len());
+        write_bytes.saturating_add(log_bytes.saturating_sub(free))
     }
 }

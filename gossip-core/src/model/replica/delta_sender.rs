@@ -1,8 +1,9 @@
 //! The sending end of a delta.
 //!
 //! A session holds the peer's version vector at the time of its request, and the stream cursor.
-//! Each chunk is built from the current map. Sessions are few and may be evicted at any time: the
-//! peer repeats its request, and the stream resumes at its cursor.
+//! Each chunk is built from the current map, or from a [snapshot](super::delta_snapshot). Sessions
+//! are few and may be evicted at any time: the peer repeats its request, and the stream resumes at
+//! its cursor.
 //!
 //! Invariants:
 //! - A peer has at most `MAX_DELTA_SESSIONS_PER_PEER` sessions. It needs several because the
@@ -14,17 +15,16 @@
 
 use alloc::vec::Vec;
 
-use super::apply_order::Applied;
 use super::budget::{Budget, SCAN_COST};
-use super::chunk::{ChunkEnd, ChunkHead, Cursor, DeltaPiece};
+use super::chunk::{ChunkEnd, ChunkHead, Cursor};
 use super::delta_codec::DeltaWriter;
+use super::delta_snapshot::{DeltaSnapshot, SenderState, StreamEntry};
 use super::live_set::push_died;
 use super::live_set_builder::LiveSetBuilder;
 use super::map::Map;
 use super::overhead;
 use super::pull::{Ask, Pull, VectorItem};
 use super::recent_batches::Wanted;
-use super::slab::Held;
 use super::version_vector::VersionVector;
 use crate::base::origin::Origin;
 
@@ -79,6 +79,10 @@ struct Session {
     /// Whether the session has a list of live versions of which no chunk has been written yet.
     has_unsent_live_set: bool,
     cursor: Cursor,
+    /// The rest of the stream, once it has reached a large write near its end.
+    snapshot: Option<DeltaSnapshot>,
+    /// Whether the peer has named this session in a request, and so has staged some of its chunks.
+    is_resumed: bool,
 }
 
 /// How the peer learns which of its writes have been deleted or replaced.
@@ -124,13 +128,18 @@ impl DeltaSender {
                 self.take_session(|session| session.serves(peer, pull.session))
         {
             let has_all = session.cursor == pull.cursor;
+            session.is_resumed = true;
             session.seek(pull.cursor);
             return self.serve(map, pull, session, Some(has_all), None);
         }
+        // A digest must not restart a session whose snapshot the peer is still fetching.
+        let may_restart = |session: &Session| !session.is_resumed || session.snapshot.is_none();
         if pull.session == 0
-            && let Some(mut session) =
-                self.take_session(|session| is_same(session) && session.is_known())
+            && let Some(mut session) = self.take_session(|session| {
+                is_same(session) && session.is_known() && may_restart(session)
+            })
         {
+            session.snapshot = None;
             // A peer that repeats its request may have lost the chunks, or be about to resume.
             session.seek(pull.cursor);
             // If it still lacks the whole own log, a forged message may have made it prune that log
@@ -164,6 +173,8 @@ impl DeltaSender {
             live_set: LiveSetBuilder::default(),
             has_unsent_live_set: false,
             cursor: pull.cursor,
+            snapshot: None,
+            is_resumed: pull.session != 0,
         };
         if pull.hash == [0; 16] {
             // An empty peer need not list its frontiers.
@@ -173,6 +184,14 @@ impl DeltaSender {
             session.vector.learn(map, advertised);
         }
         self.conclude(map, pull, session)
+    }
+
+    /// Releases the snapshots of idle sessions, which may hold large writes that the map has
+    /// dropped. Call this once per round.
+    pub fn on_round(&mut self) {
+        for session in &mut self.sessions {
+            session.snapshot.take_if(DeltaSnapshot::on_round);
+        }
     }
 
     /// Removes and returns the most recently used session that matches.
@@ -404,6 +423,10 @@ impl Session {
     /// the recently dropped writes to a usable one.
     fn needs_new_live_set(&mut self, map: &Map) -> bool {
         debug_assert!(self.is_known(), "the vector is the peer's");
+        if self.snapshot.is_some() {
+            // Later deaths are not part of the state at which the delta ends.
+            return false;
+        }
         if self.basis == (DeathEvidence::Contexts { epoch: map.epoch }) || self.add_deaths(map) {
             return false;
         }
@@ -456,6 +479,7 @@ impl Session {
     /// from its start if that position refers to a different list.
     fn seek(&mut self, cursor: Cursor) {
         let live_set = self.cursor.live_set;
+        self.snapshot.take_if(|snapshot| !snapshot.covers(cursor));
         self.cursor = cursor;
         if cursor.live_set != live_set {
             self.cursor.live_set = live_set;
@@ -471,13 +495,15 @@ impl Session {
     ) -> Option<(usize, ChunkEnd)> {
         let after = self.cursor;
         let mut writer = DeltaWriter::new(buffer);
+        let state = (self.snapshot.as_ref()).map_or_else(|| SenderState::of(map), |of| of.state);
+        let (session, receiver) = (self.number, self.peer);
         let head = |upto, end| ChunkHead {
-            session: self.number,
-            receiver: self.peer,
+            session,
+            receiver,
             after,
             upto,
-            as_of: map.apply_order.latest(),
-            prune_stamp: map.pruned_origins.prune_stamp(),
+            as_of: state.as_of,
+            prune_stamp: state.prune_stamp,
             end,
         };
         if !writer.parts.put(&head(after, ChunkEnd::More)) {
@@ -487,8 +513,7 @@ impl Session {
         let done = self.write_live_set(&mut cursor, &mut writer)
             && self.write_changes(map, &mut cursor, &mut writer);
         let end = match (done, last) {
-            (true, _) if map.is_synced => ChunkEnd::Synced,
-            (true, _) => ChunkEnd::Complete,
+            (true, _) => state.end,
             (false, true) => ChunkEnd::Pause,
             (false, false) => ChunkEnd::More,
         };
@@ -514,50 +539,39 @@ impl Session {
     /// which this replica applied them. Returns whether the stream has caught up.
     ///
     /// The scan is bounded, so a chunk may be short or empty if the peer knows many entries.
-    fn write_changes(&self, map: &Map, cursor: &mut Cursor, writer: &mut DeltaWriter<'_>) -> bool {
+    fn write_changes(
+        &mut self,
+        map: &Map,
+        cursor: &mut Cursor,
+        writer: &mut DeltaWriter<'_>,
+    ) -> bool {
+        let empty = writer.parts.remaining();
+        if let Some(snapshot) = &mut self.snapshot {
+            return snapshot.write(cursor, empty, writer);
+        }
         let start = self.start(map).max(cursor.position);
         if start > cursor.position {
             (cursor.position, cursor.offset) = (start, 0);
         }
-        let empty = writer.parts.remaining();
         let mut budget = map.budget();
         for (position, applied) in map.apply_order.after(cursor.position) {
             if !budget.has_remaining() {
                 return false;
             }
             budget.spend(SCAN_COST);
-            if position > cursor.position.saturating_add(1) {
-                // The partially sent write has died or moved to a later position.
-                cursor.offset = 0;
-            }
-            let written = match applied {
-                None => true,
-                Some(Applied::Frontier(log)) => map.logs.at(log).is_none_or(|log| {
-                    log.frontier <= self.vector.frontier(log.origin)
-                        || writer.put_with_overhead(
-                            &DeltaPiece::Frontier(log.to_frontier()),
-                            overhead::LOG_OVERHEAD_BYTES,
-                        )
-                }),
-                Some(Applied::Write(slot)) => {
-                    let held = map.slab.get(slot);
-                    debug_assert!(held.is_some(), "a dropped write leaves a gap");
-                    held.is_none_or(|held| {
-                        let Some(origin) = map.origin_of(held) else {
-                            return true;
-                        };
-                        held.version <= self.vector.frontier(origin)
-                            || write_fragment(origin, held, cursor, empty, writer)
-                    })
-                }
+            let entry = applied.and_then(|applied| StreamEntry::of(map, &self.vector, applied));
+            let Some(entry) = entry else {
+                (cursor.position, cursor.offset) = (position, 0);
+                continue;
             };
-            if !written {
-                if cursor.offset > 0 {
-                    cursor.position = position.saturating_sub(1);
-                }
+            if entry.is_large()
+                && let Some(snapshot) = DeltaSnapshot::take(map, &self.vector, cursor.position)
+            {
+                return self.snapshot.insert(snapshot).write(cursor, empty, writer);
+            }
+            if !entry.write(position, cursor, empty, writer) {
                 return false;
             }
-            (cursor.position, cursor.offset) = (position, 0);
         }
         (cursor.position, cursor.offset) = (map.apply_order.latest(), 0);
         true
@@ -574,58 +588,4 @@ impl Session {
             .min()
             .unwrap_or_else(|| map.apply_order.latest())
     }
-}
-
-/// The minimum size, in bytes, of a fragment of a write that is split across chunks, except for the
-/// last one.
-const MIN_FRAGMENT_BYTES: usize = 64;
-
-/// The maximum encoding overhead of a write's piece, in bytes.
-const MAX_PIECE_HEADER_BYTES: usize = 1 + 16 + 5 + 5 + 3;
-
-/// Encodes a write, or its next fragment if it is too large for any chunk. Returns whether the
-/// write is complete. `empty` is the payload capacity of an empty chunk.
-fn write_fragment(
-    origin: Origin,
-    held: &Held,
-    cursor: &mut Cursor,
-    empty: usize,
-    writer: &mut DeltaWriter<'_>,
-) -> bool {
-    let bytes: &[u8] = &held.bytes;
-    let total = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
-    if cursor.offset >= total {
-        // The value was erased between two fragments, so send the shorter write from its start.
-        cursor.offset = 0;
-    }
-    let sent = usize::try_from(cursor.offset).unwrap_or(usize::MAX);
-    let rest = bytes.get(sent..).unwrap_or_default();
-    let remaining = writer
-        .parts
-        .remaining()
-        .saturating_sub(MAX_PIECE_HEADER_BYTES);
-    let is_large = bytes.len().saturating_add(MAX_PIECE_HEADER_BYTES) > empty;
-    let part = match rest.get(..remaining) {
-        Some(part) if rest.len() > remaining => {
-            if !is_large || remaining < MIN_FRAGMENT_BYTES {
-                return false;
-            }
-            part
-        }
-        _ => rest,
-    };
-    let piece = DeltaPiece::Write {
-        origin,
-        total,
-        offset: cursor.offset,
-        bytes: part,
-    };
-    let whole = part.len() == bytes.len();
-    let overhead = overhead::of_write(whole.then(|| held.write()).as_ref());
-    if !writer.put_with_overhead(&piece, overhead) {
-        return false;
-    }
-    let written = u32::try_from(part.len()).unwrap_or(u32::MAX);
-    cursor.offset = cursor.offset.saturating_add(written);
-    cursor.offset >= total
 }

@@ -7,6 +7,7 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
+use super::change_queue::MAX_LARGE_CHANGE_BYTES;
 use super::map::Map;
 use crate::base::key_value::{Key, Value};
 
@@ -54,10 +55,22 @@ impl Map {
         Some(Before(self.watches.covered(key)?, self.watched_value(key)))
     }
 
-    /// As [`Map::before_change`], for several keys.
-    pub(super) fn before_changes(&self, keys: &BTreeSet<Key>) -> Vec<Before> {
-        let keys = keys.iter().map(|key| key.as_str().as_bytes());
-        keys.filter_map(|key| self.before_change(key)).collect()
+    /// As [`Map::before_change`], for several keys. Large values beyond what one step may copy are
+    /// marked as changed without a comparison.
+    pub(super) fn before_changes(&mut self, keys: &BTreeSet<Key>) -> Vec<Before> {
+        let (mut before, mut copied) = (Vec::new(), 0_usize);
+        for key in keys {
+            let text = key.as_str().as_bytes();
+            let bytes = self
+                .first_of(text)
+                .map_or(0, |first| self.large_bytes_of(first));
+            copied = copied.saturating_add(bytes);
+            match bytes > 0 && copied > MAX_LARGE_CHANGE_BYTES {
+                true => self.watches.mark(key),
+                false => before.extend(self.before_change(text)),
+            }
+        }
+        before
     }
 
     /// Marks the keys that read differently after an operation.

@@ -4,8 +4,8 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use super::budget::Budget;
-use super::change_queue::MapChange;
+use super::budget::{Budget, free_cost};
+use super::change_queue::{MAX_LARGE_CHANGE_BYTES, MapChange};
 use super::chunk::ChunkEnd;
 use super::live_set::{LiveSet, LiveSetPart};
 use super::logs::LogSlot;
@@ -33,7 +33,12 @@ impl ReceivedDelta {
     /// Frees, within `budget`, the data whose size grows with the map. Returns whether all is
     /// freed.
     pub(super) fn free(&mut self, budget: &mut Budget) -> bool {
-        budget.free(|| self.writes.pop()) && budget.free(|| self.live_set.pop())
+        while budget.has_remaining()
+            && let Some((_, bytes)) = self.writes.pop()
+        {
+            budget.spend(free_cost(bytes.len()));
+        }
+        budget.free(|| self.live_set.pop())
     }
 }
 
@@ -134,13 +139,19 @@ pub(super) struct DeltaChanges {
     /// Each key, with its rank in the order of the delta and the write that causes its change.
     pub(super) keys: BTreeMap<Key, (usize, Cause)>,
     pub(super) dropped: Vec<MapChange>,
+    /// The size of the large values that the events will copy.
+    large_bytes: usize,
     pub(super) has_overflowed: bool,
 }
 
 impl DeltaChanges {
-    /// Whether one more event fits. Records an overflow otherwise.
-    pub(super) fn has_capacity(&mut self, capacity: usize) -> bool {
-        if self.keys.len().saturating_add(self.dropped.len()) >= capacity {
+    /// Whether one more event fits, with this many bytes of large values. Records an overflow
+    /// otherwise.
+    pub(super) fn has_capacity(&mut self, capacity: usize, large_bytes: usize) -> bool {
+        self.large_bytes = self.large_bytes.saturating_add(large_bytes);
+        if self.keys.len().saturating_add(self.dropped.len()) >= capacity
+            || self.large_bytes > MAX_LARGE_CHANGE_BYTES
+        {
             self.has_overflowed = true;
         }
         !self.has_overflowed

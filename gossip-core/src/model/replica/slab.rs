@@ -15,7 +15,7 @@ use super::paged::Paged;
 use super::write::{Replaces, Write, key_of};
 use super::write_bytes::WriteBytes;
 use crate::base::hlc::Stamp;
-use crate::base::key_value::Policy;
+use crate::base::key_value::{MAX_KEY, Policy};
 
 /// A write's index in the slab, which is stable while the write is held.
 pub(super) type WriteSlot = u32;
@@ -60,6 +60,11 @@ impl Held {
         key_of(&self.bytes)
     }
 
+    /// 1 if the write is [extended](Write::is_extended), or else 0. Short ones are not decoded.
+    fn extended(&self) -> usize {
+        usize::from(self.bytes.len() > MAX_KEY && self.write().is_extended())
+    }
+
     fn size(&self) -> Totals {
         let bytes = self.bytes.len();
         let is_dead = self.write().value.is_none();
@@ -80,6 +85,8 @@ pub(super) struct Slab {
     totals: Totals,
     hidden: Marks,
     doomed: Marks,
+    /// The number of [extended](Write::is_extended) writes, visible or hidden.
+    extended: usize,
 }
 
 impl Slab {
@@ -90,7 +97,12 @@ impl Slab {
             totals: Totals::default(),
             hidden: Marks::default(),
             doomed: Marks::default(),
+            extended: 0,
         }
+    }
+
+    pub(super) const fn has_extended(&self) -> bool {
+        self.extended > 0
     }
 
     const fn visible(&self) -> Totals {
@@ -104,6 +116,11 @@ impl Slab {
     /// The total size of the visible writes.
     pub(super) const fn bytes(&self) -> usize {
         self.visible().bytes
+    }
+
+    /// The total size of all writes, visible or hidden.
+    pub(super) const fn all_bytes(&self) -> usize {
+        self.totals.bytes
     }
 
     /// The total size of the visible writes without a value.
@@ -162,6 +179,7 @@ impl Slab {
             next: NO_SLOT,
         };
         let size = held.size();
+        let extended = held.extended();
         let slot = self.free;
         let slot = if let Some(entry) = self.held.get_mut(usize::try_from(slot).ok()?) {
             debug_assert!(entry.bytes.is_empty(), "a free slot holds nothing");
@@ -176,6 +194,7 @@ impl Slab {
             slot
         };
         self.totals = self.totals.plus(size);
+        self.extended = self.extended.saturating_add(extended);
         Some(slot)
     }
 
@@ -186,9 +205,10 @@ impl Slab {
             return;
         };
         debug_assert_eq!(held.key(), key_of(&bytes), "a write keeps its key");
-        let before = held.size();
+        let (before, was_extended) = (held.size(), held.extended());
         held.bytes = bytes.into();
-        let after = held.size();
+        let (after, is_extended) = (held.size(), held.extended());
+        self.extended = (self.extended.saturating_sub(was_extended)).saturating_add(is_extended);
         self.totals = self.totals.minus(before).plus(after);
         for marks in [&mut self.hidden, &mut self.doomed] {
             if marks.contains(slot) {
@@ -212,6 +232,7 @@ impl Slab {
         self.free = slot;
         let size = held.size();
         self.totals = self.totals.minus(size);
+        self.extended = self.extended.saturating_sub(held.extended());
         self.hidden.remove(slot, size);
         self.doomed.remove(slot, size);
         Some(held)
@@ -298,6 +319,8 @@ impl Slab {
     #[cfg(test)]
     pub(super) fn check(&self) {
         let sizes = self.slots().map(|(_, held)| held.size());
+        let extended = self.all_slots().map(|(_, held)| held.extended());
+        assert_eq!(extended.sum::<usize>(), self.extended);
         assert_eq!(sizes.fold(Totals::default(), Totals::plus), self.visible());
     }
 }

@@ -7,6 +7,7 @@ use super::budget::{Budget, write_cost};
 use super::map::Map;
 use super::slab::WriteSlot;
 use super::unstored::Unstored;
+use super::write::is_large;
 use crate::base::origin::Origin;
 
 /// The queued store changes are compacted when they exceed this many per write slot, plus
@@ -15,16 +16,33 @@ use crate::base::origin::Origin;
 const MAX_CHANGES_PER_SLOT: usize = 4;
 const UNSTORED_SLACK_CHANGES: usize = 65_536;
 
+/// They are also compacted when their values exceed twice the size of the map by this much.
+const UNSTORED_SLACK_BYTES: usize = 32 << 20;
+
+/// The size of the pending large writes at which they are encoded, which bounds what one call copies.
+const MAX_UNENCODED_LARGE_BYTES: usize = 4 << 20;
+
 /// Whether a store may hold a write, given the latest stored version of each log.
 fn may_hold(frontiers: &BTreeMap<Origin, u64>, origin: Origin, version: u64) -> bool {
     frontiers.get(&origin) >= Some(&version)
 }
 
 impl Map {
+    /// Whether the replica holds a write with a long key or a large value, which release 0.2.0
+    /// cannot decode.
+    #[must_use]
+    pub const fn has_extended_writes(&self) -> bool {
+        self.slab.has_extended()
+    }
+
     /// Records that a write must be saved to the store, because it is new or has lost its value or
     /// part of its causal context.
     pub(super) fn mark_unstored(&mut self, slot: WriteSlot) {
         if self.unstored.is_tracking() {
+            let bytes = self.slab.get(slot).map_or(0, |held| held.bytes.len());
+            if is_large(bytes) {
+                self.unstored.large_bytes = self.unstored.large_bytes.saturating_add(bytes);
+            }
             self.unstored.slots.push(slot);
             self.limit_unstored();
         }
@@ -43,6 +61,10 @@ impl Map {
 
     /// Encodes the pending changes as store records once they exceed what one step should handle.
     fn limit_unstored(&mut self) {
+        if self.unstored.large_bytes > MAX_UNENCODED_LARGE_BYTES {
+            self.encode_unstored();
+            self.compact_unstored();
+        }
         let max = self.step.div_euclid(write_cost(0));
         let Unstored { slots, gone, .. } = &mut self.unstored;
         if slots.len().saturating_add(gone.len()) > max.saturating_mul(2) {
@@ -57,6 +79,7 @@ impl Map {
 
     /// Encodes the pending writes and removals as store records.
     pub(super) fn encode_unstored(&mut self) {
+        self.unstored.large_bytes = 0;
         for (origin, version) in take(&mut self.unstored.gone) {
             self.unstored.encoded.set(origin, version, None);
         }
@@ -75,8 +98,11 @@ impl Map {
     fn compact_unstored(&mut self) {
         let slots = usize::try_from(self.slab.end()).unwrap_or(usize::MAX);
         let max = slots.saturating_mul(MAX_CHANGES_PER_SLOT);
+        let max_bytes = self.slab.all_bytes().saturating_mul(2);
         let unstored = &mut self.unstored;
-        if unstored.encoded.len() > max.saturating_add(UNSTORED_SLACK_CHANGES) {
+        if unstored.encoded.len() > max.saturating_add(UNSTORED_SLACK_CHANGES)
+            || unstored.encoded.bytes() > max_bytes.saturating_add(UNSTORED_SLACK_BYTES)
+        {
             let is_absent = |origin, version| !may_hold(&unstored.frontiers, origin, version);
             unstored.encoded.compact(is_absent);
         }

@@ -4,6 +4,7 @@
 mod contexts;
 mod expiry;
 mod failures;
+mod large_writes;
 mod laws;
 mod memory;
 mod recent_batches;
@@ -681,7 +682,7 @@ fn unbounded_write_fragments_are_rejected() {
         };
         let part = DeltaPiece::Write {
             origin: origin(1, 1),
-            total: u32::MAX,
+            total: 1 << 20,
             offset: n * 1000,
             bytes: &bytes,
         };

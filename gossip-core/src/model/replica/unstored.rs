@@ -22,6 +22,8 @@ pub(super) struct Unstored {
     pub(super) gone: Vec<(Origin, u64)>,
     /// The slots changed since the last encoding. May contain duplicates and free slots.
     pub(super) slots: Vec<WriteSlot>,
+    /// The size of the large writes that were put into those slots.
+    pub(super) large_bytes: usize,
     /// The store records of the delta that is being merged, held back until it commits.
     pub(super) staged: Records,
     /// The latest version of each log according to the store, which has no write beyond it.
@@ -68,6 +70,10 @@ mod records {
             self.0.len()
         }
 
+        pub(crate) const fn bytes(&self) -> usize {
+            self.0.bytes()
+        }
+
         pub(crate) fn set(&mut self, origin: Origin, version: u64, write: Option<&[u8]>) {
             let key = RecordKey::Write(origin, version);
             match write {
@@ -105,6 +111,10 @@ mod records {
 
     impl Records {
         pub(crate) const fn len(&self) -> usize {
+            0
+        }
+
+        pub(crate) const fn bytes(&self) -> usize {
             0
         }
 

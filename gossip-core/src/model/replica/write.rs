@@ -9,12 +9,9 @@ use smallvec::SmallVec;
 
 use super::delta_codec::EncodedItems;
 use crate::base::hlc::Stamp;
-use crate::base::key_value::{MAX_KEY, MAX_VALUE, Policy};
+use crate::base::key_value::{MAX_KEY, MAX_MAP_KEY, MAX_MAP_VALUE, MAX_VALUE, Policy};
 use crate::base::origin::Origin;
 use crate::base::{codec, fixed};
-
-const MAX_WRITE_KEY: usize = 512;
-const MAX_WRITE_VALUE: usize = 1 << 20;
 
 /// The wire encoding of [`Policy`], whose own serde form is the public one.
 #[derive(Serialize, Deserialize)]
@@ -74,12 +71,10 @@ impl<'a> Write<'a> {
         let (write, rest): (Self, _) = codec::take(bytes)?;
         let key = core::str::from_utf8(write.key).ok()?;
         let legal = rest.is_empty()
-            && (1..=MAX_WRITE_KEY).contains(&key.len())
+            && (1..=MAX_MAP_KEY).contains(&key.len())
             && !key.chars().any(char::is_control)
             && write.version > 0
-            && write
-                .value
-                .is_none_or(|value| value.len() <= MAX_WRITE_VALUE)
+            && write.value.is_none_or(|value| value.len() <= MAX_MAP_VALUE)
             && CausalContext(write.context).is_valid();
         legal.then_some(write)
     }
@@ -268,8 +263,8 @@ mod tests {
     #[test]
     fn an_illegal_write_is_not_decoded() {
         assert!(Write::decode(&VALID_WRITE.encode()).is_some());
-        let long = [b'k'; MAX_WRITE_KEY + 1];
-        let large = alloc::vec![0; MAX_WRITE_VALUE + 1];
+        let long = [b'k'; MAX_MAP_KEY + 1];
+        let large = alloc::vec![0; MAX_MAP_VALUE + 1];
         for wrong in [
             Write {
                 key: b"",
@@ -306,7 +301,7 @@ mod tests {
 
     #[test]
     fn keys_of_every_length_are_read_without_decoding() {
-        for length in 1..=MAX_WRITE_KEY {
+        for length in 1..=MAX_MAP_KEY {
             let key = &alloc::vec![b'k'; length];
             let write = Write { key, ..VALID_WRITE };
             let bytes = write.encode();

@@ -176,9 +176,9 @@ fn the_store_of_another_node_or_of_a_later_version_is_refused() {
     assert_eq!(refused("b", |_| ()), Some(foreign.clone()));
     assert_eq!(refused("a", |c| c.cluster = "other".into()), Some(foreign));
     let mut later = records.clone();
-    later.get_mut(&[0][..]).unwrap()[0] = 2;
+    later.get_mut(&[0][..]).unwrap()[0] = 3;
     let refused = restore("a", 1, WALL, &later, |_| ()).err();
-    assert_eq!(refused, Some(RestoreError::Later(2)));
+    assert_eq!(refused, Some(RestoreError::Later(3)));
 }
 
 /// With any record missing or truncated, restoring either succeeds or returns an error.
@@ -221,6 +221,23 @@ fn a_store_of_the_first_format_is_read_by_all_later_versions() {
     );
     let role = Key::new("role").unwrap();
     assert_eq!(own(&node).attribute(&role), Some(&b"database"[..]));
+}
+
+#[test]
+fn a_store_has_format_2_only_once_it_holds_a_long_key_or_a_large_value() {
+    for (key_bytes, value_bytes) in [(65, 0), (1, 1025), (512, 1 << 20)] {
+        let (mut records, mut node) = stored();
+        put(&mut node, &"k".repeat(64), &"v".repeat(1024));
+        keep(&mut records, node.poll_store());
+        assert_eq!(records[&[0][..]][0], 1);
+        let mut node = restore("a", 1, WALL, &records, |_| ()).unwrap();
+        let (key, value) = ("k".repeat(key_bytes), "v".repeat(value_bytes));
+        put(&mut node, &key, &value);
+        keep(&mut records, node.poll_store());
+        assert_eq!(records[&[0][..]][0], 2, "in the batch that holds the write");
+        let node = restore("a", 1, WALL, &records, |_| ()).unwrap();
+        assert!(read(&node, &key) == Some(value.into_bytes()));
+    }
 }
 
 #[test]

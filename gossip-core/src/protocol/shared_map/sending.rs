@@ -125,6 +125,7 @@ impl Sending {
         if let Some(first) = self.rounds.first_mut() {
             *first = latest;
         }
+        self.sessions.on_round();
         // A peer that still wants its response repeats its request every round.
         self.postponed.clear();
     }

@@ -427,7 +427,11 @@ fn fmt_piece(piece: &DeltaPiece<'_>, f: &mut fmt::Formatter<'_>) -> fmt::Result 
                 OriginText(origin),
                 bytes.len()
             )?;
-            fmt_write(bytes, f)
+            // A fragment of a large value may itself look like an encoded write.
+            match u32::try_from(bytes.len()) == Ok(*total) {
+                true => fmt_write(bytes, f),
+                false => write!(f, "\n    write fragment"),
+            }
         }
         DeltaPiece::Frontier(Frontier {
             origin,

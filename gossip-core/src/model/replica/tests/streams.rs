@@ -9,6 +9,7 @@ use super::failures::table;
 use super::*;
 use crate::base::rng::{below, chance};
 
+/// The number of schedules without large values, and of those with them.
 const STREAM_SEEDS: u64 = 500;
 
 const SENDER_REPLICA: usize = 0;
@@ -88,6 +89,8 @@ struct World {
     maps: [Map; 3],
     /// The last write of each key. `None` is a delete.
     model: BTreeMap<String, Option<String>>,
+    /// Whether some values span many chunks.
+    has_large_values: bool,
     /// The two ends of the delta under test, and the datagrams in flight between them.
     sender: DeltaSender,
     receiver: DeltaReceiver,
@@ -126,6 +129,7 @@ impl World {
             time: 10_000,
             maps: [1, 2, 3].map(|id| Map::new(origin(id, 5_000), "", 0)),
             model: BTreeMap::new(),
+            has_large_values: false,
             sender: DeltaSender::default(),
             receiver: DeltaReceiver::default(),
             requests: Vec::new(),
@@ -153,7 +157,9 @@ impl World {
 
     fn write(&mut self, who: usize, n: usize, has_value: bool) {
         self.time += 1;
-        let (text, value) = (format!("k{n}"), has_value.then(|| self.time.to_string()));
+        let is_large = self.has_large_values && self.time.is_multiple_of(3);
+        let value = self.time.to_string().repeat(if is_large { 420 } else { 1 });
+        let (text, value) = (format!("k{n}"), has_value.then_some(value));
         match &value {
             Some(value) => put(&mut self.maps[who], self.time, &text, value),
             None => delete(&mut self.maps[who], self.time, &text),
@@ -234,6 +240,7 @@ impl World {
 
     fn play(&mut self, seed: u64) {
         self.rng = ChaCha8Rng::seed_from_u64(seed);
+        self.has_large_values = seed >= STREAM_SEEDS;
         // The receiver misses writes of the third replica, which the sender receives before it
         // collects garbage.
         for _ in 0..4 {
@@ -278,7 +285,7 @@ impl World {
 #[ignore = "long"]
 fn replicas_converge_under_interference_with_a_long_live_set() {
     let world = World::new();
-    for seed in 0..STREAM_SEEDS {
+    for seed in 0..2 * STREAM_SEEDS {
         let play = std::panic::AssertUnwindSafe(|| world.clone().play(seed));
         assert!(std::panic::catch_unwind(play).is_ok(), "seed {seed}");
     }
