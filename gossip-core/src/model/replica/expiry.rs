@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
 
-use super::change_queue::MapChange;
+use super::change_queue::{MAX_LARGE_CHANGE_BYTES, MapChange};
 use super::expiry_index::{Deadline, Expiries, Position, UNSCHEDULED};
 use super::key_watch::Before;
 use super::map::Map;
@@ -95,7 +95,9 @@ impl Map {
             .take(self.changes.capacity())
             .filter_map(|key| self.first_of(key))
             .collect();
-        if crossed.take(1).count() > 0 {
+        let large_bytes = keys.iter().map(|first| self.large_bytes_of(*first));
+        let large_bytes = large_bytes.fold(0, usize::saturating_add);
+        if crossed.take(1).count() > 0 || large_bytes > MAX_LARGE_CHANGE_BYTES {
             self.wall = wall;
             return self.changes.push(MapChange::Lagged);
         }
