@@ -202,25 +202,57 @@ fn damaged_store_causes_no_panic() {
 /// A store in format 1, with one key and its value per line.
 const FIRST: &str = include_str!("../../../vectors/store-1.txt");
 
-#[test]
-fn a_store_of_the_first_format_is_read_by_all_later_versions() {
+/// A store in format 2, in the same notation.
+const SECOND: &str = include_str!("../../../vectors/store-2.txt");
+
+fn parse_records(text: &str) -> Records {
     let bytes = |digits: &str| -> Vec<u8> {
         let pairs = (0..digits.len()).step_by(2).map(|at| &digits[at..at + 2]);
         pairs
             .map(|pair| u8::from_str_radix(pair, 16).unwrap())
             .collect()
     };
-    let records = FIRST.lines().map(|line| line.split_once(' ').unwrap());
-    let records = records
+    let records = text.lines().map(|line| line.split_once(' ').unwrap());
+    records
         .map(|(key, value)| (bytes(key), bytes(value)))
-        .collect();
-    let node = restore("a", 1, WALL, &records, |_| ()).unwrap();
+        .collect()
+}
+
+#[test]
+fn a_store_of_the_first_format_is_read_by_all_later_versions() {
+    let node = restore("a", 1, WALL, &parse_records(FIRST), |_| ()).unwrap();
     assert_eq!(
         (read(&node, "kept"), read(&node, "gone")),
         (Some(b"1".to_vec()), None)
     );
     let role = Key::new("role").unwrap();
     assert_eq!(own(&node).attribute(&role), Some(&b"database"[..]));
+}
+
+#[test]
+fn a_store_of_the_second_format_is_read_by_all_later_versions() {
+    let records = parse_records(SECOND);
+    assert_eq!(records[&[0][..]][0], 2);
+    let node = restore("a", 1, WALL, &records, |_| ()).unwrap();
+    let (long, large) = ("k".repeat(512), "0123456789".repeat(210));
+    let expected = [
+        ("batch/a", "1"),
+        ("batch/b", "2"),
+        ("counter", "42"),
+        (&long, "long"),
+        ("large", &large),
+        ("ttl", "lease"),
+    ];
+    let found = node.entries("").map(|(key, reading)| (key, reading.value));
+    assert!(found.eq(expected.map(|(key, value)| (key, value.as_bytes()))));
+    let counter = node.get(&Key::new("counter").unwrap());
+    assert_eq!(counter.unwrap().total, Some(42));
+    let role = Key::new("role").unwrap();
+    assert_eq!(own(&node).attribute(&role), Some(&b"database"[..]));
+    let after_ttl = UnixTime::from_millis(WALL.as_millis() + 3_700_000);
+    let mut node = restore("a", 1, after_ttl, &records, |_| ()).unwrap();
+    node.handle_timeout(at(1));
+    assert_eq!(read(&node, "ttl"), None);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 mod crash;
 mod disk;
+mod node_crash;
 
 use super::*;
 use gossip_core::{Command, Config, Identity, Instant, Key, Node, RestoreError, UnixTime, Value};
