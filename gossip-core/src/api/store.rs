@@ -168,7 +168,6 @@ impl StoreBatch {
     }
 
     /// The total size of the new values.
-    #[cfg(feature = "map")]
     pub(crate) const fn bytes(&self) -> usize {
         self.bytes
     }

@@ -132,8 +132,7 @@ impl Node {
         (!batch.is_empty()).then_some(batch)
     }
 
-    /// The earliest format that can hold the node's state, so that a downgrade stays possible for as
-    /// long as it can.
+    /// The earliest format that can hold the node's state, which keeps a downgrade possible.
     const fn store_format(&self) -> u8 {
         #[cfg(feature = "map")]
         if self.shared_map.map().has_extended_writes() {

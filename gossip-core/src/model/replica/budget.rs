@@ -16,7 +16,7 @@ pub(super) const fn write_cost(bytes: usize) -> usize {
     bytes.div_euclid(64).saturating_add(16)
 }
 
-/// The cost of freeing an allocation of `bytes` bytes. A large one goes back to the operating system.
+/// The cost of freeing an allocation of `bytes` bytes. A large one is unmapped.
 pub(super) const fn free_cost(bytes: usize) -> usize {
     bytes.div_euclid(1024).saturating_add(LOOKUP_COST)
 }

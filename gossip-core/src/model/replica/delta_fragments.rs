@@ -74,7 +74,7 @@ pub(super) fn write_fragment(
 pub(super) struct Reassembly {
     /// The writer and the total length of the write.
     write: Option<(Origin, u32)>,
-    /// The bytes so far. A single buffer would have to be overallocated, or moved for each fragment.
+    /// The bytes so far. A single buffer would be overallocated, or moved for each fragment.
     blocks: Vec<Vec<u8>>,
     len: usize,
 }
@@ -94,7 +94,7 @@ impl Reassembly {
         self.len
     }
 
-    /// Adds a fragment. One at offset 0 discards the unfinished write, which its sender has dropped.
+    /// Adds a fragment. One at offset 0 discards an unfinished write, which the sender dropped.
     pub(super) fn add(
         &mut self,
         origin: Origin,

@@ -19,7 +19,7 @@ const UNSTORED_SLACK_CHANGES: usize = 65_536;
 /// They are also compacted when their values exceed twice the size of the map by this much.
 const UNSTORED_SLACK_BYTES: usize = 32 << 20;
 
-/// The size of the pending large writes at which they are encoded, which bounds what one call copies.
+/// The size at which pending large writes are encoded, which bounds what one call copies.
 const MAX_UNENCODED_LARGE_BYTES: usize = 4 << 20;
 
 /// Whether a store may hold a write, given the latest stored version of each log.
