@@ -27,7 +27,7 @@ pub use items::{
     Answer, MapUpdate, MemberFilter, Message, NotReady, Query, QueryOutcome, SendError,
 };
 pub use map_view::{Counter, MapView};
-pub use paging::read_page;
+pub use paging::{read_bounded_page, read_page};
 pub use reads::{NoAgreement, agreed, entries, get, holds_value, page};
 pub use shared_set::SharedSet;
 pub use spawn::{Config, SpawnError};

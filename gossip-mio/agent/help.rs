@@ -9,7 +9,7 @@ use clap::Command;
 pub(crate) const COMMAND_GROUPS: [(&str, &[&str]); 8] = [
     ("Run a node", &["agent", "demo", "config"]),
     ("Inspect the cluster", &["status", "members", "member", "neighbours", "top", "events", "metrics"]),
-    ("Shared map", &["get", "ls", "watch", "put", "keep", "resolve", "delete"]),
+    ("Shared map", &["get", "ls", "watch", "put", "keep", "resolve", "add", "batch", "delete", "export", "import"]),
     ("Attributes and messages", &["set", "unset", "agree", "broadcast", "query"]),
     ("Administration", &["join", "leave", "forget", "reload", "keys", "store"]),
     ("Health checks", &["check", "wait"]),

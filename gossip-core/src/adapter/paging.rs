@@ -19,11 +19,24 @@ const MAX_RESTARTS: u32 = 4;
 /// thousands of keys that are deleted, expired or part of a delta that is being merged. A page
 /// never mixes the states before and after a delta or an atomic batch.
 pub fn read_page<T>(
-    mut read: impl FnMut(&mut dyn FnMut(&Node)),
-    (prefix, after): (&str, &str),
+    read: impl FnMut(&mut dyn FnMut(&Node)),
+    range: (&str, &str),
     limit: usize,
     convert: impl Fn(&Node, &str, &Reading<'_>) -> Option<T>,
 ) -> Vec<T> {
+    read_bounded_page(read, range, (limit, usize::MAX), convert, |_| 0)
+}
+
+/// Like [`read_page`], but the page also ends with the entry that takes its total `size` to
+/// `max_bytes`.
+pub fn read_bounded_page<T>(
+    mut read: impl FnMut(&mut dyn FnMut(&Node)),
+    (prefix, after): (&str, &str),
+    (limit, max_bytes): (usize, usize),
+    convert: impl Fn(&Node, &str, &Reading<'_>) -> Option<T>,
+    size: impl Fn(&T) -> usize,
+) -> Vec<T> {
+    let mut bytes = 0_usize;
     let mut page = Vec::new();
     let mut cursor = Some(String::from(after));
     let (mut seen, mut restarts) = (None, 0_u32);
@@ -36,15 +49,20 @@ pub fn read_page<T>(
             {
                 restarts = restarts.saturating_add(1);
                 page.clear();
+                bytes = 0;
                 from = after.into();
             }
             let mut skipped = 0_usize;
             for (key, reading) in node.scan_after(prefix, &from) {
-                if page.len() >= limit {
+                if page.len() >= limit || bytes >= max_bytes {
                     return;
                 }
                 match reading {
-                    Some(reading) => page.extend(convert(node, key, &reading)),
+                    Some(reading) => {
+                        let entry = convert(node, key, &reading);
+                        bytes = bytes.saturating_add(entry.as_ref().map_or(0, &size));
+                        page.extend(entry);
+                    }
                     None => skipped = skipped.saturating_add(1),
                 }
                 if skipped >= MAX_SKIPPED && restarts < MAX_RESTARTS {

@@ -2,7 +2,13 @@
 
 use super::machine::Node;
 use super::view::{Member, Status};
+#[cfg(feature = "map")]
+use crate::api::command::CommandError;
 use crate::base::capability::Capability;
+#[cfg(feature = "map")]
+use crate::base::key_value::{Key, Value};
+#[cfg(feature = "map")]
+use crate::protocol::capabilities;
 
 impl Member<'_> {
     /// Whether the member's current incarnation advertises a capability.
@@ -11,6 +17,14 @@ impl Member<'_> {
         let record = self.node().members.table.get(self.id());
         record.is_some_and(|record| record.has_capability(capability))
     }
+
+    /// Whether the member needs an upgrade for a capability. A member without a map does not need
+    /// the capabilities of the map.
+    #[must_use]
+    pub fn lacks(&self, capability: Capability) -> bool {
+        let record = self.node().members.table.get(self.id());
+        record.is_some_and(|record| record.lacks(capability))
+    }
 }
 
 impl Node {
@@ -18,10 +32,18 @@ impl Node {
     /// count, because they may return. Those that have left do not, nor do members without a map
     /// for a capability of the map. O(members).
     pub fn members_without(&self, capability: Capability) -> impl Iterator<Item = Member<'_>> {
-        self.members().filter(move |member| {
-            let record = self.members.table.get(member.id());
-            member.status() != Status::Left && record.is_some_and(|it| it.lacks(capability))
-        })
+        self.members()
+            .filter(move |member| member.status() != Status::Left && member.lacks(capability))
+    }
+
+    /// Checks the size of a map write against `max_key`, `max_value` and the capabilities of the
+    /// members, without writing.
+    ///
+    /// # Errors
+    /// The error that [`Command::Put`](crate::Command::Put) would return for that reason.
+    #[cfg(feature = "map")]
+    pub fn check_map_write(&self, key: &Key, value: &Value) -> Result<(), CommandError> {
+        capabilities::check_map_write(&self.env, &self.members, key, Some(value))
     }
 
     /// Stops advertising capabilities, so that peers treat this node like version 0.2.0. For tests;

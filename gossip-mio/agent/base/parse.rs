@@ -8,7 +8,9 @@ use anstream::ColorChoice;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 #[cfg(unix)]
 use gossip_mio::gossip_core::Event;
-use gossip_mio::gossip_core::{AddressRange, AddressRangeError, Encryption, Key, Value};
+use gossip_mio::gossip_core::{
+    AddressRange, AddressRangeError, Encryption, Key, MAX_KEY, MAX_VALUE, Value,
+};
 
 use crate::base::variables;
 
@@ -95,8 +97,23 @@ pub(crate) fn hex(digits: &[u8]) -> Option<Vec<u8>> {
     rest.is_empty().then(|| pairs.iter().map(byte).collect())?
 }
 
-/// `key=value`.
+/// `key=value`, within the limits of an attribute or a broadcast.
 pub(crate) fn attribute(text: &str) -> Result<(Key, Value), Box<dyn Error + Send + Sync>> {
+    let (key, value) = pair(text)?;
+    match (key.as_str().len(), value.len()) {
+        (size, _) if size > MAX_KEY => {
+            Err(format!("the key is {size} bytes long: shorten it to at most {MAX_KEY}").into())
+        }
+        (_, size) if size > MAX_VALUE => Err(format!(
+            "the value is {size} bytes long: shorten it to at most {MAX_VALUE}, or store a reference to the data"
+        )
+        .into()),
+        _ => Ok((key, value)),
+    }
+}
+
+/// `key=value`, within the limits of the map.
+pub(crate) fn pair(text: &str) -> Result<(Key, Value), Box<dyn Error + Send + Sync>> {
     let (key, value) = text
         .split_once('=')
         .ok_or("missing '=': use key=value, like role=db")?;
@@ -389,7 +406,7 @@ mod tests {
             ),
             #[cfg(unix)]
             (
-                "gossip put a",
+                "gossip set a",
                 "KEY=VALUE \"a\": missing '=': use key=value, like role=db",
             ),
             #[cfg(unix)]

@@ -30,7 +30,7 @@ pub(crate) struct Events {
 /// The start and end of an event stream.
 #[derive(Args, Debug)]
 pub(super) struct Span {
-    /// Start this far in the past. The agent keeps its last 1024 events
+    /// Start this far in the past. The agent keeps its last 1024 events, up to 16 MiB
     #[arg(long, value_name = "TIME", value_parser = parse::duration)]
     since: Option<Duration>,
 

@@ -12,6 +12,9 @@ use serde_json::{Value, json};
 use crate::base::failure::Failure;
 use crate::control::{http, socket};
 
+/// The minimum timeout of a bulk write. The agent waits up to a minute for its disk.
+const MIN_BULK_TIMEOUT: Duration = Duration::from_secs(120);
+
 /// The control socket of a running agent, and the request timeout.
 #[derive(Clone)]
 pub(crate) struct Link {
@@ -34,6 +37,12 @@ impl Link {
         Self { timeout, ..self }
     }
 
+    /// Returns the same link with a timeout that suits an import or a prefix deletion.
+    pub(crate) fn for_bulk(self) -> Self {
+        let timeout = self.timeout.max(MIN_BULK_TIMEOUT);
+        self.with_timeout(timeout)
+    }
+
     /// Whether the agent still accepts connections.
     pub(crate) fn is_alive(&self) -> bool {
         UnixStream::connect(&self.path).is_ok()
@@ -46,8 +55,8 @@ impl Link {
 
     /// Fetches a health check. A failed check is returned as a response, not as an error.
     pub(crate) fn probe(&self, target: &str) -> Result<Value, Failure> {
-        let sent = self.send("GET", target, &[]);
-        let (status, mut stream) = sent.map_err(|e| self.broken(&e))?;
+        let sent = self.send(("GET", target), &[], &mut |_| {});
+        let (status, _, mut stream) = sent.map_err(|e| self.broken(&e))?;
         let answer = read_json(&mut stream).map_err(|e| self.broken(&e))?;
         match answer.get("verdict") {
             Some(_) => Ok(answer),
@@ -61,6 +70,32 @@ impl Link {
         let read = self.ask("GET", target, &[])?.read_to_string(&mut text);
         read.map_err(|e| self.broken(&e))?;
         Ok(text)
+    }
+
+    /// Sends a `GET` request and returns the whole body.
+    pub(crate) fn bytes(&self, target: &str) -> Result<Vec<u8>, Failure> {
+        let (length, mut stream) = self.request(("GET", target), &[], &mut |_| {})?;
+        let mut bytes = Vec::new();
+        let read = stream.read_to_end(&mut bytes);
+        match Some(read.map_err(|e| self.broken(&e))?) == length {
+            true => Ok(bytes),
+            false => Err(self.broken(&io::ErrorKind::UnexpectedEof.into())),
+        }
+    }
+
+    /// Sends a `GET` request and returns the body as a stream.
+    pub(crate) fn download(&self, target: &str) -> Result<Stream, Failure> {
+        self.ask("GET", target, &[])
+    }
+
+    /// Sends a `POST` request, and reports the number of bytes sent so far.
+    pub(crate) fn upload(
+        &self,
+        target: &str,
+        body: &[u8],
+        on_sent: &mut dyn FnMut(usize),
+    ) -> Result<Stream, Failure> {
+        Ok(self.request(("POST", target), body, on_sent)?.1)
     }
 
     /// Submits a command to the node.
@@ -90,24 +125,43 @@ impl Link {
     }
 
     fn ask(&self, method: &str, target: &str, body: &[u8]) -> Result<Stream, Failure> {
-        let (status, mut stream) = self
-            .send(method, target, body)
-            .map_err(|e| self.broken(&e))?;
+        Ok(self.request((method, target), body, &mut |_| {})?.1)
+    }
+
+    /// Returns the length and the body of a successful response.
+    fn request(
+        &self,
+        route: (&str, &str),
+        body: &[u8],
+        on_sent: &mut dyn FnMut(usize),
+    ) -> Result<(Option<usize>, Stream), Failure> {
+        let sent = self.send(route, body, on_sent);
+        let (status, length, mut stream) = sent.map_err(|e| self.broken(&e))?;
         if status == 200 {
-            return Ok(stream);
+            return Ok((length, stream));
         }
         let refusal = read_json(&mut stream).map_err(|e| self.broken(&e))?;
         Err(refused(status, &refusal))
     }
 
-    fn send(&self, method: &str, target: &str, body: &[u8]) -> io::Result<(u16, Stream)> {
+    fn send(
+        &self,
+        route: (&str, &str),
+        body: &[u8],
+        on_sent: &mut dyn FnMut(usize),
+    ) -> io::Result<(u16, Option<usize>, Stream)> {
         let mut stream = UnixStream::connect(&self.path)?;
         let timeout = Some(self.timeout.max(Duration::from_millis(1)));
         stream.set_read_timeout(timeout)?;
         stream.set_write_timeout(timeout)?;
-        http::ask(&mut stream, method, target, body)?;
-        let (status, begun) = http::answered(&mut stream)?;
-        Ok((status, BufReader::new(Cursor::new(begun).chain(stream))))
+        match http::ask(&mut stream, route, body, on_sent) {
+            // An agent that refuses a request may close the connection without reading all of it.
+            Err(e) if e.kind() != io::ErrorKind::BrokenPipe => return Err(e),
+            _ => {}
+        }
+        let head = http::answered(&mut stream)?;
+        let body = BufReader::new(Cursor::new(head.body).chain(stream));
+        Ok((head.status, head.length, body))
     }
 
     /// Converts an I/O error on the connection into a failure with a remedy.
@@ -126,7 +180,7 @@ impl Link {
 }
 
 /// Converts an error response into a failure.
-fn refused(status: u16, refusal: &Value) -> Failure {
+pub(crate) fn refused(status: u16, refusal: &Value) -> Failure {
     let part = |name: &str| refusal.get(name).and_then(Value::as_str);
     let error = part("error").unwrap_or("the agent rejected the request");
     let sentence = match part("remedy") {
@@ -134,7 +188,7 @@ fn refused(status: u16, refusal: &Value) -> Failure {
         None => error.to_owned(),
     };
     match status {
-        400 => Failure::Usage(sentence),
+        400 | 413 => Failure::Usage(sentence),
         _ => Failure::Runtime(sentence),
     }
 }
@@ -144,7 +198,11 @@ pub(crate) type Stream = BufReader<io::Chain<Cursor<Vec<u8>>, UnixStream>>;
 
 fn read_json(stream: &mut Stream) -> io::Result<Value> {
     let mut body = Vec::new();
-    stream.read_to_end(&mut body)?;
+    match stream.read_to_end(&mut body) {
+        // A complete refusal is followed by a reset if the agent has not read the whole request.
+        Err(e) if e.kind() != io::ErrorKind::ConnectionReset || body.is_empty() => return Err(e),
+        _ => {}
+    }
     serde_json::from_slice(&body).map_err(io::Error::from)
 }
 

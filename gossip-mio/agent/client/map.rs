@@ -1,33 +1,44 @@
-//! The shared map: `gossip get`, `ls`, `watch`, `put`, `keep`, `delete` and `resolve`.
+//! Reads of the shared map: `gossip get`, `ls` and `watch`.
 
-use std::time::Duration;
+use std::io::{self, Write};
 
 use clap::Args;
-use gossip_mio::gossip_core::{self, Key, Policy};
+use gossip_mio::gossip_core::{Key, MAX_KEY};
 use serde_json::Value;
 
 use super::events::{Span, follow};
 use super::link::encoded;
-use super::print::{age, items, part, print, text};
+use super::print::{age, items, part, print, screen, text};
 use crate::base::failure::Failure;
-use crate::base::parse;
 use crate::client::options::ClientOptions;
-use crate::output::table::Cell;
+use crate::output::printable::escaped;
+use crate::output::report::print_stderr;
+use crate::output::table::{Cell, amount, span};
 
-type Bytes = gossip_core::Value;
+/// The width of the columns of `ls` other than the key and the value.
+const METADATA_CHARS: usize = 28;
 
 /// Print the value of a map key, or each sibling on its own line
+///
+/// For a counter, prints the total. Control characters are escaped, and binary values are shown in
+/// hexadecimal. The remaining TTL goes to standard error.
 #[derive(Args, Debug)]
 pub(crate) struct Get {
     /// The key
     #[arg(value_parser = Key::new)]
     key: Key,
 
+    /// Print the exact bytes, without a newline. Fails if the key has siblings that differ
+    #[arg(long, conflicts_with_all = ["json", "output"])]
+    raw: bool,
+
     #[command(flatten)]
     client: ClientOptions,
 }
 
-/// List map keys with their values and writers
+/// List map keys with their values, writers and remaining TTLs
+///
+/// Values over 1024 bytes are shortened and shown with their size. --json has them in full.
 #[derive(Args, Debug)]
 pub(crate) struct Ls {
     /// Only keys with this prefix
@@ -55,55 +66,25 @@ pub(crate) struct Watch {
     client: ClientOptions,
 }
 
-// The help text is on the `put` and `keep` subcommands.
-#[derive(Args, Debug)]
-pub(crate) struct Write {
-    /// The key and its new value
-    #[arg(value_name = "KEY=VALUE", value_parser = parse::attribute)]
-    pair: (Key, Bytes),
-
-    /// Expire the value after this time
-    #[arg(long, value_name = "TIME", value_parser = parse::duration)]
-    ttl: Option<Duration>,
-
-    #[command(flatten)]
-    client: ClientOptions,
-}
-
-/// Delete a map key
-///
-/// Fails if this agent does not know the key, because other members may still have it.
-#[derive(Args, Debug)]
-pub(crate) struct Delete {
-    /// The key
-    #[arg(value_parser = Key::new)]
-    key: Key,
-
-    #[command(flatten)]
-    client: ClientOptions,
-}
-
-/// Replace all siblings of a map key with one value
-#[derive(Args, Debug)]
-pub(crate) struct Resolve {
-    /// The key and its new value
-    #[arg(value_name = "KEY=VALUE", value_parser = parse::attribute)]
-    pair: (Key, Bytes),
-
-    #[command(flatten)]
-    client: ClientOptions,
-}
-
 impl Get {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let target = format!("/v1/map/{}", encoded(self.key.as_str()));
-        let values = self.client.link()?.get(&target)?;
+        let (link, key) = (self.client.link()?, encoded(self.key.as_str()));
+        if self.raw {
+            let mut out = io::stdout().lock();
+            out.write_all(&link.bytes(&format!("/v1/raw/{key}"))?)?;
+            return Ok(out.flush()?);
+        }
+        let values = link.get(&format!("/v1/map/{key}"))?;
         let mut report = self.client.report();
         if self.client.is_json() {
             return Ok(report.text(&values.to_string())?);
         }
         for value in items(&values) {
             report.text(&text(value, "value"))?;
+            // Scripts capture standard output as the value.
+            if !part(value, "ttl_s").is_null() {
+                print_stderr(&[format!("expires in {}", ttl(value))]);
+            }
         }
         Ok(())
     }
@@ -111,35 +92,48 @@ impl Get {
 
 impl Ls {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let link = self.client.link()?;
-        let mut found: Vec<Value> = Vec::new();
-        loop {
-            let after = found.last().and_then(|last| part(last, "key").as_str());
-            let after = encoded(after.unwrap_or_default());
-            let page = link.get(&format!(
-                "/v1/map?prefix={}&after={after}",
-                encoded(&self.prefix)
-            ))?;
-            if items(&page).is_empty() {
-                break;
-            }
-            found.extend(items(&page).iter().cloned());
-        }
-        let mut report = self.client.report();
         if self.client.is_json() {
-            return Ok(report.text(&Value::from(found).to_string())?);
+            return self.print_json();
         }
-        let row = |one: &Value| {
-            let field = |name| Cell::from(text(one, name));
-            vec![
-                field("key"),
-                field("value"),
-                field("name"),
-                age(one, "written_ms").into(),
-            ]
-        };
-        let rows: Vec<_> = found.iter().map(row).collect();
-        print(&mut report, &["KEY", "VALUE", "WRITER", "AGE"], &rows)
+        let key_chars = (screen().saturating_sub(METADATA_CHARS) / 2).max(METADATA_CHARS / 2);
+        let mut rows = Vec::new();
+        self.for_each("&preview", |entry| {
+            rows.push(row(entry, key_chars));
+            Ok(())
+        })?;
+        let titles = ["KEY", "VALUE", "SIZE", "WRITER", "AGE", "TTL"];
+        print(&mut self.client.report(), &titles, &rows)
+    }
+
+    /// Prints one array, without holding more than a page of it.
+    fn print_json(&self) -> Result<(), Failure> {
+        let mut out = io::BufWriter::new(io::stdout().lock());
+        let mut separator = '[';
+        self.for_each("", |entry| {
+            let separator = std::mem::replace(&mut separator, ',');
+            write!(out, "{separator}{}", escaped(&entry.to_string()))
+        })?;
+        writeln!(out, "{}", if separator == '[' { "[]" } else { "]" })?;
+        Ok(out.flush()?)
+    }
+
+    fn for_each(
+        &self,
+        parameters: &str,
+        mut visit: impl FnMut(&Value) -> io::Result<()>,
+    ) -> Result<(), Failure> {
+        let (link, prefix) = (self.client.link()?, encoded(&self.prefix));
+        let mut after = String::new();
+        loop {
+            let page = link.get(&format!(
+                "/v1/map?prefix={prefix}&after={after}{parameters}"
+            ))?;
+            let Some(last) = items(&page).last() else {
+                return Ok(());
+            };
+            after = encoded(part(last, "key").as_str().unwrap_or_default());
+            items(&page).iter().try_for_each(&mut visit)?;
+        }
     }
 }
 
@@ -155,32 +149,36 @@ impl Watch {
     }
 }
 
-impl Write {
-    pub(super) fn run(self, policy: Policy) -> Result<(), Failure> {
-        let (key, value) = self.pair;
-        let lifetime = self.ttl;
-        let put = gossip_core::Command::Put {
-            key,
-            value,
-            policy,
-            lifetime,
-        };
-        self.client.command(&put)
-    }
+/// The remaining TTL of a value, or an empty string if it has none.
+fn ttl(entry: &Value) -> String {
+    let ttl = part(entry, "ttl_s").as_f64();
+    let ttl = ttl.and_then(|ttl| std::time::Duration::try_from_secs_f64(ttl.ceil()).ok());
+    ttl.map_or_else(String::new, |ttl| span(ttl.as_secs()))
 }
 
-impl Delete {
-    pub(super) fn run(self) -> Result<(), Failure> {
-        self.client
-            .command(&gossip_core::Command::Delete { key: self.key })
-    }
+fn row(entry: &Value, key_chars: usize) -> Vec<Cell> {
+    let mut value = text(entry, "value");
+    let size = match part(entry, "truncated") == true {
+        true => {
+            value.push('…');
+            amount(part(entry, "bytes").as_f64().unwrap_or_default())
+        }
+        false => String::new(),
+    };
+    let key = without_middle(text(entry, "key"), key_chars);
+    let (writer, age) = (text(entry, "name"), age(entry, "written_ms"));
+    let cells = [key, value, size, writer, age, ttl(entry)];
+    cells.map(Cell::from).into()
 }
 
-impl Resolve {
-    pub(super) fn run(self) -> Result<(), Failure> {
-        let (key, value) = self.pair;
-        let value = Some(value);
-        self.client
-            .command(&gossip_core::Command::Resolve { key, value })
+/// Shortens a long key to `width` characters. It keeps both ends, because keys with a common prefix
+/// differ at the end.
+fn without_middle(key: String, width: usize) -> String {
+    let length = key.chars().count();
+    if length <= width.max(MAX_KEY) {
+        return key;
     }
+    let kept = width.saturating_sub(1) / 2;
+    let (start, end) = (key.chars().take(kept), key.chars().skip(length - kept));
+    start.chain(['…']).chain(end).collect()
 }

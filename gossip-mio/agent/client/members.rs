@@ -89,6 +89,7 @@ impl Members {
         if self.long {
             titles.extend(["ID", "GENERATION", "VERSION", "STATE", "SILENT"]);
         }
+        titles.push("LACKS");
         show(&self.client, self.watch, &titles, || {
             let found = link.get("/v1/members")?;
             let mut found: Vec<_> = items(&found)
@@ -140,6 +141,7 @@ impl Members {
             row.extend(["id", "generation", "frontier", "state_bytes"].map(field));
             row.push(seconds(member, "silence_s"));
         }
+        row.push(Cell::in_tone(text(member, "lacks"), Tone::Doubt));
         row
     }
 }
@@ -283,6 +285,7 @@ pub(super) fn summary(member: &Value) -> Vec<(&'static str, String, Tone)> {
     if let Some(size) = part(member, "state_bytes").as_f64() {
         line("state", amount(size), plain);
     }
+    line("lacks", text(member, "lacks"), Tone::Doubt);
     line("rtt", describe_rtt(member).unwrap_or_default(), plain);
     line("observed by", names(part(member, "observers")), plain);
     line("votes from", names(part(member, "voters")), plain);

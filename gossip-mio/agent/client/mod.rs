@@ -9,6 +9,7 @@ mod debug;
 mod doctor;
 mod events;
 mod hold;
+mod input;
 mod join;
 mod keys;
 mod link;
@@ -17,10 +18,13 @@ mod members;
 mod metrics;
 mod options;
 mod print;
+mod progress;
 mod query;
 mod reach;
 pub(crate) mod status;
 mod top;
+mod transfer;
+mod write;
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -50,14 +54,19 @@ pub(crate) enum Ask {
     /// Write a map key; the last write wins
     ///
     /// Of two concurrent writes, the one with the later timestamp wins on every node. The map is
-    /// eventually consistent, so there is no compare-and-set.
-    Put(map::Write),
+    /// eventually consistent, so there is no compare-and-set. To write several keys atomically, use
+    /// gossip batch.
+    Put(write::Write),
     /// Write a map key; concurrent writes are kept as siblings
     ///
     /// gossip get prints all siblings, and gossip resolve replaces them.
-    Keep(map::Write),
-    Delete(map::Delete),
-    Resolve(map::Resolve),
+    Keep(write::Write),
+    Add(write::Add),
+    Batch(write::Batch),
+    Delete(write::Delete),
+    Resolve(write::Resolve),
+    Export(transfer::Export),
+    Import(transfer::Import),
     Agree(agree::Agree),
     Reach(reach::Connections),
     Doctor(doctor::Doctor),
@@ -98,6 +107,10 @@ pub(crate) fn run(ask: Ask) -> Result<ExitCode, Failure> {
         Ask::Watch(options) => options.run(),
         Ask::Put(options) => options.run(Policy::LastWriteWins),
         Ask::Keep(options) => options.run(Policy::KeepSiblings),
+        Ask::Add(options) => options.run(),
+        Ask::Batch(options) => options.run(),
+        Ask::Export(options) => options.run(),
+        Ask::Import(options) => options.run(),
         Ask::Delete(options) => options.run(),
         Ask::Resolve(options) => options.run(),
         Ask::Agree(options) => options.run(),

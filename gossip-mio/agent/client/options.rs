@@ -60,7 +60,11 @@ impl ClientOptions {
 
     /// Submits a command. Prints nothing on success, except the response with `--json`.
     pub(super) fn command(&self, command: &Command) -> Result<(), Failure> {
-        let answer = self.link()?.command(command)?;
+        self.confirm(&self.link()?.command(command)?)
+    }
+
+    /// Prints the response to a change, if `--json` is set.
+    pub(super) fn confirm(&self, answer: &serde_json::Value) -> Result<(), Failure> {
         if self.is_json() {
             self.report().text(&answer.to_string())?;
         }

@@ -62,6 +62,11 @@ pub(super) fn names(members: &Value) -> String {
     }
 }
 
+/// A number with its noun, such as "1 key" or "2 keys".
+pub(super) fn count(number: u64, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
 /// The colour of a member status.
 pub(super) fn tone_of(status: &str) -> Tone {
     match status {

@@ -1,5 +1,7 @@
 //! `gossip status`.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 use gossip_mio::gossip_core::Readiness;
 use serde::Deserialize;
@@ -96,6 +98,14 @@ fn summary(status: &Value) -> Vec<(&'static str, String, Tone)> {
     if !missing.is_empty() {
         let message = format!("{missing}: not seen since this agent started");
         line("missing", message, Tone::Bad);
+    }
+    let outdated = items(part(status, "outdated"));
+    if !outdated.is_empty() {
+        let lacks = outdated.iter().flat_map(|one| items(part(one, "lacks")));
+        let lacks: BTreeSet<_> = lacks.map(display_value).collect();
+        let lacks = Vec::from_iter(lacks).join(", ");
+        let message = format!("{}: missing {lacks}", names(part(status, "outdated")));
+        line("outdated", message, Tone::Doubt);
     }
     let unsettled = part(status, "unsettled_s").as_u64().unwrap_or_default();
     if unsettled > 0 {

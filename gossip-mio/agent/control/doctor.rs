@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use gossip_mio::gossip_core::{
-    Config, Encryption, MemberSnapshot, Metrics, Node, NodeId, Status, Targets,
+    Capability, Config, Encryption, MemberSnapshot, Metrics, Node, NodeId, Status, Targets,
 };
 use serde_json::{Value, json};
 
@@ -90,6 +90,7 @@ impl Control {
             seeding(&members, &addresses),
             self.handle.read(check_same_settings),
             versions(&replies),
+            self.handle.read(check_capabilities),
             check_convergence(settled),
             check_flaps(&metrics),
             clocks(&members, &replies),
@@ -315,6 +316,29 @@ fn versions(replies: &[Reply]) -> Finding {
     versions.dedup();
     Finding::new("versions", versions.len() == 1, versions.join(", "))
         .advised("one version", "upgrade the older agents")
+}
+
+fn check_capabilities(node: &Node) -> Finding {
+    let mut lacked = BTreeMap::<_, Vec<_>>::new();
+    for capability in Capability::ALL {
+        let members = node.members_without(*capability).map(|one| one.name());
+        let members: Vec<_> = members.collect();
+        if !members.is_empty() {
+            let members: Vec<_> = members.iter().map(|name| name.as_str()).collect();
+            let entry = lacked.entry(names(&members));
+            entry.or_default().push(capability.to_string());
+        }
+    }
+    let describe =
+        |(who, what): (&String, &Vec<_>)| format!("missing on {who}: {}", what.join(", "));
+    let value = match lacked.is_empty() {
+        true => "all supported".to_owned(),
+        false => lacked.iter().map(describe).collect::<Vec<_>>().join("; "),
+    };
+    Finding::new("capabilities", lacked.is_empty(), value).advised(
+        "all on every member",
+        "upgrade these members, or remove those that are gone with gossip forget",
+    )
 }
 
 fn check_convergence(settled: Option<Duration>) -> Finding {

@@ -1,7 +1,7 @@
 //! The subset of HTTP/1.1 that the API needs: one request and one response per connection.
 
-use std::io::{self, ErrorKind, Read, Write};
-use std::net::TcpStream;
+use std::io::{self, BufRead, ErrorKind, Read, Write};
+use std::net::{Shutdown, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
@@ -10,8 +10,12 @@ use percent_encoding::percent_decode_str;
 /// The maximum size of the request line and headers, in bytes.
 const MAX_HEAD_BYTES: usize = 8 * 1024;
 
-/// The maximum size of a request body, in bytes.
-const MAX_BODY_BYTES: usize = 64 * 1024;
+/// The maximum size of a request body on most routes, in bytes.
+pub(crate) const MAX_BODY_BYTES: usize = 64 * 1024;
+
+/// How long the body of an oversized request is discarded, so that the client gets the response
+/// instead of a connection reset.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The maximum number of headers in a request or response.
 const MAX_HEADERS: usize = 64;
@@ -21,6 +25,7 @@ pub(crate) trait Connection: Read + Write + Send {
     fn set_read_timeout(&self, timeout: Option<Duration>) -> io::Result<()>;
     fn set_write_timeout(&self, timeout: Option<Duration>) -> io::Result<()>;
     fn set_nonblocking(&self, nonblocking: bool) -> io::Result<()>;
+    fn close_output(&self) -> io::Result<()>;
 }
 
 impl Connection for UnixStream {
@@ -34,6 +39,10 @@ impl Connection for UnixStream {
 
     fn set_nonblocking(&self, nonblocking: bool) -> io::Result<()> {
         Self::set_nonblocking(self, nonblocking)
+    }
+
+    fn close_output(&self) -> io::Result<()> {
+        self.shutdown(Shutdown::Write)
     }
 }
 
@@ -49,6 +58,32 @@ impl Connection for TcpStream {
     fn set_nonblocking(&self, nonblocking: bool) -> io::Result<()> {
         Self::set_nonblocking(self, nonblocking)
     }
+
+    fn close_output(&self) -> io::Result<()> {
+        self.shutdown(Shutdown::Write)
+    }
+}
+
+/// How a request's body is received, and its maximum size in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum BodyLimit {
+    Buffered(usize),
+    /// The route reads the body through [`Body`].
+    Streamed(usize),
+}
+
+/// Why a request could not be read.
+#[derive(Debug)]
+pub(crate) struct BadRequest {
+    pub(crate) status: u16,
+    pub(crate) sentence: String,
+}
+
+impl From<String> for BadRequest {
+    fn from(sentence: String) -> Self {
+        let status = 400;
+        Self { status, sentence }
+    }
 }
 
 /// A parsed HTTP request.
@@ -60,6 +95,8 @@ pub(crate) struct Request {
     /// The percent-decoded query parameters.
     pub(crate) parameters: Vec<(String, String)>,
     pub(crate) body: Vec<u8>,
+    /// The bytes of a streamed body that follow `body` on the connection.
+    pub(crate) unread: usize,
     /// The `Host` header, or an empty string.
     pub(crate) host: String,
     /// The `Authorization` header, or an empty string.
@@ -101,11 +138,60 @@ fn decoded(text: &str) -> String {
     percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
-/// Reads a request, which must arrive completely before `deadline`.
-///
-/// # Errors
-/// A message for the client.
-pub(crate) fn read(stream: &mut dyn Connection, deadline: Instant) -> Result<Request, String> {
+/// A streamed request body. It fails if it is truncated, or pauses for `HTTP_TIMEOUT`.
+pub(crate) struct Body<'a> {
+    received: &'a [u8],
+    unread: usize,
+    stream: &'a mut dyn Connection,
+}
+
+impl<'a> Body<'a> {
+    pub(crate) fn of(request: &'a Request, stream: &'a mut dyn Connection) -> io::Result<Self> {
+        stream.set_read_timeout(Some(HTTP_TIMEOUT))?;
+        Ok(Self {
+            received: &request.body,
+            unread: request.unread,
+            stream,
+        })
+    }
+}
+
+impl Read for Body<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if !self.received.is_empty() || self.unread == 0 {
+            return self.received.read(buffer);
+        }
+        let (buffer, _) = buffer.split_at_mut(self.unread.min(buffer.len()));
+        match self.stream.read(buffer) {
+            Ok(0) if !buffer.is_empty() => Err(io::Error::other("the request is truncated")),
+            Ok(length) => {
+                self.unread -= length;
+                Ok(length)
+            }
+            Err(e) if is_timeout(&e) => Err(io::Error::other("the request timed out")),
+            Err(e) => Err(e),
+        }
+    }
+}
+
+/// Ends the response, and discards what the client is still sending.
+pub(crate) fn linger(stream: &mut dyn Connection) {
+    let deadline = Instant::now() + LINGER_TIMEOUT;
+    let mut discarded = Vec::new();
+    // The client may have disconnected.
+    let _ = stream.close_output();
+    while receive(stream, deadline, &mut discarded).is_ok() {
+        discarded.clear();
+    }
+}
+
+/// Reads a request, which must arrive before `deadline`, except for a streamed body. `limit` is
+/// called once the headers have arrived.
+pub(crate) fn read(
+    stream: &mut dyn Connection,
+    deadline: Instant,
+    limit: impl Fn(&Request) -> BodyLimit,
+) -> Result<Request, BadRequest> {
     let mut received = Vec::new();
     receive(stream, deadline, &mut received)?;
     loop {
@@ -115,7 +201,6 @@ pub(crate) fn read(stream: &mut dyn Connection, deadline: Instant) -> Result<Req
         let parsed = parsed.map_err(|e| format!("malformed HTTP request: {e}"))?;
         if let httparse::Status::Complete(length) = parsed {
             let body = received.get(length..).unwrap_or_default().to_vec();
-            let expected = length_of(head.headers)?;
             let (method, target) = (head.method.unwrap_or(""), head.path.unwrap_or(""));
             let header_value = |name| header(head.headers, name).unwrap_or_default().to_owned();
             let mut request = Request {
@@ -123,21 +208,25 @@ pub(crate) fn read(stream: &mut dyn Connection, deadline: Instant) -> Result<Req
                 authorization: header_value("authorization"),
                 ..Request::new(method, target, body)
             };
+            let limit = limit(&request);
+            let (BodyLimit::Buffered(max) | BodyLimit::Streamed(max)) = limit;
+            let expected = length_of(head.headers, max)?;
             if expects_continue(head.headers) && request.body.len() < expected {
                 // The next read detects a client that has disconnected.
                 let _ = stream.write_all(b"HTTP/1.1 100 Continue\r\n\r\n");
             }
-            while request.body.len() < expected {
+            while matches!(limit, BodyLimit::Buffered(_)) && request.body.len() < expected {
                 receive(stream, deadline, &mut request.body)?;
             }
             request.body.truncate(expected);
+            request.unread = expected - request.body.len();
             return Ok(request);
         }
         // Parse again only at a blank line, or a client could force one parse per byte.
         let mut may_end = false;
         while !may_end {
             if received.len() >= MAX_HEAD_BYTES {
-                return Err(format!("the request headers exceed {MAX_HEAD_BYTES} bytes"));
+                return Err(format!("the request headers exceed {MAX_HEAD_BYTES} bytes").into());
             }
             let seen = received.len().saturating_sub(2);
             receive(stream, deadline, &mut received)?;
@@ -187,18 +276,21 @@ fn expects_continue(headers: &[httparse::Header<'_>]) -> bool {
     header(headers, "expect").is_some_and(|what| what.eq_ignore_ascii_case("100-continue"))
 }
 
-/// The `Content-Length` of a request, checked against `MAX_BODY_BYTES`.
-fn length_of(headers: &[httparse::Header<'_>]) -> Result<usize, String> {
+/// The `Content-Length` of a request, checked against `max`.
+fn length_of(headers: &[httparse::Header<'_>], max: usize) -> Result<usize, BadRequest> {
     if header(headers, "transfer-encoding").is_some() {
-        return Err("chunked bodies are not supported: send Content-Length".to_owned());
+        return Err(String::from("chunked bodies are not supported: send Content-Length").into());
     }
     let Some(text) = header(headers, "content-length") else {
         return Ok(0);
     };
-    let length = text.trim().parse().ok();
-    length
-        .filter(|length| *length <= MAX_BODY_BYTES)
-        .ok_or_else(|| format!("the body is {text} bytes long: send at most {MAX_BODY_BYTES}"))
+    let status = match text.trim().parse::<u128>().map(usize::try_from) {
+        Ok(Ok(length)) if length <= max => return Ok(length),
+        Ok(_) => 413,
+        Err(_) => 400,
+    };
+    let sentence = format!("the body is {text} bytes long: send at most {max}");
+    Err(BadRequest { status, sentence })
 }
 
 /// Writes the status line and headers. `kind` is the content type, optionally followed by more
@@ -219,6 +311,7 @@ pub(crate) fn answer(
         405 => "Method Not Allowed\r\nAllow: GET",
         409 => "Conflict",
         410 => "Gone",
+        413 => "Content Too Large",
         _ => "Service Unavailable",
     };
     let length = length.map_or_else(String::new, |length| {
@@ -230,17 +323,57 @@ pub(crate) fn answer(
     to.write_all(head.as_bytes())
 }
 
-/// Sends a request.
-pub(crate) fn ask(to: &mut impl Write, method: &str, target: &str, body: &[u8]) -> io::Result<()> {
+/// Sends a request, and reports the number of body bytes sent so far.
+pub(crate) fn ask(
+    to: &mut impl Write,
+    (method, target): (&str, &str),
+    body: &[u8],
+    on_sent: &mut dyn FnMut(usize),
+) -> io::Result<()> {
     let length = body.len();
     let head = format!(
         "{method} {target} HTTP/1.1\r\nHost: gossip\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n"
     );
-    to.write_all(&[head.as_bytes(), body].concat())
+    let (first, rest) = body.split_at(length.min(MAX_BODY_BYTES));
+    to.write_all(&[head.as_bytes(), first].concat())?;
+    let mut sent = first.len();
+    for piece in rest.chunks(MAX_BODY_BYTES) {
+        to.write_all(piece)?;
+        sent += piece.len();
+        on_sent(sent);
+    }
+    Ok(())
 }
 
-/// Reads the response headers. Returns the status and the body bytes received so far.
-pub(crate) fn answered(from: &mut impl Read) -> io::Result<(u16, Vec<u8>)> {
+/// Reads the next chunk of a chunked body. The last one is empty, and a body that ends without it
+/// is an error.
+pub(crate) fn read_chunk(from: &mut impl BufRead) -> io::Result<Vec<u8>> {
+    /// The digits of a 64-bit size, and a line break.
+    const MAX_SIZE_LINE_BYTES: u64 = 18;
+    let mut line = Vec::new();
+    let mut size_line = from.by_ref().take(MAX_SIZE_LINE_BYTES);
+    size_line.read_until(b'\n', &mut line)?;
+    let Ok(httparse::Status::Complete((_, size))) = httparse::parse_chunk_size(&line) else {
+        return Err(ErrorKind::UnexpectedEof.into());
+    };
+    let mut chunk = Vec::new();
+    from.by_ref().take(size).read_to_end(&mut chunk)?;
+    // This fails if the chunk was cut short.
+    from.read_exact(&mut [0; 2])?;
+    Ok(chunk)
+}
+
+/// The beginning of a response.
+pub(crate) struct ResponseHead {
+    pub(crate) status: u16,
+    /// The `Content-Length`.
+    pub(crate) length: Option<usize>,
+    /// The body bytes received so far.
+    pub(crate) body: Vec<u8>,
+}
+
+/// Reads the response headers.
+pub(crate) fn answered(from: &mut impl Read) -> io::Result<ResponseHead> {
     let mut received = Vec::new();
     let mut buffer = [0; 4096];
     loop {
@@ -250,7 +383,12 @@ pub(crate) fn answered(from: &mut impl Read) -> io::Result<(u16, Vec<u8>)> {
         let parsed = parsed.map_err(|e| io::Error::new(ErrorKind::InvalidData, e))?;
         if let httparse::Status::Complete(length) = parsed {
             let body = received.get(length..).unwrap_or_default().to_vec();
-            return Ok((head.code.unwrap_or(0), body));
+            let length = header(head.headers, "content-length");
+            return Ok(ResponseHead {
+                status: head.code.unwrap_or(0),
+                length: length.and_then(|text| text.parse().ok()),
+                body,
+            });
         }
         match from.read(&mut buffer) {
             // Signals are handled elsewhere.
@@ -275,8 +413,24 @@ mod tests {
     fn read_of(bytes: &[u8]) -> Result<Request, String> {
         let (mut from, mut to) = UnixStream::pair().unwrap();
         to.write_all(bytes).unwrap();
-        to.shutdown(std::net::Shutdown::Write).unwrap();
+        to.shutdown(Shutdown::Write).unwrap();
         read(&mut from, Instant::now() + HTTP_TIMEOUT)
+    }
+
+    fn read(from: &mut UnixStream, deadline: Instant) -> Result<Request, String> {
+        let request = super::read(from, deadline, |_| BodyLimit::Buffered(MAX_BODY_BYTES));
+        request.map_err(|bad| bad.sentence)
+    }
+
+    #[test]
+    fn every_truncation_of_a_chunked_body_is_an_error() {
+        let body = b"3\r\nabc\r\n0\r\n\r\n";
+        for end in 0..=body.len() {
+            let mut input = &body[..end];
+            let chunks: io::Result<Vec<_>> = (0..2).map(|_| read_chunk(&mut input)).collect();
+            let expected = (end == body.len()).then(|| vec![b"abc".to_vec(), Vec::new()]);
+            assert_eq!(chunks.ok(), expected, "{end}");
+        }
     }
 
     #[test]

@@ -2,14 +2,16 @@
 //!
 //! [`socket`] locates the control socket, and [`tcp`] authorises TCP clients. [`server`] accepts
 //! connections, and [`http`] parses requests. [`router`] maps a request to a response without any
-//! I/O, using [`views`], [`metrics`] and [`health`]. [`page`] serves the status page. All of
+//! I/O, using [`views`], [`map`], [`metrics`] and [`health`]. [`page`] serves the status page. All of
 //! them access the node through its [`Handle`], so the node never waits for a client.
 
 mod doctor;
 mod expel;
 pub(crate) mod health;
 pub(crate) mod http;
+mod import;
 mod keys;
+mod map;
 mod metrics;
 mod page;
 mod reach;
@@ -22,7 +24,7 @@ mod views;
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use gossip_mio::{Config, Handle};
@@ -46,6 +48,8 @@ pub(crate) struct Control {
     queries: AtomicU64,
     /// Held while an expensive response is computed, so that only one is computed at a time.
     turn: Mutex<()>,
+    /// Held during an import.
+    importing: Mutex<()>,
     /// The address of the TCP listener.
     http: Option<SocketAddr>,
     /// Reloads the configuration file.
@@ -75,6 +79,7 @@ impl Control {
             started: Instant::now(),
             queries: AtomicU64::new(0),
             turn: Mutex::new(()),
+            importing: Mutex::new(()),
             http: None,
             reload: None,
             forgets: AtomicBool::new(false),
@@ -84,6 +89,10 @@ impl Control {
     /// Whether the agent removes its store after leaving.
     pub(crate) fn forgets(&self) -> bool {
         self.forgets.load(Ordering::Relaxed)
+    }
+
+    fn take_turn(&self) -> MutexGuard<'_, ()> {
+        self.turn.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn reloading(self, reload: Arc<Reload>) -> Self {

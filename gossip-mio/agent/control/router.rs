@@ -8,22 +8,53 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use gossip_mio::NotStored;
-use gossip_mio::gossip_core::{Command, CommandError, Key, Name, Node, NodeId, QueryId};
+use gossip_mio::gossip_core::{
+    self, Command, CommandError, Key, MAX_MAP_VALUE, Name, Node, NodeId, Policy, QueryId,
+};
 use serde_json::{Map, Value, json};
 
-use super::http::Request;
+use super::http::{BodyLimit, MAX_BODY_BYTES, Request};
 use super::{Control, metrics};
+use crate::base::parse;
+use crate::base::records::MAX_IMPORT_BYTES;
 use crate::output::json::{joined, timed};
 use crate::output::map;
 use crate::services::diagnosis::Outcome;
 use crate::services::journal::EventFilter;
 
 /// The commands that are passed to the node as they are.
-pub(super) const ACCEPTED_COMMANDS: [&str; 6] =
-    ["set", "unset", "set_many", "put", "resolve", "broadcast"];
+pub(super) const ACCEPTED_COMMANDS: [&str; 8] = [
+    "set",
+    "unset",
+    "set_many",
+    "put",
+    "resolve",
+    "add",
+    "batch",
+    "broadcast",
+];
 
 /// How long a response waits for the change to reach the disk.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long a response waits for an import or a prefix deletion to reach the disk.
+pub(super) const BULK_FLUSH_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The body limits for one value and for a batch. JSON escapes can make a value six times as long.
+const MAX_PUT_BODY_BYTES: usize = 8 << 20;
+const MAX_BATCH_BODY_BYTES: usize = 32 << 20;
+
+/// The body limit of a request on the control socket.
+pub(super) fn body_limit(request: &Request) -> BodyLimit {
+    let route = request.path.get(1).filter(|_| request.method == "POST");
+    BodyLimit::Buffered(match route.map(String::as_str) {
+        Some("import") => return BodyLimit::Streamed(MAX_IMPORT_BYTES),
+        Some("put" | "resolve") => MAX_PUT_BODY_BYTES,
+        Some("batch") => MAX_BATCH_BODY_BYTES,
+        Some("raw") => MAX_MAP_VALUE,
+        _ => MAX_BODY_BYTES,
+    })
+}
 
 /// The response to a request.
 #[derive(Debug)]
@@ -33,6 +64,12 @@ pub(crate) enum Answer {
     Unmet(Value),
     /// Metrics in the Prometheus text format.
     Metrics(String),
+    /// The exact bytes of a map value.
+    Raw(gossip_core::Value),
+    /// The map keys with this prefix, as JSON Lines.
+    Export(String),
+    /// An import, whose body has not been read yet.
+    Import,
     /// An event stream.
     Events(EventFilter),
     /// The HTML status page.
@@ -54,6 +91,16 @@ impl Refusal {
         Self { status, sentence }
     }
 
+    /// Names the line of an import that caused the error.
+    pub(super) fn at_line(self, line: usize) -> Self {
+        Self::new(self.status, format!("line {line}, {}", self.sentence))
+    }
+
+    /// Says what had happened before the error.
+    pub(super) fn after(self, context: &str) -> Self {
+        Self::new(self.status, format!("{context}; {}", self.sentence))
+    }
+
     pub(crate) fn value(&self) -> Value {
         let (error, remedy) = match self.sentence.split_once(": ") {
             Some((error, remedy)) => (error, Some(remedy)),
@@ -72,8 +119,12 @@ impl From<Refusal> for Answer {
 impl From<CommandError> for Refusal {
     fn from(error: CommandError) -> Self {
         let status = match error {
-            CommandError::Left | CommandError::Stopped => 503,
+            CommandError::Left | CommandError::Stopped | CommandError::ClusterUnknown { .. } => 503,
+            CommandError::KeyTooLong { .. }
+            | CommandError::NameTooLong { .. }
+            | CommandError::PayloadTooLarge { .. } => 400,
             CommandError::UnknownMember(_) => 404,
+            CommandError::ValueTooLarge { .. } | CommandError::BatchTooLarge { .. } => 413,
             _ => 409,
         };
         // The library's messages for these errors refer to its API, so use CLI terms.
@@ -114,6 +165,13 @@ impl Control {
             ("GET", ["v1", "map"]) => self.map(request),
             // A key may contain slashes.
             ("GET", ["v1", "map", key @ ..]) => self.values(&key_of(&key.join("/"))?)?,
+            ("GET", ["v1", "raw", key @ ..]) => {
+                return self.raw_value(&key_of(&key.join("/"))?).map(Answer::Raw);
+            }
+            ("GET", ["v1", "export"]) => {
+                let prefix = request.parameter("prefix").unwrap_or_default();
+                return Ok(Answer::Export(prefix.to_owned()));
+            }
             ("GET", ["v1", "agreement", key @ ..]) => self.agreement(&key_of(&key.join("/"))?),
             ("GET", ["v1", "config"]) => self.settings()?,
             ("GET", ["v1", "metrics"]) => metrics::list(&self.metrics()),
@@ -139,6 +197,9 @@ impl Control {
                 Command::Delete { key } => self.delete(key)?,
                 _ => return Err(wrong("the body does not match the route")),
             },
+            ("POST", ["v1", "raw", key @ ..]) => self.put_raw(key_of(&key.join("/"))?, request)?,
+            ("POST", ["v1", "delete_prefix"]) => self.delete_prefix(request)?,
+            ("POST", ["v1", "import"]) => return Ok(Answer::Import),
             ("POST", ["v1", "leave"]) => self.leave(request)?,
             ("POST", ["v1", name]) if ACCEPTED_COMMANDS.contains(name) => {
                 self.handle.command(command(name, &request.body)?)?;
@@ -162,7 +223,11 @@ impl Control {
 
     /// Waits until earlier commands are durable, if the agent has a store.
     fn flush(&self) -> Result<(), Refusal> {
-        match self.handle.flush(FLUSH_TIMEOUT) {
+        self.flush_within(FLUSH_TIMEOUT)
+    }
+
+    pub(super) fn flush_within(&self, timeout: Duration) -> Result<(), Refusal> {
+        match self.handle.flush(timeout) {
             Ok(()) | Err(NotStored::NoStore) => Ok(()),
             Err(late) => Err(Refusal::new(
                 503,
@@ -180,6 +245,46 @@ impl Control {
         }
         self.flush()?;
         Ok(timed(json!({})))
+    }
+
+    /// Writes the request's body as the value of a map key.
+    fn put_raw(&self, key: Key, request: &Request) -> Result<Value, Refusal> {
+        // A misspelled TTL would otherwise make the value permanent.
+        let mut names = request.parameters.iter().map(|(name, _)| name.as_str());
+        if let Some(name) = names.find(|name| !["ttl", "policy"].contains(name)) {
+            return Err(wrong(format!(
+                "unknown parameter {name}: use ttl or policy"
+            )));
+        }
+        let lifetime = request.parameter("ttl").map(parse::duration).transpose();
+        let policy = request.parameter("policy");
+        let policy = policy.map(|name| serde_json::from_value::<Policy>(name.into()));
+        let unknown = |_| wrong("unknown policy: use last_write_wins, keep_siblings or merge");
+        self.handle.command(Command::Put {
+            key,
+            value: gossip_core::Value::new(request.body.as_slice()).map_err(wrong)?,
+            policy: policy.transpose().map_err(unknown)?.unwrap_or_default(),
+            lifetime: lifetime.map_err(|e| wrong(format!("ttl: {e}")))?,
+        })?;
+        self.flush()?;
+        Ok(timed(json!({})))
+    }
+
+    fn delete_prefix(&self, request: &Request) -> Result<Value, Refusal> {
+        let form = object(&request.body)?;
+        let prefix = form.get("prefix").and_then(Value::as_str);
+        let prefix =
+            prefix.ok_or_else(|| wrong(r#"prefix is missing: send {"prefix":"jobs/"}"#))?;
+        if prefix.is_empty() && form.get("all") != Some(&Value::Bool(true)) {
+            let sentence = r#"an empty prefix would delete every key: confirm with "all":true"#;
+            return Err(wrong(sentence));
+        }
+        let deleted = self.handle.delete_prefix(prefix);
+        let partly = |error| Refusal::from(error).after("some keys may have been deleted");
+        let deleted = deleted.map_err(partly)?;
+        self.flush_within(BULK_FLUSH_TIMEOUT)?;
+        let synced = self.handle.read(map::is_synced);
+        Ok(timed(json!({ "deleted": deleted, "map_synced": synced })))
     }
 
     /// Makes the agent leave. With `forget`, it also removes its store.
@@ -218,7 +323,7 @@ impl Control {
     }
 
     fn events(&self, request: &Request) -> Result<EventFilter, Refusal> {
-        let since = request.parameter("since").map(crate::base::parse::duration);
+        let since = request.parameter("since").map(parse::duration);
         let since = since
             .transpose()
             .map_err(|e| wrong(format!("since: {e}")))?;
@@ -342,8 +447,12 @@ fn command(name: &str, body: &[u8]) -> Result<Command, Refusal> {
 fn read(name: &str, mut form: Map<String, Value>) -> Result<Command, Refusal> {
     form.insert("command".to_owned(), name.into());
     serde_json::from_value(Value::Object(form)).map_err(|e| {
+        let problem = e.to_string();
+        if problem.starts_with("the value is ") {
+            return Refusal::new(413, problem);
+        }
         // The first colon separates the error from the remedy.
-        let problem = e.to_string().replace(": ", ", ");
+        let problem = problem.replace(": ", ", ");
         wrong(format!(
             "{problem}: gossip agent --help lists the fields of each route"
         ))

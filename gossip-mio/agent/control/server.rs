@@ -1,15 +1,16 @@
 //! The HTTP server, with one thread per connection.
 
+use std::io::BufReader;
 use std::net::TcpListener;
 use std::os::unix::net::UnixListener;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use serde_json::{Value, json};
 
-use super::http::{self, Connection, HTTP_TIMEOUT, Request};
-use super::router::{Answer, Refusal};
+use super::http::{self, Body, BodyLimit, Connection, HTTP_TIMEOUT, MAX_BODY_BYTES, Request};
+use super::router::{Answer, Refusal, body_limit};
 use super::{Control, page, tcp};
 use crate::output::json::timed;
 use crate::output::printable::escaped;
@@ -19,7 +20,8 @@ use crate::settings::http::Guard;
 /// The connection limit. It is per listener, so TCP clients cannot exhaust the control socket.
 const MAX_CONNECTIONS: usize = 32;
 
-/// The limit on event streams, which can last forever. It leaves slots for probes and commands.
+/// The limit on event streams and exports, which can last forever. It leaves slots for probes and
+/// commands.
 const MAX_EVENT_STREAMS: usize = 24;
 
 /// How many connections beyond `MAX_CONNECTIONS` may have their request read before they are
@@ -41,6 +43,14 @@ const IDLE_SLOT_REFERENCES: usize = 2;
 /// How long shutdown waits for clients to receive their remaining output.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// Values are written by any member, so a browser must not render them or run them as scripts.
+const RAW_VALUE_HEADERS: &str = "application/octet-stream\r\n\
+    X-Content-Type-Options: nosniff\r\n\
+    Content-Disposition: attachment\r\n\
+    Content-Security-Policy: default-src 'none'; sandbox\r\n\
+    Cross-Origin-Resource-Policy: same-origin\r\n\
+    Cache-Control: no-store";
+
 /// A listening socket.
 #[derive(Debug)]
 pub(crate) enum Listener {
@@ -60,6 +70,13 @@ impl Listener {
                 Box::new(stream)
             }
         })
+    }
+
+    fn body_limit(&self, request: &Request) -> BodyLimit {
+        match self {
+            Self::Socket(_) => body_limit(request),
+            Self::Http(..) => BodyLimit::Buffered(MAX_BODY_BYTES),
+        }
     }
 
     fn admit(&self, request: &Request) -> Result<(), Refusal> {
@@ -85,16 +102,22 @@ impl ListenerSlots {
     /// Reserves an event stream slot until the result is dropped. A query's stream is finite, so it
     /// needs none.
     fn follow(&self, wanted: &EventFilter) -> Result<Option<Arc<()>>, Refusal> {
-        if wanted.query.is_some() {
-            return Ok(None);
-        }
+        wanted
+            .query
+            .is_none()
+            .then(|| self.stream_slot())
+            .transpose()
+    }
+
+    /// Reserves a slot for a response that a slow client can hold open indefinitely.
+    fn stream_slot(&self) -> Result<Arc<()>, Refusal> {
         let slot = Arc::clone(&self.followers);
         // `self` holds one reference.
         if Arc::strong_count(&slot) > MAX_EVENT_STREAMS + 1 {
-            let sentence = "too many event streams: close one, or retry later";
+            let sentence = "too many event streams and exports: close one, or retry later";
             return Err(Refusal::new(503, sentence));
         }
-        Ok(Some(slot))
+        Ok(slot)
     }
 }
 
@@ -193,16 +216,30 @@ impl Control {
         stream: &mut dyn Connection,
         is_refused: bool,
     ) -> io::Result<()> {
-        let request = http::read(stream, Instant::now() + HTTP_TIMEOUT);
+        let limit = |request: &Request| listener_slots.listener.body_limit(request);
+        let request = http::read(stream, Instant::now() + HTTP_TIMEOUT, limit);
+        let is_oversized = request.as_ref().is_err_and(|bad| bad.status == 413);
         let is_nonsense = request.is_err() && matches!(listener_slots.listener, Listener::Http(..));
-        let request = request.map_err(|refusal| Refusal::new(400, refusal));
+        let request = request.map_err(|bad| Refusal::new(bad.status, bad.sentence));
         let request = match is_refused {
             true => request.and(Err(busy())),
             false => request,
         };
         let admitted = request.and_then(|one| listener_slots.listener.admit(&one).map(|()| one));
         let turn = admitted.as_ref().ok().and_then(|one| self.turn(one));
-        let text = match admitted.map_or_else(Answer::Refused, |request| self.answer(&request)) {
+        let (answer, request) = match admitted {
+            Ok(request) => (self.answer(&request), request),
+            Err(refusal) => (refusal.into(), Request::default()),
+        };
+        let text = match answer {
+            Answer::Import => return self.serve_import(stream, &request),
+            Answer::Export(prefix) => match listener_slots.stream_slot() {
+                Ok(_slot) => {
+                    drop(turn);
+                    return self.export(stream, &prefix);
+                }
+                Err(refusal) => EncodedResponse::of(refusal.into()),
+            },
             Answer::Events(wanted) => match listener_slots.follow(&wanted) {
                 Ok(_slot) => {
                     drop(turn);
@@ -216,6 +253,9 @@ impl Control {
         // Do not hold the lock while writing to a slow client.
         drop(turn);
         let written = text.write(stream);
+        if is_oversized {
+            http::linger(stream);
+        }
         if is_nonsense {
             thread::sleep(MALFORMED_REQUEST_DELAY);
         }
@@ -227,7 +267,36 @@ impl Control {
     /// neither takes the lock.
     fn turn(&self, request: &Request) -> Option<MutexGuard<'_, ()>> {
         let is_long = request.method == "GET" && request.path.first().is_some_and(|at| at == "v1");
-        is_long.then(|| self.turn.lock().unwrap_or_else(PoisonError::into_inner))
+        is_long.then(|| self.take_turn())
+    }
+
+    /// Reads, checks and writes an import. With the parameter `progress`, the response to a valid
+    /// import is a stream of progress lines that ends with the result.
+    fn serve_import(&self, stream: &mut dyn Connection, request: &Request) -> io::Result<()> {
+        let mut body = BufReader::new(Body::of(request, stream)?);
+        let plan = match self.plan_import(&mut body) {
+            Ok(plan) => plan,
+            Err(refusal) => {
+                // The client reads the response only after it has sent everything.
+                let _ = io::copy(&mut body, &mut io::sink());
+                let refusal = refusal.after("nothing was imported");
+                return EncodedResponse::of(refusal.into()).write(stream);
+            }
+        };
+        if request.parameter("progress").is_none() {
+            let result = self.import(plan, |_| {});
+            let answer = result.map_or_else(Answer::Refused, Answer::Value);
+            return EncodedResponse::of(answer).write(stream);
+        }
+        // The import goes on if the client has left or has stopped reading.
+        let mut written = http::answer(stream, 200, "application/x-ndjson", None);
+        let result = self.import(plan, |progress| {
+            if written.is_ok() {
+                written = line(stream, &progress);
+            }
+        });
+        written?;
+        line(stream, &result.unwrap_or_else(|refusal| refusal.value()))
     }
 
     /// Streams events until the client disconnects or the stream ends.
@@ -294,7 +363,7 @@ fn is_disconnected(stream: &mut dyn Connection) -> bool {
 struct EncodedResponse {
     status: u16,
     kind: &'static str,
-    body: String,
+    body: Vec<u8>,
 }
 
 impl EncodedResponse {
@@ -302,7 +371,7 @@ impl EncodedResponse {
         let json = |status, value: &Value| Self {
             status,
             kind: "application/json",
-            body: escaped(&value.to_string()) + "\n",
+            body: (escaped(&value.to_string()) + "\n").into_bytes(),
         };
         match answer {
             Answer::Value(value) => json(200, &value),
@@ -311,15 +380,22 @@ impl EncodedResponse {
             Answer::Metrics(body) => Self {
                 status: 200,
                 kind: "text/plain; version=0.0.4; charset=utf-8",
-                body,
+                body: body.into_bytes(),
+            },
+            Answer::Raw(value) => Self {
+                status: 200,
+                kind: RAW_VALUE_HEADERS,
+                body: value.into_bytes(),
             },
             // Unreachable in practice: the caller writes these itself.
-            Answer::Events(_) | Answer::Page => json(200, &Value::Null),
+            Answer::Events(_) | Answer::Page | Answer::Export(_) | Answer::Import => {
+                json(200, &Value::Null)
+            }
         }
     }
 
     fn write(&self, to: &mut dyn Connection) -> io::Result<()> {
         http::answer(to, self.status, self.kind, Some(self.body.len()))?;
-        to.write_all(self.body.as_bytes())
+        to.write_all(&self.body)
     }
 }

@@ -3,14 +3,10 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use gossip_mio::gossip_core::map::Reading;
-use gossip_mio::gossip_core::{
-    self, Key, MemberSnapshot, Name, Node, NodeId, Shown, Stamp, Status,
-};
+use gossip_mio::gossip_core::{Capability, Key, MemberSnapshot, Name, Node, NodeId, Shown, Status};
 use serde_json::{Map, Value, json};
 
 use super::Control;
-use super::http::Request;
 use super::router::{Refusal, id_of};
 use crate::output::json::{joined, timed};
 use crate::output::map;
@@ -20,9 +16,6 @@ use crate::storage::roster::{Entry, Roster};
 
 /// The number of members copied per acquisition of the node's lock.
 const SNAPSHOT_PAGE_MEMBERS: usize = 256;
-
-/// The maximum number of map keys in a response.
-const MAX_RESPONSE_KEYS: usize = 1000;
 
 /// The maximum number of down or suspect members listed in the status.
 const MAX_STATUS_MEMBERS: usize = 100;
@@ -96,6 +89,7 @@ impl Control {
                 "map_bytes": metrics.map_bytes,
                 "seeds": node.seeds(),
                 "clock_ahead_ms": metrics.clock_ahead_ms,
+                "outdated": outdated(node),
             });
             (own, Census::of(node))
         });
@@ -212,37 +206,6 @@ impl Control {
         Ok(joined(form, more))
     }
 
-    /// A page of the shared map.
-    pub(super) fn map(&self, request: &Request) -> Value {
-        let prefix = request.parameter("prefix").unwrap_or_default();
-        let after = request.parameter("after").unwrap_or_default();
-        let written = gossip_core::adapter::read_page(
-            |view| self.handle.read(view),
-            (prefix, after),
-            MAX_RESPONSE_KEYS,
-            |node, key, reading| Some(MapValueCopy::of(node, key, reading)),
-        );
-        written.into_iter().map(MapValueCopy::form).collect()
-    }
-
-    /// All concurrently written values of a map key, newest first.
-    pub(super) fn values(&self, key: &Key) -> Result<Value, Refusal> {
-        let written: Vec<_> = self.handle.read(|node| {
-            let readings = map::visible_values(node, key);
-            if readings.is_empty() {
-                let status = if node.is_deleted(key) { 410 } else { 404 };
-                let nothing = map::nothing_under(node, key);
-                let sentence = format!("{nothing}: list the keys with gossip ls");
-                return Err(Refusal::new(status, sentence));
-            }
-            let written = readings
-                .iter()
-                .map(|one| MapValueCopy::of(node, key.as_str(), one));
-            Ok(written.collect())
-        })?;
-        Ok(written.into_iter().map(MapValueCopy::form).collect())
-    }
-
     /// The live members, grouped by their value of an attribute.
     pub(super) fn agreement(&self, key: &Key) -> Value {
         let (agreement, names) = self.handle.read(|node| {
@@ -291,7 +254,9 @@ impl Control {
             _ => member.up_since.map(|time| time.as_millis()),
         };
         let since = self.changed(member.id).or(up_since);
-        timed(joined(json!(member), json!({ "since_ms": since })))
+        let lacks = self.handle.read(|node| lacked_by(node, member.id));
+        let more = json!({ "since_ms": since, "lacks": lacks });
+        timed(joined(json!(member), more))
     }
 
     /// When a member's status last changed, in Unix milliseconds.
@@ -301,38 +266,21 @@ impl Control {
     }
 }
 
-/// A copy of a map value and its writer, so that the JSON can be built outside the node's lock.
-struct MapValueCopy {
-    key: String,
-    value: gossip_core::Value,
-    stamp: Stamp,
-    writer: NodeId,
-    name: Option<Name>,
+/// The capabilities that a member would need an upgrade for.
+fn lacked_by(node: &Node, id: NodeId) -> Vec<Capability> {
+    let member = node.member(id).filter(|one| one.status() != Status::Left);
+    let lacks = |capability: &Capability| member.is_some_and(|one| one.lacks(*capability));
+    Capability::ALL.iter().copied().filter(lacks).collect()
 }
 
-impl MapValueCopy {
-    fn of(node: &Node, key: &str, reading: &Reading<'_>) -> Self {
-        let writer = reading.writer.id;
-        Self {
-            key: key.to_owned(),
-            value: reading.to_value(),
-            stamp: reading.stamp,
-            writer,
-            name: node.member(writer).map(|member| member.name()),
-        }
-    }
-
-    fn form(self) -> Value {
-        timed(json!({
-            "key": self.key,
-            "value": self.value,
-            "counter": self.value.as_counter().is_some(),
-            "stamp": self.stamp,
-            "written_ms": self.stamp.time(),
-            "writer": self.writer,
-            "name": self.name,
-        }))
-    }
+/// Up to `MAX_STATUS_MEMBERS` members that lack a capability.
+pub(super) fn outdated(node: &Node) -> Vec<Value> {
+    let members = node.members().filter_map(|member| {
+        let lacks = lacked_by(node, member.id());
+        (!lacks.is_empty())
+            .then(|| json!({ "id": member.id(), "name": member.name(), "lacks": lacks }))
+    });
+    members.take(MAX_STATUS_MEMBERS).collect()
 }
 
 /// A member's id, and its name if known.

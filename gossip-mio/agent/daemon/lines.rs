@@ -99,7 +99,7 @@ impl LineCommand {
             Self::Get(key) => key,
         };
         let mut report = report.lock().unwrap_or_else(PoisonError::into_inner);
-        for line in handle.read(|node| Line::values(node, &key)) {
+        for line in Line::values(handle, &key) {
             report.line(agent, &line);
         }
         Ok(())
@@ -110,7 +110,7 @@ fn pair(text: &str, usage: &str) -> Result<(Key, Value), LineError> {
     if !text.contains('=') {
         return Err(format!("missing '=': use {usage}").into());
     }
-    parse::attribute(text)
+    parse::pair(text)
 }
 
 fn named(text: &str, usage: &str) -> Result<Key, LineError> {
@@ -120,7 +120,7 @@ fn named(text: &str, usage: &str) -> Result<Key, LineError> {
     Ok(Key::new(text)?)
 }
 
-/// The maximum line length in bytes, which exceeds the largest key plus the largest value.
+/// The maximum line length in bytes. Larger values need `gossip put --file`.
 const MAX_LINE_BYTES: usize = 128 * 1024;
 
 /// Reads a line without its terminator, or returns `None` at the end of the input. A line that

@@ -1,5 +1,6 @@
 //! Text for shared map events and reads.
 
+use gossip_mio::Handle;
 use gossip_mio::gossip_core::map::{Reading, Version};
 use gossip_mio::gossip_core::{Key, Node, NodeId, Readiness, Value};
 use serde_json::json;
@@ -85,28 +86,38 @@ pub(crate) fn visible_values<'a>(node: &'a Node, key: &Key) -> Vec<Reading<'a>> 
 
 impl Line {
     /// The output of `get`: one line for each concurrently written value, with its writer.
-    pub(crate) fn values(node: &Node, key: &Key) -> Vec<Self> {
-        let readings = visible_values(node, key);
+    pub(crate) fn values(handle: &Handle, key: &Key) -> Vec<Self> {
         let line = || Self::new("value", "value", Tone::Plain);
-        if readings.is_empty() {
-            let line = line().with("key", key.as_str()).with("value", json!(null));
-            let line = line.with("siblings", 0);
-            let line = line.with("deleted", node.is_deleted(key));
-            return vec![line.with_details(nothing_under(node, key))];
-        }
-        let siblings = readings.len();
-        let line = |reading: &Reading<'_>| {
-            let writer = reading.writer.id;
-            let value = reading.to_value();
-            line()
-                .about(writer, name_of(node, writer))
-                .with("key", key.as_str())
+        // Formatting a large value takes too long to do it under the node's lock.
+        let copies = handle.read(|node| {
+            let copy = |reading: &Reading<'_>| {
+                let writer = reading.writer.id;
+                let line = line().about(writer, name_of(node, writer));
+                (line, reading.to_value(), reading.stamp)
+            };
+            let copies: Vec<_> = visible_values(node, key).iter().map(copy).collect();
+            match copies.is_empty() {
+                true => Err((node.is_deleted(key), nothing_under(node, key))),
+                false => Ok(copies),
+            }
+        });
+        let copies = match copies {
+            Ok(copies) => copies,
+            Err((is_deleted, details)) => {
+                let line = line().with("key", key.as_str()).with("value", json!(null));
+                let line = line.with("siblings", 0).with("deleted", is_deleted);
+                return vec![line.with_details(details)];
+            }
+        };
+        let siblings = copies.len();
+        let lines = copies.into_iter().map(|(line, value, stamp)| {
+            line.with("key", key.as_str())
                 .with("value", json!(value))
-                .with("stamp", reading.stamp.to_string())
+                .with("stamp", stamp.to_string())
                 .with("siblings", siblings)
                 .with_details(format!("{key} = {}", readable(&value)))
-        };
-        readings.iter().map(line).collect()
+        });
+        lines.collect()
     }
 }
 

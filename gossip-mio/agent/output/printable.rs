@@ -4,14 +4,30 @@
 //! parsed: Unicode line separators and bidirectional controls. They could forge extra lines or make
 //! one name look like another.
 
-use gossip_mio::gossip_core::Value;
+use gossip_mio::gossip_core::{MAX_VALUE, Value};
 
-/// A value as text if it is printable UTF-8, and with its bytes escaped otherwise.
+/// The number of bytes that are shown of a large value.
+const PREVIEW_BYTES: usize = 48;
+
+/// A value as text if it is printable UTF-8, and with its bytes escaped otherwise. Of a value over
+/// `MAX_VALUE` bytes, only the beginning and the size are shown.
 pub(crate) fn readable(value: &Value) -> String {
-    let misleads = |c: char| c.is_control() || is_invisible(c);
-    match std::str::from_utf8(value.as_bytes()) {
-        Ok(text) if !text.contains(misleads) => text.to_owned(),
-        _ => value.as_bytes().escape_ascii().to_string(),
+    let text = |bytes: &[u8]| match std::str::from_utf8(bytes) {
+        Ok(text) if !text.contains(|c: char| c.is_control() || is_invisible(c)) => text.to_owned(),
+        _ => bytes.escape_ascii().to_string(),
+    };
+    match value.len() {
+        ..=MAX_VALUE => text(value.as_bytes()),
+        size => format!("{}… ({size} bytes)", text(preview(value.as_bytes()))),
+    }
+}
+
+/// The beginning of a large value. It does not end inside a character.
+pub(crate) fn preview(bytes: &[u8]) -> &[u8] {
+    let start = bytes.get(..PREVIEW_BYTES).unwrap_or(bytes);
+    match std::str::from_utf8(start) {
+        Err(e) if e.error_len().is_none() => start.get(..e.valid_up_to()).unwrap_or(start),
+        _ => start,
     }
 }
 
@@ -56,6 +72,16 @@ pub(crate) fn escaped(line: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_large_value_is_shortened_between_characters() {
+        let value = Value::new(format!("a{}", "é".repeat(1000))).unwrap();
+        assert_eq!(
+            readable(&value),
+            format!("a{}… (2001 bytes)", "é".repeat(23))
+        );
+        assert_eq!(readable(&Value::new([b'x'; 1024]).unwrap()).len(), 1024);
+    }
 
     #[test]
     fn invisible_characters_are_escaped_as_valid_json() {

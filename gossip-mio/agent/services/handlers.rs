@@ -28,6 +28,9 @@ const MAX_RUNNING_HANDLERS: usize = 4;
 /// The maximum number of queued jobs.
 const MAX_QUEUED_HANDLERS: usize = 256;
 
+/// The total size of the events of queued jobs, beyond which no more are queued.
+const MAX_QUEUED_BYTES: usize = 64 << 20;
+
 /// The time after which a program is killed.
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -118,17 +121,23 @@ fn feed(child: &mut Child, event: &Value) {
     let _ = thread::Builder::new().name("event".to_owned()).spawn(write);
 }
 
-/// The event's fields as environment variables: `GOSSIP_EVENT`, `GOSSIP_NAME` and so on.
+/// The event's fields as environment variables: `GOSSIP_EVENT`, `GOSSIP_NAME` and so on. Those
+/// that are too long are left out, and named in `GOSSIP_OMITTED`.
 fn variables(event: &Value) -> Vec<(String, String)> {
     let fields = event.as_object().into_iter().flatten();
-    let named = fields.map(|(field, value)| {
+    let (mut variables, mut omitted) = (Vec::new(), Vec::new());
+    for (field, value) in fields {
         // Values come from other nodes, and a variable cannot contain a NUL byte.
         let value = text(value).replace('\0', "");
-        (format!("GOSSIP_{}", field.to_uppercase()), value)
-    });
-    named
-        .filter(|(_, value)| value.len() <= MAX_VARIABLE_BYTES)
-        .collect()
+        match value.len() <= MAX_VARIABLE_BYTES {
+            true => variables.push((format!("GOSSIP_{}", field.to_uppercase()), value)),
+            false => omitted.push(field.as_str()),
+        }
+    }
+    if !omitted.is_empty() {
+        variables.push(("GOSSIP_OMITTED".to_owned(), omitted.join(",")));
+    }
+    variables
 }
 
 /// A field as text.
@@ -160,6 +169,8 @@ pub(crate) struct Counts {
 #[derive(Debug, Default)]
 struct Work {
     waiting: VecDeque<(Arc<Handler>, Arc<Entry>)>,
+    /// The total size of the events in `waiting`.
+    bytes: usize,
     /// The number of worker threads.
     threads: usize,
     /// The number of jobs dropped because the queue was full, since the last warning.
@@ -211,11 +222,12 @@ impl Handlers {
         drop(all);
         for handler in wanting {
             let mut work = self.work();
-            if work.waiting.len() >= MAX_QUEUED_HANDLERS {
+            if work.waiting.len() >= MAX_QUEUED_HANDLERS || work.bytes >= MAX_QUEUED_BYTES {
                 work.skipped += 1;
                 self.counts.skipped.fetch_add(1, Ordering::Relaxed);
                 continue;
             }
+            work.bytes += entry.bytes;
             work.waiting.push_back((handler, Arc::clone(entry)));
             if work.threads < MAX_RUNNING_HANDLERS {
                 let handlers = Arc::clone(self);
@@ -234,13 +246,14 @@ impl Handlers {
             let mut work = self.work();
             let skipped = mem::take(&mut work.skipped);
             let next = work.waiting.pop_front();
-            if next.is_none() {
-                work.threads -= 1;
+            match &next {
+                Some((_, entry)) => work.bytes -= entry.bytes,
+                None => work.threads -= 1,
             }
             drop(work);
             if skipped > 0 {
                 let sentence = format!(
-                    "{skipped} events were not passed to their handlers because {MAX_QUEUED_HANDLERS} were already queued"
+                    "{skipped} events were not passed to their handlers because {MAX_QUEUED_HANDLERS} events or 64 MiB were already queued"
                 );
                 print_diagnostic("warning", &sentence);
             }
@@ -312,7 +325,11 @@ mod tests {
     fn untrusted_fields_cannot_prevent_a_spawn() {
         let long = "x".repeat(MAX_VARIABLE_BYTES + 1);
         let event = json!({ "event": "broadcast", "payload": "a\0b", "topic": long });
-        let expected = [("GOSSIP_EVENT", "broadcast"), ("GOSSIP_PAYLOAD", "ab")];
+        let expected = [
+            ("GOSSIP_EVENT", "broadcast"),
+            ("GOSSIP_PAYLOAD", "ab"),
+            ("GOSSIP_OMITTED", "topic"),
+        ];
         let expected = expected.map(|(name, value)| (name.to_owned(), value.to_owned()));
         assert_eq!(variables(&event), expected);
         let handler = handler("event = 'broadcast'\nrun = ['true']");

@@ -15,12 +15,26 @@ use crate::output::report::{Line, wall};
 /// The number of events kept.
 const MAX_JOURNAL_EVENTS: usize = 1024;
 
+/// The total size of the events kept. The latest event is kept whatever its size.
+const MAX_JOURNAL_BYTES: usize = 16 << 20;
+
 /// An event in JSON form, with its sequence number.
 #[derive(Debug)]
 pub(crate) struct Entry {
     pub(crate) seq: u64,
     pub(crate) time: SystemTime,
     pub(crate) object: Value,
+    /// The size of the strings in `object`.
+    pub(crate) bytes: usize,
+}
+
+fn string_bytes(value: &Value) -> usize {
+    match value {
+        Value::String(text) => text.len(),
+        Value::Array(items) => items.iter().map(string_bytes).sum(),
+        Value::Object(fields) => fields.values().map(string_bytes).sum(),
+        _ => 0,
+    }
 }
 
 /// The most recent events.
@@ -33,6 +47,8 @@ pub(crate) struct Journal {
 #[derive(Debug, Default)]
 struct JournalState {
     entries: VecDeque<Arc<Entry>>,
+    /// The total size of `entries`.
+    bytes: usize,
     /// One less than the sequence number of the first event of this process.
     begin: u64,
     /// The sequence number of the latest event.
@@ -81,17 +97,27 @@ impl Journal {
 
     /// Appends an event and wakes the readers.
     pub(crate) fn note(&self, line: &Line) -> Arc<Entry> {
-        let time = SystemTime::now();
+        let (time, fields) = (SystemTime::now(), line.object());
         let mut past = self.lock();
         past.latest += 1;
         let seq = past.latest;
         let head = json!({ "seq": seq, "time": wall(time) });
-        let object = joined(head, line.object());
-        let entry = Arc::new(Entry { seq, time, object });
-        past.entries.push_back(Arc::clone(&entry));
-        if past.entries.len() > MAX_JOURNAL_EVENTS {
-            past.entries.pop_front();
+        let object = joined(head, fields);
+        let bytes = string_bytes(&object);
+        let entry = Arc::new(Entry {
+            seq,
+            time,
+            object,
+            bytes,
+        });
+        past.bytes += bytes;
+        while past.entries.len() >= MAX_JOURNAL_EVENTS || past.bytes > MAX_JOURNAL_BYTES {
+            let Some(oldest) = past.entries.pop_front() else {
+                break;
+            };
+            past.bytes -= oldest.bytes;
         }
+        past.entries.push_back(Arc::clone(&entry));
         drop(past);
         self.updated.notify_all();
         entry
@@ -205,6 +231,19 @@ mod tests {
             journal.note(&Line::new("isolated", "isolated", Tone::Bad));
         }
         journal
+    }
+
+    #[test]
+    fn large_events_are_evicted_by_size() {
+        let journal = journal(5);
+        let note = |bytes| {
+            journal
+                .note(&Line::new("map_changed", "map", Tone::Plain).with("new", "x".repeat(bytes)));
+            journal.lock().entries.len()
+        };
+        let third = MAX_JOURNAL_BYTES / 3 + 1;
+        assert_eq!([third, third, third].map(note), [6, 7, 2]);
+        assert_eq!([MAX_JOURNAL_BYTES + 1, 1, 1].map(note), [1, 1, 2]);
     }
 
     #[test]

@@ -130,7 +130,22 @@ impl Agent {
         command.env("GOSSIP_SOCKET", &self.socket).output().unwrap()
     }
 
-    /// The same, as JSON.
+    /// Runs a command against this agent with these bytes on its standard input.
+    #[cfg(unix)]
+    pub(crate) fn piped(&self, arguments: &[&str], input: &[u8]) -> Output {
+        let mut child = gossip(arguments)
+            .env("GOSSIP_SOCKET", &self.socket)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
+        // The command may refuse the input before it has read all of it.
+        let _ = child.stdin.take().unwrap().write_all(input);
+        child.wait_with_output().unwrap()
+    }
+
+    /// The JSON output of a command that must succeed.
     #[cfg(unix)]
     pub(crate) fn json(&self, arguments: &[&str]) -> Value {
         let output = self.asked(&[arguments, &["--json"]].concat());

@@ -29,7 +29,7 @@ pub(crate) fn pair() -> (Agent, Agent) {
 }
 
 /// What an agent answers to these bytes.
-fn raw(agent: &Agent, request: &str) -> String {
+pub(crate) fn raw(agent: &Agent, request: &str) -> String {
     let mut stream = UnixStream::connect(&agent.socket).unwrap();
     stream.set_read_timeout(Some(LIMIT)).unwrap();
     // It may answer before all has been sent.
@@ -219,7 +219,7 @@ fn any_client_of_http_is_answered_and_a_bad_one_told_why() {
         ("POST /v1/set HTTP/1.1\r\n\r\n", "400", "missing field"),
         (
             "POST /v1/set HTTP/1.1\r\nContent-Length: 999999999\r\n\r\n",
-            "400",
+            "413",
             "at most 65536",
         ),
         ("POST /v1/add_key HTTP/1.1\r\n\r\n", "404", "add_key"),

@@ -54,6 +54,25 @@ fn an_agent_starts_the_programs_that_its_file_names_for_an_event() {
 }
 
 #[test]
+fn a_handler_gets_a_large_value_on_standard_input_only() {
+    let result = File::new("large-result", "");
+    let script = r#"{ wc -c; echo "${GOSSIP_NEW-unset} $GOSSIP_OMITTED"; echo end; }"#;
+    let rule = format!(
+        "[[on]]\nevent = 'map_changed'\nrun = ['sh', '-c', '{script} > {}']",
+        result.path()
+    );
+    let settings = File::new("large", &rule);
+    let a = Agent::start("a", &["--config", settings.path()]);
+    a.wait_for("ready", |_| true);
+    let put = a.piped(&["put", "k", "--file", "-"], &[b'x'; 300_000]);
+    assert!(put.status.success());
+    let result = written(&result);
+    let lines: Vec<_> = result.lines().collect();
+    assert!(lines[0].trim().parse::<usize>().unwrap() > 300_000);
+    assert_eq!(lines[1], "unset new");
+}
+
+#[test]
 fn programs_that_hang_or_fail_do_not_hold_up_an_agent() {
     let settings = File::new(
         "hang",

@@ -24,6 +24,8 @@ mod handlers;
 mod http;
 #[cfg(target_os = "linux")]
 mod load;
+#[cfg(unix)]
+mod map;
 #[cfg(target_os = "linux")]
 mod network;
 #[cfg(unix)]
@@ -42,6 +44,8 @@ mod schema;
 mod store;
 #[cfg(unix)]
 mod top;
+#[cfg(unix)]
+mod transfer;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::UdpSocket;

@@ -17,3 +17,4 @@ mod options;
 mod release;
 mod schema;
 mod state;
+mod transfer;

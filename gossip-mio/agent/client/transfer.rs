@@ -1,0 +1,162 @@
+//! `gossip export` and `gossip import`.
+
+use std::io::{self, IsTerminal, Write};
+use std::path::PathBuf;
+
+use clap::Args;
+use serde_json::Value;
+
+use super::input;
+use super::link::{Link, Stream, encoded, next, refused};
+use super::options::{AgentSelector, ClientOptions};
+use super::print::{count, part, text};
+use super::progress::Progress;
+use crate::base::failure::Failure;
+use crate::base::records::{INCOMPLETE_MARKER, RecordReader};
+use crate::control::http;
+use crate::output::report::print_diagnostic;
+
+/// Write the shared map to standard output as JSON Lines
+///
+/// Each line is one key, with its policy and expiry time, or a counter's total. Older siblings
+/// follow on lines of their own. The export is not a snapshot: it may include writes that are made
+/// while it runs. If it is cut short, it fails and ends with a line that gossip import rejects.
+#[derive(Args, Debug)]
+pub(crate) struct Export {
+    /// Only keys with this prefix
+    #[arg(default_value = "")]
+    prefix: String,
+
+    #[command(flatten)]
+    selector: AgentSelector,
+}
+
+/// Write the keys of an export to the shared map
+///
+/// All lines are checked before the first is written. Existing keys are overwritten, and other
+/// keys are kept. A counter is set to the exported total, so importing twice changes nothing.
+/// Values keep their expiry time, and expired ones are skipped. Of several siblings, only the
+/// newest is written. The input is limited to 1 GiB, and a line to 8 MiB.
+#[derive(Args, Debug)]
+pub(crate) struct Import {
+    /// A JSON Lines file, or - for standard input
+    path: PathBuf,
+
+    #[command(flatten)]
+    client: ClientOptions,
+}
+
+impl Export {
+    pub(super) fn run(&self) -> Result<(), Failure> {
+        let mut out = io::stdout().lock();
+        let copied = self.copy(&mut out);
+        if copied.is_err() && !out.is_terminal() {
+            // The next command of a pipeline does not see the exit code.
+            let _ = writeln!(out, "{INCOMPLETE_MARKER}");
+        }
+        copied
+    }
+
+    fn copy(&self, out: &mut impl Write) -> Result<(), Failure> {
+        let link = self.selector.link()?;
+        if part(&link.get("/v1/status")?, "map_synced") == false {
+            let sentence = "this agent has not synced the map, so the export may lack keys: gossip wait --synced waits for it";
+            print_diagnostic("warning", sentence);
+        }
+        let mut body = link.download(&format!("/v1/export?prefix={}", encoded(&self.prefix)))?;
+        let mut progress = Progress::beside_output();
+        let mut lines = 0;
+        loop {
+            let chunk = http::read_chunk(&mut body).map_err(|error| {
+                let cause = link.broken(&error);
+                Failure::NoAgent(format!("the export is incomplete, because {cause}"))
+            })?;
+            if chunk.is_empty() {
+                return Ok(out.flush()?);
+            }
+            out.write_all(&chunk)?;
+            lines += chunk.iter().filter(|byte| **byte == b'\n').count();
+            progress.show(|| format!("exported {lines} keys"));
+        }
+    }
+}
+
+impl Import {
+    pub(super) fn run(&self) -> Result<(), Failure> {
+        let link = self.client.link()?.for_bulk();
+        // The agent's timeouts must not depend on how fast the input arrives.
+        let body = self.read()?;
+        if body.trim_ascii().is_empty() {
+            print_diagnostic("warning", &format!("{} is empty", input::label(&self.path)));
+        }
+        let mut progress = Progress::new();
+        let total = body.len();
+        let mut on_sent =
+            |sent: usize| progress.show(|| format!("checking, {}%", sent / total.div_ceil(100)));
+        let answer = link.upload("/v1/import?progress", &body, &mut on_sent);
+        drop((progress, body));
+        self.summarise(&await_result(&link, answer?)?)
+    }
+
+    /// Reads the input. Parsing it here refuses wrong or endless input at its first bad line.
+    fn read(&self) -> Result<Vec<u8>, Failure> {
+        let mut reader = RecordReader::new(input::open(&self.path)?);
+        let (mut body, mut progress) = (Vec::new(), Progress::new());
+        loop {
+            match reader.read(|line| body.extend_from_slice(line)) {
+                Ok(Some(record)) => progress.show(|| format!("read {} lines", record.line)),
+                Ok(None) => return Ok(body),
+                Err(bad) => {
+                    let source = input::label(&self.path);
+                    let sentence = format!("nothing was imported from {source}; {bad}");
+                    return Err(Failure::Usage(sentence));
+                }
+            }
+        }
+    }
+
+    fn summarise(&self, answer: &Value) -> Result<(), Failure> {
+        let number = |field| part(answer, field).as_u64().unwrap_or_default();
+        if number("siblings_skipped") > 0 {
+            let skipped = count(number("siblings_skipped"), "older sibling");
+            let sentence = format!("skipped {skipped}: a key gets only its newest value");
+            print_diagnostic("warning", &sentence);
+        }
+        let mut report = self.client.report();
+        if self.client.is_json() {
+            return Ok(report.text(&answer.to_string())?);
+        }
+        let mut summary = format!("imported {}", count(number("written"), "key"));
+        for field in ["unchanged", "expired"] {
+            if number(field) > 0 {
+                summary += &format!(", {} {field}", number(field));
+            }
+        }
+        Ok(report.text(&summary)?)
+    }
+}
+
+/// Shows the progress lines of an import's response, and returns its last line.
+fn await_result(link: &Link, mut lines: Stream) -> Result<Value, Failure> {
+    let mut progress = Progress::new();
+    loop {
+        let line = next(&mut lines).and_then(|line| Ok(line.ok_or(io::ErrorKind::UnexpectedEof)?));
+        let line = line.map_err(|error| {
+            let cause = link.broken(&error);
+            Failure::NoAgent(format!("the import may be incomplete, because {cause}"))
+        })?;
+        if line.get("error").is_some() {
+            return Err(refused(409, &line));
+        }
+        if line.get("done").is_none() {
+            return Ok(line);
+        }
+        progress.show(|| {
+            format!(
+                "written {} of {} keys",
+                text(&line, "done"),
+                text(&line, "total")
+            )
+        });
+    }
+}

@@ -1,0 +1,212 @@
+//! The routes that read the shared map.
+
+use std::io::{self, BufWriter, Write};
+use std::time::SystemTime;
+
+use gossip_mio::gossip_core::adapter::read_bounded_page;
+use gossip_mio::gossip_core::map::Reading;
+use gossip_mio::gossip_core::{self, Key, MAX_VALUE, Name, Node, NodeId, Policy, Stamp, UnixTime};
+use serde_json::{Value, json};
+
+use super::Control;
+use super::http::{self, Connection, Request};
+use super::router::Refusal;
+use crate::base::records::RecordLine;
+use crate::output::json::timed;
+use crate::output::map;
+use crate::output::printable::preview;
+
+/// The maximum number of map keys in a page.
+const MAX_PAGE_KEYS: usize = 1000;
+
+/// A page ends with the value that takes it to this size, in bytes.
+const MAX_PAGE_BYTES: usize = 2 << 20;
+
+impl Control {
+    /// A page of the shared map.
+    pub(super) fn map(&self, request: &Request) -> Value {
+        let prefix = request.parameter("prefix").unwrap_or_default();
+        let after = request.parameter("after").unwrap_or_default();
+        let wants_preview = request.parameter("preview").is_some();
+        let copy = |node: &Node, key: &str, reading: &Reading<'_>| {
+            let bytes = reading.value;
+            let value = match wants_preview && bytes.len() > MAX_VALUE {
+                true => gossip_core::Value::new(preview(bytes)).ok()?,
+                false => reading.to_value(),
+            };
+            Some(MapValueCopy::of(node, key, reading, value))
+        };
+        let page = self.page((prefix, after), copy, |one| one.value.len());
+        page.into_iter().map(MapValueCopy::form).collect()
+    }
+
+    fn page<T>(
+        &self,
+        range: (&str, &str),
+        copy: impl Fn(&Node, &str, &Reading<'_>) -> Option<T>,
+        size: impl Fn(&T) -> usize,
+    ) -> Vec<T> {
+        let limits = (MAX_PAGE_KEYS, MAX_PAGE_BYTES);
+        read_bounded_page(|view| self.handle.read(view), range, limits, copy, size)
+    }
+
+    /// All concurrently written values of a map key, newest first.
+    pub(super) fn values(&self, key: &Key) -> Result<Value, Refusal> {
+        let copies = self.handle.read(|node| {
+            let copy = |one| MapValueCopy::of(node, key.as_str(), &one, one.to_value());
+            let readings = visible_or_refusal(node, key)?.into_iter();
+            Ok::<Vec<_>, Refusal>(readings.map(copy).collect())
+        })?;
+        Ok(copies.into_iter().map(MapValueCopy::form).collect())
+    }
+
+    /// The value of a map key, unless it has siblings that differ.
+    pub(super) fn raw_value(&self, key: &Key) -> Result<gossip_core::Value, Refusal> {
+        self.handle.read(|node| {
+            let readings = visible_or_refusal(node, key)?;
+            match readings.split_first() {
+                Some((first, rest)) if rest.iter().all(|one| one.value == first.value) => {
+                    Ok(first.to_value())
+                }
+                _ => {
+                    let siblings = readings.len();
+                    Err(gossip_core::CommandError::Unresolved { siblings }.into())
+                }
+            }
+        })
+    }
+
+    /// Streams the keys with a prefix as JSON Lines, one page per chunk. Only a complete export
+    /// ends with the final chunk, so clients can detect truncation.
+    pub(super) fn export(&self, to: &mut dyn Connection, prefix: &str) -> io::Result<()> {
+        let headers = "application/x-ndjson\r\nX-Content-Type-Options: nosniff\r\n\
+                       Transfer-Encoding: chunked";
+        http::answer(to, 200, headers, None)?;
+        // A client such as a pager may stop reading for a long time.
+        to.set_write_timeout(None)?;
+        let size = |lines: &Vec<RecordLine>| {
+            let values = lines.iter().filter_map(|line| line.value.as_ref());
+            values.map(gossip_core::Value::len).sum()
+        };
+        let mut to = BufWriter::new(to);
+        let mut after = String::new();
+        loop {
+            let turn = self.take_turn();
+            let page = self.page((prefix, &after), export_lines, size);
+            let mut chunk = Vec::new();
+            for line in page.iter().flatten() {
+                serde_json::to_writer(&mut chunk, line)?;
+                chunk.push(b'\n');
+            }
+            drop(turn);
+            write!(to, "{:x}\r\n", chunk.len())?;
+            to.write_all(&chunk)?;
+            to.write_all(b"\r\n")?;
+            to.flush()?;
+            let last = page.iter().flatten().next_back();
+            match last.and_then(|line| line.key.as_ref()) {
+                Some(key) => after = key.to_string(),
+                None => return Ok(()),
+            }
+        }
+    }
+}
+
+fn visible_or_refusal<'a>(node: &'a Node, key: &Key) -> Result<Vec<Reading<'a>>, Refusal> {
+    let readings = map::visible_values(node, key);
+    if readings.is_empty() {
+        let status = if node.is_deleted(key) { 410 } else { 404 };
+        let nothing = map::nothing_under(node, key);
+        let sentence = format!("{nothing}: list the keys with gossip ls");
+        return Err(Refusal::new(status, sentence));
+    }
+    Ok(readings)
+}
+
+/// When a value expires, in Unix milliseconds.
+pub(super) fn expires_ms(reading: &Reading<'_>) -> Option<u64> {
+    reading.expires_at.map(UnixTime::as_millis)
+}
+
+pub(super) fn now_ms() -> u64 {
+    UnixTime::from(SystemTime::now()).as_millis()
+}
+
+/// The lines of a key: its newest value or its total, then each older sibling that differs.
+fn export_lines(node: &Node, key: &str, newest: &Reading<'_>) -> Option<Vec<RecordLine>> {
+    let key = Key::new(key).ok()?;
+    let line = |reading: &Reading<'_>| RecordLine {
+        key: Some(key.clone()),
+        value: Some(reading.to_value()),
+        policy: Some(reading.policy).filter(|policy| *policy != Policy::default()),
+        expires_ms: expires_ms(reading),
+        ..RecordLine::default()
+    };
+    let mut first = line(newest);
+    // A set element or document such as "007" also reads as a counter, but keeps its spelling.
+    let total = newest.total;
+    if total.is_some_and(|total| newest.to_value().as_bytes() == total.to_string().as_bytes()) {
+        (first.counter, first.value, first.policy) = (total, None, None);
+    }
+    let mut older = Vec::new();
+    for other in node.siblings(&key) {
+        if total.is_some() || other.value == newest.value {
+            // The key lasts as long as any of the writes that this line stands for.
+            let both = first.expires_ms.zip(expires_ms(&other));
+            first.expires_ms = both.map(|(one, another)| one.max(another));
+        } else {
+            older.push(RecordLine {
+                sibling: true,
+                ..line(&other)
+            });
+        }
+    }
+    Some([first].into_iter().chain(older).collect())
+}
+
+/// A copy of a map value and its writer, so that the JSON can be built outside the node's lock.
+struct MapValueCopy {
+    key: String,
+    value: gossip_core::Value,
+    /// The size of the whole value, of which `value` may be a preview.
+    bytes: usize,
+    policy: Policy,
+    expires_ms: Option<u64>,
+    stamp: Stamp,
+    writer: NodeId,
+    name: Option<Name>,
+}
+
+impl MapValueCopy {
+    fn of(node: &Node, key: &str, reading: &Reading<'_>, value: gossip_core::Value) -> Self {
+        let writer = reading.writer.id;
+        Self {
+            key: key.to_owned(),
+            bytes: reading.total.map_or(reading.value.len(), |_| value.len()),
+            value,
+            policy: reading.policy,
+            expires_ms: expires_ms(reading),
+            stamp: reading.stamp,
+            writer,
+            name: node.member(writer).map(|member| member.name()),
+        }
+    }
+
+    fn form(self) -> Value {
+        let ttl = |at: u64| std::time::Duration::from_millis(at.saturating_sub(now_ms()));
+        timed(json!({
+            "key": self.key,
+            "value": self.value,
+            "counter": self.value.as_counter().is_some(),
+            "stamp": self.stamp,
+            "written_ms": self.stamp.time(),
+            "writer": self.writer,
+            "name": self.name,
+            "bytes": self.bytes,
+            "truncated": self.value.len() < self.bytes,
+            "policy": self.policy,
+            "expires_ms": self.expires_ms,
+            "ttl_s": self.expires_ms.map(|at| ttl(at).as_secs_f64()),
+        }))
+    }
+}

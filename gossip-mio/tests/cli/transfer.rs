@@ -1,0 +1,218 @@
+//! `gossip export` and `gossip import`.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::process::{Output, Stdio};
+use std::thread;
+
+use serde_json::{Value, json};
+
+use crate::agent::{Agent, gossip};
+use crate::config::File;
+use crate::control::{stderr, stdout};
+use crate::map::{assert_fails, post, ready, run, succeeded, with_siblings};
+use crate::schema::check;
+
+fn import(agent: &Agent, input: impl AsRef<[u8]>) -> Output {
+    agent.piped(&["import", "-"], input.as_ref())
+}
+
+fn exported(agent: &Agent) -> Vec<Value> {
+    let parse = |line| serde_json::from_str(line).unwrap();
+    run(agent, "export").lines().map(parse).collect()
+}
+
+fn numbered(keys: usize, value: &str) -> String {
+    let line = |n| format!("{{\"key\":\"k{n:05}\",\"value\":\"{value}\"}}\n");
+    (0..keys).map(line).collect()
+}
+
+#[test]
+fn an_import_reproduces_an_export_and_repeats_without_effect() {
+    let (a, _b) = with_siblings();
+    let element = r#"{"key":"zones#eu","value":"","policy":"merge"}"#;
+    assert_eq!(post(&a, "/v1/put", element).0, 200);
+    succeeded(&a.piped(&["put", "binary", "--file", "-"], &[0xff; 2000]));
+    run(&a, "put lease db --ttl 1h");
+    run(&a, "put number 7");
+    let mut original = exported(&a);
+    original.iter().for_each(|line| check("record", line));
+    assert_eq!(original[1], json!({ "key": "hits", "counter": 42 }));
+    assert_eq!(original.remove(5)["sibling"], true);
+
+    let copy = ready("copy", &[]);
+    run(&copy, "add hits 5");
+    let file = File::new("export", &run(&a, "export"));
+    let first = copy.asked(&["import", file.path()]);
+    assert_eq!(succeeded(&first), "imported 6 keys\n");
+    assert!(stderr(&first).contains("skipped 1 older sibling"));
+    let second = copy.json(&["import", file.path()]);
+    check("import", &second);
+    assert!(second["unchanged"].as_u64() >= Some(5), "{second}");
+
+    let mut copied = exported(&copy);
+    let expiry = |lines: &mut [Value]| lines[2]["expires_ms"].take().as_u64().unwrap();
+    assert!(expiry(&mut copied).abs_diff(expiry(&mut original)) < 60_000);
+    assert_eq!(copied, original);
+    run(&copy, "add hits 1");
+    assert_eq!(run(&copy, "get hits"), "43\n");
+}
+
+#[test]
+fn counters_reach_any_total_and_expired_keys_are_skipped() {
+    let a = ready("a", &[]);
+    for total in [0, i64::MAX, i64::MIN, 5, -5] {
+        succeeded(&import(
+            &a,
+            json!({ "key": "n", "counter": total }).to_string(),
+        ));
+        assert_eq!(run(&a, "get n --raw"), total.to_string());
+    }
+    let lines = r#"{"key":"old","value":"v","expires_ms":1000000000000}
+        {"key":"padded","value":"007","policy":"merge"}
+        {"key":"quota","counter":3,"ttl_s":3600}"#;
+    assert_eq!(
+        succeeded(&import(&a, lines)),
+        "imported 2 keys, 1 expired\n"
+    );
+    let lines = exported(&a);
+    assert_eq!(lines[1]["value"], "007");
+    assert!(lines[2]["counter"] == 3 && lines[2]["expires_ms"].is_u64());
+}
+
+#[test]
+fn a_bad_line_is_reported_by_number_and_nothing_is_written() {
+    let (a, _b) = with_siblings();
+    run(&a, "put text v");
+    let before = run(&a, "export");
+    let long_key = json!({ "key": "k".repeat(513), "value": "" }).to_string();
+    for (line, status, reason) in [
+        (r#"{"key":"k","value":"v""#, 400, "column 22"),
+        ("key,value", 400, "not a JSON object"),
+        (r#"{"key":"k"}"#, 400, "value is missing"),
+        (r#"{"key":"k","value":5}"#, 400, "not a string"),
+        (r#"{"key":"k","value":"","ttl":5}"#, 400, "unknown field"),
+        (r#"{"key":"k","value":"","ttl_s":-1}"#, 400, "positive"),
+        (
+            r#"{"key":"k","value":"","expires_ms":1798761600}"#,
+            400,
+            "milliseconds",
+        ),
+        (r#"{"key":"first","value":""}"#, 400, "already on line 1"),
+        (&long_key, 400, "513 bytes long"),
+        (r#"{"key":"text","counter":1}"#, 409, "not a counter"),
+        (r#"{"key":"hits","value":"v"}"#, 409, "is a counter"),
+        (r#"{"key":"owner","value":"v"}"#, 409, "2 concurrent values"),
+    ] {
+        let input = format!("{{\"key\":\"first\",\"value\":\"v\"}}\n\n{line}\n");
+        let output = import(&a, &input);
+        assert_fails(&output, if status == 400 { 2 } else { 1 }, reason);
+        assert!(stderr(&output).contains("line 3, "), "{}", stderr(&output));
+        let (answered, body) = post(&a, "/v1/import", &input);
+        assert_eq!(answered, status, "{body}");
+        assert!(body["error"].as_str().unwrap().contains("line 3, "));
+    }
+    assert_fails(&a.asked(&["import", "/dev/zero"]), 2, "longer than 8 MiB");
+
+    // The body ends at a line break, but before its declared length.
+    let mut stream = UnixStream::connect(&a.socket).unwrap();
+    let head = "POST /v1/import HTTP/1.1\r\nContent-Length: 999\r\n\r\n";
+    write!(stream, "{head}{}", numbered(1, "v")).unwrap();
+    stream.shutdown(std::net::Shutdown::Write).unwrap();
+    let response = std::io::read_to_string(stream).unwrap();
+    assert!(response.contains("truncated"), "{response}");
+    assert_eq!(run(&a, "export"), before);
+}
+
+#[test]
+fn an_import_beyond_the_limits_of_the_agent_writes_nothing() {
+    let settings = "[protocol]\nmax_value = 2048\nmax_map = 100000\n";
+    let settings = File::new("import-limits", settings);
+    let a = ready("a", &["--config", settings.path()]);
+    let large = json!({ "key": "large", "value": "v".repeat(2049) });
+    let input = format!("{}{large}", numbered(2, "v"));
+    assert_fails(&import(&a, input), 2, "line 3, the value");
+    // 4,170 of these keys fit.
+    assert_fails(&import(&a, numbered(4171, "v")), 1, "max_map");
+    assert_fails(&import(&a, numbered(25_000, "v")), 1, "max_map");
+    assert_eq!(run(&a, "export"), "");
+    succeeded(&import(&a, numbered(4170, "v")));
+    assert_fails(&a.asked(&["put", "k99999", "v"]), 1, "max_map");
+    succeeded(&import(&a, numbered(4170, "w")));
+    assert!(run(&a, "export") == numbered(4170, "w"));
+}
+
+#[test]
+fn files_are_read_as_editors_save_them() {
+    let a = ready("a", &[]);
+    let plain = numbered(2, "é");
+    let saved = format!("\u{feff}{}", plain.trim_end().replace('\n', "\r\n \r\n"));
+    succeeded(&import(&a, saved));
+    assert_eq!(run(&a, "export"), plain);
+    for text in [format!("\u{feff}{plain}"), plain] {
+        for encode in [u16::to_le_bytes, u16::to_be_bytes] {
+            let bytes: Vec<_> = text.encode_utf16().flat_map(encode).collect();
+            assert_fails(&import(&a, bytes), 2, "UTF-16");
+        }
+    }
+    assert_fails(&import(&a, numbered(2, "v").replace('\n', "\r")), 2, "CR");
+    let latin1 = b"{\"key\":\"k\",\"value\":\"\xe9\"}";
+    assert_fails(&import(&a, latin1), 2, "UTF-8");
+}
+
+#[test]
+fn a_closed_pipe_ends_the_output_quietly() {
+    let a = ready("a", &[]);
+    succeeded(&import(&a, numbered(2, &"v".repeat(500_000))));
+    for arguments in [
+        &["export"][..],
+        &["get", "k00000", "--raw"],
+        &["ls", "--json"],
+    ] {
+        let mut child = gossip(arguments)
+            .env("GOSSIP_SOCKET", &a.socket)
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
+        child.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+        let output = child.wait_with_output().unwrap();
+        assert_eq!(
+            (output.status.code(), stderr(&output)),
+            (Some(0), String::new())
+        );
+    }
+}
+
+#[test]
+fn a_truncated_export_fails_and_cannot_be_imported() {
+    let folder = tempfile::tempdir().unwrap();
+    let socket = folder.path().join("a.sock");
+    let listener = UnixListener::bind(&socket).unwrap();
+    // An agent that stops after the first chunk, or halfway through a value.
+    thread::spawn(move || {
+        for mut stream in listener.incoming().map(Result::unwrap) {
+            let lines = BufReader::new(&stream).lines().map(Result::unwrap);
+            let head: String = lines.take_while(|line| !line.is_empty()).collect();
+            let chunk = numbered(1, "v");
+            let rest = match head.contains("/v1/export") {
+                true => format!("\r\n{:x}\r\n{chunk}\r\n", chunk.len()),
+                false if head.contains("/v1/raw") => "Content-Length: 9\r\n\r\nhalf".to_owned(),
+                false => "\r\n{}".to_owned(),
+            };
+            let _ = write!(stream, "HTTP/1.1 200 OK\r\n{rest}");
+        }
+    });
+    let ask = |arguments: &[&str]| {
+        let mut command = gossip(arguments);
+        command.env("GOSSIP_SOCKET", &socket).output().unwrap()
+    };
+    let value = ask(&["get", "k", "--raw"]);
+    assert_eq!((value.status.code(), value.stdout.len()), (Some(3), 0));
+    let export = ask(&["export"]);
+    assert_fails(&export, 3, "the export is incomplete");
+    assert!(stdout(&export).starts_with(&numbered(1, "v")));
+    let a = ready("a", &[]);
+    assert_fails(&import(&a, export.stdout), 2, "export again");
+    assert_eq!(run(&a, "export"), "");
+}
