@@ -20,12 +20,13 @@ struct Cli {
     schedules: u64,
     /// Seed of the first schedule. Higher seeds add behaviour: repair from 1099511627776 (2^40),
     /// early tombstone collection from 2199023255552 (2^41), stores from 4398046511104 (2^42), TTLs
-    /// and wrong clocks from 8796093022208 (2^43), and merges in small steps from
-    /// 17592186044416 (2^44).
+    /// and wrong clocks from 8796093022208 (2^43), merges in small steps from
+    /// 17592186044416 (2^44), and atomic batches, large values and long keys from 35184372088832
+    /// (2^45).
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Disable one rule, to show that schedules fail without it: lists, all-origins, contexts,
-    /// atomic, causal, gaps, names, graves, deaths, batches or lives.
+    /// atomic, causal, gaps, names, graves, deaths, batches, lives or units.
     #[arg(long, value_parser = rule)]
     without: Option<Missing>,
     /// Instead of random schedules, explore every state that three replicas reach with this many

@@ -13,6 +13,7 @@
     reason = "positions are drawn below the number of replicas"
 )]
 
+mod batches;
 mod expiry;
 mod explore;
 mod replica;
@@ -38,7 +39,7 @@ use truth::{Knowledge, Ledger, Value};
 use crate::sim::Fingerprint;
 
 /// How a schedule failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Flaw {
     /// Replicas that have the same writes read different values.
     Diverged,
@@ -48,6 +49,10 @@ pub enum Flaw {
     Lost,
     /// The replicas did not converge after the faults ended.
     Restless,
+    /// A replica or a store held a value with other bytes than were written.
+    Torn,
+    /// A replica or a store held part of an atomic batch.
+    Partial,
 }
 
 impl fmt::Display for Flaw {
@@ -57,6 +62,8 @@ impl fmt::Display for Flaw {
             Self::Resurrected => "resurrected",
             Self::Lost => "lost",
             Self::Restless => "restless",
+            Self::Torn => "torn",
+            Self::Partial => "partial",
         })
     }
 }
@@ -132,6 +139,9 @@ pub const EXPIRY: u64 = 1 << 43;
 /// moving logs.
 pub const STEPS: u64 = 1 << 44;
 
+/// The first seed whose schedules also have atomic batches, long keys and values of up to 6 kB.
+pub const BATCHES: u64 = 1 << 45;
+
 /// Runs the schedule of a seed, with the rule `missing` disabled. Returns the failure, if any.
 #[must_use]
 pub fn play(seed: u64, missing: Missing) -> Option<Flaw> {
@@ -187,6 +197,13 @@ impl Replicas {
             heard: Fingerprint::default(),
             rng,
         };
+        if seed >= BATCHES {
+            world.truth.checks_batches = true;
+            if world.rng.random_bool(0.5) {
+                world.values = truth::FIRST_LARGE_VALUE;
+                world.room = world.rng.random_range(300..1400);
+            }
+        }
         for id in 0..count {
             let replica = world.birth(id);
             world.replicas.push(replica);
@@ -239,7 +256,8 @@ impl Replicas {
                 }
             }
         }
-        self.finish()
+        let flaw = self.finish();
+        self.truth.flaw.or(flaw)
     }
 
     /// Leaves the replicas alone, and looks at what they come to.
@@ -326,6 +344,7 @@ impl Replicas {
         let at = self.pick();
         if self.stores && self.rng.random_bool(0.5) {
             self.replicas[at].store(self.missing);
+            self.replicas[at].check_store(&mut self.truth);
         }
         if let Some(often) = self.forgets
             && self.rng.random_bool(often)
@@ -333,7 +352,13 @@ impl Replicas {
             return self.forget(at);
         }
         let key = if self.rng.random_bool(0.5) { "a" } else { "b" };
-        let Ok(key) = Key::new(key) else { return };
+        let Ok(mut key) = Key::new(key) else { return };
+        if self.truth.checks_batches {
+            if self.rng.random_bool(0.25) {
+                return self.batch_step(at);
+            }
+            key = self.draw_keys(1).pop().unwrap_or(key);
+        }
         if self.repairs && self.rng.random_bool(0.15) {
             return self.repair(at);
         }
@@ -545,7 +570,9 @@ impl Replicas {
                     upto,
                     writes: &writes,
                 };
-                self.replicas[to].on_run(self.time, &run, self.missing, &mut self.truth);
+                for run in tamper::split(self.missing, run) {
+                    self.replicas[to].on_run(self.time, &run, self.missing, &mut self.truth);
+                }
             }
         }
     }

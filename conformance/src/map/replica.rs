@@ -1,17 +1,22 @@
 //! One replica, with its own clock, delta sender and delta receiver.
 
+mod writing;
+
 use core::time::Duration;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use gossip_core::replica::{
     ApplyLimits, ChunkHead, ChunkOutcome, Cursor, DeltaPiece, DeltaReceiver, DeltaSender, Map,
-    MapChange, Origin, OwnLog, PruneLimits, Pull, Pushed, Put, Reading, RecentBatches, Run,
+    MapChange, Origin, OwnLog, PruneLimits, Pull, Pushed, Reading, RecentBatches, Run,
     StoredReplica, VectorItem, Wanted, read_chunk, read_pull, read_wanted, write_pull,
     write_wanted,
 };
-use gossip_core::{Generation, Key, NodeId, Policy, Stamp, StoreBatch, UnixTime};
+use gossip_core::{Generation, NodeId, Policy, Stamp, StoreBatch, UnixTime};
 
+pub(super) use writing::Operation;
+
+use super::batches;
 use super::tamper::{Missing, Tampered};
 use super::truth::{Kept, Knowledge, Ledger};
 use crate::sim::Fingerprint;
@@ -115,6 +120,26 @@ impl Replica {
         self.stored.push(stored);
     }
 
+    /// Checks the replica that a restart would load from the store.
+    pub(super) fn check_store(&self, truth: &mut Ledger) {
+        let Some(stored) = self.stored.last().filter(|_| truth.checks_batches) else {
+            return;
+        };
+        let mut map = Map::new(self.id(), "", 0);
+        let records = stored.records.iter().map(|(key, value)| (&**key, &**value));
+        match StoredReplica::of(records).and_then(|records| map.restore(records)) {
+            Ok(()) => self.check(&map, truth),
+            Err(_) => truth.flaw = truth.flaw.or(Some(super::Flaw::Torn)),
+        }
+    }
+
+    fn check(&self, map: &Map, truth: &mut Ledger) {
+        if truth.checks_batches && truth.flaw.is_none() {
+            let retiring = self.retiring.as_ref().map(|(old, _)| *old);
+            truth.flaw = batches::check(map, &self.known, retiring, truth);
+        }
+    }
+
     /// Begins its life with what an earlier one had stored after so many batches. The later ones are lost.
     pub(super) fn restore(&mut self, earlier: &Self, batches: usize, missing: Missing) {
         self.stored = earlier.stored.get(..batches).unwrap_or_default().to_vec();
@@ -156,50 +181,13 @@ impl Replica {
                 truth.told(value.as_bytes());
             }
         }
+        self.check(&self.map, truth);
     }
 
     fn stamp(&mut self, time: u64) -> Stamp {
         let wall = Stamp::at(UnixTime::from_millis(time.saturating_add(self.skew)));
         self.last = wall.max(self.last.next());
         self.last
-    }
-
-    /// Writes a key, as its application would.
-    pub(super) fn write(&mut self, time: u64, key: &Key, value: Option<u64>, truth: &mut Ledger) {
-        self.write_with_ttl(time, key, value, None, truth);
-    }
-
-    pub(super) fn write_with_ttl(
-        &mut self,
-        time: u64,
-        key: &Key,
-        value: Option<u64>,
-        ttl_ms: Option<u64>,
-        truth: &mut Ledger,
-    ) {
-        self.reopen_if(OwnLog::Sound, time, truth);
-        let stamp = self.stamp(time);
-        if let (Some(value), Some(ttl_ms)) = (value, ttl_ms) {
-            truth.expires(value, time + ttl_ms..stamp.time().as_millis() + ttl_ms);
-        }
-        let bytes = value.map(super::truth::written);
-        let put = Put {
-            value: bytes.as_deref(),
-            policy: self.policy,
-            lifetime: ttl_ms,
-        };
-        let mut before = Ledger::of_key(&self.map, key);
-        // One value in four is a part of a whole, as those of counters are.
-        let is_part =
-            self.policy == Policy::KeepSiblings && value.is_some_and(|value| value % 4 == 0);
-        let version = if is_part {
-            before.retain(|held| held.is_of(self.map.own()));
-            self.map.put_beside(stamp, key, put)
-        } else {
-            self.map.put(stamp, key, put)
-        };
-        truth.wrote(&self.map, version, &before);
-        self.note(truth);
     }
 
     /// Sets the time by which it expires and collects.

@@ -36,11 +36,13 @@ pub enum Missing {
     Batches,
     /// A replica restored from its store keeps writing under its previous generation.
     Lives,
+    /// The writes of an atomic batch are pushed and applied one by one.
+    Units,
 }
 
 impl Missing {
     /// Every rule that can be disabled.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Lists,
         Self::AllOrigins,
         Self::Contexts,
@@ -52,6 +54,7 @@ impl Missing {
         Self::Deaths,
         Self::Batches,
         Self::Lives,
+        Self::Units,
     ];
 
     /// The name on the command line.
@@ -70,6 +73,7 @@ impl Missing {
             Self::Deaths => "deaths",
             Self::Batches => "batches",
             Self::Lives => "lives",
+            Self::Units => "units",
         }
     }
 }
@@ -270,6 +274,25 @@ pub(super) fn run(missing: Missing, run: &Run<'_>, truth: &Ledger) -> Option<Vec
         writes.extend(postcard::to_stdvec(&bytes).unwrap_or_default());
     }
     Some(writes)
+}
+
+/// The runs in which a run arrives: itself, or one per write.
+pub(super) fn split(missing: Missing, run: Run<'_>) -> Vec<Run<'_>> {
+    if missing != Missing::Units {
+        return vec![run];
+    }
+    let (mut runs, mut rest) = (Vec::new(), run.writes);
+    while let Ok((_, next)) = postcard::take_from_bytes::<&[u8]>(rest) {
+        let after = runs.last().map_or(run.after, |last: &Run<'_>| last.upto);
+        runs.push(Run {
+            after,
+            upto: after + 1,
+            writes: &rest[..rest.len() - next.len()],
+            ..run
+        });
+        rest = next;
+    }
+    runs
 }
 
 /// A run as the pieces of a delta.

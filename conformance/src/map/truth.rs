@@ -6,6 +6,8 @@ use std::ops::Range;
 use gossip_core::replica::{Map, Origin};
 use gossip_core::{Key, Policy, Stamp};
 
+use super::Flaw;
+
 /// A write's name: (origin, version).
 pub(super) type Dot = (Origin, u64);
 
@@ -32,6 +34,22 @@ pub(super) struct Ledger {
     names: BTreeSet<Dot>,
     /// When each TTL value expires: in real time, and by its stamp, which may be ahead.
     expiries: BTreeMap<Value, (u64, u64)>,
+    /// Whether the schedule has atomic batches, so that every state is checked.
+    pub(super) checks_batches: bool,
+    pub(super) batches: Vec<Batch>,
+    /// The first failure of that check.
+    pub(super) flaw: Option<Flaw>,
+}
+
+/// An atomic batch that a replica has written.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Batch {
+    pub(super) origin: Origin,
+    pub(super) stamp: Stamp,
+    /// The versions of its first and last write.
+    pub(super) first: u64,
+    pub(super) last: u64,
+    pub(super) values: Vec<Value>,
 }
 
 /// What a replica has come to know, whether it still has a record of it or not.
@@ -103,7 +121,7 @@ impl Kept {
 }
 
 /// The number in a value.
-fn number(value: Option<&[u8]>) -> Option<Value> {
+pub(super) fn number(value: Option<&[u8]>) -> Option<Value> {
     Some(Value::from_be_bytes(*value?.first_chunk()?))
 }
 
@@ -231,14 +249,23 @@ impl Ledger {
         self.replaced(&all).union(&self.told).copied().collect()
     }
 
+    /// Whether a replica that has received a value may no longer hold it: it knows a write that
+    /// replaced the value, the value has a TTL, or its loss was reported.
+    pub(super) fn may_lack(&self, value: Value, known: &Knowledge) -> bool {
+        let mut killers = self.killers.get(&value).into_iter().flatten();
+        killers.any(|dot| self.knows(&known.some, *dot))
+            || self.expiries.contains_key(&value)
+            || self.told.contains(&value)
+    }
+
+    /// Whether a version vector covers a write, under any of the dots that it has had.
+    fn knows(&self, known: &BTreeMap<Origin, u64>, dot: Dot) -> bool {
+        let mut dots = std::iter::successors(Some(dot), |dot| self.anew.get(dot).copied());
+        dots.any(|(origin, version)| known.get(&origin).is_some_and(|upto| *upto >= version))
+    }
+
     fn replaced(&self, all: &[&BTreeMap<Origin, u64>]) -> BTreeSet<Value> {
-        let knows = |dot: &Dot| {
-            let dots = std::iter::successors(Some(*dot), |dot| self.anew.get(dot).copied());
-            dots.into_iter().any(|(origin, version)| {
-                all.iter()
-                    .any(|known| known.get(&origin).is_some_and(|upto| *upto >= version))
-            })
-        };
+        let knows = |dot: &Dot| all.iter().any(|known| self.knows(known, *dot));
         self.killers
             .iter()
             .filter(|(_, killers)| killers.iter().any(knows))
@@ -287,10 +314,20 @@ impl Ledger {
     }
 }
 
-/// A value as it is written: every fourth is larger than any datagram of a schedule.
+/// From this number on, every ninth value has 1 to 6 kB.
+pub(super) const FIRST_LARGE_VALUE: Value = 1 << 32;
+
+/// A value as it is written: every fourth is larger than the datagrams of most schedules.
 pub(super) fn written(value: Value) -> Vec<u8> {
     let mut bytes = value.to_be_bytes().to_vec();
-    if value.is_multiple_of(4) {
+    if value >= FIRST_LARGE_VALUE && value.is_multiple_of(9) {
+        // Each word differs from all others, so that a misplaced fragment shows.
+        let words = 128 + (value * 37).rem_euclid(620);
+        for word in 1..=words {
+            let word = (value << 10 | word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+            bytes.extend_from_slice(&word.to_le_bytes());
+        }
+    } else if value.is_multiple_of(4) {
         bytes.resize(500, b'.');
     }
     bytes

@@ -12,7 +12,10 @@ use gossip_core::adapter::{
     Answer, MapUpdate, MemberFilter, Message, NotReady, Query, QueryOutcome, SendError, SharedSet,
     WriteError,
 };
-use gossip_core::{AnswerToken, Event, KeyError, MemberSnapshot, Metrics, NodeId, Targets};
+use gossip_core::{
+    AnswerToken, AtomicBatch, CommandError, Event, Key, KeyError, MemberSnapshot, Metrics, NodeId,
+    Targets, Value,
+};
 
 use super::adapter::NoEvent;
 
@@ -48,6 +51,10 @@ pub trait Calls: Send + Sync {
     fn unset(&self, key: &str) -> Result<(), WriteError>;
     fn broadcast(&self, topic: &str, payload: &str) -> Result<(), WriteError>;
     fn put_with_ttl(&self, key: &str, value: &str, ttl: Duration) -> Result<(), WriteError>;
+    fn apply(&self, batch: AtomicBatch) -> Result<(), CommandError>;
+    fn get_many(&self, keys: &[Key]) -> Vec<Option<Value>>;
+    fn ttl(&self, key: &Key) -> Option<Duration>;
+    fn delete_prefix(&self, prefix: &str) -> Result<usize, CommandError>;
     fn shared_set(&self, name: &str) -> SharedSet<'_>;
     fn estimate_rtt(&self, from: NodeId, to: NodeId) -> Option<Duration>;
     fn members_by_distance(&self, from: NodeId) -> Vec<(MemberSnapshot, Option<Duration>)>;
@@ -139,6 +146,7 @@ macro_rules! impl_calls {
             use ::core::time::Duration;
             use gossip_core::adapter::*;
             use gossip_core::{AnswerToken, Event, KeyError, MemberSnapshot, Metrics, NodeId, Targets};
+            use gossip_core::{AtomicBatch, CommandError, Key, Value};
             use $crate::suite::{Boxed, Calls, Items, NoEvent};
 
             struct Erased<S, T>(
@@ -189,6 +197,22 @@ macro_rules! impl_calls {
                     ttl: Duration,
                 ) -> Result<(), WriteError> {
                     self.0.put_with_ttl(key, value, ttl)
+                }
+
+                fn apply(&self, batch: AtomicBatch) -> Result<(), CommandError> {
+                    self.0.apply(batch)
+                }
+
+                fn get_many(&self, keys: &[Key]) -> Vec<Option<Value>> {
+                    self.0.get_many(keys)
+                }
+
+                fn ttl(&self, key: &Key) -> Option<Duration> {
+                    self.0.ttl(key)
+                }
+
+                fn delete_prefix(&self, prefix: &str) -> Result<usize, CommandError> {
+                    $crate::impl_calls!(@wait $mode self.0.delete_prefix(prefix))
                 }
 
                 fn shared_set(&self, name: &str) -> SharedSet<'_> {

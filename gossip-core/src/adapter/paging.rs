@@ -109,5 +109,19 @@ mod tests {
         assert_eq!(page("", 10), ("k0000 k4500 k9000".into(), 3));
         assert_eq!(page("k0000", 1), ("k4500".into(), 2));
         assert_eq!(page("", 1), ("k0000".into(), 1));
+
+        // A batch that is applied between two locks appears on the whole page.
+        let new = |name| (Key::new(name).unwrap(), Value::new("new").unwrap());
+        let put = |batch: crate::AtomicBatch, (key, value)| batch.put(key, value);
+        let puts = ["k0000", "k4500", "k9000"].map(new).into_iter();
+        let mut batch = Some(puts.fold(crate::AtomicBatch::new(), put));
+        let read = |view: &mut dyn FnMut(&Node)| {
+            view(&node);
+            if let Some(batch) = batch.take() {
+                node.handle_command(now, batch.into()).unwrap();
+            }
+        };
+        let values = read_page(read, ("k", ""), 10, |_, _, read| Some(read.value.to_vec()));
+        assert_eq!(values, [b"new"; 3]);
     }
 }

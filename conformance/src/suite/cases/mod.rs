@@ -1,6 +1,7 @@
 //! The list of cases.
 
 mod basics;
+mod batches;
 mod cost;
 mod data;
 mod ends;
@@ -88,6 +89,17 @@ pub fn cases<A: Adapter>() -> Vec<Case<A>> {
             "a_prefix_watch_overflows_alone_and_resynchronises",
             watches::prefix_overflow,
         ),
+        call("no_reader_sees_part_of_a_batch", batches::never_partial),
+        call("a_rejected_batch_writes_nothing", batches::rejected),
+        call(
+            "a_large_value_arrives_whole_with_its_manifest",
+            batches::document,
+        ),
+        call(
+            "delete_prefix_removes_exactly_its_keys",
+            batches::delete_prefix,
+        ),
+        call("the_remaining_ttl_can_be_read", batches::ttl),
         call("watches_end_when_the_node_is_dropped", watches::shutdown),
         call(
             "wait_ready_times_out_succeeds_and_fails_after_leaving",

@@ -15,18 +15,18 @@ const DELETE_PAGE_KEYS: usize = 512;
 
 /// The progress of a deletion.
 #[derive(Debug)]
-pub(super) struct PrefixDeletion<'a> {
+struct PrefixDeletion<'a> {
     prefix: &'a str,
     /// The key after which the next page starts.
     after: String,
     page_keys: usize,
     /// How many more keys the scan can meet if nobody adds any. Set by the first page.
     expected: Option<usize>,
-    pub(super) deleted: usize,
+    deleted: usize,
 }
 
 impl<'a> PrefixDeletion<'a> {
-    pub(super) const fn new(prefix: &'a str) -> Self {
+    const fn new(prefix: &'a str) -> Self {
         Self {
             prefix,
             after: String::new(),
@@ -37,7 +37,7 @@ impl<'a> PrefixDeletion<'a> {
     }
 
     /// Deletes the next page. Returns whether it was the last.
-    pub(super) fn delete_page(&mut self, state: &mut State) -> Result<bool, CommandError> {
+    fn delete_page(&mut self, state: &mut State) -> Result<bool, CommandError> {
         if !state.is_running() {
             return Err(CommandError::Stopped);
         }

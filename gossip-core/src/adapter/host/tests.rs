@@ -349,6 +349,30 @@ fn a_snapshot_is_read_in_steps_and_includes_the_writes_between_them() {
 }
 
 #[test]
+fn prefix_deletion_waits_for_the_event_loop_and_overtakes_a_faster_writer() {
+    let (host, _events, mut driver) = joining(None);
+    let mut written = 0;
+    let mut write = |count| {
+        (written..written + count).for_each(|n| put_at(&host, &alloc::format!("k{n:06}"), "v"));
+        written += count;
+    };
+    write(600);
+    let (mut deletion, wakeups) = (pin!(host.delete_prefix("k")), Arc::default());
+    let deleted = (1..10).find_map(|pages| {
+        if let Poll::Ready(deleted) = poll(deletion.as_mut(), probe(&host, &wakeups)) {
+            return Some(deleted);
+        }
+        assert_eq!(wakeups.load(SeqCst), pages - 1);
+        turn(&mut driver);
+        assert_eq!(wakeups.load(SeqCst), pages);
+        write(600);
+        None
+    });
+    assert_eq!(deleted, Some(Ok(written)));
+    assert_eq!(host.read(|node| node.entries("k").count()), 0);
+}
+
+#[test]
 fn watches_are_woken_only_by_changes_of_their_view() {
     let (host, _events, mut driver) = joining(None);
     let set = |key, value| {

@@ -78,11 +78,7 @@ impl<'a> Run<'a> {
                 return false;
             }
             last = write.version;
-            let prefix = match bytes.len() {
-                ..0x80 => 1,
-                0x80..0x4000 => 2,
-                _ => 3,
-            };
+            let prefix = if bytes.len() < 128 { 1 } else { 2 };
             read = read.saturating_add(bytes.len()).saturating_add(prefix);
         }
         read == self.writes.len() && last == self.upto && self.after < self.upto

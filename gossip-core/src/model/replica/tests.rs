@@ -1,6 +1,7 @@
 //! Tests of the replica's reads, events and replication. `conformance` runs random schedules over
 //! the same code.
 
+mod atomic;
 mod contexts;
 mod expiry;
 mod failures;
