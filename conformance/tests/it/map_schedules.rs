@@ -70,7 +70,7 @@ fn without_any_of_the_rules_schedules_fail() {
     }
 }
 
-const SEEDS: [(Missing, &[u64]); 11] = [
+const SEEDS: [(Missing, &[u64]); 12] = [
     (Missing::Lists, &[109, REPAIR + 155]),
     (Missing::AllOrigins, &[122, REPAIR + 155]),
     (Missing::Contexts, &[8, REPAIR + 167]),
@@ -82,6 +82,7 @@ const SEEDS: [(Missing, &[u64]); 11] = [
     (Missing::Deaths, &[REPAIR + 144_884]),
     (Missing::Batches, &[STORE + 46]),
     (Missing::Lives, &[STORE + 11]),
+    (Missing::Units, &[BATCHES, BATCHES + 1, BATCHES + 15]),
 ];
 
 /// All states that three replicas come to by a write, a delete, a collection and a crash, with any
