@@ -235,6 +235,7 @@ impl Replicas {
             policy,
             self.repairs,
         );
+        replica.pushes_after_skip = self.truth.checks_batches;
         replica.map.limit_contexts(self.max_context);
         if self.has_small_steps {
             replica.map.limit_steps(self.rng.random_range(1..64));

@@ -61,6 +61,9 @@ pub(super) struct Replica {
     pub(super) heard: Fingerprint,
     /// What the sender of the delta that is being merged knew.
     merging: Option<Knowledge>,
+    /// Whether the writes behind an unpushable one are pushed. If not, they are discarded as in
+    /// version 0.2.0, on which the recorded seeds of the lower ranges depend.
+    pub(super) pushes_after_skip: bool,
     /// The earlier own log whose writes are being moved, and those that it still holds.
     retiring: Option<(Origin, Vec<Kept>)>,
 }
@@ -96,6 +99,7 @@ impl Replica {
             stored: Vec::new(),
             heard: Fingerprint::default(),
             merging: None,
+            pushes_after_skip: false,
             retiring: None,
         }
     }
@@ -441,7 +445,12 @@ impl Replica {
     pub(super) fn push(&mut self, limit: usize) -> Vec<Datagram> {
         let mut buffer = Vec::new();
         let mut datagrams = Vec::new();
+        let skipped = self.map.skipped_pushes();
         while let Some(run) = self.map.poll_push(limit, limit, &mut buffer) {
+            if !self.pushes_after_skip && self.map.skipped_pushes() > skipped {
+                self.map.drop_unpushed();
+                break;
+            }
             if let Some(runs) = &mut self.runs {
                 runs.keep_own(&run);
             }
