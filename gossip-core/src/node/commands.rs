@@ -65,7 +65,7 @@ impl Node {
             } => (key, Some(value)),
             // Unlike `Delete`, this writes a tombstone even for a key that does not exist. Deleting
             // an existing key is always allowed, because the cluster already holds that key.
-            Command::Resolve { key, value: None } if self.get(key).is_none() => (key, None),
+            Command::Resolve { key, value: None } if !self.holds_value(key) => (key, None),
             _ => return Ok(false),
         };
         check_map_write(&self.env, &self.members, key, value)?;

@@ -36,6 +36,9 @@ pub struct PrefixSource {
     /// The snapshot in progress. While there is none, changes accumulate in `changes`.
     snapshot: Option<BTreeMap<Key, Value>>,
     changes: BTreeMap<Key, Option<Value>>,
+    /// The bytes of changes that the next step may read. It grows while changes remain, so that the
+    /// watch overtakes a writer that keeps replacing large values.
+    change_budget: usize,
 }
 
 /// What one step read under the lock.
@@ -62,6 +65,7 @@ impl Host {
             cursor: Some(String::new()),
             snapshot: Some(BTreeMap::new()),
             changes: BTreeMap::new(),
+            change_budget: MAX_BYTES_PER_STEP,
         }
     }
 }
@@ -84,7 +88,12 @@ impl PrefixSource {
             let mut entries = Vec::new();
             let after = self.cursor.take();
             self.cursor = after.and_then(|after| scan(map, &self.prefix, &after, &mut entries));
-            let is_complete = read_changes(map, id, &mut entries) && self.cursor.is_none();
+            let has_read_all = read_changes(map, id, self.change_budget, &mut entries);
+            self.change_budget = match has_read_all {
+                true => MAX_BYTES_PER_STEP,
+                false => self.change_budget.saturating_add(MAX_BYTES_PER_STEP),
+            };
+            let is_complete = has_read_all && self.cursor.is_none();
             if !is_idle || !entries.is_empty() {
                 return Poll::Ready(Step::Read {
                     entries,
@@ -178,9 +187,14 @@ fn scan(
 }
 
 /// Reads the changed keys of a watch. Returns whether it has read all of them.
-fn read_changes(map: &mut Map, id: u64, entries: &mut Vec<(Key, Option<Value>)>) -> bool {
+fn read_changes(
+    map: &mut Map,
+    id: u64,
+    budget: usize,
+    entries: &mut Vec<(Key, Option<Value>)>,
+) -> bool {
     let mut bytes = 0_usize;
-    while bytes < MAX_BYTES_PER_STEP {
+    while bytes < budget {
         let Some((key, value)) = map.poll_watch(id) else {
             return true;
         };

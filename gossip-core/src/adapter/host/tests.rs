@@ -403,6 +403,28 @@ fn watches_are_woken_only_by_changes_of_their_view() {
 }
 
 #[test]
+fn a_prefix_watch_overtakes_a_writer_of_large_values() {
+    let mut config = Config::new("a", "10.0.0.1:7946".parse().unwrap());
+    config.node.bootstrap = true;
+    let network = Box::new(NoNames);
+    let (host, _events, mut driver) =
+        start(&config, config.bind, [1; 32], CLOCK, network, None).unwrap();
+    ELAPSED.set(Duration::from_secs(5));
+    turn(&mut driver);
+    let (mut watch, wakeups) = (host.watch_prefix("k"), Arc::default());
+    assert!(watch.poll_next(None).is_ready());
+    let is_delivered = (0..8).any(|round| {
+        for key in ["k1", "k2", "k3"] {
+            let value = Value::new(vec![round; crate::MAX_MAP_VALUE]).unwrap();
+            host.command(Command::put(Key::new(key).unwrap(), value))
+                .unwrap();
+        }
+        watch.poll_next(Some(&probe(&host, &wakeups))).is_ready()
+    });
+    assert!(is_delivered);
+}
+
+#[test]
 fn events_are_diverted_only_while_a_consumer_exists() {
     let (host, mut events, _driver) = joining(None);
     let (mut subscription, wakeups) = (host.subscribe(), Arc::default());

@@ -182,6 +182,33 @@ fn an_old_member_blocks_large_writes_until_it_has_left() {
 }
 
 #[test]
+fn an_expired_long_key_can_be_resolved_beyond_the_local_limit() {
+    let mut nodes = [
+        node_with("a", 1, |_| {}),
+        node_with("b", 2, |config| {
+            config.seeds = std::vec![address(1)];
+            config.max_key = 64;
+        }),
+    ];
+    play(&mut nodes, 0, 2000);
+    let put = Command::Put {
+        key: key(100),
+        value: value(1),
+        policy: crate::Policy::LastWriteWins,
+        lifetime: Some(Duration::from_secs(1)),
+    };
+    run(&mut nodes[0], put).unwrap();
+    let is_hidden = (20..100).any(|step| {
+        play(&mut nodes, step * 100, (step + 1) * 100);
+        nodes[1].get(&key(100)).is_none() && nodes[1].holds_value(&key(100))
+    });
+    assert!(is_hidden);
+    let [_, node] = &mut nodes;
+    let (key, value) = (key(100), None);
+    assert_eq!(run(node, Command::Resolve { key, value }), Ok(()));
+}
+
+#[test]
 fn a_member_that_declares_no_map_does_not_block_large_writes() {
     let mut nodes = pair();
     let other = &mut nodes[1];
