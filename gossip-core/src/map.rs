@@ -18,5 +18,7 @@
 //! In the repository, `docs/guarantees.md` lists the exceptions and `docs/protocol/map.md` the
 //! rules.
 
+#[cfg(feature = "map")]
+pub use crate::api::forecast::CapacityForecast;
 pub use crate::base::origin::{MAX_CONFLICT_VERSIONS, Origin, Version};
 pub use crate::model::replica::Reading;

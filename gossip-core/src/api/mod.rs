@@ -6,6 +6,8 @@ pub(crate) mod config;
 #[cfg(feature = "coordinates")]
 pub(crate) mod coordinate;
 pub(crate) mod event;
+#[cfg(feature = "map")]
+pub(crate) mod forecast;
 pub(crate) mod message;
 pub(crate) mod metrics;
 pub(crate) mod seed;

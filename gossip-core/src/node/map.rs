@@ -1,6 +1,8 @@
 //! Routes to the shared map. Without the `map` feature, `no_map` takes this file's place.
 
 use super::machine::Node;
+use crate::api::command::{Command, CommandError};
+use crate::api::forecast::CapacityForecast;
 use crate::base::memory_budget::MemoryBudget;
 use crate::context::Timer;
 use crate::protocol::shared_map::{Incoming, Peer};
@@ -8,6 +10,26 @@ use crate::protocol::trust::{Action, Source};
 use crate::wire::datagram::{Datagram, Encoder};
 
 impl Node {
+    /// Checks that a [`Command::Put`] or [`Command::Add`] would fit in `max_map` after the commands
+    /// in `forecast`, and adds it to them even if it would not. Nothing is written, and other
+    /// commands are ignored.
+    ///
+    /// The result holds if each command has a different key, they are issued in the same order, and
+    /// nothing else changes the map meanwhile.
+    ///
+    /// # Errors
+    ///
+    /// [`CommandError::MapFull`] if the command would not fit.
+    pub fn check_map_capacity(
+        &self,
+        forecast: &mut CapacityForecast,
+        command: &Command,
+    ) -> Result<(), CommandError> {
+        let stamp = self.effects.hlc.next(&self.env.clock, self.env.now);
+        self.shared_map
+            .forecast(&self.env, stamp, forecast, command)
+    }
+
     /// Passes a datagram to the map, if its sender is authorised.
     pub(super) fn on_map_message(
         &mut self,

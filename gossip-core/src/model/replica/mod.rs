@@ -122,6 +122,8 @@ pub(crate) use paged::accesses;
 pub use prune::PruneLimits;
 pub use pull::{Ask, Pull, VectorItem, read_pull, write_pull};
 pub use push::{Pushed, Run};
+#[cfg(feature = "map")]
+pub(crate) use put::Overwrite;
 pub use put::Put;
 pub use read::Reading;
 pub use recent_batches::{BatchOutcome, RecentBatches, Wanted, read_wanted, write_wanted};

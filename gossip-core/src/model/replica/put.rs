@@ -75,6 +75,10 @@ fn add_dot(dots: &mut DotList, (origin, version): (Origin, u64)) {
     }
 }
 
+fn encoded_size(value: &impl serde::Serialize) -> usize {
+    postcard::experimental::serialized_size(value).unwrap_or(usize::MAX)
+}
+
 impl Map {
     /// Writes a key and returns the new version. The write replaces all known writes of the key,
     /// except last-write-wins losers beyond the newest 32.
@@ -143,6 +147,47 @@ impl Map {
         self.measure(stamp, first, put, &self.context_beside(first))
     }
 
+    /// The encoded size of the write that [`put`](Self::put) would make.
+    pub(crate) fn put_size(&self, stamp: Stamp, key: &Key, put: Put<'_>) -> usize {
+        let key = key.as_str().as_bytes();
+        let dots = (self.first_of(key)).map(|first| self.context_to_replace(first, stamp));
+        let context = CausalContext::encode(&dots.unwrap_or_default());
+        encoded_size(&self.next_write(stamp, key, put, &context))
+    }
+
+    /// Like [`put_size`](Self::put_size), for [`put_beside`](Self::put_beside).
+    pub(crate) fn put_beside_size(&self, stamp: Stamp, key: &Key, put: Put<'_>) -> usize {
+        let key = key.as_str().as_bytes();
+        let dots = self.first_of(key).map(|first| self.context_beside(first));
+        let context = CausalContext::encode(&dots.unwrap_or_default());
+        encoded_size(&self.next_write(stamp, key, put, &context))
+    }
+
+    /// The bytes by which a write's version grows if `writes` other writes precede it.
+    pub(crate) fn version_growth(&self, writes: u64) -> usize {
+        let next = self.known(self.own).saturating_add(1);
+        encoded_size(&next.saturating_add(writes)).saturating_sub(encoded_size(&next))
+    }
+
+    fn next_write<'a>(
+        &self,
+        stamp: Stamp,
+        key: &'a [u8],
+        put: Put<'a>,
+        context: &'a [u8],
+    ) -> Write<'a> {
+        Write {
+            key,
+            stamp,
+            version: self.known(self.own).saturating_add(1),
+            policy: put.policy,
+            replaces: Replaces::Own,
+            lifetime: put.lifetime,
+            value: put.value,
+            context,
+        }
+    }
+
     fn measure(
         &self,
         stamp: Stamp,
@@ -150,16 +195,8 @@ impl Map {
         put: Put<'_>,
         dots: &DotList,
     ) -> Option<Overwrite> {
-        let write = Write {
-            key: self.slab.get(first)?.key(),
-            stamp,
-            version: self.known(self.own).saturating_add(1),
-            policy: put.policy,
-            replaces: Replaces::Own,
-            lifetime: put.lifetime,
-            value: put.value,
-            context: &CausalContext::encode(dots),
-        };
+        let context = CausalContext::encode(dots);
+        let write = self.next_write(stamp, self.slab.get(first)?.key(), put, &context);
         let (mut freed, mut freed_value_bytes) = (0_usize, 0_usize);
         for (_, held) in self.slab.siblings(first) {
             let old = held.write();
@@ -169,7 +206,7 @@ impl Map {
             }
         }
         (freed > 0).then(|| Overwrite {
-            added: postcard::experimental::serialized_size(&write).unwrap_or(usize::MAX),
+            added: encoded_size(&write),
             freed,
             freed_value_bytes,
         })

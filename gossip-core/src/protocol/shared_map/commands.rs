@@ -1,7 +1,7 @@
 //! The application's map commands and change events.
 
 use alloc::collections::BTreeSet;
-use alloc::string::ToString;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -9,14 +9,15 @@ use super::limits::{max_map, used_bytes};
 use super::machine::SharedMap;
 use super::upkeep::keep_own_log_open;
 use crate::api::batch::{AtomicBatch, BatchOperation, MAX_BATCH_BYTES, MAX_BATCH_OPERATIONS};
-use crate::api::command::{CommandError, MAX_WATCHED};
+use crate::api::command::{Command, CommandError, MAX_WATCHED};
 use crate::api::event::Event;
+use crate::api::forecast::CapacityForecast;
 use crate::base::capability::Capability;
 use crate::base::hlc::Stamp;
 use crate::base::key_value::{Key, Policy, Value};
 use crate::base::time::millis;
 use crate::context::{Effects, Env, Members, count};
-use crate::model::replica::{DroppedValue, MapChange, OwnLog, Put};
+use crate::model::replica::{DroppedValue, MapChange, Overwrite, OwnLog, Put};
 use crate::protocol::capabilities::{check_map_write, is_large_write, require_all};
 use crate::protocol::clock_skew::ClockSkew;
 
@@ -106,7 +107,7 @@ impl SharedMap {
         if self.map.count(name).is_none() {
             return Err(CommandError::NoCounter);
         }
-        let total = self.map.own_count(name).saturating_add(by).to_string();
+        let total = self.subtotal_after(key, by);
         let put = Put::value(total.as_bytes(), Policy::Merge);
         let write = LocalWrite {
             key,
@@ -114,6 +115,12 @@ impl SharedMap {
             others: Siblings::Keep,
         };
         self.write(env, members, clocks, effects, write)
+    }
+
+    /// This node's subtotal of a counter after adding `by`, in decimal.
+    fn subtotal_after(&self, key: &Key, by: i64) -> String {
+        let subtotal = self.map.own_count(key.as_str().as_bytes());
+        subtotal.saturating_add(by).to_string()
     }
 
     pub(crate) fn delete(
@@ -227,28 +234,80 @@ impl SharedMap {
         read.or_else(|| self.map.held_policy(key))
     }
 
-    /// Rejects writes that would together grow the map beyond `max_map`. `max_bytes` is an upper
-    /// bound on the size of those that have a value.
+    /// Checks the size of a command that follows those in `forecast`, and adds it to them.
+    pub(crate) fn forecast(
+        &self,
+        env: &Env,
+        stamp: Stamp,
+        forecast: &mut CapacityForecast,
+        command: &Command,
+    ) -> Result<(), CommandError> {
+        let subtotal;
+        let (write, size) = match command {
+            Command::Put {
+                key,
+                value,
+                policy,
+                lifetime,
+            } => {
+                let put = Put {
+                    lifetime: lifetime.map(millis),
+                    ..Put::value(value.as_bytes(), *policy)
+                };
+                let others = sibling_rule(*policy);
+                let size = self.map.put_size(stamp, key, put);
+                (LocalWrite { key, put, others }, size)
+            }
+            Command::Add { key, by } => {
+                subtotal = self.subtotal_after(key, *by);
+                let put = Put::value(subtotal.as_bytes(), Policy::Merge);
+                let others = Siblings::Keep;
+                let size = self.map.put_beside_size(stamp, key, put);
+                (LocalWrite { key, put, others }, size)
+            }
+            _ => return Ok(()),
+        };
+        let (_, max_bytes) = self.map.estimate_write(stamp, write.key, write.put.value);
+        let result = self.check_capacity(env, stamp, &[write], max_bytes, forecast);
+        let added = size.saturating_add(self.map.version_growth(forecast.writes));
+        let freed = self.overwrite(stamp, write).map_or(0, |old| old.freed);
+        forecast.writes = forecast.writes.saturating_add(1);
+        forecast.added_bytes = forecast.added_bytes.saturating_add(added);
+        forecast.freed_bytes = forecast.freed_bytes.saturating_add(freed);
+        result
+    }
+
+    fn overwrite(&self, stamp: Stamp, write: LocalWrite<'_>) -> Option<Overwrite> {
+        match write.others {
+            Siblings::Keep => self.map.overwrite_beside(stamp, write.key, write.put),
+            Siblings::Refuse | Siblings::Replace => self.map.overwrite(stamp, write.key, write.put),
+        }
+    }
+
+    /// Rejects writes that would together grow the map beyond `max_map`, once the `earlier` writes
+    /// are made. `max_bytes` is an upper bound on the size of those that have a value.
     fn check_capacity(
         &self,
         env: &Env,
         stamp: Stamp,
         writes: &[LocalWrite<'_>],
         max_bytes: usize,
+        earlier: &CapacityForecast,
     ) -> Result<(), CommandError> {
-        let (used, limit) = (used_bytes(env, &self.map), max_map(env));
+        let used = used_bytes(env, &self.map).saturating_add(earlier.added_bytes);
+        let (used, limit) = (used.saturating_sub(earlier.freed_bytes), max_map(env));
         if max_bytes == 0 || used.saturating_add(max_bytes) <= limit {
             return Ok(());
         }
         let (mut size, mut slack) = (used, limit.div_euclid(OVERWRITE_SLACK_DIVISOR));
-        for &LocalWrite { key, put, others } in writes {
-            let overwrite = match others {
-                Siblings::Keep => self.map.overwrite_beside(stamp, key, put),
-                Siblings::Refuse | Siblings::Replace => self.map.overwrite(stamp, key, put),
-            };
+        let version_growth = self.map.version_growth(earlier.writes);
+        for &write in writes {
+            let LocalWrite { key, put, .. } = write;
+            let overwrite = self.overwrite(stamp, write);
             if let Some(value) = put.value {
                 let estimate = || self.map.estimate_write(stamp, key, put.value).1;
-                size = size.saturating_add(overwrite.map_or_else(estimate, |old| old.added));
+                let exact = |old: Overwrite| old.added.saturating_add(version_growth);
+                size = size.saturating_add(overwrite.map_or_else(estimate, exact));
                 if overwrite.is_none_or(|old| value.len() > old.freed_value_bytes) {
                     slack = 0;
                 }
@@ -284,7 +343,7 @@ impl SharedMap {
             }
             max_bytes = max_bytes.saturating_add(put.value.map_or(0, |_| size));
         }
-        self.check_capacity(env, next, writes, max_bytes)?;
+        self.check_capacity(env, next, writes, max_bytes, &CapacityForecast::default())?;
         keep_own_log_open(env, effects, &mut self.map, OwnLog::Sound);
         debug_assert!(!self.map.is_outdated(), "other nodes accept the own log");
         Ok(effects.hlc.tick(&env.clock, env.now))
