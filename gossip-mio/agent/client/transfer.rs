@@ -20,7 +20,8 @@ use crate::output::report::print_diagnostic;
 ///
 /// Each line is one key, with its policy and expiry time, or a counter's total. Older siblings
 /// follow on lines of their own. The export is not a snapshot: it may include writes that are made
-/// while it runs. If it is cut short, it fails and ends with a line that gossip import rejects.
+/// while it runs. If the agent stops answering, the export fails and ends with a line that gossip
+/// import rejects. A killed export lacks that line, so check its exit status.
 #[derive(Args, Debug)]
 pub(crate) struct Export {
     /// Only keys with this prefix
@@ -34,9 +35,11 @@ pub(crate) struct Export {
 /// Write the keys of an export to the shared map
 ///
 /// All lines are checked before the first is written. Existing keys are overwritten, and other
-/// keys are kept. A counter is set to the exported total, so importing twice changes nothing.
-/// Values keep their expiry time, and expired ones are skipped. Of several siblings, only the
-/// newest is written. The input is limited to 1 GiB, and a line to 8 MiB.
+/// keys are kept. A counter is set to the exported total, so a second import changes nothing if it
+/// uses the same agent or the first has reached every agent. Values keep their expiry time, and
+/// expired ones are skipped; a ttl_s starts again. Of several siblings, only the newest is written.
+/// An import that would replace differing siblings is refused. The input is limited to 1 GiB, and a
+/// line to 8 MiB.
 #[derive(Args, Debug)]
 pub(crate) struct Import {
     /// A JSON Lines file, or - for standard input

@@ -2,19 +2,20 @@
 //!
 //! An import takes the node's lock once per key, and runs to the end even if the client leaves.
 
+use std::collections::HashMap;
 use std::io::BufRead;
 use std::sync::{MutexGuard, TryLockError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use gossip_mio::gossip_core::map::Reading;
+use gossip_mio::gossip_core::map::{CapacityForecast, Reading};
 use gossip_mio::gossip_core::{Command, CommandError, Node, Policy};
 use serde_json::{Value, json};
 
 use super::Control;
-use super::map::{expires_ms, now_ms};
+use super::map::{expires_ms, export_lines, now_ms};
 use super::router::{BULK_FLUSH_TIMEOUT, Refusal, wrong};
-use crate::base::records::{Expiry, Record, RecordReader};
+use crate::base::records::{Expiry, Record, RecordLine, RecordReader};
 use crate::output::json::timed;
 use crate::output::map;
 
@@ -30,12 +31,6 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 /// The bytes of a stored write besides its key, value and variable-length integers.
 const WRITE_FIXED_BYTES: usize = 13;
 
-/// The overhead that the node assumes for a new key when it checks `max_map`.
-const WRITE_RESERVED_BYTES: usize = 48;
-
-/// The minimum size of a write's reference to another writer's value that it replaces.
-const REPLACED_WRITE_BYTES: usize = 17;
-
 /// A write takes a TTL, so an imported expiry time moves by the time that the write waits.
 const EXPIRY_TOLERANCE_MS: u64 = 1000;
 
@@ -45,9 +40,8 @@ const MAX_ADJUSTED_COUNT: u64 = 1 << 60;
 /// An import that has been read and checked.
 #[derive(Default)]
 pub(super) struct ImportPlan<'a> {
-    /// The writes that do not enlarge a value. They go first, to make room for the others.
-    shrinking: Vec<Record>,
-    growing: Vec<Record>,
+    /// The records to write, in order, each with the bytes by which it enlarges its key's values.
+    writes: Vec<(isize, Record)>,
     unchanged: usize,
     expired: usize,
     siblings: usize,
@@ -55,16 +49,12 @@ pub(super) struct ImportPlan<'a> {
     _exclusive: Option<MutexGuard<'a, ()>>,
 }
 
-/// What a record does to the map.
+/// What the lines of a key do to the map.
 enum Effect {
-    Unchanged,
-    /// It adds a key.
-    Insert,
-    /// It replaces values of this total size, of which this many are from other writers.
-    Replace {
-        bytes: usize,
-        foreign: usize,
-    },
+    /// The key already has this many of the values, and no others.
+    Unchanged { values: usize },
+    /// The newest value is written, and is this many bytes longer than those that it replaces.
+    Write { growth: isize },
 }
 
 impl Control {
@@ -81,42 +71,43 @@ impl Control {
             _exclusive: Some(exclusive),
             ..ImportPlan::default()
         };
-        let used = self.handle.metrics().map_bytes;
-        let mut space = Space::new(used, self.config.node.max_map);
-        let mut reader = RecordReader::new(input);
-        while let Some(record) = reader.read(|_| {}).map_err(wrong)? {
-            let line = record.line;
-            let ttl = remaining_ttl(record.expiry);
-            // Skipped lines count too, because the reader remembers their keys.
-            space.check_input(&record).map_err(|e| e.at_line(line))?;
-            if record.is_sibling {
-                plan.siblings += 1;
-                continue;
-            }
-            if ttl.is_some_and(|ttl| ttl.is_zero()) {
+        let (records, mut siblings) = read_records(input, self.config.node.max_map)?;
+        for record in records {
+            let older = siblings.remove(record.key.as_str()).unwrap_or_default();
+            let lines = [record].into_iter().chain(older);
+            let (mut live, expired): (Vec<_>, Vec<_>) = lines.partition(|line| !is_expired(line));
+            let Some(newest) = live.first() else {
                 plan.expired += 1;
                 continue;
-            }
-            let effect = self.handle.read(|node| effect_of(node, &record));
-            match effect.map_err(|e| e.at_line(line))? {
-                Effect::Unchanged => plan.unchanged += 1,
-                Effect::Insert => {
-                    space.insert(&record, ttl);
-                    plan.growing.push(record);
+            };
+            let lines = live.iter().chain(&expired);
+            let effect = self.handle.read(|node| effect_of(node, newest, lines));
+            match effect.map_err(|e| e.at_line(newest.line))? {
+                Effect::Unchanged { values } => {
+                    plan.unchanged += 1;
+                    plan.siblings += live.len().saturating_sub(values);
                 }
-                Effect::Replace { bytes, foreign } => {
-                    space.replace(&record, bytes, foreign);
-                    match record.value.len() > bytes {
-                        true => plan.growing.push(record),
-                        false => plan.shrinking.push(record),
-                    }
+                Effect::Write { growth } => {
+                    plan.siblings += live.len() - 1;
+                    plan.writes.push((growth, live.swap_remove(0)));
                 }
             }
         }
-        if !plan.growing.is_empty() {
-            space.check_result()?;
-        }
+        // Shorter values go first, to make room. Writes that enlarge the map keep their order.
+        plan.writes.sort_by_key(|(growth, _)| (*growth).min(1));
+        self.check_capacity(&plan)?;
         Ok(plan)
+    }
+
+    /// Checks that each write will fit in `max_map` when its turn comes.
+    fn check_capacity(&self, plan: &ImportPlan<'_>) -> Result<(), CommandError> {
+        let (mut forecast, mut result) = (CapacityForecast::default(), Ok(()));
+        for command in (plan.writes.iter()).filter_map(|(_, record)| self.command_for(record)) {
+            let check = |node: &Node| node.check_map_capacity(&mut forecast, &command);
+            // The last error has the size that the whole import needs.
+            result = self.handle.read(check).and(result);
+        }
+        result
     }
 
     /// Writes a checked import. It can still fail if the map or the cluster has changed since.
@@ -125,11 +116,11 @@ impl Control {
         mut plan: ImportPlan<'_>,
         mut report: impl FnMut(Value),
     ) -> Result<Value, Refusal> {
-        let total = plan.shrinking.len() + plan.growing.len();
+        let total = plan.writes.len();
         let (mut written, mut reported) = (0_usize, Instant::now());
-        for record in plan.shrinking.drain(..).chain(plan.growing.drain(..)) {
+        for (_, record) in plan.writes.drain(..) {
             let line = record.line;
-            let Some(command) = self.command_for(record) else {
+            let Some(command) = self.command_for(&record) else {
                 plan.expired += 1;
                 continue;
             };
@@ -156,27 +147,57 @@ impl Control {
     }
 
     /// The command that writes a record, or `None` if the record has expired.
-    fn command_for(&self, record: Record) -> Option<Command> {
+    fn command_for(&self, record: &Record) -> Option<Command> {
         let lifetime = remaining_ttl(record.expiry);
         if lifetime.is_some_and(|ttl| ttl.is_zero()) {
             return None;
         }
         // Unlike overwriting the total, adding the difference commutes with concurrent additions.
         let total = record.counter.filter(|_| lifetime.is_none());
-        let by = total.and_then(|total| self.handle.read(|node| difference(node, &record, total)));
-        let Record {
-            key, value, policy, ..
-        } = record;
+        let by = total.and_then(|total| self.handle.read(|node| difference(node, record, total)));
+        let key = record.key.clone();
         Some(match by {
             Some(by) => Command::Add { key, by },
             None => Command::Put {
                 key,
-                value,
-                policy,
+                value: record.value.clone(),
+                policy: record.policy,
                 lifetime,
             },
         })
     }
+}
+
+/// The sibling lines of an import, by key. They need not follow their key's first line directly.
+type SiblingLines = HashMap<String, Vec<Record>>;
+
+/// Reads the first line of each key, and the sibling lines.
+fn read_records(input: impl BufRead, max_map: u32) -> Result<(Vec<Record>, SiblingLines), Refusal> {
+    // This bounds the memory of an import. A replica may hold four times `max_map` after a
+    // partition, so no export is larger.
+    let max_bytes = usize::try_from(u64::from(max_map) * 4).unwrap_or(usize::MAX);
+    let (mut records, mut siblings, mut bytes) = (Vec::new(), SiblingLines::new(), 0);
+    let mut reader = RecordReader::new(input);
+    while let Some(record) = reader.read(|_| {}).map_err(wrong)? {
+        bytes += record.key.as_str().len() + record.value.len() + WRITE_FIXED_BYTES;
+        if bytes > max_bytes {
+            let sentence = format!(
+                "the import is far larger than the map's limit of {max_map} bytes: raise max_map on every node"
+            );
+            return Err(Refusal::new(409, sentence).at_line(record.line));
+        }
+        if record.is_sibling {
+            let key = record.key.as_str().to_owned();
+            siblings.entry(key).or_default().push(record);
+        } else {
+            records.push(record);
+        }
+    }
+    Ok((records, siblings))
+}
+
+fn is_expired(record: &Record) -> bool {
+    remaining_ttl(record.expiry).is_some_and(|ttl| ttl.is_zero())
 }
 
 fn remaining_ttl(expiry: Expiry) -> Option<Duration> {
@@ -195,21 +216,37 @@ fn is_same_expiry(expiry: Expiry, current_ms: Option<u64>) -> bool {
     }
 }
 
-/// Checks that the node would accept a record.
-fn effect_of(node: &Node, record: &Record) -> Result<Effect, Refusal> {
+/// Whether an imported line describes the same value as an exported one.
+fn is_same_line(record: &Record, held: &RecordLine) -> bool {
+    let value = record.value.as_bytes();
+    let is_same_value = match held.counter {
+        Some(total) => record.policy == Policy::Merge && value == total.to_string().as_bytes(),
+        None => {
+            record.policy == held.policy.unwrap_or_default()
+                && (held.value.as_ref()).is_some_and(|held| held.as_bytes() == value)
+        }
+    };
+    is_same_value && is_same_expiry(record.expiry, held.expires_ms)
+}
+
+/// Checks that the node would accept the `lines` of a key, of which `record` is the newest that
+/// has not expired.
+fn effect_of<'a>(
+    node: &Node,
+    record: &Record,
+    lines: impl Iterator<Item = &'a Record> + Clone,
+) -> Result<Effect, Refusal> {
     let Record { key, value, .. } = record;
     let current = node.get(key);
+    // Comparing with the key's own export guarantees that importing that export changes nothing.
+    let held = current.and_then(|newest| export_lines(node, key.as_str(), &newest));
+    let held = held.unwrap_or_default();
+    let is_imported = |held: &RecordLine| lines.clone().any(|line| is_same_line(line, held));
+    if held.iter().any(|held| is_same_line(record, held)) && held.iter().all(is_imported) {
+        return Ok(Effect::Unchanged { values: held.len() });
+    }
     let siblings = node.siblings(key);
     let is_counter = current.is_some_and(|one| one.total.is_some());
-    let is_same = |one: &Reading<'_>| {
-        one.policy == record.policy
-            && (is_counter || one.value == value.as_bytes())
-            && is_same_expiry(record.expiry, expires_ms(one))
-    };
-    let has_same_total = || current.is_some_and(|one| one.to_value() == *value);
-    if !siblings.is_empty() && siblings.iter().all(is_same) && (!is_counter || has_same_total()) {
-        return Ok(Effect::Unchanged);
-    }
     node.check_map_write(key, value)?;
     if record.counter.is_some() {
         if current.is_some() && !is_counter {
@@ -220,22 +257,22 @@ fn effect_of(node: &Node, record: &Record) -> Result<Effect, Refusal> {
             return Err(Refusal::new(503, sentence));
         }
     }
-    if record.policy != Policy::Merge && is_counter {
+    let is_plain = record.policy != Policy::Merge;
+    if is_counter && (is_plain || record.counter.is_none() && siblings.len() > 1) {
         let sentence = "this key is a counter: delete it first, or use another key";
         return Err(Refusal::new(409, sentence));
     }
-    if record.policy != Policy::Merge && siblings.len() > 1 {
+    // The node lets a `Merge` write replace siblings, because it assumes that they were merged.
+    if held.len() > 1 || is_plain && siblings.len() > 1 {
         let siblings = siblings.len();
         return Err(CommandError::Unresolved { siblings }.into());
     }
-    let foreign = siblings.iter().filter(|one| one.writer.id != node.id());
-    Ok(match current {
-        None => Effect::Insert,
-        Some(_) => Effect::Replace {
-            bytes: siblings.iter().map(|one| one.value.len()).sum(),
-            foreign: foreign.count(),
-        },
-    })
+    let signed = |bytes: usize| isize::try_from(bytes).unwrap_or(isize::MAX);
+    let growth = match current {
+        None => isize::MAX,
+        Some(_) => signed(value.len()) - signed(siblings.iter().map(|one| one.value.len()).sum()),
+    };
+    Ok(Effect::Write { growth })
 }
 
 /// What to add to a counter to reach `total`. `None` if it has to be overwritten instead, because
@@ -250,75 +287,4 @@ fn difference(node: &Node, record: &Record, total: i64) -> Option<i64> {
     let current = node.count(&record.key);
     let is_adjustable = node.siblings(&record.key).iter().all(is_plain);
     (is_adjustable && is_small(total) && is_small(current)).then(|| total - current)
-}
-
-/// Estimates the size of the map after an import. The estimate is exact for new keys on a node that
-/// has not written before, and a few bytes per key too low otherwise.
-struct Space {
-    limit: usize,
-    added: usize,
-    freed: usize,
-    /// The minimum size of all lines so far, including those that change nothing.
-    input: usize,
-    writes: usize,
-    /// What the node reserves for the last new key beyond its size.
-    reserve: usize,
-}
-
-impl Space {
-    fn new(used: u64, limit: u32) -> Self {
-        Self {
-            limit: usize::try_from(limit).unwrap_or(usize::MAX),
-            added: usize::try_from(used).unwrap_or(usize::MAX),
-            freed: 0,
-            input: 0,
-            writes: 0,
-            reserve: 0,
-        }
-    }
-
-    /// Bounds the memory of an import. A replica may hold four times `max_map` after a partition,
-    /// so no export is larger.
-    fn check_input(&mut self, record: &Record) -> Result<(), Refusal> {
-        self.input += record.key.as_str().len() + record.value.len() + WRITE_FIXED_BYTES;
-        if self.input <= self.limit.saturating_mul(4) {
-            return Ok(());
-        }
-        let limit = self.limit;
-        let sentence = format!(
-            "the import is far larger than the map's limit of {limit} bytes: raise max_map on every node"
-        );
-        Err(Refusal::new(409, sentence))
-    }
-
-    fn insert(&mut self, record: &Record, ttl: Option<Duration>) {
-        self.writes += 1;
-        let (key, value) = (record.key.as_str().len(), record.value.len());
-        let millis = ttl.map(|ttl| usize::try_from(ttl.as_millis()).unwrap_or(usize::MAX));
-        let integers = [key, value, self.writes].into_iter().chain(millis);
-        let overhead = WRITE_FIXED_BYTES + integers.map(varint_bytes).sum::<usize>();
-        self.added = self.added.saturating_add(key + value + overhead);
-        self.reserve = WRITE_RESERVED_BYTES.saturating_sub(overhead);
-    }
-
-    fn replace(&mut self, record: &Record, bytes: usize, foreign: usize) {
-        self.writes += 1;
-        let added = record.value.len() + foreign.min(1) * REPLACED_WRITE_BYTES;
-        self.added = self.added.saturating_add(added);
-        self.freed = self.freed.saturating_add(bytes);
-    }
-
-    fn check_result(&self) -> Result<(), CommandError> {
-        let size = self.added.saturating_add(self.reserve);
-        let (size, limit) = (size.saturating_sub(self.freed), self.limit);
-        match size > limit {
-            true => Err(CommandError::MapFull { size, limit }),
-            false => Ok(()),
-        }
-    }
-}
-
-fn varint_bytes(number: usize) -> usize {
-    let bits = (usize::BITS - number.leading_zeros()).max(1);
-    usize::try_from(bits.div_ceil(7)).unwrap_or_default()
 }

@@ -133,7 +133,11 @@ pub(super) fn now_ms() -> u64 {
 }
 
 /// The lines of a key: its newest value or its total, then each older sibling that differs.
-fn export_lines(node: &Node, key: &str, newest: &Reading<'_>) -> Option<Vec<RecordLine>> {
+pub(super) fn export_lines(
+    node: &Node,
+    key: &str,
+    newest: &Reading<'_>,
+) -> Option<Vec<RecordLine>> {
     let key = Key::new(key).ok()?;
     let line = |reading: &Reading<'_>| RecordLine {
         key: Some(key.clone()),

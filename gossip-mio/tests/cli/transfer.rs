@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::process::{Output, Stdio};
 use std::thread;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
@@ -140,6 +141,96 @@ fn an_import_beyond_the_limits_of_the_agent_writes_nothing() {
     assert_fails(&a.asked(&["put", "k99999", "v"]), 1, "max_map");
     succeeded(&import(&a, numbered(4170, "w")));
     assert!(run(&a, "export") == numbered(4170, "w"));
+}
+
+/// Joins `a` to `b`, and waits until `a` has everything that `b` wrote.
+fn join(a: &Agent, b: &Agent) {
+    run(b, "put last v");
+    run(a, &format!("join {} --timeout 40s", b.address));
+    let deadline = Instant::now() + Duration::from_secs(40);
+    while !a.asked(&["get", "last"]).status.success() {
+        assert!(Instant::now() < deadline, "the map did not arrive");
+    }
+}
+
+#[test]
+fn an_import_never_replaces_differing_siblings() {
+    for policy in ["merge", "keep_siblings"] {
+        let (a, b) = (ready("a", &[]), ready("b", &[]));
+        let line = |key, value| json!({ "key": key, "value": value, "policy": policy }).to_string();
+        let lease = json!({ "key": "same", "value": "v", "policy": policy, "ttl_s": 3600 });
+        succeeded(&import(&a, format!("{}\n{lease}", line("doc", "a"))));
+        succeeded(&import(&b, line("doc", "b") + "\n" + &line("same", "v")));
+        join(&a, &b);
+        let before = run(&a, "export");
+        let lines: Vec<_> = before.lines().collect();
+        assert_eq!(lines.len(), 4, "{before}");
+
+        let scattered = [lines[0], lines[2], lines[3], lines[1]].join("\n");
+        for input in [&before, &scattered] {
+            let output = import(&a, input);
+            assert_eq!(succeeded(&output), "imported 0 keys, 3 unchanged\n");
+            assert_eq!(stderr(&output), "");
+        }
+        let other = lines[1].replace(r#""a""#, r#""c""#);
+        for input in [
+            line("doc", "b"),
+            line("doc", "c"),
+            format!("{}\n{other}", lines[0]),
+        ] {
+            let output = import(&a, numbered(1, "v") + &input);
+            assert_fails(&output, 1, "2 concurrent values");
+            assert!(stderr(&output).contains("line 2, "));
+        }
+        assert_eq!(run(&a, "export"), before);
+    }
+}
+
+#[test]
+fn an_older_sibling_is_imported_if_the_newest_has_expired() {
+    let a = ready("a", &[]);
+    let lines = r#"{"key":"k","value":"new","policy":"merge","expires_ms":1000000000000}
+        {"key":"k","value":"old","policy":"merge","sibling":true}"#;
+    assert_eq!(succeeded(&import(&a, lines)), "imported 1 key\n");
+    assert_eq!(run(&a, "get k --raw"), "old");
+}
+
+#[track_caller]
+fn assert_does_not_fit(agent: &Agent, input: &str) {
+    let before = run(agent, "export");
+    let output = import(agent, input);
+    assert_fails(&output, 1, "max_map");
+    assert!(run(agent, "export") == before, "{}", stderr(&output));
+}
+
+#[test]
+fn references_to_replaced_writes_count_against_max_map() {
+    let settings = File::new("import-references", "[protocol]\nmax_map = 100000\n");
+    let [a, b] = ["a", "b"].map(|name| ready(name, &["--config", settings.path()]));
+    let [old, new] = ["v", "w"].map(|letter| letter.repeat(25));
+    succeeded(&import(&b, numbered(2000, &old)));
+    join(&a, &b);
+    assert_does_not_fit(&a, &numbered(2000, &new));
+    // Overwrites may exceed the limit by an eighth.
+    succeeded(&import(&a, numbered(800, &new)));
+    // A new value inherits the references of its key's tombstone.
+    run(&a, "delete --all");
+    assert_does_not_fit(&a, &numbered(2000, &new));
+}
+
+#[test]
+fn earlier_writes_of_the_agent_count_against_max_map() {
+    let settings = File::new("import-versions", "[protocol]\nmax_map = 100000\n");
+    let [a, empty] = ["a", "empty"].map(|name| ready(name, &["--config", settings.path()]));
+    // Versions from 128 on take a second byte, so five keys fewer fit than on a new agent.
+    succeeded(&import(&a, numbered(128, "v")));
+    run(&a, "delete --all");
+    assert_does_not_fit(&a, &numbered(4166, "v"));
+    succeeded(&import(&a, numbered(4165, "v")));
+    assert_fails(&a.asked(&["put", "k99999", "v"]), 1, "max_map");
+    let full = run(&a, "export");
+    succeeded(&import(&empty, &full));
+    assert!(run(&empty, "export") == full);
 }
 
 #[test]
