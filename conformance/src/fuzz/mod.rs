@@ -16,6 +16,7 @@ use gossip_core::{
 };
 
 use crate::forge;
+use crate::swarm::documents::revision;
 pub use merge::merge;
 pub use phi::phi;
 pub use script::script;
@@ -83,6 +84,7 @@ impl Trio {
         cluster.pass(FORMS);
         cluster.ask();
         cluster.send_messages();
+        cluster.write_documents();
         cluster
     }
 
@@ -98,6 +100,22 @@ impl Trio {
             }
             self.settle(number);
         }
+    }
+
+    /// Writes a long key with a large value, a batch and a broadcast, whose datagrams the fuzzer can
+    /// then mutate.
+    fn write_documents(&mut self) {
+        let broadcast = Command::Broadcast {
+            name: Key::new("deploy").expect("a valid key"),
+            payload: Value::default(),
+        };
+        for command in [revision(2, 0, &[0, 0]), revision(1, 0, &[2000]), broadcast] {
+            if let Some(first) = self.nodes.first_mut() {
+                let accepted = first.handle_command(self.now, command);
+                accepted.expect("all members have the capabilities");
+            }
+        }
+        self.pass(Duration::from_millis(100));
     }
 
     /// The first node asks the others something.

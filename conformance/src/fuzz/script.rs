@@ -16,6 +16,7 @@ use crate::sim::network::{Bursts, Delay, Effect, Fault, Scope};
 use crate::sim::{
     Answers, Claimed, Durability, HostId, HostSet, Lie, Number, Said, Time, WallClock,
 };
+use crate::swarm::documents::revision;
 use crate::swarm::{Episode, Plan, Recording, Trial, What};
 
 /// Episodes read from one input, at most.
@@ -40,6 +41,10 @@ const KEEPERS: [u8; 3] = [204, 206, 217];
 /// With these, disks lose what was stored last.
 const FORGETFUL: [u8; 3] = [203, 207, 235];
 
+/// With these numbers for the hosts, episodes of the same kinds write large values, long keys,
+/// batches and bursts of broadcasts instead. With the later three, hosts have unsynced disks.
+const DOCUMENT_WRITERS: RangeInclusive<u8> = 170..=175;
+
 /// Target `script`: runs a small cluster through the commands and faults that the bytes encode.
 ///
 /// # Panics
@@ -57,8 +62,10 @@ fn read(bytes: &mut Bytes<'_>) -> Plan {
     let hosts = usize::from(number % 3).saturating_add(2);
     let lies = LIARS.contains(&number);
     let asks = ASKERS.contains(&number);
+    let writes_documents = DOCUMENT_WRITERS.contains(&number);
+    let is_forgetful = FORGETFUL.contains(&number) || (writes_documents && number > 172);
     let synced = KEEPERS.contains(&number).then_some(Durability::Synced);
-    let disks = synced.or(FORGETFUL.contains(&number).then_some(Durability::Unsynced));
+    let disks = synced.or(is_forgetful.then_some(Durability::Unsynced));
     let answer = if number > 240 { 500 } else { 0 };
     let config = read_config(bytes, hosts);
     let interval = config.interval;
@@ -71,6 +78,9 @@ fn read(bytes: &mut Bytes<'_>) -> Plan {
         let what = match bytes.0.first() {
             Some(kind) if lies && LIES.contains(kind) => read_lie(bytes, hosts),
             Some(kind) if asks && LIES.contains(kind) => read_query(bytes, hosts, episodes.len()),
+            Some(kind) if writes_documents && LIES.contains(kind) => {
+                read_document(bytes, hosts, episodes.len())
+            }
             _ => read_what(bytes, hosts, interval, episodes.len()),
         };
         let number = episodes.len();
@@ -164,6 +174,20 @@ fn read_put(bytes: &mut Bytes<'_>, interval: Duration, of: u8, number: usize) ->
         policy: *bytes.pick(&policies),
         lifetime: (of & 12 == 12).then(|| interval * *bytes.pick(&[3, 20])),
     }
+}
+
+/// A revision of a document, or a burst of broadcasts.
+fn read_document(bytes: &mut Bytes<'_>, hosts: usize, number: usize) -> What {
+    let kind = usize::from(bytes.byte());
+    let host = HostId::at(bytes.below(hosts));
+    if kind % 8 == 7 {
+        return What::Broadcast(host, *bytes.pick(&[1, 20, 400]));
+    }
+    let sizes = (0..=bytes.below(4)).map(|_| usize::from(bytes.byte()) * 24);
+    What::Map(
+        host,
+        revision(kind, count(number), &sizes.collect::<Vec<_>>()),
+    )
 }
 
 /// A lie about the shared map, told once or many times.
@@ -271,6 +295,24 @@ mod tests {
     use crate::fuzz::corpus;
     use std::collections::BTreeSet;
     use std::fs;
+
+    #[test]
+    fn the_corpus_has_large_values_long_keys_batches_and_broadcasts() {
+        let text = fs::read_to_string(corpus::file("script")).expect("a corpus of the repository");
+        let inputs = corpus::parse(&text).expect("a corpus in the right form");
+        let plans = inputs.iter().map(|input| read(&mut Bytes(&input.bytes)));
+        let kinds: BTreeSet<&str> = plans
+            .flat_map(|plan| plan.episodes)
+            .filter_map(|episode| match episode.what {
+                What::Map(_, Command::Put { key, .. }) if key.as_str().len() > 64 => Some("key"),
+                What::Map(_, Command::Put { value, .. }) if value.len() > 1024 => Some("value"),
+                What::Map(_, Command::Batch { .. }) => Some("batch"),
+                What::Broadcast(..) => Some("broadcast"),
+                _ => None,
+            })
+            .collect();
+        assert_eq!(kinds.len(), 4, "{kinds:?}");
+    }
 
     #[test]
     fn the_corpus_has_a_lie_of_each_kind() {

@@ -126,8 +126,8 @@ pub enum MapViolation {
         /// The maximum number of writes that can be live.
         limit: usize,
     },
-    /// A read does not return a key's last write: the final one of a series, or a value whose TTL
-    /// has not ended.
+    /// A read does not return a key's last write: the final one of a series, a value whose TTL has
+    /// not ended, or the write of a batch whose other writes the node reads.
     NotTheLast {
         /// The key.
         key: String,

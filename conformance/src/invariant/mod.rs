@@ -7,6 +7,7 @@
 //! - [`Broadcasts`]: each is delivered to all, once and in the sender's order.
 //! - [`History`]: a view never regresses, and never contains what was not written.
 //! - [`Maps`]: no map value is lost, resurrected or misreported.
+//! - `Documents`: no node reads a torn value or part of a batch.
 //! - [`Queries`]: each member answers once or is missing, and each query ends once and in time.
 //! - [`Messages`]: each direct message is delivered at most once, and has one truthful outcome.
 //! - [`Words`]: the events that nodes emit are true.
@@ -14,6 +15,7 @@
 //!   and updates have had time to spread.
 
 mod broadcasts;
+mod documents;
 #[cfg(test)]
 mod forge;
 mod history;
@@ -31,6 +33,7 @@ use core::time::Duration;
 use gossip_core::{Generation, Instant, NodeId, Standing, Status};
 
 pub use broadcasts::Broadcasts;
+pub(crate) use documents::{DOCUMENT_PREFIX, Documents};
 pub use history::History;
 pub(crate) use maps::Clocks;
 pub use maps::{Held as HeldWrite, MapView, MapViolation, Maps};

@@ -11,7 +11,7 @@ use super::time::Time;
 use gossip_core::{Event, Generation, Key, MAX_VALUE, Node, NodeId, Stamp};
 
 use crate::invariant::{
-    Clocks, HeldWrite, History, MapView, Maps, Teller, View, Violation, Words, step,
+    Clocks, Documents, HeldWrite, History, MapView, Maps, Teller, View, Violation, Words, step,
 };
 use crate::num::position;
 
@@ -57,6 +57,7 @@ pub(crate) struct Inspector {
     scrutiny: Scrutiny,
     history: History,
     maps: Maps,
+    pub(crate) documents: Documents,
     words: Words,
     looked: Vec<Looked>,
     /// Whom the latest word of each node calls suspect or down.
@@ -245,6 +246,9 @@ impl Inspector {
     /// A node has come to rest after an input.
     pub(crate) fn look(&mut self, now: Time, host: &Host) {
         let Some(node) = host.node() else { return };
+        if let Some(violation) = self.documents.check(node) {
+            self.report(now, host.id(), violation);
+        }
         self.sync_clocks(now, host);
         if self.may_erase_early(host, node) {
             self.maps.allow_early_erasure();

@@ -74,6 +74,7 @@ pub(crate) enum TrialStream {
     Keys,
     MapSteps,
     Networks,
+    Documents,
 }
 
 /// The seed of a whole run.
@@ -125,6 +126,7 @@ impl Seeds {
             TrialStream::Keys => 104,
             TrialStream::MapSteps => 105,
             TrialStream::Networks => 106,
+            TrialStream::Documents => 107,
         };
         self.keyed(purpose, 0, 0)
     }

@@ -59,8 +59,8 @@ pub enum What {
     Lie(HostId, Lie, u64),
     /// A node is asked to forget another, which succeeds if that one is down or has left.
     Forget(HostId, HostId),
-    /// A node writes to the shared map: [`Command::Put`], [`Command::Delete`] or
-    /// [`Command::Resolve`].
+    /// A node writes to the shared map: [`Command::Put`], [`Command::Delete`],
+    /// [`Command::Resolve`] or [`Command::Batch`].
     Map(HostId, Command),
     /// A host sends a query or a direct message.
     Query(HostId, Command),

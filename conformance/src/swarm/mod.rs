@@ -13,6 +13,7 @@ mod capacity;
 mod clocks;
 mod disks;
 mod display;
+pub(crate) mod documents;
 mod episode;
 mod equal_reads;
 mod faults;

@@ -104,12 +104,28 @@ pub(super) fn words(command: &Command) -> String {
             lifetime,
         } => {
             let life = lifetime.map_or_else(String::new, |life| format!(", for {life:?}"));
-            format!("puts {} under {key} ({policy:?}{life})", start(value))
+            let size = value.len();
+            format!(
+                "puts {} ({size} bytes) under {key} ({policy:?}{life})",
+                start(value)
+            )
         }
         Command::Delete { key } => format!("deletes {key} from the map"),
         Command::Resolve { key, value } => {
             let value = value.as_ref().map_or_else(|| "nothing".to_owned(), start);
             format!("resolves {key} to {value}")
+        }
+        Command::Batch { operations, .. } => {
+            let writes = operations.iter().map(|operation| match operation.value() {
+                Some(value) => format!(
+                    "{:.16} = {} ({} bytes)",
+                    operation.key(),
+                    start(value),
+                    value.len()
+                ),
+                None => format!("{:.16} deleted", operation.key()),
+            });
+            format!("applies a batch: {}", writes.collect::<Vec<_>>().join(", "))
         }
         other => format!("{other:?}"),
     }

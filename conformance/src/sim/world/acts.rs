@@ -247,16 +247,23 @@ impl World {
         let is_message = matches!(command, Command::Send { .. } | Command::SendAcked { .. });
         let message = is_message.then(|| command.clone());
         let is_late = !host.lag.is_zero();
-        let of_map = match &command {
+        let map_keys = match &command {
             Command::Put { key, .. } | Command::Delete { key } | Command::Resolve { key, .. } => {
-                let before = self.inspector.before_write(node, key);
-                before.map(|before| (key.clone(), before))
+                vec![key]
             }
-            _ => None,
+            Command::Batch { operations, .. } => operations.iter().map(|it| it.key()).collect(),
+            _ => Vec::new(),
         };
+        let map_write = (!map_keys.is_empty()).then(|| command.clone());
+        let of_map: Vec<_> = (map_keys.into_iter())
+            .filter_map(|key| Some((key.clone(), self.inspector.before_write(node, key)?)))
+            .collect();
         let accepted = give(node, instant, Input::Command(command));
-        if let (Ok(()), Some((key, before))) = (accepted, of_map) {
-            self.inspector.wrote(now, host, &key, &before);
+        if let (Ok(()), Some(command)) = (accepted, map_write) {
+            self.inspector.documents.wrote(&command);
+            for (key, before) in of_map {
+                self.inspector.wrote(now, host, &key, &before);
+            }
         }
         if let (Ok(()), Some((key, value))) = (accepted, write) {
             self.writes.insert((node_id, key), value);

@@ -320,7 +320,7 @@ pub(crate) fn agreement(env: &Env, members: &Members, standing: Standing, key: &
     let shown = first.into_iter().chain(by_value);
     let shown = shown.map(|(value, members)| Shown {
         // Every value in a log has a valid size.
-        value: value.and_then(|value| Value::new(value).ok()),
+        value: value.and_then(Value::small),
         members,
     });
     Agreement {
