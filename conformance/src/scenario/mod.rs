@@ -14,6 +14,7 @@ mod fetch;
 mod histories;
 mod history;
 mod join;
+mod large_value;
 mod links;
 mod load;
 mod loss;
@@ -38,6 +39,7 @@ pub use disturb::{Disturb, Disturbance};
 pub use fetch::Fetch;
 pub use histories::Histories;
 pub use join::Join;
+pub use large_value::LargeValue;
 pub use links::MissingLinks;
 pub use load::{Load, Target};
 pub use loss::{Loss, Whose};
@@ -70,6 +72,8 @@ pub enum Scenario {
     Load(Load),
     /// A new node syncs a large shared map.
     Fetch(Fetch),
+    /// Nodes write values that do not fit a datagram.
+    LargeValue(LargeValue),
     /// Nodes crash.
     Crash(Crash),
     /// Datagrams are lost.
@@ -137,6 +141,7 @@ impl Scenario {
             Self::Query(_) => "query",
             Self::Load(_) => "load",
             Self::Fetch(_) => "fetch",
+            Self::LargeValue(_) => "large-value",
             Self::Crash(_) => "crash",
             Self::Loss(_) => "loss",
             Self::Partition(_) => "partition",
@@ -189,6 +194,7 @@ impl Scenario {
             Self::Query(query) => query.play(setup, clock),
             Self::Load(load) => load.play(setup, clock),
             Self::Fetch(fetch) => fetch.play(setup, clock),
+            Self::LargeValue(large) => large.play(setup, clock),
             Self::Crash(crash) => crash.play(setup, clock),
             Self::Loss(loss) => loss.play(setup, clock),
             Self::Partition(partition) => partition.play(setup, clock),

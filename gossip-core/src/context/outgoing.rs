@@ -321,9 +321,10 @@ pub(crate) enum MapOutgoing {
         batches: Arc<[SharedBatch]>,
         sent: usize,
     },
-    /// The latest versions that this node has from some writers.
+    /// The latest versions that this node has from some writers, in a push without batches.
     Advertise {
-        to: NodeId,
+        tree: u8,
+        delegation: Delegation,
         advertised: Vec<VectorItem>,
     },
     /// A request for missing versions.
@@ -345,8 +346,9 @@ impl MapOutgoing {
             | Self::Vector { to, .. }
             | Self::Want { to, .. }
             | Self::Batches { to, .. } => *to,
-            Self::Push { delegation, .. } => Receiver::Member(delegation.to),
-            Self::Advertise { to, .. } => Receiver::Member(*to),
+            Self::Push { delegation, .. } | Self::Advertise { delegation, .. } => {
+                Receiver::Member(delegation.to)
+            }
         }
     }
 }

@@ -3,8 +3,10 @@
 use super::machine::Node;
 use crate::api::command::{Command, CommandError};
 use crate::api::forecast::CapacityForecast;
+use crate::base::capability::Capability;
 use crate::base::memory_budget::MemoryBudget;
 use crate::context::Timer;
+use crate::model::membership::Record;
 use crate::protocol::shared_map::{Incoming, Peer};
 use crate::protocol::trust::{Action, Source};
 use crate::wire::datagram::{Datagram, Encoder};
@@ -41,7 +43,10 @@ impl Node {
         if required.is_some_and(|action| !self.authorize(source, action)) {
             return;
         }
+        let lacks = |record: &Record| record.lacks(Capability::LargeWrites);
         let peer = Peer {
+            is_outdated: self.shared_map.map().has_extended_writes()
+                && self.members.table.get(source.sender.id).is_some_and(lacks),
             origin: source.sender,
             address: source.address,
             awaits_vector: self.outbox.holds_vector_for(source.address),

@@ -157,6 +157,10 @@ impl From<Mode> for ModeTag {
     }
 }
 
+/// The tree number of a push that offers map writes to fetch (rule M10g).
+#[cfg(feature = "map")]
+pub(crate) const OFFER_TREE: u8 = u8::MAX;
+
 /// The header of a push. The receiver forwards the deltas to the members in the id range `segment`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PushHead {

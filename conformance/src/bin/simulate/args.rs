@@ -15,6 +15,7 @@ use gossip_core::{Dissemination, Mode};
 
 use super::choices::{CheckArg, ModeArg, PlaceArg, PolicyArg, Switch};
 use super::help;
+use super::large_value::LargeValueArgs;
 use super::links::LinksArg;
 use super::parse;
 
@@ -113,6 +114,14 @@ pub(crate) enum Command {
         /// Background writes per second across the cluster [default: none]
         #[arg(long, value_parser = parse::rate)]
         rate: Option<f64>,
+    },
+    /// Propagation latency and cost of map values that do not fit a datagram
+    #[command(after_help = help::LARGE_VALUE, mut_arg("nodes", |arg| arg.default_value("50")))]
+    LargeValue {
+        #[command(flatten)]
+        common: Common,
+        #[command(flatten)]
+        args: LargeValueArgs,
     },
     /// Crash detection time
     #[command(after_help = help::CRASH)]
@@ -503,6 +512,10 @@ impl Command {
                     limit: common.seconds(600),
                 };
                 (Scenario::Fetch(fetch), common)
+            }
+            Self::LargeValue { common, args } => {
+                let large = args.scenario(common.warm_up(RESTED), common.seconds(60));
+                (Scenario::LargeValue(large), common)
             }
             Self::Crash {
                 common,

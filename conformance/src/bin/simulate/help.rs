@@ -118,6 +118,20 @@ Results:
   refused            writes rejected by their node
   others_have        1 if all other nodes had the map beforehand";
 
+pub(crate) const LARGE_VALUE: &str = "\
+--writers nodes take turns to write --values large values, while the others write small ones. Every \
+node sends at most --link bytes per second. --seconds (default 60) is the time limit.
+
+Results:
+  large_p50_s, large_max_s  time until every running node has a large value
+  never                     writes that some node lacks at the time limit
+  sent_mean, sent_max       bytes that a node sent above its usual traffic, per byte of large values
+  small_p99_s, usual_p99_s  time until a node has a small write of another: meanwhile, and before
+  follow_max_s              time until every node has the small write that follows a large one
+  wants_per_node            version ranges requested meanwhile
+  suspicions, wrong_down    suspicions and false positives about running nodes
+  refused                   writes rejected by their node";
+
 pub(crate) const CRASH: &str = "\
 Nodes crash after --warm-up (default 70 intervals). --seconds (default 120) is the time limit.
 

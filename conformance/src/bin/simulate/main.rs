@@ -5,6 +5,7 @@ mod book;
 mod choices;
 mod explore;
 mod help;
+mod large_value;
 mod links;
 mod parse;
 mod plot;

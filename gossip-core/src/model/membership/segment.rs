@@ -187,22 +187,62 @@ pub(crate) fn divide(
             division.own = Some(part);
             continue;
         }
-        let start = tree.delegate(part, inside.len());
-        let (before, from) = inside.split_at(start.min(inside.len()));
-        let mut drawn = from.iter().chain(before);
-        let mut left = MAX_DELEGATE_CANDIDATES;
-        let is_acceptable = |id: &&NodeId| {
-            left = left.saturating_sub(1);
-            left == 0 || !is_doubted(**id)
-        };
-        if let Some(to) = drawn.find(is_acceptable).or(inside.first()) {
-            division.delegations.push(Delegation {
-                to: *to,
-                segment: part,
-            });
-        }
+        division
+            .delegations
+            .extend(delegation(part, inside, tree, &is_doubted));
     }
     division
+}
+
+/// Picks the member that serves `part` among its members `inside`.
+fn delegation(
+    part: Segment,
+    inside: &[NodeId],
+    tree: Tree,
+    is_doubted: impl Fn(NodeId) -> bool,
+) -> Option<Delegation> {
+    let start = tree.delegate(part, inside.len());
+    let (before, from) = inside.split_at(start.min(inside.len()));
+    let mut drawn = from.iter().chain(before);
+    let mut left = MAX_DELEGATE_CANDIDATES;
+    let is_acceptable = |id: &&NodeId| {
+        left = left.saturating_sub(1);
+        left == 0 || !is_doubted(**id)
+    };
+    let to = *drawn.find(is_acceptable).or(inside.first())?;
+    Some(Delegation { to, segment: part })
+}
+
+/// Like [`divide`], but `own` keeps no part, so it has at most `fanout + 1` children in all. No
+/// part contains `own`, and the result is empty if `segment` does not.
+#[cfg(any(test, feature = "map"))]
+pub(crate) fn delegate_all(
+    members: &[NodeId],
+    own: NodeId,
+    segment: Segment,
+    fanout: usize,
+    tree: Tree,
+    is_doubted: impl Fn(NodeId) -> bool,
+) -> SmallVec<[Delegation; 8]> {
+    let below = own.as_u64().checked_sub(1).map(NodeId::from_u64);
+    let above = own.as_u64().checked_add(1).map(NodeId::from_u64);
+    let sides = [
+        below.map(|last| Segment { last, ..segment }),
+        above.map(|first| Segment { first, ..segment }),
+    ];
+    let sides = sides
+        .into_iter()
+        .flatten()
+        .filter(|_| segment.contains(own));
+    let sides = sides.map(|side| (side, side.of(members)));
+    let sides = sides.filter(|(_, inside)| !inside.is_empty());
+    let others: usize = sides.clone().map(|(_, inside)| inside.len()).sum();
+    let parts = sides.flat_map(|(side, inside)| {
+        let count = inside.len().saturating_mul(fanout).div_ceil(others);
+        side.parts(inside, count.min(inside.len()))
+    });
+    let delegate = |(part, inside)| delegation(part, inside, tree, &is_doubted);
+    parts.filter_map(delegate).collect()
 }
 
 /// Returns the widest id range in which `own` forwards the pushes of a tree, whichever node starts
@@ -282,6 +322,25 @@ mod tests {
             }
         }
         (reached, deepest)
+    }
+
+    #[test]
+    fn full_delegation_reaches_each_member_once_with_few_children() {
+        let mut rng = ChaCha8Rng::seed_from_u64(1);
+        for size in [0, 1, 5, 48, 254] {
+            let members = members((0..size).map(|_| rng.next_u64()).chain([0, u64::MAX]));
+            for root in &members {
+                let (mut open, mut reached) = (std::vec![(*root, Segment::ALL, 0)], Vec::new());
+                while let Some((at, segment, hops)) = open.pop() {
+                    reached.push(at);
+                    let children = delegate_all(&members, at, segment, 4, tree(1), |_| false);
+                    assert!(children.len() <= 5 && hops <= 4);
+                    open.extend(children.iter().map(|it| (it.to, it.segment, hops + 1)));
+                }
+                reached.sort_unstable();
+                assert_eq!(reached, members);
+            }
+        }
     }
 
     #[test]

@@ -6,8 +6,8 @@
 //! its cursor.
 //!
 //! Invariants:
-//! - A peer has at most `MAX_DELTA_SESSIONS_PER_PEER` sessions. It needs several because the
-//!   digests that it sends during a transfer may open new ones.
+//! - A peer has at most `MAX_DELTA_SESSIONS_PER_PEER` sessions of each kind. It needs several
+//!   because the digests that it sends during a transfer may open new ones.
 //! - A session's cursor holds the number of its live set. The peer cannot choose that number once
 //!   the session exists.
 //! - Live set numbers are unique, although session numbers need not be. Otherwise a peer would
@@ -28,7 +28,8 @@ use super::recent_batches::Wanted;
 use super::version_vector::VersionVector;
 use crate::base::origin::Origin;
 
-/// The maximum number of outgoing delta transfers. The least recently used is evicted.
+/// The maximum number of large transfers, and of other outgoing delta transfers. The least recently
+/// used is evicted.
 const MAX_DELTA_SESSIONS: usize = 8;
 /// The maximum number of outgoing delta transfers to one peer.
 const MAX_DELTA_SESSIONS_PER_PEER: usize = 3;
@@ -202,15 +203,22 @@ impl DeltaSender {
 
     /// Inserts a session as the most recently used, evicting another if necessary.
     fn keep(&mut self, map: &Map, session: Session) {
-        let is_of_peer = |other: &Session| other.peer == session.peer;
+        // Requests for other deltas must not evict a large transfer, so each kind has its own limits.
+        let is_of_kind = |other: &Session| other.is_large_transfer() == session.is_large_transfer();
+        let is_of_peer = |other: &Session| other.peer == session.peer && is_of_kind(other);
         let of_peer = self.sessions.iter().filter(|other| is_of_peer(other));
         let evicted = if of_peer.count() >= MAX_DELTA_SESSIONS_PER_PEER {
             // A peer has at most one unsent live set, and its next session may need it.
             let is_spare = |other: &Session| is_of_peer(other) && !other.has_unsent_live_set;
             self.sessions.iter().position(is_spare)
         } else {
-            (self.sessions.len() >= MAX_DELTA_SESSIONS).then_some(0)
+            let of_kind = (self.sessions.iter().enumerate()).filter(|(_, it)| is_of_kind(it));
+            let is_full = of_kind.clone().count() >= MAX_DELTA_SESSIONS;
+            let spare = of_kind.min_by_key(|(_, it)| !it.has_sent_snapshot_at_once());
+            spare.map(|(at, _)| at).filter(|_| is_full)
         };
+        // A session changes its kind when it takes or releases a snapshot.
+        let evicted = evicted.or((self.sessions.len() >= 2 * MAX_DELTA_SESSIONS).then_some(0));
         if let Some(evicted) = evicted {
             self.dropped.push(self.sessions.remove(evicted).live_set);
             self.free_dropped(&mut map.budget());
@@ -342,6 +350,13 @@ impl DeltaSender {
         self.free_dropped(&mut map.budget());
     }
 
+    /// How many bytes of its current write a session has sent.
+    #[must_use]
+    pub fn offset(&self, (peer, number): (Origin, u32)) -> u32 {
+        let session = (self.sessions.iter()).rfind(|session| session.serves(peer, number));
+        session.map_or(0, |session| session.cursor.offset)
+    }
+
     /// Whether a session cannot send before [`Map::work`] or [`work`](Self::work) has done more.
     #[must_use]
     pub fn must_wait(&self, map: &Map, (peer, number): (Origin, u32)) -> bool {
@@ -399,6 +414,17 @@ impl DeltaSender {
 }
 
 impl Session {
+    /// Whether the peer needs several windows to fetch a snapshot.
+    const fn is_large_transfer(&self) -> bool {
+        self.is_resumed && self.snapshot.is_some()
+    }
+
+    /// Whether the whole delta has fit the first window, so that the session is probably finished.
+    fn has_sent_snapshot_at_once(&self) -> bool {
+        let is_sent = |snapshot: &DeltaSnapshot| self.cursor.position >= snapshot.state.as_of;
+        !self.is_resumed && self.snapshot.as_ref().is_some_and(is_sent)
+    }
+
     /// Whether to respond to the peer's request with a delta.
     fn should_serve(&self, map: &Map, request: Ask) -> bool {
         let has_updates = || map.has_updates_for(&self.vector);

@@ -284,7 +284,7 @@ impl Map {
 
     /// Whether a writer's writes are rejected: it has no log here, and is so old that its log may
     /// have been pruned and forgotten, here or by a peer.
-    pub(super) fn rejects_origin(&self, origin: Origin) -> bool {
+    pub(crate) fn rejects_origin(&self, origin: Origin) -> bool {
         self.pruned_origins.may_have_forgotten(origin) && self.logs.slot(origin).is_none()
     }
 

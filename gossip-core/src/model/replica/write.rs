@@ -86,6 +86,13 @@ impl<'a> Write<'a> {
         self.key.len() > MAX_KEY || self.value.is_some_and(|value| value.len() > MAX_VALUE)
     }
 
+    /// The version of the write whose encoding starts with `prefix`, if `prefix` includes it.
+    #[must_use]
+    pub fn version_in(prefix: &[u8]) -> Option<u64> {
+        let ((_key, _stamp, version), _): ((&[u8], [u8; 8], u64), _) = codec::take(prefix)?;
+        Some(version)
+    }
+
     /// Encodes the write.
     #[must_use]
     pub fn encode(&self) -> Box<[u8]> {

@@ -2,6 +2,8 @@
 
 use smallvec::SmallVec;
 
+#[cfg(feature = "map")]
+use crate::base::capability::Capability;
 use crate::base::identity::NodeId;
 use crate::context::{Effects, Env, Members};
 use crate::model::membership::peers::handovers;
@@ -74,6 +76,39 @@ pub(super) fn split(
         fanout,
         tree_of(env, tree),
         |id| votes.has_any_against(&members.table, id),
+    )
+}
+
+/// The number of parts into which a node divides an id range for an offer. Each child fetches a
+/// copy over this node's link, so the tree is narrower than a push tree.
+#[cfg(feature = "map")]
+const OFFER_FANOUT: usize = 4;
+
+/// Whether a member fetches what it is offered. Version 0.2.0 would request it as batches, in vain.
+#[cfg(feature = "map")]
+pub(crate) fn understands_offers(members: &Members, id: NodeId) -> bool {
+    let record = members.table.get(id);
+    record.is_some_and(|record| record.has_capability(Capability::LargeWrites))
+}
+
+/// Selects the members to which this node offers map writes on behalf of an id range (rule M10g).
+#[cfg(feature = "map")]
+pub(crate) fn offer_delegations(
+    env: &Env,
+    members: &Members,
+    votes: &Votes,
+    segment: Segment,
+) -> SmallVec<[Delegation; 8]> {
+    let live = members.table.local_ring(env.own_id).live();
+    let is_doubted =
+        |id| votes.has_any_against(&members.table, id) || !understands_offers(members, id);
+    segment::delegate_all(
+        live,
+        env.own_id,
+        segment,
+        OFFER_FANOUT,
+        tree_of(env, 0),
+        is_doubted,
     )
 }
 

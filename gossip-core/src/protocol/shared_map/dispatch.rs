@@ -6,7 +6,7 @@ use crate::base::memory_budget::MemoryBudget;
 use crate::context::{Effects, Env, Members, Timer};
 use crate::protocol::failure::votes::Votes;
 use crate::wire::datagram::Datagram;
-use crate::wire::message::Message;
+use crate::wire::message::{Message, OFFER_TREE};
 
 /// A datagram from a peer that is authorised to send it.
 pub(crate) struct Incoming<'a> {
@@ -35,13 +35,17 @@ impl SharedMap {
                 }
                 digest => self.on_summary(env, effects, peer, head.mode, digest, items),
             },
+            Message::Push(head) if head.tree == OFFER_TREE => {
+                self.on_offer(env, members, head.segment, &incoming)
+            }
             Message::Push(head) => self.on_push(env, members, effects, votes, head, &mut incoming),
             Message::MapPull => self.on_pull(env, effects, peer, items),
             Message::MapChunk => self.on_chunk(env, members, effects, peer, items),
-            Message::MapWant => self.on_want(env, effects, peer, items),
+            Message::MapWant => self.on_want(env, members, effects, peer, items),
             Message::MapRuns => self.on_batches(env, members, effects, votes, &mut incoming),
             _ => {}
         }
+        self.spread(env, members, effects, votes);
     }
 
     /// Handles one of the map's timers.

@@ -3,10 +3,8 @@
 use alloc::sync::Arc;
 
 use super::machine::SharedMap;
-use super::pushing::PRIMARY_TREE;
 use super::sending::Postponed;
-use crate::context::{Env, MapOutgoing, SharedBatch};
-use crate::model::membership::segment::Segment;
+use crate::context::{Env, MapOutgoing, Receiver, SharedBatch};
 use crate::model::replica::{ChunkEnd, write_pull, write_wanted};
 use crate::wire::datagram::{Encoder, Space};
 use crate::wire::message::{Item, Message, PushHead};
@@ -30,6 +28,7 @@ impl SharedMap {
                     self.sending.postpone(Postponed { to, session, left });
                 }
                 let (len, end) = written?;
+                self.sending.on_chunk_sent(env.now, session, end);
                 let left = left.saturating_sub(1);
                 let rest = MapOutgoing::Chunks { to, session, left };
                 let rest = (end == ChunkEnd::More).then_some(rest);
@@ -54,7 +53,14 @@ impl SharedMap {
                 Some((head.saturating_add(len), rest))
             }
             MapOutgoing::Vector { to, after, ask } => {
-                let pull = self.map.pull(ask);
+                let pull = match to {
+                    Receiver::Peer(_, peer)
+                        if ask && self.receiving.is_fetching_large_from(peer) =>
+                    {
+                        self.receiving.pull(&self.map, peer)
+                    }
+                    _ => self.map.pull(ask),
+                };
                 let (head, buffer) = Encoder::split(space, sender, Message::MapPull)?;
                 let (len, next) = self.map.write_vector(&pull, after, buffer)?;
                 let rest = next.map(|next| MapOutgoing::Vector {
@@ -93,12 +99,13 @@ impl SharedMap {
                 let rest = (written < left.len()).then_some(rest);
                 Some((encoder.len(), rest))
             }
-            MapOutgoing::Advertise { to, advertised } => {
-                let segment = Segment::only(to);
-                let push = PushHead {
-                    tree: PRIMARY_TREE,
-                    segment,
-                };
+            MapOutgoing::Advertise {
+                tree,
+                delegation,
+                advertised,
+            } => {
+                let segment = delegation.segment;
+                let push = PushHead { tree, segment };
                 let mut encoder = Encoder::new(space, sender, Message::Push(push))?;
                 for advertised in advertised {
                     encoder.item(&Item::MapTold(advertised));

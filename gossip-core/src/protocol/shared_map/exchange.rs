@@ -104,6 +104,8 @@ impl SharedMap {
         }
         let may_request = may_request && !self.map.is_busy();
         let may_request = may_request && !self.receiving.avoids(env, peer.origin);
+        let may_request = may_request && !self.offers.awaits_other_than(env.now, peer.origin.id);
+        let pull = &self.sending.admit(env.now, *pull);
         let sessions = &mut self.sending.sessions;
         let reply = sessions.on_pull(&self.map, peer.origin, pull, advertised.iter().copied());
         if let Some(number) = reply.serve {
@@ -150,7 +152,7 @@ impl SharedMap {
             self.repair
                 .send_missing(effects, &self.map, to, &lacking, bytes)
         });
-        if !is_served {
+        if !is_served && !peer.is_outdated {
             effects.send(Outgoing::Map(MapOutgoing::Chunks {
                 to: peer.receiver(),
                 session,

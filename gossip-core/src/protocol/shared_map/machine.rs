@@ -6,6 +6,7 @@ use core::time::Duration;
 use super::dispatch::Incoming;
 use super::first_sync::FirstSync;
 use super::limits::{max_bytes_with_pushes, refuse_stamp};
+use super::offers::Offers;
 use super::pushing::{PRIMARY_TREE, Pushing};
 use super::receiving::{MAX_PULL_FRONTIERS, Receiving};
 use super::reclaim::Reclaim;
@@ -17,6 +18,7 @@ use crate::api::config::Config;
 use crate::api::event::Event;
 #[cfg(feature = "store")]
 use crate::api::store::{RestoreError, StoreBatch};
+use crate::base::capability::Capability;
 use crate::base::hlc::Stamp;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::origin::Origin;
@@ -24,7 +26,7 @@ use crate::base::time::{Instant, UnixTime};
 use crate::context::{Effects, Env, Members, Receiver, SharedBatch, Timer, count};
 #[cfg(feature = "store")]
 use crate::model::replica::StoredReplica;
-use crate::model::replica::{BatchOutcome, Map, OwnLog, Pushed, Run, Write, read_wanted};
+use crate::model::replica::{BatchOutcome, Map, OwnLog, Pushed, Run, Wanted, Write, read_wanted};
 use crate::protocol::clock_skew::ClockSkew;
 use crate::protocol::dissemination::trees::served;
 use crate::protocol::failure::votes::Votes;
@@ -45,6 +47,9 @@ pub(crate) struct SharedMap {
     pub(super) receiving: Receiving,
     pub(super) repair: Repair,
     pushing: Pushing,
+    pub(super) offers: Offers,
+    /// The count of writes that were left out of the pushes, as of the last offer.
+    pub(super) offered_skips: u64,
     upkeep: Upkeep,
     pub(super) reclaim: Reclaim,
     pub(super) first_sync: FirstSync,
@@ -62,6 +67,8 @@ impl SharedMap {
             receiving: Receiving::default(),
             repair: Repair::default(),
             pushing: Pushing::default(),
+            offers: Offers::default(),
+            offered_skips: 0,
             upkeep: Upkeep::default(),
             reclaim: Reclaim::default(),
             first_sync: FirstSync::default(),
@@ -212,6 +219,11 @@ impl SharedMap {
                 .resume_stalled(env, members, effects, max_retries);
         }
         self.receiving.overflow.on_round(env.now);
+        if self.map.has_extended_writes() {
+            effects.capabilities.mark_in_use(Capability::LargeWrites);
+        }
+        self.offers.on_round(env, self.receiving.is_busy());
+        self.spread_soon(env, effects);
         self.sending.sessions.follow_deaths(&self.map);
         self.reclaim
             .on_round(env, members, clocks, effects, &mut self.map);
@@ -289,6 +301,7 @@ impl SharedMap {
         self.receiving.merge(env, effects, &mut self.map);
         if was_busy && !self.map.is_busy() {
             self.repair.batches.release_all(&mut self.map);
+            self.spread_soon(env, effects);
             self.reclaim.step(env, effects, &mut self.map);
         }
     }
@@ -311,7 +324,8 @@ impl SharedMap {
         votes: &Votes,
     ) {
         if !env.is_eager() {
-            return self.map.drop_unpushed();
+            self.map.drop_unpushed();
+            return self.spread(env, members, effects, votes);
         }
         let batches = self.take_unpushed(env, effects);
         if !batches.is_empty() {
@@ -320,6 +334,8 @@ impl SharedMap {
             self.pushing.begin(env, members, effects, &batches, trees);
         }
         self.pushing.forward(env, members, effects, votes);
+        self.offer_skipped(env);
+        self.spread(env, members, effects, votes);
         if self.map.has_unpushed() {
             let next = env.now.saturating_add(FLUSH_PACE);
             effects.timers.advance(Timer::Flush, next);
@@ -486,18 +502,31 @@ impl SharedMap {
     pub(super) fn on_want(
         &mut self,
         env: &Env,
+        members: &Members,
         effects: &mut Effects,
         peer: Peer,
         items: Items<'_>,
     ) {
         if let Some(wanted) = read_wanted(items.bytes()) {
+            let is_unpushed = |wanted: &Wanted| !self.repair.batches.cover(&self.map, *wanted);
+            let unpushed = wanted.clone().filter(is_unpushed);
+            if self.sending.count_large_transfers(env.now) == 0 {
+                self.offers
+                    .on_want(env, members, effects, peer.origin.id, unpushed);
+            }
             self.repair.on_want(env, effects, peer.receiver(), wanted);
         }
     }
 
     /// Handles the repair timer.
     pub(super) fn on_repair_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
-        if let Some(member) = self.repair.on_due(env, members, effects, &self.map) {
+        let is_expected = |wanted: Wanted| {
+            self.offers.expects(wanted) || self.receiving.is_fetching_large(wanted.origin)
+        };
+        if let Some(member) = self
+            .repair
+            .on_due(env, members, effects, &self.map, is_expected)
+        {
             self.request_delta(env, members, effects, member);
         }
     }

@@ -6,6 +6,7 @@
 //! - `sending` answers requests with deltas;
 //! - `receiving` requests a delta from one peer at a time, and requests lost chunks again;
 //! - `pushing` sends new writes down a push tree;
+//! - `offers` and `spreading` have the writes that cannot be pushed fetched along a tree;
 //! - `repair` keeps the recent batches and requests missing ones;
 //! - `first_sync` detects when this node first has the complete map;
 //! - `stepping` schedules the steps of long operations, such as merging a large delta;
@@ -34,12 +35,14 @@ mod exchange;
 mod first_sync;
 mod limits;
 mod machine;
+mod offers;
 mod overflow;
 mod pushing;
 mod receiving;
 mod reclaim;
 mod repair;
 mod sending;
+mod spreading;
 mod stepping;
 mod upkeep;
 

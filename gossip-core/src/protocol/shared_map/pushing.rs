@@ -130,7 +130,12 @@ impl Pushing {
             }
         }
         if let Some(to) = listener(env, members).filter(|_| !advertised.is_empty()) {
-            effects.send(Outgoing::Map(MapOutgoing::Advertise { to, advertised }));
+            let segment = Segment::only(to);
+            effects.send(Outgoing::Map(MapOutgoing::Advertise {
+                tree: PRIMARY_TREE,
+                delegation: Delegation { to, segment },
+                advertised,
+            }));
         }
     }
 }

@@ -6,11 +6,12 @@ use core::time::Duration;
 
 use super::limits::{limits, refuse_stamp};
 use super::overflow::Overflow;
-use super::sending::Peer;
+use super::sending::{LARGE_TRANSFER_OFFSET, Peer};
 use super::upkeep::keep_own_log_open;
 use crate::base::backoff::Backoff;
 use crate::base::bounded::Bounded;
 use crate::base::hlc::Stamp;
+use crate::base::identity::NodeId;
 use crate::base::logging::log;
 use crate::base::origin::Origin;
 use crate::base::rtt::{RttEstimator, moving_average};
@@ -18,7 +19,8 @@ use crate::base::time::{Instant, nanos, part};
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, Receiver, Timer, count};
 use crate::model::membership::{MemberState, Record};
 use crate::model::replica::{
-    ChunkEnd, ChunkHead, ChunkOutcome, DeltaReceiver, Map, OwnLog, Pull, VectorItem, read_chunk,
+    ChunkEnd, ChunkHead, ChunkOutcome, DeltaPiece, DeltaReceiver, Map, OwnLog, Pull, VectorItem,
+    Write, read_chunk,
 };
 use crate::protocol::dissemination::timing::REPAIR_GRACE;
 
@@ -41,6 +43,12 @@ const CHUNK_BACKOFF: Backoff = Backoff {
 /// The minimum retransmission timeout, as a multiple of the average gap between chunks. On a slow
 /// link this exceeds the RTT.
 const CHUNK_GAP_FACTOR: u32 = 4;
+
+/// The number of retransmission requests in a large transfer after which they repeat the version
+/// vector.
+const MAX_BARE_RETRANSMISSIONS: u32 = 2;
+/// About the size of a delta's first window.
+const FIRST_WINDOW_BYTES: usize = 16 * 1024;
 
 /// The maximum number of buffered out-of-order chunks: one full window.
 const MAX_REORDERED_CHUNKS: usize = 64;
@@ -84,12 +92,40 @@ pub(super) struct Receiving {
     pub(super) overflow: Overflow,
     /// The sender of the last delta that took several steps to merge.
     merging: Option<Origin>,
+    /// The writer of the latest large write in the delta that is being received or merged.
+    large_writer: Option<Origin>,
+    /// The writer of a large write that has just been applied, and the delta's sender.
+    large_arrival: Option<(Origin, NodeId)>,
 }
 
 impl Receiving {
     /// Whether a delta is in progress.
     pub(super) fn is_busy(&self) -> bool {
         self.receiver.peer().is_some()
+    }
+
+    /// Whether the delta in progress carries a large write of this writer.
+    pub(super) fn is_fetching_large(&self, origin: Origin) -> bool {
+        self.is_busy() && self.large_writer == Some(origin)
+    }
+
+    /// Whether the delta in progress comes from this peer and carries a large write.
+    pub(super) fn is_fetching_large_from(&self, peer: Origin) -> bool {
+        self.receiver.peer() == Some(peer) && self.large_writer.is_some()
+    }
+
+    pub(super) const fn has_large_arrival(&self) -> bool {
+        self.large_arrival.is_some()
+    }
+
+    /// Takes the writer of a large write that has just been applied, and the delta's sender.
+    pub(super) const fn take_large_arrival(&mut self) -> Option<(Origin, NodeId)> {
+        self.large_arrival.take()
+    }
+
+    /// The time to wait for the response to a request: at least `min`.
+    pub(super) fn timeout(&self, min: Duration) -> Duration {
+        min.max(self.rtt.smoothed().saturating_mul(2))
     }
 
     /// Drops the delta in progress.
@@ -121,8 +157,7 @@ impl Receiving {
             // An earlier request may have gone unanswered, so it must not yield an RTT sample.
             self.requested_at = None;
         }
-        self.is_window_over = false;
-        self.requested_at.get_or_insert(env.now);
+        self.record_request(env.now);
         let to = Receiver::Peer(to, peer);
         effects.send(Outgoing::Map(if advertised.len() > MAX_PULL_FRONTIERS {
             MapOutgoing::Vector {
@@ -137,6 +172,19 @@ impl Receiving {
                 advertised,
             }
         }));
+    }
+
+    fn record_request(&mut self, now: Instant) {
+        self.is_window_over = false;
+        self.requested_at.get_or_insert(now);
+    }
+
+    /// Whether the sender of a large write may have dropped the session. It does so first with a
+    /// session that has needed only one window.
+    fn may_be_forgotten(&self) -> bool {
+        self.large_writer.is_some()
+            && (self.retransmissions >= MAX_BARE_RETRANSMISSIONS
+                || self.receiver.bytes() < FIRST_WINDOW_BYTES)
     }
 
     fn may_request(&self, env: &Env, peer: Origin, advertised: &[VectorItem]) -> bool {
@@ -247,10 +295,30 @@ impl Receiving {
         let before = map.merged();
         let makes_progress = head.after != head.upto;
         let begins = !self.is_busy();
+        let last = (head.upto.offset > 0).then(|| pieces.clone().last());
+        if begins {
+            self.large_writer = None;
+        }
         let outcome = self
             .receiver
             .accept(map, me, peer.origin, &head, pieces, limits);
         count_merged(effects, map, before);
+        if let (ChunkOutcome::Kept | ChunkOutcome::Ask, Some(Some(piece))) = (outcome, last)
+            && let DeltaPiece::Write {
+                origin,
+                total,
+                offset,
+                bytes,
+            } = piece
+            && total > LARGE_TRANSFER_OFFSET
+        {
+            let is_held = |version| version <= map.frontier(origin);
+            if offset == 0 && Write::version_in(bytes).is_some_and(is_held) {
+                // The delta answers a request from before this write arrived (rule M6g).
+                return self.receiver.discard();
+            }
+            self.large_writer = Some(origin);
+        }
         match outcome {
             ChunkOutcome::Kept if makes_progress => self.record_progress(env, begins),
             ChunkOutcome::Ask if makes_progress => {
@@ -295,6 +363,11 @@ impl Receiving {
     ) {
         self.overflow.on_applied(peer.id);
         self.counter_requested_at = None;
+        if !self.is_busy()
+            && let Some(writer) = self.large_writer.take()
+        {
+            self.large_arrival = Some((writer, peer.id));
+        }
         count(&mut effects.metrics.map_deltas_applied);
         log!(debug, effects.logger, "repair", "applied a map delta", peer = %peer.id);
         let _ = effects.hlc.observe(&env.clock, env.now, latest);
@@ -366,7 +439,7 @@ impl Receiving {
         // After the end of a window, only reordered chunks can still arrive (RFC 8985, 6.2).
         let timeout = match self.is_window_over {
             true => REPAIR_GRACE.max(part(self.rtt.smoothed(), 4)),
-            false => timeout.max(self.rtt.smoothed().saturating_mul(2)),
+            false => self.timeout(timeout),
         };
         let timeout = timeout.max(self.spacing.saturating_mul(CHUNK_GAP_FACTOR));
         let pause = CHUNK_BACKOFF.delay(timeout, self.retransmissions);
@@ -387,8 +460,17 @@ impl Receiving {
         };
         if env.now >= self.retransmit_at(timeout) {
             let to = members.table.get(peer.id).and_then(Record::address);
-            if let Some(to) = to {
-                self.ask(env, effects, to, peer, Vec::new());
+            match to {
+                Some(to) if self.may_be_forgotten() => {
+                    self.record_request(env.now);
+                    effects.send(Outgoing::Map(MapOutgoing::Vector {
+                        to: Receiver::Peer(to, peer),
+                        after: None,
+                        ask: true,
+                    }));
+                }
+                Some(to) => self.ask(env, effects, to, peer, Vec::new()),
+                None => {}
             }
             self.retransmissions = self.retransmissions.saturating_add(1);
             self.heard_at = env.now;

@@ -145,13 +145,15 @@ impl Repair {
     }
 
     /// Sends the repair requests that are due. Returns a node to request a delta from, if the
-    /// versions that it revealed could not be repaired.
+    /// versions that it revealed could not be repaired. Ranges that a delta is expected to bring
+    /// are not requested.
     pub(super) fn on_due(
         &mut self,
         env: &Env,
         members: &Members,
         effects: &mut Effects,
         map: &Map,
+        is_expected: impl Fn(Wanted) -> bool,
     ) -> Option<NodeId> {
         let now = env.now;
         let missing = self.batches.missing(map);
@@ -164,7 +166,7 @@ impl Repair {
         let mut delta_peer = None;
         let mut requests: BTreeMap<NodeId, Vec<Wanted>> = BTreeMap::new();
         for wanted in missing.chunk_by(|one, other| one.origin == other.origin) {
-            let Some(&Wanted { origin, .. }) = wanted.first() else {
+            let Some(&first @ Wanted { origin, .. }) = wanted.first() else {
                 continue;
             };
             self.pending.insert(origin, (), origin.id, now);
@@ -175,6 +177,10 @@ impl Repair {
             else {
                 continue;
             };
+            if is_expected(first) {
+                pending.postpone(self.timing.next(env, pending.tries));
+                continue;
+            }
             let to = pending.attempt(env, members, &self.timing, origin.id, other);
             if pending.tries >= REPAIR_ATTEMPTS_BEFORE_DELTA
                 && pending.tries.is_multiple_of(REPAIR_ATTEMPTS_PER_DOUBLING)

@@ -8,7 +8,7 @@ use crate::base::bounded::Bounded;
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, part};
 use crate::context::{Effects, MapOutgoing, Outgoing, Receiver};
-use crate::model::replica::{DeltaSender, Map, ReplicaSummary, VectorItem};
+use crate::model::replica::{Ask, ChunkEnd, DeltaSender, Map, Pull, ReplicaSummary, VectorItem};
 use crate::wire::datagram::Encoder;
 use crate::wire::message::{Item, MapSummary};
 
@@ -25,6 +25,8 @@ pub(crate) struct Peer {
     pub(crate) address: SocketAddr,
     /// Whether a full version vector, which is large, is already queued for this address.
     pub(crate) awaits_vector: bool,
+    /// Whether the map has held a write that this peer cannot decode (rule M6h).
+    pub(crate) is_outdated: bool,
 }
 
 impl Peer {
@@ -45,6 +47,8 @@ pub(super) struct Sending {
     /// The responses that wait for a merge to end or for a list of live versions to be built, at
     /// most one per peer.
     postponed: Bounded<Postponed, MAX_CHUNK_WINDOWS>,
+    /// The peers that are fetching a large write, each with the time of its last window.
+    large_transfers: Bounded<(Origin, Instant), MAX_CHUNK_WINDOWS>,
 }
 
 /// A window of chunks that cannot be written yet.
@@ -82,6 +86,18 @@ const QUICK_REQUEST_TIME: Duration = Duration::from_millis(100);
 
 /// The maximum number of windows tracked, which is the number of peers served at once.
 const MAX_CHUNK_WINDOWS: usize = 8;
+
+/// A transfer that is further into one write than this is a large transfer. No write that fits
+/// a push is as long.
+pub(super) const LARGE_TRANSFER_OFFSET: u32 = 2048;
+/// The number of large transfers at which new requests are refused. It is below the number of
+/// sessions, so that transfers do not evict each other.
+const MAX_LARGE_TRANSFERS: usize = 6;
+/// The sum of the windows of all large transfers, which bounds the queue that they build on the
+/// link: 13 ms at 100 Mbit/s.
+const LARGE_TRANSFER_CHUNKS: usize = 128;
+/// The time without a request after which a large transfer no longer counts.
+const LARGE_TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl ChunkWindow {
     /// The next window. `has_all` is whether this one arrived in full.
@@ -128,6 +144,35 @@ impl Sending {
         self.sessions.on_round();
         // A peer that still wants its response repeats its request every round.
         self.postponed.clear();
+    }
+
+    /// Turns a request for a new delta into one that asks for nothing while there are too many large
+    /// transfers, unless it is for an initial sync (rule M6f).
+    pub(super) fn admit(&mut self, now: Instant, pull: Pull) -> Pull {
+        let is_new = pull.session == 0 && pull.ask == Ask::News;
+        let is_refused = self.count_large_transfers(now) >= MAX_LARGE_TRANSFERS && is_new;
+        let ask = if is_refused { Ask::Nothing } else { pull.ask };
+        Pull { ask, ..pull }
+    }
+
+    /// The number of peers that are fetching a large write.
+    pub(super) fn count_large_transfers(&mut self, now: Instant) -> usize {
+        let is_active = |at: Instant| now.saturating_since(at) < LARGE_TRANSFER_TIMEOUT;
+        self.large_transfers.retain(|(_, at)| is_active(*at));
+        self.large_transfers.len()
+    }
+
+    /// Tracks the large transfers. Call this after a session has written a chunk.
+    pub(super) fn on_chunk_sent(&mut self, now: Instant, session: (Origin, u32), end: ChunkEnd) {
+        let (peer, _) = session;
+        let is_large =
+            end == ChunkEnd::Pause && self.sessions.offset(session) > LARGE_TRANSFER_OFFSET;
+        if is_large || end.is_complete() {
+            self.large_transfers.retain(|(other, _)| *other != peer);
+        }
+        if is_large {
+            self.large_transfers.push((peer, now));
+        }
     }
 
     /// Defers a response until its session can send.
@@ -193,7 +238,9 @@ impl Sending {
             _ => first,
         };
         self.windows.push((peer, window));
-        window.datagrams
+        let share = LARGE_TRANSFER_CHUNKS.checked_div(self.large_transfers.len());
+        let share = share.and_then(|share| u32::try_from(share).ok());
+        window.datagrams.min(share.unwrap_or(u32::MAX))
     }
 }
 

@@ -76,6 +76,9 @@ impl Action {
         match message {
             Message::MapPull | Message::MapWant => Some(Self::RequestMap),
             Message::MapChunk => Some(Self::Respond),
+            Message::Push(head) if head.tree == crate::wire::message::OFFER_TREE => {
+                Some(Self::Respond)
+            }
             _ => None,
         }
     }

@@ -24,6 +24,7 @@ use crate::wire::datagram::{Datagram, Encoder, Space};
 use crate::wire::message::{Message, ModeTag};
 
 mod capacity;
+mod offers;
 mod pushes;
 mod steps;
 
@@ -122,6 +123,7 @@ impl Side {
             origin: self.context.env.sender(),
             address: self.context.env.address,
             awaits_vector: false,
+            is_outdated: false,
         }
     }
 
