@@ -280,3 +280,21 @@ fn nodes_with_coordinates_estimate_their_round_trip_time() {
     assert!(nearest[1].1 > Some(Duration::ZERO));
     assert_eq!((nearest[2].1, c.coordinate(own)), (None, None));
 }
+
+#[test]
+fn a_large_value_spreads_to_all_nodes() {
+    let (writer, _events) = start("writer", &[]);
+    let seeds = [writer.local_addr().to_string()];
+    let readers: Vec<_> = (0..6).map(|n| start(&format!("n{n}"), &seeds)).collect();
+    poll_until("all have joined", || {
+        writer.read(|node| node.metrics().live) == 7
+    });
+    let key = Key::new("large").unwrap();
+    let bytes: Vec<u8> = (0..=250).cycle().take(1 << 20).collect();
+    let value = Value::new(bytes).unwrap();
+    writer.put(key.clone(), value.clone()).unwrap();
+    for (reader, _) in &readers {
+        poll_until("all read the value", || reader.get(&key).is_some());
+        assert!(reader.get(&key) == Some(value.clone()));
+    }
+}

@@ -26,6 +26,7 @@ mod floods;
 mod identity;
 mod invariants;
 mod joining;
+mod large_spread;
 mod links;
 mod liveness;
 mod malformed;

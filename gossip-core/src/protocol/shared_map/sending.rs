@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use crate::base::bounded::Bounded;
 use crate::base::origin::Origin;
-use crate::base::time::{Instant, part};
+use crate::base::time::{Instant, nanos, part};
 use crate::context::{Effects, MapOutgoing, Outgoing, Receiver};
 use crate::model::replica::{Ask, ChunkEnd, DeltaSender, Map, Pull, ReplicaSummary, VectorItem};
 use crate::wire::datagram::Encoder;
@@ -93,13 +93,24 @@ pub(super) const LARGE_TRANSFER_OFFSET: u32 = 2048;
 /// The number of large transfers at which new requests are refused. It is below the number of
 /// sessions, so that transfers do not evict each other.
 const MAX_LARGE_TRANSFERS: usize = 6;
-/// The sum of the windows of all large transfers, which bounds the queue that they build on the
-/// link: 13 ms at 100 Mbit/s.
-const LARGE_TRANSFER_CHUNKS: usize = 128;
+/// The bounds of the window that all large transfers share. It limits the queue that they build on
+/// the link: 128 chunks take 13 ms at 100 Mbit/s.
+const MIN_SHARED_WINDOW_CHUNKS: u32 = 48;
+const MAX_SHARED_WINDOW_CHUNKS: u32 = 128;
+/// The RTT per chunk of the shared window, so that a short path gets a short queue.
+const SHARED_WINDOW_RTT_PER_CHUNK: Duration = Duration::from_micros(100);
 /// The time without a request after which a large transfer no longer counts.
 const LARGE_TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl ChunkWindow {
+    /// The window that large transfers on a path like this one share (rule M6f).
+    fn shared(self) -> u32 {
+        let rtt = self.min_rtt.map_or(u64::MAX, nanos);
+        let chunks = rtt.checked_div(nanos(SHARED_WINDOW_RTT_PER_CHUNK));
+        let chunks = chunks.and_then(|chunks| u32::try_from(chunks).ok());
+        (chunks.unwrap_or(u32::MAX)).clamp(MIN_SHARED_WINDOW_CHUNKS, MAX_SHARED_WINDOW_CHUNKS)
+    }
+
     /// The next window. `has_all` is whether this one arrived in full.
     fn next(self, now: Instant, has_all: bool) -> Self {
         let quarter = self.datagrams.div_euclid(4).max(1);
@@ -238,8 +249,8 @@ impl Sending {
             _ => first,
         };
         self.windows.push((peer, window));
-        let share = LARGE_TRANSFER_CHUNKS.checked_div(self.large_transfers.len());
-        let share = share.and_then(|share| u32::try_from(share).ok());
+        let transfers = u32::try_from(self.large_transfers.len()).unwrap_or(u32::MAX);
+        let share = window.shared().checked_div(transfers);
         window.datagrams.min(share.unwrap_or(u32::MAX))
     }
 }

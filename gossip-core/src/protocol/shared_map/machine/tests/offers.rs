@@ -1,1 +1,111 @@
+//! Writes that are offered instead of pushed.
 
+use super::*;
+use crate::model::member_log::attribute::CAPABILITIES;
+use crate::model::replica::{Ask, Cursor, Pull};
+use crate::wire::message::OFFER_TREE;
+
+/// Two nodes. The first has written a large value and offered it to the second.
+fn offered() -> (Side, Side) {
+    let (mut a, mut b) = pair(|_| ());
+    for side in [&mut a, &mut b] {
+        let members = &mut side.context.members;
+        members.is_learned = true;
+        let set = Capability::own_set();
+        for id in [OWN, NodeId::from_u64(PEER_NUMBER.into())] {
+            (members.table).change_log(id, |log| log.write(0, CAPABILITIES, Some(&set)));
+        }
+    }
+    a.put("large", &"v".repeat(100_000));
+    a.flush();
+    let [(_, offer)] = &a.datagrams()[..] else {
+        panic!("one offer")
+    };
+    let message = Datagram::decode(offer).unwrap().message;
+    assert!(matches!(message, Message::Push(head) if head.tree == OFFER_TREE));
+    b.take(a.peer(), offer);
+    (a, b)
+}
+
+/// Delivers the queued datagrams in one direction.
+fn send(from: &mut Side, to: &mut Side) {
+    for (_, body) in from.datagrams() {
+        to.take(from.peer(), &body);
+    }
+}
+
+#[test]
+fn an_offered_write_is_requested_again_if_the_first_chunk_is_lost() {
+    let (mut a, mut b) = offered();
+    send(&mut b, &mut a);
+    for (_, chunk) in &a.datagrams()[1..] {
+        b.take(a.peer(), chunk);
+    }
+    assert!(b.messages().is_empty());
+    b.wait(60);
+    b.flush();
+    deliver(&mut a, &mut b);
+    assert_eq!(b.get("large").unwrap().len(), 100_000);
+}
+
+#[test]
+fn offered_versions_are_not_requested_as_batches_until_the_offer_is_given_up() {
+    let (mut a, mut b) = offered();
+    a.put("small", "follows");
+    a.flush();
+    send(&mut a, &mut b);
+    let mut pulls = 0;
+    for _ in 0..1000 {
+        let messages = b.messages();
+        if (messages.iter()).any(|message| matches!(message, MapOutgoing::Want { .. })) {
+            return assert_eq!(pulls, 12);
+        }
+        pulls += messages.len();
+        b.wait(20);
+        b.flush();
+        b.map
+            .on_repair_due(&b.context.env, &b.context.members, &mut b.context.effects);
+    }
+    panic!("the offer is never given up");
+}
+
+#[test]
+fn a_late_chunk_does_not_start_a_second_transfer_of_a_large_write() {
+    let (mut a, mut b) = offered();
+    send(&mut b, &mut a);
+    let chunks = a.datagrams();
+    for (_, chunk) in &chunks {
+        b.take(a.peer(), chunk);
+    }
+    deliver(&mut a, &mut b);
+    assert!(b.get("large").is_some());
+    b.take(a.peer(), &chunks[0].1);
+    assert!(!b.map.receiving.is_busy());
+}
+
+#[test]
+fn a_sender_with_six_large_transfers_starts_only_initial_syncs() {
+    let (mut a, mut b) = offered();
+    let [(_, request)] = &b.datagrams()[..] else {
+        panic!("one request")
+    };
+    for id in 10..16 {
+        let mut peer = b.peer();
+        peer.origin.id = NodeId::from_u64(id);
+        a.take(peer, request);
+        assert_eq!(a.datagrams().len(), 16);
+    }
+    let mut admitted = |millis, ask, session| {
+        let pull = Pull {
+            session,
+            cursor: Cursor::default(),
+            hash: [0; 16],
+            prune_stamp: Generation::ZERO,
+            ask,
+        };
+        a.map.sending.admit(at(millis), pull).ask == ask
+    };
+    assert!(!admitted(0, Ask::News, 0));
+    assert!(admitted(0, Ask::Delta, 0) && admitted(0, Ask::News, 1));
+    assert!(admitted(500, Ask::News, 0), "the transfers have stalled");
+}

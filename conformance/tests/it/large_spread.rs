@@ -1,0 +1,126 @@
+//! How fast and at what cost values that do not fit a datagram spread, on 100 Mbit/s links.
+
+use conformance::scenario::{LargeValue, Outcome, Scenario, Setup};
+use conformance::sim::network::Delay;
+use conformance::testkit::{Cluster, MILLI, SECOND, host};
+
+use super::{figure, play};
+
+const ONE_MIB: LargeValue = LargeValue {
+    warm_up: SECOND.saturating_mul(8),
+    value: 1 << 20,
+    values: 1,
+    every: MILLI.saturating_mul(20),
+    writers: 1,
+    rate: 100.0,
+    link: 12_500_000,
+    kill: 0,
+    limit: SECOND.saturating_mul(30),
+};
+
+fn nodes(nodes: u32) -> Setup {
+    Setup {
+        nodes,
+        ..Setup::default()
+    }
+}
+
+/// Checks that every write reaches all nodes in time, and that no running node is suspected.
+fn spreads_within(seconds: f64, large: LargeValue, setup: &Setup) -> Outcome {
+    let outcome = play(Scenario::LargeValue(large), setup);
+    for key in ["never", "refused", "suspicions", "wrong_down"] {
+        assert_eq!(figure(&outcome, key), 0.0, "{key}: {:?}", outcome.report);
+    }
+    for key in ["large_max_s", "follow_max_s"] {
+        assert!(figure(&outcome, key) <= seconds, "{:?}", outcome.report);
+    }
+    outcome
+}
+
+fn assert_small_writes_are_not_delayed(outcome: &Outcome) {
+    let usual = figure(outcome, "usual_p99_s");
+    assert!(
+        figure(outcome, "small_p99_s") <= 2.0 * usual,
+        "{:?}",
+        outcome.report
+    );
+}
+
+#[test]
+#[ignore = "long"]
+fn one_mebibyte_reaches_fifty_nodes_within_three_seconds() {
+    let short = Delay::uniform(MILLI / 10, 3 * MILLI / 10);
+    for delay in [Setup::default().delay, short] {
+        let outcome = spreads_within(3.0, ONE_MIB, &Setup { delay, ..nodes(50) });
+        assert_small_writes_are_not_delayed(&outcome);
+        assert!(figure(&outcome, "sent_mean") <= 1.5, "{:?}", outcome.report);
+        assert!(figure(&outcome, "sent_max") <= 12.0, "{:?}", outcome.report);
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn one_mebibyte_reaches_fifty_nodes_within_ten_seconds_under_loss() {
+    let setup = Setup {
+        loss: 0.1,
+        ..nodes(50)
+    };
+    assert_small_writes_are_not_delayed(&spreads_within(10.0, ONE_MIB, &setup));
+}
+
+#[test]
+#[ignore = "long"]
+fn a_stream_of_medium_values_spreads_promptly() {
+    for writers in [1, 10] {
+        let stream = LargeValue {
+            value: 4000,
+            values: 100,
+            writers,
+            ..ONE_MIB
+        };
+        let outcome = spreads_within(0.5, stream, &nodes(30));
+        assert_small_writes_are_not_delayed(&outcome);
+        assert!(figure(&outcome, "sent_mean") <= 3.0, "{:?}", outcome.report);
+    }
+}
+
+const MEDIUM: LargeValue = LargeValue {
+    value: 20_000,
+    rate: 2.0,
+    ..ONE_MIB
+};
+
+#[test]
+fn an_offer_reaches_other_datacenters_through_any_bridge() {
+    for named_bridges in [0, 1] {
+        let setup = Setup {
+            datacenters: 3,
+            named_bridges,
+            ..nodes(15)
+        };
+        spreads_within(0.4, MEDIUM, &setup);
+    }
+}
+
+#[test]
+fn an_offer_gets_past_dead_delegates() {
+    spreads_within(2.0, LargeValue { kill: 4, ..MEDIUM }, &nodes(20));
+}
+
+#[test]
+fn a_member_without_the_capability_is_sent_no_delta_with_a_large_value() {
+    let mut cluster = Cluster::of(3).form();
+    let old = cluster.add("old");
+    cluster.put(0, "large", vec![b'v'; 100_000]);
+    cluster.pass(SECOND);
+    cluster.start(old);
+    cluster.world.withdraw_capabilities(host(old));
+    cluster.pass(20 * SECOND);
+    assert!(cluster.read(old, "large").is_empty());
+    let received = cluster.world.host(host(old)).traffic().bytes_in;
+    assert!(received < 50_000, "{received}");
+    cluster.restart(old);
+    cluster.until(10 * SECOND, |cluster| {
+        !cluster.read(old, "large").is_empty()
+    });
+}
