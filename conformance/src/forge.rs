@@ -38,6 +38,8 @@ pub mod message {
     pub const QUERY_REFUSAL: u8 = 13;
     /// A step of the direct message protocol.
     pub const DIRECT: u8 = 14;
+    /// A message of the broadcast channel.
+    pub const BROADCASTS: u8 = 15;
 }
 
 /// The kinds of items in exchanges and pushes, in the order in which the core declares them.
@@ -199,6 +201,34 @@ impl Body {
     pub fn direct_data(self, session: u64, number: u64) -> Self {
         let head = self.byte(message::DIRECT).byte(2).fixed(session);
         head.varint(number).byte(1).bytes(b"t")
+    }
+
+    /// Appends the header of a push of broadcasts, for the whole id space.
+    #[must_use]
+    pub fn broadcast_push(self) -> Self {
+        let head = self.byte(message::BROADCASTS).byte(0).byte(0);
+        head.fixed(0).fixed(u64::MAX)
+    }
+
+    /// Appends a request for all broadcasts of a sender.
+    #[must_use]
+    pub fn broadcast_request(self, sender: Known) -> Self {
+        let head = self.byte(message::BROADCASTS).byte(2);
+        head.stream(sender, 0).byte(2).varint(u64::MAX)
+    }
+
+    /// Appends a position in a sender's stream of broadcasts.
+    #[must_use]
+    pub fn stream(self, sender: Known, after: u64) -> Self {
+        let origin = self.byte(0).fixed(sender.origin).fixed(sender.generation);
+        origin.varint(after)
+    }
+
+    /// Appends the next broadcast of that stream, which expires in a minute.
+    #[must_use]
+    pub fn broadcast(self, payload: &[u8]) -> Self {
+        let content = [b"\x01t", payload].concat();
+        self.byte(1).varint(60_000).bytes(&content)
     }
 
     /// Starts a body with the sender's id and generation.

@@ -85,7 +85,19 @@ impl Trio {
         cluster.ask();
         cluster.send_messages();
         cluster.write_documents();
+        cluster.broadcast();
         cluster
+    }
+
+    /// Sends a broadcast from the second node, so that all have a stream.
+    fn broadcast(&mut self) {
+        let name = Key::new("news").expect("a valid key");
+        let payload = Value::default();
+        if let Some(node) = self.nodes.get_mut(1) {
+            let accepted = node.handle_command(self.now, Command::Broadcast { name, payload });
+            accepted.expect("the node is up");
+        }
+        self.pass(Duration::from_millis(10));
     }
 
     /// Exchanges acknowledged messages between the first two nodes, so that both have sessions.

@@ -1,5 +1,6 @@
 //! Invariants of broadcast delivery.
 
+use core::ops::RangeInclusive;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +21,8 @@ pub struct Broadcasts {
     told: BTreeMap<NodeId, BTreeMap<NodeId, (Generation, u64)>>,
     /// The receivers that have lost events to a queue overflow, and so may have missed broadcasts.
     lagged: BTreeSet<NodeId>,
+    /// The incarnation start of each running sender that has never evicted a broadcast.
+    retaining: BTreeMap<NodeId, Generation>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,6 +46,16 @@ impl Broadcasts {
         }
     }
 
+    /// Records the incarnation start of a sender that has just sent a broadcast. Until it evicts
+    /// one or ends, none of its unexpired broadcasts may be reported as missed.
+    pub fn retains(&mut self, writer: NodeId, incarnation_start: Generation, has_evicted: bool) {
+        if has_evicted {
+            self.retaining.remove(&writer);
+        } else {
+            self.retaining.insert(writer, incarnation_start);
+        }
+    }
+
     /// Records the end of a process. Its successor restarts the numbering, and receives all
     /// broadcasts again.
     pub fn end(&mut self, node: NodeId) {
@@ -50,6 +63,7 @@ impl Broadcasts {
             lives.push(Vec::new());
         }
         self.told.remove(&node);
+        self.retaining.remove(&node);
         self.lagged.remove(&node);
     }
 
@@ -63,6 +77,16 @@ impl Broadcasts {
                 number,
                 ..
             } => (*from, *incarnation_start, *number),
+            Event::BroadcastsMissed {
+                from,
+                incarnation_start,
+                first,
+                last,
+                ..
+            } => {
+                let missed = *first..=*last;
+                return self.observe_missed(reader, *from, *incarnation_start, missed, now);
+            }
             Event::Lagged => {
                 // Among what it missed may be that a writer was removed.
                 self.told.remove(&reader);
@@ -76,11 +100,7 @@ impl Broadcasts {
             }
             _ => return None,
         };
-        let told = self.told.entry(reader).or_default();
-        let before = match told.insert(writer, (incarnation_start, number)) {
-            Some((known, before)) if known == incarnation_start => before,
-            _ => 0,
-        };
+        let before = self.advance(reader, writer, incarnation_start, number);
         let lives = self.sent.get(&writer).map_or(&[][..], Vec::as_slice);
         let written = lives.iter().find(|life| is_told(life, event, number));
         let Some(written) = written else {
@@ -93,11 +113,59 @@ impl Broadcasts {
                 before,
             });
         }
-        let skipped = numbered(written)
-            .find(|(skipped, sent)| *skipped > before && *skipped < number && now < sent.until);
+        let mut passed =
+            numbered_after(written, before).take_while(|(skipped, _)| *skipped < number);
+        let skipped = passed.find(|(_, sent)| now < sent.until);
         skipped
             .filter(|_| !self.lagged.contains(&reader))
             .map(|(number, _)| Violation::BroadcastMissing { writer, number })
+    }
+
+    /// Checks a report of missed broadcasts: none was passed before, and none could still be had.
+    fn observe_missed(
+        &mut self,
+        reader: NodeId,
+        writer: NodeId,
+        incarnation_start: Generation,
+        missed: RangeInclusive<u64>,
+        now: Duration,
+    ) -> Option<Violation> {
+        let (number, last) = missed.into_inner();
+        let before = self.advance(reader, writer, incarnation_start, last);
+        if number <= before {
+            return Some(Violation::BroadcastAgain {
+                writer,
+                number,
+                before,
+            });
+        }
+        if self.retaining.get(&writer) != Some(&incarnation_start) {
+            return None;
+        }
+        let present = self.sent.get(&writer)?.last()?;
+        match numbered_after(present, last - 1).next() {
+            Some((_, sent)) if sent.until <= now => None,
+            Some((number, _)) => Some(Violation::BroadcastMissing { writer, number }),
+            None => Some(Violation::NeverBroadcast {
+                writer,
+                number: last,
+            }),
+        }
+    }
+
+    /// Records the number that a reader has reached, and returns the previous one.
+    fn advance(
+        &mut self,
+        reader: NodeId,
+        writer: NodeId,
+        incarnation_start: Generation,
+        number: u64,
+    ) -> u64 {
+        let told = self.told.entry(reader).or_default();
+        match told.insert(writer, (incarnation_start, number)) {
+            Some((known, before)) if known == incarnation_start => before,
+            _ => 0,
+        }
     }
 
     /// At quiescence, checks that a live reader has received a live writer's unexpired broadcasts.
@@ -108,15 +176,16 @@ impl Broadcasts {
         }
         let present = self.sent.get(&writer)?.last()?;
         let told = self.told.get(&reader).and_then(|told| told.get(&writer));
-        let kept = numbered(present).filter(|(_, sent)| now < sent.until);
+        let kept = numbered_after(present, 0).filter(|(_, sent)| now < sent.until);
         let (number, _) = kept.last()?;
         let last = told.map_or(0, |told| told.1);
         (last != number).then_some(Violation::BroadcastMissing { writer, number })
     }
 }
 
-fn numbered(life: &[Sent]) -> impl Iterator<Item = (u64, &Sent)> {
-    (1..).zip(life)
+fn numbered_after(life: &[Sent], number: u64) -> impl Iterator<Item = (u64, &Sent)> {
+    let later = usize::try_from(number).ok().and_then(|at| life.get(at..));
+    (number.saturating_add(1)..=u64::MAX).zip(later.unwrap_or_default())
 }
 
 /// Whether an event delivers the name and payload of broadcast number `told` among those that one
@@ -125,7 +194,9 @@ fn is_told(life: &[Sent], event: &Event, told: u64) -> bool {
     let Event::Broadcast { name, payload, .. } = event else {
         return false;
     };
-    let sent = numbered(life).find(|(number, _)| *number == told);
+    let sent = told
+        .checked_sub(1)
+        .and_then(|before| numbered_after(life, before).next());
     sent.is_some_and(|(_, sent)| sent.name == *name && sent.payload == *payload)
 }
 

@@ -41,7 +41,7 @@ pub struct MemberView {
     pub status: Status,
     /// Its attributes, in the order in which they were written.
     pub attributes: Vec<Attribute>,
-    /// Its unexpired broadcasts, sorted by number.
+    /// The unexpired broadcasts in its log, sorted by number.
     pub broadcasts: Vec<(u64, Vec<u8>)>,
 }
 
@@ -72,7 +72,7 @@ impl View {
                         .map(|(key, value)| (key.to_owned(), value.to_owned()))
                         .collect(),
                     broadcasts: member
-                        .broadcasts()
+                        .logged_broadcasts()
                         .map(|broadcast| (broadcast.number, broadcast.payload.to_owned()))
                         .collect(),
                 })

@@ -4,6 +4,7 @@
 //! measures the result. Times are in virtual seconds. Bytes are UDP payload, counted at the sender,
 //! including lost datagrams.
 
+mod broadcasts;
 mod churn;
 mod cluster;
 mod coordinates;
@@ -30,6 +31,7 @@ mod steady;
 mod tally;
 mod unanimity;
 
+pub use broadcasts::Broadcasts;
 pub use churn::Churn;
 pub use cluster::{Clock, Setup, Subject, Unplayable};
 pub use coordinates::Coordinates;
@@ -98,6 +100,8 @@ pub enum Scenario {
     Links(MissingLinks),
     /// A node crashes after a random history.
     Histories(Histories),
+    /// Nodes broadcast at a fixed rate.
+    Broadcasts(Broadcasts),
 }
 
 /// The result of a run.
@@ -154,6 +158,7 @@ impl Scenario {
             Self::Coordinates(_) => "coordinates",
             Self::Links(_) => "links",
             Self::Histories(_) => "histories",
+            Self::Broadcasts(_) => "broadcasts",
         }
     }
 
@@ -206,6 +211,7 @@ impl Scenario {
             Self::Coordinates(coordinates) => coordinates.play(setup, clock),
             Self::Links(links) => links.play(setup, clock),
             Self::Histories(histories) => histories.play(setup, clock),
+            Self::Broadcasts(broadcasts) => broadcasts.play(setup, clock),
         }
     }
 }

@@ -59,6 +59,7 @@ pub trait Calls: Send + Sync {
     fn estimate_rtt(&self, from: NodeId, to: NodeId) -> Option<Duration>;
     fn members_by_distance(&self, from: NodeId) -> Vec<(MemberSnapshot, Option<Duration>)>;
     fn subscribe(&self) -> Boxed<Event>;
+    fn broadcasts(&self, topic: &str) -> Result<Boxed<Event>, WriteError>;
     fn watch_members(&self) -> Boxed<Vec<MemberSnapshot>>;
     fn watch_members_where(&self, filter: MemberFilter) -> Boxed<Vec<MemberSnapshot>>;
     fn watch_prefix(&self, prefix: &str) -> Boxed<MapUpdate>;
@@ -232,6 +233,11 @@ macro_rules! impl_calls {
 
                 fn subscribe(&self) -> Boxed<Event> {
                     $crate::impl_calls!(@boxed $mode self.0.subscribe(), |_| None)
+                }
+
+                fn broadcasts(&self, topic: &str) -> Result<Boxed<Event>, WriteError> {
+                    let broadcasts = self.0.broadcasts(topic)?;
+                    Ok($crate::impl_calls!(@boxed $mode broadcasts, |_| None))
                 }
 
                 fn watch_members(&self) -> Boxed<Vec<MemberSnapshot>> {

@@ -78,6 +78,7 @@ pub(super) fn vary(seed: u64, config: &mut Config, hosts: usize) {
     v.vary(&mut config.forget_after, &[config.gc_grace, YEAR * 10]);
     config.forget_after = config.forget_after.max(config.gc_grace);
     v.vary(&mut config.broadcast_ttl, &[SECOND, MINUTE, HOUR]);
+    v.vary(&mut config.broadcast_buffer, &[256 << 10, u32::MAX]);
 
     v.vary(&mut config.max_tombstones, &[8, 100, 1_000_000]);
     v.vary(&mut config.max_map, &[4 << 10, 64 << 10, u32::MAX]);

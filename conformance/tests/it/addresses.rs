@@ -72,6 +72,15 @@ fn a_stranger_gets_no_more_bytes_than_it_sends_until_it_echoes_a_token() {
             liar().answer([1; 6]).bytes(&[7; 100]),
         ),
         ("a short answer to none", Body(vec![1; 6])),
+        ("a request for broadcasts", liar().broadcast_request(member)),
+        (
+            "a member's request for broadcasts from elsewhere",
+            Body::from(member.origin, member.generation).broadcast_request(member),
+        ),
+        (
+            "an advertised broadcast",
+            liar().broadcast_push().stream(member, 9),
+        ),
         ("a session request", liar().direct_open()),
         (
             "a member's session request from elsewhere",

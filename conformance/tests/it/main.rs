@@ -13,6 +13,7 @@ mod agreement;
 mod applications;
 mod bounds;
 mod broadcast;
+mod broadcast_channel;
 mod builds;
 mod clocks;
 mod coordinates;

@@ -24,7 +24,8 @@ use crate::base::{optional_seconds, seconds};
 /// [`Command::WatchMap`].
 pub const MAX_WATCHED: usize = 16;
 
-/// The maximum number of unexpired broadcasts per node.
+/// The maximum number of unexpired broadcasts per node while a member lacks
+/// [`Capability::BroadcastChannel`].
 pub const MAX_BROADCASTS: usize = 1024;
 
 /// A request from the application to its node, passed to
@@ -59,8 +60,13 @@ pub enum Command {
     /// Sends an application event to every other node, which emits
     /// [`Event::Broadcast`](crate::Event::Broadcast).
     ///
-    /// Until `broadcast_ttl` expires, it counts towards `max_state` and [`MAX_BROADCASTS`]. All
-    /// broadcasts of a node share that TTL; for longer retention, write a map key with a TTL.
+    /// It is retained for `broadcast_ttl`; for longer retention, write a map key with a TTL. A
+    /// sender that exceeds its rate gets [`CommandError::BroadcastRateExceeded`].
+    ///
+    /// Until this node has joined, and while a member lacks [`Capability::BroadcastChannel`], an
+    /// unexpired broadcast counts towards `max_state` and [`MAX_BROADCASTS`]. Beyond those limits
+    /// the command fails with [`CommandError::ClusterUnknown`] or
+    /// [`CommandError::MissingCapability`].
     Broadcast {
         /// The topic.
         #[cfg_attr(feature = "serde", serde(rename = "topic"))]
@@ -541,5 +547,17 @@ pub enum CommandError {
         size: usize,
         /// The maximum size, in bytes.
         limit: usize,
+    },
+    /// This node broadcasts faster than a sixteenth of
+    /// [`Config::broadcast_buffer`](crate::Config::broadcast_buffer) per second.
+    #[error(
+        "broadcasts exceed this node's limit of {limit} bytes per second: send fewer, or raise broadcast_buffer"
+    )]
+    #[non_exhaustive]
+    BroadcastRateExceeded {
+        /// The limit, in bytes per second.
+        limit: usize,
+        /// The time after which this broadcast would be accepted.
+        retry_after: Duration,
     },
 }

@@ -237,10 +237,15 @@ pub struct Config {
     /// How long this node keeps a broadcast for members that have not received it. A member that is
     /// unreachable for longer misses it. Range 1 s to 1 h. Default 1 min.
     ///
-    /// Unexpired broadcasts count towards `max_state`, so the defaults allow about 200 small
-    /// broadcasts a minute. For hundreds a second, as in cache invalidation, use 1 s and a
-    /// `max_state` of 64 KiB.
+    /// Retention is shorter if `broadcast_buffer` is full.
     pub broadcast_ttl: Duration,
+    /// The maximum memory for the broadcasts that this node retains, of all senders together, in
+    /// bytes. Each counts as its topic and payload plus 113 bytes. When it is full, the senders
+    /// that use most lose their oldest broadcasts.
+    ///
+    /// It also limits this node's own broadcasts to a sixteenth of it per second: by default about
+    /// 9,000 of 100 bytes. Range 256 KiB to 4 GiB. Default 32 MiB.
+    pub broadcast_buffer: u32,
     /// The maximum UDP payload in bytes. Must match on all nodes. Range 512 to 8192. Default 1400,
     /// which fits the Ethernet MTU with tunnel overhead and holds a 1 KiB value.
     pub max_datagram: u16,
@@ -256,10 +261,11 @@ pub struct Config {
     /// removed have a separate budget of the same size; when half of it is used, all nodes forget
     /// them early. Must match on all nodes. Range 2 to 1,000,000. Default 20,000.
     pub max_members: u32,
-    /// The maximum size of one node's state in bytes: its attributes and unexpired broadcasts, with
-    /// their keys and versions. Tombstones use the remaining space, at least a sixteenth of the
-    /// limit, and the oldest are collected first. Must match on all nodes. Range 256 bytes to 1
-    /// MiB. Default 10 KiB, or at most 10 MiB per 1024 members.
+    /// The maximum size of one node's state in bytes: its attributes with their keys and versions.
+    /// Its unexpired broadcasts count only while a member lacks the broadcast channel. Tombstones
+    /// use the remaining space, at least a sixteenth of the limit, and the oldest are collected
+    /// first. Must match on all nodes. Range 256 bytes to 1 MiB. Default 10 KiB, or at most 10 MiB
+    /// per 1024 members.
     pub max_state: u32,
     /// The capacity of the event queue. On overflow, one [`Event::Lagged`](crate::Event::Lagged)
     /// replaces the queued events. Range 16 to 65,535. Default 4096, enough for 1000 nodes joining.
@@ -327,6 +333,7 @@ impl Config {
             max_key: 512,
             max_value: 1 << 20,
             broadcast_ttl: Duration::from_secs(60),
+            broadcast_buffer: 32 << 20,
             max_datagram: 1400,
             safe_datagram: DEFAULT_SAFE_DATAGRAM,
             max_members: 20_000,

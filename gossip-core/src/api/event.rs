@@ -133,10 +133,10 @@ pub enum Event {
     /// Another node sent a [`Command::Broadcast`](crate::Command::Broadcast).
     ///
     /// Each broadcast is delivered at most once per process, in order per sender. A broadcast that
-    /// does not arrive within `broadcast_ttl`, for example during a partition, is skipped, and the
-    /// only sign is a gap in `number`. A cache that relies on broadcasts for invalidation should
-    /// clear itself on a gap. It should also limit the age of its entries, because missing the
-    /// latest broadcast leaves no gap.
+    /// does not arrive within `broadcast_ttl`, for example during a partition, is skipped, and
+    /// [`Event::BroadcastsMissed`] takes its place. While a member lacks
+    /// [`Capability::BroadcastChannel`](crate::Capability::BroadcastChannel), the only sign may be
+    /// a gap in `number`.
     Broadcast {
         /// The sender.
         from: NodeId,
@@ -453,6 +453,24 @@ pub enum Event {
         name: Name,
         /// The capability that it lacks.
         capability: Capability,
+    },
+    /// Broadcasts of another node will never be delivered, because they expired or were evicted
+    /// before they arrived, or were lost with their sender. The event takes their place in the
+    /// sender's order, even if they were its last. A cache that relies on broadcasts for
+    /// invalidation should clear itself.
+    ///
+    /// Broadcasts that were gone before this node joined are reported only if it learns of them
+    /// after the join.
+    #[non_exhaustive]
+    BroadcastsMissed {
+        /// The sender.
+        from: NodeId,
+        /// As in [`Event::Broadcast`].
+        incarnation_start: Generation,
+        /// The number of the first missed broadcast.
+        first: u64,
+        /// The number of the last missed broadcast.
+        last: u64,
     },
 }
 

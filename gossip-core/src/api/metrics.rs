@@ -118,6 +118,18 @@ pub struct Metrics {
     /// or discarded after their receiver was dropped.
     #[cfg(feature = "messages")]
     pub messages_refused: u64,
+    /// Broadcasts of other members that were reported as missed.
+    #[cfg(feature = "broadcast-channel")]
+    pub broadcasts_missed: u64,
+    /// Broadcasts dropped early because `broadcast_buffer` was full.
+    #[cfg(feature = "broadcast-channel")]
+    pub broadcasts_evicted: u64,
+    /// Requests for missing broadcasts sent to peers.
+    #[cfg(feature = "broadcast-channel")]
+    pub broadcast_requests: u64,
+    /// Gauge: memory of the retained broadcasts, at most `broadcast_buffer`.
+    #[cfg(feature = "broadcast-channel")]
+    pub broadcast_bytes: u64,
     /// Partially received deltas dropped because too many were pending.
     pub staging_dropped: u64,
     /// Messages that were dropped because the outbox was full.

@@ -145,6 +145,12 @@ fn log_fault(env: &Env, logger: &mut Logger, event: &Event) {
             log_limited!(warn, logger, now, "member", "member lacks a feature in use; upgrade it",
                 member = %id, name = escape(name.as_str()), capability = ?capability);
         }
+        Event::BroadcastsMissed {
+            from, first, last, ..
+        } => {
+            log_limited!(warn, logger, now, "repair", "missed broadcasts",
+                peer = %from, first = *first, last = *last);
+        }
         Event::MapOverflow { id } => {
             log_limited!(warn, logger, now, "repair", "a peer's map does not fit; raise max_map",
                 peer = %id);

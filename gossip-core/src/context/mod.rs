@@ -27,6 +27,8 @@ pub(crate) use outgoing::DirectOutgoing;
 #[cfg(feature = "queries")]
 pub(crate) use outgoing::QueryOutgoing;
 pub(crate) use outgoing::{Answer, Outgoing, PathProbe, Planned, Receiver, Updates};
+#[cfg(feature = "broadcast-channel")]
+pub(crate) use outgoing::{BroadcastItem, BroadcastOutgoing};
 #[cfg(feature = "map")]
 pub(crate) use outgoing::{MapOutgoing, SharedBatch};
 pub(crate) use timers::Timer;

@@ -3,7 +3,7 @@
 //! An [`Outgoing`] becomes a [`Message`](crate::wire::message::Message) only when the caller polls
 //! it, so that the datagram carries the latest state.
 
-#[cfg(feature = "messages")]
+#[cfg(any(feature = "messages", feature = "broadcast-channel"))]
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -16,14 +16,18 @@ use crate::base::key_value::{Key, Value};
 use crate::base::origin::Origin;
 #[cfg(feature = "queries")]
 use crate::base::query_id::Ticket;
+#[cfg(feature = "broadcast-channel")]
+use crate::base::time::Instant;
 use crate::model::membership::Region;
 use crate::model::membership::segment::Delegation;
 #[cfg(feature = "map")]
 use crate::model::replica::{Run, VectorItem, Wanted};
+#[cfg(feature = "broadcast-channel")]
+use crate::wire::broadcast::BroadcastHead;
 #[cfg(feature = "messages")]
 use crate::wire::direct::DirectHead;
 use crate::wire::message::ModeTag;
-#[cfg(feature = "map")]
+#[cfg(any(feature = "map", feature = "broadcast-channel"))]
 use alloc::sync::Arc;
 
 /// A message that is queued but not yet encoded.
@@ -65,6 +69,9 @@ pub(crate) enum Outgoing {
     /// A step of the direct message protocol.
     #[cfg(feature = "messages")]
     Direct(Box<DirectOutgoing>),
+    /// A message of the broadcast channel.
+    #[cfg(feature = "broadcast-channel")]
+    Broadcasts(Box<BroadcastOutgoing>),
 }
 
 /// A path MTU probe to be sent.
@@ -97,6 +104,8 @@ impl Outgoing {
             Self::Query(_) => false,
             #[cfg(feature = "messages")]
             Self::Direct(_) => false,
+            #[cfg(feature = "broadcast-channel")]
+            Self::Broadcasts(_) => false,
         }
     }
 
@@ -120,6 +129,8 @@ impl Outgoing {
             Self::Query(message) => message.receiver(),
             #[cfg(feature = "messages")]
             Self::Direct(message) => message.to,
+            #[cfg(feature = "broadcast-channel")]
+            Self::Broadcasts(message) => message.to,
         }
     }
 
@@ -136,6 +147,8 @@ impl Outgoing {
             Self::Query(_) => true,
             #[cfg(feature = "messages")]
             Self::Direct(_) => true,
+            #[cfg(feature = "broadcast-channel")]
+            Self::Broadcasts(message) => matches!(message.head, BroadcastHead::Response),
             Self::Heartbeat { .. }
             | Self::Ping { .. }
             | Self::Pong { .. }
@@ -157,6 +170,8 @@ impl Outgoing {
             Self::Query(_) => true,
             #[cfg(feature = "messages")]
             Self::Direct(_) => true,
+            #[cfg(feature = "broadcast-channel")]
+            Self::Broadcasts(_) => true,
             Self::Heartbeat { .. }
             | Self::Ping { .. }
             | Self::Pong { .. }
@@ -360,6 +375,37 @@ pub(crate) struct DirectOutgoing {
     pub(crate) to: Receiver,
     pub(crate) head: DirectHead,
     pub(crate) content: Option<(Key, Value)>,
+}
+
+/// A message of the broadcast channel. The first `sent` items have already been sent.
+#[cfg(feature = "broadcast-channel")]
+#[derive(Debug)]
+pub(crate) struct BroadcastOutgoing {
+    pub(crate) to: Receiver,
+    pub(crate) head: BroadcastHead,
+    pub(crate) items: Arc<[BroadcastItem]>,
+    pub(crate) sent: usize,
+}
+
+/// An item of such a message. `origin` is a stream's sender and incarnation start.
+#[cfg(feature = "broadcast-channel")]
+#[derive(Clone, Debug)]
+pub(crate) enum BroadcastItem {
+    /// The number that a stream has reached.
+    Position { origin: Origin, number: u64 },
+    /// A broadcast, with its encoded topic and payload.
+    Event {
+        origin: Origin,
+        number: u64,
+        expires: Instant,
+        content: Arc<[u8]>,
+    },
+    /// A request for the broadcasts in `(after, upto]`.
+    Want {
+        origin: Origin,
+        after: u64,
+        upto: u64,
+    },
 }
 
 /// A query message. Its contents are looked up when it is encoded.

@@ -43,13 +43,15 @@ pub(crate) enum Timer {
     Query,
     /// Direct messages are due to be sent, or one times out.
     Message,
+    /// The broadcast channel has a push, a delivery, a request or an advertisement due.
+    Broadcasts,
     /// The next step of leaving is due.
     Leave,
     /// Batched writes and queued updates are pushed.
     Flush,
 }
 
-const TIMER_COUNT: usize = 19;
+const TIMER_COUNT: usize = 20;
 
 impl Timer {
     /// All timers, in the order in which those due at the same time run.
@@ -71,6 +73,7 @@ impl Timer {
         Self::Relocation,
         Self::Query,
         Self::Message,
+        Self::Broadcasts,
         Self::Leave,
         Self::Flush,
     ];
@@ -144,9 +147,9 @@ mod tests {
                 Some(Instant::from_nanos(100 - u64::try_from(n).unwrap())),
             );
         }
-        assert_eq!(timers.next(), Some(Instant::from_nanos(82)));
+        assert_eq!(timers.next(), Some(Instant::from_nanos(81)));
         timers.advance(Timer::Round, Instant::from_nanos(500));
-        assert_eq!(timers.next(), Some(Instant::from_nanos(82)));
+        assert_eq!(timers.next(), Some(Instant::from_nanos(81)));
         timers.advance(Timer::Round, Instant::from_nanos(3));
         assert!(!timers.take_due(Timer::Round, Instant::from_nanos(2)));
         assert!(timers.take_due(Timer::Round, Instant::from_nanos(3)));

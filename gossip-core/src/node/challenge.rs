@@ -42,7 +42,7 @@ impl Node {
     }
 
     /// As [`Node::allows`], but challenges a refused sender if validation could change the result.
-    #[cfg(feature = "map")]
+    #[cfg(any(feature = "map", feature = "broadcast-channel"))]
     pub(super) fn authorize(&mut self, source: Source, action: Action) -> bool {
         let is_allowed = self.allows(source.address, source.sender, action);
         if !is_allowed {
@@ -55,7 +55,7 @@ impl Node {
 
     /// Sends a refused sender an address validation token, unless it has already validated that
     /// address.
-    #[cfg(any(feature = "map", feature = "queries"))]
+    #[cfg(any(feature = "map", feature = "queries", feature = "broadcast-channel"))]
     pub(super) fn challenge_if_unproven(&mut self, source: Source) {
         if self.trust.lacks_proof(&self.members.table, source) {
             self.challenge(source.address, source.sender);

@@ -131,10 +131,7 @@ impl Node {
             | Command::Resolve { .. }
             | Command::Batch { .. }
             | Command::WatchMap { .. } => Err(CommandError::NoMap),
-            Command::Broadcast { name, payload } => self
-                .local
-                .broadcasts
-                .write(env, members, clocks, effects, &name, &payload),
+            Command::Broadcast { name, payload } => self.broadcast(&name, &payload),
             #[cfg(feature = "queries")]
             Command::Query {
                 id,
@@ -224,6 +221,11 @@ impl Node {
     }
 
     fn leave(&mut self) {
+        // The last marker must be pushed before the status, after which only that is pushed.
+        #[cfg(feature = "broadcast-channel")]
+        if (self.channel).update_marker(&self.env, &mut self.members, &mut self.effects) {
+            self.flush();
+        }
         self.local
             .leave(&self.env, &mut self.members, &mut self.effects);
         let votes = self.failure.votes();

@@ -9,6 +9,8 @@ use super::machine::Node;
 use crate::base::time::Instant;
 use crate::context::{Outgoing, PathProbe, Receiver, add, count};
 use crate::protocol::anti_entropy::encoding::Syn;
+#[cfg(feature = "broadcast-channel")]
+use crate::protocol::broadcast::write_broadcasts;
 #[cfg(feature = "messages")]
 use crate::protocol::direct::write_direct;
 use crate::protocol::dissemination::datagrams::Summaries;
@@ -149,6 +151,12 @@ impl Node {
             }
             #[cfg(feature = "messages")]
             Outgoing::Direct(message) => write_direct(&self.env, &message, space)?,
+            #[cfg(feature = "broadcast-channel")]
+            Outgoing::Broadcasts(mut message) => {
+                let len = write_broadcasts(&self.env, now, &mut message, space)?;
+                let has_more = message.sent < message.items.len();
+                return Some((len, has_more.then_some(Outgoing::Broadcasts(message))));
+            }
             Outgoing::Push {
                 tree,
                 delegation,

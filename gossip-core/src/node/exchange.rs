@@ -293,13 +293,6 @@ impl Node {
                 &change.old,
             );
         }
-        self.local.broadcasts.on_log_change(
-            &self.env,
-            &self.members,
-            &self.clocks,
-            &mut self.effects,
-            id,
-            &change.old,
-        );
+        self.deliver_broadcasts(change);
     }
 }

@@ -115,7 +115,8 @@ impl Node {
             | Message::MapPull
             | Message::MapChunk
             | Message::MapWant
-            | Message::MapRuns => {
+            | Message::MapRuns
+            | Message::Broadcasts(_) => {
                 self.challenge(from, sender);
             }
         }

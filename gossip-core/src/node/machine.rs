@@ -39,6 +39,8 @@ use crate::model::member_log::log::Log;
 use crate::model::member_log::table_hash::HashKey;
 use crate::model::membership::Table;
 use crate::protocol::anti_entropy::AntiEntropy;
+#[cfg(feature = "broadcast-channel")]
+use crate::protocol::broadcast::Channel;
 use crate::protocol::clock_skew::ClockSkew;
 #[cfg(feature = "coordinates")]
 use crate::protocol::coordinates::Coordinates;
@@ -91,6 +93,8 @@ pub struct Node {
     pub(super) queries: Box<Queries>,
     #[cfg(feature = "messages")]
     pub(super) direct: Box<Direct>,
+    #[cfg(feature = "broadcast-channel")]
+    pub(super) channel: Box<Channel>,
     #[cfg(feature = "messages")]
     pub(super) pass: Pass,
     #[cfg(feature = "coordinates")]
@@ -165,6 +169,8 @@ impl Node {
             queries: Box::default(),
             #[cfg(feature = "messages")]
             direct: Box::default(),
+            #[cfg(feature = "broadcast-channel")]
+            channel: Box::default(),
             #[cfg(feature = "messages")]
             pass: Pass::default(),
             #[cfg(feature = "coordinates")]
@@ -332,6 +338,10 @@ impl Node {
             Timer::Message => (self.direct.sender).on_due(env, members, &self.path_mtu, effects),
             #[cfg(not(feature = "messages"))]
             Timer::Message => {}
+            #[cfg(feature = "broadcast-channel")]
+            Timer::Broadcasts => self.on_broadcasts_due(),
+            #[cfg(not(feature = "broadcast-channel"))]
+            Timer::Broadcasts => {}
         }
     }
 
@@ -345,7 +355,7 @@ impl Node {
     }
 
     /// Pushes this node's new writes and forwards queued updates.
-    fn flush(&mut self) {
+    pub(super) fn flush(&mut self) {
         let uses_single_tree = self.uses_single_tree();
         let votes = self.failure.votes();
         self.push.flush(
@@ -355,6 +365,9 @@ impl Node {
             votes,
             uses_single_tree,
         );
+        #[cfg(feature = "broadcast-channel")]
+        self.channel
+            .forward(&self.env, &self.members, &mut self.effects, votes);
         // This must come last, because it re-arms the timer if writes remain.
         #[cfg(feature = "map")]
         self.shared_map

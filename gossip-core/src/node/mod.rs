@@ -23,6 +23,7 @@
 //! | [`outbox`], [`events`] | the bounded output queues |
 //! | [`view`], [`snapshot`], [`readiness`], [`capabilities`] | the read API |
 //! | `map`, `no_map` | routing to the shared map, with and without the feature `map` |
+//! | `broadcasts`, `no_channel` | routing broadcasts, with and without the feature `broadcast-channel` |
 //! | `queries` | routing to the query component (feature `queries`) |
 //! | `messages` | routing to the direct message component (feature `messages`) |
 //! | `coordinates` | RTT samples and estimates (feature `coordinates`) |
@@ -39,6 +40,8 @@
 
 #[cfg(feature = "encryption")]
 mod addressees;
+#[cfg(feature = "broadcast-channel")]
+mod broadcasts;
 mod capabilities;
 mod challenge;
 mod clock;
@@ -57,6 +60,8 @@ mod machine;
 mod map;
 #[cfg(feature = "messages")]
 mod messages;
+#[cfg(not(feature = "broadcast-channel"))]
+mod no_channel;
 #[cfg(not(feature = "map"))]
 mod no_map;
 mod outbox;

@@ -155,6 +155,10 @@ impl Node {
             Message::Direct(_) => self.on_direct(to, &datagram),
             #[cfg(not(feature = "messages"))]
             Message::Direct(_) => {}
+            #[cfg(feature = "broadcast-channel")]
+            Message::Broadcasts(head) => self.on_broadcasts(source, to, &datagram, head),
+            #[cfg(not(feature = "broadcast-channel"))]
+            Message::Broadcasts(_) => {}
         }
     }
 
@@ -206,7 +210,8 @@ impl Node {
             Message::Ask { .. }
             | Message::Answer { .. }
             | Message::QueryRefusal { .. }
-            | Message::Direct(_) => {
+            | Message::Direct(_)
+            | Message::Broadcasts(_) => {
                 count(&mut effects.metrics.dropped.own);
             }
         }
@@ -269,6 +274,6 @@ pub(super) const fn sign_of(datagram: &Datagram<'_>) -> Sign {
         // An application may take a minute to respond, so this is no recent proof.
         Message::Ask { .. } | Message::Answer { .. } => Sign::Sending,
         // Heartbeats and pings suffice to prove that a member hears this node.
-        Message::QueryRefusal { .. } | Message::Direct(_) => Sign::Sending,
+        Message::QueryRefusal { .. } | Message::Direct(_) | Message::Broadcasts(_) => Sign::Sending,
     }
 }

@@ -37,6 +37,7 @@ impl Node {
             &self.clocks,
             &mut self.effects,
         );
+        self.on_broadcasts_round();
         #[cfg(feature = "queries")]
         self.queries.on_round(&self.env);
         #[cfg(feature = "messages")]
@@ -181,5 +182,7 @@ impl Node {
         self.removal
             .remove(&self.env, &mut self.members, &mut self.effects, id);
         self.anti_entropy.discard(id);
+        #[cfg(feature = "broadcast-channel")]
+        self.channel.forget(id);
     }
 }

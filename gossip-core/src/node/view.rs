@@ -231,9 +231,21 @@ impl<'a> Member<'a> {
             .filter_map(|entry| Some((user_key(entry.key)?, entry.value?)))
     }
 
-    /// The member's unexpired broadcasts, in order. They include those already emitted, so they can
-    /// be recovered after [`Event::Lagged`](crate::Event::Lagged). O(size of its state).
+    /// The member's broadcasts that this node retains, in order: the unexpired ones that fit
+    /// [`Config::broadcast_buffer`](crate::Config::broadcast_buffer). They include those already
+    /// emitted, so they can be recovered after [`Event::Lagged`](crate::Event::Lagged). O(size of
+    /// its state + broadcasts).
     pub fn broadcasts(&self) -> impl Iterator<Item = Broadcast<'a>> + use<'a> {
+        let broadcasts = held(self.record).map(|(_, broadcast)| broadcast);
+        #[cfg(feature = "broadcast-channel")]
+        let broadcasts = self.with_channel(broadcasts);
+        broadcasts
+    }
+
+    /// The broadcasts in the member's log. For tests; exempt from the compatibility promise.
+    #[cfg(feature = "unstable")]
+    #[doc(hidden)]
+    pub fn logged_broadcasts(&self) -> impl Iterator<Item = Broadcast<'a>> + use<'a> {
         held(self.record).map(|(_, broadcast)| broadcast)
     }
 
@@ -395,6 +407,8 @@ impl Node {
             map_overflow_peers: gauge(self.shared_map.overflow_peers()),
             #[cfg(feature = "map")]
             map_tombstones_collected: self.shared_map.map().collected(),
+            #[cfg(feature = "broadcast-channel")]
+            broadcast_bytes: gauge(self.channel.bytes()),
             ..self.effects.metrics
         }
     }

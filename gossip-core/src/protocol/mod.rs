@@ -2,6 +2,8 @@
 //! [context](crate::context) that it needs.
 
 pub(crate) mod anti_entropy;
+#[cfg(feature = "broadcast-channel")]
+pub(crate) mod broadcast;
 pub(crate) mod capabilities;
 pub(crate) mod clock_skew;
 #[cfg(feature = "coordinates")]

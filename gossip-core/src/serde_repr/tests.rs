@@ -221,6 +221,12 @@ fn events() -> Vec<Event> {
             name: Name::new("a").unwrap(),
             capability: crate::Capability::LargeWrites,
         },
+        Event::BroadcastsMissed {
+            from: id,
+            incarnation_start: generation,
+            first: 4,
+            last: 9,
+        },
     ]
 }
 

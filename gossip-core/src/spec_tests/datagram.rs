@@ -77,6 +77,12 @@ fn body_of(body: &[u8]) -> Vec<Part> {
             parts.push(head("chunk", trace(&chunk)));
             parts.push(list("pieces", sequence::<DeltaPiece<'_>>(rest)));
         }
+        Message::Broadcasts(_) => {
+            parts.push(list(
+                "parts",
+                sequence::<crate::wire::broadcast::BroadcastPart<'_>>(rest),
+            ));
+        }
         Message::MapWant => parts.push(list("wanted", sequence::<Wanted>(rest))),
         Message::PathProbe { .. } => parts.push(head("zeros", Part::raw("zeros", rest))),
         Message::Ask { .. } | Message::Direct(DirectHead::Data { .. }) => {

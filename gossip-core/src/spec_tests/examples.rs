@@ -27,6 +27,7 @@ use crate::model::replica::{
     Replaces, Run, VectorItem, Wanted, Write,
 };
 use crate::protocol::anti_entropy::filter::bits_of;
+use crate::wire::broadcast::{BroadcastHead, BroadcastPart};
 use crate::wire::direct::{DirectHead, SessionId};
 use crate::wire::frame::{self, ClusterTag, FRAME_HEADER_BYTES, FRAME_TRAILER_BYTES};
 use crate::wire::message::{
@@ -212,6 +213,18 @@ pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
         SessionId([0x51, 0x52, 0x53, 0x54, 0x55, 0x56, 0x57, 0x58]),
     );
     let direct = |head, rest: &[Vec<u8>]| from_a(Message::Direct(head), rest);
+    let broadcasts = |head, parts: &[BroadcastPart<'_>]| {
+        let stream = BroadcastPart::Stream {
+            origin: a(),
+            after: 6,
+        };
+        let parts: Vec<_> = [&stream].into_iter().chain(parts).map(encoded).collect();
+        from_a(Message::Broadcasts(head), &parts)
+    };
+    let event = BroadcastPart::Event {
+        left: 60_000,
+        content: b"\x06deployv5",
+    };
     let ticket = Ticket([0, 0, 0xd1, 0x5e, 0xa5, 0xed]);
     let (log, rare) = (log_of_a(), rare_entries());
     let [first, second] = writes();
@@ -404,6 +417,28 @@ pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
                 },
                 &[],
             ),
+        ),
+        (
+            "broadcast-push",
+            broadcasts(
+                BroadcastHead::Push(PushHead {
+                    tree: 0,
+                    segment: Segment::ALL,
+                }),
+                &[event],
+            ),
+        ),
+        (
+            "broadcast-advertisement",
+            broadcasts(BroadcastHead::Advertisement, &[]),
+        ),
+        (
+            "broadcast-request",
+            broadcasts(BroadcastHead::Request, &[BroadcastPart::Want { count: 1 }]),
+        ),
+        (
+            "broadcast-response",
+            broadcasts(BroadcastHead::Response, &[event]),
         ),
         (
             "map-pull",

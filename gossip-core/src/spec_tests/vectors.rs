@@ -45,7 +45,7 @@ fn datagram_decoding_matches_the_vectors() {
         .map(|(name, bytes)| json!({ "name": name, "bytes": hex(bytes), "says": datagram(bytes).value }))
         .partition(|vector| {
             let name = vector["name"].as_str().unwrap();
-            name == "query-refusal" || name.starts_with("direct-")
+            name == "query-refusal" || name.starts_with("direct-") || name.starts_with("broadcast-")
         });
     let ping = from_a(Message::Ping { token: 5 }, &[]);
     let changed = |at: usize, to: u8| {

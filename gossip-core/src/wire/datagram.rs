@@ -10,6 +10,7 @@
 
 use postcard::take_from_bytes;
 
+use super::broadcast::Parts;
 use super::direct::DirectHead;
 use super::message::{
     HAS_MAP, HINT_BYTES, Hint, ITEM_KINDS, Item, MapSummary, Message, is_known, read_beat,
@@ -157,6 +158,10 @@ impl<'a> Datagram<'a> {
                 read_query(rest).map(|_| nothing)
             }
             Message::QueryRefusal { .. } | Message::Direct(_) => rest.is_empty().then_some(nothing),
+            Message::Broadcasts(head) => {
+                let is_built = cfg!(feature = "broadcast-channel");
+                (is_built && Parts::new(rest).are_valid(head)).then_some(nothing)
+            }
             // An answer without a payload must use the short form.
             Message::Answer { .. } => (1..=MAX_VALUE).contains(&rest.len()).then_some(nothing),
         };

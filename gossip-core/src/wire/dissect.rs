@@ -8,6 +8,7 @@ mod text;
 
 use alloc::vec::Vec;
 
+use super::broadcast::BroadcastPart;
 use super::datagram::read_query;
 use super::datagram::{Datagram, DecodeError, Short, UnknownItem};
 use super::frame::{
@@ -167,6 +168,13 @@ impl<'a> Dissection<'a> {
             Message::Exchange(_) | Message::Push(_) | Message::MapRuns => {
                 for item in AllItems(items.bytes()) {
                     item.append_to(&mut body);
+                }
+            }
+            Message::Broadcasts(_) => {
+                let mut parts = items.bytes();
+                while let Some((part, rest)) = codec::take::<BroadcastPart<'_>>(parts) {
+                    codec::append(&mut body, &part);
+                    parts = rest;
                 }
             }
             Message::PathProbe { .. } => body.extend(items.bytes()),

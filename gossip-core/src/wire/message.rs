@@ -10,6 +10,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::broadcast::BroadcastHead;
 use super::direct::DirectHead;
 use crate::api::config::Mode;
 use crate::base::identity::{Generation, NodeId};
@@ -87,13 +88,15 @@ pub(crate) enum Message {
     QueryRefusal { ticket: Ticket },
     /// A step of the direct message protocol.
     Direct(DirectHead),
+    /// A message of the broadcast channel. Its parts follow.
+    Broadcasts(BroadcastHead),
 }
 
 /// Whether this build has the shared map. Without it, map items are skipped unparsed.
 pub(super) const HAS_MAP: bool = cfg!(feature = "map");
 
-/// Whether this build knows a message kind, which is the first byte of a message. Map, query and
-/// direct message kinds need their features. Kind 0 never occurs: heartbeats use a short form.
+/// Whether this build knows a message kind, which is the first byte of a message. The kinds of
+/// optional parts need their features. Kind 0 never occurs: heartbeats use a short form.
 ///
 /// Add every new kind of [`Message`] here, or all nodes will drop it as unknown.
 pub(super) const fn is_known(kind: u8) -> bool {
@@ -102,6 +105,7 @@ pub(super) const fn is_known(kind: u8) -> bool {
         6..=9 => HAS_MAP,
         11..=13 => cfg!(feature = "queries"),
         14 => cfg!(feature = "messages"),
+        15 => cfg!(feature = "broadcast-channel"),
         _ => false,
     }
 }
@@ -363,6 +367,7 @@ mod tests {
                 cfg!(feature = "queries")
             }
             Message::Direct(_) => cfg!(feature = "messages"),
+            Message::Broadcasts(_) => cfg!(feature = "broadcast-channel"),
             Message::Heartbeat { .. }
             | Message::Ping { .. }
             | Message::Pong { .. }

@@ -15,6 +15,7 @@
 //! - Decoding borrows from the datagram and does not allocate.
 //! - The encoding is canonical: whatever decodes re-encodes to the same bytes.
 
+pub(crate) mod broadcast;
 pub(crate) mod datagram;
 pub(crate) mod direct;
 pub(crate) mod dissect;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
 use conformance::scenario::{
-    Churn, Coordinates, Crash, Datacenters, Disturb, Disturbance, Fetch, Histories, Join, Load,
-    Loss, MissingLinks, Newcomer, Partition, Place, Query, Restart, Scenario, Setup, Soak, Spread,
-    Steady, Target, Whose,
+    Broadcasts, Churn, Coordinates, Crash, Datacenters, Disturb, Disturbance, Fetch, Histories,
+    Join, Load, Loss, MissingLinks, Newcomer, Partition, Place, Query, Restart, Scenario, Setup,
+    Soak, Spread, Steady, Target, Whose,
 };
 use conformance::sim::Scrutiny;
 use conformance::sim::network::Delay;
@@ -221,6 +221,21 @@ pub(crate) enum Command {
         /// Number of sequential writes
         #[arg(long, default_value_t = 20)]
         writes: u32,
+    },
+    /// Latency and completeness of broadcasts
+    #[command(after_help = help::BROADCASTS)]
+    Broadcasts {
+        #[command(flatten)]
+        common: Common,
+        /// Broadcasts per second across the cluster
+        #[arg(long, default_value_t = 1000.0, value_parser = parse::rate)]
+        rate: f64,
+        /// Number of nodes that take turns to send
+        #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+        senders: u32,
+        /// Bytes per payload
+        #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u16).range(0..=1000))]
+        payload: u16,
     },
     /// Accuracy and cost of network coordinates
     #[command(
@@ -610,6 +625,21 @@ impl Command {
                     limit: PATIENCE,
                 };
                 (Scenario::Datacenters(datacenters), common)
+            }
+            Self::Broadcasts {
+                common,
+                rate,
+                senders,
+                payload,
+            } => {
+                let broadcasts = Broadcasts {
+                    warm_up: common.warm_up(RESTED),
+                    senders: *senders,
+                    rate: *rate,
+                    payload: usize::from(*payload),
+                    lasts: common.seconds(30),
+                };
+                (Scenario::Broadcasts(broadcasts), common)
             }
             Self::Coordinates(common) => {
                 let lasts = common.seconds(600);

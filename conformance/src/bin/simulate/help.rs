@@ -232,6 +232,18 @@ Results:
   all_up_after_s            time after the last restart until all nodes are live
   differences               final differences between views, and from the true state";
 
+pub(crate) const BROADCASTS: &str = "\
+The senders broadcast for --seconds (default 30), and the cluster then runs for ten more intervals. \
+Use a low --rate to measure single broadcasts.
+
+Results:
+  offered, accepted                broadcasts attempted, and the share that was accepted
+  delivered                        share of the expected deliveries that happened
+  all_p50_s, all_p99_s, all_max_s  time until a broadcast had reached all nodes
+  bytes_per_delivery               all traffic, per broadcast and receiver
+  retained_bytes                   the most that a node retained when sending ended
+  wrong_down                       false positives";
+
 pub(crate) const COORDINATES: &str = "\
 All nodes have coordinates and run for --seconds (default 600); the last third counts as steady \
 state. Beyond --delay, each host has an access link of 0.05 to 0.4 ms, datacenters are 15, 40 or \

@@ -271,6 +271,15 @@ impl World {
         if let (Ok(()), Some((name, payload))) = (accepted, broadcast) {
             let until = now.since(Time::START) + host.config().broadcast_ttl;
             self.broadcasts.sent(node_id, name, payload, until);
+            let own = host
+                .node()
+                .and_then(|node| Some((node, node.member(node_id)?)));
+            if let Some((node, own)) = own
+                && let Some(oldest) = own.broadcasts().next()
+            {
+                let has_evicted = node.metrics().broadcasts_evicted > 0;
+                (self.broadcasts).retains(node_id, oldest.incarnation_start, has_evicted);
+            }
         }
         if let (Ok(()), Some((query, timeout))) = (accepted, query) {
             let until = now.since(Time::START) + timeout;

@@ -2,6 +2,7 @@
 
 mod basics;
 mod batches;
+mod broadcasts;
 mod cost;
 mod data;
 mod ends;
@@ -49,6 +50,10 @@ pub fn cases<A: Adapter>() -> Vec<Case<A>> {
         ),
         case("agreement_is_told_when_all_have_followed", data::agreement),
         case("broadcasts_are_told_once_and_in_order", data::broadcasts),
+        case(
+            "a_burst_of_broadcasts_reaches_a_topic_in_order",
+            broadcasts::burst,
+        ),
         case("a_query_is_over_when_all_have_answered", data::query),
         case(
             "the_last_write_wins_on_both_sides_of_a_split",

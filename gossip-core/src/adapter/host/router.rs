@@ -28,6 +28,8 @@ const MAX_UNREAD_QUERIES: usize = 4096;
 #[derive(Debug, Default)]
 pub(super) struct Router {
     subscriptions: BTreeMap<WaiterId, Events>,
+    /// The topic of each subscription that receives only broadcasts.
+    broadcast_topics: BTreeMap<WaiterId, Key>,
     /// Holds at most one answer per target.
     open_queries: BTreeMap<QueryId, OpenQuery>,
     topics: BTreeMap<Key, Topic>,
@@ -71,8 +73,14 @@ impl Router {
         node.divert_events();
     }
 
+    pub(super) fn subscribe_to_broadcasts(&mut self, node: &mut Node, id: WaiterId, topic: Key) {
+        self.subscribe(node, id);
+        self.broadcast_topics.insert(id, topic);
+    }
+
     pub(super) fn unsubscribe(&mut self, id: WaiterId) {
         self.subscriptions.remove(&id);
+        self.broadcast_topics.remove(&id);
     }
 
     pub(super) fn next_event(&mut self, id: WaiterId) -> Option<Event> {
@@ -180,6 +188,10 @@ impl Router {
                 continue;
             };
             for (id, queue) in &mut self.subscriptions {
+                let topic = self.broadcast_topics.get(id);
+                if topic.is_some_and(|topic| !concerns_topic(&event, topic)) {
+                    continue;
+                }
                 let lost = queue.lost();
                 queue.push(event.clone());
                 if queue.lost() != lost {
@@ -212,6 +224,14 @@ impl Router {
             return None;
         }
         Some(event)
+    }
+}
+
+/// Whether an event is a broadcast of `topic`, or reports a loss that may include one.
+fn concerns_topic(event: &Event, topic: &Key) -> bool {
+    match event {
+        Event::Broadcast { name, .. } => name == topic,
+        event => matches!(event, Event::BroadcastsMissed { .. }),
     }
 }
 

@@ -156,6 +156,18 @@ impl Host {
         EventSource(waiter)
     }
 
+    /// Adds a consumer of the broadcasts of one topic.
+    ///
+    /// # Errors
+    /// The topic is not a valid key.
+    pub fn broadcasts(&self, topic: &str) -> Result<EventSource, KeyError> {
+        let topic = Key::new(topic)?;
+        let waiter = Waiter::new(self, Interest::Item);
+        let state = &mut *self.lock();
+        (state.router).subscribe_to_broadcasts(&mut state.node, waiter.id(), topic);
+        Ok(EventSource(waiter))
+    }
+
     /// Adds a membership watch.
     #[must_use]
     pub fn watch_members(&self, filter: MemberFilter) -> MemberSource {

@@ -169,6 +169,13 @@ impl Config {
             u32::MAX.into(),
             "4 KiB to 4 GiB",
         )?;
+        whole(
+            "broadcast_buffer",
+            self.broadcast_buffer,
+            256 << 10,
+            u32::MAX.into(),
+            "256 KiB to 4 GiB",
+        )?;
         whole("max_key", self.max_key, 64, 512, "64 to 512 bytes")?;
         whole(
             "max_value",

@@ -215,6 +215,11 @@ fn describe(event: &Event, f: &mut Escaping<'_, '_>) -> fmt::Result {
                 "member {name} does not support {capability}, which the cluster uses: upgrade it"
             )
         }
+        Event::BroadcastsMissed {
+            from, first, last, ..
+        } => {
+            write!(f, "missed broadcasts {first} to {last} from {from}")
+        }
         Event::MapOverflow { id } => {
             write!(
                 f,

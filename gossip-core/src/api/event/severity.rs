@@ -87,6 +87,7 @@ impl Event {
             | Self::TableFull { .. }
             | Self::VersionMismatch { .. }
             | Self::PathNarrowed { .. }
+            | Self::BroadcastsMissed { .. }
             | Self::MapLagged
             | Self::Lagged => Severity::Warn,
             #[cfg(feature = "encryption")]

@@ -150,6 +150,14 @@ impl Metrics {
             messages_failed,
             #[cfg(feature = "messages")]
             messages_refused,
+            #[cfg(feature = "broadcast-channel")]
+            broadcasts_missed,
+            #[cfg(feature = "broadcast-channel")]
+            broadcasts_evicted,
+            #[cfg(feature = "broadcast-channel")]
+            broadcast_requests,
+            #[cfg(feature = "broadcast-channel")]
+            broadcast_bytes,
             staging_dropped,
             outbox_dropped,
             events_lost,
@@ -233,6 +241,14 @@ impl Metrics {
             counter("gossip_messages_failed_total", "Direct messages that ended unconfirmed or unsent.", messages_failed),
             #[cfg(feature = "messages")]
             counter("gossip_messages_refused_total", "Incoming direct messages dropped because the inbox was full.", messages_refused),
+            #[cfg(feature = "broadcast-channel")]
+            counter("gossip_broadcasts_missed_total", "Broadcasts of other members that were reported as missed.", broadcasts_missed),
+            #[cfg(feature = "broadcast-channel")]
+            counter("gossip_broadcasts_evicted_total", "Broadcasts dropped early because broadcast_buffer was full.", broadcasts_evicted),
+            #[cfg(feature = "broadcast-channel")]
+            counter("gossip_broadcast_requests_total", "Requests for missing broadcasts sent to peers.", broadcast_requests),
+            #[cfg(feature = "broadcast-channel")]
+            gauge("gossip_broadcast_bytes", "Memory of the retained broadcasts, at most broadcast_buffer.", broadcast_bytes),
             counter("gossip_staging_dropped_total", "Partially received deltas that were dropped.", staging_dropped),
             counter("gossip_outbox_dropped_total", "Messages dropped because the outbox was full.", outbox_dropped),
             counter("gossip_events_lost_total", "Events dropped because the event queue overflowed.", events_lost),

@@ -44,6 +44,9 @@ pub(crate) const CAPABILITIES: &[u8] = &[11];
 /// The member's network coordinate. Absent unless it has opted in.
 pub(crate) const COORDINATE: &[u8] = &[12];
 
+/// The state of the member's stream on the broadcast channel. Absent until it has used the channel.
+pub(crate) const CHANNEL_MARKER: &[u8] = &[14];
+
 /// The key as text, or `None` if it is not an application key.
 pub(crate) fn user_key(key: &[u8]) -> Option<&str> {
     core::str::from_utf8(key)

@@ -19,6 +19,9 @@ const BROADCAST_KEY_PREFIX: u8 = 5;
 /// The key of the expiry marker, whose value is the number of the last expired broadcast.
 pub(crate) const EXPIRY_MARKER: &[u8] = &[6];
 
+/// The longest remaining TTL of a broadcast in milliseconds: the maximum `broadcast_ttl`.
+pub(crate) const MAX_BROADCAST_TTL_MILLIS: u32 = 3_600_000;
+
 /// The key of the broadcast with this number.
 pub(crate) fn key(number: u64) -> [u8; 9] {
     let [a, b, c, d, e, f, g, h] = number.to_be_bytes();
@@ -101,6 +104,35 @@ impl<'a> Body<'a> {
 
     pub(crate) fn decode(value: &'a [u8]) -> Option<Self> {
         from_bytes(value).ok()
+    }
+}
+
+/// The state of a sender's stream on the broadcast channel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ChannelMarker {
+    /// See [`BroadcastNumber::incarnation_start`].
+    #[serde(with = "fixed")]
+    pub(crate) incarnation_start: Generation,
+    /// The number up to which the sender has dropped its broadcasts.
+    pub(crate) dropped: u64,
+    /// The number of the last broadcast.
+    pub(crate) last: u64,
+    /// The sender's `broadcast_ttl`.
+    pub(crate) ttl_millis: u32,
+}
+
+impl ChannelMarker {
+    #[cfg(feature = "broadcast-channel")]
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        encoded(self)
+    }
+
+    /// Decodes a valid marker. Further bytes are left to later versions.
+    pub(crate) fn decode(value: &[u8]) -> Option<Self> {
+        let marker: Self = from_bytes(value).ok()?;
+        let is_valid =
+            marker.dropped <= marker.last && marker.ttl_millis <= MAX_BROADCAST_TTL_MILLIS;
+        is_valid.then_some(marker)
     }
 }
 

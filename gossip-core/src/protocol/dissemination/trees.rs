@@ -136,7 +136,7 @@ pub(crate) fn served(env: &Env, members: &Members, tree: u8) -> Option<Segment> 
 
 /// The member to which this node advertises its latest updates. It changes every interval, and each
 /// member hears from exactly one other as far as tables and clocks agree.
-#[cfg(feature = "map")]
+#[cfg(any(feature = "map", feature = "broadcast-channel"))]
 pub(crate) fn listener(env: &Env, members: &Members) -> Option<NodeId> {
     let live = members.table.local_ring(env.own_id).live();
     let others = live.len().checked_sub(1).filter(|others| *others > 0)?;

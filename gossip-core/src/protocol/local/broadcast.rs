@@ -1,4 +1,5 @@
-//! Broadcasts: application events that every node delivers once, in their writer's order.
+//! Broadcasts in member logs, the path that every version understands, and the numbering that the
+//! broadcast channel shares with it.
 //!
 //! A broadcast is an entry in its writer's log, so it is pushed and repaired like any other, and a
 //! node that applies a complete delta sees it exactly once. The writer expires it by its own clock
@@ -35,8 +36,8 @@ pub(crate) struct Broadcasts {
     since: Option<Generation>,
     /// The number of the last broadcast.
     last: u64,
-    /// The expiry times of the unexpired broadcasts, oldest first. The last has the number `last`.
-    expire: VecDeque<Instant>,
+    /// The expiry times and numbers of the unexpired broadcasts in the log, oldest first.
+    expire: VecDeque<(Instant, u64)>,
     /// The last broadcast delivered per writer, oldest first, kept when an earlier log replaces the
     /// writer's log. This prevents duplicates if the process rewrites its broadcasts after clocks
     /// were set back.
@@ -84,7 +85,7 @@ impl Broadcasts {
         effects: &mut Effects,
         name: &Key,
         payload: &Value,
-    ) -> Result<(), CommandError> {
+    ) -> Result<BroadcastNumber, CommandError> {
         if self.expire.len() >= MAX_BROADCASTS {
             return Err(CommandError::TooManyBroadcasts);
         }
@@ -96,20 +97,50 @@ impl Broadcasts {
             name: name.as_str(),
             payload: payload.as_bytes(),
         };
-        let value = body.encode();
-        if value.len() > MAX_VALUE {
-            let content_bytes = body.name.len().saturating_add(body.payload.len());
-            let excess = value.len().saturating_sub(MAX_VALUE);
-            return Err(CommandError::EntryTooLarge {
-                size: content_bytes,
-                limit: content_bytes.saturating_sub(excess),
-            });
-        }
+        let value = encode_within_limit(&body)?;
         let number = self.last.saturating_add(1);
         attributes::set(env, members, effects, &broadcast::key(number), Some(&value))?;
-        self.last = number;
-        self.expire.push_back(env.now.saturating_add(ttl));
+        self.expire.push_back((env.now.saturating_add(ttl), number));
+        Ok(self.take_number(env))
+    }
+
+    /// Assigns the next number.
+    pub(crate) fn take_number(&mut self, env: &Env) -> BroadcastNumber {
+        self.last = self.last.saturating_add(1);
+        BroadcastNumber {
+            incarnation_start: self.since(env),
+            number: self.last,
+        }
+    }
+
+    /// Checks that a broadcast would fit a log entry, so that its size limit does not depend on
+    /// the path.
+    ///
+    /// # Errors
+    /// [`CommandError::EntryTooLarge`].
+    #[cfg(feature = "broadcast-channel")]
+    pub(crate) fn check_size(env: &Env, name: &Key, payload: &Value) -> Result<(), CommandError> {
+        let value = encode_within_limit(&Body {
+            incarnation_start: env.incarnation_start,
+            until: env.clock.wall(env.now).as_millis(),
+            name: name.as_str(),
+            payload: payload.as_bytes(),
+        })?;
+        let size = broadcast::key(0).len().saturating_add(value.len());
+        let limit = env.max_entry_bytes();
+        if size > limit {
+            return Err(CommandError::EntryTooLarge { size, limit });
+        }
         Ok(())
+    }
+
+    /// The last broadcast that was delivered from a member's log, which was `log` at the time.
+    #[cfg(feature = "broadcast-channel")]
+    pub(crate) fn position(&self, member: NodeId, log: &Log) -> BroadcastNumber {
+        let is_known = log.frontier() > 0 && log.removed_at().is_none();
+        let mut remembered = self.undecided.iter().chain(self.delivered_ahead.iter());
+        let remembered = remembered.find(|(id, _)| *id == member && is_known);
+        remembered.map_or_else(|| broadcast::latest(log.entries()), |(_, last)| *last)
     }
 
     fn since(&mut self, env: &Env) -> Generation {
@@ -137,7 +168,7 @@ impl Broadcasts {
             return;
         }
         let mut rewritten = Vec::new();
-        for ((body, broadcast), at) in own().zip(&self.expire) {
+        for ((body, broadcast), (at, _)) in own().zip(&self.expire) {
             let until = now.saturating_add(at.saturating_since(env.now)).as_millis();
             rewritten.push((broadcast.number, Body { until, ..body }.encode()));
         }
@@ -179,62 +210,43 @@ impl Broadcasts {
     /// Expires this node's broadcasts that are due, by publishing one entry with the number of the
     /// last of them (rule B5).
     pub(crate) fn end(&mut self, env: &Env, members: &mut Members, effects: &mut Effects) {
-        let over = self.expire.partition_point(|at| *at <= env.now);
-        if over == 0 {
+        let over = self.expire.partition_point(|(at, _)| *at <= env.now);
+        let Some((_, number)) = self.expire.drain(..over).next_back() else {
             return;
-        }
-        self.expire.drain(..over);
-        let left = u64::try_from(self.expire.len()).unwrap_or(u64::MAX);
+        };
         let over = BroadcastNumber {
             incarnation_start: self.since(env),
-            number: self.last.saturating_sub(left),
+            number,
         };
         effects.publish(env, members, broadcast::EXPIRY_MARKER, Some(&over.encode()));
     }
 
-    /// Delivers the broadcasts in a member's log that follow those in its previous log, `old`.
+    /// The events for the broadcasts in a member's log that follow those in its previous log,
+    /// `old`.
     pub(crate) fn on_log_change(
         &mut self,
         env: &Env,
         members: &Members,
         clocks: &ClockSkew,
-        effects: &mut Effects,
         from: NodeId,
         old: &Log,
-    ) {
+    ) -> Vec<Event> {
         let Some(record) = members.table.get(from) else {
-            return;
+            return Vec::new();
         };
         let last_delivered = self.last_delivered(record, old);
         // A live writer expires its own broadcasts, so clocks do not matter. A newly learned member
         // may have died long ago.
         let writer_decides = record.state() == MemberState::Live && old.frontier() > 0;
-        match self.undecided.iter().position(|(id, _)| *id == from) {
-            Some(at) => {
-                let (_, delivered) = self.undecided.swap_remove(at);
-                let authority = match writer_decides {
-                    true => ExpiryAuthority::WriterAfter(last_delivered),
-                    false => ExpiryAuthority::Clocks,
-                };
-                self.deliver(env, members, clocks, effects, (from, delivered), authority);
-            }
-            None if writer_decides => self.deliver(
-                env,
-                members,
-                clocks,
-                effects,
-                (from, last_delivered),
-                ExpiryAuthority::Writer,
-            ),
-            None => self.deliver(
-                env,
-                members,
-                clocks,
-                effects,
-                (from, last_delivered),
-                ExpiryAuthority::Clocks,
-            ),
-        }
+        let undecided = self.undecided.iter().position(|(id, _)| *id == from);
+        let undecided = undecided.map(|at| self.undecided.swap_remove(at));
+        let authority = match (writer_decides, undecided) {
+            (true, Some(_)) => ExpiryAuthority::WriterAfter(last_delivered),
+            (true, None) => ExpiryAuthority::Writer,
+            (false, _) => ExpiryAuthority::Clocks,
+        };
+        let position = undecided.unwrap_or((from, last_delivered));
+        self.deliver(env, members, clocks, position, authority)
     }
 
     /// Retries the broadcasts that were held back because they looked expired while no peer's clock
@@ -245,32 +257,28 @@ impl Broadcasts {
         env: &Env,
         members: &Members,
         clocks: &ClockSkew,
-        effects: &mut Effects,
-    ) {
-        for (from, last_delivered) in core::mem::take(&mut self.undecided) {
-            self.deliver(
-                env,
-                members,
-                clocks,
-                effects,
-                (from, last_delivered),
-                ExpiryAuthority::Clocks,
-            );
+    ) -> Vec<(NodeId, Vec<Event>)> {
+        let mut released = Vec::new();
+        for position in core::mem::take(&mut self.undecided) {
+            let events = self.deliver(env, members, clocks, position, ExpiryAuthority::Clocks);
+            if !events.is_empty() {
+                released.push((position.0, events));
+            }
         }
+        released
     }
 
-    /// Emits a writer's unexpired broadcasts that follow `last_delivered`.
+    /// The events for a writer's unexpired broadcasts that follow `last_delivered`.
     fn deliver(
         &mut self,
         env: &Env,
         members: &Members,
         clocks: &ClockSkew,
-        effects: &mut Effects,
         (from, last_delivered): (NodeId, BroadcastNumber),
         authority: ExpiryAuthority,
-    ) {
+    ) -> Vec<Event> {
         let Some(record) = members.table.get(from) else {
-            return;
+            return Vec::new();
         };
         let mut has_skipped = false;
         // Under clock skew, delivering an old broadcast is preferred to skipping a new one.
@@ -303,10 +311,21 @@ impl Broadcasts {
         if has_skipped && events.is_empty() && !clocks.knows_peer_clock(env) {
             self.undecided.push((from, last_delivered));
         }
-        for event in events {
-            effects.emit(event);
-        }
+        events
     }
+}
+
+fn encode_within_limit(body: &Body<'_>) -> Result<Vec<u8>, CommandError> {
+    let value = body.encode();
+    if value.len() > MAX_VALUE {
+        let content_bytes = body.name.len().saturating_add(body.payload.len());
+        let excess = value.len().saturating_sub(MAX_VALUE);
+        return Err(CommandError::EntryTooLarge {
+            size: content_bytes,
+            limit: content_bytes.saturating_sub(excess),
+        });
+    }
+    Ok(value)
 }
 
 /// Whether a broadcast expired more than `max_clock_skew` before `now`.

@@ -77,8 +77,6 @@ impl Local {
         debug_assert!(!self.has_left());
         self.broadcasts.end(env, members, effects);
         self.broadcasts.correct(env, members, clocks, effects);
-        self.broadcasts
-            .review_undecided(env, members, clocks, effects);
     }
 
     /// Whether this node is up and all live members agree on an attribute. `None` unless the

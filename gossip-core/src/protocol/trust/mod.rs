@@ -14,7 +14,7 @@
 //! | `Respond` | validated, or contacted recently, or an own address of a member |
 //! | `IntroduceAddress` | validated, or an own address of a member in its current generation |
 //! | `ReportClock` | an own address of a live member; if there is none, contacted recently |
-//! | `RequestMap` | validated, and an own address of a member |
+//! | `RequestMap`, `RequestBroadcasts` | validated, and an own address of a member |
 //! | `Query` | an own address of a member in its current generation |
 //!
 //! Everything else, such as heartbeats, pings and pushes, is accepted from any address, because it
@@ -64,6 +64,9 @@ pub(crate) enum Action {
     /// Serve a map delta or recent write batches.
     #[cfg(feature = "map")]
     RequestMap,
+    /// Serve retained broadcasts.
+    #[cfg(feature = "broadcast-channel")]
+    RequestBroadcasts,
     /// Deliver a query to the application.
     Query,
 }
@@ -134,13 +137,15 @@ impl Trust {
             Action::ReportClock => member().is_some_and(|it| it.state() == MemberState::Live),
             #[cfg(feature = "map")]
             Action::RequestMap => member().is_some() && validated(),
+            #[cfg(feature = "broadcast-channel")]
+            Action::RequestBroadcasts => validated() && member().is_some(),
             Action::Query => current(),
         }
     }
 
     /// Whether the sender of `source` has yet to validate that address, so that challenging it
     /// could get it more rights.
-    #[cfg(any(feature = "map", feature = "queries"))]
+    #[cfg(any(feature = "map", feature = "queries", feature = "broadcast-channel"))]
     pub(crate) fn lacks_proof(&self, table: &Table, source: Source) -> bool {
         let record = table.get(source.sender.id);
         !record.is_some_and(|record| is_validated_in_table(record, source))

@@ -182,6 +182,7 @@ settings! {
         forget_after: Duration as Plain,
         max_tombstones: u32 as Plain,
         broadcast_ttl: Duration as Plain,
+        broadcast_buffer: u32 as Size,
         max_map: u32 as Size,
         max_key: u32 as Size,
         max_value: u32 as Size,

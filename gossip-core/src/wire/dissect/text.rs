@@ -13,6 +13,7 @@ use crate::model::replica;
 use crate::model::replica::{
     Cursor, DeltaPiece, Frontier, VectorItem, Write, read_chunk, read_pull, read_wanted,
 };
+use crate::wire::broadcast::{BroadcastHead, Numbered, Parts, read_content};
 use crate::wire::datagram::read_query;
 use crate::wire::direct::{DirectHead, SessionId};
 use crate::wire::message::{Delta, Extent, Item, Message, ModeTag, Summary, read_beat, read_clock};
@@ -49,6 +50,48 @@ impl fmt::Display for DirectHead {
             }
             Self::Reset { session } => write!(f, "reset of {session}"),
             Self::Busy { session, number } => write!(f, "refusal of message {number} of {session}"),
+        }
+    }
+}
+
+impl fmt::Display for BroadcastHead {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Push(head) => {
+                write!(
+                    f,
+                    "broadcast push on tree {}, range {},",
+                    head.tree, head.segment
+                )
+            }
+            Self::Advertisement => write!(f, "broadcast advertisement"),
+            Self::Request => write!(f, "broadcast request"),
+            Self::Response => write!(f, "broadcast response"),
+        }
+    }
+}
+
+impl fmt::Display for Numbered<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Position { origin, number } => {
+                let Origin { id, generation } = origin;
+                write!(f, "\n  stream of {id} ({generation}) at {number}")
+            }
+            Self::Event {
+                number,
+                left,
+                content,
+                ..
+            } => {
+                let (topic, payload) = read_content(content).unwrap_or_default();
+                let (payload, left) = (Text(payload), left.as_millis());
+                write!(
+                    f,
+                    "\n    {number:>4} {topic:?} = {payload}, expires in {left} ms"
+                )
+            }
+            Self::Want { upto, .. } => write!(f, "\n    wanted up to {upto}"),
         }
     }
 }
@@ -92,6 +135,10 @@ impl fmt::Display for Dissection<'_> {
                     return Ok(());
                 };
                 write!(f, "\n  {:?} = {}", topic.as_str(), Text(payload))
+            }
+            Message::Broadcasts(head) => {
+                write!(f, "{head} {from}")?;
+                Parts::new(items).try_for_each(|part| fmt::Display::fmt(&part, f))
             }
             Message::NameClaim { since } => {
                 write!(f, "name claim {from}: held since {since}")
@@ -367,6 +414,14 @@ fn fmt_entry(entry: &Entry<'_>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         }
         attribute::CAPABILITIES => write!(f, "capabilities {value:02x?}"),
         attribute::MEMBER_TOMBSTONE => write!(f, "removed"),
+        attribute::CHANNEL_MARKER => match broadcast::ChannelMarker::decode(value) {
+            Some(marker) => write!(
+                f,
+                "broadcasts up to {}, dropped up to {}",
+                marker.last, marker.dropped
+            ),
+            None => write!(f, "invalid broadcast marker"),
+        },
         broadcast::EXPIRY_MARKER => write!(f, "expired broadcasts"),
         _ => match (broadcast::number(key), broadcast::Body::decode(value)) {
             (Some(number), Some(body)) => {

@@ -87,6 +87,8 @@ impl Line {
             }
             Event::Broadcast { name, payload, .. } => line("broadcast", "broadcast", Tone::Strong)
                 .with_details(format!("{name}: {}", readable(payload))),
+            Event::BroadcastsMissed { first, last, .. } => line("broadcasts_missed", "missed", Tone::Doubt)
+                .with_details(format!("broadcasts {first} to {last} did not arrive in time")),
             Event::Query { name, payload, .. } => line("query", "query", Tone::Plain)
                 .with_details(format!("{name}: {}", readable(payload))),
             Event::Answer { payload, .. } => line("answer", "answer", Tone::Plain)

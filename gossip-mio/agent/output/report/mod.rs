@@ -303,6 +303,7 @@ fn subject(event: &Event) -> Option<NodeId> {
         | Event::MemberRemoved { id, .. }
         | Event::AttributeChanged { id, .. }
         | Event::Broadcast { from: id, .. }
+        | Event::BroadcastsMissed { from: id, .. }
         | Event::Query { from: id, .. }
         | Event::Answer { from: id, .. }
         | Event::QueryRefused { from: id, .. }

@@ -20,6 +20,18 @@ macro_rules! stream_methods {
             Subscription(self.host().subscribe())
         }
 
+        /// Subscribes to the broadcasts of `topic` from now on. They also remain in [`Events`].
+        ///
+        /// Besides `Event::Broadcast`, the subscription receives the two signs that one may be
+        /// missing: `Event::BroadcastsMissed`, whatever the topic was, and `Event::Lagged` if its
+        /// own queue overflows.
+        ///
+        /// # Errors
+        /// The topic is not a valid key.
+        pub fn broadcasts(&self, topic: impl AsRef<str>) -> Result<Subscription, $crate::KeyError> {
+            self.host().broadcasts(topic.as_ref()).map(Subscription)
+        }
+
         /// Watches all members, including this node and those that are down or have left.
         ///
         /// The watch yields the current list in id order, and the latest list whenever a member is

@@ -1,0 +1,461 @@
+//! The inputs of the broadcast channel: commands, messages, log changes and time.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use smallvec::SmallVec;
+
+use super::output::item;
+use super::repair::{Repair, respond};
+use super::sending::Sending;
+use super::stream::Stream;
+use super::streams::{Streams, delivery_quota};
+use crate::api::command::CommandError;
+use crate::api::event::Event;
+use crate::base::capability::Capability;
+use crate::base::codec;
+use crate::base::identity::NodeId;
+use crate::base::key_value::{Key, Value};
+use crate::base::origin::Origin;
+use crate::base::time::Instant;
+use crate::context::{BroadcastItem, Effects, Env, Members, Receiver, Timer};
+use crate::model::member_log::attribute::CHANNEL_MARKER;
+use crate::model::member_log::broadcast::{BroadcastNumber, ChannelMarker};
+use crate::model::member_log::log::Log;
+use crate::model::membership::MemberState;
+use crate::model::membership::change::MemberChange;
+use crate::model::membership::segment::Segment;
+use crate::protocol::dissemination::relay::{Payload, Relay};
+use crate::protocol::dissemination::trees::{bridge_delegations, remote_delegations};
+use crate::protocol::failure::votes::Votes;
+use crate::protocol::local::broadcast::{Broadcast, Broadcasts};
+use crate::wire::broadcast::{BroadcastHead, Numbered, Parts, read_content};
+use crate::wire::message::PushHead;
+
+/// The pause after an input has used up its quota of events, in which the application reads them.
+const DELIVERY_PAUSE: Duration = Duration::from_millis(2);
+
+/// What the failure detector knows about the network.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Network<'a> {
+    pub(crate) votes: &'a Votes,
+    /// Whether datagrams are being lost.
+    pub(crate) is_lossy: bool,
+}
+
+/// The broadcast channel. See the [module](super).
+#[derive(Debug, Default)]
+pub(crate) struct Channel {
+    streams: Streams,
+    sending: Sending,
+    repair: Repair,
+    relay: Relay<BroadcastItem>,
+    /// When to continue a delivery that ran out of quota.
+    next_delivery: Option<Instant>,
+}
+
+fn encode_content(name: &Key, payload: &Value) -> Vec<u8> {
+    let mut content = Vec::new();
+    codec::append(&mut content, &name.as_str());
+    content.extend_from_slice(payload.as_bytes());
+    content
+}
+
+/// Sending.
+impl Channel {
+    /// Sends a broadcast over the channel, under the next number of `numbering`.
+    ///
+    /// # Errors
+    /// [`CommandError`] if it is too large or exceeds the rate limit.
+    pub(crate) fn send(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+        numbering: &mut Broadcasts,
+        name: &Key,
+        payload: &Value,
+    ) -> Result<(), CommandError> {
+        Broadcasts::check_size(env, name, payload)?;
+        let content = encode_content(name, payload);
+        self.sending.charge(env, &content)?;
+        let id = numbering.take_number(env);
+        self.retain_own(env, effects, id, &content);
+        if env.is_eager() {
+            self.sending.schedule_push(env, id.number);
+            self.repair.schedule_advertisement(env, env.own_id);
+        }
+        // The first marker precedes every later broadcast in the log, so that those wait for the
+        // ones on the channel.
+        if !self.sending.has_marker()
+            && let Some(stream) = self.streams.of_member(env.own_id)
+        {
+            self.sending.publish_marker(env, members, effects, stream);
+        }
+        (effects.capabilities).mark_in_use(Capability::BroadcastChannel);
+        self.set_timer(env, effects);
+        Ok(())
+    }
+
+    /// Retains a broadcast that this node has written to its log, so that its marker covers both
+    /// paths.
+    pub(crate) fn on_own_logged(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        id: BroadcastNumber,
+        name: &Key,
+        payload: &Value,
+    ) {
+        self.retain_own(env, effects, id, &encode_content(name, payload));
+    }
+
+    fn retain_own(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        id: BroadcastNumber,
+        content: &[u8],
+    ) {
+        let origin = Origin {
+            id: env.own_id,
+            generation: id.incarnation_start,
+        };
+        if self.streams.get(origin).is_none() {
+            self.streams.open(env, origin, 0);
+        }
+        let expires = env.now.saturating_add(env.config.broadcast_ttl);
+        let append = |stream: &mut Stream| stream.append(id.number, content, expires);
+        self.streams.change(env.own_id, append);
+        self.streams.enforce_budget(env, effects);
+    }
+
+    /// Brings this node's marker up to date, if it has one. Returns whether it changed.
+    pub(crate) fn update_marker(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+    ) -> bool {
+        self.sending.has_marker()
+            && (self.streams.of_member(env.own_id))
+                .is_some_and(|stream| self.sending.publish_marker(env, members, effects, stream))
+    }
+
+    /// Pushes this node's new broadcasts, if that is due (rule B9).
+    fn push(&mut self, env: &Env, members: &Members, effects: &mut Effects, network: Network<'_>) {
+        let stream = self.streams.of_member(env.own_id);
+        let Some(due) = stream.and_then(|stream| self.sending.poll_push(env, stream)) else {
+            return;
+        };
+        let is_single_tree = due.is_in_series && !network.is_lossy;
+        for (tree, bridge) in remote_delegations(env, members, effects) {
+            // Each bridge still gets a copy, because repair between datacenters is slow.
+            let tree = if is_single_tree { 0 } else { tree };
+            BroadcastItem::send(effects, tree, [bridge], &due.items);
+        }
+        for tree in (0..env.config.push_trees).filter(|tree| *tree == 0 || !is_single_tree) {
+            let items = due.items.iter().cloned();
+            self.relay.add(env.now, tree, Segment::ALL, items);
+        }
+        self.forward(env, members, effects, network.votes);
+    }
+
+    /// Forwards all queued broadcasts down their trees.
+    pub(crate) fn forward(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        votes: &Votes,
+    ) {
+        self.relay.forward(env, members, effects, votes);
+    }
+}
+
+/// Receiving.
+impl Channel {
+    /// Answers a request that the trust rule has allowed.
+    pub(crate) fn on_request(&self, effects: &mut Effects, to: Receiver, parts: Parts<'_>) {
+        respond(effects, &self.streams, to, parts);
+    }
+
+    /// Handles any message but a request. `logged` is the state of the log path.
+    pub(crate) fn on_message(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        votes: &Votes,
+        logged: &Broadcasts,
+        (source, head, parts): (NodeId, BroadcastHead, Parts<'_>),
+    ) {
+        let mut senders = SmallVec::<[NodeId; 4]>::new();
+        let mut forwarded = Vec::new();
+        for part in parts {
+            match part {
+                Numbered::Position { origin, number } => {
+                    if self.admit(env, members, logged, origin) {
+                        (self.streams).change(origin.id, |stream| stream.on_advertised(number));
+                        if !senders.contains(&origin.id) {
+                            senders.push(origin.id);
+                        }
+                    }
+                }
+                Numbered::Event {
+                    origin,
+                    number,
+                    left,
+                    content,
+                } if origin.id != env.own_id && self.streams.get(origin).is_some() => {
+                    self.streams.change(origin.id, |stream| {
+                        stream.insert(number, content, env.now.saturating_add(left));
+                        if let BroadcastHead::Push(push) = head
+                            && let Some(held) = stream.mark_forwarded(number, push.tree)
+                        {
+                            forwarded.push((origin.id, item(origin, number, held)));
+                        }
+                    });
+                    (effects.capabilities).mark_in_use(Capability::BroadcastChannel);
+                }
+                Numbered::Event { .. } | Numbered::Want { .. } => {}
+            }
+        }
+        match head {
+            BroadcastHead::Push(push) => self.relay(env, members, effects, votes, push, forwarded),
+            BroadcastHead::Response => self.repair.on_response(env, source),
+            BroadcastHead::Advertisement | BroadcastHead::Request => {}
+        }
+        let mut quota = self.quota(env);
+        for id in senders {
+            let position = |streams: &Streams| streams.of_member(id).map(Stream::position);
+            let before = position(&self.streams);
+            self.streams.deliver(env, effects, id, &mut quota);
+            if position(&self.streams) != before || quota == 0 {
+                self.repair.schedule_advertisement(env, id);
+                if head == BroadcastHead::Response {
+                    self.repair.on_progress(id);
+                }
+            }
+            self.request_if_behind(env, id, source);
+        }
+        self.finish_input(env, effects, quota);
+    }
+
+    /// Whether `origin` is the current process of another member. Opens its stream if its first
+    /// broadcast has overtaken its marker.
+    fn admit(&mut self, env: &Env, members: &Members, logged: &Broadcasts, origin: Origin) -> bool {
+        if origin.id == env.own_id {
+            return false;
+        }
+        if let Some(stream) = self.streams.of_member(origin.id) {
+            return stream.incarnation_start == origin.generation;
+        }
+        let record = members.table.get(origin.id).filter(|record| {
+            record.state() != MemberState::Removed && record.log().generation() == origin.generation
+        });
+        if let Some(record) = record {
+            self.open(env, logged, origin, record.log());
+        }
+        record.is_some()
+    }
+
+    /// Opens a stream after the broadcasts that were delivered from `log`.
+    fn open(&mut self, env: &Env, logged: &Broadcasts, origin: Origin, log: &Log) {
+        let delivered = logged.position(origin.id, log);
+        let is_same_process = delivered.incarnation_start == origin.generation;
+        let position = if is_same_process { delivered.number } else { 0 };
+        self.streams.open(env, origin, position);
+    }
+
+    /// Forwards pushed broadcasts to the id range that this node is responsible for.
+    fn relay(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        votes: &Votes,
+        head: PushHead,
+        items: Vec<(NodeId, BroadcastItem)>,
+    ) {
+        for run in items.chunk_by(|one, other| one.0 == other.0) {
+            let Some((sender, _)) = run.first() else {
+                continue;
+            };
+            let bridges = bridge_delegations(env, members, effects, *sender, head.tree);
+            if !bridges.is_empty() {
+                let run: Vec<_> = run.iter().map(|(_, item)| item.clone()).collect();
+                BroadcastItem::send(effects, head.tree, bridges, &run);
+            }
+        }
+        let live = members.table.local_ring(env.own_id).live();
+        if !items.is_empty() && !head.segment.is_empty_but_for(env.own_id, live) {
+            let items = items.into_iter().map(|(_, item)| item);
+            self.relay.hold(env, members, effects, votes, head, items);
+            self.relay.forward_when_due(env, members, effects, votes);
+        }
+    }
+
+    /// Follows the marker in a member's changed log. Call it before the log path processes the
+    /// change, and [`Self::on_logged`] afterwards.
+    pub(crate) fn on_log_change(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        logged: &Broadcasts,
+        change: &MemberChange,
+    ) {
+        let id = change.id;
+        let Some(record) = members.table.get(id).filter(|_| !change.is_removed) else {
+            return self.forget(id);
+        };
+        let marker = record
+            .log()
+            .get(CHANNEL_MARKER)
+            .and_then(ChannelMarker::decode);
+        let generation = marker.map_or(record.log().generation(), |it| it.incarnation_start);
+        self.streams.close_unless(env, effects, id, generation);
+        let Some(marker) = marker else { return };
+        let is_first = self.streams.of_member(id).is_none();
+        if is_first {
+            self.open(env, logged, Origin { id, generation }, &change.old);
+        }
+        let is_joining = members.is_joining(env) || !members.is_learned;
+        let is_backlog = is_first && (is_joining || change.was == MemberState::Removed);
+        let is_new = self.streams.change(id, |stream| {
+            let is_new = stream.on_marker(env.now, &marker);
+            if is_backlog {
+                stream.mark_backlog();
+            }
+            is_new
+        });
+        if is_new == Some(true) {
+            self.repair.on_marker(id);
+        }
+    }
+
+    /// Delivers the broadcasts of a member's log in the order of its stream (rule B13).
+    pub(crate) fn on_logged(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        id: NodeId,
+        events: Vec<Event>,
+    ) {
+        let expires = env.now.saturating_add(env.config.broadcast_ttl);
+        let current = self.streams.of_member(id).map(|it| it.incarnation_start);
+        for event in events {
+            match event {
+                Event::Broadcast {
+                    incarnation_start,
+                    number,
+                    name,
+                    payload,
+                    ..
+                } if current == Some(incarnation_start) => {
+                    let content = encode_content(&name, &payload);
+                    (self.streams).change(id, |stream| stream.insert(number, &content, expires));
+                }
+                event => effects.emit(event),
+            }
+        }
+        if current.is_some() {
+            let mut quota = self.quota(env);
+            self.streams.deliver(env, effects, id, &mut quota);
+            // The peer that passed on the log is unknown, so a random one is asked first.
+            self.request_if_behind(env, id, env.own_id);
+            self.finish_input(env, effects, quota);
+        }
+    }
+
+    /// Forgets a removed member.
+    pub(crate) fn forget(&mut self, id: NodeId) {
+        self.streams.forget(id);
+    }
+
+    fn request_if_behind(&mut self, env: &Env, id: NodeId, source: NodeId) {
+        if self.streams.of_member(id).is_some_and(Stream::is_behind) {
+            self.repair.schedule_request(env, id, source);
+        }
+    }
+
+    /// The number of events that this input may deliver: none during a pause.
+    fn quota(&self, env: &Env) -> usize {
+        self.next_delivery.map_or(delivery_quota(env), |_| 0)
+    }
+
+    /// Restores the memory bound and sets the timer. `quota` is what the input has left of it.
+    fn finish_input(&mut self, env: &Env, effects: &mut Effects, quota: usize) {
+        if quota == 0 {
+            let at = env.now.saturating_add(DELIVERY_PAUSE);
+            self.next_delivery.get_or_insert(at);
+        }
+        self.streams.enforce_budget(env, effects);
+        self.set_timer(env, effects);
+    }
+}
+
+/// Time and views.
+impl Channel {
+    /// Expires broadcasts, and gives up the gaps that can no longer be repaired.
+    pub(crate) fn on_round(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        if self.streams.expire(env, members) {
+            let mut quota = self.quota(env);
+            self.streams.deliver_all(env, effects, &mut quota);
+            self.finish_input(env, effects, quota);
+        }
+    }
+
+    /// Runs the pushes, deliveries, requests and advertisements that are due.
+    pub(crate) fn on_due(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        network: Network<'_>,
+    ) {
+        self.push(env, members, effects, network);
+        let mut quota = delivery_quota(env);
+        if self.next_delivery.take_if(|at| *at <= env.now).is_some() {
+            self.streams.deliver_all(env, effects, &mut quota);
+        }
+        (self.repair).request(env, members, effects, &mut self.streams);
+        (self.repair).advertise(env, members, effects, &self.streams, network.is_lossy);
+        self.finish_input(env, effects, quota);
+    }
+
+    fn set_timer(&self, env: &Env, effects: &mut Effects) {
+        let deadlines = [
+            self.sending.deadline(),
+            self.repair.deadline(env.now),
+            self.next_delivery,
+        ];
+        // An earlier deadline stays, or a steady flow of inputs would postpone overdue requests.
+        if let Some(next) = deadlines.into_iter().flatten().min() {
+            let next = next.max(env.next_instant());
+            effects.timers.advance(Timer::Broadcasts, next);
+        }
+    }
+
+    /// The memory of all retained broadcasts.
+    pub(crate) const fn bytes(&self) -> usize {
+        self.streams.bytes()
+    }
+
+    /// The retained broadcasts of a member, in order.
+    pub(crate) fn retained(&self, id: NodeId) -> impl Iterator<Item = Broadcast<'_>> {
+        let stream = self.streams.of_member(id).into_iter();
+        stream.flat_map(|stream| {
+            stream.after(0).filter_map(|(number, held)| {
+                let (name, payload) = read_content(&held.content)?;
+                Some(Broadcast {
+                    incarnation_start: stream.incarnation_start,
+                    number,
+                    name,
+                    payload,
+                })
+            })
+        })
+    }
+}

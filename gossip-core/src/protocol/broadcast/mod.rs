@@ -1,0 +1,30 @@
+//! The broadcast channel: broadcasts outside the member logs.
+//!
+//! Each sending process has one *stream* of numbered broadcasts. They are pushed down the trees,
+//! retained by every node until they expire, and requested by range where they are missing.
+//!
+//! The sender's member log holds only a small *marker*: the last number, and the number up to which
+//! the sender has dropped its broadcasts. Anti-entropy carries it to nodes that join or return, so
+//! the channel needs no periodic traffic, and even the loss of the last broadcast is noticed.
+//!
+//! Broadcasts that travel in the log, because a member lacks the channel, share the numbering and
+//! pass through the same stream. Their order therefore survives a change of path.
+//!
+//! | Module | Responsibility |
+//! |---|---|
+//! | [`stream`] | order, deduplication and gaps of one sender's broadcasts |
+//! | [`streams`] | all streams, their shared memory budget, and delivery |
+//! | [`sending`] | this node's rate limit, pushes and marker |
+//! | [`repair`] | requests for missing broadcasts, and advertisements of the latest |
+//! | [`channel`] | the component's inputs |
+//! | [`output`] | queueing and encoding messages |
+
+mod channel;
+mod output;
+mod repair;
+mod sending;
+mod stream;
+mod streams;
+
+pub(crate) use channel::{Channel, Network};
+pub(crate) use output::write_broadcasts;

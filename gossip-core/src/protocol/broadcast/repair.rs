@@ -1,0 +1,231 @@
+//! Repair of lost pushes: requests for missing broadcasts, and advertisements of the latest ones.
+//!
+//! A later broadcast reveals the loss of an earlier one. The loss of the last is revealed by an
+//! advertisement within a moment, and by the sender's marker within a round.
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use super::output::{item, transmit};
+use super::stream::Stream;
+use super::streams::Streams;
+use crate::base::identity::NodeId;
+use crate::base::logging::log;
+use crate::base::origin::Origin;
+use crate::base::time::Instant;
+use crate::context::{BroadcastItem, Effects, Env, Members, Receiver, count};
+use crate::model::membership::peers::sample;
+use crate::protocol::dissemination::retries::RetryTable;
+use crate::protocol::dissemination::timing::{
+    MAX_REPAIR_REQUESTS, REPAIR_ATTEMPTS_PER_DOUBLING, REPAIR_GRACE, RepairTiming, any_other,
+};
+use crate::protocol::dissemination::trees::listener;
+use crate::wire::broadcast::{BroadcastHead, Numbered, Parts};
+
+/// The number of requests after which a number that a peer advertised is assumed not to exist.
+const MAX_ADVERTISED_ATTEMPTS: u32 = 24;
+
+/// The number of ranges at which a request takes no further streams.
+const MAX_BROADCAST_RANGES: usize = 32;
+
+/// The maximum size of the response to one request, in bytes.
+const MAX_BROADCAST_RESPONSE_BYTES: usize = 32 << 10;
+
+/// The usual size of a broadcast's header in a response.
+const BROADCAST_HEADER_BYTES: usize = 8;
+
+/// The time between two advertisements.
+const ADVERTISEMENT_PERIOD: Duration = Duration::from_millis(40);
+
+/// How often a stream's latest broadcast is advertised under packet loss. At 30 % loss, each time
+/// halves the number of nodes that lack it.
+const ADVERTISEMENTS_UNDER_LOSS: u8 = 8;
+
+/// The maximum number of streams in an advertisement.
+const MAX_ADVERTISED_STREAMS: usize = 32;
+
+/// The bytes of broadcasts that an advertisement carries under packet loss, which saves their
+/// receiver a round trip that would often fail.
+const MAX_ADVERTISED_BYTES: usize = 512;
+
+/// The outstanding requests and advertisements.
+#[derive(Debug, Default)]
+pub(super) struct Repair {
+    /// The senders whose streams are behind.
+    pending: RetryTable<NodeId>,
+    timing: RepairTiming,
+    /// The senders of recent broadcasts, newest first, each with the advertisements so far.
+    recent: VecDeque<(NodeId, u8)>,
+    next_advertisement: Option<Instant>,
+}
+
+impl Repair {
+    /// Schedules a request for a sender's missing broadcasts, which `source` has revealed.
+    pub(super) fn schedule_request(&mut self, env: &Env, sender: NodeId, source: NodeId) {
+        let first = env.now.saturating_add(REPAIR_GRACE);
+        self.pending.insert(sender, (), source, first);
+    }
+
+    /// Ends the backoff of a sender's requests, because its marker has just arrived.
+    pub(super) fn on_marker(&mut self, sender: NodeId) {
+        self.pending
+            .retain(|retry| retry.key() != sender || retry.tries < REPAIR_ATTEMPTS_PER_DOUBLING);
+    }
+
+    /// Starts a sender's requests over, because a response has advanced its stream. The caller
+    /// schedules the next, which waits while further datagrams of the response arrive.
+    pub(super) fn on_progress(&mut self, sender: NodeId) {
+        self.pending.retain(|retry| retry.key() != sender);
+    }
+
+    pub(super) fn on_response(&mut self, env: &Env, from: NodeId) {
+        self.timing.on_answer(env, from);
+    }
+
+    /// Schedules the advertisement of a sender's latest broadcast.
+    pub(super) fn schedule_advertisement(&mut self, env: &Env, sender: NodeId) {
+        if !env.is_eager() {
+            return;
+        }
+        self.recent.retain(|(id, _)| *id != sender);
+        self.recent.truncate(MAX_ADVERTISED_STREAMS - 1);
+        self.recent.push_front((sender, 0));
+        let at = env.now.saturating_add(ADVERTISEMENT_PERIOD);
+        self.next_advertisement.get_or_insert(at);
+    }
+
+    pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
+        let requests = self.pending.deadline(now);
+        requests.into_iter().chain(self.next_advertisement).min()
+    }
+
+    /// Sends the requests that are due (rule B11).
+    pub(super) fn request(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        streams: &mut Streams,
+    ) {
+        self.pending
+            .retain(|retry| (streams.of_member(retry.key())).is_some_and(Stream::is_behind));
+        let due = self.pending.due(env.now);
+        if due.is_empty() {
+            return;
+        }
+        let (table, own) = (&members.table, env.own_id);
+        let local = any_other(env, members, effects);
+        let bridges = table.datacenters().bridges().live();
+        let bridge = sample(bridges, own, 1, &mut effects.rng).first().copied();
+        let bridge = bridge.filter(|bridge| table.reaches(own, *bridge));
+        let mut requests: BTreeMap<NodeId, Vec<BroadcastItem>> = BTreeMap::new();
+        for retry in due {
+            let is_full = |ranges: &Vec<_>| ranges.len() >= MAX_BROADCAST_RANGES;
+            if requests.len() >= MAX_REPAIR_REQUESTS || requests.values().any(is_full) {
+                break;
+            }
+            let id = retry.key();
+            if retry.tries >= MAX_ADVERTISED_ATTEMPTS {
+                streams.change(id, Stream::forget_advertised);
+            }
+            // If this whole datacenter has missed a broadcast, only another one can supply it.
+            let is_remote_turn = !table.share_datacenter(own, id) && retry.tries & 1 == 1;
+            let other = bridge.filter(|_| is_remote_turn).or(local).or(bridge);
+            let sender = if table.reaches(own, id) { id } else { own };
+            let to = retry.attempt(env, members, &self.timing, sender, other);
+            let (Some(to), Some(stream)) = (to, streams.of_member(id)) else {
+                continue;
+            };
+            let generation = stream.incarnation_start;
+            let want = |(after, upto)| BroadcastItem::Want {
+                origin: Origin { id, generation },
+                after,
+                upto,
+            };
+            let ranges = stream.gaps().into_iter().map(want);
+            requests.entry(to).or_default().extend(ranges);
+        }
+        requests.retain(|_, ranges| !ranges.is_empty());
+        for (to, ranges) in requests {
+            self.timing.record_request(env, to);
+            count(&mut effects.metrics.broadcast_requests);
+            log!(debug, effects.logger, "repair", "requested missed broadcasts",
+                peer = %to, ranges = ranges.len());
+            let to = Receiver::Member(to);
+            transmit(effects, to, BroadcastHead::Request, ranges.into());
+        }
+    }
+
+    /// Tells one peer how far the recently active streams have come, if that is due (rule B11).
+    pub(super) fn advertise(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        streams: &Streams,
+        is_lossy: bool,
+    ) {
+        let due = self.next_advertisement.take_if(|at| *at <= env.now);
+        if due.is_none() {
+            return;
+        }
+        let (to, times, mut space) = if is_lossy {
+            let to = any_other(env, members, effects);
+            (to, ADVERTISEMENTS_UNDER_LOSS, MAX_ADVERTISED_BYTES)
+        } else {
+            (listener(env, members), 1, 0)
+        };
+        let mut items = Vec::new();
+        for (id, sent) in &mut self.recent {
+            *sent = sent.saturating_add(1);
+            let Some(stream) = streams.of_member(*id) else {
+                continue;
+            };
+            let origin = Origin {
+                id: *id,
+                generation: stream.incarnation_start,
+            };
+            let number = stream.position();
+            let latest = stream.after(number.saturating_sub(1)).next();
+            match latest.filter(|(found, held)| *found == number && held.content.len() <= space) {
+                Some((_, held)) => {
+                    space = space.saturating_sub(held.content.len());
+                    items.push(item(origin, number, held));
+                }
+                None => items.push(BroadcastItem::Position { origin, number }),
+            }
+        }
+        self.recent.retain(|(_, sent)| *sent < times);
+        if !self.recent.is_empty() {
+            self.next_advertisement = Some(env.now.saturating_add(ADVERTISEMENT_PERIOD));
+        }
+        if let Some(to) = to.map(Receiver::Member) {
+            transmit(effects, to, BroadcastHead::Advertisement, items.into());
+        }
+    }
+}
+
+/// Answers a request with the held broadcasts in its ranges, up to the size limit.
+pub(super) fn respond(effects: &mut Effects, streams: &Streams, to: Receiver, parts: Parts<'_>) {
+    let ranges = parts.filter_map(|part| match part {
+        Numbered::Want {
+            origin,
+            after,
+            upto,
+        } => Some((origin, streams.get(origin)?.after(after), upto)),
+        Numbered::Position { .. } | Numbered::Event { .. } => None,
+    });
+    let wanted = ranges.flat_map(|(origin, held, upto)| {
+        let held = held.take_while(move |(number, _)| *number <= upto);
+        held.map(move |(number, held)| (origin, number, held))
+    });
+    let mut bytes = 0_usize;
+    let fitting = wanted.take_while(|(.., held)| {
+        let size = held.content.len().saturating_add(BROADCAST_HEADER_BYTES);
+        bytes = bytes.saturating_add(size);
+        bytes <= MAX_BROADCAST_RESPONSE_BYTES
+    });
+    let items = fitting.map(|(origin, number, held)| item(origin, number, held));
+    transmit(effects, to, BroadcastHead::Response, items.collect());
+}

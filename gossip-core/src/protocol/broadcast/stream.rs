@@ -1,0 +1,316 @@
+//! One sender's broadcasts: their order, their deduplication, and when a gap is given up.
+//!
+//! # Invariants
+//!
+//! - Every number up to `position` was delivered or skipped exactly once, in order.
+//! - A number is skipped only if it is not held and is at or below `floor`.
+//! - `bytes` is the [`cost`] of the held broadcasts.
+
+#[cfg(test)]
+mod tests;
+
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use core::ops::Bound::{Excluded, Unbounded};
+use core::time::Duration;
+
+use smallvec::SmallVec;
+
+use crate::base::identity::Generation;
+use crate::base::time::Instant;
+use crate::model::member_log::broadcast::ChannelMarker;
+
+/// The memory that a held broadcast takes besides its content: a share of a tree node, the
+/// reference counts and the allocator's header.
+const HELD_OVERHEAD_BYTES: usize = 112;
+
+/// The maximum number of gaps that one request names per stream.
+const MAX_REQUESTED_GAPS: usize = 8;
+
+/// The maximum number of held broadcasts that are searched for gaps at once.
+const MAX_GAP_SCAN: usize = 8192;
+
+/// For how many intervals a live sender's marker may lag behind expired broadcasts before they
+/// count as forged.
+const FORGERY_INTERVALS: u32 = 30;
+
+/// What a broadcast counts towards `Config::broadcast_buffer`.
+pub(super) const fn cost(content: &[u8]) -> usize {
+    content.len().saturating_add(HELD_OVERHEAD_BYTES)
+}
+
+/// A retained broadcast.
+#[derive(Debug)]
+pub(super) struct Held {
+    /// The encoded topic and payload.
+    pub(super) content: Arc<[u8]>,
+    pub(super) expires: Instant,
+    /// A bit mask of the push trees in which this node has forwarded it.
+    forwarded: u8,
+}
+
+/// The next thing to report to the application.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Delivery {
+    Event { number: u64, content: Arc<[u8]> },
+    Missed { first: u64, last: u64 },
+}
+
+/// The broadcasts of one process. See the [module](self).
+#[derive(Debug)]
+pub(super) struct Stream {
+    pub(super) incarnation_start: Generation,
+    /// The last number that was delivered or skipped.
+    position: u64,
+    /// Missing broadcasts up to this number are given up.
+    floor: u64,
+    /// The last number in the sender's marker.
+    confirmed: u64,
+    /// When the broadcast `confirmed` has expired at the latest.
+    confirmed_expires: Instant,
+    /// The highest number that a peer has advertised.
+    advertised: u64,
+    /// Broadcasts up to this number predate this node's join, so skipping them is not reported.
+    backlog: u64,
+    /// When everything up to `position` has expired.
+    horizon: Instant,
+    /// Delivered broadcasts, kept for repair, and those that wait for earlier ones.
+    held: BTreeMap<u64, Held>,
+    bytes: usize,
+}
+
+impl Stream {
+    /// Creates a stream whose broadcasts up to `position` have been dealt with.
+    pub(super) const fn new(now: Instant, incarnation_start: Generation, position: u64) -> Self {
+        Self {
+            incarnation_start,
+            position,
+            floor: 0,
+            confirmed: 0,
+            confirmed_expires: now,
+            advertised: 0,
+            backlog: 0,
+            horizon: now,
+            held: BTreeMap::new(),
+            bytes: 0,
+        }
+    }
+
+    pub(super) const fn position(&self) -> u64 {
+        self.position
+    }
+
+    pub(super) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The held broadcasts above a number, in order.
+    pub(super) fn after(&self, number: u64) -> impl Iterator<Item = (u64, &Held)> {
+        let held = self.held.range((Excluded(number), Unbounded));
+        held.map(|(number, held)| (*number, held))
+    }
+
+    fn last_held(&self) -> u64 {
+        self.held.last_key_value().map_or(0, |(number, _)| *number)
+    }
+
+    /// The highest number that is known or said to exist.
+    fn end(&self) -> u64 {
+        self.confirmed.max(self.advertised).max(self.last_held())
+    }
+
+    /// Whether broadcasts beyond the position exist.
+    pub(super) fn is_behind(&self) -> bool {
+        self.position < self.end()
+    }
+
+    /// Whether the passing of time cannot change the stream.
+    pub(super) fn is_settled(&self) -> bool {
+        self.held.is_empty() && self.position == self.confirmed
+    }
+
+    /// Applies the sender's marker, and returns whether it differs from the previous one. Its
+    /// numbers can decrease, if that one was forged.
+    pub(super) fn on_marker(&mut self, now: Instant, marker: &ChannelMarker) -> bool {
+        let is_new = (self.confirmed, self.floor) != (marker.last, marker.dropped);
+        if self.confirmed != marker.last {
+            let ttl = Duration::from_millis(marker.ttl_millis.into());
+            self.confirmed_expires = now.saturating_add(ttl);
+        }
+        (self.confirmed, self.floor) = (marker.last, marker.dropped);
+        is_new
+    }
+
+    /// Records that the confirmed broadcasts were sent before this node joined.
+    pub(super) const fn mark_backlog(&mut self) {
+        self.backlog = self.confirmed;
+    }
+
+    /// Records a peer's claim that a number exists. It causes requests, but never a skip.
+    pub(super) fn on_advertised(&mut self, number: u64) {
+        self.advertised = self.advertised.max(number);
+    }
+
+    pub(super) const fn forget_advertised(&mut self) {
+        self.advertised = 0;
+    }
+
+    /// Holds a broadcast. Returns whether it is new.
+    pub(super) fn insert(&mut self, number: u64, content: &[u8], expires: Instant) -> bool {
+        if number <= self.position || self.held.contains_key(&number) {
+            return false;
+        }
+        self.bytes = self.bytes.saturating_add(cost(content));
+        let held = Held {
+            content: content.into(),
+            expires,
+            forwarded: 0,
+        };
+        self.held.insert(number, held);
+        true
+    }
+
+    /// Holds one of this node's own broadcasts, which is not delivered.
+    pub(super) fn append(&mut self, number: u64, content: &[u8], expires: Instant) {
+        self.insert(number, content, expires);
+        (self.position, self.confirmed) = (number, number);
+    }
+
+    /// Returns a held broadcast unless it was already forwarded in this tree, and records that it
+    /// was.
+    pub(super) fn mark_forwarded(&mut self, number: u64, tree: u8) -> Option<&Held> {
+        let bit = 1_u8.checked_shl(tree.into())?;
+        let held = self.held.get_mut(&number)?;
+        let is_first = held.forwarded & bit == 0;
+        held.forwarded |= bit;
+        is_first.then_some(held)
+    }
+
+    /// Advances the position by one broadcast or one gap, if it can (rule B12).
+    pub(super) fn poll(&mut self, now: Instant) -> Option<Delivery> {
+        loop {
+            let first = self.position.checked_add(1)?;
+            if let Some(held) = self.held.get(&first) {
+                (self.position, self.backlog) = (first, 0);
+                self.horizon = self.horizon.max(held.expires).max(now);
+                return Some(Delivery::Event {
+                    number: first,
+                    content: Arc::clone(&held.content),
+                });
+            }
+            if first > self.floor {
+                return None;
+            }
+            let next_held = self.after(first).next();
+            let gap_end = next_held.map_or(u64::MAX, |(number, _)| number.saturating_sub(1));
+            let last = gap_end.min(self.floor);
+            self.horizon = self.horizon.max(now);
+            if first > self.backlog {
+                self.position = last;
+                return Some(Delivery::Missed { first, last });
+            }
+            self.position = last.min(self.backlog);
+        }
+    }
+
+    /// Gives up all gaps, because the sender's process has ended.
+    pub(super) fn close(&mut self) {
+        self.floor = self.confirmed.max(self.last_held());
+    }
+
+    /// Drops all held broadcasts.
+    pub(super) fn clear(&mut self) {
+        // Unlike an emptied tree, a new one owns no node.
+        (self.held, self.bytes) = (BTreeMap::new(), 0);
+    }
+
+    /// The first ranges `(after, upto]` of missing numbers.
+    pub(super) fn gaps(&self) -> SmallVec<[(u64, u64); MAX_REQUESTED_GAPS]> {
+        let mut gaps = SmallVec::new();
+        let mut after = self.position;
+        for (scanned, (number, _)) in self.after(self.position).enumerate() {
+            let before = number.saturating_sub(1);
+            if after < before {
+                gaps.push((after, before));
+            }
+            if gaps.len() >= MAX_REQUESTED_GAPS || scanned >= MAX_GAP_SCAN {
+                return gaps;
+            }
+            after = number;
+        }
+        if after < self.end() {
+            gaps.push((after, self.end()));
+        }
+        gaps
+    }
+
+    /// Drops the delivered broadcasts that have expired, or that the sender has dropped.
+    pub(super) fn expire(&mut self, now: Instant) {
+        while let Some((&number, held)) = self.held.first_key_value()
+            && number <= self.position
+            && (held.expires <= now || number <= self.floor)
+        {
+            self.remove(number);
+        }
+    }
+
+    /// Gives up the gaps that have expired, in place of a sender that is down or has left.
+    pub(super) fn give_up_expired(&mut self, now: Instant, interval: Duration) {
+        let is_over = |expires: Instant| expires.saturating_add(interval) <= now;
+        // Broadcasts expire in order, so the gaps before an expired one have expired too.
+        let waiting = self.after(self.position);
+        let expired = waiting.take_while(|(_, held)| is_over(held.expires)).last();
+        self.floor = self.floor.max(expired.map_or(0, |(number, _)| number));
+        if is_over(self.confirmed_expires) {
+            self.floor = self.floor.max(self.confirmed);
+        }
+    }
+
+    /// Forgets what a sender that has been live since `live_since` never confirmed, so that forged
+    /// numbers do not mask its real ones for good (rule B15). Everything forgotten has long
+    /// expired, so no copy is left that could be delivered twice.
+    pub(super) fn forget_unconfirmed(
+        &mut self,
+        now: Instant,
+        interval: Duration,
+        live_since: Instant,
+    ) {
+        let patience = interval.saturating_mul(FORGERY_INTERVALS);
+        let is_over = |at: Instant| at.max(live_since).saturating_add(patience) <= now;
+        if self.position > self.confirmed && is_over(self.horizon) {
+            self.position = self.confirmed;
+            self.floor = self.floor.min(self.confirmed);
+        }
+        let unconfirmed = self.after(self.confirmed.max(self.position));
+        let stale = unconfirmed.filter(|(_, held)| is_over(held.expires));
+        let stale: SmallVec<[u64; 8]> = stale.map(|(number, _)| number).collect();
+        for number in stale {
+            self.remove(number);
+        }
+    }
+
+    /// Drops one broadcast to free memory: the oldest delivered one or, if there is none, the
+    /// newest, which can be requested again. Returns whether there was any.
+    pub(super) fn evict(&mut self) -> bool {
+        let Some((&first, _)) = self.held.first_key_value() else {
+            return false;
+        };
+        if first <= self.position {
+            self.remove(first);
+        } else {
+            let newest = self.last_held();
+            self.on_advertised(newest);
+            self.remove(newest);
+        }
+        true
+    }
+
+    fn remove(&mut self, number: u64) {
+        if let Some(held) = self.held.remove(&number) {
+            self.bytes = self.bytes.saturating_sub(cost(&held.content));
+        }
+        if self.held.is_empty() {
+            self.clear();
+        }
+    }
+}
