@@ -44,30 +44,30 @@ with_and_without_keys!(
 );
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Keys {
+pub(crate) enum Keys {
     None,
     Shared,
 }
 
 /// The settings and the directory that the agents of one test share.
-struct Cluster {
-    dir: TempDir,
+pub(crate) struct Cluster {
+    pub(crate) dir: TempDir,
     keys: Keys,
 }
 
 impl Cluster {
-    fn new(keys: Keys) -> Self {
+    pub(crate) fn new(keys: Keys) -> Self {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("keys"), "5a".repeat(32)).unwrap();
         Self { dir, keys }
     }
 
-    fn start(&self, program: &Path, name: &str, seed: Option<&Agent>) -> Agent {
+    pub(crate) fn start(&self, program: &Path, name: &str, seed: Option<&Agent>) -> Agent {
         self.start_on("127.0.0.1:0", program, name, seed)
     }
 
     /// Starts an agent that has ended, with the same name, address and state, and without seeds.
-    fn restart(&self, program: &Path, agent: &Agent) -> Agent {
+    pub(crate) fn restart(&self, program: &Path, agent: &Agent) -> Agent {
         self.start_on(&agent.address, program, &agent.name, None)
     }
 
@@ -97,7 +97,7 @@ fn wait_until_all_are_up(agents: &[Agent]) {
     }
 }
 
-fn map_of(agent: &Agent) -> BTreeMap<String, Value> {
+pub(crate) fn map_of(agent: &Agent) -> BTreeMap<String, Value> {
     let entries = agent.control.entries("").into_iter();
     entries
         .map(|entry| {

@@ -12,6 +12,7 @@
 
 mod agent;
 mod api;
+mod capabilities;
 mod cluster;
 mod options;
 mod release;
