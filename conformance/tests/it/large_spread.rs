@@ -1,8 +1,10 @@
 //! How fast and at what cost values that do not fit a datagram spread, on 100 Mbit/s links.
 
 use conformance::scenario::{LargeValue, Outcome, Scenario, Setup};
+use conformance::sim::Durability;
 use conformance::sim::network::Delay;
 use conformance::testkit::{Cluster, MILLI, SECOND, host};
+use gossip_core::Event;
 
 use super::{figure, play};
 
@@ -123,4 +125,20 @@ fn a_member_without_the_capability_is_sent_no_delta_with_a_large_value() {
     cluster.until(10 * SECOND, |cluster| {
         !cluster.read(old, "large").is_empty()
     });
+}
+
+#[test]
+fn a_node_that_received_or_restored_a_large_value_reports_an_old_member() {
+    for is_restored in [false, true] {
+        let mut cluster = Cluster::of(3).disks(Durability::Synced).form();
+        cluster.put(0, "large", vec![b'v'; 5000]);
+        cluster.pass(2 * SECOND);
+        if is_restored {
+            cluster.restart(1);
+        }
+        cluster.world.withdraw_capabilities(host(2));
+        cluster.until(20 * SECOND, |cluster| {
+            cluster.tells(1, |event| matches!(event, Event::MemberOutdated { .. }))
+        });
+    }
 }

@@ -15,6 +15,7 @@ use crate::base::time::{Instant, part};
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, Timer};
 use crate::model::membership::segment::{Delegation, Segment};
 use crate::model::replica::{Map, VectorItem, Wanted};
+use crate::protocol::dissemination::timing::{any_other, pick_peer};
 use crate::protocol::dissemination::trees::{
     bridge_delegations, listener, offer_delegations, remote_delegations, understands_offers,
 };
@@ -30,6 +31,8 @@ const OFFER_INTERVALS: u32 = 16;
 
 /// The number of requests without progress after which an offer is left to anti-entropy.
 const MAX_OFFER_REQUESTS: u32 = 12;
+/// The number of requests without progress after which other members are asked too.
+const SOURCE_REQUESTS: u32 = 3;
 const OFFER_BACKOFF: Backoff = Backoff {
     attempts_per_doubling: 3,
     max_doublings: 4,
@@ -63,7 +66,7 @@ struct Offer {
     idle_offered: u64,
     /// The latest version that has been considered for other datacenters.
     bridged: u64,
-    /// The number of requests since `held` last rose.
+    /// The number of requests since `held` last rose or `source` changed.
     tries: u32,
     retry_at: Instant,
     waiting: Bounded<Waiting, MAX_WAITING_SEGMENTS>,
@@ -111,8 +114,8 @@ impl Offers {
         if upto >= offer.upto {
             (offer.upto, offer.latest_source) = (upto, source);
         }
-        if upto > offer.held {
-            offer.source = source;
+        if upto > offer.held && (source != offer.source || offer.tries >= MAX_OFFER_REQUESTS) {
+            (offer.source, offer.tries, offer.retry_at) = (source, 0, env.now);
         }
         offer.expires_at = env.in_intervals(OFFER_INTERVALS);
         match offer.waiting.iter_mut().find(|it| it.segment == segment) {
@@ -138,7 +141,11 @@ impl Offers {
 
     /// Whether the first of these versions will arrive in an offered delta.
     pub(super) fn expects(&self, wanted: Wanted) -> bool {
-        (self.offers.iter()).any(|offer| offer.origin == wanted.origin && wanted.after < offer.upto)
+        let mut prompt = self
+            .offers
+            .iter()
+            .filter(|offer| offer.tries <= SOURCE_REQUESTS);
+        prompt.any(|offer| offer.origin == wanted.origin && wanted.after < offer.upto)
     }
 
     /// The writers whose offered versions this node lacks.
@@ -224,12 +231,11 @@ impl Offers {
         timeout: Duration,
     ) -> Option<DueRequest> {
         self.request.take_if(|request| request.until <= env.now);
-        self.offers
-            .retain(|offer| offer.tries < MAX_OFFER_REQUESTS || env.now < offer.retry_at);
-        let is_due = |offer: &&mut Offer| offer.is_lacking() && offer.retry_at <= env.now;
+        let is_due = |offer: &&mut Offer| offer.needs_request() && offer.retry_at <= env.now;
         let due = self.offers.iter_mut().find(is_due);
         let due = due.filter(|_| self.request.is_none()).map(|offer| {
-            let (origin, to, is_retry) = (offer.origin, offer.source, offer.tries > 0);
+            let (origin, is_retry) = (offer.origin, offer.tries > 0);
+            let to = offer.pick_peer(env, members, effects);
             // The RTT estimate is that of the local datacenter.
             let timeout = match is_local(env, members, to) {
                 true => timeout,
@@ -242,7 +248,7 @@ impl Offers {
             self.request = Some(Request { origin, to, until });
             DueRequest { to, is_retry }
         });
-        let lacking = self.offers.iter().filter(|offer| offer.is_lacking());
+        let lacking = self.offers.iter().filter(|offer| offer.needs_request());
         if let Some(next) = lacking.map(|offer| offer.retry_at).min() {
             let next = self.request.map_or(next, |request| next.max(request.until));
             effects.timers.advance(Timer::Flush, next);
@@ -270,6 +276,21 @@ impl Offer {
 
     const fn is_lacking(&self) -> bool {
         self.held < self.upto
+    }
+
+    const fn needs_request(&self) -> bool {
+        self.is_lacking() && self.tries < MAX_OFFER_REQUESTS
+    }
+
+    /// The member to ask: the source, unless it is down. Once the source has failed to respond,
+    /// every second request goes to a random member, or to the writer if it is in this datacenter.
+    fn pick_peer(&self, env: &Env, members: &Members, effects: &mut Effects) -> NodeId {
+        let is_source = self.tries < SOURCE_REQUESTS || self.tries.is_multiple_of(2);
+        let turn = if is_source { 0 } else { self.tries };
+        let writer = Some(self.origin.id).filter(|id| is_local(env, members, *id));
+        let other = any_other(env, members, effects);
+        let writer = writer.unwrap_or(self.source);
+        pick_peer(env, members, turn, self.source, writer, other).unwrap_or(self.source)
     }
 
     const fn item(&self) -> VectorItem {

@@ -49,7 +49,7 @@ fn an_offered_write_is_requested_again_if_the_first_chunk_is_lost() {
 }
 
 #[test]
-fn offered_versions_are_not_requested_as_batches_until_the_offer_is_given_up() {
+fn offered_versions_are_not_requested_as_batches_until_the_source_has_failed() {
     let (mut a, mut b) = offered();
     a.put("small", "follows");
     a.flush();
@@ -57,16 +57,39 @@ fn offered_versions_are_not_requested_as_batches_until_the_offer_is_given_up() {
     let mut pulls = 0;
     for _ in 0..1000 {
         let messages = b.messages();
+        let is_pull = |message: &&MapOutgoing| matches!(message, MapOutgoing::Pull { .. });
+        pulls += messages.iter().filter(is_pull).count();
         if (messages.iter()).any(|message| matches!(message, MapOutgoing::Want { .. })) {
-            return assert_eq!(pulls, 12);
+            return assert_eq!(pulls, 4);
         }
-        pulls += messages.len();
         b.wait(20);
         b.flush();
         b.map
             .on_repair_due(&b.context.env, &b.context.members, &mut b.context.effects);
     }
-    panic!("the offer is never given up");
+    panic!("no batch is ever requested");
+}
+
+#[test]
+fn a_silent_source_is_not_the_only_member_asked_and_a_new_offer_revives_the_requests() {
+    let (a, mut b) = offered();
+    let other = b.context.learn(3);
+    let mut asked = Vec::new();
+    for _ in 0..500 {
+        asked.extend(b.messages().iter().map(|it| it.receiver().id()));
+        b.wait(20);
+        b.flush();
+    }
+    assert_eq!((asked.len(), &asked[..3]), (12, &[OWN; 3][..]));
+    assert!(asked.contains(&other), "{asked:?}");
+    let last = b.context.learn(4);
+    let offer = (a.peer().origin, 1);
+    b.map
+        .offers
+        .record(&b.context.env, offer, last, Segment::ALL);
+    b.flush();
+    let asked = b.messages();
+    assert!(asked.iter().map(|it| it.receiver().id()).eq([last]));
 }
 
 #[test]
