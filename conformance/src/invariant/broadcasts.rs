@@ -23,6 +23,8 @@ pub struct Broadcasts {
     lagged: BTreeSet<NodeId>,
     /// The incarnation start of each running sender that has never evicted a broadcast.
     retaining: BTreeMap<NodeId, Generation>,
+    /// The receivers and senders between whom a removal is about to be reported.
+    removing: BTreeSet<(NodeId, NodeId)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +56,11 @@ impl Broadcasts {
         } else {
             self.retaining.insert(writer, incarnation_start);
         }
+    }
+
+    /// Records that a reader is removing a writer, and so gives up even its unexpired broadcasts.
+    pub fn removes(&mut self, reader: NodeId, writer: NodeId) {
+        self.removing.insert((reader, writer));
     }
 
     /// Records the end of a process. Its successor restarts the numbering, and receives all
@@ -139,7 +146,9 @@ impl Broadcasts {
                 before,
             });
         }
-        if self.retaining.get(&writer) != Some(&incarnation_start) {
+        if self.removing.remove(&(reader, writer))
+            || self.retaining.get(&writer) != Some(&incarnation_start)
+        {
             return None;
         }
         let present = self.sent.get(&writer)?.last()?;

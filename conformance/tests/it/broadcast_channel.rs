@@ -6,6 +6,8 @@ use conformance::scenario::{Broadcasts, Clock, Figure, Report, Setup};
 use conformance::sim::network::{Effect, Nat, Scope, Shape};
 use conformance::testkit::{Cluster, Loopback, MILLI, MINUTE, SECOND, address, host, key, value};
 use gossip_core::{Capability, Command, CommandError, Config, Event};
+use rand_chacha::ChaCha8Rng;
+use rand_chacha::rand_core::{Rng, SeedableRng};
 
 const SMALL_BUFFER: u32 = 256 << 10;
 
@@ -135,19 +137,126 @@ fn a_node_is_told_that_it_missed_the_last_broadcasts() {
     assert_received(&cluster, [newcomer], 0);
 }
 
+/// Node 0 sends two broadcasts, of which only the second arrives, and crashes.
+fn crash_after_a_gap(cluster: &mut Cluster) {
+    cluster.cut_off([0]);
+    send_many(cluster, 0, 1);
+    cluster.pass(100 * MILLI);
+    cluster.mend();
+    send_many(cluster, 0, 1);
+    // Long enough for the push, but not for a repair.
+    cluster.pass(10 * MILLI);
+    cluster.crash(0);
+}
+
+#[test]
+fn removing_a_sender_releases_what_waits_behind_a_gap() {
+    let mut cluster = Cluster::of(3).form();
+    crash_after_a_gap(&mut cluster);
+    cluster.pass(15 * SECOND);
+    assert_received(&cluster, 1..3, 0);
+    let id = cluster.id(0);
+    cluster.command(1, Command::Forget { id });
+    cluster.pass(5 * SECOND);
+    for receiver in 1..3 {
+        assert_eq!(received(&cluster, receiver), (vec![2], vec![(1, 1)]));
+    }
+}
+
+#[test]
+fn broadcasts_missed_while_their_sender_was_removed_are_reported() {
+    let brief = |config: &mut Config| config.broadcast_ttl = 5 * SECOND;
+    let mut cluster = Cluster::of(3).config(brief).form();
+    send_many(&mut cluster, 0, 2);
+    cluster.pass(SECOND);
+    cluster.cut_off([0]);
+    cluster.pass(15 * SECOND);
+    let id = cluster.id(0);
+    cluster.command(1, Command::Forget { id });
+    send_many(&mut cluster, 0, 3);
+    cluster.pass(10 * SECOND);
+    cluster.mend();
+    cluster.pass(20 * SECOND);
+    assert_eq!(received(&cluster, 1), (vec![1, 2], vec![(3, 5)]));
+}
+
+#[test]
+fn a_leave_waits_until_a_burst_is_pushed() {
+    let quick = |config: &mut Config| {
+        config.interval = 50 * MILLI;
+        config.broadcast_buffer = 4 << 20;
+    };
+    let mut cluster = Cluster::of(2).config(quick).form();
+    send_many(&mut cluster, 0, 1200);
+    cluster.leave(0);
+    cluster.pass(SECOND);
+    assert_received(&cluster, [1], 1200);
+    assert!(cluster.tells(0, |event| *event == Event::LeaveCompleted));
+}
+
+#[test]
+fn an_old_member_is_reported_once_the_channel_was_used() {
+    let mut cluster = Cluster::of(3).form();
+    send_many(&mut cluster, 0, 1);
+    cluster.pass(SECOND);
+    cluster.world.withdraw_capabilities(host(2));
+    cluster.pass(5 * SECOND);
+    let is_report = |event: &Event| {
+        matches!(
+            event,
+            Event::MemberOutdated {
+                capability: Capability::BroadcastChannel,
+                ..
+            }
+        )
+    };
+    assert!(cluster.tells(0, is_report) && cluster.tells(1, is_report));
+}
+
+#[test]
+#[ignore = "long"]
+fn random_faults_and_changes_of_path_keep_order_and_lose_nothing_unexpired() {
+    for seed in 0..60 {
+        println!("seed {seed}");
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        let mut below = |n: u32| rng.next_u32() % n;
+        let ttl = if seed % 2 == 0 {
+            3 * SECOND
+        } else {
+            10 * MINUTE
+        };
+        let mut cluster = Cluster::of(5)
+            .config(|config| (config.broadcast_ttl, config.remove_after) = (ttl, 10 * SECOND))
+            .form();
+        let mut old = 0;
+        for _ in 0..80 {
+            let node = usize::try_from(below(5)).unwrap();
+            match below(12) {
+                0 => cluster.cut_off([node]),
+                1 => cluster.disturb(Scope::Everywhere, Effect::Loss(0.3)),
+                2 | 3 => cluster.mend(),
+                4 => cluster.restart(old),
+                5 => {
+                    old = node;
+                    cluster.world.withdraw_capabilities(host(old));
+                }
+                // The log may be full.
+                _ => (0..below(8)).for_each(|_| _ = send(&mut cluster, node)),
+            }
+            cluster.pass(below(4).pow(6) * 4 * MILLI);
+        }
+        cluster.mend();
+        cluster.pass(MINUTE);
+        assert_eq!(cluster.world.check_quiescence(), []);
+    }
+}
+
 #[test]
 fn a_gap_that_died_with_its_sender_is_reported_and_later_broadcasts_follow() {
     for restarts in [false, true] {
         let brief = |config: &mut Config| config.broadcast_ttl = 10 * SECOND;
         let mut cluster = Cluster::of(3).config(brief).form();
-        cluster.cut_off([0]);
-        send_many(&mut cluster, 0, 1);
-        cluster.pass(100 * MILLI);
-        cluster.mend();
-        send_many(&mut cluster, 0, 1);
-        // Long enough for the push, but not for a repair.
-        cluster.pass(10 * MILLI);
-        cluster.crash(0);
+        crash_after_a_gap(&mut cluster);
         if restarts {
             cluster.start(0);
         }

@@ -460,7 +460,8 @@ pub enum Event {
     /// invalidation should clear itself.
     ///
     /// Broadcasts that were gone before this node joined are reported only if it learns of them
-    /// after the join.
+    /// after the join. Those reported just before [`Event::MemberRemoved`] are delivered after all
+    /// if the sender returns before they expire.
     #[non_exhaustive]
     BroadcastsMissed {
         /// The sender.

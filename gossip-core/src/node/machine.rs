@@ -48,6 +48,8 @@ use crate::protocol::coordinates::Coordinates;
 use crate::protocol::direct::Direct;
 use crate::protocol::dissemination::Push;
 use crate::protocol::failure::Failure;
+#[cfg(feature = "broadcast-channel")]
+use crate::protocol::local::lifecycle::schedule_leave_step;
 use crate::protocol::local::{LeaveStep, Local, attributes, settings};
 use crate::protocol::path_mtu::PathMtu;
 #[cfg(feature = "queries")]
@@ -376,6 +378,11 @@ impl Node {
 
     /// The next step of leaving is due.
     fn on_leave_due(&mut self) {
+        // A burst of broadcasts is paced, and may take longer than all steps together.
+        #[cfg(feature = "broadcast-channel")]
+        if self.channel.is_pushing() {
+            return schedule_leave_step(&self.env, &mut self.effects);
+        }
         if self
             .local
             .on_leave_due(&self.env, &mut self.members, &mut self.effects)

@@ -177,12 +177,12 @@ impl Node {
 
     /// Removes a member that is down, has left, or has a generation from a skewed clock.
     pub(super) fn remove(&mut self, id: NodeId) {
+        #[cfg(feature = "broadcast-channel")]
+        self.channel.on_removed(&self.env, &mut self.effects, id);
         self.failure
             .withdraw_all_votes_of(&self.env, &self.members, id);
         self.removal
             .remove(&self.env, &mut self.members, &mut self.effects, id);
         self.anti_entropy.discard(id);
-        #[cfg(feature = "broadcast-channel")]
-        self.channel.forget(id);
     }
 }

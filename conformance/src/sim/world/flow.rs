@@ -135,6 +135,12 @@ impl World {
         for event in self.outputs.events.get(told..).unwrap_or_default() {
             self.trace.event(now, id, event);
             let since = now.since(Time::START);
+            let is_removed = |id| host.node().is_some_and(|node| node.member(id).is_none());
+            if let Event::BroadcastsMissed { from, .. } = event
+                && is_removed(*from)
+            {
+                self.broadcasts.removes(host.node_id(), *from);
+            }
             if let Some(violation) = self.broadcasts.observe(host.node_id(), event, since) {
                 self.inspector.report(now, id, violation);
             }

@@ -142,6 +142,11 @@ impl Channel {
                 .is_some_and(|stream| self.sending.publish_marker(env, members, effects, stream))
     }
 
+    /// Whether some of this node's broadcasts have yet to be pushed.
+    pub(crate) const fn is_pushing(&self) -> bool {
+        self.sending.deadline().is_some()
+    }
+
     /// Pushes this node's new broadcasts, if that is due (rule B9).
     fn push(&mut self, env: &Env, members: &Members, effects: &mut Effects, network: Network<'_>) {
         let stream = self.streams.of_member(env.own_id);
@@ -308,7 +313,7 @@ impl Channel {
     ) {
         let id = change.id;
         let Some(record) = members.table.get(id).filter(|_| !change.is_removed) else {
-            return self.forget(id);
+            return;
         };
         let marker = record
             .log()
@@ -322,11 +327,11 @@ impl Channel {
             self.open(env, logged, Origin { id, generation }, &change.old);
         }
         let is_joining = members.is_joining(env) || !members.is_learned;
-        let is_backlog = is_first && (is_joining || change.was == MemberState::Removed);
+        let is_backlog = is_first && is_joining;
         let is_new = self.streams.change(id, |stream| {
             let is_new = stream.on_marker(env.now, &marker);
             if is_backlog {
-                stream.mark_backlog();
+                stream.mark_backlog(marker.last);
             }
             is_new
         });
@@ -369,9 +374,9 @@ impl Channel {
         }
     }
 
-    /// Forgets a removed member.
-    pub(crate) fn forget(&mut self, id: NodeId) {
-        self.streams.forget(id);
+    /// Ends a member's stream. Call it before the removal is reported to the application.
+    pub(crate) fn on_removed(&mut self, env: &Env, effects: &mut Effects, id: NodeId) {
+        self.streams.on_removed(env, effects, id);
     }
 
     fn request_if_behind(&mut self, env: &Env, id: NodeId, source: NodeId) {

@@ -70,7 +70,8 @@ pub(super) struct Stream {
     confirmed_expires: Instant,
     /// The highest number that a peer has advertised.
     advertised: u64,
-    /// Broadcasts up to this number predate this node's join, so skipping them is not reported.
+    /// Skipping broadcasts up to this number is not reported: they predate this node's join, or it
+    /// had passed them before it removed the sender.
     backlog: u64,
     /// When everything up to `position` has expired.
     horizon: Instant,
@@ -141,9 +142,9 @@ impl Stream {
         is_new
     }
 
-    /// Records that the confirmed broadcasts were sent before this node joined.
-    pub(super) const fn mark_backlog(&mut self) {
-        self.backlog = self.confirmed;
+    /// Records that the broadcasts up to a number need not be reported as missed.
+    pub(super) fn mark_backlog(&mut self, upto: u64) {
+        self.backlog = self.backlog.max(upto);
     }
 
     /// Records a peer's claim that a number exists. It causes requests, but never a skip.
@@ -213,7 +214,7 @@ impl Stream {
         }
     }
 
-    /// Gives up all gaps, because the sender's process has ended.
+    /// Gives up all gaps, because the sender has restarted or is being removed.
     pub(super) fn close(&mut self) {
         self.floor = self.confirmed.max(self.last_held());
     }

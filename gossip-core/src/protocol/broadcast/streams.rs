@@ -6,6 +6,7 @@
 //! - `bytes` is the sum over all streams, and is within `Config::broadcast_buffer` between inputs.
 
 use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
 
 use super::stream::{Delivery, Stream};
 use crate::api::event::Event;
@@ -17,7 +18,7 @@ use crate::context::{Effects, Env, Members, count};
 use crate::model::membership::MemberState;
 use crate::wire::broadcast::read_content;
 
-/// The maximum number of replaced streams whose position is remembered.
+/// The maximum number of ended streams whose position is remembered.
 const MAX_CLOSED_STREAMS: usize = 32;
 
 /// The maximum number of events that one input delivers.
@@ -32,9 +33,18 @@ const EVICTION_DIVISOR: usize = 16;
 pub(super) struct Streams {
     streams: BTreeMap<NodeId, Stream>,
     bytes: usize,
-    /// The positions of replaced streams. One returns if an earlier log of its sender displaced it
-    /// after clocks were set back (rule B3).
-    closed: Bounded<(Origin, u64), MAX_CLOSED_STREAMS>,
+    closed: Bounded<Closed, MAX_CLOSED_STREAMS>,
+}
+
+/// A stream that has ended. It returns with a removed sender, or if an earlier log of its sender
+/// displaced it after clocks were set back (rule B3).
+#[derive(Debug)]
+struct Closed {
+    origin: Origin,
+    position: u64,
+    /// Whether the sender was removed, so that its unexpired broadcasts are delivered again (rule
+    /// B4).
+    was_removed: bool,
 }
 
 /// The limit on the memory of all streams.
@@ -79,15 +89,19 @@ impl Streams {
 
     /// Creates a stream whose broadcasts up to `position` have been dealt with.
     pub(super) fn open(&mut self, env: &Env, origin: Origin, position: u64) {
-        let closed = self.closed.take_first(|(closed, _)| *closed == origin);
-        let position = closed.map_or(position, |(_, closed)| closed.max(position));
-        let stream = Stream::new(env.now, origin.generation, position);
+        let closed = self.closed.take_first(|closed| closed.origin == origin);
+        let (position, backlog) = match closed {
+            Some(closed) if closed.was_removed => (position, closed.position),
+            Some(closed) => (position.max(closed.position), 0),
+            None => (position, 0),
+        };
+        let mut stream = Stream::new(env.now, origin.generation, position);
+        stream.mark_backlog(backlog);
         let replaced = self.streams.insert(origin.id, stream);
         debug_assert!(replaced.is_none(), "a stream is closed before the next");
     }
 
-    /// Ends a member's stream unless it belongs to the process `current`. What it holds is
-    /// delivered within one input's quota, and the rest is reported as missed.
+    /// Ends a member's stream unless it belongs to the process `current`.
     pub(super) fn close_unless(
         &mut self,
         env: &Env,
@@ -95,26 +109,42 @@ impl Streams {
         id: NodeId,
         current: Generation,
     ) {
-        let stream = self.streams.get_mut(&id);
-        let Some(stream) = stream.filter(|stream| stream.incarnation_start != current) else {
-            return;
-        };
-        self.bytes = self.bytes.saturating_sub(stream.bytes());
-        stream.close();
-        deliver(env, effects, id, stream, &mut delivery_quota(env));
-        stream.clear();
-        deliver(env, effects, id, stream, &mut 1);
-        let generation = stream.incarnation_start;
-        self.closed
-            .push((Origin { id, generation }, stream.position()));
-        self.streams.remove(&id);
+        if self
+            .of_member(id)
+            .is_some_and(|stream| stream.incarnation_start != current)
+        {
+            let closed = self.close(env, effects, id);
+            self.closed.extend(closed);
+        }
     }
 
-    /// Forgets a removed member (rule B4).
-    pub(super) fn forget(&mut self, id: NodeId) {
-        self.change(id, Stream::clear);
-        self.streams.remove(&id);
-        self.closed.retain(|(origin, _)| origin.id != id);
+    /// Ends the stream of a member that is being removed.
+    pub(super) fn on_removed(&mut self, env: &Env, effects: &mut Effects, id: NodeId) {
+        let mut ended: Vec<_> = self
+            .closed
+            .take_all(|closed| closed.origin.id == id)
+            .collect();
+        ended.extend(self.close(env, effects, id));
+        self.closed.extend(ended.into_iter().map(|closed| Closed {
+            was_removed: true,
+            ..closed
+        }));
+    }
+
+    /// Delivers what a stream holds, within one input's quota, and reports the rest as missed.
+    fn close(&mut self, env: &Env, effects: &mut Effects, id: NodeId) -> Option<Closed> {
+        let mut stream = self.streams.remove(&id)?;
+        self.bytes = self.bytes.saturating_sub(stream.bytes());
+        stream.close();
+        deliver(env, effects, id, &mut stream, &mut delivery_quota(env));
+        stream.clear();
+        deliver(env, effects, id, &mut stream, &mut 1);
+        let generation = stream.incarnation_start;
+        Some(Closed {
+            origin: Origin { id, generation },
+            position: stream.position(),
+            was_removed: false,
+        })
     }
 
     /// Emits what is ready in one stream, as far as `quota` lasts.

@@ -295,7 +295,7 @@ impl Local {
 
 /// Schedules the next step of leaving, late enough for the update to cross the cluster while this
 /// node still responds.
-fn schedule_leave_step(env: &Env, effects: &mut Effects) {
+pub(crate) fn schedule_leave_step(env: &Env, effects: &mut Effects) {
     let step: Duration = part(env.config.interval, 4);
     let at = env.now.saturating_add(step);
     effects.timers.set(Timer::Leave, Some(at));

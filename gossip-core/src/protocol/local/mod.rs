@@ -25,7 +25,7 @@
 pub(crate) mod agreement;
 pub(crate) mod attributes;
 pub(crate) mod broadcast;
-mod lifecycle;
+pub(crate) mod lifecycle;
 mod machine;
 mod name_conflict;
 pub(crate) mod readiness;

@@ -139,7 +139,7 @@ fn without_the_sender_a_gap_is_given_up_only_after_it_has_expired() {
 fn only_gaps_before_the_first_delivery_count_as_backlog() {
     let mut stream = stream();
     stream.on_marker(at(0), &marker(4, 5));
-    stream.mark_backlog();
+    stream.mark_backlog(5);
     insert(&mut stream, 3, 1000);
     assert_eq!(drain(&mut stream, at(0)), [(3, true), (4, false)]);
 }
