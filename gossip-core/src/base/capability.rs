@@ -97,6 +97,7 @@ impl CapabilitySet {
     }
 
     /// Records that a capability is in use.
+    #[cfg(any(feature = "map", feature = "broadcast-channel"))]
     pub(crate) const fn mark_in_use(&mut self, capability: Capability) {
         self.0 |= capability.bit();
     }
@@ -128,6 +129,12 @@ pub struct MemberName {
 }
 
 impl MemberName {
+    #[cfg(any(
+        test,
+        feature = "map",
+        feature = "messages",
+        feature = "broadcast-channel"
+    ))]
     pub(crate) fn new(name: &str) -> Self {
         let mut ends = (0..=MEMBER_NAME_BYTES).rev();
         let kept = ends.find_map(|end| name.get(..end)).unwrap_or_default();

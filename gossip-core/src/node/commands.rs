@@ -73,12 +73,9 @@ impl Node {
     }
 
     fn execute(&mut self, command: Command) -> Result<(), CommandError> {
-        let (env, members, clocks, effects) = (
-            &self.env,
-            &mut self.members,
-            &self.clocks,
-            &mut self.effects,
-        );
+        let (env, members, effects) = (&self.env, &mut self.members, &mut self.effects);
+        #[cfg(feature = "map")]
+        let clocks = &self.clocks;
         match command {
             Command::Set { key, value } => attributes::set(
                 env,

@@ -500,7 +500,7 @@ impl Node {
     }
 
     /// Whether any value is stored under a key, visible or not.
-    #[cfg(feature = "std")]
+    #[cfg(feature = "map")]
     pub(crate) fn holds_value(&self, key: &Key) -> bool {
         let policy = self.shared_map.map().held_policy(key.as_str().as_bytes());
         policy.is_some()

@@ -6,6 +6,7 @@ use crate::base::capability::{Capability, MemberName};
 use crate::base::key_value::{Key, Value};
 #[cfg(feature = "map")]
 use crate::context::Env;
+#[cfg(any(feature = "map", feature = "broadcast-channel"))]
 use crate::context::Members;
 use crate::model::membership::Record;
 
@@ -35,6 +36,7 @@ pub(crate) fn require<'a>(
 
 /// Whether this node has learned its cluster, and no live or down member lacks a capability (rule
 /// U1a). O(1).
+#[cfg(any(feature = "map", feature = "broadcast-channel"))]
 pub(crate) fn all_have(members: &Members, capability: Capability) -> bool {
     members.is_learned && !members.table.any_lacks(capability)
 }
@@ -44,6 +46,7 @@ pub(crate) fn all_have(members: &Members, capability: Capability) -> bool {
 /// # Errors
 /// [`CommandError::MissingCapability`] names a member to upgrade. [`CommandError::ClusterUnknown`]
 /// means that there may be one.
+#[cfg(any(feature = "map", feature = "broadcast-channel"))]
 pub(crate) fn require_all(members: &Members, capability: Capability) -> Result<(), CommandError> {
     if all_have(members, capability) {
         return Ok(());

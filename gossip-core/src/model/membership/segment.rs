@@ -78,7 +78,7 @@ impl Tree {
     /// Returns the offset, in id order among `others` members, of the one to which a node
     /// advertises its latest updates. All nodes use the same offset, so each hears from exactly
     /// one.
-    #[cfg(feature = "map")]
+    #[cfg(any(feature = "map", feature = "broadcast-channel"))]
     pub(crate) fn distance(self, others: usize) -> usize {
         self.draw(others, &[]).saturating_add(1)
     }
