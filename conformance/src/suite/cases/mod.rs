@@ -50,7 +50,7 @@ pub fn cases<A: Adapter>() -> Vec<Case<A>> {
         ),
         case("agreement_is_told_when_all_have_followed", data::agreement),
         case("broadcasts_are_told_once_and_in_order", data::broadcasts),
-        case(
+        call(
             "a_burst_of_broadcasts_reaches_a_topic_in_order",
             broadcasts::burst,
         ),
