@@ -7,7 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use gossip_mio::gossip_core::Targets;
-use gossip_mio::{Config, Handle, spawn};
+use gossip_mio::{AtomicBatch, Config, Handle, Key, Value, spawn};
 
 type Outcome = Result<(), Box<dyn Error + Send + Sync>>;
 
@@ -18,6 +18,28 @@ fn start(name: &str, seed: Option<&Handle>) -> Result<Handle, Box<dyn Error + Se
     let (handle, _) = spawn(config)?;
     handle.wait_ready(Duration::from_secs(30))?;
     Ok(handle)
+}
+
+#[test]
+fn a_batch_is_applied_and_read_together() -> Outcome {
+    let handle = start("writer", None)?;
+    handle.map().put("tls/pending", "yes")?;
+    let (cert_pem, chain_pem) = ("c".repeat(2000), "h".repeat(4000));
+
+    let (cert, chain) = (Key::new("tls/cert")?, Key::new("tls/chain")?);
+    let batch = AtomicBatch::new()
+        .put(cert.clone(), Value::new(cert_pem)?)
+        .put(chain.clone(), Value::new(chain_pem)?)
+        .delete(Key::new("tls/pending")?);
+    handle.apply(batch)?;
+
+    // On any node: both old values or both new ones.
+    let values = handle.get_many(&[cert, chain]);
+
+    let sizes = Vec::from_iter(values.iter().flatten().map(Value::len));
+    assert_eq!(sizes, [2000, 4000]);
+    assert_eq!(handle.map().get("tls/pending"), None);
+    Ok(())
 }
 
 #[test]

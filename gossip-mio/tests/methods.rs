@@ -87,8 +87,8 @@ fn writes_report_invalid_arguments_and_a_stopped_node() {
     assert_eq!(a.broadcast("t", vec![0; MAX_MAP_VALUE + 1]), Err(too_long));
     let error = a.broadcast("t", vec![0; MAX_VALUE + 1]).unwrap_err();
     assert!(error.to_string().contains("at most 1024"), "{error}");
-    assert!(a.messages(&"t".repeat(MAX_KEY + 1)).is_err());
-    assert!(a.queries(&"t".repeat(MAX_KEY + 1)).is_err());
+    assert!(a.messages("t".repeat(MAX_KEY + 1)).is_err());
+    assert!(a.queries("t".repeat(MAX_KEY + 1)).is_err());
     a.shutdown();
     assert_eq!(
         a.unset("k"),

@@ -26,7 +26,7 @@ struct Cli {
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Disable one rule, to show that schedules fail without it: lists, all-origins, contexts,
-    /// atomic, causal, gaps, names, graves, deaths, batches, lives or units.
+    /// atomic, causal, gaps, names, graves, deaths, batches or lives.
     #[arg(long, value_parser = rule)]
     without: Option<Missing>,
     /// Instead of random schedules, explore every state that three replicas reach with this many

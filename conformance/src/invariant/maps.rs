@@ -390,7 +390,7 @@ impl Maps {
         let shown = || view.read.iter().map(|(key, values)| (key.clone(), values));
         let first = shown().filter_map(|(key, values)| Some((key, values.first()?.clone())));
         let mut shown: BTreeMap<String, Vec<u8>> = first.collect();
-        for (key, total) in &view.totals {
+        for (key, total) in view.totals() {
             shown.insert(key.clone(), total.to_string().into_bytes());
         }
         let told = replica.told.get_or_insert_with(|| shown.clone());

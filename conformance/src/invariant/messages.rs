@@ -1,12 +1,12 @@
 //! Invariants of direct messages.
 
-use core::fmt;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use gossip_core::{Command, Event, MessageId, NodeId};
+use gossip_core::{Command, Event, MessageId, NodeId, QueryId};
 
 use super::Violation;
+use super::queries::QueryViolation;
 
 /// How long after its deadline a message may finish without counting as late.
 const SLACK: Duration = Duration::from_secs(1);
@@ -20,6 +20,8 @@ type Open = (Content, Option<Duration>);
 /// Tracks all direct messages, across restarts of their senders and receivers.
 ///
 /// Messages are identified by their contents, so the checks are strictest if those are unique.
+/// Violations are reported like those of queries, with the message's id as the query's and its
+/// receipt as the answer.
 #[derive(Debug, Default)]
 pub struct Messages {
     counts: BTreeMap<Content, Counts>,
@@ -30,20 +32,6 @@ pub struct Messages {
 struct Counts {
     sent: usize,
     delivered: usize,
-}
-
-/// A violated invariant of direct messages.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum MessageViolation {
-    /// A message from this member was delivered more often than it was sent.
-    Duplicate(NodeId),
-    /// A message was confirmed but not delivered.
-    FalseReceipt(MessageId),
-    /// A message that is not pending had an outcome.
-    ExtraOutcome(MessageId),
-    /// A message has no outcome after its timeout.
-    Late(MessageId),
 }
 
 impl Messages {
@@ -102,48 +90,36 @@ impl Messages {
                 );
                 let counts = self.counts.entry(content).or_default();
                 counts.delivered += 1;
-                (counts.delivered > counts.sent).then_some(MessageViolation::Duplicate(*from))
+                (counts.delivered > counts.sent)
+                    .then_some(QueryViolation::ToldAgain { asker: *from })
             }
             Event::MessageDelivered { message, to, .. }
             | Event::MessageFailed { message, to, .. } => {
                 // The outcome of a local message is polled before the message.
                 let is_receipt = matches!(event, Event::MessageDelivered { .. }) && *to != node;
+                let query = QueryId(message.0);
                 match self.open.get_mut(&(node, *message)).and_then(Vec::pop) {
-                    None => Some(MessageViolation::ExtraOutcome(*message)),
+                    None => Some(QueryViolation::DoneInVain { query }),
                     Some((content, _)) => {
                         let is_lost = self.counts.get(&content).is_none_or(|it| it.delivered == 0);
-                        (is_receipt && is_lost).then_some(MessageViolation::FalseReceipt(*message))
+                        (is_receipt && is_lost)
+                            .then_some(QueryViolation::AnswerInVain { query, from: *to })
                     }
                 }
             }
             _ => None,
         };
-        wrong.map(Violation::Message)
+        wrong.map(Violation::Query)
     }
 
     /// Checks that a process has no overdue message.
     #[must_use]
     pub fn late(&self, node: NodeId, now: Duration) -> Option<Violation> {
-        let is_late = |until: Duration| now.saturating_sub(until) > SLACK;
-        let ((_, id), _) = self.open.iter().find(|((from, _), open)| {
-            *from == node && open.iter().any(|(_, until)| until.is_some_and(is_late))
-        })?;
-        Some(Violation::Message(MessageViolation::Late(*id)))
-    }
-}
-
-impl fmt::Display for MessageViolation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Duplicate(from) => write!(
-                f,
-                "a message from {from} was delivered more often than sent"
-            ),
-            Self::FalseReceipt(id) => write!(f, "message {} was confirmed but not delivered", id.0),
-            Self::ExtraOutcome(id) => {
-                write!(f, "message {} has an outcome but is not pending", id.0)
-            }
-            Self::Late(id) => write!(f, "message {} has no outcome after its timeout", id.0),
-        }
+        let mut own = self.open.iter().filter(|((from, _), _)| *from == node);
+        own.find_map(|((_, id), open)| {
+            let deadline = open.iter().filter_map(|(_, until)| *until).min()?;
+            let (query, by) = (QueryId(id.0), now.saturating_sub(deadline));
+            (by > SLACK).then_some(Violation::Query(QueryViolation::Late { query, by }))
+        })
     }
 }

@@ -37,7 +37,7 @@ pub(crate) use documents::{DOCUMENT_PREFIX, Documents};
 pub use history::History;
 pub(crate) use maps::Clocks;
 pub use maps::{Held as HeldWrite, MapView, MapViolation, Maps};
-pub use messages::{MessageViolation, Messages};
+pub use messages::Messages;
 pub use queries::{Queries, QueryViolation};
 pub use quiescence::{Fate, Truth};
 pub use view::{Attribute, Mark, MemberView, View};
@@ -254,10 +254,8 @@ pub enum Violation {
     },
     /// A violated invariant of the shared map.
     Map(MapViolation),
-    /// A violated invariant of queries.
+    /// A violated invariant of queries or direct messages.
     Query(QueryViolation),
-    /// A violated invariant of direct messages.
-    Message(MessageViolation),
     /// A write has not reached all nodes within the latency bound.
     Late {
         /// The age of the write.
@@ -467,7 +465,6 @@ impl fmt::Display for Violation {
             ),
             Self::Map(wrong) => wrong.fmt(f),
             Self::Query(wrong) => wrong.fmt(f),
-            Self::Message(wrong) => wrong.fmt(f),
             Self::Late { age, limit } => write!(
                 f,
                 "has not read a write after {age:?}; the limit is {limit:?}"

@@ -171,12 +171,20 @@ impl Open {
 impl fmt::Display for QueryViolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::ToldAgain { asker } => write!(f, "is told a question of {asker} again"),
+            Self::ToldAgain { asker } => write!(f, "receives a query or message of {asker} twice"),
             Self::AnswerInVain { query, from } => {
-                write!(f, "tells an answer of {from} to query {} in vain", query.0)
+                write!(
+                    f,
+                    "reports a false answer of {from} to query or message {}",
+                    query.0
+                )
             }
             Self::DoneInVain { query } => {
-                write!(f, "tells the end of query {}, which is not open", query.0)
+                write!(
+                    f,
+                    "reports the end of query or message {}, which is not open",
+                    query.0
+                )
             }
             Self::WrongResult {
                 query,
@@ -188,7 +196,7 @@ impl fmt::Display for QueryViolation {
                 "counts {counted} answers to query {}, of {answered:?}, and finds {missing:?} missing",
                 query.0
             ),
-            Self::Late { query, by } => write!(f, "ends query {} {by:?} late", query.0),
+            Self::Late { query, by } => write!(f, "ends query or message {} {by:?} late", query.0),
         }
     }
 }
@@ -253,7 +261,7 @@ mod tests {
     #[test]
     fn each_answers_once_or_is_missing() {
         let again = wrong(&mut answered(), &answer(ONE), SECOND);
-        assert!(again.contains("in vain"), "{again}");
+        assert!(again.contains("false answer"), "{again}");
         for (counted, missing) in [(2, OTHER), (0, OTHER), (1, ONE)] {
             let told = wrong(&mut answered(), &done(counted, &[missing]), SECOND);
             assert!(told.contains("missing"), "{told}");

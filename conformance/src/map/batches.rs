@@ -71,7 +71,7 @@ pub(super) fn check(
         .iter()
         .any(|(_, write)| write.value.is_some_and(is_torn))
     {
-        return Some(Flaw::Torn);
+        return Some(Flaw::Diverged);
     }
     let frontiers = map.frontiers().map(|log| (log.origin, log.frontier));
     let frontiers: Vec<_> = frontiers.chain(map.pruned_origins()).collect();
@@ -93,5 +93,5 @@ pub(super) fn check(
             && batch.values.iter().any(is_missing);
         frontiers.iter().any(is_inside) || is_half_moved || has_gap
     });
-    is_partial.then_some(Flaw::Partial)
+    is_partial.then_some(Flaw::Lost)
 }

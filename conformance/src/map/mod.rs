@@ -41,18 +41,14 @@ use crate::sim::Fingerprint;
 /// How a schedule failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Flaw {
-    /// Replicas that have the same writes read different values.
+    /// Replicas that have the same writes read different values, or a value is torn.
     Diverged,
     /// A replaced value reappeared.
     Resurrected,
-    /// A value that was never replaced was lost.
+    /// A value that was never replaced was lost, or is missing from its atomic batch.
     Lost,
     /// The replicas did not converge after the faults ended.
     Restless,
-    /// A replica or a store held a value with other bytes than were written.
-    Torn,
-    /// A replica or a store held part of an atomic batch.
-    Partial,
 }
 
 impl fmt::Display for Flaw {
@@ -62,8 +58,6 @@ impl fmt::Display for Flaw {
             Self::Resurrected => "resurrected",
             Self::Lost => "lost",
             Self::Restless => "restless",
-            Self::Torn => "torn",
-            Self::Partial => "partial",
         })
     }
 }
@@ -235,7 +229,7 @@ impl Replicas {
             policy,
             self.repairs,
         );
-        replica.pushes_after_skip = self.truth.checks_batches;
+        replica.has_atomic_batches = self.truth.checks_batches;
         replica.map.limit_contexts(self.max_context);
         if self.has_small_steps {
             replica.map.limit_steps(self.rng.random_range(1..64));
@@ -571,7 +565,7 @@ impl Replicas {
                     upto,
                     writes: &writes,
                 };
-                for run in tamper::split(self.missing, run) {
+                for run in tamper::split(self.missing, run, &self.truth) {
                     self.replicas[to].on_run(self.time, &run, self.missing, &mut self.truth);
                 }
             }

@@ -61,9 +61,9 @@ pub(super) struct Replica {
     pub(super) heard: Fingerprint,
     /// What the sender of the delta that is being merged knew.
     merging: Option<Knowledge>,
-    /// Whether the writes behind an unpushable one are pushed. If not, they are discarded as in
-    /// version 0.2.0, on which the recorded seeds of the lower ranges depend.
-    pub(super) pushes_after_skip: bool,
+    /// Whether the schedule has atomic batches. If not, the writes behind an unpushable one are
+    /// discarded as in version 0.2.0, on which the recorded seeds of the lower ranges depend.
+    pub(super) has_atomic_batches: bool,
     /// The earlier own log whose writes are being moved, and those that it still holds.
     retiring: Option<(Origin, Vec<Kept>)>,
 }
@@ -99,7 +99,7 @@ impl Replica {
             stored: Vec::new(),
             heard: Fingerprint::default(),
             merging: None,
-            pushes_after_skip: false,
+            has_atomic_batches: false,
             retiring: None,
         }
     }
@@ -111,7 +111,7 @@ impl Replica {
         let mut stored = self.stored.last().cloned().unwrap_or_default();
         // A store that takes the later part of a batch: what is claimed, without what it rests on.
         let torn = match missing {
-            Missing::Batches => batch.len() / 2,
+            Missing::Batches if !self.has_atomic_batches => batch.len() / 2,
             _ => 0,
         };
         for (key, value) in batch.iter().skip(torn) {
@@ -133,7 +133,7 @@ impl Replica {
         let records = stored.records.iter().map(|(key, value)| (&**key, &**value));
         match StoredReplica::of(records).and_then(|records| map.restore(records)) {
             Ok(()) => self.check(&map, truth),
-            Err(_) => truth.flaw = truth.flaw.or(Some(super::Flaw::Torn)),
+            Err(_) => truth.flaw = truth.flaw.or(Some(super::Flaw::Diverged)),
         }
     }
 
@@ -447,7 +447,7 @@ impl Replica {
         let mut datagrams = Vec::new();
         let skipped = self.map.skipped_pushes();
         while let Some(run) = self.map.poll_push(limit, limit, &mut buffer) {
-            if !self.pushes_after_skip && self.map.skipped_pushes() > skipped {
+            if !self.has_atomic_batches && self.map.skipped_pushes() > skipped {
                 self.map.drop_unpushed();
                 break;
             }

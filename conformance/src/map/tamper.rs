@@ -32,17 +32,16 @@ pub enum Missing {
     Graves,
     /// Deltas omit the writes that were replaced after their live set was built.
     Deaths,
-    /// A store applies only part of a batch.
+    /// A store applies only part of a batch. In schedules with atomic batches, their writes are
+    /// applied one by one instead.
     Batches,
     /// A replica restored from its store keeps writing under its previous generation.
     Lives,
-    /// The writes of an atomic batch are pushed and applied one by one.
-    Units,
 }
 
 impl Missing {
     /// Every rule that can be disabled.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 11] = [
         Self::Lists,
         Self::AllOrigins,
         Self::Contexts,
@@ -54,7 +53,6 @@ impl Missing {
         Self::Deaths,
         Self::Batches,
         Self::Lives,
-        Self::Units,
     ];
 
     /// The name on the command line.
@@ -73,7 +71,6 @@ impl Missing {
             Self::Deaths => "deaths",
             Self::Batches => "batches",
             Self::Lives => "lives",
-            Self::Units => "units",
         }
     }
 }
@@ -277,8 +274,8 @@ pub(super) fn run(missing: Missing, run: &Run<'_>, truth: &Ledger) -> Option<Vec
 }
 
 /// The runs in which a run arrives: itself, or one per write.
-pub(super) fn split(missing: Missing, run: Run<'_>) -> Vec<Run<'_>> {
-    if missing != Missing::Units {
+pub(super) fn split<'a>(missing: Missing, run: Run<'a>, truth: &Ledger) -> Vec<Run<'a>> {
+    if missing != Missing::Batches || !truth.checks_batches {
         return vec![run];
     }
     let (mut runs, mut rest) = (Vec::new(), run.writes);

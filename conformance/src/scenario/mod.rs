@@ -58,6 +58,9 @@ pub use tally::{Sighting, Tally, Verdict};
 use crate::sim::{Finding, TraceHash};
 
 /// An experiment and its parameters.
+///
+/// This enum is exhaustive, so [`Broadcasts`], [`Coordinates`] and [`LargeValue`] are not part of
+/// it. Call their `play` methods.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Scenario {
     /// All nodes start at once.
@@ -74,8 +77,6 @@ pub enum Scenario {
     Load(Load),
     /// A new node syncs a large shared map.
     Fetch(Fetch),
-    /// Nodes write values that do not fit a datagram.
-    LargeValue(LargeValue),
     /// Nodes crash.
     Crash(Crash),
     /// Datagrams are lost.
@@ -94,14 +95,10 @@ pub enum Scenario {
     Soak(Soak),
     /// Several datacenters with limited traffic between them.
     Datacenters(Datacenters),
-    /// Nodes estimate round-trip times.
-    Coordinates(Coordinates),
     /// Some links fail.
     Links(MissingLinks),
     /// A node crashes after a random history.
     Histories(Histories),
-    /// Nodes broadcast at a fixed rate.
-    Broadcasts(Broadcasts),
 }
 
 /// The result of a run.
@@ -145,7 +142,6 @@ impl Scenario {
             Self::Query(_) => "query",
             Self::Load(_) => "load",
             Self::Fetch(_) => "fetch",
-            Self::LargeValue(_) => "large-value",
             Self::Crash(_) => "crash",
             Self::Loss(_) => "loss",
             Self::Partition(_) => "partition",
@@ -155,10 +151,8 @@ impl Scenario {
             Self::Churn(_) => "churn",
             Self::Soak(_) => "soak",
             Self::Datacenters(_) => "datacenters",
-            Self::Coordinates(_) => "coordinates",
             Self::Links(_) => "links",
             Self::Histories(_) => "histories",
-            Self::Broadcasts(_) => "broadcasts",
         }
     }
 
@@ -199,7 +193,6 @@ impl Scenario {
             Self::Query(query) => query.play(setup, clock),
             Self::Load(load) => load.play(setup, clock),
             Self::Fetch(fetch) => fetch.play(setup, clock),
-            Self::LargeValue(large) => large.play(setup, clock),
             Self::Crash(crash) => crash.play(setup, clock),
             Self::Loss(loss) => loss.play(setup, clock),
             Self::Partition(partition) => partition.play(setup, clock),
@@ -208,10 +201,8 @@ impl Scenario {
             Self::Churn(churn) => churn.play(setup, clock),
             Self::Soak(soak) => soak.play(setup, clock),
             Self::Datacenters(datacenters) => datacenters.play(setup, clock),
-            Self::Coordinates(coordinates) => coordinates.play(setup, clock),
             Self::Links(links) => links.play(setup, clock),
             Self::Histories(histories) => histories.play(setup, clock),
-            Self::Broadcasts(broadcasts) => broadcasts.play(setup, clock),
         }
     }
 }

@@ -50,8 +50,6 @@ pub enum Stream {
     Limits,
     /// A plan's queries and answers.
     Queries,
-    /// A plan's direct messages.
-    Messages,
     /// The data that a disk loses in a crash.
     Disk {
         /// The host's number.
@@ -75,6 +73,7 @@ pub(crate) enum TrialStream {
     MapSteps,
     Networks,
     Documents,
+    Messages,
 }
 
 /// The seed of a whole run.
@@ -107,7 +106,6 @@ impl Seeds {
             Stream::LastDeath => (13, 0, 0),
             Stream::Narrow => (14, 0, 0),
             Stream::Queries => (15, 0, 0),
-            Stream::Messages => (15, 1, 0),
             Stream::Disk { host, life } => (16, host, life),
             Stream::Disks => (17, 0, 0),
             Stream::Clocks => (18, 0, 0),
@@ -127,6 +125,7 @@ impl Seeds {
             TrialStream::MapSteps => 105,
             TrialStream::Networks => 106,
             TrialStream::Documents => 107,
+            TrialStream::Messages => 108,
         };
         self.keyed(purpose, 0, 0)
     }

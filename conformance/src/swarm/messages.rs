@@ -7,11 +7,11 @@ use gossip_core::{Command, Key, MessageId, Value};
 use super::episode::{Episode, What};
 use super::random::{choose, within};
 use crate::num::count;
-use crate::sim::{HostId, Seeds, Stream, Time, chance, pick};
+use crate::sim::{HostId, Seeds, Time, TrialStream, chance, pick};
 
 /// Adds bursts of messages with unique payloads to half of all plans.
 pub(super) fn draw(seed: u64, episodes: &mut Vec<Episode>, hosts: usize, ends: Time) {
-    let rng = &mut Seeds::new(seed).rng(Stream::Messages);
+    let rng = &mut Seeds::new(seed).trial_rng(TrialStream::Messages);
     let topic = Key::new("swarm").expect("a valid key");
     // Messages matter most when they are in flight as a fault begins or ends.
     let edges = episodes.iter().flat_map(|it| [it.begins, it.ends]);

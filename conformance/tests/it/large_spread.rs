@@ -1,12 +1,12 @@
 //! How fast and at what cost values that do not fit a datagram spread, on 100 Mbit/s links.
 
-use conformance::scenario::{LargeValue, Outcome, Scenario, Setup};
+use conformance::scenario::{Clock, LargeValue, Outcome, Setup};
 use conformance::sim::Durability;
 use conformance::sim::network::Delay;
 use conformance::testkit::{Cluster, MILLI, SECOND, host};
 use gossip_core::Event;
 
-use super::{figure, play};
+use super::figure;
 
 const ONE_MIB: LargeValue = LargeValue {
     warm_up: SECOND.saturating_mul(8),
@@ -29,7 +29,8 @@ fn nodes(nodes: u32) -> Setup {
 
 /// Checks that every write reaches all nodes in time, and that no running node is suspected.
 fn spreads_within(seconds: f64, large: LargeValue, setup: &Setup) -> Outcome {
-    let outcome = play(Scenario::LargeValue(large), setup);
+    let outcome = large.play(setup, &Clock::default()).unwrap();
+    assert_eq!(outcome.findings, []);
     for key in ["never", "refused", "suspicions", "wrong_down"] {
         assert_eq!(figure(&outcome, key), 0.0, "{key}: {:?}", outcome.report);
     }

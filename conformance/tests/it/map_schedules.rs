@@ -82,7 +82,7 @@ const SEEDS: [(Missing, &[u64]); 12] = [
     (Missing::Deaths, &[REPAIR + 144_884]),
     (Missing::Batches, &[STORE + 46]),
     (Missing::Lives, &[STORE + 11]),
-    (Missing::Units, &[BATCHES, BATCHES + 1, BATCHES + 15]),
+    (Missing::Batches, &[BATCHES, BATCHES + 1, BATCHES + 15]),
 ];
 
 /// All states that three replicas come to by a write, a delete, a collection and a crash, with any

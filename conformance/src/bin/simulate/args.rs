@@ -14,6 +14,7 @@ use conformance::sim::network::Delay;
 use gossip_core::{Dissemination, Mode};
 
 use super::choices::{CheckArg, ModeArg, PlaceArg, PolicyArg, Switch};
+use super::experiment::Experiment;
 use super::help;
 use super::large_value::LargeValueArgs;
 use super::links::LinksArg;
@@ -279,7 +280,7 @@ pub(crate) enum Command {
 /// What a command line asks for.
 pub(crate) enum Task<'a> {
     /// To play a scenario.
-    Play(Scenario, &'a Common),
+    Play(Experiment, &'a Common),
     /// To play random plans.
     Explore(&'a Swarm),
     /// To write the figures of the book into this folder.
@@ -530,7 +531,7 @@ impl Command {
             }
             Self::LargeValue { common, args } => {
                 let large = args.scenario(common.warm_up(RESTED), common.seconds(60));
-                (Scenario::LargeValue(large), common)
+                return Task::Play(Experiment::LargeValue(large), common);
             }
             Self::Crash {
                 common,
@@ -639,11 +640,11 @@ impl Command {
                     payload: usize::from(*payload),
                     lasts: common.seconds(30),
                 };
-                (Scenario::Broadcasts(broadcasts), common)
+                return Task::Play(Experiment::Broadcasts(broadcasts), common);
             }
             Self::Coordinates(common) => {
                 let lasts = common.seconds(600);
-                (Scenario::Coordinates(Coordinates { lasts }), common)
+                return Task::Play(Experiment::Coordinates(Coordinates { lasts }), common);
             }
             Self::Links {
                 common,
@@ -669,7 +670,7 @@ impl Command {
                 (Scenario::Histories(histories), common)
             }
         };
-        Task::Play(scenario, common)
+        Task::Play(Experiment::Scenario(scenario), common)
     }
 }
 

@@ -3,6 +3,7 @@
 mod args;
 mod book;
 mod choices;
+mod experiment;
 mod explore;
 mod help;
 mod large_value;

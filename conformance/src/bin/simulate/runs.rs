@@ -6,17 +6,18 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use anstream::println;
-use conformance::scenario::{Clock, Gauges, Outcome, Report, Scenario, Setup, Unplayable};
+use conformance::scenario::{Clock, Gauges, Outcome, Report, Setup, Unplayable};
 use gossip_core::{Dissemination, Mode};
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::args::Common;
+use super::experiment::Experiment;
 use super::{plot, table};
 
 type Played = Result<Outcome, Unplayable>;
 
 /// Plays all runs and tells what came of them. False if something is wrong.
-pub(crate) fn play(scenario: &Scenario, common: &Common, gauges: Gauges) -> bool {
+pub(crate) fn play(scenario: &Experiment, common: &Common, gauges: Gauges) -> bool {
     let setup = common.setup();
     let clock = Clock::default();
     let next = AtomicU32::new(0);
@@ -80,7 +81,7 @@ pub(crate) fn progress(length: u64) -> ProgressBar {
 
 /// Tells of runs in the order of their seeds, whichever ends first.
 struct Told<'a> {
-    scenario: &'a Scenario,
+    scenario: &'a Experiment,
     common: &'a Common,
     early: BTreeMap<u32, (Setup, Played)>,
     next: u32,
@@ -90,7 +91,7 @@ struct Told<'a> {
 }
 
 impl<'a> Told<'a> {
-    fn new(scenario: &'a Scenario, common: &'a Common) -> Self {
+    fn new(scenario: &'a Experiment, common: &'a Common) -> Self {
         Self {
             scenario,
             common,

@@ -42,7 +42,6 @@ fn view<const N: usize>(viewer: u64, [a, b]: [u64; 2], held: [Held; N]) -> MapVi
         frontiers: vec![(origin(A), a), (origin(B), b)],
         held: held.into(),
         read: read.into_iter().collect(),
-        totals: [].into(),
     }
 }
 

@@ -1,6 +1,6 @@
 //! A snapshot of a node's shared map, as plain data that a test can forge.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use gossip_core::replica::{Origin, ReplicaSummary, Write};
 use gossip_core::{Key, Node, NodeId, Policy, Stamp};
@@ -23,8 +23,6 @@ pub struct MapView {
     pub held: Vec<Held>,
     /// The concurrent values of each key, newest first, sorted by key.
     pub read: Vec<(String, Vec<Vec<u8>>)>,
-    /// The total of each counter that differs from its newest subtotal.
-    pub totals: BTreeMap<String, i64>,
 }
 
 /// A write that a replica holds.
@@ -79,21 +77,6 @@ impl Held {
     }
 }
 
-/// A counter's total, if it differs from the newest subtotal. Computed from the siblings, so that
-/// it does not depend on the summation under test.
-fn differing_total(node: &Node, key: &str) -> Option<i64> {
-    let mut subtotals = Vec::new();
-    for sibling in node.siblings(&Key::new(key).ok()?) {
-        let text = str::from_utf8(sibling.value)
-            .ok()
-            .filter(|_| sibling.policy == Policy::Merge)?;
-        subtotals.push(text.parse::<i64>().ok()?);
-    }
-    let sum: i128 = subtotals.iter().copied().map(i128::from).sum();
-    let total = i64::try_from(sum.clamp(i64::MIN.into(), i64::MAX.into())).ok()?;
-    (subtotals.first() != Some(&total)).then_some(total)
-}
-
 impl MapView {
     /// Takes a snapshot of a node's map.
     #[must_use]
@@ -118,11 +101,26 @@ impl MapView {
                 .map(|(origin, write)| Held::new(origin, &write))
                 .collect(),
             read: node.entries("").filter_map(read).collect(),
-            totals: node
-                .entries("")
-                .filter_map(|(key, _)| Some((key.to_owned(), differing_total(node, key)?)))
-                .collect(),
         }
+    }
+
+    /// The total of each counter. Computed from the siblings, so that it does not depend on the
+    /// summation under test.
+    pub(super) fn totals(&self) -> impl Iterator<Item = (&String, i64)> {
+        let merged = self.held.iter().filter(|held| held.policy == Policy::Merge);
+        let merged: BTreeSet<_> = merged
+            .filter_map(|held| Some((&held.key, held.value.as_ref()?)))
+            .collect();
+        self.read.iter().filter_map(move |(key, values)| {
+            let subtotal = |value| {
+                let (_, value) = merged.get(&(key, value))?;
+                let subtotal: i64 = str::from_utf8(value).ok()?.parse().ok()?;
+                Some(i128::from(subtotal))
+            };
+            let sum = values.iter().map(subtotal).sum::<Option<i128>>()?;
+            let total = i64::try_from(sum.clamp(i64::MIN.into(), i64::MAX.into())).ok()?;
+            (!values.is_empty()).then_some((key, total))
+        })
     }
 
     /// The maximum number of writes that the replica may hold: two per key and writer, namely the

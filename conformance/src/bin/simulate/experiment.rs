@@ -1,0 +1,57 @@
+//! Everything that the command line can run and report on.
+
+use conformance::scenario::{
+    Broadcasts, Clock, Coordinates, Gauges, LargeValue, Outcome, Report, Scenario, Setup,
+    Unplayable,
+};
+
+/// A [`Scenario`], or one of the experiments that it does not list.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Experiment {
+    Scenario(Scenario),
+    Broadcasts(Broadcasts),
+    Coordinates(Coordinates),
+    LargeValue(LargeValue),
+}
+
+impl Experiment {
+    pub(crate) const fn name(&self) -> &'static str {
+        match self {
+            Self::Scenario(scenario) => scenario.name(),
+            Self::Broadcasts(_) => "broadcasts",
+            Self::Coordinates(_) => "coordinates",
+            Self::LargeValue(_) => "large-value",
+        }
+    }
+
+    /// As [`Scenario::loss`].
+    pub(crate) const fn loss(&self) -> Option<f64> {
+        match self {
+            Self::Scenario(scenario) => scenario.loss(),
+            _ => None,
+        }
+    }
+
+    /// As [`Scenario::summary`].
+    pub(crate) fn summary(&self, reports: &[Report]) -> Option<Report> {
+        match self {
+            Self::Scenario(scenario) => scenario.summary(reports),
+            _ => None,
+        }
+    }
+
+    /// As [`Scenario::play`].
+    pub(crate) fn play(
+        &self,
+        setup: &Setup,
+        clock: &Clock,
+        gauges: Gauges,
+    ) -> Result<Outcome, Unplayable> {
+        match self {
+            Self::Scenario(scenario) => scenario.play(setup, clock, gauges),
+            Self::Broadcasts(broadcasts) => broadcasts.play(setup, clock),
+            Self::Coordinates(coordinates) => coordinates.play(setup, clock),
+            Self::LargeValue(large) => large.play(setup, clock),
+        }
+    }
+}
