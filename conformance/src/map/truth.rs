@@ -37,6 +37,11 @@ pub(super) struct Ledger {
     /// Whether the schedule has atomic batches, so that every state is checked.
     pub(super) checks_batches: bool,
     pub(super) batches: Vec<Batch>,
+    /// The latest value that each origin has written under each key.
+    latest_own: BTreeMap<(Origin, String), Value>,
+    /// For each value, its writer's next write of the key. That write replaces the value (rule M2),
+    /// even if the writer had already dropped it for a write that other replicas do not know yet.
+    next_own: BTreeMap<Value, Dot>,
     /// The first failure of that check.
     pub(super) flaw: Option<Flaw>,
 }
@@ -86,14 +91,22 @@ impl Knowledge {
 
     /// A replica has applied a delta of another, which knew this. What it refuses, it does not know.
     pub(super) fn learn(&mut self, other: &Self, map: &Map) {
+        // A delta from a snapshot (rule M6e) ends before the sender's current frontiers.
+        let received = |origin: &Origin, upto: u64| {
+            let frontier = map.frontier(*origin);
+            match other.current.get(origin) {
+                Some(current) if (1..*current).contains(&frontier) => frontier,
+                _ => upto,
+            }
+        };
         for (origin, upto) in &other.sure {
             if other.current.contains_key(origin) && map.frontier(*origin) == 0 {
                 continue;
             }
-            raise(&mut self.sure, *origin, *upto);
+            raise(&mut self.sure, *origin, received(origin, *upto));
         }
         for (origin, upto) in &other.some {
-            raise(&mut self.some, *origin, *upto);
+            raise(&mut self.some, *origin, received(origin, *upto));
         }
     }
 }
@@ -148,6 +161,16 @@ impl Ledger {
     pub(super) fn wrote(&mut self, map: &Map, version: u64, before: &[Kept]) {
         let dot = (map.own(), version);
         let mut written = Self::of_all(map);
+        if let Some(write) = written.iter().find(|held| held.dot == dot)
+            && self.checks_batches
+        {
+            let place = (dot.0, write.key.clone());
+            let previous = match write.value {
+                Some(value) => self.latest_own.insert(place, value),
+                None => self.latest_own.remove(&place),
+            };
+            self.next_own.extend(previous.map(|value| (value, dot)));
+        }
         // A TTL value stands for a delete at its expiry.
         let ends = |value: Value| self.expiries.contains_key(&value);
         written.retain(|held| held.dot == dot && held.value.is_none_or(ends));
@@ -252,7 +275,8 @@ impl Ledger {
     /// Whether a replica that has received a value may no longer hold it: it knows a write that
     /// replaced the value, the value has a TTL, or its loss was reported.
     pub(super) fn may_lack(&self, value: Value, known: &Knowledge) -> bool {
-        let mut killers = self.killers.get(&value).into_iter().flatten();
+        let killers = self.killers.get(&value).into_iter().flatten();
+        let mut killers = killers.chain(self.next_own.get(&value));
         killers.any(|dot| self.knows(&known.some, *dot))
             || self.expiries.contains_key(&value)
             || self.told.contains(&value)

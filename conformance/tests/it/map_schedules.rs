@@ -44,6 +44,11 @@ fn schedules_that_once_failed_pass() {
         EXPIRY + 71_140,
         // A forgotten origin is not accepted again through a peer's older record of it.
         STEPS + 92_806,
+        // A batch's value is replaced by a later write of its own writer.
+        BATCHES + 36_278,
+        BATCHES + 64_996,
+        // A delta from a snapshot does not carry what the sender wrote afterwards.
+        BATCHES + 42_566,
         // Other rare interleavings.
         151_410,
         606_308,
