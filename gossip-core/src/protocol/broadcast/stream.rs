@@ -216,6 +216,10 @@ impl Stream {
 
     /// Gives up all gaps, because the sender has restarted or is being removed.
     pub(super) fn close(&mut self) {
+        // Delivering what is held would otherwise skip unexpired broadcasts without a report.
+        if !self.held.is_empty() {
+            self.backlog = self.backlog.min(self.floor);
+        }
         self.floor = self.confirmed.max(self.last_held());
     }
 

@@ -145,6 +145,19 @@ fn only_gaps_before_the_first_delivery_count_as_backlog() {
 }
 
 #[test]
+fn a_joining_node_reports_the_gap_before_what_an_ended_stream_holds() {
+    let mut stream = stream();
+    stream.on_marker(at(0), &marker(1, 4));
+    stream.mark_backlog(4);
+    insert(&mut stream, 4, 1000);
+    stream.close();
+    assert_eq!(
+        drain(&mut stream, at(0)),
+        [(2, false), (3, false), (4, true)]
+    );
+}
+
+#[test]
 fn forged_numbers_mask_real_ones_only_until_they_have_expired() {
     let mut stream = stream();
     for number in [1, 2, 3, u64::MAX] {
