@@ -107,6 +107,15 @@ fn visible(records: &[Record]) -> Vec<&Record> {
 /// Runs a cluster through writes, packet loss, a join, a restart and a graceful leave.
 fn healthy_cluster() -> Cluster {
     let mut cluster = Cluster::of(6).form();
+    // Node 1 misses one write of each kind, and the next one reveals the gap.
+    cluster.cut_off([1]);
+    for key in ["private/missed", "private/next"] {
+        cluster.set(0, key, "private");
+        cluster.put(0, key, "private");
+        cluster.pass(SECOND / 25);
+        cluster.mend();
+    }
+    cluster.pass(SECOND);
     cluster.disturb(Scope::Everywhere, Effect::Loss(0.1));
     for round in 0..60 {
         cluster.put(round % 6, &format!("private/{round}"), "private");
