@@ -51,6 +51,9 @@ pub(crate) struct Failure {
     /// The members that have shown a sign of life since this node last decided which are down.
     /// Those that are down may come back up.
     pub(super) revivable: SmallVec<[NodeId; 8]>,
+    /// Members that this node cannot probe and whose voter has restarted or gone, with the time at
+    /// which it did (rule D11).
+    pub(super) lost_votes: Vec<(NodeId, Instant)>,
     /// The earliest time at which this node next decides which members are down.
     pub(super) next_verdicts: Instant,
     /// Whether all other members are down.
@@ -99,6 +102,7 @@ impl Failure {
             probes: Probes::default(),
             waits_until: None,
             revivable: SmallVec::new(),
+            lost_votes: Vec::new(),
             next_verdicts: Instant::ORIGIN,
             isolated: false,
             up_reports: UpReports::default(),
