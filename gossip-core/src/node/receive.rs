@@ -92,6 +92,10 @@ impl Node {
         if weight == Weight::Full {
             self.on_liveness(&datagram);
         }
+        #[cfg(feature = "encryption")]
+        if weight != Weight::Full && matches!(datagram.message, Message::Pong { .. }) {
+            self.failure.on_unproven_pong(&self.env, datagram.sender.id);
+        }
         self.on_message(from, datagram, budget, weight);
         self.settle();
     }

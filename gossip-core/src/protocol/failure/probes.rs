@@ -167,6 +167,18 @@ impl Probes {
         }
     }
 
+    /// Restarts the timeout of a probe that has sent all its pings. This counts as one more ping, so
+    /// it happens only once.
+    #[cfg(feature = "encryption")]
+    pub(super) fn extend(&mut self, id: NodeId, now: Instant, required_pings: u32) {
+        if let Some(&Probe::Pinging { pings, .. }) = self.get(id)
+            && pings == required_pings
+        {
+            let pings = pings.saturating_add(1);
+            self.set(id, Probe::Pinging { pings, last: now });
+        }
+    }
+
     /// Counts the pings of a probe in progress that are older than `timeout`.
     pub(super) fn unanswered(&self, id: NodeId, timeout: Duration) -> Option<u32> {
         let Probe::Pinging { pings, .. } = *self.get(id)? else {

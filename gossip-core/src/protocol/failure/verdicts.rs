@@ -153,6 +153,15 @@ impl Failure {
         probe_at_once(env, effects);
     }
 
+    /// Handles a pong that may be a replay, and so proves nothing. If it is genuine, the replay
+    /// check takes a second round trip, for which the member's probe gets time once.
+    #[cfg(feature = "encryption")]
+    pub(crate) fn on_unproven_pong(&mut self, env: &Env, id: NodeId) {
+        if let Some(required_pings) = self.required_pings(env) {
+            self.probes.extend(id, env.now, required_pings);
+        }
+    }
+
     /// Sends the next pings to members in doubt.
     pub(crate) fn on_probe_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         let required_pings = self.required_pings(env);
