@@ -164,7 +164,7 @@ fn random_clusters_that_encrypt_come_to_rest_and_agree() {
             .map(Plan::encrypted),
     );
     assert_all_pass((21..=25).map(Trial::draw).map(Trial::encrypted));
-    // A node that does not cross datacenters follows its bridge when that withdraws a vote.
+    // A node that does not cross datacenters follows its bridge when that withdraws or loses a vote.
     assert_all_pass([Trial::draw(1964).encrypted()]);
 }
 

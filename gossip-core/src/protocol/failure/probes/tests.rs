@@ -18,6 +18,22 @@ fn take_turn(probes: &mut Probes, now: Instant, required_pings: Option<u32>) -> 
     )
 }
 
+#[cfg(feature = "encryption")]
+#[test]
+fn replayed_pongs_extend_a_probe_only_once() {
+    let mut probes = Probes::default();
+    let id = NodeId::from_u64(1);
+    probes.start(id, at(0));
+    for turn in 0..3 {
+        take_turn(&mut probes, at(turn * 100), Some(3));
+    }
+    for now in [300, 499] {
+        probes.extend(id, at(now), 3);
+    }
+    assert_eq!(take_turn(&mut probes, at(499), Some(3)), Turn::default());
+    assert!(take_turn(&mut probes, at(500), Some(3)).found_silent);
+}
+
 #[test]
 fn a_member_that_answers_none_of_enough_pings_is_silent() {
     let mut probes = Probes::default();
