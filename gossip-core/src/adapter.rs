@@ -17,6 +17,7 @@ mod paging;
 mod reads;
 mod shared_set;
 mod spawn;
+mod tls;
 mod write_error;
 
 pub use advertise::{AdvertiseError, AdvertisedHost};
@@ -31,4 +32,5 @@ pub use paging::{read_bounded_page, read_page};
 pub use reads::{NoAgreement, agreed, entries, get, holds_value, page};
 pub use shared_set::SharedSet;
 pub use spawn::{Config, SpawnError};
+pub use tls::{TlsCause, TlsError, TlsFailure, TlsFiles, TlsStatus};
 pub use write_error::WriteError;

@@ -35,6 +35,7 @@ mod resolver;
 mod socket;
 #[cfg(feature = "srv")]
 mod srv;
+mod tls;
 
 use std::net::{SocketAddr, UdpSocket};
 
@@ -45,6 +46,7 @@ pub use interfaces::parse_address;
 pub use lookup::resolve;
 pub use mapping::AddressMap;
 pub use resolver::Resolver;
+pub use tls::Tls;
 
 /// A bound socket and what an adapter needs to run a node on it.
 #[derive(Debug)]

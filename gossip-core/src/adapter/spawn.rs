@@ -166,6 +166,9 @@ pub enum SpawnError {
     /// This seed is an SRV name, but the adapter was built without its `srv` feature.
     #[error("seed {0:?} is an SRV name: enable the adapter's `srv` feature, or use host:port")]
     SrvUnsupported(String),
+    /// The TLS settings or files cannot be used.
+    #[error(transparent)]
+    Tls(#[from] super::tls::TlsError),
 }
 
 fn bind_message(address: &SocketAddr, source: &io::Error) -> String {
