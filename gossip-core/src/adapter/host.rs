@@ -16,6 +16,7 @@
 //! [`Network`] and the [`Storage`]. Every wait, including the event loop's, registers a `Waker`.
 
 mod driver;
+mod leases;
 mod member_views;
 mod messages;
 mod methods;
@@ -108,6 +109,31 @@ impl Host {
             state.node.handle_timeout(now);
         }
         view(&state.node)
+    }
+
+    /// Calls `view` in parallel with other such calls. Writers wait until it returns.
+    ///
+    /// The node's time may be stale, so `view` must read only the map, or what never changes.
+    pub fn read_map<R>(&self, view: impl FnOnce(&Node) -> R) -> R {
+        let lease = self.lease();
+        if let Some(node) = lease.as_deref()
+            && node.next_expiry_check().is_none_or(|due| self.now() < due)
+        {
+            return view(node);
+        }
+        // The event loop is late, so this read runs the timer that hides expired values.
+        drop(lease);
+        self.read(view)
+    }
+
+    /// The time until the value of a map key expires.
+    #[must_use]
+    pub fn ttl(&self, key: &Key) -> Option<Duration> {
+        self.read_map(|node| {
+            let expires_at = node.get(key)?.expires_at?.as_millis();
+            let left = expires_at.saturating_sub(node.wall_at(self.now()).as_millis());
+            Some(Duration::from_millis(left))
+        })
     }
 
     /// Replaces the seeds. Addresses apply before it returns.

@@ -26,8 +26,9 @@ impl<'a> MapView<'a> {
     /// The value of a key, in this node's view. For a counter, it is the total.
     #[must_use]
     pub fn get(&self, key: impl AsRef<str>) -> Option<Value> {
-        let key = Key::new(key.as_ref()).ok()?;
-        self.host.read(|node| Some(node.get(&key)?.to_value()))
+        let key = key.as_ref();
+        self.host
+            .read_map(|node| Some(node.get_str(key)?.to_value()))
     }
 
     /// Writes a key, with last-write-wins and no TTL.
@@ -82,7 +83,7 @@ impl<'a> Counter<'a> {
     #[must_use]
     #[doc(alias = "count", alias = "value")]
     pub fn get(&self) -> i64 {
-        let count = |key| self.host.read(|node| node.count(key));
+        let count = |key| self.host.read_map(|node| node.count(key));
         self.key.as_ref().map_or(0, count)
     }
 }

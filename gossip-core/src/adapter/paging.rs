@@ -42,7 +42,7 @@ pub fn read_bounded_page<T>(
     let (mut seen, mut restarts) = (None, 0_u32);
     while let Some(mut from) = cursor.take() {
         read(&mut |node| {
-            let applied = (node.metrics().map_deltas_applied, node.atomic_batches());
+            let applied = node.bulk_revision();
             if seen
                 .replace(applied)
                 .is_some_and(|before| before != applied)

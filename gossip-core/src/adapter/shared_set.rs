@@ -69,14 +69,14 @@ impl<'a> SharedSet<'a> {
     #[must_use]
     pub fn contains(&self, element: impl AsRef<str>) -> bool {
         let key = self.key(element.as_ref());
-        key.is_ok_and(|key| self.host.read(|node| node.get(&key).is_some()))
+        key.is_ok_and(|key| self.host.read_map(|node| node.get(&key).is_some()))
     }
 
-    /// The elements in order. The node is locked while they are copied.
+    /// The elements in order. Writes and the event loop wait while they are copied.
     #[must_use]
     pub fn list(&self) -> Vec<String> {
         read_page(
-            |view| self.host.read(view),
+            |view| self.host.read_map(view),
             (self.prefix.as_str(), ""),
             usize::MAX,
             |_, key, _| self.strip(key).map(String::from),

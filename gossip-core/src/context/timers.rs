@@ -84,7 +84,7 @@ impl Timer {
 pub(crate) struct Timers(heapless::Vec<(Timer, Instant), TIMER_COUNT>);
 
 impl Timers {
-    fn get(&self, timer: Timer) -> Option<Instant> {
+    pub(crate) fn get(&self, timer: Timer) -> Option<Instant> {
         let found = self.0.iter().find(|(other, _)| *other == timer);
         found.map(|(_, at)| *at)
     }

@@ -7,7 +7,9 @@ use crate::api::event::Event;
 use crate::base::identity::NodeId;
 use crate::base::key_value::Key;
 use crate::base::query_id::QueryId;
-use crate::model::replica::Map;
+use crate::base::time::{Instant, UnixTime};
+use crate::context::Timer;
+use crate::model::replica::{Map, Reading};
 use crate::protocol::direct::Direct;
 
 /// Changes whenever the status, address or attributes of any member may have changed.
@@ -57,6 +59,28 @@ impl Node {
             table: self.members.table.revision(),
             suspects: self.failure.suspects().collect(),
         }
+    }
+
+    /// When a timer next hides expired values. `None` if time alone cannot change a map read.
+    pub(crate) fn next_expiry_check(&self) -> Option<Instant> {
+        let has_expiring_values = self.shared_map.map().has_expiring_values();
+        has_expiring_values.then(|| self.effects.timers.get(Timer::Round))?
+    }
+
+    /// As [`Node::get`]. Text that is not a valid key has no value, so it needs no validation.
+    pub(crate) fn get_str(&self, key: &str) -> Option<Reading<'_>> {
+        self.shared_map.map().get(key.as_bytes())
+    }
+
+    /// Changes whenever a delta or an atomic batch is applied.
+    pub(crate) fn bulk_revision(&self) -> (u64, u64) {
+        let deltas = self.effects.metrics.map_deltas_applied;
+        (deltas, self.atomic_batches())
+    }
+
+    /// What the node takes the wall clock to read at `now`.
+    pub(crate) fn wall_at(&self, now: Instant) -> UnixTime {
+        self.env.clock.wall(now)
     }
 
     /// The replica, for its prefix watches only.

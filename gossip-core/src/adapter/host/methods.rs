@@ -59,6 +59,9 @@ macro_rules! handle_methods {
         ///
         /// The node is locked during the call, so copy what you need and return. Using a handle or
         /// the events of this node inside `view` deadlocks.
+        ///
+        /// Calls from several threads run one at a time. [`Handle::get`], [`Handle::get_many`],
+        /// [`Handle::entries`] and [`Handle::page`] run in parallel.
         pub fn read<R>(&self, view: impl FnOnce(&$crate::Node) -> R) -> R {
             self.host().read(view)
         }
@@ -108,29 +111,30 @@ macro_rules! handle_methods {
         /// [`Value::as_counter`](gossip_core::Value::as_counter).
         #[must_use]
         pub fn get(&self, key: &$crate::Key) -> Option<$crate::Value> {
-            self.read(|node| $crate::adapter::get(node, key))
+            self.host().read_map(|node| $crate::adapter::get(node, key))
         }
 
         /// Whether a key of the shared map was deleted or has expired, as opposed to never written.
         /// See [`Node::is_deleted`](gossip_core::Node::is_deleted).
         #[must_use]
         pub fn is_deleted(&self, key: &$crate::Key) -> bool {
-            self.read(|node| node.is_deleted(key))
+            self.host().read_map(|node| node.is_deleted(key))
         }
 
         /// The value of a counter in the shared map. See [`Node::count`](gossip_core::Node::count).
         /// [`Handle::counter`] takes the key as a string.
         #[must_use]
         pub fn count(&self, key: &$crate::Key) -> i64 {
-            self.read(|node| node.count(key))
+            self.host().read_map(|node| node.count(key))
         }
 
         /// The entries of the shared map whose keys start with `prefix`, in key order.
         ///
-        /// The node is locked while they are copied, so use [`Handle::page`] for a large map.
+        /// Writes and the event loop wait while they are copied, so use [`Handle::page`] for a
+        /// large map.
         #[must_use]
         pub fn entries(&self, prefix: &str) -> Vec<($crate::Key, $crate::Value)> {
-            self.read(|node| $crate::adapter::entries(node, prefix))
+            self.host().read_map(|node| $crate::adapter::entries(node, prefix))
         }
 
         /// The first `limit` entries whose keys start with `prefix` and sort after `after`.
@@ -145,7 +149,7 @@ macro_rules! handle_methods {
             limit: usize,
         ) -> Vec<($crate::Key, $crate::Value)> {
             $crate::adapter::read_page(
-                |view| self.read(view),
+                |view| self.host().read_map(view),
                 (prefix, after),
                 limit,
                 |_, key, reading| Some(($crate::Key::new(key).ok()?, reading.to_value())),

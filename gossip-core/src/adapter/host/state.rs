@@ -8,6 +8,7 @@ use core::ops::{Deref, DerefMut};
 use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use super::leases::{Lease, Leased, Readers};
 use super::member_views::MemberViews;
 use super::platform::{Clock, Network, Storage};
 use super::router::Router;
@@ -16,19 +17,35 @@ use crate::adapter::convergence::Convergence;
 use crate::adapter::durations::Durations;
 use crate::adapter::faults::Faults;
 use crate::api::command::{Command, CommandError};
-use crate::base::time::Instant;
+use crate::base::time::{Instant, UnixTime};
 use crate::node::Node;
 
 /// A shared reference to a node. Unlike an [`Owner`](super::Owner), it does not keep it running.
 #[derive(Clone, Debug)]
 pub struct Host {
     state: Arc<Mutex<State>>,
+    readers: Arc<Readers<Node>>,
+    clock: NodeClock,
     local: SocketAddr,
+}
+
+/// The host's clocks, and the moment from which the node counts time.
+#[derive(Clone, Copy, Debug)]
+struct NodeClock {
+    source: Clock,
+    origin: std::time::Instant,
+}
+
+impl NodeClock {
+    fn now(&self) -> Instant {
+        Instant::from_origin((self.source.monotonic)().saturating_duration_since(self.origin))
+    }
 }
 
 #[derive(Debug)]
 pub(super) struct State {
-    pub(super) node: Node,
+    /// Mutable access waits for the map reads in progress.
+    pub(super) node: Leased<Node>,
     pub(super) phase: Phase,
     pub(super) faults: Faults,
     pub(super) last_turn: Instant,
@@ -42,9 +59,10 @@ pub(super) struct State {
     pub(super) member_views: MemberViews,
     /// Whether the event loop has been given work since its current turn began.
     pub(super) needs_turn: bool,
-    /// Read only under the lock, so that the times passed to the node never go backwards.
-    clock: Clock,
-    origin: std::time::Instant,
+    /// Times for the node are read under the lock, so that they never go backwards.
+    clock: NodeClock,
+    /// The wall-clock time that was last passed to the node.
+    last_wall: Option<UnixTime>,
 }
 
 #[derive(Debug)]
@@ -65,6 +83,11 @@ impl Host {
         clock: Clock,
         origin: std::time::Instant,
     ) -> Self {
+        let (node, readers) = Leased::new(node);
+        let clock = NodeClock {
+            source: clock,
+            origin,
+        };
         let state = Arc::new(Mutex::new(State {
             node,
             phase: Phase::Running,
@@ -79,11 +102,16 @@ impl Host {
             member_views: MemberViews::default(),
             needs_turn: false,
             clock,
-            origin,
+            last_wall: None,
         }));
         let waker = Arc::new(TurnWaker(Arc::downgrade(&state)));
         Guard::new(&state).network.set_waker(waker.into());
-        Self { state, local }
+        Self {
+            state,
+            readers,
+            clock,
+            local,
+        }
     }
 
     /// The address to which the node's socket is bound.
@@ -94,6 +122,30 @@ impl Host {
 
     pub(super) fn lock(&self) -> Guard<'_> {
         Guard::new(&self.state)
+    }
+
+    /// Shared access to the node. Locking it while holding the lease deadlocks.
+    pub(super) fn lease(&self) -> Lease<'_, Node> {
+        self.readers.current().unwrap_or_else(|| {
+            // Dropping a `Guard` would access the node mutably, and so wait for this lease.
+            let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+            self.readers.renew(&mut state.node)
+        })
+    }
+
+    /// The time, for reads that hold no lock. Inputs use [`State::now`].
+    pub(super) fn now(&self) -> Instant {
+        self.clock.now()
+    }
+
+    #[cfg(test)]
+    pub(super) fn has_lease(&self) -> bool {
+        self.readers.current().is_some()
+    }
+
+    #[cfg(test)]
+    pub(super) fn is_writer_waiting(&self) -> bool {
+        self.readers.is_recalling()
     }
 
     #[cfg(test)]
@@ -107,7 +159,7 @@ impl Host {
 
 impl State {
     pub(super) fn now(&self) -> Instant {
-        Instant::from_origin((self.clock.monotonic)().saturating_duration_since(self.origin))
+        self.clock.now()
     }
 
     pub(super) const fn is_running(&self) -> bool {
@@ -132,7 +184,11 @@ impl State {
     /// Passes the wall clock to the node. It may have been stepped, and it keeps running during a
     /// suspend, when the monotonic clock does not.
     pub(super) fn update_wall_clock(&mut self, now: Instant) {
-        let wall = (self.clock.wall)().into();
+        let wall = (self.clock.source.wall)().into();
+        // The wall clock counts milliseconds, so most commands of a burst have nothing to update.
+        if self.last_wall.replace(wall) == Some(wall) && self.node.wall_at(now) == wall {
+            return;
+        }
         // Only a node that is leaving refuses this, and it needs no wall clock.
         let _ = self
             .node

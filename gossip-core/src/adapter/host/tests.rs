@@ -1,5 +1,7 @@
 //! The host on a manual clock, with no socket.
 
+mod reads;
+
 use alloc::vec::Vec;
 use core::cell::Cell;
 use core::pin::pin;

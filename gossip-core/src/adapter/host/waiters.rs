@@ -37,6 +37,9 @@ pub(super) struct WaiterId(pub(super) u64);
 pub(super) struct Waiters {
     /// The waker is `None` only while [`Waiters::wake`] moves it out.
     registered: BTreeMap<WaiterId, (Interest, Option<Waker>)>,
+    /// The waiters for [`Interest::Item`]. There can be thousands, which the scans of `registered`
+    /// in every turn of the event loop must not visit.
+    consumers: BTreeMap<WaiterId, Waker>,
     next_id: u64,
     released: Released,
 }
@@ -49,14 +52,22 @@ impl Waiters {
 
     /// Registers a waker, replacing the waiter's previous one.
     pub(super) fn register(&mut self, id: WaiterId, interest: Interest, waker: Waker) {
-        let replaced = self.registered.insert(id, (interest, Some(waker)));
-        let replaced = replaced.and_then(|(_, waker)| waker);
+        let replaced = self.remove(id);
+        if interest == Interest::Item {
+            self.consumers.insert(id, waker);
+        } else {
+            self.registered.insert(id, (interest, Some(waker)));
+        }
         self.released.to_drop.extend(replaced);
     }
 
     pub(super) fn deregister(&mut self, id: WaiterId) {
-        let removed = self.registered.remove(&id).and_then(|(_, waker)| waker);
+        let removed = self.remove(id);
         self.released.to_drop.extend(removed);
+    }
+
+    fn remove(&mut self, id: WaiterId) -> Option<Waker> {
+        (self.consumers.remove(&id)).or_else(|| self.registered.remove(&id)?.1)
     }
 
     /// Schedules the matching waiters to be woken after unlocking.
@@ -66,11 +77,15 @@ impl Waiters {
             self.released.to_wake.extend(ready);
             waker.is_some()
         });
+        if is_ready(Interest::Item) {
+            let consumers = mem::take(&mut self.consumers);
+            self.released.to_wake.extend(consumers.into_values());
+        }
     }
 
     /// Schedules one waiter to be woken after unlocking.
     pub(super) fn wake_one(&mut self, id: WaiterId) {
-        let removed = self.registered.remove(&id).and_then(|(_, waker)| waker);
+        let removed = self.remove(id);
         self.released.to_wake.extend(removed);
     }
 
@@ -89,7 +104,7 @@ impl Waiters {
 
     #[cfg(test)]
     pub(super) fn len(&self) -> usize {
-        self.registered.len()
+        self.registered.len() + self.consumers.len()
     }
 }
 

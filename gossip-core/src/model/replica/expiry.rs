@@ -34,6 +34,12 @@ impl Map {
         self.expiries.expired_bytes
     }
 
+    /// Whether any value has a TTL. If none does, reads do not depend on [`Map::tick`].
+    #[cfg(feature = "std")]
+    pub(crate) fn has_expiring_values(&self) -> bool {
+        !self.expiries.by_expiry.is_empty()
+    }
+
     /// The time at which the next value's TTL ends, if any.
     #[must_use]
     pub fn next_death(&self) -> Option<UnixTime> {

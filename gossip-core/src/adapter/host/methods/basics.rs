@@ -9,13 +9,13 @@ macro_rules! basic_methods {
         /// This node's id.
         #[must_use]
         pub fn id(&self) -> $crate::NodeId {
-            self.read($crate::Node::id)
+            self.host().read_map($crate::Node::id)
         }
 
         /// This node's name.
         #[must_use]
         pub fn name(&self) -> $crate::Name {
-            self.read($crate::Node::name)
+            self.host().read_map($crate::Node::name)
         }
 
         /// A snapshot of every member, in id order. This includes the node itself and members that

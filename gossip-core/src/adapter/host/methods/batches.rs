@@ -23,14 +23,15 @@ macro_rules! batch_methods {
         #[must_use]
         #[doc(alias = "mget")]
         pub fn get_many(&self, keys: &[$crate::Key]) -> Vec<Option<$crate::Value>> {
-            self.read(|node| keys.iter().map(|key| $crate::adapter::get(node, key)).collect())
+            self.host()
+                .read_map(|node| keys.iter().map(|key| $crate::adapter::get(node, key)).collect())
         }
 
         /// The time until the value of a map key expires. `None` if the key has no value or the
         /// value has no TTL. See [`Node::remaining_ttl`](gossip_core::Node::remaining_ttl).
         #[must_use]
         pub fn ttl(&self, key: &$crate::Key) -> Option<::std::time::Duration> {
-            self.read(|node| node.remaining_ttl(&node.get(key)?))
+            self.host().ttl(key)
         }
 
         /// Deletes the map keys that start with `prefix`, and returns how many had a value. An
