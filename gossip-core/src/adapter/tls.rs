@@ -169,6 +169,8 @@ pub struct TlsFailure {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TlsStatus {
+    /// When this node's certificate became valid.
+    pub valid_from: UnixTime,
     /// When this node's certificate or one of its intermediates expires.
     pub expires: UnixTime,
     /// The number of times that changed files were loaded.

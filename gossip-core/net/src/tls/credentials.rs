@@ -48,6 +48,7 @@ pub(super) struct Credentials {
     pub(super) client: Arc<ClientConfig>,
     pub(super) server: Arc<ServerConfig>,
     pub(super) verifier: Arc<Verifier>,
+    pub(super) valid_from: UnixTime,
     pub(super) expires: UnixTime,
     pub(super) fingerprint: u64,
 }
@@ -59,7 +60,7 @@ impl Credentials {
         clock: &Arc<dyn TimeProvider>,
     ) -> Result<Self, TlsError> {
         let system = |error: Error| TlsError::System(error.to_string());
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(provider());
         let roots = Arc::new(roots(files, snapshot)?);
         let verifier = Verifier::new(roots.clone(), name(files)?, &provider).map_err(system)?;
         let verifier = Arc::new(verifier);
@@ -71,6 +72,8 @@ impl Credentials {
         let check = |role| verifier.valid_until(now, role, &own.cert);
         let expires = check(Role::Server).and_then(|_| check(Role::Client));
         let expires = expires.map_err(|error| invalid_cert(files, &error))?;
+
+        let valid_from = verifier.valid_from(&own.cert);
 
         let own = Arc::new(SingleCertAndKey::from(own));
         let mut client = ClientConfig::builder_with_details(provider.clone(), clock.clone())
@@ -91,10 +94,19 @@ impl Credentials {
             client: Arc::new(client),
             server: Arc::new(server),
             verifier,
+            valid_from,
             expires,
             fingerprint: snapshot.fingerprint(),
         })
     }
+}
+
+#[allow(
+    deprecated,
+    reason = "ring lacks post-quantum key exchange, which the manual states"
+)]
+pub(super) fn provider() -> CryptoProvider {
+    ring::default_provider()
 }
 
 fn name(files: &TlsFiles) -> Result<Option<ServerName<'static>>, TlsError> {

@@ -80,7 +80,7 @@ pub(super) fn key(bytes: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
 }
 
 fn parse<T: PemObject>(text: &[u8]) -> Result<Vec<T>, String> {
-    let truncated = "a PEM block is incomplete; the file is truncated or still being written";
+    let truncated = "a PEM block is incomplete; check whether the file is truncated or has lost its line breaks";
     // The parser skips a block that lacks its END line if another follows, and a cut BEGIN line.
     let lines = || text.split(|byte| *byte == b'\n');
     let count = |start: &[u8]| lines().filter(|line| line.starts_with(start)).count();

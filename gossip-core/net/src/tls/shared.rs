@@ -96,6 +96,7 @@ impl Shared {
     pub(super) fn status(&self) -> TlsStatus {
         let state = self.state();
         let mut status = state.status.clone();
+        status.valid_from = wall(state.credentials.valid_from);
         status.expires = wall(state.credentials.expires);
         status
     }

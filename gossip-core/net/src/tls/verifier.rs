@@ -76,6 +76,18 @@ impl Verifier {
         Ok(until)
     }
 
+    /// The first second at which the first certificate of a chain is valid.
+    pub(super) fn valid_from(&self, chain: &[CertificateDer<'_>]) -> UnixTime {
+        let epoch = UnixTime::since_unix_epoch(Duration::ZERO);
+        match self.valid_until(epoch, Role::Server, chain) {
+            Err(Error::InvalidCertificate(CertificateError::NotValidYetContext {
+                not_before,
+                ..
+            })) => not_before,
+            _ => epoch,
+        }
+    }
+
     fn verify(
         &self,
         now: UnixTime,
