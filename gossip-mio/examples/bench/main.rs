@@ -1,0 +1,183 @@
+//! Measures nodes and agents over real sockets, beside Redis, Serf and the last release, and prints
+//! a Markdown table. Needs Linux. `docs/benchmarks.md` describes the method.
+//!
+//! ```sh
+//! cargo run -p gossip-mio --features cli --example bench -- --help
+//! ```
+//!
+//! This program only starts processes and collects figures, so it needs no optimisation. It makes
+//! release builds of everything that it measures. To add a row, see `rows.rs`.
+
+mod agents;
+mod cluster;
+mod process;
+mod programs;
+mod redis;
+mod replication;
+mod rows;
+mod stats;
+mod table;
+mod trial;
+
+use std::error::Error;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::thread;
+use std::time::Instant;
+
+use clap::{Parser, value_parser};
+
+use crate::programs::Programs;
+use crate::rows::{LINES, Line, Row};
+use crate::trial::{Bench, Figures, Results, Side, Trial};
+
+type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
+
+/// Benchmark gossip beside Redis, Serf and the last release
+#[derive(Parser)]
+struct Options {
+    /// The rows to measure [default: all]
+    rows: Vec<Row>,
+    /// The number of runs of each side
+    #[arg(long, default_value_t = 5, value_parser = value_parser!(u8).range(1..))]
+    runs: u8,
+    /// Measure only these sides, separated by commas [default: all]
+    #[arg(long, value_delimiter = ',')]
+    sides: Vec<Side>,
+    /// The commit to compare with [default: the last one in .ci/releases]
+    #[arg(long, value_name = "COMMIT")]
+    baseline: Option<String>,
+    /// Writes per second in the `cpu` row
+    #[arg(long, default_value_t = 30_000, value_parser = value_parser!(u32).range(1..=500_000))]
+    rate: u32,
+    /// The size of each cluster in the `agents` row
+    #[arg(long, default_value_t = 10, value_parser = value_parser!(u16).range(3..=200))]
+    agents: u16,
+    /// Take `gossip` and `bench_node` from this directory instead of building the working tree
+    #[arg(long, value_name = "DIR")]
+    programs: Option<PathBuf>,
+}
+
+fn main() -> ExitCode {
+    let outcome = run(&Options::parse());
+    process::clean_up();
+    match outcome {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("error: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(options: &Options) -> Outcome<()> {
+    if !cfg!(target_os = "linux") {
+        return Err("the benchmark reads /proc, so it needs Linux".into());
+    }
+    let is_selected = |side| options.sides.is_empty() || options.sides.contains(&side);
+    let lines: Vec<&Line> = LINES
+        .iter()
+        .filter(|line| options.rows.is_empty() || options.rows.contains(&line.row))
+        .filter(|line| is_selected(line.subject.1))
+        .collect();
+    if lines.is_empty() {
+        return Err("these rows have no line for these sides: add a side to --sides".into());
+    }
+    let mut plan = rows::plan(&lines, is_selected);
+    let mut notes = Vec::new();
+    for (side, program) in [(Side::Redis, "redis-server"), (Side::Serf, "serf")] {
+        if uses(&plan, side) && !process::is_installed(program) {
+            let note = format!("`{program}` is not installed, so its figures are missing.");
+            eprintln!("warning: {note} Install the Debian package of that name.");
+            notes.push(note);
+            for (_, sides) in &mut plan {
+                sides.retain(|other| *other != side);
+            }
+        }
+    }
+
+    let (baseline_name, baseline) = if uses(&plan, Side::Baseline) {
+        let (name, programs) = Programs::baseline(options.baseline.as_deref())?;
+        (name, Some(programs))
+    } else {
+        (String::from("baseline"), None)
+    };
+    let current = match &options.programs {
+        Some(directory) => Programs::prebuilt(directory)?,
+        None => Programs::current()?,
+    };
+    #[cfg(unix)]
+    process::clean_up_on_signal()?;
+    let bench = Bench {
+        current,
+        baseline,
+        rate: options.rate,
+        agents: options.agents,
+    };
+
+    let began = Instant::now();
+    let mut results = Results::default();
+    let mut failures = 0;
+    for (trial, sides) in &mut plan {
+        for run in 1..=options.runs {
+            for (side, outcome) in run_sides(trial, sides, &bench, &results) {
+                let prefix = format!("{} {side:?} {run}/{}", trial.name, options.runs);
+                match outcome {
+                    Ok(figures) => {
+                        eprintln!("[{:.0?}] {prefix}: {figures:.2?}", began.elapsed());
+                        results.add(side, &figures);
+                    }
+                    Err(error) => {
+                        eprintln!("error: {prefix}: {error}");
+                        notes.push(format!("Failed: {prefix}: {error}"));
+                        failures += 1;
+                    }
+                }
+            }
+            // No side always runs first, or always after the same other side.
+            sides.reverse();
+        }
+    }
+
+    print!("{}", table::render(&lines, &results, &baseline_name));
+    println!(
+        "\nMedians and ranges. Runs per side: {}. Cores: {}.",
+        options.runs,
+        thread::available_parallelism()?
+    );
+    for note in notes {
+        println!("\n{note}");
+    }
+    match failures {
+        0 => Ok(()),
+        _ => Err(format!("{failures} of the runs failed").into()),
+    }
+}
+
+fn uses(plan: &[(&Trial, Vec<Side>)], side: Side) -> bool {
+    plan.iter().any(|(_, sides)| sides.contains(&side))
+}
+
+/// Runs a trial once for each side.
+fn run_sides(
+    trial: &Trial,
+    sides: &[Side],
+    bench: &Bench,
+    earlier: &Results,
+) -> Vec<(Side, Outcome<Figures>)> {
+    let run = |side| (trial.run)(bench, side, earlier);
+    if !trial.is_concurrent {
+        return sides.iter().map(|&side| (side, run(side))).collect();
+    }
+    thread::scope(|scope| {
+        let threads: Vec<_> = sides
+            .iter()
+            .map(|&side| (side, scope.spawn(move || run(side))))
+            .collect();
+        let outcomes = threads.into_iter().map(|(side, thread)| {
+            let outcome = thread.join().unwrap_or_else(|_| Err("panicked".into()));
+            (side, outcome)
+        });
+        outcomes.collect()
+    })
+}

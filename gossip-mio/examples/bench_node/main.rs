@@ -1,0 +1,66 @@
+//! The processes that the `bench` example measures. Each reads one command per line on standard
+//! input, answers with one line, and exits when its input closes.
+//!
+//! ```text
+//! bench_node node CLUSTER NAME ADDRESS udp|tcp [SEED]   a node; prints its address
+//! bench_node redis ADDRESS                              a Redis client with the same workload
+//! bench_node spin                                       keeps one core busy
+//! ```
+//!
+//! The benchmark also compiles this program against the baseline release, with `--cfg baseline`.
+//! It therefore uses only the standard library and the API of 0.2.0.
+
+#![allow(unexpected_cfgs, reason = "the benchmark sets `baseline`")]
+
+mod node;
+mod redis;
+mod workload;
+
+use std::error::Error;
+use std::io::{self, BufRead};
+use std::process::ExitCode;
+use std::{hint, thread};
+
+type Outcome<T> = Result<T, Box<dyn Error>>;
+
+fn main() -> ExitCode {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    let outcome = match arguments.as_slice() {
+        ["node", cluster, name, address, transport, seeds @ ..] => {
+            node::run(cluster, name, address, transport, seeds)
+        }
+        ["redis", address] => redis::run(address),
+        ["spin"] => spin(),
+        _ => Err("this program is started by the `bench` example: run that instead".into()),
+    };
+    match outcome {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("error: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Answers commands, each a word followed by numbers, until standard input closes.
+fn serve(mut answer: impl FnMut(&str, &[u64]) -> Outcome<String>) -> Outcome<()> {
+    for line in io::stdin().lock().lines() {
+        let line = line?;
+        let mut words = line.split_whitespace();
+        let command = words.next().unwrap_or_default();
+        let numbers: Vec<u64> = words.map(str::parse).collect::<Result<_, _>>()?;
+        println!("{}", answer(command, &numbers)?);
+    }
+    Ok(())
+}
+
+fn spin() -> Outcome<()> {
+    thread::spawn(|| {
+        let mut count = 0_u64;
+        loop {
+            count = hint::black_box(count.wrapping_add(1));
+        }
+    });
+    serve(|command, _| Err(format!("unknown command: {command}").into()))
+}

@@ -1,0 +1,156 @@
+//! A node. Besides the commands of the workload, it answers:
+//!
+//! | Command | Answer |
+//! |---|---|
+//! | `members`, `keys` | Their number |
+//! | `failures` | How often a member was suspected, and how often one was marked down |
+//! | `observe` | Starts recording the latency of each write that arrives |
+//! | `latencies FROM TO STEP` | Those of the writes with these numbers, in µs, or `-` if unseen |
+//! | `read THREADS MILLIS` | The number of reads completed in that time |
+
+use std::hint::black_box;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use gossip_mio::gossip_core::{Event, Key, Value};
+use gossip_mio::{Config, Events, Handle, spawn};
+
+use crate::workload::{self, Sink};
+use crate::{Outcome, serve};
+
+#[derive(Default)]
+struct Observed {
+    suspected: u64,
+    down: u64,
+    /// Microseconds, indexed by the write's number. A write whose event was lost, as
+    /// `Event::MapLagged` reports, or that was overwritten on the way, stays `None`.
+    latencies: Vec<Option<u32>>,
+}
+
+pub(crate) fn run(
+    cluster: &str,
+    name: &str,
+    address: &str,
+    transport: &str,
+    seeds: &[&str],
+) -> Outcome<()> {
+    let mut config = Config::new(name, address.parse()?);
+    config.seeds = seeds.iter().map(|&seed| seed.to_owned()).collect();
+    config.node.cluster = cluster.to_owned();
+    config.node.max_map = 512 << 20;
+    // With the default, a burst would measure the event queue instead of replication.
+    config.node.event_queue = u16::MAX;
+    let (handle, events) = spawn(with_transport(config, transport)?)?;
+    // No key has this prefix, so there are no change events until `observe`.
+    handle.watch_map(vec![Key::new("unused/")?])?;
+
+    let observed = Arc::new(Mutex::new(Observed::default()));
+    let shared = Arc::clone(&observed);
+    thread::spawn(move || observe(events, &shared));
+    println!("{}", handle.local_addr());
+
+    let mut sink = handle.clone();
+    serve(|command, numbers| {
+        Ok(match (command, numbers) {
+            ("members", []) => handle.read(|node| node.members().count()).to_string(),
+            ("keys", []) => handle.read(|node| node.metrics().map_keys).to_string(),
+            ("failures", []) => {
+                let observed = lock(&observed);
+                format!("{} {}", observed.suspected, observed.down)
+            }
+            ("observe", []) => {
+                handle.watch_map(Vec::new())?;
+                String::from("observing")
+            }
+            ("latencies", &[from, to, step @ 1..=u64::MAX]) => {
+                let numbers = usize::try_from(from)?..usize::try_from(to)?;
+                latencies(&lock(&observed), numbers.step_by(usize::try_from(step)?))
+            }
+            ("read", &[threads, millis]) => {
+                read(&handle, threads, Duration::from_millis(millis))?.to_string()
+            }
+            _ => workload::run(&mut sink, command, numbers)?,
+        })
+    })
+}
+
+fn with_transport(config: Config, transport: &str) -> Outcome<Config> {
+    match transport {
+        "udp" => Ok(config),
+        _ => Err("this version runs only over UDP".into()),
+    }
+}
+
+impl Sink for Handle {
+    fn put(&mut self, key: &str, value: &[u8]) -> Outcome<bool> {
+        Ok(Self::put(self, Key::new(key)?, Value::new(value.to_vec())?).is_ok())
+    }
+
+    fn flush(&mut self) -> Outcome<()> {
+        Ok(())
+    }
+}
+
+fn lock(observed: &Mutex<Observed>) -> MutexGuard<'_, Observed> {
+    observed.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn observe(events: Events, observed: &Mutex<Observed>) {
+    for event in events {
+        match event {
+            Event::MemberSuspected { .. } => lock(observed).suspected += 1,
+            Event::MemberDown { .. } => lock(observed).down += 1,
+            Event::MapChanged {
+                new: Some(value), ..
+            } => {
+                record(&mut lock(observed).latencies, value.as_bytes());
+            }
+            _ => {}
+        }
+    }
+}
+
+fn record(latencies: &mut Vec<Option<u32>>, value: &[u8]) -> Option<()> {
+    let (number, scheduled) = workload::decode(value)?;
+    let number = usize::try_from(number).ok()?;
+    let latency = u32::try_from(workload::now_micros().saturating_sub(scheduled)).ok()?;
+    if latencies.len() <= number {
+        latencies.resize(number + 1, None);
+    }
+    latencies.get_mut(number)?.get_or_insert(latency);
+    Some(())
+}
+
+fn latencies(observed: &Observed, numbers: impl Iterator<Item = usize>) -> String {
+    let words = numbers.map(|number| match observed.latencies.get(number) {
+        Some(Some(micros)) => micros.to_string(),
+        _ => String::from("-"),
+    });
+    words.collect::<Vec<_>>().join(" ")
+}
+
+fn read(handle: &Handle, threads: u64, duration: Duration) -> Outcome<usize> {
+    let keys: Vec<Key> = handle.entries("").into_iter().map(|(key, _)| key).collect();
+    let end = Instant::now() + duration;
+    let reader = |first: u64| {
+        // A prime stride visits the keys out of order, and each thread starts elsewhere.
+        let mut at = usize::try_from(first).ok()? * keys.len() / 2;
+        let mut reads = 0;
+        while Instant::now() < end {
+            for _ in 0..1000 {
+                at = (at + 7919).checked_rem(keys.len())?;
+                black_box(handle.get(keys.get(at)?)?);
+                reads += 1;
+            }
+        }
+        Some(reads)
+    };
+    let reads: Option<usize> = thread::scope(|scope| {
+        let readers: Vec<_> = (0..threads)
+            .map(|number| scope.spawn(move || reader(number)))
+            .collect();
+        readers.into_iter().map(|reader| reader.join().ok()?).sum()
+    });
+    Ok(reads.ok_or("a read found no value")?)
+}
