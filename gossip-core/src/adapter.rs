@@ -17,6 +17,8 @@ mod paging;
 mod reads;
 mod shared_set;
 mod spawn;
+#[doc(hidden)]
+pub mod stream;
 mod tls;
 mod write_error;
 

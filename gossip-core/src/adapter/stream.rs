@@ -1,0 +1,29 @@
+//! The sans-IO half of the `tcp` and `auto` transports: framing, connection pooling and fallback.
+//!
+//! A [`Pool`] takes datagrams, received bytes and the time, and returns [`Action`]s for the code
+//! that owns the sockets. `docs/protocol/streams.md` specifies the format and the rules.
+
+mod action;
+mod addressing;
+mod connection;
+mod fallback;
+mod frame;
+mod limits;
+mod peer;
+mod pool;
+mod probe;
+mod queue;
+mod routing;
+mod sender;
+mod slots;
+mod statistics;
+mod timers;
+
+pub use action::{Action, CloseReason, ConnectionId, Route};
+pub use frame::{
+    Decoder, Frame, MAX_PAYLOAD_BYTES, Preamble, STREAM_MAGIC, StreamError, encode_datagram,
+    preamble,
+};
+pub use limits::StreamLimits;
+pub use pool::{Mode, Options, Pool};
+pub use statistics::StreamStatistics;
