@@ -67,12 +67,11 @@ impl fmt::Display for Target {
 impl Target {
     /// What cargo calls it.
     pub(crate) fn arguments(&self) -> Vec<&str> {
-        // The features of the core are parts of the protocol, those of other packages are for binaries that no test asks
-        // for.
-        let features = if self.package == "gossip-core" {
-            "--all-features"
-        } else {
-            "--no-default-features"
+        // Only the features that contain mutated code are enabled, to keep the builds short.
+        let features = match self.package.as_str() {
+            "gossip-core" => "--all-features",
+            "gossip-net" => "--features=tls",
+            _ => "--no-default-features",
         };
         let mut arguments = vec!["-p", &self.package, features];
         match &self.test {
