@@ -1,5 +1,6 @@
 //! The public API.
 
+use std::net::UdpSocket;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -7,8 +8,10 @@ use std::time::Duration;
 use futures_core::Stream;
 use futures_lite::future::or;
 use gossip_core::Event;
-use gossip_core::adapter::host::{EventStream, Host, Owner, Storage};
+use gossip_core::adapter::host::{EventStream, Host, Owner};
+use gossip_core::adapter::transport::Transport;
 use gossip_core::adapter::{Config, SpawnError};
+use gossip_net::host::{Endpoint, Setup};
 #[cfg(feature = "store")]
 use gossip_store::Store;
 
@@ -20,7 +23,7 @@ use crate::task;
 /// [`SpawnError`] gives the cause and the remedy. Nothing is left running.
 #[doc(alias = "start")]
 pub async fn spawn(config: Config) -> Result<(Handle, Events), SpawnError> {
-    launch(config, None).await
+    Builder::new(config).spawn().await
 }
 
 /// Starts a node like [`spawn`], restoring its map, its attributes and its peers' addresses from
@@ -33,15 +36,48 @@ pub async fn spawn(config: Config) -> Result<(Handle, Events), SpawnError> {
 /// As [`spawn`], or [`SpawnError::Restore`] if the store is damaged or belongs to another node.
 #[cfg(feature = "store")]
 pub async fn restore(config: Config, store: Store) -> Result<(Handle, Events), SpawnError> {
-    launch(config, Some(Box::new(store))).await
+    Builder::new(config).store(store).spawn().await
 }
 
-async fn launch(
-    config: Config,
-    store: Option<Box<dyn Storage>>,
-) -> Result<(Handle, Events), SpawnError> {
-    let (owner, events) = task::spawn(config, store).await?;
-    Ok((Handle(owner), Events(events)))
+/// Starts a node with a bound socket, a custom transport or a store.
+#[derive(Debug)]
+#[must_use]
+pub struct Builder(Setup);
+
+impl Builder {
+    /// Prepares the node that [`spawn`] would start.
+    pub const fn new(config: Config) -> Self {
+        Self(Setup::new(config))
+    }
+
+    /// Uses a UDP socket that is already bound, instead of `Config::bind` or a custom transport.
+    /// The node makes it nonblocking and keeps its buffer sizes. It must not be connected.
+    pub fn socket(mut self, socket: UdpSocket) -> Self {
+        self.0.endpoint = Endpoint::Socket(socket);
+        self
+    }
+
+    /// Uses a custom transport, instead of `Config::bind` or a socket.
+    pub fn transport(mut self, transport: impl Transport + 'static) -> Self {
+        self.0.endpoint = Endpoint::custom(transport);
+        self
+    }
+
+    /// Restores the node from `store` and saves its changes there, like [`restore`].
+    #[cfg(feature = "store")]
+    pub fn store(mut self, store: Store) -> Self {
+        self.0.store = Some(Box::new(store));
+        self
+    }
+
+    /// Starts the node.
+    ///
+    /// # Errors
+    /// [`SpawnError`] gives the cause and the remedy. Nothing is left running.
+    pub async fn spawn(self) -> Result<(Handle, Events), SpawnError> {
+        let (owner, events) = task::spawn(self.0).await?;
+        Ok((Handle(owner), Events(events)))
+    }
 }
 
 /// A handle to a running node, usable from any task or thread. Clones refer to the same node.

@@ -1,4 +1,4 @@
-//! A gossip cluster node that runs as an [async-std](https://docs.rs/async-std) task, over UDP.
+//! A gossip cluster node that runs as an [async-std](https://docs.rs/async-std) task.
 //!
 //! The protocol is in [`gossip_core`], which does no I/O. This crate adds a socket, a clock and a
 //! task. [`spawn`] starts a node and returns:
@@ -41,6 +41,7 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod handle;
+mod reactor;
 mod task;
 
 pub use gossip_core;
@@ -50,6 +51,9 @@ pub use gossip_core::JsonError;
 #[cfg(feature = "encryption")]
 pub use gossip_core::SecretKey;
 pub use gossip_core::adapter::{Counter, MapView, SharedSet, WriteError};
+pub use gossip_core::adapter::{
+    StreamLimits, StreamStatistics, TlsFiles, TransportKind, TransportStats, transport,
+};
 pub use gossip_core::{
     AtomicBatch, BatchOperation, Command, CommandError, Event, Key, KeyError, Member,
     MemberSnapshot, Metrics, Name, Node, NodeId, Policy, Readiness, Severity, Status, Targets,
@@ -65,5 +69,6 @@ pub use gossip_store::{NotStored, OpenError, Store};
 #[cfg(feature = "store")]
 pub use handle::restore;
 pub use handle::{
-    Answers, Events, Handle, MemberWatch, Messages, PrefixWatch, Queries, Subscription, spawn,
+    Answers, Builder, Events, Handle, MemberWatch, Messages, PrefixWatch, Queries, Subscription,
+    spawn,
 };

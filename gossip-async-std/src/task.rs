@@ -1,33 +1,32 @@
-//! The node's task, which does the I/O for a [`Driver`]. No other module depends on the runtime.
+//! The node's task, which runs a [`Pump`].
 
-use std::future::{pending, poll_fn};
+use std::future::poll_fn;
 use std::io;
-use std::net::{SocketAddr, UdpSocket};
-use std::time::Duration;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
 
-use async_io::Async;
+use async_io::Timer;
 use async_std::task;
-use futures_lite::future::or;
-use gossip_core::adapter::host::{Driver, EventStream, Next, Owner, Storage};
-use gossip_core::adapter::{Config, SpawnError};
+use gossip_core::adapter::SpawnError;
+use gossip_core::adapter::host::{EventStream, Next, Owner, Pump};
+use gossip_net::host::Setup;
+use gossip_net::reactor::Reactor;
 
-/// Turns between two yields to the executor, so that a flood does not starve other tasks.
-const TURNS_PER_YIELD: u32 = 64;
+use crate::reactor::AsyncIo;
 
-/// Starts the task, which runs until the node has left, is stopped or loses its socket.
-pub(crate) async fn spawn(
-    config: Config,
-    store: Option<Box<dyn Storage>>,
-) -> Result<(Owner, EventStream), SpawnError> {
-    let may_block = config.advertise_host.is_some();
-    let start = move || gossip_net::host::start(&config, store);
+/// Starts the task, which runs until the node has left, is stopped or loses its transport.
+pub(crate) async fn spawn(setup: Setup) -> Result<(Owner, EventStream), SpawnError> {
+    let may_block = setup.config.advertise_host.is_some() || setup.config.tls.is_some();
+    let reactor: Arc<dyn Reactor> = Arc::new(AsyncIo);
+    let start = move || gossip_net::host::start(setup, &reactor);
     let node = unblock_if(may_block, start).await?;
-    // The socket type of async-std would panic if the reactor refuses the registration.
-    let socket = Async::new(node.socket).map_err(SpawnError::System)?;
-    let mut driver = node.driver;
+    let mut pump = node.pump;
     task::spawn(async move {
-        let outcome = run(socket, &mut driver).await;
-        unblock_if(driver.has_store(), move || driver.finish(outcome)).await;
+        let mut alarm = Alarm::default();
+        let outcome = poll_fn(|cx| poll_turn(cx, &mut pump, &mut alarm)).await;
+        unblock_if(pump.has_store(), move || pump.finish(outcome)).await;
     });
     Ok((node.owner, node.events))
 }
@@ -48,44 +47,37 @@ async fn unblock_if<T: Send + 'static>(
     }
 }
 
-/// What ends the wait between two turns, apart from the timeout.
-enum Input {
-    Sent(io::Result<usize>),
-    Received(io::Result<(usize, SocketAddr)>),
-    Work,
-}
-
-/// Consumes the socket, so that it is closed when this returns.
-async fn run(socket: Async<UdpSocket>, driver: &mut Driver) -> io::Result<()> {
-    let mut buffer = vec![0; Driver::RECEIVE_BUFFER_BYTES];
-    loop {
-        for _ in 0..TURNS_PER_YIELD {
-            driver.begin_turn();
-            driver.poll_transmit();
-            let Next::Wait(timeout) = driver.end_turn() else {
-                return Ok(());
-            };
-            let input = next_input(&socket, driver, &mut buffer);
-            // The socket's futures never return `WouldBlock`, so the driver is never `Pending`.
-            match within(timeout.unwrap_or(Duration::MAX), input).await {
-                Some(Input::Sent(result)) => _ = driver.handle_sent(result),
-                Some(Input::Received(result)) => _ = driver.handle_received(result, &buffer)?,
-                Some(Input::Work) | None => {}
-            }
-        }
-        task::yield_now().await;
+/// Runs one turn per poll, so that a flood does not starve other tasks.
+fn poll_turn(cx: &mut Context<'_>, pump: &mut Pump, alarm: &mut Alarm) -> Poll<io::Result<()>> {
+    match pump.turn(cx)? {
+        Next::Exit => return Poll::Ready(Ok(())),
+        Next::Wait(Some(Duration::ZERO)) => cx.waker().wake_by_ref(),
+        Next::Wait(Some(timeout)) => alarm.wake_within(cx, timeout),
+        Next::Wait(None) => {}
     }
+    Poll::Pending
 }
 
-async fn next_input(socket: &Async<UdpSocket>, driver: &Driver, buffer: &mut [u8]) -> Input {
-    let send = async {
-        match driver.pending() {
-            Some((to, payload)) => Input::Sent(socket.send_to(payload, to).await),
-            None => pending().await,
+/// A timer that is never postponed, because each change interrupts the reactor's thread.
+#[derive(Default)]
+struct Alarm(Option<(Instant, Timer)>);
+
+impl Alarm {
+    /// The precision of the timer. The same deadline yields slightly different timeouts.
+    const SLACK: Duration = Duration::from_micros(100);
+
+    /// Wakes the task after `timeout`, or earlier.
+    fn wake_within(&mut self, cx: &mut Context<'_>, timeout: Duration) {
+        let now = Instant::now();
+        let Some(latest) = now.checked_add(timeout.saturating_add(Self::SLACK)) else {
+            return;
+        };
+        self.0.take_if(|(at, _)| *at <= now || *at > latest);
+        let at = latest - Self::SLACK;
+        let (_, timer) = self.0.get_or_insert_with(|| (at, Timer::at(at)));
+        if Pin::new(timer).poll(cx).is_ready() {
+            self.0 = None;
+            cx.waker().wake_by_ref();
         }
-    };
-    let receive = async { Input::Received(socket.recv_from(buffer).await) };
-    let work = poll_fn(|cx| driver.poll_work(cx.waker()).map(|()| Input::Work));
-    // Any input starts a turn, so `work` can come last, where commands cannot starve the socket.
-    or(send, or(receive, work)).await
+    }
 }

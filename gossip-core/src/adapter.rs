@@ -1,8 +1,9 @@
-//! Types and helpers shared by the UDP adapters, which re-export the types:
+//! Types and helpers shared by the adapters, which re-export the types:
 //!
 //! - [`Config`]: the settings for starting a node;
 //! - [`SpawnError`]: the reason why it could not be started;
 //! - [`Faults`]: non-fatal failures of its socket, resolver and store;
+//! - [`transport`]: the interface for custom transports, and an in-memory network;
 //! - [`Durations`]: histograms of event loop lag and of [`Convergence`] times.
 
 mod advertise;
@@ -20,6 +21,7 @@ mod spawn;
 #[doc(hidden)]
 pub mod stream;
 mod tls;
+pub mod transport;
 mod write_error;
 
 pub use advertise::{AdvertiseError, AdvertisedHost};
@@ -34,5 +36,7 @@ pub use paging::{read_bounded_page, read_page};
 pub use reads::{NoAgreement, agreed, entries, get, holds_value, page};
 pub use shared_set::SharedSet;
 pub use spawn::{Config, SpawnError};
+pub use stream::{StreamLimits, StreamStatistics};
 pub use tls::{TlsCause, TlsError, TlsFailure, TlsFiles, TlsStatus};
+pub use transport::{TransportKind, TransportStats};
 pub use write_error::WriteError;

@@ -1,117 +1,116 @@
-//! The node's thread: a mio event loop that does the I/O for a [`Driver`].
+//! The node's thread: a mio event loop that runs a [`Pump`].
 
 use std::io::{self, ErrorKind};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::task::{Wake, Waker};
+use std::sync::atomic::{AtomicU8, Ordering::SeqCst};
+use std::task::{Context, Wake, Waker};
 use std::thread;
 use std::time::Duration;
 
-use gossip_core::adapter::host::{Driver, Next};
-use mio::net::UdpSocket;
-use mio::{Events, Interest, Poll, Token};
+use gossip_core::adapter::SpawnError;
+use gossip_core::adapter::host::{EventStream, Next, Owner, Pump};
+use gossip_net::host::Setup;
+use gossip_net::reactor::Reactor;
+use mio::{Events, Poll};
 
-const WAKER: Token = Token(0);
-const SOCKET: Token = Token(1);
+use crate::reactor::{MioReactor, WAKER};
 
-/// The maximum number of datagrams received per turn, so that a flood does not delay the timers.
-const MAX_RECEIVES_PER_TURN: usize = 64;
+/// The readiness events read per turn. The rest are read in the next one.
+const MAX_EVENTS_PER_TURN: usize = 128;
 
-/// Starts the thread, which runs until the node has left, is stopped or loses its socket.
-pub(crate) fn spawn(socket: std::net::UdpSocket, mut driver: Driver) -> io::Result<()> {
-    let event_loop = EventLoop::new(UdpSocket::from_std(socket))?;
+/// Starts the thread, which runs until the node has left, is stopped or loses its transport.
+pub(crate) fn spawn(setup: Setup) -> Result<(Owner, EventStream), SpawnError> {
+    let event_loop = EventLoop::new().map_err(SpawnError::System)?;
+    let reactor: Arc<dyn Reactor> = Arc::new(event_loop.reactor.clone());
+    let node = gossip_net::host::start(setup, &reactor)?;
+    drop(reactor);
+    let mut pump = node.pump;
     let run = move || {
-        // The store is saved even after a panic, which would be a bug in this library.
-        let outcome = catch_unwind(AssertUnwindSafe(|| event_loop.run(&mut driver)))
+        // The store is saved even after a panic in this library or in a custom transport.
+        let outcome = catch_unwind(AssertUnwindSafe(|| event_loop.run(&mut pump)))
             .unwrap_or_else(|_| Err(io::Error::other("the node's thread panicked")));
-        driver.finish(outcome);
+        pump.finish(outcome);
     };
     let thread = thread::Builder::new().name("gossip".to_owned());
-    thread.spawn(run).map(drop)
+    thread.spawn(run).map_err(SpawnError::System)?;
+    Ok((node.owner, node.events))
 }
 
 struct EventLoop {
     poll: Poll,
-    socket: UdpSocket,
-    /// What the socket is registered for.
-    interest: Interest,
-    /// Interrupts `poll`.
-    waker: Waker,
-    buffer: Vec<u8>,
+    reactor: MioReactor,
+    alarm: Arc<Alarm>,
 }
 
 impl EventLoop {
-    fn new(mut socket: UdpSocket) -> io::Result<Self> {
-        let (poll, interest) = (Poll::new()?, Interest::READABLE);
-        poll.registry().register(&mut socket, SOCKET, interest)?;
-        let waker = Arc::new(PollWaker(mio::Waker::new(poll.registry(), WAKER)?)).into();
+    fn new() -> io::Result<Self> {
+        let poll = Poll::new()?;
+        let alarm = Alarm {
+            state: AtomicU8::new(Alarm::AWAKE),
+            poll_waker: mio::Waker::new(poll.registry(), WAKER)?,
+        };
         Ok(Self {
+            reactor: MioReactor::new(poll.registry().try_clone()?),
+            alarm: Arc::new(alarm),
             poll,
-            socket,
-            interest,
-            waker,
-            buffer: vec![0; Driver::RECEIVE_BUFFER_BYTES],
         })
     }
 
-    /// Consumes the loop, so that the socket is closed when this returns.
-    fn run(mut self, driver: &mut Driver) -> io::Result<()> {
-        let mut readiness = Events::with_capacity(4);
-        let mut is_drained = true;
-        loop {
-            driver.begin_turn();
-            self.transmit(driver)?;
-            let Next::Wait(mut timeout) = driver.end_turn() else {
-                return Ok(());
-            };
-            if !is_drained || driver.poll_work(&self.waker).is_ready() {
+    fn run(mut self, pump: &mut Pump) -> io::Result<()> {
+        let mut events = Events::with_capacity(MAX_EVENTS_PER_TURN);
+        let waker = Waker::from(Arc::clone(&self.alarm));
+        while let Next::Wait(mut timeout) = pump.turn(&mut Context::from_waker(&waker))? {
+            if timeout != Some(Duration::ZERO) && !self.alarm.try_sleep() {
                 timeout = Some(Duration::ZERO);
             }
-            // Every turn tries all I/O whatever woke it, so no edge-triggered event is missed.
-            match self.poll.poll(&mut readiness, timeout) {
-                Err(error) if error.kind() != ErrorKind::Interrupted => return Err(error),
-                _ => is_drained = self.receive(driver)?,
+            let result = self.poll.poll(&mut events, timeout);
+            self.alarm.reset();
+            match result {
+                Ok(()) => events.iter().for_each(|event| self.reactor.dispatch(event)),
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
             }
-        }
-    }
-
-    /// Sends datagrams until the node has no more or the socket is full.
-    fn transmit(&mut self, driver: &mut Driver) -> io::Result<()> {
-        // Permanent interest in writability would wake the loop after every send.
-        let mut interest = Interest::READABLE;
-        while let Some((to, payload)) = driver.poll_transmit() {
-            let result = self.socket.send_to(payload, to);
-            if driver.handle_sent(result).is_pending() {
-                interest |= Interest::WRITABLE;
-                break;
-            }
-        }
-        if interest != self.interest {
-            self.interest = interest;
-            let registry = self.poll.registry();
-            registry.reregister(&mut self.socket, SOCKET, interest)?;
+            // The turn that follows serves every wake-up so far.
+            self.alarm.reset();
         }
         Ok(())
     }
+}
 
-    /// Receives and answers a batch of datagrams. Returns whether the socket is drained.
-    fn receive(&mut self, driver: &mut Driver) -> io::Result<bool> {
-        for _ in 0..MAX_RECEIVES_PER_TURN {
-            let result = self.socket.recv_from(&mut self.buffer);
-            if driver.handle_received(result, &self.buffer)?.is_pending() {
-                return Ok(true);
-            }
-            self.transmit(driver)?;
-        }
-        Ok(false)
+/// The loop's waker. It makes a system call only if the loop is asleep.
+struct Alarm {
+    state: AtomicU8,
+    poll_waker: mio::Waker,
+}
+
+impl Alarm {
+    const AWAKE: u8 = 0;
+    const WOKEN: u8 = 1;
+    const ASLEEP: u8 = 2;
+
+    /// Announces that the loop is going to sleep. Fails if it has been woken since the last reset.
+    fn try_sleep(&self) -> bool {
+        let state = &self.state;
+        let change = state.compare_exchange(Self::AWAKE, Self::ASLEEP, SeqCst, SeqCst);
+        change.is_ok()
+    }
+
+    fn reset(&self) {
+        // A swap also makes the writes before an earlier wake-up visible.
+        self.state.swap(Self::AWAKE, SeqCst);
     }
 }
 
-struct PollWaker(mio::Waker);
-
-impl Wake for PollWaker {
+impl Wake for Alarm {
     fn wake(self: Arc<Self>) {
-        // This fails only if the loop has exited.
-        let _ = self.0.wake();
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        if self.state.swap(Self::WOKEN, SeqCst) == Self::ASLEEP {
+            // This fails only if the loop has exited.
+            let _ = self.poll_waker.wake();
+        }
     }
 }

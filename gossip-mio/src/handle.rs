@@ -1,12 +1,15 @@
 //! The blocking API.
 
 use std::future::poll_fn;
+use std::net::UdpSocket;
 use std::task::Poll;
 use std::time::Duration;
 
 use gossip_core::Event;
-use gossip_core::adapter::host::{EventStream, Host, Owner, Storage};
+use gossip_core::adapter::host::{EventStream, Host, Owner};
+use gossip_core::adapter::transport::Transport;
 use gossip_core::adapter::{Config, SpawnError};
+use gossip_net::host::{Endpoint, Setup};
 #[cfg(feature = "store")]
 use gossip_store::Store;
 
@@ -18,7 +21,7 @@ use crate::{event_loop, park};
 /// [`SpawnError`] gives the cause and the remedy. Nothing is left running.
 #[doc(alias = "start")]
 pub fn spawn(config: Config) -> Result<(Handle, Events), SpawnError> {
-    launch(&config, None)
+    Builder::new(config).spawn()
 }
 
 /// Starts a node like [`spawn`], restoring its map, its attributes and its peers' addresses from
@@ -31,16 +34,48 @@ pub fn spawn(config: Config) -> Result<(Handle, Events), SpawnError> {
 /// As [`spawn`], or [`SpawnError::Restore`] if the store is damaged or belongs to another node.
 #[cfg(feature = "store")]
 pub fn restore(config: Config, store: Store) -> Result<(Handle, Events), SpawnError> {
-    launch(&config, Some(Box::new(store)))
+    Builder::new(config).store(store).spawn()
 }
 
-fn launch(
-    config: &Config,
-    store: Option<Box<dyn Storage>>,
-) -> Result<(Handle, Events), SpawnError> {
-    let node = gossip_net::host::start(config, store)?;
-    event_loop::spawn(node.socket, node.driver).map_err(SpawnError::System)?;
-    Ok((Handle(node.owner), Events(node.events)))
+/// Starts a node with a bound socket, a custom transport or a store.
+#[derive(Debug)]
+#[must_use]
+pub struct Builder(Setup);
+
+impl Builder {
+    /// Prepares the node that [`spawn`] would start.
+    pub const fn new(config: Config) -> Self {
+        Self(Setup::new(config))
+    }
+
+    /// Uses a UDP socket that is already bound, instead of `Config::bind` or a custom transport.
+    /// The node makes it nonblocking and keeps its buffer sizes. It must not be connected.
+    pub fn socket(mut self, socket: UdpSocket) -> Self {
+        self.0.endpoint = Endpoint::Socket(socket);
+        self
+    }
+
+    /// Uses a custom transport, instead of `Config::bind` or a socket.
+    pub fn transport(mut self, transport: impl Transport + 'static) -> Self {
+        self.0.endpoint = Endpoint::custom(transport);
+        self
+    }
+
+    /// Restores the node from `store` and saves its changes there, like [`restore`].
+    #[cfg(feature = "store")]
+    pub fn store(mut self, store: Store) -> Self {
+        self.0.store = Some(Box::new(store));
+        self
+    }
+
+    /// Starts the node.
+    ///
+    /// # Errors
+    /// [`SpawnError`] gives the cause and the remedy. Nothing is left running.
+    pub fn spawn(self) -> Result<(Handle, Events), SpawnError> {
+        let (owner, events) = event_loop::spawn(self.0)?;
+        Ok((Handle(owner), Events(events)))
+    }
 }
 
 /// A handle to a running node, usable from any thread. Clones refer to the same node.

@@ -1,4 +1,4 @@
-//! A gossip cluster node that runs on its own thread, over UDP.
+//! A gossip cluster node that runs on its own thread.
 //!
 //! The protocol is in [`gossip_core`], which does no I/O. This crate adds a socket, a clock and one
 //! [mio](https://docs.rs/mio) event loop per node. [`spawn`] starts a node and returns:
@@ -52,6 +52,7 @@ mod handle;
 #[cfg(feature = "async")]
 pub mod nonblocking;
 mod park;
+mod reactor;
 
 pub use gossip_core;
 
@@ -60,6 +61,9 @@ pub use gossip_core::JsonError;
 #[cfg(feature = "encryption")]
 pub use gossip_core::SecretKey;
 pub use gossip_core::adapter::{Counter, MapView, SharedSet, WriteError};
+pub use gossip_core::adapter::{
+    StreamLimits, StreamStatistics, TlsFiles, TransportKind, TransportStats, transport,
+};
 pub use gossip_core::{
     AtomicBatch, BatchOperation, Command, CommandError, Event, Key, KeyError, Member,
     MemberSnapshot, Metrics, Name, Node, NodeId, Policy, Readiness, Severity, Status, Targets,
@@ -75,6 +79,6 @@ pub use gossip_store::{NotStored, OpenError, Store};
 #[cfg(feature = "store")]
 pub use handle::restore;
 pub use handle::{
-    Answers, Events, Handle, MemberWatch, Messages, NoEvent, PrefixWatch, Queries, Subscription,
-    spawn,
+    Answers, Builder, Events, Handle, MemberWatch, Messages, NoEvent, PrefixWatch, Queries,
+    Subscription, spawn,
 };

@@ -35,6 +35,7 @@
 //! # }).unwrap();
 //! ```
 
+use std::net::UdpSocket;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -42,10 +43,12 @@ use std::time::Duration;
 use futures_core::Stream;
 use gossip_core::Event;
 use gossip_core::adapter::host::{EventStream, Host, Owner};
+use gossip_core::adapter::transport::Transport;
 
 pub use crate::{
     Answer, Config, Faults, MapUpdate, MemberFilter, Message, NoAgreement, NotReady, Query,
-    QueryOutcome, SendError, SpawnError, gossip_core,
+    QueryOutcome, SendError, SpawnError, StreamLimits, StreamStatistics, TlsFiles, TransportKind,
+    TransportStats, gossip_core, transport,
 };
 #[cfg(feature = "store")]
 pub use crate::{NotStored, OpenError, Store};
@@ -71,6 +74,44 @@ pub async fn spawn(config: Config) -> Result<(Handle, Events), SpawnError> {
 pub async fn restore(config: Config, store: Store) -> Result<(Handle, Events), SpawnError> {
     let (handle, events) = crate::restore(config, store)?;
     Ok((handle.into(), events.into()))
+}
+
+/// Starts a node with a bound socket, a custom transport or a store.
+#[derive(Debug)]
+#[must_use]
+pub struct Builder(crate::Builder);
+
+impl Builder {
+    /// Prepares the node that [`spawn`] would start.
+    pub const fn new(config: Config) -> Self {
+        Self(crate::Builder::new(config))
+    }
+
+    /// Uses a UDP socket that is already bound, instead of `Config::bind` or a custom transport.
+    /// The node makes it nonblocking and keeps its buffer sizes. It must not be connected.
+    pub fn socket(self, socket: UdpSocket) -> Self {
+        Self(self.0.socket(socket))
+    }
+
+    /// Uses a custom transport, instead of `Config::bind` or a socket.
+    pub fn transport(self, transport: impl Transport + 'static) -> Self {
+        Self(self.0.transport(transport))
+    }
+
+    /// Restores the node from `store` and saves its changes there, like [`restore`].
+    #[cfg(feature = "store")]
+    pub fn store(self, store: Store) -> Self {
+        Self(self.0.store(store))
+    }
+
+    /// Starts the node.
+    ///
+    /// # Errors
+    /// [`SpawnError`] gives the cause and the remedy. Nothing is left running.
+    pub async fn spawn(self) -> Result<(Handle, Events), SpawnError> {
+        let (handle, events) = self.0.spawn()?;
+        Ok((handle.into(), events.into()))
+    }
 }
 
 /// A handle to a running node, usable from any task or thread. Clones refer to the same node.

@@ -26,21 +26,25 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod advertise;
+mod builtin;
 #[doc(hidden)]
 pub mod host;
 mod interfaces;
 mod lookup;
 mod mapping;
+mod placement;
+#[doc(hidden)]
+pub mod reactor;
 mod resolver;
 mod socket;
 #[cfg(feature = "srv")]
 mod srv;
 mod tls;
+mod udp;
 
 use std::net::{SocketAddr, UdpSocket};
 
 use gossip_core::adapter::{Config, SpawnError};
-use gossip_core::logging::{Logger, log};
 
 pub use interfaces::parse_address;
 pub use lookup::resolve;
@@ -64,8 +68,8 @@ pub struct Bound {
     pub resolver: Resolver,
 }
 
-/// Binds the socket and chooses the address to advertise. Blocks while it resolves
-/// `config.advertise_host`.
+/// Binds a UDP socket, whatever `config.transport` is, and chooses the address to advertise. Blocks
+/// while it resolves `config.advertise_host`.
 ///
 /// # Errors
 /// [`SpawnError`] if a seed is malformed, the address cannot be bound, or there is no unambiguous
@@ -76,28 +80,12 @@ pub fn bind(config: &Config) -> Result<Bound, SpawnError> {
     let refused = |source| SpawnError::Bind { address, source };
     let socket = socket::bind(interfaces::with_scope(address)).map_err(refused)?;
     let local = socket.local_addr().map_err(refused)?;
-    let advertised = advertise::choose(config, local, &advertise::System)?;
-    // An IPv6-only socket does not own the IPv4 port. An explicit address may be forwarded to it.
-    if config.advertise.is_none() && advertised.is_ipv4() && socket::is_ipv6_only(&socket) {
-        return Err(refused(std::io::ErrorKind::AddrInUse.into()));
-    }
-
-    // The first scoped address selects the link, so the order of these calls matters.
-    let addresses = AddressMap::new(local);
-    let mut config = config.clone();
-    config.advertise = Some(addresses.incoming(interfaces::with_scope(advertised)));
-    for seed in &mut config.node.seeds {
-        *seed = addresses.incoming(*seed);
-    }
-    config.seeds = resolver::normalise(&config.seeds, &addresses)?;
-    let resolver = Resolver::new(&config, local, addresses.clone())?;
-    log!(debug, Logger::new(&config.name), "socket", "bound",
-        local = %local, advertised = %advertised);
+    let placement = placement::choose(config, local, socket::is_ipv6_only((&socket).into()))?;
     Ok(Bound {
         socket,
         local,
-        config,
-        addresses,
-        resolver,
+        config: placement.config,
+        addresses: placement.addresses,
+        resolver: placement.resolver,
     })
 }

@@ -26,7 +26,7 @@ pub(crate) fn bind(address: SocketAddr) -> io::Result<UdpSocket> {
 }
 
 /// Whether the socket is an IPv6 socket that receives no IPv4 datagrams.
-pub(crate) fn is_ipv6_only(socket: &UdpSocket) -> bool {
+pub(crate) fn is_ipv6_only(socket: SockRef<'_>) -> bool {
     let is_ipv6 = socket.local_addr().is_ok_and(|local| local.is_ipv6());
-    is_ipv6 && SockRef::from(socket).only_v6().unwrap_or(false)
+    is_ipv6 && socket.only_v6().unwrap_or(false)
 }

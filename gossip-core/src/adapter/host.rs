@@ -7,7 +7,7 @@
 //!
 //! - an [`Owner`], on which [`handle_methods`](crate::handle_methods) builds an adapter's `Handle`;
 //! - an [`EventStream`], which an adapter's `Events` wraps;
-//! - a [`Driver`], which the adapter's event loop feeds with the results of its I/O.
+//! - a [`Driver`], which a [`Pump`] connects to a transport for the adapter's event loop.
 //!
 //! A handle creates further consumers, each a [`Source`] that
 //! [`stream_types`](crate::stream_types) wraps in an iterator or a stream.
@@ -24,6 +24,7 @@ mod owner;
 mod platform;
 mod prefix_delete;
 mod prefix_watch;
+mod pump;
 mod router;
 mod sources;
 mod state;
@@ -41,6 +42,7 @@ use core::time::Duration;
 use super::durations::Durations;
 use super::faults::Faults;
 use super::spawn::{Config, SpawnError};
+use super::transport::TransportStats;
 use crate::api::command::{Command, CommandError};
 use crate::base::key_value::Key;
 use crate::node::Node;
@@ -50,6 +52,7 @@ pub use messages::{MessageSource, SendWait};
 pub use owner::Owner;
 pub use platform::{Clock, Network, Storage};
 pub use prefix_watch::PrefixSource;
+pub use pump::Pump;
 #[cfg(feature = "json")]
 pub use serde::{Serialize, de::DeserializeOwned};
 pub use sources::{AnswerSource, EventSource, MemberSource, QuerySource, Source};
@@ -152,6 +155,17 @@ impl Host {
     #[must_use]
     pub fn faults(&self) -> Faults {
         self.lock().faults.clone()
+    }
+
+    /// The state and the counters of the transport.
+    #[must_use]
+    pub fn transport_stats(&self) -> TransportStats {
+        let mut stats = TransportStats::default();
+        let monitor = self.lock().network.monitor();
+        if let Some(monitor) = monitor {
+            monitor.report(&mut stats);
+        }
+        stats
     }
 
     /// Whether the node accepts commands.

@@ -8,6 +8,9 @@ use core::time::Duration;
 use std::io::{self, ErrorKind};
 
 use super::advertise::AdvertiseError;
+use super::stream::StreamLimits;
+use super::tls::TlsFiles;
+use super::transport::TransportKind;
 use crate::api::config::{ConfigError, ConfigWarning};
 use crate::api::seed::{SeedError, SeedList};
 use crate::api::store::RestoreError;
@@ -52,6 +55,21 @@ pub struct Config {
     /// failed lookup is retried after 2 s. While no seed is a live member, lookups back off
     /// exponentially from 1 s to this period, or to 8 s if the node has no live peer.
     pub resolve_every: Duration,
+    /// The built-in transport. Default [`TransportKind::Udp`].
+    pub transport: TransportKind,
+    /// The limits on TCP connections.
+    pub streams: StreamLimits,
+    /// The files for mutual TLS, which needs [`TransportKind::Tcp`] and the adapter's `tls`
+    /// feature. Default `None`.
+    pub tls: Option<TlsFiles>,
+    /// The size to request for the UDP receive buffer (`SO_RCVBUF`), in bytes. The system may grant
+    /// less, and `Handle::transport_stats` reports the result. Default 4 MiB. With 0, or with a
+    /// socket that the application has bound, the size is left as it is.
+    pub receive_buffer: usize,
+    /// Whether UDP uses batched system calls and segmentation offload (GSO and GRO) where the
+    /// platform has them. Default `true`. Turn it off to work around a faulty network driver, or so
+    /// that a packet capture on this host shows each datagram separately.
+    pub udp_offload: bool,
 }
 
 impl Config {
@@ -68,6 +86,11 @@ impl Config {
             advertise_host: None,
             seeds: Vec::new(),
             resolve_every: Duration::from_secs(60),
+            transport: TransportKind::Udp,
+            streams: StreamLimits::default(),
+            tls: None,
+            receive_buffer: 4 << 20,
+            udp_offload: true,
         }
     }
 
@@ -166,6 +189,9 @@ pub enum SpawnError {
     /// This seed is an SRV name, but the adapter was built without its `srv` feature.
     #[error("seed {0:?} is an SRV name: enable the adapter's `srv` feature, or use host:port")]
     SrvUnsupported(String),
+    /// The transport or its settings cannot be used. The text gives the remedy.
+    #[error("{0}")]
+    Transport(String),
     /// The TLS settings or files cannot be used.
     #[error(transparent)]
     Tls(#[from] super::tls::TlsError),

@@ -1,4 +1,4 @@
-//! The event loop's side of a host: timers, the pending datagram, socket errors and shutdown.
+//! The event loop's side of a host: datagrams, timers, fault counts and shutdown.
 
 use alloc::sync::Arc;
 use alloc::vec;
@@ -7,43 +7,26 @@ use core::net::SocketAddr;
 use core::panic::AssertUnwindSafe;
 use core::task::{Poll, Waker};
 use core::time::Duration;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::panic::catch_unwind;
 
-use super::state::{Host, Phase};
+use super::state::{Host, Phase, State};
 use super::waiters::Interest;
 use super::waits::Waiter;
+use crate::adapter::transport::Datagrams;
 use crate::base::logging::{log, log_limited};
 use crate::base::time::Instant;
 use crate::node::Standing;
 
-/// Consecutive receive errors after which the socket is considered lost.
-pub(super) const MAX_RECEIVE_ERRORS: u32 = 1024;
-
-/// Windows' error for an ICMP "time exceeded". It has no [`ErrorKind`], and no other system uses
-/// the number.
-const WSAENETRESET: i32 = 10052;
-
-/// Everything that an event loop does apart from I/O. Each turn of the loop:
+/// The event loop's access to the node, which a [`Pump`](super::Pump) connects to a transport.
 ///
-/// 1. calls [`begin_turn`](Self::begin_turn);
-/// 2. sends from [`poll_transmit`](Self::poll_transmit), and reports to
-///    [`handle_sent`](Self::handle_sent);
-/// 3. calls [`end_turn`](Self::end_turn);
-/// 4. waits for the socket, the timeout or [`poll_work`](Self::poll_work), and reports reads to
-///    [`handle_received`](Self::handle_received).
-///
-/// Afterwards the loop closes its socket and calls [`finish`](Self::finish). Each method locks the
-/// node for one input at most, so handles are served even under a flood of datagrams.
+/// Each method locks the node once, for a bounded batch at most, so handles are served even under a
+/// flood of datagrams.
 #[derive(Debug)]
 pub struct Driver {
     host: Host,
     waiter: Waiter,
     send_buffer: Vec<u8>,
-    /// The destination and length of the datagram in `send_buffer`. Until it is sent, later
-    /// datagrams stay in the node.
-    pending: Option<(SocketAddr, usize)>,
-    receive_errors: u32,
     /// The deadline that the previous turn set.
     deadline: Option<Instant>,
     /// When the seed resolver must next be polled.
@@ -60,17 +43,12 @@ pub enum Next {
 }
 
 impl Driver {
-    /// A receive buffer of this size holds any UDP datagram, so none is silently truncated.
-    pub const RECEIVE_BUFFER_BYTES: usize = 65_536;
-
     pub(super) fn new(host: Host) -> Self {
         let max_datagram = host.lock().node.max_datagram();
         Self {
             waiter: Waiter::new(&host, Interest::Work),
             host,
             send_buffer: vec![0; max_datagram],
-            pending: None,
-            receive_errors: 0,
             deadline: None,
             seed_deadline: None,
         }
@@ -96,89 +74,63 @@ impl Driver {
         self.seed_deadline = state.poll_seeds();
     }
 
-    /// The next datagram to send. It stays the same until [`handle_sent`](Self::handle_sent)
-    /// consumes it.
-    pub fn poll_transmit(&mut self) -> Option<(SocketAddr, &[u8])> {
-        if self.pending.is_none() {
-            let mut state = self.host.lock();
-            if !state.is_running() {
-                return None;
-            }
-            let now = state.now();
-            let transmit = state.node.poll_transmit(now, &mut self.send_buffer)?;
-            self.pending = Some((state.network.outgoing(transmit.to), transmit.payload.len()));
-        }
-        self.pending()
+    /// Moves the node's datagrams to `outbound`, until the node has no more or the batch is full.
+    pub fn poll_transmit(&mut self, outbound: &mut Datagrams) {
+        let mut state = self.host.lock();
+        let now = state.now();
+        collect(now, &mut state, &mut self.send_buffer, outbound);
     }
 
-    /// The datagram that [`poll_transmit`](Self::poll_transmit) returned, if it is still unsent.
-    #[must_use]
-    pub fn pending(&self) -> Option<(SocketAddr, &[u8])> {
-        let (to, length) = self.pending?;
-        Some((to, self.send_buffer.get(..length)?))
-    }
-
-    /// Handles the result of sending the pending datagram. `Pending` means that the socket is full.
-    pub fn handle_sent(&mut self, result: io::Result<usize>) -> Poll<()> {
-        match result {
-            Ok(_) => self.pending = None,
-            Err(error) if error.kind() == ErrorKind::WouldBlock => return Poll::Pending,
-            Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            // To the protocol this is packet loss, which it repairs.
-            Err(error) => {
-                let to = self.pending.take().map(|(to, _)| to);
-                let state = &mut *self.host.lock();
-                if let Some(to) = to {
-                    log_limited!(warn, state.node.logger(), state.last_turn, "socket",
-                        "send failed", to = %to, error = %error);
-                }
-                let faults = &mut state.faults;
-                faults.send = faults.send.saturating_add(1);
-            }
-        }
-        Poll::Ready(())
-    }
-
-    /// Handles the result of a `recv_from` into `buffer`. `Pending` means that the socket is empty.
-    ///
-    /// # Errors
-    /// The socket is lost, and the loop must exit.
-    pub fn handle_received(
+    /// Passes datagrams to the node, and adds its replies to `outbound`. It stops early when the
+    /// replies fill the batch, and returns the number handled.
+    pub fn handle_datagrams<'a>(
         &mut self,
-        result: io::Result<(usize, SocketAddr)>,
-        buffer: &[u8],
-    ) -> io::Result<Poll<()>> {
-        match result {
-            Ok((length, from)) => {
-                self.receive_errors = 0;
-                let datagram = buffer.get(..length).unwrap_or_default();
-                let mut state = self.host.lock();
-                let (now, from) = (state.now(), state.network.incoming(from));
-                state.node.handle_datagram(now, from, datagram);
-            }
-            Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                self.receive_errors = 0;
-                return Ok(Poll::Pending);
-            }
-            Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            Err(error) => {
-                let state = &mut *self.host.lock();
-                let faults = &mut state.faults;
-                faults.receive = faults.receive.saturating_add(1);
-                let logger = state.node.logger();
-                if is_icmp_error(&error) {
-                    log!(debug, logger, "socket", "received an ICMP error", error = %error);
-                } else {
-                    log_limited!(warn, logger, state.last_turn, "socket", "receive failed",
-                        error = %error);
-                    self.receive_errors = self.receive_errors.saturating_add(1);
-                    if self.receive_errors >= MAX_RECEIVE_ERRORS {
-                        return Err(error);
-                    }
-                }
+        inbound: impl Iterator<Item = (SocketAddr, &'a [u8])>,
+        outbound: &mut Datagrams,
+    ) -> usize {
+        let state = &mut *self.host.lock();
+        let (was_full, mut handled) = (outbound.is_full(), 0_usize);
+        for (from, payload) in inbound {
+            let (now, from) = (state.now(), state.network.incoming(from));
+            state.node.handle_datagram(now, from, payload);
+            handled = handled.saturating_add(1);
+            // The node's queues of events and replies are bounded, and a batch could overflow them.
+            state.router.route(&mut state.node, &mut state.waiters);
+            collect(now, state, &mut self.send_buffer, outbound);
+            if outbound.is_full() && !was_full {
+                break;
             }
         }
-        Ok(Poll::Ready(()))
+        handled
+    }
+
+    /// Counts and logs a datagram that could not be sent.
+    pub fn handle_send_error(&self, to: SocketAddr, error: &io::Error) {
+        let state = &mut *self.host.lock();
+        state.faults.send = state.faults.send.saturating_add(1);
+        log_limited!(warn, state.node.logger(), state.last_turn, "socket", "send failed",
+            to = %to, error = %error);
+    }
+
+    /// Counts and logs a failed receive.
+    pub fn handle_receive_error(&self, error: &io::Error) {
+        let state = &mut *self.host.lock();
+        state.faults.receive = state.faults.receive.saturating_add(1);
+        log_limited!(warn, state.node.logger(), state.last_turn, "socket", "receive failed",
+            error = %error);
+    }
+
+    /// Counts and logs a report that an earlier datagram was not delivered.
+    pub fn handle_icmp_error(&self, error: &io::Error) {
+        let state = &mut *self.host.lock();
+        state.faults.receive = state.faults.receive.saturating_add(1);
+        log!(debug, state.node.logger(), "socket", "received an ICMP error", error = %error);
+    }
+
+    /// Whether the node has not been stopped. It may have left.
+    #[must_use]
+    pub fn is_running(&self) -> bool {
+        self.host.is_running()
     }
 
     /// Hands changes to the store, wakes waiters and computes the next timeout.
@@ -201,8 +153,7 @@ impl Driver {
             Interest::Deadline(deadline) => deadline <= now,
             Interest::Work | Interest::Item | Interest::End => false,
         });
-        let has_left = state.node.standing() == Standing::Left && self.pending.is_none();
-        if has_left || !state.is_running() {
+        if state.node.standing() == Standing::Left || !state.is_running() {
             return Next::Exit;
         }
         let deadlines = [
@@ -274,15 +225,12 @@ impl Drop for Driver {
     }
 }
 
-/// Whether a receive error reports an ICMP message about an earlier send, and so says nothing about
-/// the socket. Windows returns one for each undeliverable datagram, possibly thousands in a row.
-fn is_icmp_error(error: &io::Error) -> bool {
-    error.raw_os_error() == Some(WSAENETRESET)
-        || matches!(
-            error.kind(),
-            ErrorKind::ConnectionReset
-                | ErrorKind::ConnectionRefused
-                | ErrorKind::HostUnreachable
-                | ErrorKind::NetworkUnreachable
-        )
+/// Moves the node's datagrams to `outbound` while it has space. `buffer` is scratch space.
+fn collect(now: Instant, state: &mut State, buffer: &mut [u8], outbound: &mut Datagrams) {
+    while state.is_running()
+        && !outbound.is_full()
+        && let Some(transmit) = state.node.poll_transmit(now, buffer)
+    {
+        outbound.push(state.network.outgoing(transmit.to), transmit.payload);
+    }
 }

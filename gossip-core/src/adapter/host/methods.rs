@@ -178,6 +178,13 @@ macro_rules! handle_methods {
             self.host().faults()
         }
 
+        /// The state and the counters of the transport. On Linux this reads the system's table of
+        /// UDP sockets, so call it at the pace of a metrics scrape.
+        #[must_use]
+        pub fn transport_stats(&self) -> $crate::adapter::TransportStats {
+            self.host().transport_stats()
+        }
+
         /// Whether the node is running. [`Handle::read`] still works after it has stopped.
         #[must_use]
         pub fn is_running(&self) -> bool {

@@ -1,6 +1,7 @@
 //! What an adapter supplies to a host: clocks, name resolution and storage.
 
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt::Debug;
 use core::net::SocketAddr;
@@ -10,6 +11,7 @@ use std::time::SystemTime;
 
 use crate::adapter::faults::Faults;
 use crate::adapter::spawn::SpawnError;
+use crate::adapter::transport::Monitor;
 use crate::base::time::Instant;
 use crate::node::Node;
 
@@ -39,6 +41,10 @@ pub trait Network: Debug + Send {
     fn outgoing(&self, to: SocketAddr) -> SocketAddr;
     /// Translates a source from the socket's form to the node's.
     fn incoming(&self, from: SocketAddr) -> SocketAddr;
+    /// The source of the transport's statistics, which is read after unlocking.
+    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
+        None
+    }
 }
 
 /// A node's persistent store. The methods are those of `gossip_store::Store`, which depends on this

@@ -2,19 +2,21 @@
 
 mod reads;
 
+mod pump;
+
 use alloc::vec::Vec;
 use core::cell::Cell;
 use core::pin::pin;
 use core::sync::atomic::{AtomicU32, AtomicU64, Ordering::SeqCst};
 use core::task::{Context, Poll, Waker};
-use std::io::{self, ErrorKind};
+use std::io::ErrorKind;
 use std::sync::{LazyLock, Mutex};
 use std::task::Wake;
 use std::time::SystemTime;
 use std::{thread_local, vec};
 
-use super::driver::MAX_RECEIVE_ERRORS;
 use super::*;
+use crate::adapter::transport::Datagrams;
 use crate::base::key_value::Value;
 use crate::base::time::Instant;
 
@@ -102,9 +104,7 @@ fn joining(store: Option<Box<dyn Storage>>) -> (Owner, EventStream, Driver) {
 
 fn turn(driver: &mut Driver) -> Next {
     driver.begin_turn();
-    while driver.poll_transmit().is_some() {
-        assert!(driver.handle_sent(Ok(0)).is_ready());
-    }
+    driver.poll_transmit(&mut Datagrams::new());
     driver.end_turn()
 }
 
@@ -135,68 +135,6 @@ fn poll<F: Future>(future: core::pin::Pin<&mut F>, waker: Waker) -> Poll<F::Outp
 
 fn put() -> Command {
     Command::put(Key::new("key").unwrap(), Value::default())
-}
-
-#[test]
-fn icmp_errors_never_stop_the_node() {
-    let (host, _events, mut driver) = joining(None);
-    let errors: [fn() -> io::Error; 5] = [
-        || io::Error::from_raw_os_error(10052),
-        || ErrorKind::ConnectionReset.into(),
-        || ErrorKind::ConnectionRefused.into(),
-        || ErrorKind::HostUnreachable.into(),
-        || ErrorKind::NetworkUnreachable.into(),
-    ];
-    for error in errors {
-        for _ in 0..2 * MAX_RECEIVE_ERRORS {
-            let result = driver.handle_received(Err(error()), &[]);
-            assert!(result.is_ok(), "{}", error());
-        }
-    }
-    assert_eq!(host.faults().receive, 10 * u64::from(MAX_RECEIVE_ERRORS));
-}
-
-#[test]
-fn only_consecutive_receive_errors_mean_that_the_socket_is_lost() {
-    let (host, _events, mut driver) = joining(None);
-    let mut receive = |result| driver.handle_received(result, &[0]);
-    for recovery in [
-        Ok((1, host.local_addr())),
-        Err(ErrorKind::WouldBlock.into()),
-    ] {
-        for _ in 1..MAX_RECEIVE_ERRORS {
-            assert!(receive(Err(ErrorKind::NotConnected.into())).is_ok());
-        }
-        assert!(receive(recovery).is_ok());
-    }
-    let lost =
-        (1..=MAX_RECEIVE_ERRORS).find(|_| receive(Err(ErrorKind::NotConnected.into())).is_err());
-    assert_eq!(lost, Some(MAX_RECEIVE_ERRORS));
-}
-
-#[test]
-fn a_datagram_is_kept_until_it_is_sent_or_refused() {
-    let (host, _events, mut driver) = joining(None);
-    driver.begin_turn();
-    let first = driver.poll_transmit().unwrap().1.to_vec();
-    assert!(
-        driver
-            .handle_sent(Err(ErrorKind::WouldBlock.into()))
-            .is_pending()
-    );
-    assert!(
-        driver
-            .handle_sent(Err(ErrorKind::Interrupted.into()))
-            .is_ready()
-    );
-    assert_eq!(driver.poll_transmit().unwrap().1, first);
-    assert_eq!(host.faults().send, 0);
-    assert!(
-        driver
-            .handle_sent(Err(ErrorKind::PermissionDenied.into()))
-            .is_ready()
-    );
-    assert_eq!((driver.pending(), host.faults().send), (None, 1));
 }
 
 #[test]

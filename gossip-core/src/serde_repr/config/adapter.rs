@@ -14,7 +14,8 @@ use super::form::{Form, List, Plain};
 use super::node::{NODE_KEYS, NodeTable, ProtocolTable, general_fields};
 use super::raw::Raw;
 use super::table::{Table, read_table, read_value, write_table};
-use crate::adapter::Config;
+use super::transport::{Bytes, StreamsTable, TlsTable};
+use crate::adapter::{Config, TransportKind};
 
 /// Loopback, so that a node is not exposed unless its configuration says so.
 const DEFAULT_BIND: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7946);
@@ -27,6 +28,11 @@ struct AdapterTable {
     advertise_host: Option<Option<String>>,
     seeds: Option<Vec<String>>,
     resolve_every: Option<Duration>,
+    transport: Option<TransportKind>,
+    streams: StreamsTable,
+    tls: Option<TlsTable>,
+    receive_buffer: Option<usize>,
+    udp_offload: Option<bool>,
     node: NodeTable,
 }
 
@@ -39,6 +45,11 @@ impl Table for AdapterTable {
                 "advertise",
                 "advertise_host",
                 "resolve_every",
+                "transport",
+                "streams",
+                "tls",
+                "receive_buffer",
+                "udp_offload",
                 "protocol",
             ];
             [own.as_slice(), NODE_KEYS].concat()
@@ -59,6 +70,13 @@ impl Table for AdapterTable {
                 let example = Config::new("", DEFAULT_BIND).resolve_every;
                 read_value::<Plain, _, _>(&mut self.resolve_every, key, Some(&example), from)
             }
+            "transport" => read_value::<Plain, _, _>(&mut self.transport, key, None, from),
+            "tls" => read_table(self.tls.get_or_insert_default(), from),
+            "streams" => read_table(&mut self.streams, from),
+            "receive_buffer" => {
+                read_value::<Bytes, _, _>(&mut self.receive_buffer, key, None, from)
+            }
+            "udp_offload" => read_value::<Plain, _, _>(&mut self.udp_offload, key, None, from),
             "protocol" => read_table(&mut self.node.protocol, from),
             _ => self.node.read(key, from),
         }
@@ -77,6 +95,11 @@ impl Serialize for Config {
             advertise_host,
             seeds,
             resolve_every,
+            transport,
+            streams,
+            tls,
+            receive_buffer,
+            udp_offload,
         } = self;
         let addresses = node.seeds.iter().map(ToString::to_string);
         let seeds: Vec<String> = addresses.chain(seeds.iter().cloned()).collect();
@@ -87,11 +110,16 @@ impl Serialize for Config {
             ("advertise_host", Plain::write(advertise_host)),
             ("seeds", List::write(&seeds)),
             ("resolve_every", Plain::write(resolve_every)),
+            ("transport", Plain::write(transport)),
+            ("receive_buffer", Bytes::write(receive_buffer)),
+            ("udp_offload", Plain::write(udp_offload)),
         ];
         let general = general_fields(node).into_iter();
         fields.extend(general.filter(|(key, _)| *key != "seeds"));
         let protocol = ProtocolTable::of(node).fields().into_iter();
         let protocol = protocol.map(|(key, value)| (key.into(), value));
+        fields.push(("streams", StreamsTable::write(streams)));
+        fields.push(("tls", tls.as_ref().map_or(Raw::Null, TlsTable::write)));
         fields.push(("protocol", Raw::Table(protocol.collect())));
         write_table(fields, to)
     }
@@ -138,6 +166,11 @@ impl<'de> Deserialize<'de> for Config {
             advertise_host: table.advertise_host.unwrap_or(defaults.advertise_host),
             seeds: table.seeds.unwrap_or(defaults.seeds),
             resolve_every: table.resolve_every.unwrap_or(defaults.resolve_every),
+            transport: table.transport.unwrap_or(defaults.transport),
+            streams: table.streams.into_limits(),
+            tls: table.tls.map(TlsTable::into_files).transpose()?,
+            receive_buffer: table.receive_buffer.unwrap_or(defaults.receive_buffer),
+            udp_offload: table.udp_offload.unwrap_or(defaults.udp_offload),
         })
     }
 }

@@ -11,6 +11,8 @@ mod raw;
 mod table;
 #[cfg(test)]
 mod tests;
+#[cfg(feature = "std")]
+mod transport;
 mod units;
 
 pub use form::Preset;

@@ -228,6 +228,8 @@ fn an_adapter_configuration_round_trips() {
     assert_eq!(flat.node.fanout, 5);
     for (input, expected) in [
         (json!({}), "missing field `name`"),
+        (json!({ "name": "a", "tls": {} }), "missing field `ca`"),
+        (json!({ "name": "a", "transport": "quic" }), "\"auto\""),
         (json!({ "fanout": 4, "protocol": { "fanout": 5 } }), "twice"),
     ] {
         assert!(read(input).unwrap_err().to_string().contains(expected));
@@ -239,6 +241,14 @@ fn an_adapter_configuration_round_trips() {
     config.advertise_host = Some("eth0".into());
     config.seeds = vec!["seed.example:7946".into()];
     config.resolve_every = Duration::from_secs(5);
+    let tls = config
+        .tls
+        .insert(adapter::TlsFiles::new("a.pem", "b.pem", "c.pem"));
+    (tls.name, tls.check_every) = (Some("gossip.example".into()), Duration::ZERO);
+    config.transport = adapter::TransportKind::Auto;
+    (config.receive_buffer, config.udp_offload) = (1 << 16, false);
+    (config.streams.max_outbound, config.streams.max_queue_bytes) = (3, 1 << 17);
+    config.streams.idle_timeout = Duration::from_secs(7);
     let again = read(serde_json::to_value(&config).unwrap()).unwrap();
     config.node.seeds.clear();
     config.seeds.insert(0, "[::1]:7946".into());

@@ -1,0 +1,51 @@
+//! The addresses of a node whose transport is bound.
+
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+
+use gossip_core::adapter::{Config, SpawnError};
+use gossip_core::logging::{Logger, log};
+
+use crate::mapping::AddressMap;
+use crate::resolver::{self, Resolver};
+use crate::{advertise, interfaces};
+
+/// A node's addresses and seeds. The fields are those of [`Bound`](crate::Bound).
+pub(crate) struct Placement {
+    pub(crate) local: SocketAddr,
+    pub(crate) config: Config,
+    pub(crate) addresses: AddressMap,
+    pub(crate) resolver: Resolver,
+}
+
+/// Chooses the address to advertise for a transport at `local`, and normalises the seeds.
+pub(crate) fn choose(
+    config: &Config,
+    local: SocketAddr,
+    is_ipv6_only: bool,
+) -> Result<Placement, SpawnError> {
+    let advertised = advertise::choose(config, local, &advertise::System)?;
+    // An IPv6-only socket does not own the IPv4 port. An explicit address may be forwarded to it.
+    if config.advertise.is_none() && advertised.is_ipv4() && is_ipv6_only {
+        let (address, source) = (local, ErrorKind::AddrInUse.into());
+        return Err(SpawnError::Bind { address, source });
+    }
+
+    // The first scoped address selects the link, so the order of these calls matters.
+    let addresses = AddressMap::new(local);
+    let mut config = config.clone();
+    config.advertise = Some(addresses.incoming(interfaces::with_scope(advertised)));
+    for seed in &mut config.node.seeds {
+        *seed = addresses.incoming(*seed);
+    }
+    config.seeds = resolver::normalise(&config.seeds, &addresses)?;
+    let resolver = Resolver::new(&config, local, addresses.clone())?;
+    log!(debug, Logger::new(&config.name), "socket", "bound",
+        local = %local, advertised = %advertised);
+    Ok(Placement {
+        local,
+        config,
+        addresses,
+        resolver,
+    })
+}

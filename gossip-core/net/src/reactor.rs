@@ -1,0 +1,100 @@
+//! The readiness of sockets, which each adapter supplies from its runtime.
+//!
+//! **Not covered by the compatibility promise.** It serves `gossip-mio` and `gossip-async-std`.
+//!
+//! Every `poll_*` method either does its I/O or stores the context's waker for that socket and
+//! direction. A socket that is known not to be ready costs no system call. A waker is woken only
+//! after `Pending`, and interrupted calls are retried. Dropping a socket deregisters and closes it.
+
+use std::fmt::Debug;
+use std::io::{self, ErrorKind};
+use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::task::{Context, Poll};
+
+pub use socket2::SockRef;
+use socket2::Socket;
+
+/// Registers nonblocking sockets with a runtime.
+pub trait Reactor: Debug + Send + Sync {
+    /// Registers a UDP socket.
+    fn udp(&self, socket: UdpSocket) -> io::Result<Box<dyn DatagramSocket>>;
+    /// Registers a listener.
+    fn listener(&self, listener: TcpListener) -> io::Result<Box<dyn Listener>>;
+    /// Registers an accepted stream, or one that is [connecting](start_connect).
+    fn stream(&self, stream: TcpStream) -> io::Result<Box<dyn Stream>>;
+}
+
+/// A direction of I/O.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Direction {
+    /// Receiving or accepting.
+    Read,
+    /// Sending or connecting.
+    Write,
+}
+
+/// A registered UDP socket.
+pub trait DatagramSocket: Debug + Send {
+    /// Runs `operation` when the socket is ready, until its result is not `WouldBlock`.
+    fn poll_io(
+        &mut self,
+        cx: &mut Context<'_>,
+        direction: Direction,
+        operation: &mut dyn FnMut(SockRef<'_>) -> io::Result<usize>,
+    ) -> Poll<io::Result<usize>>;
+    /// Receives one datagram.
+    fn poll_recv_from(
+        &mut self,
+        cx: &mut Context<'_>,
+        buffer: &mut [u8],
+    ) -> Poll<io::Result<(usize, SocketAddr)>>;
+    /// Records that a short `recvmmsg` has emptied the socket, which saves the call that would
+    /// return `WouldBlock`.
+    fn mark_drained(&mut self);
+}
+
+/// A registered TCP listener.
+pub trait Listener: Debug + Send {
+    /// Accepts a stream, which is nonblocking and not yet registered. After an error the listener
+    /// still counts as ready.
+    fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<(TcpStream, SocketAddr)>>;
+}
+
+/// A registered TCP stream.
+pub trait Stream: Debug + Send {
+    /// Waits until the connection is established. It uses the waker for writing.
+    fn poll_connect(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
+    /// Reads bytes. Zero means the end of the stream.
+    fn poll_read(&mut self, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<usize>>;
+    /// Writes bytes.
+    fn poll_write(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>>;
+    /// The socket, for options and shutdown.
+    fn socket(&self) -> SockRef<'_>;
+}
+
+/// Begins to connect a nonblocking socket.
+///
+/// # Errors
+/// The attempt has failed at once.
+pub fn start_connect(socket: &Socket, to: SocketAddr) -> io::Result<()> {
+    match socket.connect(&to.into()) {
+        Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(()),
+        #[cfg(unix)]
+        Err(error) if error.raw_os_error() == Some(nix::libc::EINPROGRESS) => Ok(()),
+        result => result,
+    }
+}
+
+/// The outcome of [`start_connect`] on a socket that has become writable.
+///
+/// # Errors
+/// `WouldBlock` if the attempt is still under way, or else the reason why it has failed.
+pub fn connect_result(socket: SockRef<'_>) -> io::Result<()> {
+    if let Some(error) = socket.take_error()? {
+        return Err(error);
+    }
+    match socket.peer_addr() {
+        Err(error) if error.kind() == ErrorKind::NotConnected => Err(ErrorKind::WouldBlock.into()),
+        result => result.map(drop),
+    }
+}

@@ -1,0 +1,111 @@
+//! The UDP transport.
+//!
+//! With offload, a run of datagrams for one destination takes one system call (GSO), and Linux
+//! returns several datagrams per call (`recvmmsg` and GRO). Without it, each datagram takes one.
+
+mod monitor;
+mod receive;
+mod send;
+
+use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use gossip_core::adapter::Config;
+use gossip_core::adapter::transport::{Datagrams, Monitor, Transport};
+use quinn_udp::UdpSocketState;
+use socket2::SockRef;
+
+use self::monitor::UdpMonitor;
+use self::receive::Receiver;
+use self::send::Sender;
+use crate::reactor::{DatagramSocket, Direction, Reactor};
+
+/// A UDP socket as a [`Transport`].
+#[derive(Debug)]
+pub(crate) struct Udp {
+    socket: Box<dyn DatagramSocket>,
+    local: SocketAddr,
+    sender: Sender,
+    receiver: Receiver,
+    monitor: Arc<UdpMonitor>,
+}
+
+impl Udp {
+    /// Tunes and registers a bound, nonblocking socket.
+    pub(crate) fn new(
+        socket: UdpSocket,
+        config: &Config,
+        reactor: &dyn Reactor,
+    ) -> io::Result<Self> {
+        let local = socket.local_addr()?;
+        request_receive_buffer((&socket).into(), config.receive_buffer);
+        let offload = config.udp_offload.then(|| probe_offload(local));
+        let offload = offload.and_then(Result::ok).map(Arc::new);
+        let receiver = Receiver::new(&socket, offload.clone());
+        let sender = Sender::new(offload);
+        let monitor = UdpMonitor::new(&socket, sender.offload_flag(), receiver.has_offload());
+        Ok(Self {
+            socket: reactor.udp(socket)?,
+            local,
+            sender,
+            receiver,
+            monitor: Arc::new(monitor),
+        })
+    }
+}
+
+impl Transport for Udp {
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        Ok(self.local)
+    }
+
+    fn poll_send(
+        &mut self,
+        cx: &mut Context<'_>,
+        datagrams: &Datagrams,
+    ) -> Poll<io::Result<usize>> {
+        let send = &mut |socket: SockRef<'_>| self.sender.send(&socket, datagrams);
+        self.socket.poll_io(cx, Direction::Write, send)
+    }
+
+    fn poll_receive(
+        &mut self,
+        cx: &mut Context<'_>,
+        datagrams: &mut Datagrams,
+    ) -> Poll<io::Result<()>> {
+        self.receiver.poll_receive(cx, &mut *self.socket, datagrams)
+    }
+
+    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
+        Some(self.monitor.clone())
+    }
+}
+
+/// Asks for a receive buffer of `bytes`. Linux caps the request, but other systems refuse one that
+/// is too large, so it is halved until it is granted or no longer an increase.
+fn request_receive_buffer(socket: SockRef<'_>, bytes: usize) {
+    // The option is a C `int`.
+    let mut bytes = bytes.min(1 << 30);
+    while bytes > 0 && socket.set_recv_buffer_size(bytes).is_err() {
+        bytes /= 2;
+        if socket.recv_buffer_size().is_ok_and(|size| size >= bytes) {
+            return;
+        }
+    }
+}
+
+/// Finds out which offloads the platform has.
+///
+/// `quinn-udp` forbids fragmentation on the socket that it examines, which would break a
+/// `max_datagram` above the path MTU. So it examines a temporary socket, and the node's own keeps
+/// the system's defaults. Segmentation is requested per call and needs no socket option.
+fn probe_offload(local: SocketAddr) -> io::Result<UdpSocketState> {
+    let socket = match local {
+        SocketAddr::V4(_) => UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)),
+        SocketAddr::V6(_) => UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)),
+    };
+    let socket = socket.or_else(|_| UdpSocket::bind((local.ip(), 0)))?;
+    UdpSocketState::new((&socket).into())
+}

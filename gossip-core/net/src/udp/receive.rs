@@ -1,0 +1,108 @@
+//! Receiving, in batches where the platform has them.
+
+use std::io::{self, IoSliceMut};
+use std::net::UdpSocket;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use gossip_core::adapter::transport::Datagrams;
+use quinn_udp::{RecvMeta, UdpSocketState};
+use socket2::SockRef;
+
+use crate::reactor::{DatagramSocket, Direction};
+
+/// A slot of this size holds any datagram and any coalesced run, so nothing is truncated.
+const SLOT_BYTES: usize = 65_536;
+
+/// With two slots, a lone datagram is a short batch, which shows that the socket is empty.
+const MIN_SLOTS: usize = 2;
+
+/// The slots of a busy node. They are allocated when the first burst arrives.
+const MAX_SLOTS: usize = 8;
+
+#[derive(Debug)]
+pub(super) struct Receiver {
+    /// `None` on the portable path.
+    batching: Option<Arc<UdpSocketState>>,
+    has_offload: bool,
+    /// Zeroed by the allocator, so a page costs memory only once a datagram has been written to it.
+    buffer: Vec<u8>,
+}
+
+impl Receiver {
+    pub(super) fn new(socket: &UdpSocket, offload: Option<Arc<UdpSocketState>>) -> Self {
+        let batching = offload.filter(|_| cfg!(target_os = "linux"));
+        // The portable path cannot split coalesced datagrams, and a supplied socket may have GRO on.
+        let has_offload = set_gro(socket, batching.is_some()) && batching.is_some();
+        let slots = if batching.is_some() { MIN_SLOTS } else { 1 };
+        Self {
+            batching,
+            has_offload,
+            buffer: vec![0; slots * SLOT_BYTES],
+        }
+    }
+
+    pub(super) const fn has_offload(&self) -> bool {
+        self.has_offload
+    }
+
+    /// Adds the result of one system call to `datagrams`.
+    pub(super) fn poll_receive(
+        &mut self,
+        cx: &mut Context<'_>,
+        socket: &mut dyn DatagramSocket,
+        datagrams: &mut Datagrams,
+    ) -> Poll<io::Result<()>> {
+        let Some(state) = &self.batching else {
+            let (length, from) = ready!(socket.poll_recv_from(cx, &mut self.buffer))?;
+            datagrams.push(from, self.buffer.get(..length).unwrap_or_default());
+            return Poll::Ready(Ok(()));
+        };
+        let slots = self.buffer.len() / SLOT_BYTES;
+        let receive =
+            &mut |socket: SockRef<'_>| receive_batch(state, &socket, &mut self.buffer, datagrams);
+        if ready!(socket.poll_io(cx, Direction::Read, receive))? < slots {
+            socket.mark_drained();
+        } else if slots < MAX_SLOTS {
+            self.buffer = vec![0; 2 * slots * SLOT_BYTES];
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+/// Receives into the slots of `buffer`, and splits coalesced runs. Returns the slots used.
+fn receive_batch(
+    state: &UdpSocketState,
+    socket: &socket2::Socket,
+    buffer: &mut [u8],
+    datagrams: &mut Datagrams,
+) -> io::Result<usize> {
+    let mut chunks = buffer.chunks_mut(SLOT_BYTES);
+    let count = chunks.len();
+    let mut slots = [(); MAX_SLOTS].map(|()| IoSliceMut::new(chunks.next().unwrap_or_default()));
+    let slots = slots.get_mut(..count).unwrap_or_default();
+    let mut metadata = [RecvMeta::default(); MAX_SLOTS];
+    let used = state.recv(socket.into(), slots, &mut metadata)?;
+    for (slot, meta) in slots.iter().zip(&metadata).take(used) {
+        let bytes = slot.get(..meta.len).unwrap_or_default();
+        if bytes.is_empty() {
+            datagrams.push(meta.addr, bytes);
+        }
+        for payload in bytes.chunks(meta.stride.max(1)) {
+            datagrams.push(meta.addr, payload);
+        }
+    }
+    Ok(used)
+}
+
+/// Turns receive offload on or off. Returns whether the system supports that.
+#[cfg(target_os = "linux")]
+fn set_gro(socket: &UdpSocket, is_on: bool) -> bool {
+    use nix::sys::socket::{setsockopt, sockopt::UdpGroSegment};
+    setsockopt(socket, UdpGroSegment, &is_on).is_ok()
+}
+
+#[cfg(not(target_os = "linux"))]
+fn set_gro(_: &UdpSocket, _: bool) -> bool {
+    false
+}

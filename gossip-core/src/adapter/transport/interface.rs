@@ -1,0 +1,72 @@
+//! The trait that every transport implements.
+
+use alloc::sync::Arc;
+use core::net::SocketAddr;
+use core::task::{Context, Poll};
+use std::io;
+use std::time::Instant;
+
+use super::datagrams::Datagrams;
+use super::stats::Monitor;
+
+/// Carries a node's datagrams, in batches.
+///
+/// A transport may lose, duplicate and reorder datagrams, but it must keep their boundaries and
+/// report a source address that replies can be sent to. If the local address is IPv6, IPv4
+/// destinations are IPv4-mapped.
+///
+/// The node's event loop calls these methods without holding the node's lock. They must not block.
+/// A method that returns `Pending` arranges for the context's waker to be woken, from any thread,
+/// when it can make progress. The transport is dropped before `Handle::join` returns.
+pub trait Transport: Send {
+    /// The address of this endpoint, which takes the place of `Config::bind`.
+    ///
+    /// # Errors
+    /// Any error prevents the node from starting.
+    fn local_addr(&self) -> io::Result<SocketAddr>;
+
+    /// Sends datagrams from the front of a non-empty batch, and returns how many it has taken: at
+    /// least one. The rest is offered again, at the front of the next batch and in the same order.
+    /// Datagrams for one destination are usually adjacent.
+    ///
+    /// `Pending` holds back the traffic to all peers, including heartbeats. If only one peer is
+    /// slow, drop its datagrams instead: the protocol repairs the loss.
+    ///
+    /// # Errors
+    /// The first datagram cannot be sent. The node drops it and counts it in `Faults::send`.
+    fn poll_send(&mut self, cx: &mut Context<'_>, datagrams: &Datagrams)
+    -> Poll<io::Result<usize>>;
+
+    /// Adds at least one received datagram to an empty batch, or returns `Pending`. It should stop
+    /// when the batch [is full](Datagrams::is_full).
+    ///
+    /// This is called whenever the event loop wakes, so it is also the place for background work,
+    /// and it should be cheap when there is nothing to do.
+    ///
+    /// # Errors
+    /// The node counts an error in `Faults::receive`, and stops after 1,024 in a row. Errors that
+    /// concern one peer never stop it: `ConnectionReset`, `ConnectionRefused`, `HostUnreachable`
+    /// and `NetworkUnreachable`.
+    fn poll_receive(
+        &mut self,
+        cx: &mut Context<'_>,
+        datagrams: &mut Datagrams,
+    ) -> Poll<io::Result<()>>;
+
+    /// When to call [`poll_receive`](Self::poll_receive) even if nothing wakes the event loop. The
+    /// resolution is 1 ms.
+    fn deadline(&self) -> Option<Instant> {
+        None
+    }
+
+    /// Sends the datagrams that the transport has buffered. It is polled for at most a second after
+    /// the node has left, so that peers learn of the departure.
+    fn poll_flush(&mut self, _cx: &mut Context<'_>) -> Poll<()> {
+        Poll::Ready(())
+    }
+
+    /// The source of `Handle::transport_stats`. It is requested once, at start.
+    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
+        None
+    }
+}
