@@ -62,9 +62,10 @@ fn table_entry(socket: &UdpSocket) -> Option<(&'static str, u64)> {
     use std::os::fd::OwnedFd;
     use std::os::unix::fs::MetadataExt;
 
+    // A service with systemd's `ProcSubset=pid` has no `/proc/net`.
     let table = match socket.local_addr().ok()?.is_ipv6() {
-        true => "/proc/net/udp6",
-        false => "/proc/net/udp",
+        true => "/proc/self/net/udp6",
+        false => "/proc/self/net/udp",
     };
     let file = File::from(OwnedFd::from(socket.try_clone().ok()?));
     Some((table, file.metadata().ok()?.ino()))
