@@ -1,6 +1,8 @@
 //! What a transport reports about itself.
 
+use alloc::vec::Vec;
 use core::fmt::Debug;
+use core::net::SocketAddr;
 
 use super::settings::TransportKind;
 use crate::adapter::stream::StreamStatistics;
@@ -25,6 +27,10 @@ pub struct TransportStats {
     pub receive_offload: bool,
     /// The connections of the `tcp` and `auto` transports.
     pub streams: Option<StreamStatistics>,
+    /// The peers that `auto` reaches over TCP because UDP fails, in ascending order.
+    pub fallback_peers: Vec<SocketAddr>,
+    /// The last 256 peers that returned to UDP and have not fallen back again, oldest first.
+    pub recovered_peers: Vec<SocketAddr>,
 }
 
 /// Reads a transport's statistics from outside the event loop.

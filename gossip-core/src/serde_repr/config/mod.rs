@@ -17,4 +17,6 @@ mod units;
 
 pub use form::Preset;
 pub use node::ProtocolTable;
+#[cfg(feature = "std")]
+pub use transport::deserialize_size;
 pub use units::parse_duration;

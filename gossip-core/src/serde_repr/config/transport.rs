@@ -5,11 +5,12 @@ use alloc::string::String;
 use alloc::vec;
 use core::time::Duration;
 
-use serde::de::{Deserializer, Error};
+use serde::de::{Deserialize, Deserializer, Error};
+use serde::ser::{Serialize, Serializer};
 
 use super::form::{Form, Plain, Problem, Size};
 use super::raw::Raw;
-use super::table::{Table, read_value};
+use super::table::{Table, read_table, read_value};
 use crate::adapter::{StreamLimits, TlsFiles, TransportKind};
 
 impl Form<TransportKind> for Plain {
@@ -97,6 +98,31 @@ streams_table! {
     stall_timeout: Duration as Plain,
     max_queue_bytes: usize as Bytes,
     max_total_queue_bytes: usize as Bytes,
+}
+
+/// Writes every field, in the form of the `streams` table of the adapters' `Config`.
+impl Serialize for StreamLimits {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        StreamsTable::write(self).serialize(to)
+    }
+}
+
+/// Reads the `streams` table of the adapters' `Config`. Missing fields keep their defaults.
+impl<'de> Deserialize<'de> for StreamLimits {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let mut table = StreamsTable::default();
+        read_table(&mut table, from)?;
+        Ok(table.into_limits())
+    }
+}
+
+/// Reads a number of bytes, with or without a unit.
+///
+/// # Errors
+/// If the value is not a size of at most 4 GiB.
+pub fn deserialize_size<'de, D: Deserializer<'de>>(from: D) -> Result<usize, D::Error> {
+    let raw = Raw::deserialize(from)?;
+    Bytes::read(&raw).map_err(|problem| D::Error::custom(problem.describe(&raw, None)))
 }
 
 #[derive(Default)]
