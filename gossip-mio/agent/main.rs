@@ -29,7 +29,7 @@ use crate::output::report;
 use crate::storage::store;
 use crate::tools::{config, demo, dissect, generate};
 
-/// Leaderless cluster membership, failure detection and shared state over UDP
+/// Leaderless cluster membership, failure detection and shared state
 ///
 /// Each node gossips with a few random peers per interval. There is no leader and no server.
 #[derive(Debug, Parser)]

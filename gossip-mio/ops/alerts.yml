@@ -206,6 +206,22 @@ groups:
           summary: "{{ $labels.instance }} is dropping messages or events"
           description: "The node cannot keep up with the write rate, or the agent's output is not being read."
 
+      - alert: GossipKernelDrops
+        expr: increase(gossip_kernel_receive_drops_total[5m]) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The UDP receive buffer of {{ $labels.instance }} keeps overflowing"
+          description: "Run gossip doctor there. Raise net.core.rmem_max or receive_buffer, or give the agent more CPU."
+
+      - alert: GossipTcpFallback
+        expr: gossip_fallback_peers > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} reaches {{ $value }} of its peers only over TCP"
+          description: "Allow UDP to the peers in gossip status, or use --transport tcp on all nodes."
+
       - alert: GossipStateNearLimit
         expr: gossip_member_state_max_bytes / gossip_member_state_limit_bytes > 0.8
         for: 5m

@@ -255,6 +255,10 @@ tests:
       - { series: 'gossip_refused_total{job="g", instance="a", reason="state"}', values: "5x80" }
       - { series: 'gossip_outbox_dropped_total{job="g", instance="a"}', values: "0+1x80" }
       - { series: 'gossip_events_lost_total{job="g", instance="a"}', values: "0x80" }
+      - { series: 'gossip_kernel_receive_drops_total{job="g", instance="a"}', values: "0+1x80" }
+      - { series: 'gossip_kernel_receive_drops_total{job="g", instance="b"}', values: "0x10 900x70" }
+      - { series: 'gossip_fallback_peers{job="g", instance="a"}', values: "2x80" }
+      - { series: 'gossip_fallback_peers{job="g", instance="b"}', values: "1x20 0x60" }
       - { series: 'gossip_member_state_max_bytes{job="g", instance="a"}', values: "9216x80" }
       - { series: 'gossip_member_state_limit_bytes{job="g", instance="a"}', values: "10240x80" }
       - { series: 'gossip_map_bytes{job="g", instance="a"}', values: "85x20" }
@@ -283,6 +287,20 @@ tests:
             exp_annotations:
               summary: "a is dropping messages or events"
               description: "The node cannot keep up with the write rate, or the agent's output is not being read."
+      - eval_time: 15m
+        alertname: GossipKernelDrops
+        exp_alerts:
+          - exp_labels: { job: g, instance: a, severity: warning }
+            exp_annotations:
+              summary: "The UDP receive buffer of a keeps overflowing"
+              description: "Run gossip doctor there. Raise net.core.rmem_max or receive_buffer, or give the agent more CPU."
+      - eval_time: 16m
+        alertname: GossipTcpFallback
+        exp_alerts:
+          - exp_labels: { job: g, instance: a, severity: warning }
+            exp_annotations:
+              summary: "a reaches 2 of its peers only over TCP"
+              description: "Allow UDP to the peers in gossip status, or use --transport tcp on all nodes."
       - eval_time: 10m
         alertname: GossipStateNearLimit
         exp_alerts:

@@ -19,6 +19,10 @@ spec:
     - name: gossip
       port: 7946
       protocol: UDP
+    # For --transport=tcp or auto. The prefix tells a service mesh not to expect HTTP.
+    - name: tcp-gossip
+      port: 7946
+      protocol: TCP
     - name: http
       port: 7980
 ---
@@ -86,6 +90,9 @@ spec:
             - name: gossip
               containerPort: 7946
               protocol: UDP
+            - name: tcp-gossip
+              containerPort: 7946
+              protocol: TCP
             - name: http
               containerPort: 7980
           # Restarts an agent that hangs.

@@ -43,9 +43,10 @@ impl Display for Failure {
 impl From<SpawnError> for Failure {
     fn from(error: SpawnError) -> Self {
         match error {
-            SpawnError::Config(_) | SpawnError::Identity(_) | SpawnError::Seed(_) => {
-                Self::Usage(error.to_string())
-            }
+            SpawnError::Config(_)
+            | SpawnError::Identity(_)
+            | SpawnError::Seed(_)
+            | SpawnError::Transport(_) => Self::Usage(error.to_string()),
             // A lookup or a system call may succeed at the next attempt.
             SpawnError::Advertise(
                 AdvertiseError::Unresolved(..) | AdvertiseError::Interfaces(_),

@@ -76,6 +76,12 @@ pub(crate) fn truth(text: &str) -> Result<bool, String> {
     }
 }
 
+/// A transport.
+pub(crate) fn transport(text: &str) -> Result<gossip_mio::TransportKind, String> {
+    text.parse()
+        .map_err(|_| "expected udp, tcp or auto".to_owned())
+}
+
 /// An encryption level.
 pub(crate) fn encryption(text: &str) -> Result<Encryption, String> {
     match text {
@@ -139,13 +145,15 @@ pub(crate) fn attribute_glob(text: &str) -> Result<(Key, String), Box<dyn Error 
 #[cfg(unix)]
 pub(crate) fn event(text: &str) -> Result<String, String> {
     // The events that the agent emits in addition to the node's.
-    const AGENT_EVENTS: [&str; 9] = [
+    const AGENT_EVENTS: [&str; 11] = [
         "started",
         "ready",
         "seed_unresolved",
         "seed_silent",
         "datagrams_refused",
         "address_unreachable",
+        "tcp_fallback",
+        "udp_restored",
         "send_failed",
         "store_failed",
         "store_recovered",

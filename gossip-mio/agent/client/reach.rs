@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::print::{items, part, print, text, tone_of};
 use crate::base::failure::Failure;
+use crate::base::protocol;
 use crate::client::options::ClientOptions;
 use crate::output::report::Tone;
 use crate::output::table::Cell;
@@ -37,7 +38,9 @@ impl Connections {
         let status = link.get("/v1/status")?;
         let link = link.with_timeout(REACH_TIMEOUT.max(self.client.selector.timeout));
         let found = link.post("/v1/reach", &json!({ "count": self.count }))?;
-        let mut problems = problems(&found);
+        // An agent that does not report its transport uses UDP.
+        let transport = text(&status, "transport").parse().unwrap_or_default();
+        let mut problems = problems(&found, protocol::needed_by(transport));
         problems.extend(silent(&status));
         let mut report = self.client.report();
         if self.client.is_json() {
@@ -123,7 +126,7 @@ fn row(member: &Value) -> Vec<Cell> {
 }
 
 /// Describes each connectivity problem in the agent's test result, with a remedy.
-fn problems(found: &Value) -> Vec<String> {
+fn problems(found: &Value, protocol: &str) -> Vec<String> {
     let members = items(part(found, "members"));
     let cuts = items(part(found, "cut"));
     let own = text(found, "name");
@@ -149,7 +152,7 @@ fn problems(found: &Value) -> Vec<String> {
                 address(&name)
             )),
             (0, _) => problems.push(format!(
-                "{name} answers no member: check whether it hangs, and that the firewall allows UDP to {}",
+                "{name} answers no member: check whether it hangs, and that the firewall allows {protocol} to {}",
                 address(&name)
             )),
             (answered, asked) if answered < asked => problems.push(format!(
@@ -173,10 +176,10 @@ fn problems(found: &Value) -> Vec<String> {
         let (here, there) = (address(&from), address(&to));
         problems.push(match part(cut, "one_way") == true {
             true => format!(
-                "{from} receives from {to} but cannot reach it: allow UDP from {here} to {there}"
+                "{from} receives from {to} but cannot reach it: allow {protocol} from {here} to {there}"
             ),
             false => format!(
-                "{from} and {to} cannot reach each other: allow UDP both ways between {here} and {there}"
+                "{from} and {to} cannot reach each other: allow {protocol} both ways between {here} and {there}"
             ),
         });
     }
@@ -217,9 +220,12 @@ mod tests {
             })
         };
         let output = |members: Value, cut: Value| {
-            problems(&json!({
-                "name": "a", "address": "a:1", "knows": 1, "members": members, "cut": cut,
-            }))
+            problems(
+                &json!({
+                    "name": "a", "address": "a:1", "knows": 1, "members": members, "cut": cut,
+                }),
+                "UDP",
+            )
         };
         let well = json!([member("b", "up", 3, 1), member("c", "up", 3, 1)]);
         assert_eq!(output(well.clone(), json!([])), Vec::<String>::new());

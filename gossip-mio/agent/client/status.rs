@@ -59,6 +59,9 @@ fn summary(status: &Value) -> Vec<(&'static str, String, Tone)> {
         line("not ready", readiness.to_string(), Tone::Bad);
     }
     line("address", field("address"), Tone::Plain);
+    for (label, message, tone) in transport(status) {
+        line(label, message, tone);
+    }
     for name in ["http", "cluster", "datacenter"] {
         if !field(name).is_empty() {
             line(name, field(name), Tone::Plain);
@@ -164,6 +167,35 @@ fn summary(status: &Value) -> Vec<(&'static str, String, Tone)> {
     let warnings = items(part(status, "warnings")).iter().map(display_value);
     for warning in refused.into_iter().chain(warnings) {
         line("warning", warning, Tone::Doubt);
+    }
+    lines
+}
+
+/// The transport with its connections, and the peers that have fallen back to TCP.
+fn transport(status: &Value) -> Vec<(&'static str, String, Tone)> {
+    let mut kind = text(status, "transport");
+    // A 0.2.0 agent does not report its transport.
+    if kind.is_empty() {
+        return Vec::new();
+    }
+    let connections = part(status, "connections");
+    if !connections.is_null() {
+        let (outbound, inbound) = (text(connections, "outbound"), text(connections, "inbound"));
+        kind = format!("{kind}; {outbound} outbound and {inbound} inbound connections");
+    }
+    let mut lines = vec![("transport", kind, Tone::Plain)];
+    let label = |peer: &Value| match text(peer, "name") {
+        name if name.is_empty() => text(peer, "address"),
+        name => name,
+    };
+    let peers: Vec<_> = items(part(status, "fallback")).iter().map(label).collect();
+    if !peers.is_empty() {
+        let more = match part(status, "fallback_peers") == peers.len() {
+            true => "",
+            false => " and others",
+        };
+        let message = format!("{}{more}: no answer over UDP", peers.join(", "));
+        lines.push(("on TCP", message, Tone::Doubt));
     }
     lines
 }

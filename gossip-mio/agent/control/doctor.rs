@@ -1,10 +1,13 @@
 //! The checks of `gossip doctor`, which compare a cluster with production recommendations.
 
+mod transport;
+
 use std::collections::{BTreeMap, HashSet};
 use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use gossip_mio::TransportKind;
 use gossip_mio::gossip_core::{
     Capability, Config, Encryption, MemberSnapshot, Metrics, Node, NodeId, Status, Targets,
 };
@@ -12,6 +15,7 @@ use serde_json::{Value, json};
 
 use super::Control;
 use super::router::Refusal;
+use crate::base::protocol;
 use crate::output::json::timed;
 use crate::output::report::UNRESOLVED_REMEDY;
 use crate::services::diagnosis::rejected;
@@ -99,11 +103,16 @@ impl Control {
             check_traffic(&metrics, self.started.elapsed()),
             self.check_encryption()?,
         ]);
-        findings.extend(self.handle.read(|node| unreachable_members(node, &replies)));
+        findings.extend(self.check_transport(&members, &replies));
+        let transport = self.config.transport;
+        findings.extend(
+            self.handle
+                .read(|node| unreachable_members(node, &replies, transport)),
+        );
         findings.extend(check_refused_datagrams(&self.diagnosis.rejected()));
         findings.extend(self.diagnosis.silent_seeds().iter().map(|silent| {
-            let value = format!("{} does not answer: {}", silent.seed, silent.cause.reason());
-            Finding::new("seed", false, value).advised("answers", silent.cause.remedy())
+            let value = format!("{} does not answer: {}", silent.seed, silent.reason());
+            Finding::new("seed", false, value).advised("answers", silent.remedy())
         }));
         findings.extend(self.diagnosis.unreachable().map(|one| {
             Finding::new("address", false, one.reason()).advised("reachable", one.remedy())
@@ -440,7 +449,11 @@ fn check_traffic(metrics: &Metrics, uptime: Duration) -> Finding {
 }
 
 /// Members that send from one address and do not answer at the one that they advertise.
-fn unreachable_members(node: &Node, replies: &[Reply]) -> Option<Finding> {
+fn unreachable_members(
+    node: &Node,
+    replies: &[Reply],
+    transport: TransportKind,
+) -> Option<Finding> {
     let answered: HashSet<_> = replies.iter().map(|reply| reply.from).collect();
     let live = node
         .members()
@@ -459,7 +472,10 @@ fn unreachable_members(node: &Node, replies: &[Reply]) -> Option<Finding> {
     (!described.is_empty()).then(|| {
         Finding::new("address", false, value).advised(
             "reachable",
-            "correct --advertise on that node, or forward UDP from its advertised address",
+            format!(
+                "correct --advertise on that node, or forward {} from its advertised address",
+                protocol::needed_by(transport)
+            ),
         )
     })
 }

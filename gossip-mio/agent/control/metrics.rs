@@ -6,8 +6,8 @@
 use std::fmt::Write;
 use std::sync::atomic::Ordering;
 
-use gossip_mio::Durations;
 use gossip_mio::gossip_core::{Node, Sample, SampleKind, Standing, Status};
+use gossip_mio::{Durations, TransportStats};
 use serde_json::{Map, Value, json};
 
 use super::Control;
@@ -199,10 +199,45 @@ impl Control {
         let all = agent
             .into_iter()
             .chain(own)
+            .chain(transport(&self.handle.transport_stats()))
             .chain(handlers)
             .chain(histograms);
         all.chain(samples).collect()
     }
+}
+
+/// The samples of the transport. Those that do not apply to it are 0.
+#[rustfmt::skip]
+fn transport(stats: &TransportStats) -> Vec<Metric> {
+    let gauge = |name, help, value| Metric::gauge(name, help, float(value));
+    let counter = |name, help, value| Metric::counter(name, help, float(value));
+    let streams = stats.streams.unwrap_or_default();
+    let open = |direction, value| {
+        gauge("gossip_connections", "Open TCP connections to and from peers.", value).of("direction", direction)
+    };
+    let opened = |direction, value| {
+        counter("gossip_connections_opened_total", "TCP connections that were attempted or accepted.", value).of("direction", direction)
+    };
+    let rejected = |reason, value| {
+        counter("gossip_connections_rejected_total", "TCP connections closed by this node because of invalid data, the connection limit or a timeout.", value).of("reason", reason)
+    };
+    vec![
+        open("outbound", streams.outbound),
+        open("inbound", streams.inbound),
+        opened("outbound", streams.dialed),
+        opened("inbound", streams.accepted),
+        rejected("invalid", streams.invalid),
+        rejected("limit", streams.displaced),
+        rejected("timeout", streams.timeouts),
+        counter("gossip_connect_failures_total", "Outbound TCP connections that ended before the handshake was complete.", streams.connect_failures),
+        gauge("gossip_stream_queued_bytes", "Bytes waiting to be sent over TCP.", streams.queued_bytes),
+        counter("gossip_stream_dropped_total", "Datagrams not sent over TCP because a queue was full, they expired or the peer was unreachable.", streams.dropped_datagrams),
+        gauge("gossip_fallback_peers", "Peers reached over TCP because UDP fails (transport auto).", streams.fallback_peers),
+        counter("gossip_fallbacks_total", "Switches of a peer from UDP to TCP.", streams.fallbacks),
+        counter("gossip_fallback_recoveries_total", "Switches of a peer from TCP back to UDP.", streams.recoveries),
+        gauge("gossip_receive_buffer_bytes", "Size of the UDP receive buffer that the operating system granted.", stats.receive_buffer.unwrap_or(0)),
+        counter("gossip_kernel_receive_drops_total", "UDP datagrams that the kernel dropped, usually because the receive buffer was full. Linux only.", stats.kernel_drops.unwrap_or(0)),
+    ]
 }
 
 #[expect(

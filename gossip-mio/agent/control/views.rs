@@ -12,12 +12,13 @@ use crate::output::json::{joined, timed};
 use crate::output::map;
 use crate::output::report::UNRESOLVED_REMEDY;
 use crate::services::diagnosis::Silent;
+use crate::services::fallback::{self, Peer};
 use crate::storage::roster::{Entry, Roster};
 
 /// The number of members copied per acquisition of the node's lock.
 const SNAPSHOT_PAGE_MEMBERS: usize = 256;
 
-/// The maximum number of down or suspect members listed in the status.
+/// The maximum number of members in each list of the status.
 const MAX_STATUS_MEMBERS: usize = 100;
 
 /// For how many gossip intervals it is normal that no peer's member table matches this node's.
@@ -125,7 +126,26 @@ impl Control {
             "store_failure": faults.store,
             "warnings": warnings.iter().map(ToString::to_string).collect::<Vec<_>>(),
         });
+        let own = joined(own, self.transport_status());
         timed(joined(joined(own, self.join_problems()), rest))
+    }
+
+    /// The fields of the status that describe the transport.
+    fn transport_status(&self) -> Value {
+        let stats = self.handle.transport_stats();
+        let peers = fallback::identify(&self.handle, &stats.fallback_peers);
+        let describe = |peer: &Peer| {
+            let name = peer.member.as_ref().map(|(_, name)| name);
+            json!({ "address": peer.address, "name": name })
+        };
+        let listed = peers.iter().take(MAX_STATUS_MEMBERS).map(describe);
+        let streams = stats.streams;
+        json!({
+            "transport": self.config.transport,
+            "fallback_peers": peers.len(),
+            "fallback": listed.collect::<Vec<_>>(),
+            "connections": streams.map(|all| json!({ "outbound": all.outbound, "inbound": all.inbound })),
+        })
     }
 
     /// The fields of the status that explain a failed join.

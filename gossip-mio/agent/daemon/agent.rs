@@ -10,7 +10,7 @@ use std::{fs, mem, thread};
 
 use clap::Args;
 use gossip_mio::gossip_core::{AnswerToken, Command, Event, Key, Node, NodeId, Value};
-use gossip_mio::{Config, Events, Faults, Handle, NoEvent, restore, spawn};
+use gossip_mio::{Config, Events, Faults, Handle, NoEvent, TransportKind, restore, spawn};
 #[cfg(unix)]
 use signal_hook::{
     consts::{SIGHUP, SIGINT, SIGTERM, SIGUSR1},
@@ -34,6 +34,7 @@ use crate::output::report::print_stderr;
 use crate::output::report::{Format, Line, Names, Report, print_diagnostic};
 use crate::services::diagnosis::Diagnosis;
 use crate::services::diagnosis::log::Log;
+use crate::services::fallback::FallbackLog;
 #[cfg(unix)]
 use crate::services::journal::Journal;
 use crate::services::peers::Peers;
@@ -87,6 +88,7 @@ const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 
 pub(crate) fn run(options: Options) -> Result<ExitCode, Failure> {
     let settings = options.flags.settings()?;
+    settings.check_transport()?;
     #[cfg(unix)]
     let socket = match settings.control.enabled {
         true => socket::open(settings.name()?, &settings.control)?,
@@ -163,6 +165,7 @@ fn live(
         unsent: None,
         diagnosis: Arc::new(Diagnosis::new(handle.clone(), &config)),
         diagnosis_log: Log::default(),
+        fallback_log: (config.transport == TransportKind::Auto).then(FallbackLog::default),
         report: Arc::new(Mutex::new(Report::new(settings.format()))),
         #[cfg(unix)]
         journal: Arc::new(Journal::new()),
@@ -211,7 +214,7 @@ fn live(
     agent.reload.handlers().finish(SHUTDOWN_GRACE);
     handle
         .join()
-        .map_err(|e| Failure::Runtime(format!("the UDP socket failed: {e}; restart the agent")))?;
+        .map_err(|e| Failure::Runtime(format!("the transport failed: {e}; restart the agent")))?;
     if let Some(reason) = handle.faults().store {
         print_diagnostic(
             "warning",
@@ -257,6 +260,8 @@ struct Agent {
     unsent: Option<Instant>,
     diagnosis: Arc<Diagnosis>,
     diagnosis_log: Log,
+    /// Only `auto` falls back, and polling the transport's statistics is not free.
+    fallback_log: Option<FallbackLog>,
     report: Arc<Mutex<Report>>,
     /// Recent events, for the API's event streams.
     #[cfg(unix)]
@@ -390,7 +395,7 @@ impl Agent {
     }
 
     /// Updates the saved member list and the times of status changes, and logs new failures of seed
-    /// lookups, the store and sends.
+    /// lookups, the store and sends, and changes between UDP and TCP.
     fn run_periodic_checks(&mut self, before: &mut Faults) {
         self.log_suppressed_conflicts();
         self.peers.fetch_status_history();
@@ -414,6 +419,10 @@ impl Agent {
             }
         }
         *before = now;
+        let changes = self.fallback_log.as_mut().map(|log| log.poll(&self.handle));
+        for line in changes.into_iter().flatten() {
+            self.print(&line);
+        }
         self.diagnosis.tick();
         for line in self.diagnosis_log.poll(Instant::now(), &self.diagnosis) {
             self.print(&line);

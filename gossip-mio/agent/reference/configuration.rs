@@ -30,8 +30,18 @@ const FLAGS_BY_KEY: [(&str, &str); 11] = [
 
 /// The descriptions that neither a flag nor a field of `Config` provides.
 #[rustfmt::skip]
-const KEY_DESCRIPTIONS: [(&str, &str); 5] = [
+const KEY_DESCRIPTIONS: [(&str, &str); 15] = [
     ("preset", "The defaults for [protocol]: lan, wan or local"),
+    ("receive_buffer", "The UDP receive buffer to request, in bytes; 0 keeps the system's default"),
+    ("udp_offload", "Whether UDP uses batched system calls and segmentation offload where available"),
+    ("streams.max_outbound", "The maximum number of TCP connections that the node opens, 2 to 4096"),
+    ("streams.max_inbound", "The maximum number of TCP connections that the node accepts, 4 to 4096"),
+    ("streams.connect_timeout", "The time allowed for a connection attempt"),
+    ("streams.handshake_timeout", "The time allowed for the TLS handshake and the peer's first bytes"),
+    ("streams.idle_timeout", "The time after which an unused connection is closed"),
+    ("streams.stall_timeout", "The time after which a connection is closed if the peer acknowledges nothing"),
+    ("streams.max_queue_bytes", "The send queue of one connection, at least 128 KiB. A full queue drops datagrams"),
+    ("streams.max_total_queue_bytes", "The limit on all send queues together"),
     ("control.enabled", "Whether to create the control socket. The flag and the variable disable it"),
     ("control.group", "A Unix group whose members may also use the control socket"),
     ("ready.members", "The minimum number of members up, including this agent, for it to be ready"),
@@ -40,7 +50,9 @@ const KEY_DESCRIPTIONS: [(&str, &str); 5] = [
 
 /// Every key with its value, such as `protocol.fanout`.
 fn values(file: &str) -> Vec<(String, Value)> {
-    let Value::Object(all) = serde_json::to_value(Settings::parse(file).unwrap()).unwrap() else {
+    let Value::Object(all) =
+        serde_json::to_value(Settings::parse(file).unwrap().effective()).unwrap()
+    else {
         panic!("settings are a table");
     };
     let flatten = |(key, value): (String, Value)| match value {

@@ -1,6 +1,7 @@
 //! The components that run beside the node, shared by the main loop and the API.
 
 pub(crate) mod diagnosis;
+pub(crate) mod fallback;
 #[cfg(unix)]
 pub(crate) mod handlers;
 #[cfg(unix)]

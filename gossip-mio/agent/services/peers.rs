@@ -409,6 +409,7 @@ impl Peers {
             "table": format!("{table:032x}"),
             "wall_ms": millis(SystemTime::now()),
             "version": env!("CARGO_PKG_VERSION"),
+            "transport": self.handle.transport_stats().kind,
         })
     }
 

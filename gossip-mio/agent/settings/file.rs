@@ -42,7 +42,7 @@ impl Settings {
 
 impl std::fmt::Display for Settings {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let text = toml::to_string(self).map_err(|_| std::fmt::Error)?;
+        let text = toml::to_string(&self.effective()).map_err(|_| std::fmt::Error)?;
         f.write_str(text.trim_end())
     }
 }
@@ -64,12 +64,14 @@ pub(super) fn differ(section: &str, one: &Table, other: &Table, names: &mut Vec<
 }
 
 /// Keys that are often misplaced at the top level, with their correct sections.
-const MISPLACED_KEYS: [(&str, &str); 7] = [
+const MISPLACED_KEYS: [(&str, &str); 9] = [
     ("key_file", "encryption"),
     ("socket", "control"),
     ("group", "control"),
     ("listen", "http"),
     ("token_file", "http"),
+    ("max_outbound", "streams"),
+    ("max_inbound", "streams"),
     ("interval", "protocol"),
     ("fanout", "protocol"),
 ];
@@ -192,6 +194,8 @@ mod tests {
     #[test]
     fn the_library_reads_the_keys_that_it_shares_with_the_agent() {
         let text = "preset = 'wan'\nname = 'a'\nseeds = ['b:1']\ncluster = 'c'\nexpect = 2
+            transport = 'auto'\nreceive_buffer = '1MiB'\nudp_offload = false
+            [streams]\nmax_outbound = 4\nidle_timeout = '1m'
             [attributes]\nrole = 'db'\nraw = { hex = '00ff' }
             [admit]\nranges = ['10.0.0.0/8']\nnames = ['b']
             [protocol]\nmax_map = '1MiB'\ngc_grace = '60d'";

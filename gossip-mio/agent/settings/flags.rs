@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use gossip_mio::TransportKind;
 use gossip_mio::gossip_core::{AddressRange, Encryption, Key, Name, Value};
 
 use super::{Advertise, Range, Settings};
@@ -27,7 +28,7 @@ pub(crate) struct Flags {
     #[arg(long, env = "GOSSIP_NAME", value_parser = Name::new, required_unless_present = "config")]
     name: Option<Name>,
 
-    /// The UDP address to bind; port 0 picks a free port [default: 127.0.0.1:7946]
+    /// The address to bind; port 0 picks a free port [default: 127.0.0.1:7946]
     #[arg(long, env = "GOSSIP_BIND", value_name = "IP:PORT", value_parser = parse::address)]
     bind: Option<SocketAddr>,
 
@@ -35,6 +36,11 @@ pub(crate) struct Flags {
     /// address, or for 0.0.0.0 and :: to the host's only routable address, with the bound port
     #[arg(long, env = "GOSSIP_ADVERTISE", value_name = "HOST[:PORT]", value_parser = str::parse::<Advertise>)]
     advertise: Option<Advertise>,
+
+    /// The transport: udp, tcp, or auto for UDP with a per-peer fallback to TCP. Both protocols use
+    /// the port of --bind [default: udp]
+    #[arg(long, env = "GOSSIP_TRANSPORT", value_name = "KIND", value_parser = parse::transport)]
+    transport: Option<TransportKind>,
 
     /// A node to join through (default port 7946), or an SRV name like _gossip._udp.example;
     /// repeatable. Names are resolved periodically
@@ -134,6 +140,7 @@ impl Flags {
         all.name = flags.name.or(all.name);
         all.bind = flags.bind.unwrap_or(all.bind);
         all.advertise = flags.advertise.or(all.advertise);
+        all.transport = flags.transport.or(all.transport);
         all.cluster = flags.cluster.unwrap_or(all.cluster);
         all.datacenter = flags.datacenter.or(all.datacenter);
         all.bridge = flags.bridge.unwrap_or(all.bridge);

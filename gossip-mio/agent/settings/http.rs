@@ -1,7 +1,7 @@
 //! The settings of the TCP listener, and the access policy that follows from them.
 
 use std::fs;
-use std::net::{SocketAddr, TcpListener};
+use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -87,6 +87,16 @@ impl Http {
         Ok(Some((address, guard)))
     }
 
+    /// Fails if the listener would need the TCP port of a node that is bound to `node`.
+    pub(crate) fn check_apart_from(&self, node: SocketAddr) -> Result<(), Failure> {
+        match self.listen.filter(|address| overlap(*address, node)) {
+            Some(address) => Err(Failure::Usage(format!(
+                "--http {address} and --bind {node} need the same TCP port: give --http another port, such as 7980"
+            ))),
+            None => Ok(()),
+        }
+    }
+
     /// Binds the listener, if HTTP is enabled.
     pub(crate) fn open(&self) -> Result<Option<(TcpListener, Guard)>, Failure> {
         let Some((address, guard)) = self.check()? else {
@@ -99,6 +109,15 @@ impl Http {
         })?;
         Ok(Some((listener, guard)))
     }
+}
+
+/// Whether two listeners cannot both be bound.
+fn overlap(a: SocketAddr, b: SocketAddr) -> bool {
+    let (a_ip, b_ip) = (a.ip().to_canonical(), b.ip().to_canonical());
+    // The IPv6 wildcard also covers IPv4.
+    let covers =
+        |x: IpAddr, y: IpAddr| x == y || x.is_unspecified() && (x.is_ipv6() || y.is_ipv4());
+    a.port() != 0 && a.port() == b.port() && (covers(a_ip, b_ip) || covers(b_ip, a_ip))
 }
 
 fn read_token(path: &Path) -> Result<Zeroizing<String>, Failure> {
@@ -119,4 +138,25 @@ fn read_token(path: &Path) -> Result<Zeroizing<String>, Failure> {
 pub(crate) struct Guard {
     pub(crate) token: Option<Zeroizing<String>>,
     pub(crate) is_public: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn listeners_overlap_on_one_port_of_a_shared_address() {
+        for (a, b, expected) in [
+            ("127.0.0.1:1", "127.0.0.1:1", true),
+            ("127.0.0.1:1", "0.0.0.0:1", true),
+            ("[::]:1", "127.0.0.1:1", true),
+            ("[::1]:1", "0.0.0.0:1", false),
+            ("127.0.0.1:1", "127.0.0.2:1", false),
+            ("127.0.0.1:1", "127.0.0.1:2", false),
+            ("127.0.0.1:0", "127.0.0.1:0", false),
+        ] {
+            let found = overlap(a.parse().unwrap(), b.parse().unwrap());
+            assert_eq!(found, expected, "{a} and {b}");
+        }
+    }
 }

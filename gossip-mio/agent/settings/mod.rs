@@ -24,7 +24,7 @@ use std::time::SystemTime;
 use gossip_mio::gossip_core::{
     self, AddressRange, Encryption, Key, Name, Preset, ProtocolTable, Value,
 };
-use gossip_mio::{Config, Store};
+use gossip_mio::{Config, Store, StreamLimits, TransportKind};
 use serde::{Deserialize, Serialize};
 #[cfg(unix)]
 use toml::Table;
@@ -54,6 +54,11 @@ pub(crate) struct Settings {
     #[serde(deserialize_with = "address::bind")]
     bind: SocketAddr,
     advertise: Option<Advertise>,
+    /// `None` if it is not set, and [`Settings::transport`] decides.
+    transport: Option<TransportKind>,
+    #[serde(deserialize_with = "gossip_core::deserialize_size")]
+    receive_buffer: usize,
+    udp_offload: bool,
     cluster: String,
     datacenter: Option<Name>,
     bridge: bool,
@@ -65,6 +70,7 @@ pub(crate) struct Settings {
     state_dir: Option<PathBuf>,
     admit: Admit,
     encryption: Keys,
+    streams: StreamLimits,
     #[cfg(unix)]
     pub(crate) control: Control,
     #[cfg(unix)]
@@ -178,11 +184,15 @@ impl Default for Settings {
     fn default() -> Self {
         let preset = Preset::default();
         let config = preset.config();
+        let adapter = Config::new("", SocketAddr::from(([127, 0, 0, 1], 7946)));
         Self {
             preset,
             name: None,
-            bind: SocketAddr::from(([127, 0, 0, 1], 7946)),
+            bind: adapter.bind,
             advertise: None,
+            transport: None,
+            receive_buffer: adapter.receive_buffer,
+            udp_offload: adapter.udp_offload,
             cluster: config.cluster.clone(),
             datacenter: None,
             bridge: config.bridge,
@@ -193,6 +203,7 @@ impl Default for Settings {
             state_dir: None,
             admit: Admit::default(),
             encryption: Keys::default(),
+            streams: adapter.streams,
             #[cfg(unix)]
             control: Control::default(),
             #[cfg(unix)]
@@ -213,6 +224,30 @@ impl Settings {
         let mut config = self.preset.config();
         self.protocol.apply(&mut config);
         config
+    }
+
+    /// The transport in effect.
+    fn transport(&self) -> TransportKind {
+        self.transport.unwrap_or_default()
+    }
+
+    /// The settings with the transport spelled out, for printing and comparing them.
+    pub(crate) fn effective(&self) -> Self {
+        Self {
+            transport: Some(self.transport()),
+            ..self.clone()
+        }
+    }
+
+    /// Checks the stream limits, and that the HTTP listener leaves the node's TCP port free.
+    pub(crate) fn check_transport(&self) -> Result<(), Failure> {
+        let invalid = |message| Failure::Usage(format!("invalid [streams]: {message}"));
+        self.streams.validate().map_err(invalid)?;
+        #[cfg(unix)]
+        if self.transport() != TransportKind::Udp {
+            self.http.check_apart_from(self.bind)?;
+        }
+        Ok(())
     }
 
     /// The node's name, which is required.
@@ -274,6 +309,10 @@ impl Settings {
             advertise.apply(&mut config);
         }
         config.seeds.clone_from(&self.seeds);
+        config.transport = self.transport();
+        config.streams = self.streams;
+        config.receive_buffer = self.receive_buffer;
+        config.udp_offload = self.udp_offload;
         config.node = self.tuned_preset();
         let node = &mut config.node;
         node.cluster.clone_from(&self.cluster);
@@ -300,6 +339,7 @@ impl Settings {
 
     /// Validates the settings without starting an agent.
     pub(crate) fn check(&self) -> Result<Config, Failure> {
+        self.check_transport()?;
         let (config, _) = self.config()?;
         let trial = address::with_placeholders(&config);
         trial.node(trial.bind, [0; 32], SystemTime::now().into())?;
@@ -330,7 +370,7 @@ impl Settings {
     /// The settings for API clients, without paths and handler commands.
     #[cfg(unix)]
     pub(crate) fn shown(&self) -> serde_json::Value {
-        let mut all = serde_json::to_value(self).unwrap_or_default();
+        let mut all = serde_json::to_value(self.effective()).unwrap_or_default();
         hide(&mut all);
         all
     }
@@ -339,6 +379,6 @@ impl Settings {
     #[cfg(unix)]
     fn table(&self) -> Table {
         // Tests ensure that every setting can be serialised.
-        Table::try_from(self).unwrap_or_default()
+        Table::try_from(self.effective()).unwrap_or_default()
     }
 }

@@ -38,6 +38,7 @@ The file is TOML and needs only the settings that differ from gossip config prin
   name = \"node-1\"
   bind = \"10.0.0.1:7946\"
   seeds = [\"10.0.0.1:7946\", \"10.0.0.2:7946\", \"node-3.example:7946\"]
+  transport = \"auto\"                # udp, tcp or auto
   state_dir = \"/var/lib/gossip\"     # survives a full cluster restart
 
   [attributes]

@@ -6,7 +6,10 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use gossip_mio::TransportKind;
 use gossip_mio::gossip_core::{Node, NodeId, Standing, Status};
+
+use crate::base::protocol;
 
 /// The number of gossip intervals without any heartbeat after which packet loss is an unlikely
 /// explanation.
@@ -62,6 +65,7 @@ impl Inbound {
 pub(crate) struct Unreachable {
     pub(crate) advertised: SocketAddr,
     pub(super) local: SocketAddr,
+    pub(super) transport: TransportKind,
 }
 
 impl Unreachable {
@@ -74,10 +78,13 @@ impl Unreachable {
     }
 
     pub(crate) fn remedy(&self) -> String {
+        let protocol = protocol::needed_by(self.transport);
         let check = match self.advertised == self.local {
-            true => "allow incoming UDP, or behind NAT set --advertise to a forwarded port".into(),
+            true => format!(
+                "allow incoming {protocol}, or behind NAT set --advertise to a forwarded port"
+            ),
             false => format!(
-                "correct --advertise, or forward UDP from there to {}",
+                "correct --advertise, or forward {protocol} from there to {}",
                 self.local
             ),
         };

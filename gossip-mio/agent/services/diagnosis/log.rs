@@ -96,8 +96,7 @@ impl Log {
 }
 
 fn silent_line(silent: &Silent) -> Line {
-    let Silent { seed, cause, .. } = silent;
-    let (reason, remedy) = (cause.reason(), cause.remedy());
+    let (seed, reason, remedy) = (silent.seed, silent.reason(), silent.remedy());
     let line = Line::new("seed_silent", "no seed", Tone::Doubt).with_details(format!(
         "{seed} does not answer: {reason}. Next step: {remedy}"
     ));
@@ -107,6 +106,7 @@ fn silent_line(silent: &Silent) -> Line {
 
 #[cfg(test)]
 mod tests {
+    use gossip_mio::TransportKind;
     use gossip_mio::gossip_core::{self, Identity, Node, UnixTime};
 
     use super::super::cause::Cause;
@@ -152,6 +152,7 @@ mod tests {
                 } else {
                     Cause::NoRoute
                 },
+                transport: TransportKind::Udp,
                 is_pending: false,
             };
             let lines = log.on_silent(start + SECOND * *second, 2 * SECOND, &[silent]);
@@ -167,6 +168,7 @@ mod tests {
             let unreachable = (second % 2 == 0).then_some(Unreachable {
                 advertised: address(1),
                 local: address(2),
+                transport: TransportKind::Udp,
             });
             log.on_unreachable(start + SECOND * *second, unreachable)
                 .is_some()

@@ -15,12 +15,12 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use gossip_mio::gossip_core::{Admission, Encryption, Member, Name, Node, Readiness, Status};
-use gossip_mio::{Config, Handle};
+use gossip_mio::{Config, Handle, TransportKind};
 use serde_json::{Map, Value};
 
 use cause::{Cause, Hints};
 use inbound::{Inbound, Unreachable};
-use probe::{Port, Probes};
+use probe::{Port, Probes, Protocol};
 use rejected::Rejected;
 
 /// For this many gossip intervals, a rejected datagram from a seed counts as the reason why the
@@ -45,18 +45,27 @@ pub(crate) enum Outcome {
 #[derive(Debug)]
 pub(crate) struct Silent {
     pub(crate) seed: SocketAddr,
-    pub(crate) cause: Cause,
-    /// Whether a test of the seed's UDP port is still running, and may find a more specific cause.
+    cause: Cause,
+    transport: TransportKind,
+    /// Whether a test of the seed's port is still running, and may find a more specific cause.
     pub(crate) is_pending: bool,
 }
 
 impl Silent {
+    pub(crate) fn reason(&self) -> String {
+        self.cause.reason(self.transport)
+    }
+
+    pub(crate) fn remedy(&self) -> String {
+        self.cause.remedy(self.transport)
+    }
+
     pub(crate) fn fields(&self) -> Map<String, Value> {
         let fields = [
             ("seed", self.seed.to_string()),
             ("cause", self.cause.code().to_owned()),
-            ("reason", self.cause.reason()),
-            ("remedy", self.cause.remedy().to_owned()),
+            ("reason", self.reason()),
+            ("remedy", self.remedy()),
         ];
         Map::from_iter(fields.map(|(name, value)| (name.to_owned(), value.into())))
     }
@@ -66,7 +75,7 @@ impl Silent {
 enum Evidence {
     Settled(Outcome),
     /// The state does not explain the silence. Holds the cause to report unless a test of the
-    /// seed's UDP port finds a more specific one.
+    /// seed's port finds a more specific one.
     Inconclusive(Option<Cause>),
 }
 
@@ -74,6 +83,7 @@ enum Evidence {
 pub(crate) struct Diagnosis {
     handle: Handle,
     interval: Duration,
+    transport: TransportKind,
     admit: Admission,
     cluster: String,
     encrypts: bool,
@@ -87,6 +97,7 @@ impl Diagnosis {
         Self {
             handle,
             interval: node.interval,
+            transport: config.transport,
             admit: node.admit.clone(),
             cluster: node.cluster.clone(),
             encrypts: !node.keys.is_empty() && node.encryption != Encryption::Accept,
@@ -136,20 +147,35 @@ impl Diagnosis {
             Evidence::Settled(outcome) => return outcome,
             Evidence::Inconclusive(fallback) => fallback,
         };
-        let port = lock(&self.probes).poll(Instant::now(), local, seed);
-        let cause = Cause::of_port(port).or(fallback).unwrap_or_else(|| {
-            Cause::Unknown(Hints {
-                cluster: self.cluster.clone(),
-                encrypts: self.encrypts,
-                has_peers: !self.is_alone(),
-                is_open: port == Port::Quiet && seed.ip().is_loopback(),
-            })
-        });
+        let (udp, tcp) = self.probe(local, seed);
+        let is_udp_open = udp == Some(Port::Quiet) && seed.ip().is_loopback();
+        let [udp, tcp] = [udp, tcp].map(|port| port.unwrap_or(Port::Quiet));
+        let cause = Cause::of_ports(self.transport, udp, tcp)
+            .or(fallback)
+            .unwrap_or_else(|| {
+                Cause::Unknown(Hints {
+                    cluster: self.cluster.clone(),
+                    encrypts: self.encrypts,
+                    has_peers: !self.is_alone(),
+                    is_open: is_udp_open || tcp == Port::Open,
+                })
+            });
         Outcome::Silent(Silent {
             seed,
             cause,
-            is_pending: port == Port::Pending,
+            transport: self.transport,
+            is_pending: udp == Port::Pending || tcp == Port::Pending,
         })
+    }
+
+    /// The state of a seed's UDP and TCP port, each `None` if it is not probed. A node on TCP sends
+    /// no UDP. A node on UDP tries TCP only to explain a closed port.
+    fn probe(&self, local: SocketAddr, seed: SocketAddr) -> (Option<Port>, Option<Port>) {
+        let (now, mut probes) = (Instant::now(), lock(&self.probes));
+        let mut poll = |protocol| probes.poll(now, local, seed, protocol);
+        let udp = (self.transport != TransportKind::Tcp).then(|| poll(Protocol::Udp));
+        let tries_tcp = self.transport != TransportKind::Udp || udp == Some(Port::Closed);
+        (udp, tries_tcp.then(|| poll(Protocol::Tcp)))
     }
 
     fn evidence(&self, node: &Node, local: SocketAddr, seed: SocketAddr) -> Evidence {
@@ -181,6 +207,7 @@ impl Diagnosis {
         Evidence::Settled(Outcome::Silent(Silent {
             seed,
             cause,
+            transport: self.transport,
             is_pending: false,
         }))
     }
@@ -199,7 +226,11 @@ impl Diagnosis {
             .handle
             .read(|node| Some(node.member(node.id())?.address()))?;
         let local = self.handle.local_addr();
-        Some(Unreachable { advertised, local })
+        Some(Unreachable {
+            advertised,
+            local,
+            transport: self.transport,
+        })
     }
 }
 
