@@ -27,7 +27,7 @@ use std::time::Instant;
 
 use clap::{Parser, value_parser};
 
-use crate::programs::Programs;
+use crate::programs::{Programs, Scope};
 use crate::rows::{LINES, Line, Row};
 use crate::trial::{Bench, Figures, Results, Side, Trial};
 
@@ -96,15 +96,20 @@ fn run(options: &Options) -> Outcome<()> {
         }
     }
 
+    let scope = if lines.iter().any(|line| line.row == Row::Agents) {
+        Scope::NodeAndAgent
+    } else {
+        Scope::Node
+    };
     let (baseline_name, baseline) = if uses(&plan, Side::Baseline) {
-        let (name, programs) = Programs::baseline(options.baseline.as_deref())?;
+        let (name, programs) = Programs::baseline(options.baseline.as_deref(), scope)?;
         (name, Some(programs))
     } else {
         (String::from("baseline"), None)
     };
     let current = match &options.programs {
         Some(directory) => Programs::prebuilt(directory)?,
-        None => Programs::current()?,
+        None => Programs::current(scope)?,
     };
     #[cfg(unix)]
     process::clean_up_on_signal()?;

@@ -10,6 +10,13 @@ use crate::process::output;
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const NODE_SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/bench_node");
 
+/// What to build. The agent is slow to compile, and most rows do not need it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    Node,
+    NodeAndAgent,
+}
+
 /// The programs of one version.
 pub(crate) struct Programs {
     pub(crate) agent: PathBuf,
@@ -32,12 +39,12 @@ impl Programs {
         Ok(programs)
     }
 
-    pub(crate) fn current() -> Outcome<Self> {
-        Self::build(Path::new(ROOT), &target_directory()?, &[])
+    pub(crate) fn current(scope: Scope) -> Outcome<Self> {
+        Self::build(Path::new(ROOT), &target_directory()?, &[], scope)
     }
 
     /// Builds a commit, by default the last release, and also returns its short hash.
-    pub(crate) fn baseline(revision: Option<&str>) -> Outcome<(String, Self)> {
+    pub(crate) fn baseline(revision: Option<&str>, scope: Scope) -> Outcome<(String, Self)> {
         let revision = revision.map_or_else(last_release, |revision| Ok(revision.to_owned()))?;
         let commit = output(
             git()
@@ -72,25 +79,25 @@ impl Programs {
             )?;
             fs::rename(tree, &source)?;
         }
-        let programs = Self::build(&source, &source.join("target"), &["--cfg", "baseline"])?;
+        let programs = Self::build(
+            &source,
+            &source.join("target"),
+            &["--cfg", "baseline"],
+            scope,
+        )?;
         Ok((commit, programs))
     }
 
-    /// Builds the agent, and links the node program against the library of that build. As a cargo
+    /// Builds the library with the agent's features, and links the node program to it. As a cargo
     /// example, the node program would need a second release build, with all dev-dependencies.
-    fn build(source: &Path, target: &Path, flags: &[&str]) -> Outcome<Self> {
+    fn build(source: &Path, target: &Path, flags: &[&str], scope: Scope) -> Outcome<Self> {
         output(
             cargo()
                 .current_dir(source)
                 .args(["build", "--release", "--locked", "-p", "gossip-mio"])
-                .args([
-                    "--features",
-                    "cli",
-                    "--lib",
-                    "--bin",
-                    "gossip",
-                    "--target-dir",
-                ])
+                .args(["--features", "cli", "--lib"])
+                .args((scope == Scope::NodeAndAgent).then_some("--bin=gossip"))
+                .arg("--target-dir")
                 .arg(target),
         )?;
         let release = target.join("release");

@@ -92,12 +92,22 @@ fn micros_per_write_and_node(time: Duration, writes: u32) -> f64 {
 }
 
 fn cpu(bench: &Bench, side: Side) -> Outcome<Figures> {
-    let cluster = Cluster::start(bench, side, REPLICAS)?;
+    let start = || Cluster::start(bench, side, REPLICAS);
+    let plain = cluster_cpu(bench, &start()?)?;
+    let cluster = start()?;
+    cluster.ask_replicas("observe")?;
+    Ok(vec![
+        ("cpu", plain),
+        ("cpu_with_events", cluster_cpu(bench, &cluster)?),
+    ])
+}
+
+fn cluster_cpu(bench: &Bench, cluster: &Cluster) -> Outcome<f64> {
     let before = cpu_time(cluster.nodes())?;
     let writes = write_paced(bench, &cluster.writer)?;
     cluster.wait_for_keys(writes)?;
     let time = cpu_time(cluster.nodes())?.saturating_sub(before);
-    Ok(vec![("cpu", micros_per_write_and_node(time, writes))])
+    Ok(micros_per_write_and_node(time, writes))
 }
 
 fn redis_cpu(bench: &Bench) -> Outcome<Figures> {

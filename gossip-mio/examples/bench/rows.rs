@@ -66,6 +66,14 @@ pub(crate) const LINES: &[Line] = &[
         target: "",
     },
     Line {
+        row: Row::Cpu,
+        trial: &CPU,
+        label: "The same, with change events on our replicas and no client counted (µs)",
+        subject: ("cpu_with_events", Udp),
+        reference: ("cpu", Redis),
+        target: "",
+    },
+    Line {
         row: Row::CatchUp,
         trial: &CATCH_UP,
         label: "Catch-up of 50 MB, 100-byte values (MB/s)",

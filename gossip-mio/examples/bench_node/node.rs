@@ -75,10 +75,17 @@ pub(crate) fn run(
     })
 }
 
+#[cfg(not(baseline))]
+fn with_transport(mut config: Config, transport: &str) -> Outcome<Config> {
+    config.transport = transport.parse()?;
+    Ok(config)
+}
+
+#[cfg(baseline)]
 fn with_transport(config: Config, transport: &str) -> Outcome<Config> {
     match transport {
         "udp" => Ok(config),
-        _ => Err("this version runs only over UDP".into()),
+        _ => Err("the baseline runs only over UDP".into()),
     }
 }
 
