@@ -26,7 +26,10 @@ impl Reactor for AsyncIo {
     }
 
     fn stream(&self, stream: TcpStream) -> io::Result<Box<dyn Stream>> {
-        Ok(Box::new(Registered::new(Async::new_nonblocking(stream)?)))
+        let mut stream = Registered::new(Async::new_nonblocking(stream)?);
+        // An accepted stream is read before the next poll, or a connection flood could displace it.
+        stream.is_readable = true;
+        Ok(Box::new(stream))
     }
 }
 

@@ -123,7 +123,10 @@ impl Reactor for MioReactor {
 
     fn stream(&self, stream: std::net::TcpStream) -> io::Result<Box<dyn Stream>> {
         let stream = TcpStream::from_std(stream);
-        Ok(Box::new(self.register(stream, BOTH_DIRECTIONS)?))
+        let stream = self.register(stream, BOTH_DIRECTIONS)?;
+        // An accepted stream is read before the next poll, or a connection flood could displace it.
+        stream.set_ready(Direction::Read, true);
+        Ok(Box::new(stream))
     }
 }
 

@@ -1,19 +1,28 @@
 //! Binds and opens the built-in transport that the settings select.
 
-use std::io;
-use std::net::{SocketAddr, UdpSocket};
+use std::io::{self, ErrorKind};
+use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::sync::Arc;
 
 use gossip_core::adapter::transport::Transport;
 use gossip_core::adapter::{Config, SpawnError, TransportKind};
 
+use crate::auto::Auto;
+use crate::placement::Placement;
 use crate::reactor::Reactor;
+use crate::tcp::{self, Tcp};
+use crate::tls::Tls;
 use crate::udp::Udp;
 use crate::{interfaces, socket};
+
+/// How many further ports `auto` tries if TCP is in use on the one that the system chose for UDP.
+const MAX_PORT_RETRIES: usize = 32;
 
 /// The bound, nonblocking sockets of a built-in transport.
 pub(crate) enum Sockets {
     Udp(UdpSocket),
+    Tcp(TcpListener),
+    Auto(UdpSocket, TcpListener),
 }
 
 /// Binds the sockets of `config.transport`. A `supplied` socket takes the place of `config.bind`.
@@ -25,8 +34,16 @@ pub(crate) fn bind(config: &Config, supplied: Option<UdpSocket>) -> Result<Socke
     match (config.transport, supplied) {
         (TransportKind::Udp, Some(socket)) => Ok(Sockets::Udp(socket)),
         (TransportKind::Udp, None) => socket::bind(scoped).map(Sockets::Udp).map_err(refused),
+        (TransportKind::Tcp, None) => tcp::listen(scoped).map(Sockets::Tcp).map_err(refused),
+        (TransportKind::Auto, None) => bind_both(scoped).map_err(refused),
+        (TransportKind::Auto, Some(socket)) => {
+            let address = socket.local_addr().map_err(SpawnError::System)?;
+            let refused = |source| SpawnError::Bind { address, source };
+            let listener = tcp::listen(address).map_err(refused)?;
+            Ok(Sockets::Auto(socket, listener))
+        }
         (kind, _) => Err(SpawnError::Transport(format!(
-            "transport = {kind} is not supported here: use udp"
+            "transport = {kind} cannot use a UDP socket: remove the socket, or use udp or auto"
         ))),
     }
 }
@@ -42,30 +59,59 @@ fn adopt(socket: UdpSocket) -> Result<UdpSocket, SpawnError> {
     Ok(socket)
 }
 
+/// Binds UDP and TCP to the same port. For port 0 it searches for one that is free for both.
+fn bind_both(address: SocketAddr) -> io::Result<Sockets> {
+    // A rejected port stays bound until the end, so that the system does not offer it again.
+    let mut rejected = Vec::new();
+    loop {
+        let socket = socket::bind(address)?;
+        match tcp::listen(socket.local_addr()?) {
+            Ok(listener) => return Ok(Sockets::Auto(socket, listener)),
+            Err(error)
+                if error.kind() == ErrorKind::AddrInUse
+                    && address.port() == 0
+                    && rejected.len() < MAX_PORT_RETRIES =>
+            {
+                rejected.push(socket);
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
+
 impl Sockets {
     pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
         match self {
-            Self::Udp(socket) => socket.local_addr(),
+            Self::Udp(socket) | Self::Auto(socket, _) => socket.local_addr(),
+            Self::Tcp(listener) => listener.local_addr(),
         }
     }
 
     pub(crate) fn is_ipv6_only(&self) -> bool {
         match self {
-            Self::Udp(socket) => socket::is_ipv6_only(socket.into()),
+            Self::Udp(socket) | Self::Auto(socket, _) => socket::is_ipv6_only(socket.into()),
+            Self::Tcp(listener) => socket::is_ipv6_only(listener.into()),
         }
     }
 
-    /// Creates the transport. `config.advertise` is set, and its port 0 stands for the bound port.
+    /// Creates the transport. Blocks while it reads the TLS files.
     pub(crate) fn open(
         self,
-        config: &Config,
+        placement: &Placement,
         reactor: &Arc<dyn Reactor>,
     ) -> Result<Box<dyn Transport>, SpawnError> {
-        match self {
-            Self::Udp(socket) => {
-                let udp = Udp::new(socket, config, &**reactor).map_err(SpawnError::System)?;
-                Ok(Box::new(udp))
-            }
-        }
+        let config = &placement.config;
+        let tls = config.tls.as_ref();
+        let tls = tls.map(|it| Tls::start(it, &config.name)).transpose()?;
+        let udp = |socket| Udp::new(socket, config, &**reactor).map_err(SpawnError::System);
+        let tcp = |listener| {
+            let addresses = placement.addresses.clone();
+            Tcp::new(listener, config, addresses, tls, reactor).map_err(SpawnError::System)
+        };
+        Ok(match self {
+            Self::Udp(socket) => Box::new(udp(socket)?),
+            Self::Tcp(listener) => Box::new(tcp(listener)?),
+            Self::Auto(socket, listener) => Box::new(Auto::new(udp(socket)?, tcp(listener)?)),
+        })
     }
 }

@@ -138,7 +138,7 @@ fn open_builtin(
     let sockets = builtin::bind(config, socket)?;
     let local = sockets.local_addr().map_err(SpawnError::System)?;
     let placement = placement::choose(config, local, sockets.is_ipv6_only())?;
-    Ok((sockets.open(&placement.config, reactor)?, placement))
+    Ok((sockets.open(&placement, reactor)?, placement))
 }
 
 fn open_custom(

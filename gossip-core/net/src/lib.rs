@@ -26,6 +26,7 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod advertise;
+mod auto;
 mod builtin;
 #[doc(hidden)]
 pub mod host;
@@ -39,6 +40,7 @@ mod resolver;
 mod socket;
 #[cfg(feature = "srv")]
 mod srv;
+mod tcp;
 mod tls;
 mod udp;
 

@@ -319,6 +319,12 @@ impl Node {
         &self.env.config.seeds
     }
 
+    /// The current gossip interval.
+    #[cfg(feature = "std")]
+    pub(crate) fn interval(&self) -> core::time::Duration {
+        self.env.intervals(1)
+    }
+
     /// All members in id order, including this node and excluding removed members.
     pub fn members(&self) -> impl Iterator<Item = Member<'_>> {
         self.members

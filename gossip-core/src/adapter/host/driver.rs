@@ -31,6 +31,8 @@ pub struct Driver {
     deadline: Option<Instant>,
     /// When the seed resolver must next be polled.
     seed_deadline: Option<Instant>,
+    /// The node's address and gossip interval at the start of the turn.
+    pub(super) node_settings: Option<(SocketAddr, Duration)>,
 }
 
 /// What the event loop does after a turn.
@@ -51,6 +53,7 @@ impl Driver {
             send_buffer: vec![0; max_datagram],
             deadline: None,
             seed_deadline: None,
+            node_settings: None,
         }
     }
 
@@ -72,6 +75,8 @@ impl Driver {
             state.node.handle_timeout(now);
         }
         self.seed_deadline = state.poll_seeds();
+        let own = state.node.member(state.node.id());
+        self.node_settings = own.map(|own| (own.address(), state.node.interval()));
     }
 
     /// Moves the node's datagrams to `outbound`, until the node has no more or the batch is full.

@@ -86,6 +86,9 @@ impl Pump {
         }
         let receive = self.receive(cx)?;
         self.driver.begin_turn();
+        if let Some((advertised, interval)) = self.driver.node_settings {
+            self.transport.set_node(advertised, interval);
+        }
         let send = self.transmit(cx);
         match self.driver.end_turn() {
             Next::Wait(timeout) => {

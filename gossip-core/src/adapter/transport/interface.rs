@@ -3,6 +3,7 @@
 use alloc::sync::Arc;
 use core::net::SocketAddr;
 use core::task::{Context, Poll};
+use core::time::Duration;
 use std::io;
 use std::time::Instant;
 
@@ -64,6 +65,11 @@ pub trait Transport: Send {
     fn poll_flush(&mut self, _cx: &mut Context<'_>) -> Poll<()> {
         Poll::Ready(())
     }
+
+    /// Receives the node's advertised address and gossip interval in every turn, because both can
+    /// change. It serves the built-in transports and is not covered by the compatibility promise.
+    #[doc(hidden)]
+    fn set_node(&mut self, _advertised: SocketAddr, _interval: Duration) {}
 
     /// The source of `Handle::transport_stats`. It is requested once, at start.
     fn monitor(&self) -> Option<Arc<dyn Monitor>> {
