@@ -1,15 +1,17 @@
-//! What every adapter must do, asked of this one.
+//! The adapter suite over each built-in transport.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use async_std::future::timeout;
 use async_std::task::block_on;
-use conformance::suite::{self, Adapter, GetCalls, NoEvent, PollEvent, SetSeeds, Spec, StartError};
+use conformance::suite::{
+    self, Adapter, GetCalls, NoEvent, PollEvent, SetSeeds, Setup, Spec, StartError, Variant,
+};
 use futures_lite::StreamExt;
 use gossip_async_std::gossip_core::{self, Command, CommandError, Event, Node};
 
-struct AsyncStd;
+struct AsyncStd(Setup);
 
 #[derive(Clone)]
 struct Handle(gossip_async_std::Handle);
@@ -23,8 +25,13 @@ impl Adapter for AsyncStd {
     fn start(&self, spec: Spec) -> Result<(Handle, Events), StartError> {
         let mut config = gossip_async_std::Config::new(spec.name, spec.bind);
         config.node = spec.config;
+        self.0.apply(&mut config);
         let (handle, events) = block_on(gossip_async_std::spawn(config))?;
         Ok((Handle(handle), Events(events)))
+    }
+
+    fn setup(&self) -> Option<&Setup> {
+        Some(&self.0)
     }
 
     fn calls(&self) -> Option<GetCalls<Handle>> {
@@ -71,5 +78,7 @@ impl suite::Events for Events {
 }
 
 fn main() {
-    suite::run(|| AsyncStd);
+    let mut variants = Variant::PLAINTEXT.to_vec();
+    variants.extend(cfg!(feature = "tls").then_some(Variant::Tls));
+    suite::run_variants(&variants, AsyncStd);
 }

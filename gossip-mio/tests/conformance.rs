@@ -1,12 +1,14 @@
-//! What every adapter must do, asked of this one.
+//! The adapter suite over each built-in transport.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use conformance::suite::{self, Adapter, GetCalls, NoEvent, SetSeeds, Spec, StartError};
+use conformance::suite::{
+    self, Adapter, GetCalls, NoEvent, SetSeeds, Setup, Spec, StartError, Variant,
+};
 use gossip_mio::gossip_core::{self, Command, CommandError, Event, Node};
 
-struct Mio;
+struct Mio(Setup);
 
 #[derive(Clone)]
 struct Handle(gossip_mio::Handle);
@@ -20,8 +22,13 @@ impl Adapter for Mio {
     fn start(&self, spec: Spec) -> Result<(Handle, Events), StartError> {
         let mut config = gossip_mio::Config::new(spec.name, spec.bind);
         config.node = spec.config;
+        self.0.apply(&mut config);
         let (handle, events) = gossip_mio::spawn(config)?;
         Ok((Handle(handle), Events(events)))
+    }
+
+    fn setup(&self) -> Option<&Setup> {
+        Some(&self.0)
     }
 
     fn calls(&self) -> Option<GetCalls<Handle>> {
@@ -63,5 +70,7 @@ impl suite::Events for Events {
 }
 
 fn main() {
-    suite::run(|| Mio);
+    let mut variants = Variant::PLAINTEXT.to_vec();
+    variants.extend(cfg!(feature = "tls").then_some(Variant::Tls));
+    suite::run_variants(&variants, Mio);
 }

@@ -3,14 +3,16 @@
 use core::task::{Context, Poll};
 use core::time::Duration;
 use std::error::Error;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::sync::LazyLock;
 use std::thread;
 use std::time::Instant;
 
+use gossip_core::adapter::TransportKind;
 use gossip_core::{Command, CommandError, Config, Event, Node};
 
 use super::calls::GetCalls;
+use super::setup::Setup;
 
 /// The parameters for starting a node.
 #[derive(Clone, Debug, PartialEq)]
@@ -80,6 +82,11 @@ pub trait Adapter: Send + Sync + Sized + 'static {
         None
     }
 
+    /// The transport that [`start`](Self::start) gives its nodes. `None` means plain UDP.
+    fn setup(&self) -> Option<&Setup> {
+        None
+    }
+
     /// Makes a node's socket full or writable. Called only with [`Ability::FullSocket`].
     fn set_room(&self, _handle: &Self::Handle, _room: Room) {}
 
@@ -99,7 +106,8 @@ pub trait Adapter: Send + Sync + Sized + 'static {
         thread::sleep(time);
     }
 
-    /// Sends datagrams to a node from an address that belongs to no node.
+    /// Sends datagrams to a node from an address that belongs to no node. Over a stream
+    /// transport, the suite opens a connection instead.
     ///
     /// # Errors
     /// Any OS error.
@@ -116,13 +124,23 @@ pub trait Adapter: Send + Sync + Sized + 'static {
     /// # Errors
     /// Any OS error.
     fn closed_address(&self) -> std::io::Result<SocketAddr> {
-        UdpSocket::bind("127.0.0.1:0")?.local_addr()
+        match transport_kind(self) {
+            TransportKind::Tcp => TcpListener::bind("127.0.0.1:0")?.local_addr(),
+            _ => UdpSocket::bind("127.0.0.1:0")?.local_addr(),
+        }
     }
 
     /// Whether an address is in use.
     fn is_taken(&self, address: SocketAddr) -> bool {
-        UdpSocket::bind(address).is_err()
+        let kind = transport_kind(self);
+        (kind != TransportKind::Tcp && UdpSocket::bind(address).is_err())
+            || (kind != TransportKind::Udp && TcpListener::bind(address).is_err())
     }
+}
+
+fn transport_kind(adapter: &impl Adapter) -> TransportKind {
+    let setup = adapter.setup();
+    setup.map_or(TransportKind::Udp, |setup| setup.variant.kind())
 }
 
 /// A thread-safe handle to a running node.

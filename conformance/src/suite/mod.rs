@@ -18,13 +18,19 @@
 //! Each case appears as a separate test, and the usual `cargo test` arguments work. The cases use
 //! real sockets on loopback. They never synchronise by sleeping: they wait for a condition with a
 //! generous timeout, and a failure names that condition. Cases that measure this process run alone.
+//!
+//! An adapter that offers the built-in transports calls [`run_variants`] instead, and applies the
+//! [`Setup`] to each node.
 
 mod adapter;
 mod calls;
 mod cases;
+#[cfg(feature = "tls")]
+mod certificates;
 mod garbage;
 mod machine;
 mod order;
+mod setup;
 mod stage;
 
 use core::fmt;
@@ -40,6 +46,7 @@ pub use adapter::{
 };
 pub use calls::{Boxed, Calls, GetCalls, Items, NO_CALLS, block_on};
 pub use cases::cases;
+pub use setup::{Setup, Variant};
 pub use stage::Failure;
 use stage::{Check, Stage};
 
@@ -156,26 +163,67 @@ pub fn run<A: Adapter>(make: Make<A>) -> ! {
 
 /// Like `run`, for several adapters. Each adapter's name prefixes its test names.
 pub fn run_each<A: Adapter, const N: usize>(adapters: [(&str, Make<A>); N]) -> ! {
-    let mut arguments = Arguments::from_args();
-    // Most cases wait for timers, so more of them than there are cores run at a time.
-    arguments.test_threads.get_or_insert(8);
+    let arguments = arguments(8);
     let each = |(prefix, make)| cases().into_iter().map(move |case| (prefix, make, case));
     let asked = adapters.into_iter().flat_map(each);
-    let trials = asked.map(|(prefix, make, case)| {
-        let name = format!("{prefix}{}", case.name);
-        let skipped = case.lacking(&make());
-        if let (Some(reason), false) = (skipped, arguments.list) {
-            println!("{name} is skipped: {reason}");
+    let trials = asked.map(|(prefix, make, case)| trial(&arguments, prefix, case, make));
+    libtest_mimic::run(&arguments, trials.collect()).exit()
+}
+
+/// The cases that [`run_variants`] runs by default over every transport.
+const SMOKE_CASES: [&str; 4] = [
+    "nodes_find_each_other",
+    "an_address_in_use_is_refused",
+    "a_leave_is_told_as_left_and_not_as_down",
+    "every_useless_datagram_is_counted_by_reason",
+];
+
+/// Like [`run`], over several transports. By default it runs every case over [`Variant::Udp`] and
+/// a few over each other variant. The argument `--ignored` runs the rest.
+pub fn run_variants<A: Adapter>(variants: &[Variant], make: fn(Setup) -> A) -> ! {
+    let arguments = arguments(16);
+    let each = |&variant| cases().into_iter().map(move |case| (variant, case));
+    let mut asked: Vec<(Variant, Case<A>)> = variants.iter().flat_map(each).collect();
+    // A case that runs alone waits for all others to end, so these come last.
+    asked.sort_by_key(|(_, case)| case.company == Company::Alone);
+    let trials = asked.into_iter().filter_map(|(variant, case)| {
+        let make = move || make(Setup::new(variant));
+        let is_long = variant != Variant::Udp && !SMOKE_CASES.contains(&case.name);
+        // An unsupported case is listed as ignored too, but `--ignored` must not run it.
+        if case.lacking(&make()).is_some() && (is_long || arguments.ignored) {
+            return None;
         }
-        let trial = Trial::test(name, move || match case.ask(make(), PATIENCE) {
-            Outcome::Passed => Ok(()),
-            Outcome::Skipped(reason) => Err(Failed::from(format!(
-                "unsupported by this adapter: {reason}"
-            ))),
-            Outcome::Failed(failure) => Err(Failed::from(failure)),
-        });
-        trial.with_ignored_flag(skipped.is_some())
+        let trial = trial(&arguments, variant.prefix(), case, make);
+        let is_ignored = is_long || trial.has_ignored_flag();
+        Some(trial.with_ignored_flag(is_ignored))
     });
-    let trials = trials.collect();
-    libtest_mimic::run(&arguments, trials).exit()
+    libtest_mimic::run(&arguments, trials.collect()).exit()
+}
+
+/// Most cases wait for timers, so the default number of `threads` exceeds the number of cores.
+fn arguments(threads: usize) -> Arguments {
+    let mut arguments = Arguments::from_args();
+    arguments.test_threads.get_or_insert(threads);
+    arguments
+}
+
+fn trial<A: Adapter>(
+    arguments: &Arguments,
+    prefix: &str,
+    case: Case<A>,
+    make: impl Fn() -> A + Send + 'static,
+) -> Trial {
+    let name = format!("{prefix}{}", case.name);
+    let skipped = case.lacking(&make());
+    if let (Some(reason), false) = (skipped, arguments.list) {
+        println!("{name} is skipped: {reason}");
+    }
+    let trial = Trial::test(name, move || match case.ask(make(), PATIENCE) {
+        Outcome::Passed => Ok(()),
+        Outcome::Skipped(reason) => Err(Failed::from(format!(
+            "unsupported by this adapter: {reason}"
+        ))),
+        Outcome::Failed(failure) => Err(Failed::from(failure)),
+    });
+    trial.with_ignored_flag(skipped.is_some())
 }

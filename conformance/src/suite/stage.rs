@@ -3,15 +3,18 @@
 use core::fmt;
 use core::net::SocketAddr;
 use core::time::Duration;
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::process;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use gossip_core::adapter::TransportKind;
 use gossip_core::{
     Command, CommandError, Config, Event, Generation, Key, Node, NodeId, Status, Value,
 };
 
 use super::adapter::{Adapter, Events, Handle, NoEvent, Spec, StartError};
+use super::setup::{Setup, Stranger};
 
 /// Why a case failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,6 +56,8 @@ pub(super) struct Stage<A> {
     /// one that was stopped in another case, whose peers look for it there.
     pub(super) cluster_name: String,
     awaited: Arc<Mutex<String>>,
+    /// The connections for [`Self::throw`], by the node's address.
+    strangers: Mutex<BTreeMap<SocketAddr, Stranger>>,
 }
 
 impl<A: Adapter> Stage<A> {
@@ -64,6 +69,7 @@ impl<A: Adapter> Stage<A> {
             patience,
             cluster_name: format!("case {stage} of process {}", process::id()),
             awaited,
+            strangers: Mutex::default(),
         }
     }
 
@@ -140,10 +146,32 @@ impl<A: Adapter> Stage<A> {
         self.adapter.closed_address().map_err(refused_by_the_system)
     }
 
-    /// Sends a node datagrams that come from no node.
+    /// Sends a node datagrams that come from no node. With `auto`, half go over each protocol.
     pub(super) fn throw(&self, to: &Peer<A>, datagrams: &[Vec<u8>]) -> Check {
-        let thrown = self.adapter.throw(to.address(), datagrams);
+        let to = to.address();
+        let thrown = match self.adapter.setup().map(|it| (it, it.variant.kind())) {
+            Some((setup, TransportKind::Tcp)) => self.throw_over_stream(setup, to, datagrams),
+            Some((setup, TransportKind::Auto)) => {
+                let (udp, tcp) = datagrams.split_at(datagrams.len() / 2);
+                let thrown = self.adapter.throw(to, udp);
+                thrown.and_then(|()| self.throw_over_stream(setup, to, tcp))
+            }
+            _ => self.adapter.throw(to, datagrams),
+        };
         thrown.map_err(refused_by_the_system)
+    }
+
+    fn throw_over_stream(
+        &self,
+        setup: &Setup,
+        to: SocketAddr,
+        datagrams: &[Vec<u8>],
+    ) -> std::io::Result<()> {
+        let strangers = self.strangers.lock();
+        match strangers.unwrap_or_else(PoisonError::into_inner).entry(to) {
+            Entry::Occupied(stranger) => stranger.into_mut().send(datagrams),
+            Entry::Vacant(slot) => slot.insert(setup.connect(to)?).send(datagrams),
+        }
     }
 
     /// Waits for what no event tells of.
