@@ -6,6 +6,7 @@ pub mod corpus;
 mod merge;
 mod phi;
 mod script;
+mod stream;
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -20,6 +21,7 @@ use crate::swarm::documents::revision;
 pub use merge::merge;
 pub use phi::phi;
 pub use script::script;
+pub use stream::stream;
 
 /// When nodes of a fuzzer start: 2026-01-01.
 const WALL: UnixTime = UnixTime::from_millis(1_767_225_600_000);
@@ -395,6 +397,11 @@ mod tests {
             11, 1, 53, 28, 36, 116, 151, 1, 174, 53, 212, 118, 97, 108, 117, 101, 32, 52, 32, 108,
             215, 215, 132, 215, 208, 209, 251, 255, 174, 1, 237, 0, 0, 209, 209, 41,
         ]);
+    }
+
+    #[test]
+    fn the_corpus_of_stream_holds() {
+        replay("stream", stream);
     }
 
     #[test]

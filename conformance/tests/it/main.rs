@@ -50,6 +50,7 @@ mod security;
 mod settings;
 mod shared_map;
 mod stores;
+mod streams;
 mod swarm;
 
 use conformance::scenario::{Clock, Figure, Gauges, Outcome, Scenario, Setup};

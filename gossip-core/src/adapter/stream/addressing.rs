@@ -159,7 +159,12 @@ impl Pool {
         let claimed = preamble.address;
         let has_ticket = (0..2).any(|age| self.ticket(now, claimed, age) == preamble.presented);
         if has_ticket || (claimed.ip() == remote.ip() && claimed.port() != 0) {
-            if let Some(alias) = self.peer(now, claimed).and_then(|peer| peer.alias.take()) {
+            // An earlier connection had the same number as its source port, which proves nothing
+            // about the listener.
+            if let Some(peer) = self.peer(now, claimed)
+                && let Some(alias) = peer.alias.take()
+            {
+                peer.claimants.append(&mut peer.proven);
                 self.aliases.remove(&alias);
             }
             return (claimed, has_ticket);
@@ -177,6 +182,10 @@ impl Pool {
             return (name, name == remote);
         }
         if let Some(peer) = self.peer(now, remote) {
+            if peer.alias.is_none() && (peer.instance.is_some() || peer.last_sent.is_some()) {
+                // The source port has the same number as the port of a known listener.
+                return (remote, false);
+            }
             if let Some(replaced) = peer.alias.replace(alias) {
                 self.aliases.remove(&replaced);
             }
