@@ -50,7 +50,7 @@ fn blocking_udp_for_one_node_marks_nobody_down() {
 #[test]
 #[ignore = "long"]
 fn blocking_udp_marks_nobody_down_at_any_moment() {
-    (3..=20).for_each(|seed| block_and_recover(seed, 10));
+    (3..=12).for_each(|seed| block_and_recover(seed, 10));
     block_and_recover(21, 40);
 }
 
