@@ -15,6 +15,7 @@
 //! Nothing here opens a socket or starts a thread, and the caller supplies the [`Clock`], the
 //! [`Network`] and the [`Storage`]. Every wait, including the event loop's, registers a `Waker`.
 
+mod coalescing;
 mod driver;
 mod leases;
 mod member_views;

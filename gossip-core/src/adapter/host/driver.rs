@@ -151,12 +151,10 @@ impl Driver {
             Some(now.saturating_add(delay?))
         });
         state.wake_consumers();
-        let has_event = state.node.has_event();
         state.waiters.wake(|interest| match interest {
-            Interest::Event => has_event,
             Interest::Change => true,
             Interest::Deadline(deadline) => deadline <= now,
-            Interest::Work | Interest::Item | Interest::End => false,
+            Interest::Work | Interest::Event | Interest::Item | Interest::End => false,
         });
         if state.node.standing() == Standing::Left || !state.is_running() {
             return Next::Exit;
@@ -167,7 +165,9 @@ impl Driver {
             store_deadline,
             self.seed_deadline,
         ];
-        self.deadline = deadlines.into_iter().flatten().min();
+        self.deadline = state
+            .coalescer
+            .plan(now, deadlines.into_iter().flatten().min());
         let now = state.now();
         Next::Wait(self.deadline.map(|deadline| deadline.saturating_since(now)))
     }

@@ -8,6 +8,7 @@ use core::ops::{Deref, DerefMut};
 use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use super::coalescing::Coalescer;
 use super::leases::{Lease, Leased, Readers};
 use super::member_views::MemberViews;
 use super::platform::{Clock, Network, Storage};
@@ -59,6 +60,7 @@ pub(super) struct State {
     pub(super) member_views: MemberViews,
     /// Whether the event loop has been given work since its current turn began.
     pub(super) needs_turn: bool,
+    pub(super) coalescer: Coalescer,
     /// Times for the node are read under the lock, so that they never go backwards.
     clock: NodeClock,
     /// The wall-clock time that was last passed to the node.
@@ -101,6 +103,7 @@ impl Host {
             router: Router::default(),
             member_views: MemberViews::default(),
             needs_turn: false,
+            coalescer: Coalescer::default(),
             clock,
             last_wall: None,
         }));
@@ -176,8 +179,20 @@ impl State {
         }
         let now = self.now();
         self.update_wall_clock(now);
+        let is_write = matches!(
+            command,
+            Command::Put { .. }
+                | Command::Add { .. }
+                | Command::Delete { .. }
+                | Command::Batch { .. }
+        );
         self.node.handle_command(now, command)?;
-        self.request_turn();
+        if is_write && self.coalescer.on_write(now, self.node.poll_timeout()) {
+            // The push can wait for the next turn, but a local consumer should not.
+            self.wake_consumers();
+        } else {
+            self.request_turn();
+        }
         Ok(())
     }
 
@@ -205,13 +220,16 @@ impl State {
             .poll_seeds(now, &mut self.node, &mut self.faults)
     }
 
-    /// Wakes the watches whose state has changed, and the receivers that have a message.
+    /// Wakes the watches whose state has changed, and the consumers that have a message or an event.
     pub(super) fn wake_consumers(&mut self) {
         self.router
             .wake_receivers(&mut self.node, &mut self.waiters);
         self.member_views.refresh(&self.node, &mut self.waiters);
         for id in self.node.watched_map().changed_watches() {
             self.waiters.wake_one(WaiterId(id));
+        }
+        if self.node.has_event() {
+            self.waiters.wake(|interest| interest == Interest::Event);
         }
     }
 

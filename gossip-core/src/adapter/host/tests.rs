@@ -2,6 +2,7 @@
 
 mod reads;
 
+mod coalescing;
 mod pump;
 
 use alloc::vec::Vec;

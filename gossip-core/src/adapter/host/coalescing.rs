@@ -1,0 +1,49 @@
+//! Decides which map writes must wake the event loop.
+//!
+//! The node collects writes for a moment before it pushes them. A write needs no wake-up if the loop
+//! wakes by then anyway. Under a sustained stream the loop wakes periodically instead, so that the
+//! writers make no system calls and each turn sends one larger batch.
+
+use core::time::Duration;
+
+use crate::base::time::Instant;
+
+/// The longest time that a write waits for a turn, and the period of turns under a stream.
+pub(super) const COALESCING_PERIOD: Duration = Duration::from_millis(2);
+
+/// The writes per period from which a stream counts as sustained.
+const MIN_SUSTAINED_WRITES: u32 = 8;
+
+#[derive(Debug, Default)]
+pub(super) struct Coalescer {
+    /// When the event loop wakes by itself.
+    next_turn: Option<Instant>,
+    /// The end of the period in which `writes` are counted.
+    period_end: Option<Instant>,
+    writes: u32,
+    is_sustained: bool,
+}
+
+impl Coalescer {
+    /// Counts a write, after which the node's next timer is `timer`. Returns whether the write can
+    /// wait for the turn that is already planned.
+    pub(super) fn on_write(&mut self, now: Instant, timer: Option<Instant>) -> bool {
+        self.writes = self.writes.saturating_add(1);
+        self.next_turn.is_some_and(|turn| {
+            let is_in_time = self.is_sustained || timer.is_some_and(|timer| turn <= timer);
+            is_in_time && turn <= now.saturating_add(COALESCING_PERIOD)
+        })
+    }
+
+    /// Plans the next turn, at `deadline` or earlier.
+    pub(super) fn plan(&mut self, now: Instant, deadline: Option<Instant>) -> Option<Instant> {
+        let period_end = now.saturating_add(COALESCING_PERIOD);
+        if self.period_end.is_none_or(|end| end <= now) {
+            self.is_sustained = core::mem::take(&mut self.writes) >= MIN_SUSTAINED_WRITES;
+            self.period_end = Some(period_end);
+        }
+        let periodic = self.is_sustained.then_some(period_end);
+        self.next_turn = deadline.into_iter().chain(periodic).min();
+        self.next_turn
+    }
+}
