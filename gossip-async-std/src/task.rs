@@ -2,6 +2,7 @@
 
 use std::future::poll_fn;
 use std::io;
+use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -25,7 +26,12 @@ pub(crate) async fn spawn(setup: Setup) -> Result<(Owner, EventStream), SpawnErr
     let mut pump = node.pump;
     task::spawn(async move {
         let mut alarm = Alarm::default();
-        let outcome = poll_fn(|cx| poll_turn(cx, &mut pump, &mut alarm)).await;
+        // The store is saved even after a panic in this library or in a custom transport.
+        let run = AssertUnwindSafe(poll_fn(|cx| poll_turn(cx, &mut pump, &mut alarm)));
+        let panicked = |_| Err(io::Error::other("the node's task panicked"));
+        let outcome = futures_lite::FutureExt::catch_unwind(run)
+            .await
+            .unwrap_or_else(panicked);
         unblock_if(pump.has_store(), move || pump.finish(outcome)).await;
     });
     Ok((node.owner, node.events))

@@ -3,7 +3,10 @@
 
 use std::fmt::Debug;
 use std::future::Future;
+use std::io;
+use std::net::{SocketAddr, UdpSocket};
 use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::task::{Context, Poll};
 use std::thread;
 use std::time::Duration;
 
@@ -13,7 +16,8 @@ use futures_lite::{FutureExt, StreamExt, future};
 use gossip_async_std::gossip_core::{
     self, Command, CommandError, Event, JoinCause, Key, MAX_WATCHED, Node, NodeId, Readiness, Value,
 };
-use gossip_async_std::{Config, Events, Handle, NoAgreement, SpawnError, spawn};
+use gossip_async_std::transport::{Datagrams, MemoryNetwork, Transport};
+use gossip_async_std::{Builder, Config, Events, Handle, NoAgreement, SpawnError, spawn};
 
 fn config(name: &str) -> Config {
     let mut config = Config::new(name, "127.0.0.1:0".parse().unwrap());
@@ -262,7 +266,7 @@ fn handles_events_and_futures_can_cross_threads() {
 #[test]
 fn a_node_is_ready_once_it_has_reached_its_cluster() {
     block_on(async {
-        let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+        let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
         let (a, _events) = start("a", Vec::new()).await;
         let (b, mut events) = start("b", vec![silent.local_addr().unwrap().to_string()]).await;
         assert!(events.any(|event| event == Event::MapSynced).await);
@@ -275,4 +279,78 @@ fn a_node_is_ready_once_it_has_reached_its_cluster() {
         })
         .await;
     });
+}
+
+#[test]
+fn nodes_in_memory_detect_a_partition_and_converge_after_it() {
+    block_on(async {
+        let network = MemoryNetwork::new();
+        let start = |config| {
+            let endpoint = network.bind("10.0.0.1:0".parse().unwrap()).unwrap();
+            Builder::new(config).transport(endpoint).spawn()
+        };
+        let (a, mut events) = start(config("a")).await.unwrap();
+        let mut config = config("b");
+        config.seeds = vec![a.local_addr().to_string()];
+        let (b, _) = start(config).await.unwrap();
+        until_up(&mut events, b.id()).await;
+
+        network.partition(&[a.local_addr()], &[b.local_addr()]);
+        b.map().put("key", "value").unwrap();
+        assert!(soon(events.any(|event| matches!(event, Event::MemberSuspected { .. }))).await);
+        assert_eq!(a.map().get("key"), None);
+        network.heal();
+        assert!(soon(events.any(|event| matches!(event, Event::MapChanged { .. }))).await);
+
+        b.leave().unwrap();
+        soon(b.join()).await.unwrap();
+        assert!(network.bind(b.local_addr()).is_ok());
+        assert!(soon(events.any(|event| matches!(event, Event::MemberLeft { .. }))).await);
+    });
+}
+
+#[test]
+fn a_node_runs_on_a_bound_socket_and_closes_it() {
+    block_on(async {
+        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let address = socket.local_addr().unwrap();
+        let (b, _) = start("b", vec![address.to_string()]).await;
+        let (a, mut events) = Builder::new(config("a"))
+            .socket(socket)
+            .spawn()
+            .await
+            .unwrap();
+        assert_eq!(a.local_addr(), address);
+        until_up(&mut events, b.id()).await;
+        a.shutdown();
+        soon(a.join()).await.unwrap();
+        assert!(UdpSocket::bind(address).is_ok());
+    });
+}
+
+/// A transport whose every receive does what the function does.
+struct Broken(fn() -> io::Error);
+
+impl Transport for Broken {
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        Ok(([10, 0, 0, 1], 1).into())
+    }
+    fn poll_send(&mut self, _: &mut Context<'_>, _: &Datagrams) -> Poll<io::Result<usize>> {
+        Poll::Ready(Ok(usize::MAX))
+    }
+    fn poll_receive(&mut self, _: &mut Context<'_>, _: &mut Datagrams) -> Poll<io::Result<()>> {
+        Poll::Ready(Err(self.0()))
+    }
+}
+
+#[test]
+fn a_transport_that_fails_or_panics_ends_the_node_with_an_error() {
+    for (transport, cause) in [
+        (Broken(|| io::Error::other("unplugged")), "unplugged"),
+        (Broken(|| panic!("a bug in the transport")), "panicked"),
+    ] {
+        let (node, _) = block_on(Builder::new(config("a")).transport(transport).spawn()).unwrap();
+        let error = block_on(soon(node.join())).unwrap_err().to_string();
+        assert!(error.contains(cause), "{error}");
+    }
 }

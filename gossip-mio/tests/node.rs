@@ -2,14 +2,20 @@
 //! with a limit. Every wait is for an event, with a limit far above what it takes.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
-use std::net::UdpSocket;
+use std::io;
+use std::net::{SocketAddr, UdpSocket};
+use std::task::{Context, Poll};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use gossip_mio::gossip_core::{
     self, Command, CommandError, Event, JoinCause, Key, MAX_WATCHED, Node, NodeId, Value,
 };
-use gossip_mio::{Config, Events, Handle, NoAgreement, NoEvent, SpawnError, spawn};
+use gossip_mio::transport::{Datagrams, MemoryNetwork, Transport};
+use gossip_mio::{
+    Builder, Config, Events, Handle, NoAgreement, NoEvent, SpawnError, TlsFiles, TransportKind,
+    spawn,
+};
 
 const LIMIT: Duration = Duration::from_secs(30);
 
@@ -296,5 +302,109 @@ fn a_large_value_spreads_to_all_nodes() {
     for (reader, _) in &readers {
         poll_until("all read the value", || reader.get(&key).is_some());
         assert!(reader.get(&key) == Some(value.clone()));
+    }
+}
+
+/// Starts a node on an endpoint of `network`.
+fn start_in(network: &MemoryNetwork, name: &str, seeds: &[String]) -> (Handle, Events) {
+    let endpoint = network.bind("10.0.0.1:0".parse().unwrap()).unwrap();
+    let builder = Builder::new(config(name, seeds));
+    builder.transport(endpoint).spawn().unwrap()
+}
+
+#[test]
+fn nodes_in_memory_detect_a_partition_and_converge_after_it() {
+    let network = MemoryNetwork::new();
+    let (a, mut events) = start_in(&network, "a", &[]);
+    let (b, _) = start_in(&network, "b", &[a.local_addr().to_string()]);
+    wait_for_up(&mut events, b.id());
+    assert_eq!(a.transport_stats().kind, None);
+
+    network.partition(&[a.local_addr()], &[b.local_addr()]);
+    b.map().put("key", "value").unwrap();
+    wait_for(&mut events, "suspicion", |event| {
+        matches!(event, Event::MemberSuspected { .. })
+    });
+    assert_eq!(a.map().get("key"), None);
+    network.heal();
+    wait_for(&mut events, "the write", |event| {
+        matches!(event, Event::MapChanged { .. })
+    });
+
+    b.leave().unwrap();
+    b.join().unwrap();
+    assert!(network.bind(b.local_addr()).is_ok());
+    wait_for(&mut events, "the departure", |event| {
+        matches!(event, Event::MemberLeft { .. })
+    });
+}
+
+#[test]
+fn a_node_runs_on_a_bound_socket_and_closes_it() {
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let address = socket.local_addr().unwrap();
+    let (b, _) = start("b", &[address.to_string()]);
+    let (a, mut events) = Builder::new(config("a", &[]))
+        .socket(socket)
+        .spawn()
+        .unwrap();
+    assert_eq!(a.local_addr(), address);
+    assert_eq!(a.transport_stats().kind, Some(TransportKind::Udp));
+    wait_for_up(&mut events, b.id());
+    a.shutdown();
+    a.join().unwrap();
+    assert!(UdpSocket::bind(address).is_ok());
+}
+
+#[test]
+fn an_endpoint_that_contradicts_the_settings_is_refused_with_advice() {
+    let custom = |change: fn(&mut Config)| {
+        let mut config = config("a", &[]);
+        change(&mut config);
+        let endpoint = MemoryNetwork::new().bind(config.bind).unwrap();
+        Builder::new(config).transport(endpoint)
+    };
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    socket.connect(socket.local_addr().unwrap()).unwrap();
+    for (builder, advice) in [
+        (Builder::new(config("a", &[])).socket(socket), "only bound"),
+        (
+            custom(|config| config.transport = TransportKind::Tcp),
+            "remove one",
+        ),
+        (
+            custom(|config| config.tls = Some(TlsFiles::new("a", "b", "c"))),
+            "TLS",
+        ),
+    ] {
+        let error = builder.spawn().unwrap_err().to_string();
+        assert!(error.contains(advice), "{error}");
+    }
+}
+
+/// A transport whose every receive does what the function does.
+struct Broken(fn() -> io::Error);
+
+impl Transport for Broken {
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        Ok(([10, 0, 0, 1], 1).into())
+    }
+    fn poll_send(&mut self, _: &mut Context<'_>, _: &Datagrams) -> Poll<io::Result<usize>> {
+        Poll::Ready(Ok(usize::MAX))
+    }
+    fn poll_receive(&mut self, _: &mut Context<'_>, _: &mut Datagrams) -> Poll<io::Result<()>> {
+        Poll::Ready(Err(self.0()))
+    }
+}
+
+#[test]
+fn a_transport_that_fails_or_panics_ends_the_node_with_an_error() {
+    for (transport, cause) in [
+        (Broken(|| io::Error::other("unplugged")), "unplugged"),
+        (Broken(|| panic!("a bug in the transport")), "panicked"),
+    ] {
+        let builder = Builder::new(config("a", &[])).transport(transport);
+        let error = builder.spawn().unwrap().0.join().unwrap_err().to_string();
+        assert!(error.contains(cause), "{error}");
     }
 }

@@ -13,7 +13,8 @@ use futures_lite::{FutureExt, StreamExt};
 use gossip_mio::gossip_core::{
     self, Command, CommandError, Event, JoinCause, Key, MAX_WATCHED, Node, NodeId, Status, Value,
 };
-use gossip_mio::nonblocking::{Config, Events, Handle, NoAgreement, spawn};
+use gossip_mio::nonblocking::transport::MemoryNetwork;
+use gossip_mio::nonblocking::{Builder, Config, Events, Handle, NoAgreement, spawn};
 
 /// Far more than what is waited for takes.
 const LIMIT: Duration = Duration::from_secs(30);
@@ -172,4 +173,20 @@ fn handles_events_and_futures_can_cross_threads() {
     #[cfg(feature = "store")]
     spawnable(handle.flush(LIMIT));
     assert!(format!("{handle:?}").starts_with("Handle("));
+}
+
+#[test]
+fn a_node_runs_on_a_custom_transport_or_a_bound_socket() {
+    block_on(async {
+        let address = "10.0.0.1:7946".parse().unwrap();
+        let builder = || Builder::new(Config::new("a", "0.0.0.0:0".parse().unwrap()));
+        let endpoint = MemoryNetwork::new().bind(address).unwrap();
+        let (node, _) = builder().transport(endpoint).spawn().await.unwrap();
+        assert_eq!(node.member(node.id()).unwrap().address, address);
+
+        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let address = socket.local_addr().unwrap();
+        let (node, _) = builder().socket(socket).spawn().await.unwrap();
+        assert_eq!(node.member(node.id()).unwrap().address, address);
+    });
 }

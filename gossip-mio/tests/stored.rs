@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use gossip_mio::gossip_core::{self, Command, Key, RestoreError, Value};
-use gossip_mio::{Config, Handle, NotStored, SpawnError, Store, restore, spawn};
+use gossip_mio::{Builder, Config, Handle, NotStored, SpawnError, Store, restore, spawn};
 
 /// Far more than what is waited for takes.
 const LIMIT: Duration = Duration::from_secs(30);
@@ -131,4 +131,21 @@ fn a_node_that_has_stopped_tells_what_it_could_not_store() {
     handle.join().unwrap();
     let lost = handle.faults().store.unwrap();
     assert!(lost.contains("removed"), "{lost}");
+}
+
+#[test]
+fn a_node_on_a_bound_socket_is_restored_from_its_store() {
+    let folder = tempfile::tempdir().unwrap();
+    for expected in [None, Some(value("blue"))] {
+        let store = Store::open(folder.path().join("a.redb"), Duration::ZERO).unwrap();
+        let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+        let address = socket.local_addr().unwrap();
+        let builder = Builder::new(config("a")).socket(socket).store(store);
+        let (handle, _) = builder.spawn().unwrap();
+        assert_eq!(handle.local_addr(), address);
+        assert_eq!(handle.get(&key("color")), expected);
+        handle.put(key("color"), value("blue")).unwrap();
+        handle.shutdown();
+        handle.join().unwrap();
+    }
 }

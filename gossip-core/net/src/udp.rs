@@ -6,6 +6,8 @@
 mod monitor;
 mod receive;
 mod send;
+#[cfg(test)]
+mod tests;
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};

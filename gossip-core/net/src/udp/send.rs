@@ -41,6 +41,11 @@ impl Sender {
         Arc::clone(&self.is_offloading)
     }
 
+    #[cfg(test)]
+    pub(super) const fn set_max_segments(&mut self, count: usize) {
+        self.max_segments = count;
+    }
+
     /// Sends the first datagram, and as many more as fit the same call. Returns their number.
     pub(super) fn send(&mut self, socket: &Socket, datagrams: &Datagrams) -> io::Result<usize> {
         let Some((to, first)) = datagrams.get(0) else {

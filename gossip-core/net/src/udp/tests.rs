@@ -1,0 +1,183 @@
+//! The UDP transport on loopback, with and without offload.
+
+use std::io::ErrorKind;
+use std::net::{TcpListener, TcpStream};
+use std::task::Waker;
+use std::time::{Duration, Instant};
+
+use gossip_core::adapter::TransportStats;
+
+use super::*;
+use crate::reactor::{Listener, Stream};
+
+/// A reactor whose sockets are polled in a loop.
+#[derive(Debug)]
+struct Polling;
+
+impl Reactor for Polling {
+    fn udp(&self, socket: UdpSocket) -> io::Result<Box<dyn DatagramSocket>> {
+        Ok(Box::new(Polled(socket)))
+    }
+    fn listener(&self, _: TcpListener) -> io::Result<Box<dyn Listener>> {
+        Err(ErrorKind::Unsupported.into())
+    }
+    fn stream(&self, _: TcpStream) -> io::Result<Box<dyn Stream>> {
+        Err(ErrorKind::Unsupported.into())
+    }
+}
+
+#[derive(Debug)]
+struct Polled(UdpSocket);
+
+fn to_poll<T>(result: io::Result<T>) -> Poll<io::Result<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::WouldBlock => Poll::Pending,
+        result => Poll::Ready(result),
+    }
+}
+
+impl DatagramSocket for Polled {
+    fn poll_io(
+        &mut self,
+        _: &mut Context<'_>,
+        _: Direction,
+        operation: &mut dyn FnMut(SockRef<'_>) -> io::Result<usize>,
+    ) -> Poll<io::Result<usize>> {
+        to_poll(operation((&self.0).into()))
+    }
+    fn poll_recv_from(
+        &mut self,
+        _: &mut Context<'_>,
+        buffer: &mut [u8],
+    ) -> Poll<io::Result<(usize, SocketAddr)>> {
+        to_poll(self.0.recv_from(buffer))
+    }
+    fn mark_drained(&mut self) {}
+}
+
+fn open(address: &str, change: impl FnOnce(&mut Config)) -> io::Result<Udp> {
+    let mut config = Config::new("a", address.parse().unwrap());
+    change(&mut config);
+    Udp::new(crate::socket::bind(config.bind)?, &config, &Polling)
+}
+
+fn loopback(has_offload: bool) -> Udp {
+    open("127.0.0.1:0", |config| config.udp_offload = has_offload).unwrap()
+}
+
+fn stats(udp: &Udp) -> TransportStats {
+    let mut stats = TransportStats::default();
+    udp.monitor.report(&mut stats);
+    stats
+}
+
+fn payloads(sizes: impl IntoIterator<Item = usize>) -> Vec<Vec<u8>> {
+    let numbered = sizes.into_iter().zip((0..=u8::MAX).cycle());
+    numbered.map(|(size, byte)| vec![byte; size]).collect()
+}
+
+/// Sends the payloads, and returns the number of calls that this took.
+fn send(udp: &mut Udp, to: SocketAddr, payloads: &[Vec<u8>]) -> usize {
+    let (mut batch, mut calls) = (Datagrams::new(), 0);
+    payloads.iter().for_each(|payload| batch.push(to, payload));
+    while !batch.is_empty() {
+        if let Poll::Ready(sent) = udp.poll_send(&mut Context::from_waker(Waker::noop()), &batch) {
+            batch.advance(sent.unwrap());
+            calls += 1;
+        }
+    }
+    calls
+}
+
+/// Receives until the datagrams that have arrived or been dropped number `count`.
+fn receive(udp: &mut Udp, count: usize) -> Vec<Vec<u8>> {
+    let (mut batch, deadline) = (Datagrams::new(), Instant::now() + Duration::from_secs(30));
+    while batch.len() + usize::try_from(stats(udp).kernel_drops.unwrap_or(0)).unwrap() < count {
+        assert!(Instant::now() < deadline, "{} of {count}", batch.len());
+        let cx = &mut Context::from_waker(Waker::noop());
+        while let Poll::Ready(result) = udp.poll_receive(cx, &mut batch) {
+            result.unwrap();
+        }
+    }
+    batch.iter().map(|(_, payload)| payload.to_vec()).collect()
+}
+
+#[test]
+fn datagrams_keep_their_boundaries_and_order_with_and_without_offload() {
+    let sent = payloads([vec![900; 30], vec![5, 0, 0, 7, 9000, 1], vec![1400; 10]].concat());
+    for (sender, receiver) in [(true, true), (true, false), (false, true), (false, false)] {
+        let (mut a, mut b) = (loopback(sender), loopback(receiver));
+        let calls = send(&mut a, b.local, &sent);
+        assert!(receive(&mut b, sent.len()) == sent, "{sender} {receiver}");
+        assert_eq!(
+            calls,
+            if stats(&a).send_offload {
+                6
+            } else {
+                sent.len()
+            }
+        );
+        assert!(sender || !stats(&a).send_offload);
+        assert!(receiver || !stats(&b).receive_offload);
+    }
+}
+
+#[test]
+fn a_refused_segmented_send_loses_nothing_and_offload_resumes() {
+    let (mut a, mut b) = (loopback(true), loopback(true));
+    let is_supported = stats(&a).send_offload;
+    // No kernel accepts this many segments.
+    a.sender
+        .set_max_segments(if is_supported { 150 } else { 1 });
+    let sent = payloads([10; 150]);
+    assert_eq!(send(&mut a, b.local, &sent), sent.len());
+    assert_eq!(receive(&mut b, sent.len()), sent);
+    assert!(!stats(&a).send_offload);
+    for _ in 0..100 {
+        send(&mut a, b.local, &sent[..10]);
+        assert_eq!(receive(&mut b, 10), sent[..10]);
+    }
+    assert_eq!(stats(&a).send_offload, is_supported);
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_datagram_above_the_mtu_is_fragmented() {
+    // With IPv6 headers, this exceeds the loopback interface's MTU of 65,536.
+    let sent = payloads([65_500]);
+    let Ok(mut udp) = open("[::1]:0", |_| {}) else {
+        return eprintln!("skipped: this host has no IPv6");
+    };
+    let to = udp.local;
+    send(&mut udp, to, &sent);
+    assert!(receive(&mut udp, 1) == sent);
+}
+
+#[test]
+fn a_dual_stack_socket_sends_segments_to_ipv4() {
+    let Ok(mut a) = open("[::ffff:127.0.0.1]:0", |_| {}) else {
+        return eprintln!("skipped: this host has no dual-stack sockets");
+    };
+    let (mut b, sent) = (loopback(true), payloads([500; 20]));
+    let was_offloading = stats(&a).send_offload;
+    let to = crate::AddressMap::new(a.local).outgoing(b.local);
+    send(&mut a, to, &sent);
+    assert_eq!(receive(&mut b, sent.len()), sent);
+    assert_eq!(stats(&a).send_offload, was_offloading);
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn the_size_of_the_receive_buffer_and_its_overflow_are_reported() {
+    let mut small = open("127.0.0.1:0", |config| config.receive_buffer = 8192).unwrap();
+    let mut other = loopback(false);
+    assert_eq!(stats(&small).receive_buffer, Some(2 * 8192));
+    send(&mut other, small.local, &payloads([1000; 100]));
+    let lost = 100 - u64::try_from(receive(&mut small, 100).len()).unwrap();
+    assert!(lost > 50, "{lost}");
+    assert_eq!(stats(&small).kernel_drops, Some(lost));
+    assert_eq!(stats(&other).kernel_drops, Some(0));
+
+    let huge = open("127.0.0.1:0", |config| config.receive_buffer = usize::MAX).unwrap();
+    assert!(stats(&huge).receive_buffer >= stats(&other).receive_buffer);
+}
