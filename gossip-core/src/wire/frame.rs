@@ -7,7 +7,8 @@
 //! - If the [`SEALED_FLAG`] flag is set, a nonce, a ciphertext and an authentication tag replace
 //!   the body and the checksum.
 
-use crc::{CRC_32_ISCSI, Crc, Table};
+#[cfg(feature = "std")]
+use crc32c::crc32c;
 use siphasher::sip::SipHasher24;
 
 /// The protocol version. A node drops datagrams of any other version.
@@ -22,7 +23,15 @@ pub(crate) const FRAME_HEADER_BYTES: usize = 6;
 /// The length of a plaintext frame after the body.
 pub(crate) const FRAME_TRAILER_BYTES: usize = 4;
 
-const CRC: Crc<u32, Table<1>> = Crc::<u32, Table<1>>::new(&CRC_32_ISCSI);
+/// CRC-32C from a 1 KiB table, for embedded targets. With `std`, the `crc32c` crate detects and uses
+/// the processor's instructions.
+#[cfg(any(test, not(feature = "std")))]
+fn bytewise_crc32c(bytes: &[u8]) -> u32 {
+    const CRC: crc::Crc<u32> = crc::Crc::<u32>::new(&crc::CRC_32_ISCSI);
+    CRC.checksum(bytes)
+}
+#[cfg(not(feature = "std"))]
+use bytewise_crc32c as crc32c;
 
 /// A four-byte hash of the cluster name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,7 +101,7 @@ pub(crate) fn open(tag: ClusterTag, max: usize, datagram: &[u8]) -> Result<&[u8]
         .split_last_chunk::<FRAME_TRAILER_BYTES>()
         .ok_or(Refused::Length)?;
     let body = covered.get(FRAME_HEADER_BYTES..).ok_or(Refused::Length)?;
-    if CRC.checksum(covered) != u32::from_le_bytes(*checksum) {
+    if crc32c(covered) != u32::from_le_bytes(*checksum) {
         return Err(Refused::Checksum);
     }
     if flags != 0 {
@@ -112,7 +121,7 @@ pub(crate) fn seal(tag: ClusterTag, buffer: &mut [u8], len: usize) -> Option<&[u
     let covered = FRAME_HEADER_BYTES.checked_add(len)?;
     let total = covered.checked_add(FRAME_TRAILER_BYTES)?;
     *buffer.first_chunk_mut::<FRAME_HEADER_BYTES>()? = tag.header(0);
-    let checksum = CRC.checksum(buffer.get(..covered)?);
+    let checksum = crc32c(buffer.get(..covered)?);
     buffer
         .get_mut(covered..total)?
         .copy_from_slice(&checksum.to_le_bytes());
@@ -130,6 +139,19 @@ mod tests {
         seal(ClusterTag::of("c"), &mut buffer, body_bytes.len())
             .unwrap()
             .to_vec()
+    }
+
+    #[test]
+    fn the_checksum_equals_the_bytewise_one_at_every_length_and_alignment() {
+        assert_eq!(crc32c(b"123456789"), 0xe306_9283);
+        let bytes = (0..65_535_u32).map(|n| n.wrapping_mul(2_654_435_761).to_be_bytes()[0]);
+        let bytes: Vec<u8> = bytes.collect();
+        for end in (8..1500).chain([9000, 30_000, bytes.len()]) {
+            for start in 0..8 {
+                let part = &bytes[start..end];
+                assert_eq!(crc32c(part), bytewise_crc32c(part), "{start}..{end}");
+            }
+        }
     }
 
     #[test]
