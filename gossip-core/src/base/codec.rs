@@ -23,6 +23,79 @@ pub(crate) fn take<'a, T: Deserialize<'a> + Serialize>(bytes: &'a [u8]) -> Optio
     (read == shortest).then_some((part, rest))
 }
 
+/// Decodes canonically encoded fields without serde, for the hottest paths. Each method returns
+/// `None` where [`take`] would. They are inlined so that the position stays in registers.
+#[derive(Debug)]
+pub(crate) struct Reader<'a>(&'a [u8]);
+
+impl<'a> Reader<'a> {
+    pub(crate) const fn new(bytes: &'a [u8]) -> Self {
+        Self(bytes)
+    }
+
+    /// The unread bytes.
+    pub(crate) const fn rest(&self) -> &'a [u8] {
+        self.0
+    }
+
+    #[inline(always)]
+    pub(crate) fn byte(&mut self) -> Option<u8> {
+        let byte;
+        (byte, self.0) = self.0.split_first()?;
+        Some(*byte)
+    }
+
+    /// Eight little-endian bytes.
+    #[inline(always)]
+    pub(crate) fn fixed(&mut self) -> Option<u64> {
+        let (bytes, rest) = self.0.split_first_chunk()?;
+        self.0 = rest;
+        Some(u64::from_le_bytes(*bytes))
+    }
+
+    #[inline(always)]
+    pub(crate) fn varint(&mut self) -> Option<u64> {
+        let value;
+        (value, self.0) = match self.0 {
+            [low @ ..0x80, rest @ ..] => (u64::from(*low), rest),
+            [low, high @ 1..0x80, rest @ ..] => {
+                (u64::from(*low & 0x7f) | u64::from(*high) << 7, rest)
+            }
+            bytes => take_long_varint(bytes)?,
+        };
+        Some(value)
+    }
+
+    /// A byte string with a length prefix.
+    #[inline(always)]
+    pub(crate) fn bytes(&mut self) -> Option<&'a [u8]> {
+        let len = usize::try_from(self.varint()?).ok()?;
+        let bytes;
+        (bytes, self.0) = self.0.split_at_checked(len)?;
+        Some(bytes)
+    }
+
+    /// The tag of an `Option`: whether a value follows.
+    #[inline(always)]
+    pub(crate) fn flag(&mut self) -> Option<bool> {
+        self.byte().filter(|tag| *tag <= 1).map(|tag| tag == 1)
+    }
+}
+
+/// Decodes a varint of more than one byte.
+fn take_long_varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
+    let mut value = 0_u64;
+    for (at, byte) in bytes.iter().take(10).enumerate() {
+        value |= u64::from(byte & 0x7f) << at.wrapping_mul(7);
+        if *byte < 0x80 {
+            // The tenth byte holds only the top bit.
+            let is_canonical = *byte > 0 && (at < 9 || *byte == 1);
+            return is_canonical.then_some((value, bytes.get(at.wrapping_add(1)..)?));
+        }
+    }
+    None
+}
+
 /// Appends one value to a growable buffer.
 pub(crate) fn append(bytes: &mut Vec<u8>, part: &impl Serialize) {
     let extended = to_extend(part, core::mem::take(bytes));

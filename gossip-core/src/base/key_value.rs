@@ -40,6 +40,12 @@ enum KeyText {
 
 const _: () = assert!(size_of::<Key>() <= 72, "most events hold a key");
 
+/// Whether the bytes are UTF-8 without control characters.
+pub(crate) fn is_printable(key: &[u8]) -> bool {
+    key.iter().all(|byte| (b' '..=b'~').contains(byte))
+        || core::str::from_utf8(key).is_ok_and(|key| !key.chars().any(char::is_control))
+}
+
 impl Key {
     /// Parses a key.
     ///
@@ -49,7 +55,7 @@ impl Key {
         if text.is_empty() {
             return Err(KeyError::Empty);
         }
-        if text.chars().any(char::is_control) {
+        if !is_printable(text.as_bytes()) {
             return Err(KeyError::Control);
         }
         match heapless::String::try_from(text) {

@@ -16,6 +16,9 @@ pub(super) const fn write_cost(bytes: usize) -> usize {
     bytes.div_euclid(64).saturating_add(16)
 }
 
+/// The cost of merging a write of any size if no store needs a copy of it.
+pub(super) const UNCOPIED_WRITE_COST: usize = 8;
+
 /// The cost of freeing an allocation of `bytes` bytes. A large one is unmapped.
 pub(super) const fn free_cost(bytes: usize) -> usize {
     bytes.div_euclid(1024).saturating_add(LOOKUP_COST)

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::delta_codec::EncodedItems;
 use super::logs::Frontier;
+use crate::base::fixed::Fixed;
 use crate::base::identity::Generation;
 use crate::base::origin::Origin;
 use crate::base::{codec, fixed};
@@ -172,7 +173,28 @@ pub enum DeltaPiece<'a> {
     Died(LiveSegment<'a>),
 }
 
-impl DeltaPiece<'_> {
+/// The first byte of an encoded [`DeltaPiece::Write`].
+const WRITE_PIECE_TAG: u8 = 1;
+
+impl<'a> DeltaPiece<'a> {
+    /// Like [`codec::take`], but reads writes without serde, since nearly all pieces are writes.
+    fn take(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
+        let mut reader = codec::Reader::new(bytes);
+        if reader.byte()? != WRITE_PIECE_TAG {
+            return codec::take(bytes);
+        }
+        let piece = Self::Write {
+            origin: Origin {
+                id: Fixed::of_number(reader.fixed()?),
+                generation: Fixed::of_number(reader.fixed()?),
+            },
+            total: reader.varint()?.try_into().ok()?,
+            offset: reader.varint()?.try_into().ok()?,
+            bytes: reader.bytes()?,
+        };
+        Some((piece, reader.rest()))
+    }
+
     /// Whether the piece's fields are consistent. The receiver validates the content of a write
     /// once it has all fragments.
     fn is_valid(&self) -> bool {
@@ -199,5 +221,39 @@ impl DeltaPiece<'_> {
 #[must_use]
 pub fn read_chunk(bytes: &[u8]) -> Option<(ChunkHead, EncodedItems<'_, DeltaPiece<'_>>)> {
     let (head, rest) = codec::take(bytes)?;
-    Some((head, EncodedItems::read(rest, DeltaPiece::is_valid)?))
+    let pieces = EncodedItems::read_with(rest, DeltaPiece::take, DeltaPiece::is_valid)?;
+    Some((head, pieces))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use alloc::vec::Vec;
+
+    #[test]
+    fn reading_a_piece_agrees_with_the_derived_deserialiser() {
+        for (total, offset) in [(3, 0), (300, 128), (u32::MAX, u32::MAX - 3)] {
+            let piece = DeltaPiece::Write {
+                origin: Origin {
+                    id: Fixed::of_number(0x0102_0304_0506_0708),
+                    generation: Fixed::of_number(0x1112_1314_1516_1718),
+                },
+                total,
+                offset,
+                bytes: b"abc",
+            };
+            let mut bytes = Vec::new();
+            codec::append(&mut bytes, &(piece, [7_u8; 2]));
+            assert_eq!(bytes[0], WRITE_PIECE_TAG);
+            assert_eq!(DeltaPiece::take(&bytes), Some((piece, &[7, 7][..])));
+            for at in 0..bytes.len() {
+                assert_eq!(DeltaPiece::take(&bytes[..at]), codec::take(&bytes[..at]));
+                for byte in 0..=u8::MAX {
+                    let mut changed = bytes.clone();
+                    changed[at] = byte;
+                    assert_eq!(DeltaPiece::take(&changed), codec::take(&changed));
+                }
+            }
+        }
+    }
 }

@@ -16,7 +16,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use super::apply_order::Applied;
-use super::budget::{Budget, LOOKUP_COST, SCAN_COST, free_cost, write_cost};
+use super::budget::{Budget, LOOKUP_COST, SCAN_COST, UNCOPIED_WRITE_COST, free_cost, write_cost};
 use super::chunk::ChunkEnd;
 use super::delta_receiver::ChunkOutcome;
 use super::key_index::KeyPosition;
@@ -92,7 +92,10 @@ impl Map {
                 MergePhase::DoomUnlisted(_) => merge.phase = MergePhase::InsertWrites,
                 MergePhase::InsertWrites => match merge.delta.writes.pop() {
                     Some((origin, bytes)) => {
-                        budget.spend(write_cost(bytes.len()));
+                        budget.spend(match self.unstored.is_tracking() {
+                            true => write_cost(bytes.len()),
+                            false => UNCOPIED_WRITE_COST,
+                        });
                         self.insert_hidden(&mut merge, origin, bytes);
                     }
                     None if self.would_overflow(merge.limit) => {
@@ -232,7 +235,7 @@ impl Map {
     /// Inserts a write of the delta, invisible until the commit. Skips it if it is already known,
     /// dead, or above the latest version that the delta declares for its log.
     fn insert_hidden(&mut self, merge: &mut Merge, origin: Origin, bytes: Box<[u8]>) -> Option<()> {
-        let write = postcard::from_bytes::<Write<'_>>(&bytes).ok();
+        let write = Write::parse(&bytes);
         debug_assert!(write.is_some(), "the receiver has decoded every write");
         let (write, log) = (write?, *merge.rising.get(&origin)?);
         let (version, delta_frontier) =

@@ -1,8 +1,5 @@
 //! The layout of requests and chunks: a header, followed by items up to the last byte.
 
-use core::marker::PhantomData;
-
-use postcard::take_from_bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::base::codec;
@@ -12,35 +9,44 @@ use crate::base::memory_budget::MemoryBudget;
 #[derive(Clone, Debug)]
 pub struct EncodedItems<'a, T> {
     bytes: &'a [u8],
-    item: PhantomData<fn() -> T>,
+    take: Take<'a, T>,
 }
+
+/// Decodes one canonically encoded item, and returns it with the remaining bytes.
+type Take<'a, T> = fn(&'a [u8]) -> Option<(T, &'a [u8])>;
 
 impl<'a, T: Deserialize<'a> + Serialize> EncodedItems<'a, T> {
     /// Validates `bytes` as a sequence of items. `None` if any item is malformed or invalid.
     pub(super) fn read(bytes: &'a [u8], is_valid: impl Fn(&T) -> bool) -> Option<Self> {
+        Self::read_with(bytes, codec::take, is_valid)
+    }
+
+    /// Like [`read`](Self::read), with a faster equivalent of [`codec::take`].
+    pub(super) fn read_with(
+        bytes: &'a [u8],
+        take: Take<'a, T>,
+        is_valid: impl Fn(&T) -> bool,
+    ) -> Option<Self> {
         let mut rest = bytes;
         while !rest.is_empty() {
             let item;
-            (item, rest) = codec::take(rest)?;
+            (item, rest) = take(rest)?;
             if !is_valid(&item) {
                 return None;
             }
         }
-        Some(Self {
-            bytes,
-            item: PhantomData,
-        })
+        Some(Self { bytes, take })
     }
 }
 
-impl<'a, T: Deserialize<'a>> Iterator for EncodedItems<'a, T> {
+impl<T> Iterator for EncodedItems<'_, T> {
     type Item = T;
 
     fn next(&mut self) -> Option<T> {
         if self.bytes.is_empty() {
             return None;
         }
-        let read = take_from_bytes(self.bytes).ok();
+        let read = (self.take)(self.bytes);
         debug_assert!(read.is_some(), "`read` has read every item");
         let (item, rest) = read?;
         self.bytes = rest;

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use super::chunk::{Cursor, DeltaPiece};
 use super::delta_codec::DeltaWriter;
 use super::overhead;
+use super::write::Write;
 use crate::base::origin::Origin;
 
 /// The maximum encoded size of a write: the largest value, and as much again for its key and causal
@@ -58,7 +59,7 @@ pub(super) fn write_fragment(
         offset: cursor.offset,
         bytes: part,
     };
-    let whole = (part.len() == bytes.len()).then(|| postcard::from_bytes(bytes).ok());
+    let whole = (part.len() == bytes.len()).then(|| Write::parse(bytes));
     let overhead = overhead::of_write(whole.flatten().as_ref());
     if !writer.put_with_overhead(&piece, overhead) {
         return false;

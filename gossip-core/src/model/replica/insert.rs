@@ -50,7 +50,7 @@ impl Map {
         moved: Option<WriteSlot>,
     ) -> Option<WriteSlot> {
         let origin = self.logs.at(log)?.origin;
-        let Ok(write) = postcard::from_bytes::<Write<'_>>(&bytes) else {
+        let Some(write) = Write::parse(&bytes) else {
             debug_assert!(false, "a write is decoded before it is inserted");
             return None;
         };
@@ -149,7 +149,7 @@ impl Map {
         log: LogSlot,
         bytes: Box<[u8]>,
     ) -> Option<WriteSlot> {
-        let write = postcard::from_bytes::<Write<'_>>(&bytes).ok()?;
+        let write = Write::parse(&bytes)?;
         let (version, dies) = (write.version, write.dies_at());
         let (has_value, size) = (write.value.is_some(), bytes.len());
         let slot = self.slab.insert(bytes, log, version)?;

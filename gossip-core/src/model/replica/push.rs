@@ -16,7 +16,6 @@
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use postcard::take_from_bytes;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
@@ -45,22 +44,20 @@ pub struct Run<'a> {
 impl<'a> Run<'a> {
     /// Iterates over the encoded writes. Stops early at malformed bytes.
     pub fn writes(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
-        let mut rest = self.writes;
-        core::iter::from_fn(move || {
-            if rest.is_empty() {
-                return None;
-            }
-            let (write, after): (&[u8], _) = take_from_bytes(rest).ok()?;
-            rest = after;
-            Some(write)
-        })
+        let mut reader = codec::Reader::new(self.writes);
+        core::iter::from_fn(move || reader.bytes())
+    }
+
+    /// Iterates over the writes of a [valid](Self::is_valid) batch, each with its encoding.
+    pub(crate) fn parsed(&self) -> impl Iterator<Item = (Write<'a>, &'a [u8])> + use<'a> {
+        (self.writes()).filter_map(|bytes| Some((Write::parse(bytes)?, bytes)))
     }
 
     /// The memory overhead of applying the batch, in bytes.
     #[must_use]
     pub fn overhead(&self) -> usize {
         self.writes()
-            .map(|bytes| overhead::of_write(Write::decode(bytes).as_ref()))
+            .map(|bytes| overhead::of_write(Write::parse(bytes).as_ref()))
             .fold(overhead::LOG_OVERHEAD_BYTES, usize::saturating_add)
     }
 
@@ -179,9 +176,10 @@ impl Map {
             if buffer.len().saturating_add(bytes.len()) > limit {
                 return None;
             }
-            let write = Write::decode(bytes);
+            let write = Write::parse(bytes);
             debug_assert_eq!(write.map(|write| write.version), Some(queued.version));
-            codec::append(buffer, &bytes);
+            codec::append(buffer, &bytes.len());
+            buffer.extend_from_slice(bytes);
             overhead_bytes = overhead_bytes.saturating_add(overhead::of_write(write.as_ref()));
         }
         (buffer.len() <= limit).then_some(overhead_bytes)
@@ -208,8 +206,7 @@ impl Map {
             return Pushed::Early(batch.origin, batch.after);
         }
         let mut writes = batch
-            .writes()
-            .filter_map(|bytes| Some((Write::decode(bytes)?, bytes)))
+            .parsed()
             .skip_while(|(write, _)| write.version <= known)
             .peekable();
         let mut unit: SmallVec<[&[u8]; 8]> = SmallVec::new();
@@ -244,7 +241,7 @@ impl Map {
 
     /// Whether this replica has a log for every writer that the batch's causal contexts name.
     pub(super) fn has_logs_in_contexts(&self, batch: &Run<'_>) -> bool {
-        batch.writes().filter_map(Write::decode).all(|write| {
+        batch.parsed().all(|(write, _)| {
             let mut dots = CausalContext(write.context).into_iter();
             dots.all(|(origin, _)| self.logs.slot(origin).is_some())
         })

@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 
 use super::key_index::KeyPosition;
 use super::map::Map;
-use super::slab::WriteSlot;
+use super::slab::{NO_SLOT, WriteSlot};
 use super::write::Write;
 use crate::base::hlc::Stamp;
 use crate::base::key_value::{Policy, Value, parse_count};
@@ -82,6 +82,14 @@ impl Map {
     /// would return it first, with the total if the key is a counter. O(writes of the key), without
     /// allocating.
     pub(super) fn latest_of(&self, first: WriteSlot) -> Option<Reading<'_>> {
+        // Nearly every key has one write, and each write reads its key twice for the change event.
+        let only = (self.slab.get_visible(first)).filter(|held| held.next == NO_SLOT);
+        if let Some(held) = only
+            && let write = held.write()
+            && write.policy != Policy::Merge
+        {
+            return self.reading(self.origin_of(held)?, &write);
+        }
         let at = |(origin, write): &(Origin, Write<'_>)| (write.stamp, *origin);
         let mut kept: Option<(Origin, Write<'_>)> = None;
         let mut last: Option<(Origin, Write<'_>)> = None;

@@ -175,7 +175,7 @@ impl Map {
             return;
         };
         let bytes = held.bytes.clone();
-        let Ok(write) = postcard::from_bytes::<Write<'_>>(&bytes) else {
+        let Some(write) = Write::parse(&bytes) else {
             debug_assert!(false, "a held write was decoded before");
             return;
         };

@@ -15,7 +15,7 @@ use super::paged::Paged;
 use super::write::{Replaces, Write, key_of};
 use super::write_bytes::WriteBytes;
 use crate::base::hlc::Stamp;
-use crate::base::key_value::{MAX_KEY, Policy};
+use crate::base::key_value::{MAX_KEY, MAX_VALUE, Policy};
 
 /// A write's index in the slab, which is stable while the write is held.
 pub(super) type WriteSlot = u32;
@@ -42,8 +42,8 @@ pub(super) struct Held {
 impl Held {
     /// Decodes the write, which was validated before it was stored.
     pub(super) fn write(&self) -> Write<'_> {
-        let write = postcard::from_bytes(&self.bytes);
-        debug_assert!(write.is_ok(), "a held write was decoded before");
+        let write = Write::parse(&self.bytes);
+        debug_assert!(write.is_some(), "a held write was decoded before");
         write.unwrap_or(Write {
             key: &[],
             stamp: Stamp::ZERO,
@@ -62,7 +62,8 @@ impl Held {
 
     /// 1 if the write is [extended](Write::is_extended), or else 0. Short ones are not decoded.
     fn extended(&self) -> usize {
-        usize::from(self.bytes.len() > MAX_KEY && self.write().is_extended())
+        let may_be_extended = self.bytes.len() > MAX_VALUE || self.key().len() > MAX_KEY;
+        usize::from(may_be_extended && self.write().is_extended())
     }
 
     fn size(&self) -> Totals {

@@ -9,7 +9,9 @@ use smallvec::SmallVec;
 
 use super::delta_codec::EncodedItems;
 use crate::base::hlc::Stamp;
-use crate::base::key_value::{MAX_KEY, MAX_MAP_KEY, MAX_MAP_VALUE, MAX_VALUE, Policy};
+use crate::base::key_value::{
+    MAX_KEY, MAX_MAP_KEY, MAX_MAP_VALUE, MAX_VALUE, Policy, is_printable,
+};
 use crate::base::origin::Origin;
 use crate::base::{codec, fixed};
 
@@ -68,15 +70,48 @@ impl<'a> Write<'a> {
     /// limits, and every varint is minimal, so [`encode`](Self::encode) reproduces the same bytes.
     #[must_use]
     pub fn decode(bytes: &'a [u8]) -> Option<Self> {
-        let (write, rest): (Self, _) = codec::take(bytes)?;
-        let key = core::str::from_utf8(write.key).ok()?;
-        let legal = rest.is_empty()
-            && (1..=MAX_MAP_KEY).contains(&key.len())
-            && !key.chars().any(char::is_control)
+        let write = Self::parse(bytes)?;
+        let legal = (1..=MAX_MAP_KEY).contains(&write.key.len())
+            && is_printable(write.key)
             && write.version > 0
             && write.value.is_none_or(|value| value.len() <= MAX_MAP_VALUE)
             && CausalContext(write.context).is_valid();
         legal.then_some(write)
+    }
+
+    /// Reads the fields of a write that has been [validated](Self::decode) before. `None` unless
+    /// `bytes` is exactly one canonical encoding.
+    ///
+    /// Each write is read many times on its way into the map, and this is several times faster than
+    /// the derived deserialiser.
+    pub(crate) fn parse(bytes: &'a [u8]) -> Option<Self> {
+        let mut reader = codec::Reader::new(bytes);
+        let write = Self {
+            key: reader.bytes()?,
+            stamp: Stamp::from_bits(reader.fixed()?),
+            version: reader.varint()?,
+            policy: match reader.byte()? {
+                0 => Policy::LastWriteWins,
+                1 => Policy::KeepSiblings,
+                2 => Policy::Merge,
+                _ => return None,
+            },
+            replaces: match reader.byte()? {
+                0 => Replaces::Own,
+                1 => Replaces::Context,
+                _ => return None,
+            },
+            lifetime: match reader.flag()? {
+                true => Some(reader.varint()?),
+                false => None,
+            },
+            value: match reader.flag()? {
+                true => Some(reader.bytes()?),
+                false => None,
+            },
+            context: reader.bytes()?,
+        };
+        reader.rest().is_empty().then_some(write)
     }
 
     /// Whether the write exceeds what release 0.2.0 can decode. A store that holds such a write has
@@ -174,7 +209,8 @@ impl CausalContext<'_> {
     }
 
     fn is_valid(self) -> bool {
-        EncodedItems::read(self.0, |(_, version): &(Origin, u64)| *version > 0).is_some()
+        let is_valid = |(_, version): &(Origin, u64)| *version > 0;
+        self.0.is_empty() || EncodedItems::read(self.0, is_valid).is_some()
     }
 
     /// Encodes a context from its (writer, version) pairs.
@@ -326,6 +362,36 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn parsing_agrees_with_the_derived_deserialiser(
+            (key, context) in any::<(Vec<u8>, Vec<u8>)>(),
+            value in prop::option::of(prop::collection::vec(any::<u8>(), 0..200)),
+            (stamp, version, lifetime) in any::<(u64, u64, Option<u64>)>(),
+            shift in 0..64_u32,
+        ) {
+            let write = Write {
+                key: &key,
+                stamp: Stamp::from_bits(stamp),
+                version: version >> shift,
+                lifetime,
+                value: value.as_deref(),
+                context: &context,
+                ..VALID_WRITE
+            };
+            let bytes = write.encode();
+            prop_assert_eq!(Write::parse(&bytes), Some(write));
+            // The fields between the key and the value, and the first bytes of both.
+            for at in (0..2).chain(key.len()..key.len() + 36).filter(|at| *at < bytes.len()) {
+                prop_assert_eq!(Write::parse(&bytes[..at]), None);
+                for byte in [0, 1, 2, 3, 0x80, 0xff] {
+                    let mut changed = bytes.to_vec();
+                    changed[at] = byte;
+                    let derived = codec::take(&changed).filter(|(_, rest)| rest.is_empty());
+                    prop_assert_eq!(Write::parse(&changed), derived.map(|(write, _)| write));
+                }
+            }
+        }
+
         #[test]
         fn what_is_decoded_encodes_to_the_same_bytes(bytes: Vec<u8>) {
             if let Some(write) = Write::decode(&bytes) {

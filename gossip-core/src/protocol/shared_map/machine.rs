@@ -26,7 +26,7 @@ use crate::base::time::{Instant, UnixTime};
 use crate::context::{Effects, Env, Members, Receiver, SharedBatch, Timer, count};
 #[cfg(feature = "store")]
 use crate::model::replica::StoredReplica;
-use crate::model::replica::{BatchOutcome, Map, OwnLog, Pushed, Run, Wanted, Write, read_wanted};
+use crate::model::replica::{BatchOutcome, Map, OwnLog, Pushed, Run, Wanted, read_wanted};
 use crate::protocol::clock_skew::ClockSkew;
 use crate::protocol::dissemination::trees::served;
 use crate::protocol::failure::votes::Votes;
@@ -552,16 +552,12 @@ fn observe(env: &Env, members: &Members, effects: &mut Effects, batch: &Run<'_>)
 }
 
 fn has_values(batch: &Run<'_>) -> bool {
-    let mut writes = batch.writes().filter_map(Write::decode);
-    writes.any(|write| write.value.is_some())
+    batch.parsed().any(|(write, _)| write.value.is_some())
 }
 
 /// The stamps of a batch's writes.
 fn stamps(batch: &Run<'_>) -> impl Iterator<Item = Stamp> {
-    batch
-        .writes()
-        .filter_map(Write::decode)
-        .map(|write| write.stamp)
+    batch.parsed().map(|(write, _)| write.stamp)
 }
 
 #[cfg(test)]
