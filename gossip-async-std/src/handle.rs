@@ -8,10 +8,11 @@ use std::time::Duration;
 use futures_core::Stream;
 use futures_lite::future::or;
 use gossip_core::Event;
-use gossip_core::adapter::host::{EventStream, Host, Owner};
+use gossip_core::adapter::host::{EventStream, Host};
 use gossip_core::adapter::transport::Transport;
 use gossip_core::adapter::{Config, SpawnError};
-use gossip_net::host::{Endpoint, Setup};
+use gossip_net::Tls;
+use gossip_net::host::{Endpoint, Owner, Setup};
 #[cfg(feature = "store")]
 use gossip_store::Store;
 
@@ -86,6 +87,13 @@ pub struct Handle(Owner);
 
 impl Handle {
     gossip_core::handle_methods!(async);
+
+    /// The node's TLS credentials, to reload them or read their status. `None` without
+    /// [`Config::tls`].
+    #[must_use]
+    pub const fn tls(&self) -> Option<&Tls> {
+        self.0.tls()
+    }
 
     fn host(&self) -> &Host {
         &self.0

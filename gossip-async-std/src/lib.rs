@@ -52,13 +52,15 @@ pub use gossip_core::JsonError;
 pub use gossip_core::SecretKey;
 pub use gossip_core::adapter::{Counter, MapView, SharedSet, WriteError};
 pub use gossip_core::adapter::{
-    StreamLimits, StreamStatistics, TlsFiles, TransportKind, TransportStats, transport,
+    StreamLimits, StreamStatistics, TlsCause, TlsError, TlsFailure, TlsFiles, TlsStatus,
+    TransportKind, TransportStats, transport,
 };
 pub use gossip_core::{
     AtomicBatch, BatchOperation, Command, CommandError, Event, Key, KeyError, Member,
     MemberSnapshot, Metrics, Name, Node, NodeId, Policy, Readiness, Severity, Status, Targets,
     Value, ValueError,
 };
+pub use gossip_net::Tls;
 
 pub use gossip_core::adapter::{
     Answer, Config, Durations, Faults, MapUpdate, MemberFilter, Message, NoAgreement, NotReady,

@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use async_io::Timer;
 use async_std::task;
 use gossip_core::adapter::SpawnError;
-use gossip_core::adapter::host::{EventStream, Next, Owner, Pump};
-use gossip_net::host::Setup;
+use gossip_core::adapter::host::{EventStream, Next, Pump};
+use gossip_net::host::{Owner, Setup};
 use gossip_net::reactor::Reactor;
 
 use crate::reactor::AsyncIo;

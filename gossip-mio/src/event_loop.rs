@@ -9,8 +9,8 @@ use std::thread;
 use std::time::Duration;
 
 use gossip_core::adapter::SpawnError;
-use gossip_core::adapter::host::{EventStream, Next, Owner, Pump};
-use gossip_net::host::Setup;
+use gossip_core::adapter::host::{EventStream, Next, Pump};
+use gossip_net::host::{Owner, Setup};
 use gossip_net::reactor::Reactor;
 use mio::{Events, Poll};
 

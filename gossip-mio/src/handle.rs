@@ -6,10 +6,11 @@ use std::task::Poll;
 use std::time::Duration;
 
 use gossip_core::Event;
-use gossip_core::adapter::host::{EventStream, Host, Owner};
+use gossip_core::adapter::host::{EventStream, Host};
 use gossip_core::adapter::transport::Transport;
 use gossip_core::adapter::{Config, SpawnError};
-use gossip_net::host::{Endpoint, Setup};
+use gossip_net::Tls;
+use gossip_net::host::{Endpoint, Owner, Setup};
 #[cfg(feature = "store")]
 use gossip_store::Store;
 
@@ -84,6 +85,13 @@ pub struct Handle(pub(crate) Owner);
 
 impl Handle {
     gossip_core::handle_methods!(blocking);
+
+    /// The node's TLS credentials, to reload them or read their status. `None` without
+    /// [`Config::tls`].
+    #[must_use]
+    pub const fn tls(&self) -> Option<&Tls> {
+        self.0.tls()
+    }
 
     fn host(&self) -> &Host {
         &self.0

@@ -42,6 +42,7 @@
 //! - `encryption`: authenticated encryption with shared keys.
 //! - `serde`: serde support for events, commands, members and metrics.
 //! - `srv`: seeds that are DNS SRV names.
+//! - `tls`: mutual TLS over TCP, with rustls and ring.
 //! - `tracing`: logging under targets that start with `gossip::`. Most records are emitted with the
 //!   node locked, so a subscriber must not block or call a [`Handle`].
 //! - `cli`: the `gossip` command-line agent. It adds nothing to the library.
@@ -62,13 +63,15 @@ pub use gossip_core::JsonError;
 pub use gossip_core::SecretKey;
 pub use gossip_core::adapter::{Counter, MapView, SharedSet, WriteError};
 pub use gossip_core::adapter::{
-    StreamLimits, StreamStatistics, TlsFiles, TransportKind, TransportStats, transport,
+    StreamLimits, StreamStatistics, TlsCause, TlsError, TlsFailure, TlsFiles, TlsStatus,
+    TransportKind, TransportStats, transport,
 };
 pub use gossip_core::{
     AtomicBatch, BatchOperation, Command, CommandError, Event, Key, KeyError, Member,
     MemberSnapshot, Metrics, Name, Node, NodeId, Policy, Readiness, Severity, Status, Targets,
     Value, ValueError,
 };
+pub use gossip_net::Tls;
 
 pub use gossip_core::adapter::{
     Answer, Config, Durations, Faults, MapUpdate, MemberFilter, Message, NoAgreement, NotReady,

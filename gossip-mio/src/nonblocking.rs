@@ -42,13 +42,14 @@ use std::time::Duration;
 
 use futures_core::Stream;
 use gossip_core::Event;
-use gossip_core::adapter::host::{EventStream, Host, Owner};
+use gossip_core::adapter::host::{EventStream, Host};
 use gossip_core::adapter::transport::Transport;
+use gossip_net::host::Owner;
 
 pub use crate::{
     Answer, Config, Faults, MapUpdate, MemberFilter, Message, NoAgreement, NotReady, Query,
-    QueryOutcome, SendError, SpawnError, StreamLimits, StreamStatistics, TlsFiles, TransportKind,
-    TransportStats, gossip_core, transport,
+    QueryOutcome, SendError, SpawnError, StreamLimits, StreamStatistics, Tls, TlsCause, TlsError,
+    TlsFailure, TlsFiles, TlsStatus, TransportKind, TransportStats, gossip_core, transport,
 };
 #[cfg(feature = "store")]
 pub use crate::{NotStored, OpenError, Store};
@@ -126,6 +127,13 @@ impl From<crate::Handle> for Handle {
 
 impl Handle {
     gossip_core::handle_methods!(async);
+
+    /// The node's TLS credentials, to reload them or read their status. `None` without
+    /// [`Config::tls`].
+    #[must_use]
+    pub const fn tls(&self) -> Option<&Tls> {
+        self.0.tls()
+    }
 
     fn host(&self) -> &Host {
         &self.0

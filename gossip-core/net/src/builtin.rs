@@ -94,15 +94,14 @@ impl Sockets {
         }
     }
 
-    /// Creates the transport. Blocks while it reads the TLS files.
+    /// Creates the transport.
     pub(crate) fn open(
         self,
         placement: &Placement,
+        tls: Option<Tls>,
         reactor: &Arc<dyn Reactor>,
     ) -> Result<Box<dyn Transport>, SpawnError> {
         let config = &placement.config;
-        let tls = config.tls.as_ref();
-        let tls = tls.map(|it| Tls::start(it, &config.name)).transpose()?;
         let udp = |socket| Udp::new(socket, config, &**reactor).map_err(SpawnError::System);
         let tcp = |listener| {
             let addresses = placement.addresses.clone();

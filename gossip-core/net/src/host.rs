@@ -4,11 +4,12 @@
 
 use std::fmt;
 use std::net::{SocketAddr, UdpSocket};
+use std::ops::Deref;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Waker;
 use std::time::SystemTime;
 
-use gossip_core::adapter::host::{self, Clock, EventStream, Network, Owner, Pump, Storage};
+use gossip_core::adapter::host::{self, Clock, EventStream, Host, Network, Pump, Storage};
 use gossip_core::adapter::transport::{Monitor, Transport};
 use gossip_core::adapter::{Config, Faults, SpawnError, TlsError, TransportKind, TransportStats};
 use gossip_core::{Instant, Node};
@@ -18,6 +19,7 @@ use crate::mapping::AddressMap;
 use crate::placement::{self, Placement};
 use crate::reactor::Reactor;
 use crate::resolver::Resolver;
+use crate::tls::Tls;
 
 /// What an adapter's `Builder` collects.
 #[derive(Debug)]
@@ -69,6 +71,29 @@ impl fmt::Debug for Endpoint {
     }
 }
 
+/// A [`host::Owner`] with the node's TLS credentials.
+#[derive(Clone, Debug)]
+pub struct Owner {
+    host: host::Owner,
+    tls: Option<Tls>,
+}
+
+impl Owner {
+    /// The node's TLS credentials, if it has any.
+    #[must_use]
+    pub const fn tls(&self) -> Option<&Tls> {
+        self.tls.as_ref()
+    }
+}
+
+impl Deref for Owner {
+    type Target = Host;
+
+    fn deref(&self) -> &Host {
+        &self.host
+    }
+}
+
 /// A node that needs only an event loop.
 #[derive(Debug)]
 pub struct Started {
@@ -93,12 +118,14 @@ pub fn start(setup: Setup, reactor: &Arc<dyn Reactor>) -> Result<Started, SpawnE
     }
     let invalid = |message| SpawnError::Transport(format!("invalid stream limits: {message}"));
     config.streams.validate().map_err(invalid)?;
+    let tls = config.tls.as_ref();
+    let tls = tls.map(|it| Tls::start(it, &config.name)).transpose()?;
     let (transport, placement) = match setup.endpoint {
-        Endpoint::Bind => open_builtin(&config, None, reactor)?,
+        Endpoint::Bind => open_builtin(&config, None, tls.clone(), reactor)?,
         Endpoint::Socket(socket) => {
             // The application has chosen the size, possibly with privileges that it has dropped.
             config.receive_buffer = 0;
-            open_builtin(&config, Some(socket), reactor)?
+            open_builtin(&config, Some(socket), tls.clone(), reactor)?
         }
         Endpoint::Custom(transport) => {
             let transport = transport
@@ -125,7 +152,7 @@ pub fn start(setup: Setup, reactor: &Arc<dyn Reactor>) -> Result<Started, SpawnE
     let (owner, events, driver) = host::start(config, local, random, clock, network, setup.store)?;
     Ok(Started {
         pump: Pump::new(driver, transport, clock),
-        owner,
+        owner: Owner { host: owner, tls },
         events,
     })
 }
@@ -133,12 +160,13 @@ pub fn start(setup: Setup, reactor: &Arc<dyn Reactor>) -> Result<Started, SpawnE
 fn open_builtin(
     config: &Config,
     socket: Option<UdpSocket>,
+    tls: Option<Tls>,
     reactor: &Arc<dyn Reactor>,
 ) -> Result<(Box<dyn Transport>, Placement), SpawnError> {
     let sockets = builtin::bind(config, socket)?;
     let local = sockets.local_addr().map_err(SpawnError::System)?;
     let placement = placement::choose(config, local, sockets.is_ipv6_only())?;
-    Ok((sockets.open(&placement, reactor)?, placement))
+    Ok((sockets.open(&placement, tls, reactor)?, placement))
 }
 
 fn open_custom(

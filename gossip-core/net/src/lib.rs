@@ -22,6 +22,7 @@
 //! # Features
 //!
 //! - `srv`: seeds that are DNS SRV names, such as `_gossip._udp.example`.
+//! - `tls`: mutual TLS over TCP, with rustls and ring.
 //! - `tracing`: logging under the targets `gossip::seed` and `gossip::socket`.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 

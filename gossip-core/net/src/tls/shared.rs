@@ -1,6 +1,7 @@
 //! The state that a node's sessions, its handles and the file watcher share.
 
 use std::net::SocketAddr;
+use std::panic::RefUnwindSafe;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -34,6 +35,9 @@ pub(super) struct Shared {
     /// Ends the watcher when dropped.
     _stop: Sender<()>,
 }
+
+/// Keeps the adapters' handles unwind safe. The clock is only read, and the rest is behind locks.
+impl RefUnwindSafe for Shared {}
 
 #[derive(Debug)]
 struct State {
