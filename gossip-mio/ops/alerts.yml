@@ -230,6 +230,15 @@ groups:
           summary: "A member's state is at {{ $value | humanizePercentage }} of max_state"
           description: "Delete attributes, or store large values elsewhere and gossip references to them."
 
+      # Seven days. Lower the threshold for short-lived certificates.
+      - alert: GossipCertificateExpiring
+        expr: (gossip_tls_certificate_expiry_timestamp_seconds > 0) - time() < 7 * 86400
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The TLS certificate of {{ $labels.instance }} expires within seven days"
+          description: "Renew it. If the files are already new, gossip status shows why they are not loaded."
+
       - alert: GossipMapNearLimit
         expr: gossip_map_bytes / gossip_map_limit_bytes > 0.8
         for: 5m

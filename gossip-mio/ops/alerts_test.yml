@@ -322,3 +322,18 @@ tests:
             exp_annotations:
               summary: "a is sending 2MB/s"
               description: "Write map keys and attributes less often, or adjust this threshold to the link."
+
+  - name: one certificate is about to expire, one is not, and one node has no TLS
+    interval: 15s
+    input_series:
+      - { series: 'gossip_tls_certificate_expiry_timestamp_seconds{job="g", instance="a"}', values: "86400x50" }
+      - { series: 'gossip_tls_certificate_expiry_timestamp_seconds{job="g", instance="b"}', values: "864000x50" }
+      - { series: 'gossip_tls_certificate_expiry_timestamp_seconds{job="g", instance="c"}', values: "0x50" }
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: GossipCertificateExpiring
+        exp_alerts:
+          - exp_labels: { job: g, instance: a, severity: warning }
+            exp_annotations:
+              summary: "The TLS certificate of a expires within seven days"
+              description: "Renew it. If the files are already new, gossip status shows why they are not loaded."

@@ -43,7 +43,8 @@ impl Display for Failure {
 impl From<SpawnError> for Failure {
     fn from(error: SpawnError) -> Self {
         match error {
-            SpawnError::Config(_)
+            SpawnError::Tls(_)
+            | SpawnError::Config(_)
             | SpawnError::Identity(_)
             | SpawnError::Seed(_)
             | SpawnError::Transport(_) => Self::Usage(error.to_string()),

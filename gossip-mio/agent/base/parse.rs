@@ -145,7 +145,7 @@ pub(crate) fn attribute_glob(text: &str) -> Result<(Key, String), Box<dyn Error 
 #[cfg(unix)]
 pub(crate) fn event(text: &str) -> Result<String, String> {
     // The events that the agent emits in addition to the node's.
-    const AGENT_EVENTS: [&str; 11] = [
+    const AGENT_EVENTS: [&str; 14] = [
         "started",
         "ready",
         "seed_unresolved",
@@ -157,6 +157,9 @@ pub(crate) fn event(text: &str) -> Result<String, String> {
         "send_failed",
         "store_failed",
         "store_recovered",
+        "tls_failed",
+        "tls_reloaded",
+        "tls_reload_failed",
     ];
     let read = serde_json::from_value::<Event>(serde_json::json!({ "event": text }));
     let error = read.map_or_else(|error| error.to_string(), |_| String::new());

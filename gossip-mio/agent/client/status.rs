@@ -133,10 +133,14 @@ fn summary(status: &Value) -> Vec<(&'static str, String, Tone)> {
     let (map, tone) = usage("map_bytes", "map_limit_bytes");
     line("map", map, tone);
     let encryption = match field("encryption") {
+        level if level.is_empty() && !part(status, "tls").is_null() => "mutual TLS".to_owned(),
         level if level.is_empty() => "none: anyone who can reach the port can join".to_owned(),
         level => level,
     };
     line("encryption", encryption, Tone::Plain);
+    for (message, tone) in tls(part(status, "tls")) {
+        line("tls", message, tone);
+    }
     for (label, message) in join_problems(status) {
         line(label, message, Tone::Doubt);
     }
@@ -197,6 +201,24 @@ fn transport(status: &Value) -> Vec<(&'static str, String, Tone)> {
         let message = format!("{}{more}: no answer over UDP", peers.join(", "));
         lines.push(("on TCP", message, Tone::Doubt));
     }
+    lines
+}
+
+/// The certificate's expiry, a failed reload and the failed connections.
+fn tls(tls: &Value) -> Vec<(String, Tone)> {
+    let mut lines = vec![match part(tls, "expires_in_s").as_u64() {
+        None => return Vec::new(),
+        Some(0) => ("the certificate has expired: renew it".into(), Tone::Bad),
+        Some(left) => (
+            format!("the certificate expires in {}", span(left)),
+            Tone::Plain,
+        ),
+    }];
+    if let Some(error) = part(tls, "reload_error").as_str() {
+        lines.push((format!("not reloaded: {error}"), Tone::Bad));
+    }
+    let failures = items(part(tls, "failures")).iter();
+    lines.extend(failures.map(|one| (format!("failed {}", text(one, "reason")), Tone::Doubt)));
     lines
 }
 

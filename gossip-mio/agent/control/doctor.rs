@@ -1,5 +1,6 @@
 //! The checks of `gossip doctor`, which compare a cluster with production recommendations.
 
+mod tls;
 mod transport;
 
 use std::collections::{BTreeMap, HashSet};
@@ -103,6 +104,7 @@ impl Control {
             check_traffic(&metrics, self.started.elapsed()),
             self.check_encryption()?,
         ]);
+        findings.extend(self.check_tls());
         findings.extend(self.check_transport(&members, &replies));
         let transport = self.config.transport;
         findings.extend(
@@ -152,6 +154,9 @@ impl Control {
     fn check_encryption(&self) -> Result<Finding, Refusal> {
         let what = "encryption";
         let advised = "required, with one key";
+        if self.config.tls.is_some() && !self.encrypts {
+            return Ok(Finding::new(what, true, "mutual TLS").advised("required", ""));
+        }
         if !self.encrypts {
             return Ok(Finding::new(what, false, "none").advised(
                 advised,

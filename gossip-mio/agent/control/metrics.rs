@@ -7,7 +7,7 @@ use std::fmt::Write;
 use std::sync::atomic::Ordering;
 
 use gossip_mio::gossip_core::{Node, Sample, SampleKind, Standing, Status};
-use gossip_mio::{Durations, TransportStats};
+use gossip_mio::{Durations, Tls, TlsCause, TlsStatus, TransportStats};
 use serde_json::{Map, Value, json};
 
 use super::Control;
@@ -200,6 +200,7 @@ impl Control {
             .into_iter()
             .chain(own)
             .chain(transport(&self.handle.transport_stats()))
+            .chain(tls(&self.handle.tls().map(Tls::status).unwrap_or_default()))
             .chain(handlers)
             .chain(histograms);
         all.chain(samples).collect()
@@ -238,6 +239,21 @@ fn transport(stats: &TransportStats) -> Vec<Metric> {
         gauge("gossip_receive_buffer_bytes", "Size of the UDP receive buffer that the operating system granted.", stats.receive_buffer.unwrap_or(0)),
         counter("gossip_kernel_receive_drops_total", "UDP datagrams that the kernel dropped, usually because the receive buffer was full. Linux only.", stats.kernel_drops.unwrap_or(0)),
     ]
+}
+
+/// The samples of TLS. Without it, they are 0.
+#[rustfmt::skip]
+fn tls(status: &TlsStatus) -> Vec<Metric> {
+    let mut all = vec![
+        Metric::gauge("gossip_tls_certificate_expiry_timestamp_seconds", "Unix time at which this node's certificate chain expires; 0 without TLS.", float(status.expires.as_millis() / 1000)),
+        Metric::counter("gossip_tls_reloads_total", "Times that changed TLS files were loaded.", float(status.reloads)),
+        Metric::gauge("gossip_tls_reload_failing", "1 while the TLS files are unusable and the previous ones stay in use.", f64::from(u8::from(status.reload_error.is_some()))),
+    ];
+    all.extend(TlsCause::ALL.iter().map(|cause| {
+        let count = status.failures.iter().find(|(of, _)| of == cause).map_or(0, |(_, count)| *count);
+        Metric::counter("gossip_tls_failures_total", "Failed TLS connections, by cause.", float(count)).of("cause", cause.as_str())
+    }));
+    all
 }
 
 #[expect(

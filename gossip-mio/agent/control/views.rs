@@ -1,6 +1,7 @@
 //! The responses of the read-only routes. Members, values and agreements use the serde form of
 //! `gossip-core`.
 
+use std::time::SystemTime;
 use std::time::{Duration, UNIX_EPOCH};
 
 use gossip_mio::gossip_core::{Capability, Key, MemberSnapshot, Name, Node, NodeId, Shown, Status};
@@ -13,6 +14,7 @@ use crate::output::map;
 use crate::output::report::UNRESOLVED_REMEDY;
 use crate::services::diagnosis::Silent;
 use crate::services::fallback::{self, Peer};
+use crate::services::tls;
 use crate::storage::roster::{Entry, Roster};
 
 /// The number of members copied per acquisition of the node's lock.
@@ -113,6 +115,7 @@ impl Control {
             "cluster": settings.cluster,
             "datacenter": settings.datacenter,
             "encryption": self.encrypts.then_some(settings.encryption),
+            "tls": self.tls_status(),
             "members": census.by_status,
             "expected": settings.expect,
             "phi_suspect": settings.phi_suspect,
@@ -146,6 +149,25 @@ impl Control {
             "fallback": listed.collect::<Vec<_>>(),
             "connections": streams.map(|all| json!({ "outbound": all.outbound, "inbound": all.inbound })),
         })
+    }
+
+    /// The `tls` field of the status.
+    fn tls_status(&self) -> Option<Value> {
+        let (now, status) = (SystemTime::now().into(), self.handle.tls()?.status());
+        let failures = tls::current_failures(now, &status).map(|one| {
+            json!({
+                "peer": one.peer,
+                "inbound": one.is_inbound,
+                "cause": one.cause.as_str(),
+                "reason": format!("{}: {}", tls::direction(one), one.message),
+                "count": one.count,
+            })
+        });
+        Some(json!({
+            "expires_in_s": tls::between(now, status.expires).as_secs(),
+            "reload_error": tls::reload_error(&status),
+            "failures": failures.collect::<Vec<_>>(),
+        }))
     }
 
     /// The fields of the status that explain a failed join.

@@ -5,7 +5,7 @@ use std::io;
 use std::path::PathBuf;
 use std::process::{self, ExitCode};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 use std::{fs, mem, thread};
 
 use clap::Args;
@@ -40,6 +40,7 @@ use crate::services::journal::Journal;
 use crate::services::peers::Peers;
 #[cfg(unix)]
 use crate::services::reload::Reload;
+use crate::services::tls::TlsLog;
 use crate::settings::{Flags, Settings};
 use crate::storage::keys::KeyFile;
 use crate::storage::store;
@@ -50,8 +51,8 @@ use crate::storage::store;
 /// Without seeds it starts a new cluster.
 ///
 /// Ctrl-C or SIGTERM leaves the cluster gracefully, and a second signal more than half a second
-/// later exits immediately. With --config, SIGHUP reloads the file. SIGUSR1 prints the status to
-/// standard error.
+/// later exits immediately. With --config or TLS, SIGHUP reloads the files. SIGUSR1 prints the
+/// status to standard error.
 #[derive(Args, Debug)]
 #[command(after_long_help = help::agent())]
 pub(crate) struct Options {
@@ -165,6 +166,7 @@ fn live(
         unsent: None,
         diagnosis: Arc::new(Diagnosis::new(handle.clone(), &config)),
         diagnosis_log: Log::default(),
+        tls_log: TlsLog::default(),
         fallback_log: (config.transport == TransportKind::Auto).then(FallbackLog::default),
         report: Arc::new(Mutex::new(Report::new(settings.format()))),
         #[cfg(unix)]
@@ -260,6 +262,7 @@ struct Agent {
     unsent: Option<Instant>,
     diagnosis: Arc<Diagnosis>,
     diagnosis_log: Log,
+    tls_log: TlsLog,
     /// Only `auto` falls back, and polling the transport's statistics is not free.
     fallback_log: Option<FallbackLog>,
     report: Arc<Mutex<Report>>,
@@ -423,6 +426,11 @@ impl Agent {
         for line in changes.into_iter().flatten() {
             self.print(&line);
         }
+        if let Some(status) = self.handle.tls().map(|tls| tls.status()) {
+            for line in self.tls_log.poll(SystemTime::now().into(), &status) {
+                self.print(&line);
+            }
+        }
         self.diagnosis.tick();
         for line in self.diagnosis_log.poll(Instant::now(), &self.diagnosis) {
             self.print(&line);
@@ -497,8 +505,8 @@ fn begin(name: &str, does: impl FnOnce() + Send + 'static) -> Result<(), Failure
         .map_err(|e| Failure::Runtime(format!("cannot start a thread: {e}")))
 }
 
-/// Leaves the cluster on the first SIGINT or SIGTERM, and exits on the second. Without a config
-/// file, SIGHUP keeps its inherited action: it ends the agent, except under `nohup`.
+/// Leaves the cluster on the first SIGINT or SIGTERM, and exits on the second. Without files to
+/// reload, SIGHUP keeps its inherited action: it ends the agent, except under `nohup`.
 fn leave_on_signal(handle: Handle, file: SocketFile) -> Result<(), Failure> {
     let mut asked = None;
     let leave = move || match asked {

@@ -14,13 +14,17 @@ use crate::services::reload::is_reloadable;
 use crate::settings::Settings;
 
 /// The keys whose flag is not their last segment with dashes for underscores.
-const FLAGS_BY_KEY: [(&str, &str); 11] = [
+const FLAGS_BY_KEY: [(&str, &str); 15] = [
     ("seeds", "seed"),
     ("attributes", "set"),
     ("state_dir", "state"),
     ("admit.ranges", "admit"),
     ("admit.names", "admit-name"),
     ("encryption.level", "encryption"),
+    ("tls.ca", "tls-ca"),
+    ("tls.cert", "tls-cert"),
+    ("tls.key", "tls-key"),
+    ("tls.name", "tls-name"),
     ("control.enabled", "no-control"),
     ("http.listen", "http"),
     ("http.public", "http-public"),

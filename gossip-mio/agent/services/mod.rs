@@ -14,3 +14,4 @@ pub(crate) mod reload;
 #[cfg(unix)]
 pub(crate) mod seeds;
 pub(crate) mod since;
+pub(crate) mod tls;

@@ -41,8 +41,9 @@ impl Reload {
         }
     }
 
+    /// Whether there is anything to reload: a config file or TLS files.
     pub(crate) fn has_file(&self) -> bool {
-        self.flags.config.is_some()
+        self.flags.config.is_some() || self.handle.tls().is_some()
     }
 
     /// The event handlers.
@@ -94,6 +95,12 @@ impl Reload {
                 "nothing was reloaded because a running agent cannot change {}: restart it, or revert the change",
                 fixed.join(", ")
             )));
+        }
+        if let Some(tls) = self.handle.tls() {
+            let unusable = |error| Failure::Usage(format!("nothing was reloaded: {error}"));
+            if tls.reload().map_err(unusable)? {
+                changed.push("tls".to_owned());
+            }
         }
         let attributes = changes(&used, &new);
         if !attributes.is_empty() {

@@ -9,6 +9,7 @@ use clap::Args;
 use gossip_mio::TransportKind;
 use gossip_mio::gossip_core::{AddressRange, Encryption, Key, Name, Value};
 
+use super::tls::TlsSettings;
 use super::{Advertise, Range, Settings};
 use crate::base::failure::Failure;
 use crate::base::parse;
@@ -98,6 +99,9 @@ pub(crate) struct Flags {
     #[arg(long, env = "GOSSIP_ENCRYPTION", value_name = "LEVEL", value_parser = parse::encryption)]
     encryption: Option<Encryption>,
 
+    #[command(flatten)]
+    tls: TlsSettings,
+
     /// The time between gossip rounds, such as 500ms or 1s; 1s to 3s is recommended [default: 1s]
     #[arg(long, env = "GOSSIP_INTERVAL", value_name = "TIME", value_parser = parse::duration)]
     interval: Option<Duration>,
@@ -157,6 +161,7 @@ impl Flags {
             return Err(missing("--key-file <FILE>"));
         }
         all.encryption.level = flags.encryption.unwrap_or(all.encryption.level);
+        all.tls = flags.tls.over(all.tls);
         all.protocol.interval = flags.interval.or(all.protocol.interval);
         all.protocol.fanout = flags.fanout.or(all.protocol.fanout);
         all.log.format = match flags.json {

@@ -13,6 +13,7 @@ pub(crate) mod http;
 pub(crate) mod ready;
 #[cfg(unix)]
 pub(crate) mod rule;
+mod tls;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -42,6 +43,7 @@ use http::Http;
 use ready::Ready;
 #[cfg(unix)]
 use rule::Rule;
+use tls::TlsSettings;
 
 pub(crate) use flags::Flags;
 
@@ -70,6 +72,7 @@ pub(crate) struct Settings {
     state_dir: Option<PathBuf>,
     admit: Admit,
     encryption: Keys,
+    tls: TlsSettings,
     streams: StreamLimits,
     #[cfg(unix)]
     pub(crate) control: Control,
@@ -203,6 +206,7 @@ impl Default for Settings {
             state_dir: None,
             admit: Admit::default(),
             encryption: Keys::default(),
+            tls: TlsSettings::default(),
             streams: adapter.streams,
             #[cfg(unix)]
             control: Control::default(),
@@ -228,7 +232,10 @@ impl Settings {
 
     /// The transport in effect.
     fn transport(&self) -> TransportKind {
-        self.transport.unwrap_or_default()
+        self.transport.unwrap_or(match self.tls.is_on() {
+            true => TransportKind::Tcp,
+            false => TransportKind::default(),
+        })
     }
 
     /// The settings with the transport spelled out, for printing and comparing them.
@@ -313,6 +320,7 @@ impl Settings {
         config.streams = self.streams;
         config.receive_buffer = self.receive_buffer;
         config.udp_offload = self.udp_offload;
+        config.tls = self.tls.files(self.transport())?;
         config.node = self.tuned_preset();
         let node = &mut config.node;
         node.cluster.clone_from(&self.cluster);
@@ -335,6 +343,13 @@ impl Settings {
             node.keys = file.keys().to_vec();
         }
         Ok((config, key_file))
+    }
+
+    /// Validates the settings like [`Settings::check`], and also the TLS files.
+    pub(crate) fn check_with_files(&self) -> Result<Config, Failure> {
+        let config = self.check()?;
+        tls::check(&config)?;
+        Ok(config)
     }
 
     /// Validates the settings without starting an agent.
@@ -372,6 +387,10 @@ impl Settings {
     pub(crate) fn shown(&self) -> serde_json::Value {
         let mut all = serde_json::to_value(self.effective()).unwrap_or_default();
         hide(&mut all);
+        // Hidden separately, because an attribute may well be called `key`.
+        if let Some(tls) = all.get_mut("tls").and_then(|tls| tls.as_object_mut()) {
+            tls.retain(|key, _| key == "name");
+        }
         all
     }
 

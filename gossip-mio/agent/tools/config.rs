@@ -73,7 +73,7 @@ pub(crate) fn run(options: Options) -> Result<ExitCode, Failure> {
     let mut report = Report::new(Format::Text);
     match options.task {
         Task::Check { file } => {
-            let config = read(file)?.check()?;
+            let config = read(file)?.check_with_files()?;
             for warning in config.warnings() {
                 print_diagnostic("warning", &warning.to_string());
             }

@@ -43,6 +43,8 @@ mod schema;
 #[cfg(target_os = "linux")]
 mod store;
 #[cfg(unix)]
+mod tls;
+#[cfg(unix)]
 mod top;
 #[cfg(unix)]
 mod transfer;

@@ -21,6 +21,8 @@ pub(crate) enum Cause {
     Rejected(RejectReason),
     ClockSkew,
     PortClosed,
+    /// The TLS handshake fails. Holds the cause and the remedy.
+    Tls(String),
     /// This node uses only UDP, and the seed's port is open only for TCP.
     TransportMismatch,
     NoRoute,
@@ -86,6 +88,7 @@ impl Cause {
             Self::ClockSkew => "clock_skew",
             Self::PortClosed => "port_closed",
             Self::TransportMismatch => "transport_mismatch",
+            Self::Tls(_) => "tls",
             Self::NoRoute => "no_route",
             Self::LocalFirewall => "local_firewall",
             Self::MemberDown(_) => "member_down",
@@ -121,6 +124,7 @@ impl Cause {
             }
             Self::LocalFirewall => "this host's firewall blocks traffic to it".into(),
             Self::MemberDown(name) => format!("member {name} at this address is down"),
+            Self::Tls(message) => message.clone(),
             Self::Unknown(hints) => hints.ranking(transport),
         }
     }
@@ -134,6 +138,7 @@ impl Cause {
             Self::BoundToLoopback => "change --bind to 0.0.0.0:PORT or an address of this host",
             Self::Excluded => "add the seed's address to --admit",
             Self::Rejected(reason) => rejected::remedy(*reason),
+            Self::Tls(_) => "compare the TLS settings and certificates of both nodes",
             Self::ClockSkew => "compare the clocks of both hosts, and run NTP",
             Self::TransportMismatch => "use the same --transport and TLS settings as the seed",
             Self::PortClosed if transport == TransportKind::Tcp => {

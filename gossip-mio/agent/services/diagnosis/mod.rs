@@ -12,12 +12,13 @@ pub(crate) mod rejected;
 
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use gossip_mio::gossip_core::{Admission, Encryption, Member, Name, Node, Readiness, Status};
 use gossip_mio::{Config, Handle, TransportKind};
 use serde_json::{Map, Value};
 
+use super::tls;
 use cause::{Cause, Hints};
 use inbound::{Inbound, Unreachable};
 use probe::{Port, Probes, Protocol};
@@ -147,6 +148,7 @@ impl Diagnosis {
             Evidence::Settled(outcome) => return outcome,
             Evidence::Inconclusive(fallback) => fallback,
         };
+        let fallback = self.tls_failure(seed).map(Cause::Tls).or(fallback);
         let (udp, tcp) = self.probe(local, seed);
         let is_udp_open = udp == Some(Port::Quiet) && seed.ip().is_loopback();
         let [udp, tcp] = [udp, tcp].map(|port| port.unwrap_or(Port::Quiet));
@@ -176,6 +178,14 @@ impl Diagnosis {
         let udp = (self.transport != TransportKind::Tcp).then(|| poll(Protocol::Udp));
         let tries_tcp = self.transport != TransportKind::Udp || udp == Some(Port::Closed);
         (udp, tries_tcp.then(|| poll(Protocol::Tcp)))
+    }
+
+    /// Why the latest TLS handshake with a seed failed.
+    fn tls_failure(&self, seed: SocketAddr) -> Option<String> {
+        let status = self.handle.tls()?.status();
+        let mut failures = tls::current_failures(SystemTime::now().into(), &status);
+        let latest = failures.rfind(|one| one.peer == seed && !one.is_inbound)?;
+        Some(latest.message.clone())
     }
 
     fn evidence(&self, node: &Node, local: SocketAddr, seed: SocketAddr) -> Evidence {
