@@ -29,6 +29,8 @@ impl Reactor for AsyncIo {
         let mut stream = Registered::new(Async::new_nonblocking(stream)?);
         // An accepted stream is read before the next poll, or a connection flood could displace it.
         stream.is_readable = true;
+        // Its answer, such as a TLS alert, must not wait for a poll either.
+        stream.is_writable = stream.socket.get_ref().peer_addr().is_ok();
         Ok(Box::new(stream))
     }
 }

@@ -126,6 +126,8 @@ impl Reactor for MioReactor {
         let stream = self.register(stream, BOTH_DIRECTIONS)?;
         // An accepted stream is read before the next poll, or a connection flood could displace it.
         stream.set_ready(Direction::Read, true);
+        // Its answer, such as a TLS alert, must not wait for a poll either.
+        stream.set_ready(Direction::Write, stream.socket.peer_addr().is_ok());
         Ok(Box::new(stream))
     }
 }

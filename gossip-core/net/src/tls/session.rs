@@ -30,6 +30,8 @@ pub(crate) struct Session {
     peer_role: Role,
     /// The version of the credentials that last accepted the peer, and until when.
     verified: Option<(u64, UnixTime)>,
+    /// Whether a failure is recorded. A write and the next read can both find it.
+    has_failed: bool,
 }
 
 impl Session {
@@ -55,6 +57,7 @@ impl Session {
             peer: SocketAddr::new(peer.ip().to_canonical(), peer.port()),
             peer_role: role,
             verified: None,
+            has_failed: false,
         }
     }
 
@@ -137,7 +140,14 @@ impl Session {
     pub(crate) fn close(&mut self, socket: &mut (impl Read + Write)) {
         self.connection.send_close_notify();
         if self.verify_peer().is_ok() {
-            let _ = self.connection.write_tls(socket);
+            self.send_last_records(socket);
+        }
+    }
+
+    /// Sends what the socket accepts at once. Without vectored writes, each call takes one record.
+    fn send_last_records(&mut self, socket: &mut impl Write) {
+        while self.connection.wants_write() && matches!(self.connection.write_tls(socket), Ok(1..))
+        {
         }
     }
 
@@ -176,12 +186,12 @@ impl Session {
             return Ok(());
         };
         // The alert gives the peer the cause.
-        let _ = self.connection.write_tls(socket);
+        self.send_last_records(socket);
         let (cause, message) = cause::of_connection(&error);
         Err(self.fail(cause, message))
     }
 
-    fn on_socket_error(&self, error: io::Error) -> io::Error {
+    fn on_socket_error(&mut self, error: io::Error) -> io::Error {
         match error.kind() {
             ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => {
                 self.closed_early().unwrap_or(error)
@@ -192,14 +202,16 @@ impl Session {
 
     /// The error for a dialled peer that hangs up during the handshake. An inbound connection that
     /// does so is usually a load balancer's health check.
-    fn closed_early(&self) -> Option<io::Error> {
+    fn closed_early(&mut self) -> Option<io::Error> {
         let is_failure = self.is_handshaking() && self.peer_role == Role::Server;
         is_failure.then(|| self.fail(TlsCause::Closed, cause::CLOSED_MESSAGE.to_owned()))
     }
 
-    fn fail(&self, cause: TlsCause, message: String) -> io::Error {
-        self.shared
-            .record(self.peer, self.peer_role, cause, &message);
+    fn fail(&mut self, cause: TlsCause, message: String) -> io::Error {
+        if !std::mem::replace(&mut self.has_failed, true) {
+            self.shared
+                .record(self.peer, self.peer_role, cause, &message);
+        }
         io::Error::new(ErrorKind::InvalidData, message)
     }
 }

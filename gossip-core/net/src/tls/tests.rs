@@ -167,10 +167,6 @@ impl Write for Pipe {
         }
     }
 
-    fn write_vectored(&mut self, parts: &[io::IoSlice<'_>]) -> io::Result<usize> {
-        parts.iter().map(|part| self.write(part)).sum()
-    }
-
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }

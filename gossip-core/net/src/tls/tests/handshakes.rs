@@ -206,7 +206,8 @@ fn an_alert_is_reported_even_if_a_write_fails_first() {
     }
     client.pipe.is_closed = true;
     assert!(client.send(b"data").is_err());
-    assert_eq!(causes(&stranger), [TlsCause::WrongCa]);
+    client.drain();
+    assert_eq!(stranger.status().failures, [(TlsCause::WrongCa, 1)]);
 }
 
 #[test]
