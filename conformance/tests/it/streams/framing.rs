@@ -1,9 +1,11 @@
 //! The stream format.
 
+use conformance::fuzz::{self, corpus};
 use gossip_core::adapter::stream::{
     CloseReason, Decoder, Frame, MAX_PAYLOAD_BYTES, Preamble, StreamError, preamble,
 };
 
+use super::network::Network;
 use super::world::{SECOND, World, address};
 
 #[test]
@@ -81,4 +83,21 @@ fn a_stream_carries_datagrams_of_every_length_up_to_the_limit() {
     let lengths = world.hosts[1].received.iter().map(|it| it.payload.len());
     assert_eq!(lengths.collect::<Vec<_>>(), [0, MAX_PAYLOAD_BYTES, 1400]);
     assert_eq!(world.statistics(0).dropped_datagrams, 1);
+}
+
+#[test]
+fn corrupted_streams_satisfy_the_fuzz_target() {
+    let text = std::fs::read_to_string(corpus::file("stream")).unwrap();
+    let inputs = corpus::parse(&text).unwrap();
+    let mut rng = Network::new(1);
+    for _ in 0..2000 {
+        let mut bytes = inputs[rng.below(inputs.len())].bytes.clone();
+        let tail = &inputs[rng.below(inputs.len())].bytes;
+        bytes.extend(&tail[rng.below(tail.len())..]);
+        for _ in 0..rng.below(4) {
+            let place = rng.below(bytes.len());
+            bytes[place] ^= 1 << rng.below(8);
+        }
+        fuzz::stream(&bytes);
+    }
 }
