@@ -32,7 +32,7 @@ pub(super) struct Receiver {
 impl Receiver {
     pub(super) fn new(socket: &UdpSocket, offload: Option<Arc<UdpSocketState>>) -> Self {
         let batching = offload.filter(|_| cfg!(target_os = "linux"));
-        // The portable path cannot split coalesced datagrams, and a supplied socket may have GRO on.
+        // The portable path cannot split coalesced datagrams, and a supplied socket may use GRO.
         let has_offload = set_gro(socket, batching.is_some()) && batching.is_some();
         let slots = if batching.is_some() { MIN_SLOTS } else { 1 };
         Self {

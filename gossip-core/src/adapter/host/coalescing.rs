@@ -1,15 +1,16 @@
 //! Decides which map writes must wake the event loop.
 //!
-//! The node collects writes for a moment before it pushes them. A write needs no wake-up if the loop
-//! wakes by then anyway. Under a sustained stream the loop wakes periodically instead, so that the
+//! The node collects writes for a moment before it pushes them. A write needs no wake-up if the
+//! loop wakes by then anyway. Under a sustained stream the loop wakes periodically instead, so that
 //! writers make no system calls and each turn sends one larger batch.
 
 use core::time::Duration;
 
 use crate::base::time::Instant;
 
-/// The longest time that a write waits for a turn, and the period of turns under a stream.
-pub(super) const COALESCING_PERIOD: Duration = Duration::from_millis(2);
+/// The longest time that a write waits for a turn, and the period of turns under a stream. It
+/// exceeds the node's batching delay, so that the push is due in the turn that follows a write.
+pub(super) const COALESCING_PERIOD: Duration = Duration::from_millis(3);
 
 /// The writes per period from which a stream counts as sustained.
 const MIN_SUSTAINED_WRITES: u32 = 8;

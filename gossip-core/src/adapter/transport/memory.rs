@@ -151,7 +151,7 @@ pub struct MemoryTransport {
     address: SocketAddr,
 }
 
-// Wakers run foreign code, so they are cloned, woken and dropped only while the network is unlocked.
+// Wakers run foreign code, so they are cloned, woken and dropped only outside the lock.
 impl Transport for MemoryTransport {
     fn local_addr(&self) -> io::Result<SocketAddr> {
         Ok(self.address)

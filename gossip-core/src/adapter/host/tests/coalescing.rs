@@ -46,11 +46,12 @@ fn a_stream_of_writes_takes_one_turn_per_period_and_no_wakeups() {
     let (host, _events, mut sleeper) = Sleeper::start();
     for _ in 0..2000 {
         host.command(put()).unwrap();
+        let is_woken = sleeper.driver.poll_work(Waker::noop()).is_ready();
+        assert!(is_woken || sleeper.wakes_at <= ELAPSED.get() + COALESCING_PERIOD);
         sleeper.advance(STEP);
-        assert!(sleeper.wakes_at <= ELAPSED.get() + COALESCING_PERIOD);
     }
     assert!(sleeper.wakeups <= 3, "{}", sleeper.wakeups);
-    assert!(sleeper.turns <= 56, "{}", sleeper.turns);
+    assert!(sleeper.turns <= 40, "{}", sleeper.turns);
 
     host.command(Command::Leave).unwrap();
     assert!(sleeper.driver.poll_work(Waker::noop()).is_ready());
