@@ -20,7 +20,7 @@ const MAX_BUFFERED_BYTES: usize = 32 << 10;
 /// that carry no data. rustls reads 4 KiB at a time, so a full record takes five.
 const MAX_READS_PER_CALL: usize = 8;
 
-/// A TLS connection. After an error other than `WouldBlock` or `Interrupted`, drop it.
+/// A TLS connection. Drop it after a read error other than `WouldBlock` or `Interrupted`.
 #[derive(Debug)]
 pub(crate) struct Session {
     /// Boxed, because plaintext connections have an empty `Option<Session>`.
@@ -32,6 +32,7 @@ pub(crate) struct Session {
     verified: Option<(u64, UnixTime)>,
     /// Whether a failure is recorded. A write and the next read can both find it.
     has_failed: bool,
+    is_write_closed: bool,
 }
 
 impl Session {
@@ -58,6 +59,7 @@ impl Session {
             peer_role: role,
             verified: None,
             has_failed: false,
+            is_write_closed: false,
         }
     }
 
@@ -72,7 +74,14 @@ impl Session {
     ) -> io::Result<usize> {
         let mut reads = 0;
         loop {
-            self.try_flush(socket)?;
+            // After a failed write, the peer's last data, such as its leave, is still readable.
+            if !self.is_write_closed
+                && let Err(error) = self.try_flush(socket)
+                && (self.has_failed || !self.is_write_closed)
+            {
+                return Err(error);
+            }
+            self.verify_peer()?;
             match self.connection.reader().read(buffer) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
                 // The framing detects truncation, so a missing close_notify is harmless.
@@ -116,6 +125,7 @@ impl Session {
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Err(error),
                 Err(error) => {
+                    self.is_write_closed = true;
                     // A peer that rejects this node closes the socket, but its alert is readable.
                     if self.connection.read_tls(socket).is_ok() {
                         self.process(socket)?;

@@ -266,3 +266,21 @@ fn the_list_of_failures_is_bounded_and_merges_repeats() {
     let last = &status.recent[15];
     assert_eq!((last.peer, last.count), (address("127.0.0.40:3"), 3));
 }
+
+#[test]
+fn a_peers_last_data_is_readable_after_a_write_has_failed() {
+    let node = Disk::of(&Ca::new("ca")).start();
+    let Link {
+        mut client,
+        mut server,
+        ..
+    } = Link::new(&node, &node);
+    server.received.clear();
+    assert_eq!(client.send(&[7; 20_000]).unwrap(), 20_000);
+    server.pipe.incoming.extend(client.pipe.outgoing);
+    server.pipe.is_closed = true;
+    assert!(server.send(b"a reply").is_err());
+    server.session.close(&mut server.pipe);
+    server.drain();
+    assert_eq!(server.received.len(), 20_000, "{:?}", server.error);
+}
