@@ -48,6 +48,17 @@ fn a_reconnecting_peer_keeps_its_source_address() {
 }
 
 #[test]
+fn a_node_that_dials_itself_receives_from_the_dialled_address() {
+    let mut world = World::pools(1);
+    world.hosts[0].advertised = Some(address(500));
+    world.link(0).source = address(600);
+    world.start(0);
+    world.send(0, address(0), b"hello");
+    world.pass(SECOND);
+    assert_eq!(last_source(&world, 0), address(0));
+}
+
+#[test]
 fn a_ticket_proves_an_address_on_another_host_until_it_expires() {
     let mut world = World::pools(2);
     world.link(1).source = address(600);

@@ -156,6 +156,9 @@ impl Pool {
         remote: SocketAddr,
         preamble: &Preamble,
     ) -> (SocketAddr, bool) {
+        if let Some(dialled) = self.own_dial(now, preamble) {
+            return (dialled, true);
+        }
         let claimed = preamble.address;
         let has_ticket = (0..2).any(|age| self.ticket(now, claimed, age) == preamble.presented);
         if has_ticket || (claimed.ip() == remote.ip() && claimed.port() != 0) {
@@ -192,6 +195,16 @@ impl Pool {
             self.aliases.insert(alias, remote);
         }
         (remote, true)
+    }
+
+    /// The dialled address, if the preamble comes from one of this node's own connections. A node
+    /// recognises that it is a seed when its datagrams come back from the seed's address.
+    fn own_dial(&self, now: Instant, preamble: &Preamble) -> Option<SocketAddr> {
+        if preamble.instance != self.own_preamble().instance {
+            return None;
+        }
+        let mut dialled = self.slots(Direction::Outbound).map(|(_, it)| it.name);
+        dialled.find(|name| (0..2).any(|age| self.ticket(now, *name, age) == preamble.issued))
     }
 
     /// Pings the connections to `name` that belong to another instance. If the peer has restarted
