@@ -48,6 +48,8 @@ mod tls;
 mod top;
 #[cfg(unix)]
 mod transfer;
+#[cfg(unix)]
+mod transports;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::UdpSocket;

@@ -40,7 +40,8 @@ macro_rules! with_and_without_keys {
 with_and_without_keys!(
     replicates_in_both_directions,
     detects_a_crash_of_either_version,
-    loses_no_write_in_a_rolling_upgrade
+    loses_no_write_in_a_rolling_upgrade,
+    auto_uses_udp_with_a_released_agent
 );
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -53,13 +54,19 @@ pub(crate) enum Keys {
 pub(crate) struct Cluster {
     pub(crate) dir: TempDir,
     keys: Keys,
+    /// Further flags for the agents that are started next.
+    flags: Vec<&'static str>,
 }
 
 impl Cluster {
     pub(crate) fn new(keys: Keys) -> Self {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("keys"), "5a".repeat(32)).unwrap();
-        Self { dir, keys }
+        Self {
+            dir,
+            keys,
+            flags: Vec::new(),
+        }
     }
 
     pub(crate) fn start(&self, program: &Path, name: &str, seed: Option<&Agent>) -> Agent {
@@ -76,6 +83,7 @@ impl Cluster {
         // A unique name keeps concurrent tests apart when the system reuses a port.
         let cluster = dir.file_name().unwrap().to_str().unwrap();
         let mut args = vec!["--cluster", cluster, "--state", "state"];
+        args.extend(&self.flags);
         if let Some(seed) = seed {
             args.extend(["--seed", &seed.address]);
         }
@@ -206,6 +214,43 @@ fn detects_a_crash_of_either_version(keys: Keys) {
             survivor.wait_for_member(&crashed.name, "down");
         }
         wait_until_all_are_up(&agents);
+    }
+}
+
+fn auto_uses_udp_with_a_released_agent(keys: Keys) {
+    let mut cluster = Cluster::new(keys);
+    let old = cluster.start(&released_agent(), "old", None);
+    cluster.flags = vec!["--transport", "auto"];
+    let new = cluster.start(&current_agent(), "new", Some(&old));
+    cluster.flags.clear();
+    let late = cluster.start(&released_agent(), "late", Some(&new));
+    let mut agents = vec![old, new, late];
+    let assert_replicate = |agents: &[Agent], round: u8| {
+        wait_until_all_are_up(agents);
+        for writer in agents {
+            let key = format!("{}/{round}", writer.name);
+            let put = json!({ "key": key, "value": "x" });
+            writer.control.post("/v1/put", &put);
+            for reader in agents {
+                eventually(&key, || map_of(reader).contains_key(&key).then_some(()));
+            }
+        }
+    };
+    assert_replicate(&agents, 1);
+
+    // The silence of a crashed peer makes the agent try TCP, which must not outlast the crash.
+    agents[0].kill();
+    agents[1].wait_for_member("old", "down");
+    agents[0] = cluster.restart(&released_agent(), &agents[0]);
+    assert_replicate(&agents, 2);
+
+    assert_eq!(agents[1].control.metric("gossip_fallbacks_total"), 0.0);
+    for event in agents.iter().flat_map(Agent::events) {
+        let complaints = ["tcp_fallback", "version_mismatch", "datagrams_refused"];
+        assert!(
+            !complaints.iter().any(|kind| event["event"] == *kind),
+            "{event}"
+        );
     }
 }
 

@@ -1,5 +1,6 @@
 //! An agent on a host, and the client commands that inspect it.
 
+use std::fs::{self, File};
 use std::process::{Child, Command, Output, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -25,7 +26,7 @@ pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// A running agent. It logs to the test's output, and dropping it is a crash.
+/// A running agent. Dropping it is a crash, and copies its log to the test's output.
 pub(crate) struct Agent {
     name: String,
     child: Child,
@@ -35,7 +36,9 @@ impl Agent {
     /// Starts an agent with whitespace-separated flags.
     pub(crate) fn start(host: &Host, name: &str, flags: &str) -> Self {
         let mut command = host.command(GOSSIP);
-        command.args(["agent", "--interval=200ms", "--json"]);
+        command.args(["agent", "--json"]);
+        command.env("GOSSIP_INTERVAL", "200ms");
+        command.stdout(File::create(format!("/run/{name}.log")).unwrap());
         command.args(flags.split_whitespace());
         command.env("GOSSIP_NAME", name);
         command.env("GOSSIP_SOCKET", format!("/run/{name}.sock"));
@@ -84,12 +87,36 @@ impl Agent {
         });
     }
 
-    /// Waits until the agent has run so many more rounds.
+    fn log(&self) -> String {
+        fs::read_to_string(format!("/run/{}.log", self.name)).unwrap()
+    }
+
+    /// The events of one kind that the agent has logged.
+    pub(crate) fn logged(&self, event: &str) -> Vec<Value> {
+        let log = self.log();
+        // The last line may be incomplete.
+        let lines = log.lines().flat_map(serde_json::from_str::<Value>);
+        lines.filter(|line| line["event"] == event).collect()
+    }
+
+    /// The value of a metric without labels.
+    pub(crate) fn metric(&self, name: &str) -> f64 {
+        let metrics = self.json("metrics");
+        let mut metrics = metrics.as_array().unwrap().iter();
+        let metric = metrics.find(|one| one["name"] == name).unwrap();
+        metric["value"].as_f64().unwrap()
+    }
+
+    /// The number of gossip rounds that the agent has run.
+    pub(crate) fn rounds(&self) -> u64 {
+        let own = self.json(&format!("member {}", self.name));
+        own["heartbeat"].as_u64().unwrap()
+    }
+
+    /// Waits until the agent has run this many more rounds.
     pub(crate) fn await_rounds(&self, rounds: u64) {
-        let own = format!("member {}", self.name);
-        let count = || self.json(&own)["heartbeat"].as_u64().unwrap();
-        let target = count() + rounds;
-        until("rounds pass", || count() >= target);
+        let target = self.rounds() + rounds;
+        until("rounds pass", || self.rounds() >= target);
     }
 
     /// Fills the map, and waits until the writes are too old to be pushed to a newcomer.
@@ -113,5 +140,6 @@ impl Drop for Agent {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
+        println!("log of {}:\n{}", self.name, self.log());
     }
 }

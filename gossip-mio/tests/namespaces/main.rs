@@ -1,5 +1,5 @@
-//! Real agents in Linux network namespaces: NAT, several interfaces, IPv6 and the Kubernetes
-//! manifest.
+//! Real agents in Linux network namespaces: NAT, several interfaces, IPv6, firewalls that drop UDP
+//! and the Kubernetes manifest.
 //!
 //! `cargo test -p gossip-mio --all-features --test namespaces`
 //!
@@ -16,11 +16,14 @@ mod agent;
 mod containers;
 mod network;
 mod topologies;
+mod transports;
 
 use std::env;
 use std::process::{Command, ExitCode};
 
 use libtest_mimic::{Arguments, Failed, Trial};
+
+use topologies::Mode::{Auto, AutoWithoutUdp, Tcp, Udp};
 
 /// Names the test that a sandboxed process runs.
 const SELECTED: &str = "NAMESPACE_TEST";
@@ -31,26 +34,43 @@ const ROUTING: &str = "mount -t tmpfs tmpfs /run && ip netns add probe \
     && nsenter --net=/run/netns/probe sh -c 'echo 1 > /proc/sys/net/ipv4/ip_forward'";
 const NAT: &str = "nft 'add table ip nat; \
     add chain ip nat out { type nat hook postrouting priority 100; }; add rule ip nat out masquerade'";
+const FILTER: &str = "nft 'add table inet firewall; \
+    add chain inet firewall inbound { type filter hook input priority 0; }'";
 const IPV6: &str = "ip address add fd00::1/64 dev lo";
 const HOSTS: &str = "mount --bind /dev/null /etc/hosts";
 
 /// The name of a test, the features that it needs besides `ROUTING`, and its body.
-type Test = (&'static str, &'static str, fn());
+type Test = (&'static str, &'static [&'static str], fn());
 
-const TESTS: [Test; 9] = [
-    ("nat_with_another_published_port", NAT, topologies::nat),
-    ("nat_with_keys", NAT, topologies::nat_with_keys),
-    ("two_interfaces", "true", topologies::two_interfaces),
-    (
-        "first_seed_under_another_address",
-        "true",
-        topologies::first_seed_alias,
-    ),
-    ("dual_stack", IPV6, topologies::dual_stack),
-    ("ipv6_only", IPV6, topologies::ipv6_only),
-    ("compose_network", HOSTS, containers::compose),
-    ("kubernetes_cold_start", HOSTS, containers::cold_start),
-    ("kubernetes_first_pod_restart", HOSTS, containers::restart),
+/// The slowest tests come first, so that the others run beside them.
+#[rustfmt::skip]
+const TESTS: &[Test] = &[
+    ("forty_agents_over_tcp", &[FILTER], transports::forty_agents),
+    ("udp_outage_of_one_node_in_ten", &[FILTER], transports::udp_outage),
+    ("rolling_change_of_transport", &[], transports::rolling_change),
+    ("flat_network_over_tcp", &[FILTER], || transports::flat_network(Tcp)),
+    ("flat_network_with_auto_without_udp", &[FILTER], || transports::flat_network(AutoWithoutUdp)),
+    ("nat_with_another_published_port", &[NAT], || topologies::nat(Udp)),
+    ("nat_with_another_published_port_over_tcp", &[NAT, FILTER], || topologies::nat(Tcp)),
+    ("nat_with_another_published_port_with_auto", &[NAT], || topologies::nat(Auto)),
+    ("nat_with_another_published_port_with_auto_without_udp", &[NAT, FILTER], || topologies::nat(AutoWithoutUdp)),
+    ("nat_with_keys", &[NAT], || topologies::nat_with_keys(Udp)),
+    ("nat_with_keys_over_tcp", &[NAT, FILTER], || topologies::nat_with_keys(Tcp)),
+    ("two_interfaces", &[], || topologies::two_interfaces(Udp)),
+    ("two_interfaces_over_tcp", &[FILTER], || topologies::two_interfaces(Tcp)),
+    ("two_interfaces_with_auto", &[], || topologies::two_interfaces(Auto)),
+    ("two_interfaces_with_auto_without_udp", &[FILTER], || topologies::two_interfaces(AutoWithoutUdp)),
+    ("first_seed_under_another_address", &[], || topologies::first_seed_alias(Udp)),
+    ("first_seed_under_another_address_over_tcp", &[FILTER], || topologies::first_seed_alias(Tcp)),
+    ("first_seed_under_another_address_with_auto", &[], || topologies::first_seed_alias(Auto)),
+    ("dual_stack", &[IPV6], || topologies::dual_stack(Udp)),
+    ("dual_stack_over_tcp", &[IPV6, FILTER], || topologies::dual_stack(Tcp)),
+    ("dual_stack_with_auto_without_udp", &[IPV6, FILTER], || topologies::dual_stack(AutoWithoutUdp)),
+    ("ipv6_only", &[IPV6], || topologies::ipv6_only(Udp)),
+    ("ipv6_only_over_tcp", &[IPV6, FILTER], || topologies::ipv6_only(Tcp)),
+    ("compose_network", &[HOSTS], containers::compose),
+    ("kubernetes_cold_start", &[HOSTS], containers::cold_start),
+    ("kubernetes_first_pod_restart", &[HOSTS], containers::restart),
 ];
 
 fn main() -> ExitCode {
@@ -60,10 +80,10 @@ fn main() -> ExitCode {
         body();
         return ExitCode::SUCCESS;
     }
-    let trials = TESTS.map(|(name, needs, _)| {
+    let trials = TESTS.iter().map(|&(name, needs, _)| {
         Trial::test(name, move || run(name)).with_ignored_flag(!is_available(needs))
     });
-    libtest_mimic::run(&Arguments::from_args(), trials.into()).exit_code()
+    libtest_mimic::run(&Arguments::from_args(), trials.collect()).exit_code()
 }
 
 fn sandbox() -> Command {
@@ -76,8 +96,8 @@ fn sandbox() -> Command {
     command
 }
 
-fn is_available(needs: &str) -> bool {
-    let script = format!("{ROUTING} && {needs}");
+fn is_available(needs: &[&str]) -> bool {
+    let script = [&[ROUTING], needs].concat().join(" && ");
     let output = sandbox().args(["sh", "-c", &script]).output();
     output.is_ok_and(|output| output.status.success())
 }

@@ -38,6 +38,9 @@ impl Names {
     }
 }
 
+/// The nftables expression for all UDP packets.
+pub(crate) const ALL_UDP: &str = "meta l4proto udp";
+
 /// A network namespace.
 pub(crate) struct Host(String);
 
@@ -70,6 +73,19 @@ impl Host {
 
     pub(crate) fn sysctl(&self, name: &str, value: u8) {
         self.run(&format!("echo {value} > /proc/sys/net/{name}"));
+    }
+
+    /// Drops the incoming packets that match an nftables expression. Their senders see no error.
+    pub(crate) fn drop_incoming(&self, packets: &str) {
+        self.run(&format!(
+            "nft 'add table inet firewall
+            add chain inet firewall inbound {{ type filter hook input priority 0; }}
+            add rule inet firewall inbound {packets} drop'"
+        ));
+    }
+
+    pub(crate) fn remove_firewall(&self) {
+        self.run("nft delete table inet firewall");
     }
 
     /// Connects two hosts by a link that has the same name at both ends.

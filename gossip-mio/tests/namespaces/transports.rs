@@ -1,0 +1,208 @@
+//! Clusters on networks that drop UDP, and the connection limit of a cluster over TCP.
+
+use std::collections::{HashMap, HashSet};
+
+use crate::agent::{Agent, until};
+use crate::network::{ALL_UDP, Host};
+use crate::topologies::{Mode, exercise};
+
+/// The default of `max_outbound`.
+const MAX_OUTBOUND: usize = 16;
+
+/// The gossip port 7946, as `/proc/net/tcp` prints it.
+const PORT_IN_HEX: &str = "1F0A";
+
+fn two_hosts() -> (Host, Host) {
+    let (peers, host) = (Host::new("peers"), Host::new("host"));
+    host.connect("eth0", &["10.0.0.2/24"], &peers, &["10.0.0.1/24"]);
+    (peers, host)
+}
+
+/// Two hosts on one link.
+pub(crate) fn flat_network(mode: Mode) {
+    let (peers, host) = two_hosts();
+    let flags = [
+        "--bind 10.0.0.1:7946",
+        "--bind 10.0.0.2:7946 --seed 10.0.0.1:7946",
+        "--bind 10.0.0.1:7947 --seed 10.0.0.2:7946",
+    ];
+    exercise(mode, &peers, &host, flags);
+}
+
+fn await_all_up(agents: &[Agent]) {
+    for agent in agents {
+        until("all members are up", || {
+            agent.json("status")["members"]["up"] == agents.len()
+        });
+    }
+}
+
+#[track_caller]
+fn assert_replicates(writer: &Agent, agents: &[Agent], key: &str) {
+    assert!(writer.succeeds(&format!("put {key}=1")));
+    for agent in agents {
+        until(key, || agent.succeeds(&format!("get {key}")));
+    }
+}
+
+#[track_caller]
+fn assert_nobody_was_down(agents: &[Agent]) {
+    for agent in agents {
+        let verdicts = agent.logged("member_down");
+        assert!(verdicts.is_empty(), "{verdicts:?}");
+    }
+}
+
+/// A firewall starts to drop the UDP traffic of one node in ten, and later stops.
+pub(crate) fn udp_outage() {
+    const ADDRESS: &str = "10.0.0.2:7946";
+    let (peers, host) = two_hosts();
+    let start = |host, name: &str, bind: &str| {
+        let flags = format!("--transport auto --interval 1s --bind {bind} --seed 10.0.0.1:7001");
+        Agent::start(host, name, &flags)
+    };
+    let peer = |n| start(&peers, &format!("n{n}"), &format!("10.0.0.1:700{n}"));
+    let mut agents: Vec<_> = (1..10).map(peer).collect();
+    agents.push(start(&host, "blocked", ADDRESS));
+    let (blocked, others) = agents.split_last().unwrap();
+    await_all_up(&agents);
+    blocked.await_rounds(3);
+
+    host.drop_incoming(ALL_UDP);
+    peers.drop_incoming("ip saddr 10.0.0.2 meta l4proto udp");
+    let has_logged = |agent: &Agent, event| {
+        let lines = agent.logged(event);
+        let is_about_it = |line: &serde_json::Value| line["address"] == ADDRESS;
+        lines.iter().any(is_about_it)
+    };
+    until("both sides log the fallback", || {
+        !blocked.logged("tcp_fallback").is_empty()
+            && others.iter().any(|one| has_logged(one, "tcp_fallback"))
+    });
+    // Over UDP alone, the node is down after four rounds.
+    blocked.await_rounds(8);
+    assert_replicates(blocked, &agents, "from_blocked");
+    assert_replicates(&others[0], &agents, "to_blocked");
+    assert!(blocked.json("status")["fallback_peers"].as_u64() > Some(0));
+    assert!(blocked.metric("gossip_fallback_peers") > 0.0);
+    let findings = blocked.json("doctor");
+    let mut findings = findings.as_array().unwrap().iter();
+    assert!(findings.any(|one| one["check"] == "fallback" && one["verdict"] == "warn"));
+    assert_nobody_was_down(&agents);
+
+    host.remove_firewall();
+    peers.remove_firewall();
+    for agent in &agents {
+        until("every path is back on UDP", || {
+            agent.json("status")["fallback_peers"] == 0
+        });
+    }
+    until("both sides log the recovery", || {
+        !blocked.logged("udp_restored").is_empty()
+            && others.iter().any(|one| has_logged(one, "udp_restored"))
+    });
+    // Only UDP can carry the rest.
+    for side in [&host, &peers] {
+        side.drop_incoming("meta l4proto tcp");
+    }
+    assert_replicates(blocked, &agents, "over_udp");
+    assert_nobody_was_down(&agents);
+}
+
+/// The open sockets that have connected to a gossip port, each as its source IP address and inode.
+fn outbound_sockets(host: &Host) -> HashSet<(String, String)> {
+    let table = host.command("cat").arg("/proc/net/tcp").output().unwrap();
+    let table = String::from_utf8(table.stdout).unwrap();
+    let socket = |line: &str| {
+        let columns: Vec<_> = line.split_whitespace().collect();
+        let (source, _) = columns[1].split_once(':')?;
+        let (target, port) = columns[2].split_once(':')?;
+        // A socket that its process has closed has no inode.
+        let inode = columns[9];
+        (port == PORT_IN_HEX && inode != "0").then(|| {
+            assert_ne!(source, target, "the source does not identify the agent");
+            (source.to_owned(), inode.to_owned())
+        })
+    };
+    table.lines().skip(1).filter_map(socket).collect()
+}
+
+/// The number of outbound connections of each agent that has any.
+fn outbound_counts(host: &Host) -> Vec<usize> {
+    // The table is not a snapshot, so one read can list both a connection and its replacement.
+    let (first, second) = (outbound_sockets(host), outbound_sockets(host));
+    let mut counts = HashMap::<_, usize>::new();
+    for (source, _) in first.intersection(&second) {
+        *counts.entry(source).or_default() += 1;
+    }
+    counts.into_values().collect()
+}
+
+/// Forty agents have more peers each than they may connect to.
+pub(crate) fn forty_agents() {
+    let host = Host::new("host");
+    host.drop_incoming(ALL_UDP);
+    let assert_bounded = || {
+        let counts = outbound_counts(&host);
+        assert!(counts.iter().all(|n| *n <= MAX_OUTBOUND), "{counts:?}");
+        counts
+    };
+    let start = |n| {
+        assert_bounded();
+        let flags = format!("--transport tcp --interval 1s --bind 127.0.1.{n}:7946");
+        Agent::start(
+            &host,
+            &format!("n{n}"),
+            &format!("{flags} --seed 127.0.1.1"),
+        )
+    };
+    let agents: Vec<_> = (1..=40).map(start).collect();
+    await_all_up(&agents);
+    for (n, agent) in agents.iter().enumerate() {
+        assert!(agent.succeeds(&format!("put key{n}=1")));
+        assert_bounded();
+    }
+    for agent in &agents {
+        until("every write arrives", || {
+            assert_bounded();
+            agent.json("ls").as_array().unwrap().len() == agents.len()
+        });
+    }
+    // A query addresses more peers at once than the limit allows.
+    until("all members answer", || {
+        agents[20].succeeds("query role --need 39")
+    });
+    let target = agents[0].rounds() + 10;
+    until("rounds pass", || {
+        assert_bounded();
+        agents[0].rounds() >= target
+    });
+    let counts = assert_bounded();
+    println!("outbound connections: {counts:?}");
+    assert!(counts.len() > agents.len() / 2, "{counts:?}");
+    await_all_up(&agents);
+    assert_nobody_was_down(&agents);
+}
+
+/// The rolling restarts in `docs/operations/transports.md`, from UDP to TCP and back.
+pub(crate) fn rolling_change() {
+    let host = Host::new("host");
+    let start = |n: usize, transport: &str| {
+        let seeds = "--seed 127.0.0.1:7000 --seed 127.0.0.1:7001";
+        let flags = format!("--transport {transport} --bind 127.0.0.1:700{n} {seeds}");
+        Agent::start(&host, &format!("n{n}"), &flags)
+    };
+    let mut agents: Vec<_> = (0..3).map(|n| start(n, "udp")).collect();
+    for (step, transport) in ["auto", "tcp", "auto", "udp"].into_iter().enumerate() {
+        for n in 0..agents.len() {
+            drop(agents.remove(n));
+            agents.insert(n, start(n, transport));
+            await_all_up(&agents);
+            assert_replicates(&agents[n], &agents, &format!("key{step}{n}"));
+            // A query needs a direct path to each peer, whereas a write can be relayed.
+            until("both peers answer", || {
+                agents[n].succeeds("query role --need 2")
+            });
+        }
+    }
+}
