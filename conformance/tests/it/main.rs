@@ -40,6 +40,7 @@ mod networks;
 mod partition;
 mod paths;
 mod protocol;
+mod push_rate;
 mod queries;
 mod readiness;
 mod removal;

@@ -129,6 +129,8 @@ pub use read::Reading;
 pub use recent_batches::{BatchOutcome, RecentBatches, Wanted, read_wanted, write_wanted};
 #[cfg(feature = "store")]
 pub use stored::StoredReplica;
+#[cfg(feature = "map")]
+pub(crate) use unpushed::MIN_UNPUSHED_LIMIT;
 pub use version_vector::ReplicaSummary;
 #[cfg(feature = "std")]
 pub(crate) use watch_set::MAX_CHANGED_KEYS;

@@ -116,7 +116,12 @@ impl Map {
 
     /// Clears the push queue. Peers get those writes through anti-entropy.
     pub fn drop_unpushed(&mut self) {
-        self.unpushed.writes.clear();
+        self.unpushed.remove(usize::MAX);
+    }
+
+    /// Sets the number of writes at which the push queue overflows. It is at least 4,096.
+    pub const fn limit_unpushed(&mut self, writes: usize) {
+        self.unpushed.limit = writes;
     }
 
     /// Encodes the next batch into `buffer`: at most `target_bytes` bytes of writes, or a single
@@ -131,12 +136,11 @@ impl Map {
         loop {
             let after = self.unpushed.writes.front()?.version.saturating_sub(1);
             let taken = self.encode_units(target_bytes, max_bytes, buffer);
-            let last = self.unpushed.writes.drain(..taken).next_back();
-            if let Some(last) = last {
+            if let Some(upto) = self.unpushed.remove(taken) {
                 return Some(Run {
                     origin: self.own,
                     after,
-                    upto: last.version,
+                    upto,
                     writes: buffer,
                 });
             }

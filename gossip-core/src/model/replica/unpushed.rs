@@ -18,6 +18,10 @@ pub(super) struct Unpushed {
     pub(super) writes: VecDeque<Queued>,
     /// The number of writes that were never pushed, and that peers must get through anti-entropy.
     pub(super) skipped: u64,
+    /// The number of writes at which the queue overflows, if above [`MIN_UNPUSHED_LIMIT`].
+    pub(super) limit: usize,
+    /// The size of the copies of dropped writes.
+    copied_bytes: usize,
     /// The stamp of the last write that was queued.
     last: Option<BatchStamp>,
 }
@@ -54,13 +58,16 @@ pub(super) enum UnpushedWrite {
     Held(WriteSlot),
     /// The encoding of a write that the map has dropped since it was queued.
     Dead(Box<[u8]>),
-    /// A dropped write that was too large to copy. Its unit cannot be pushed.
+    /// A dropped write that did not fit the limits on copies. Its unit cannot be pushed.
     Lost,
 }
 
-/// The number of unpushed writes at which the queue overflows, leaving all of them to anti-entropy.
-/// The last atomic batch may extend beyond it.
-const MAX_UNPUSHED_WRITES: usize = 4096;
+/// The lowest number of unpushed writes at which the queue overflows, leaving all of them to
+/// anti-entropy. The last atomic batch may extend beyond the limit.
+pub(crate) const MIN_UNPUSHED_LIMIT: usize = 4096;
+
+/// The maximum total size of the copies of dropped writes.
+const MAX_TOTAL_COPIED_BYTES: usize = MIN_UNPUSHED_LIMIT * MAX_COPIED_BYTES;
 
 /// The maximum size of a dropped write of which the queue keeps a copy.
 const MAX_COPIED_BYTES: usize = 2048;
@@ -73,7 +80,7 @@ impl Unpushed {
             "versions are consecutive"
         );
         let continues = (self.last.replace(stamp)).is_some_and(|last| stamp.continues(last));
-        if !continues && self.writes.len() >= MAX_UNPUSHED_WRITES {
+        if !continues && self.writes.len() >= self.limit.max(MIN_UNPUSHED_LIMIT) {
             self.skip(self.writes.len());
         }
         self.writes.push_back(Queued {
@@ -94,8 +101,24 @@ impl Unpushed {
 
     /// Removes the first `count` writes without pushing them. Peers get them through anti-entropy.
     pub(super) fn skip(&mut self, count: usize) {
-        let skipped = self.writes.drain(..count.min(self.writes.len())).len();
+        let skipped = count.min(self.writes.len());
+        self.remove(skipped);
         self.skipped = (self.skipped).saturating_add(u64::try_from(skipped).unwrap_or(u64::MAX));
+    }
+
+    /// Removes the first `count` writes. Returns the version of the last one.
+    pub(super) fn remove(&mut self, count: usize) -> Option<u64> {
+        let mut last = None;
+        for queued in self.writes.drain(..count.min(self.writes.len())) {
+            if let UnpushedWrite::Dead(bytes) = queued.write {
+                self.copied_bytes = self.copied_bytes.saturating_sub(bytes.len());
+            }
+            last = Some(queued.version);
+        }
+        if self.writes.is_empty() {
+            self.writes.shrink_to(MIN_UNPUSHED_LIMIT);
+        }
+        last
     }
 
     /// Copies a write that is about to be dropped, if it is queued.
@@ -105,9 +128,12 @@ impl Unpushed {
         let index = index.and_then(|index| usize::try_from(index).ok());
         if let Some(Queued { write, .. }) = index.and_then(|index| self.writes.get_mut(index)) {
             debug_assert!(matches!(write, UnpushedWrite::Held(_)), "a write dies once");
-            *write = match bytes.len() <= MAX_COPIED_BYTES {
-                true => UnpushedWrite::Dead(bytes.into()),
-                false => UnpushedWrite::Lost,
+            let total = self.copied_bytes.saturating_add(bytes.len());
+            *write = if bytes.len() <= MAX_COPIED_BYTES && total <= MAX_TOTAL_COPIED_BYTES {
+                self.copied_bytes = total;
+                UnpushedWrite::Dead(bytes.into())
+            } else {
+                UnpushedWrite::Lost
             };
         }
     }

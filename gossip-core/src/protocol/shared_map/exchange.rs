@@ -108,6 +108,10 @@ impl SharedMap {
         let pull = &self.sending.admit(env.now, *pull);
         let sessions = &mut self.sending.sessions;
         let reply = sessions.on_pull(&self.map, peer.origin, pull, advertised.iter().copied());
+        if reply.resumed == Some(false) && !self.offers.is_empty() {
+            // A peer that fetches an offer requests no batches, so lost chunks are its only signal.
+            self.push_budget.on_congestion(env.now);
+        }
         if let Some(number) = reply.serve {
             let window =
                 window.unwrap_or_else(|| self.sending.window(env.now, peer.origin, reply.resumed));

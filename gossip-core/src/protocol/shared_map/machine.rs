@@ -1,12 +1,12 @@
 //! The map component, which routes each input to the part that handles it.
 
 use alloc::vec::Vec;
-use core::time::Duration;
 
 use super::dispatch::Incoming;
 use super::first_sync::FirstSync;
 use super::limits::{max_bytes_with_pushes, refuse_stamp};
 use super::offers::Offers;
+use super::push_budget::{PUSH_PERIOD, PushBudget};
 use super::pushing::{PRIMARY_TREE, Pushing};
 use super::receiving::{MAX_PULL_FRONTIERS, Receiving};
 use super::reclaim::Reclaim;
@@ -34,11 +34,6 @@ use crate::protocol::local::readiness::MapSync;
 use crate::wire::datagram::Items;
 use crate::wire::message::{Item, PushHead};
 
-/// The maximum number of batches pushed at once. With `FLUSH_PACE`, this allows about 2 MB/s.
-const MAX_BATCHES_PER_FLUSH: usize = 8;
-/// The delay before further batches are pushed, if local writes remain.
-const FLUSH_PACE: Duration = Duration::from_millis(5);
-
 /// A node's shared map component. See the [module](super).
 #[derive(Debug)]
 pub(crate) struct SharedMap {
@@ -47,6 +42,7 @@ pub(crate) struct SharedMap {
     pub(super) receiving: Receiving,
     pub(super) repair: Repair,
     pushing: Pushing,
+    pub(super) push_budget: PushBudget,
     pub(super) offers: Offers,
     /// The count of writes that were left out of the pushes, as of the last offer.
     pub(super) offered_skips: u64,
@@ -67,6 +63,7 @@ impl SharedMap {
             receiving: Receiving::default(),
             repair: Repair::default(),
             pushing: Pushing::default(),
+            push_budget: PushBudget::default(),
             offers: Offers::default(),
             offered_skips: 0,
             upkeep: Upkeep::default(),
@@ -337,23 +334,23 @@ impl SharedMap {
         self.offer_skipped(env);
         self.spread(env, members, effects, votes);
         if self.map.has_unpushed() {
-            let next = env.now.saturating_add(FLUSH_PACE);
+            let next = env.now.saturating_add(PUSH_PERIOD);
             effects.timers.advance(Timer::Flush, next);
         }
     }
 
-    /// Takes the unpushed local writes, as batches that each fit a datagram.
+    /// Takes the unpushed local writes that the budget allows, as batches that each fit a datagram.
     fn take_unpushed(&mut self, env: &Env, effects: &mut Effects) -> Vec<SharedBatch> {
         let (target_bytes, max_bytes) = (env.max_batch_bytes(), env.max_entry_bytes());
         let mut batches = Vec::new();
-        while batches.len() < MAX_BATCHES_PER_FLUSH {
+        for _ in 0..self.push_budget.available(env.now) {
             let Some(batch) = self
                 .map
                 .poll_push(target_bytes, max_bytes, &mut self.buffer)
             else {
-                effects.metrics.map_pushes_skipped = self.map.skipped_pushes();
                 break;
             };
+            self.push_budget.on_pushed(env.now, &batch);
             let writes = self.repair.batches.keep_own(&batch);
             batches.push(SharedBatch::new(
                 batch.origin,
@@ -362,6 +359,11 @@ impl SharedMap {
                 writes,
             ));
         }
+        if self.map.has_unpushed() {
+            self.push_budget.on_exhausted(env.now, batches.len());
+        }
+        self.map.limit_unpushed(self.push_budget.queue_limit());
+        effects.metrics.map_pushes_skipped = self.map.skipped_pushes();
         batches
     }
 
@@ -508,6 +510,8 @@ impl SharedMap {
         items: Items<'_>,
     ) {
         if let Some(wanted) = read_wanted(items.bytes()) {
+            let own = wanted.clone().filter(|it| it.origin == self.map.own());
+            self.push_budget.on_wanted(env.now, own);
             let is_unpushed = |wanted: &Wanted| !self.repair.batches.cover(&self.map, *wanted);
             let unpushed = wanted.clone().filter(is_unpushed);
             if self.sending.count_large_transfers(env.now) == 0 {

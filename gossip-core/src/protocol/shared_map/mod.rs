@@ -5,7 +5,7 @@
 //! - `commands` executes the application's commands and emits change events;
 //! - `sending` answers requests with deltas;
 //! - `receiving` requests a delta from one peer at a time, and requests lost chunks again;
-//! - `pushing` sends new writes down a push tree;
+//! - `pushing` sends new writes down a push tree, at the rate that `push_budget` allows;
 //! - `offers` and `spreading` have the writes that cannot be pushed fetched along a tree;
 //! - `repair` keeps the recent batches and requests missing ones;
 //! - `first_sync` detects when this node first has the complete map;
@@ -37,6 +37,7 @@ mod limits;
 mod machine;
 mod offers;
 mod overflow;
+mod push_budget;
 mod pushing;
 mod receiving;
 mod reclaim;

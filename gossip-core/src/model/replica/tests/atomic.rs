@@ -69,6 +69,26 @@ fn a_push_queue_overflow_does_not_split_an_atomic_batch() {
 }
 
 #[test]
+fn a_longer_push_queue_holds_more_writes_but_no_more_copies() {
+    let mut a = map(1);
+    a.limit_unpushed(10_000);
+    (1..=10_000).for_each(|time| put(&mut a, time, "k", "v"));
+    assert_eq!(a.skipped_pushes(), 0);
+    put(&mut a, 10_001, "k", "v");
+    assert_eq!(a.skipped_pushes(), 10_000);
+
+    // 8 MiB hold a little over 4,100 copies, and are free again once those are pushed.
+    let value = "v".repeat(2000);
+    for start in [20_000, 30_000] {
+        let before = a.skipped_pushes();
+        (start..start + 4300).for_each(|time| put(&mut a, time, "k", &value));
+        pushed(&mut a, 3000, 3000);
+        let skipped = a.skipped_pushes() - before;
+        assert!((100..200).contains(&skipped), "{skipped}");
+    }
+}
+
+#[test]
 fn of_two_concurrent_batches_one_wins_on_all_keys() {
     let (mut a, mut b) = (map(1), map(2));
     put_all(&mut a, 5, &["x", "y", "z"], "a");

@@ -198,6 +198,7 @@ fn a_repair_response_in_progress_defers_new_requests() {
     let (mut a, mut b) = pair(|_| ());
     for n in 0..40 {
         a.put(&n.to_string(), &"v".repeat(300));
+        a.wait(1);
         a.flush();
     }
     a.messages();
