@@ -56,6 +56,8 @@ struct Socket {
     other: Option<usize>,
     is_connected: bool,
     is_closed: bool,
+    /// A firewall drops everything that it sends or is sent.
+    is_filtered: bool,
     /// The segments on their way to this socket, with their arrival times. An empty one is a FIN.
     incoming: VecDeque<(Instant, Vec<u8>)>,
     incoming_bytes: usize,
@@ -164,6 +166,13 @@ impl Network {
         self.sockets[socket].is_closed = true;
     }
 
+    /// Drops all further segments of the existing connections of a host, without a reset.
+    pub(super) fn filter_established(&mut self, host: usize) {
+        for socket in self.sockets.iter_mut().filter(|it| it.host == host) {
+            socket.is_filtered = true;
+        }
+    }
+
     /// Advances to the next input of any host, or to `end`.
     pub(super) fn next(&mut self, end: Instant) -> Option<(usize, Input)> {
         while let Some(entry) = self.events.first_entry().filter(|it| it.key().0 <= end) {
@@ -220,6 +229,9 @@ impl Network {
         let is_closed = self.sockets[socket].is_closed;
         if is_closed && self.sockets[other].is_closed {
             self.sockets[socket].incoming.clear();
+            return None;
+        }
+        if self.sockets[socket].is_filtered || self.sockets[other].is_filtered {
             return None;
         }
         if self.is_cut(host, sender) || !(self.links[host].is_reading || is_closed) {

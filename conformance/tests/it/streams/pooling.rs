@@ -199,9 +199,21 @@ fn a_half_open_connection_is_replaced() {
         world.send(0, address(1), b"heartbeat");
         world.pass(SECOND);
     }
-    assert_eq!(world.hosts[0].closes, [CloseReason::Stalled]);
+    assert!(world.hosts[0].closes.contains(&CloseReason::Stalled));
     world.link(1).is_cut = false;
     assert!(reach(&mut world, 0, 1) <= 1100 * MILLISECOND);
+}
+
+#[test]
+fn a_firewall_that_loses_its_state_marks_nobody_down() {
+    let mut world = World::new(9, &[TCP; 6]).form();
+    world.pass(30 * SECOND);
+    for round in 0..10 {
+        world.network.filter_established(round % 6);
+        world.pass(15 * SECOND + 100 * MILLISECOND);
+        world.assert_nobody_was_down();
+    }
+    assert!(world.total(|it| it.timeouts) >= 50);
 }
 
 #[test]

@@ -85,6 +85,12 @@ impl Connection {
         self.phase == Phase::Open && !self.sender.is_closing()
     }
 
+    /// Whether an open connection may be half-open, although it has not timed out yet.
+    pub(super) fn is_overdue(&self, now: Instant) -> bool {
+        self.sender
+            .is_overdue(now, self.phase_since.saturating_since(self.created))
+    }
+
     /// Since when a connection that is opening or closing has made no progress.
     pub(super) fn blocked_since(&self) -> Option<Instant> {
         match self.phase {

@@ -91,7 +91,24 @@ impl Pool {
         };
         // The newest connection is the least likely to be half-open.
         if let Some(id) = peer.proven.last().copied() {
-            return self.push(now, id, payload);
+            if !self
+                .connections
+                .get(&id)
+                .is_some_and(|it| it.is_overdue(now))
+            {
+                return self.push(now, id, payload);
+            }
+            // A firewall that has lost its state drops all established connections silently, and
+            // the stall timeout would come after a vote. Closing loses nothing if they do work.
+            let stale = self
+                .peers
+                .get_mut(&name)
+                .map(|it| core::mem::take(&mut it.proven));
+            stale
+                .into_iter()
+                .flatten()
+                .for_each(|id| self.close(now, id));
+            return self.send_on_stream(now, name, payload);
         }
         let is_undialable = peer.failures > 0 && peer.uses_claimants && !peer.claimants.is_empty();
         let is_retry_due = peer.dial.is_none() && peer.dial_after <= now;

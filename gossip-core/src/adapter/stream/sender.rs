@@ -10,6 +10,7 @@ use core::time::Duration;
 
 use super::frame::{Frame, Preamble};
 use super::queue::{Queue, cost, is_urgent};
+use crate::base::rtt::RttEstimator;
 use crate::base::time::Instant;
 
 const MIN_STREAM_WINDOW: usize = 16 << 10;
@@ -20,7 +21,11 @@ const TARGET_QUEUE_DELAY: Duration = Duration::from_millis(100);
 /// A ping follows at least every this many bytes, so a full window always contains one.
 const PING_SPACING_BYTES: usize = MIN_STREAM_WINDOW;
 /// A datagram is followed by a ping if the last one is at least this old.
-const PING_SPACING: Duration = Duration::from_millis(1500);
+const PING_SPACING: Duration = Duration::from_millis(250);
+/// The minimum time for which a ping must be unanswered before the connection is replaced.
+const MIN_OVERDUE_TIME: Duration = Duration::from_millis(400);
+/// The transmission time allowed for each byte ahead of a ping, which is that of a slow link.
+const TIME_PER_BYTE: Duration = Duration::from_micros(30);
 /// How many bytes may bypass the backlog between two acknowledgements.
 pub(super) const BYPASS_BYTES: usize = 8 << 10;
 /// The capacity that an empty output buffer keeps.
@@ -60,6 +65,7 @@ pub(super) struct Sender {
     pings: u64,
     last_ping: Instant,
     min_rtt: Option<Duration>,
+    rtt: RttEstimator,
     /// When the current wait for the peer began, or the peer last acknowledged something.
     progress: Instant,
     /// The latest ping of the peer that has not been answered.
@@ -86,6 +92,7 @@ impl Sender {
             pings: 0,
             last_ping: now,
             min_rtt: None,
+            rtt: RttEstimator::default(),
             progress: now,
             owed_pong: None,
             until_pong: 0,
@@ -117,6 +124,21 @@ impl Sender {
     /// Since when the sender has been waiting for the peer without progress.
     pub(super) fn waiting_since(&self) -> Option<Instant> {
         (self.is_closing() || !self.marks.is_empty()).then_some(self.progress)
+    }
+
+    /// Whether a ping has been unanswered for much longer than a round trip. `setup` is how long
+    /// the connection took to open, which stands in for missing samples.
+    pub(super) fn is_overdue(&self, now: Instant, setup: Duration) -> bool {
+        self.marks.front().is_some_and(|mark| {
+            let bytes = u32::try_from(mark.bytes).unwrap_or(u32::MAX);
+            let usual = self
+                .rtt
+                .timeout()
+                .max(setup.saturating_mul(2))
+                .max(MIN_OVERDUE_TIME);
+            now.saturating_since(self.progress)
+                > usual.saturating_add(TIME_PER_BYTE.saturating_mul(bytes))
+        })
     }
 
     /// Whether `payload` may skip the backlog.
@@ -165,6 +187,7 @@ impl Sender {
             let rtt = now.saturating_since(mark.sent);
             let min_rtt = self.min_rtt.map_or(rtt, |min| min.min(rtt));
             self.min_rtt = Some(min_rtt);
+            self.rtt.update(rtt);
             if rtt.saturating_sub(min_rtt) > TARGET_QUEUE_DELAY {
                 self.window = self.window.saturating_sub(mark.bytes.div_euclid(2));
             } else if is_limited {
