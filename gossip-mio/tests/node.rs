@@ -2,6 +2,9 @@
 //! with a limit. Every wait is for an event, with a limit far above what it takes.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
+#[path = "node/streams.rs"]
+mod streams;
+
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::task::{Context, Poll};

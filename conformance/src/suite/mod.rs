@@ -163,7 +163,7 @@ pub fn run<A: Adapter>(make: Make<A>) -> ! {
 
 /// Like `run`, for several adapters. Each adapter's name prefixes its test names.
 pub fn run_each<A: Adapter, const N: usize>(adapters: [(&str, Make<A>); N]) -> ! {
-    let arguments = arguments(8);
+    let arguments = arguments();
     let each = |(prefix, make)| cases().into_iter().map(move |case| (prefix, make, case));
     let asked = adapters.into_iter().flat_map(each);
     let trials = asked.map(|(prefix, make, case)| trial(&arguments, prefix, case, make));
@@ -181,7 +181,7 @@ const SMOKE_CASES: [&str; 4] = [
 /// Like [`run`], over several transports. By default it runs every case over [`Variant::Udp`] and
 /// a few over each other variant. The argument `--ignored` runs the rest.
 pub fn run_variants<A: Adapter>(variants: &[Variant], make: fn(Setup) -> A) -> ! {
-    let arguments = arguments(16);
+    let arguments = arguments();
     let each = |&variant| cases().into_iter().map(move |case| (variant, case));
     let mut asked: Vec<(Variant, Case<A>)> = variants.iter().flat_map(each).collect();
     // A case that runs alone waits for all others to end, so these come last.
@@ -200,10 +200,10 @@ pub fn run_variants<A: Adapter>(variants: &[Variant], make: fn(Setup) -> A) -> !
     libtest_mimic::run(&arguments, trials.collect()).exit()
 }
 
-/// Most cases wait for timers, so the default number of `threads` exceeds the number of cores.
-fn arguments(threads: usize) -> Arguments {
+/// Most cases wait for timers, so by default more of them run at a time than there are cores.
+fn arguments() -> Arguments {
     let mut arguments = Arguments::from_args();
-    arguments.test_threads.get_or_insert(threads);
+    arguments.test_threads.get_or_insert(8);
     arguments
 }
 
