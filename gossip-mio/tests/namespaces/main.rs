@@ -18,8 +18,9 @@ mod network;
 mod topologies;
 mod transports;
 
-use std::env;
+use std::num::NonZero;
 use std::process::{Command, ExitCode};
+use std::{env, thread};
 
 use libtest_mimic::{Arguments, Failed, Trial};
 
@@ -27,6 +28,9 @@ use topologies::Mode::{Auto, AutoWithoutUdp, Tcp, Udp};
 
 /// Names the test that a sandboxed process runs.
 const SELECTED: &str = "NAMESPACE_TEST";
+
+/// The tests spend most of their time waiting for gossip rounds.
+const TESTS_PER_CORE: usize = 3;
 
 /// Shell commands that succeed in a sandbox if the system has a feature.
 const ROUTING: &str = "mount -t tmpfs tmpfs /run && ip netns add probe \
@@ -83,7 +87,10 @@ fn main() -> ExitCode {
     let trials = TESTS.iter().map(|&(name, needs, _)| {
         Trial::test(name, move || run(name)).with_ignored_flag(!is_available(needs))
     });
-    libtest_mimic::run(&Arguments::from_args(), trials.collect()).exit_code()
+    let mut arguments = Arguments::from_args();
+    let cores = thread::available_parallelism().map_or(1, NonZero::get);
+    arguments.test_threads.get_or_insert(cores * TESTS_PER_CORE);
+    libtest_mimic::run(&arguments, trials.collect()).exit_code()
 }
 
 fn sandbox() -> Command {

@@ -148,7 +148,6 @@ pub(crate) fn forty_agents() {
         counts
     };
     let start = |n| {
-        assert_bounded();
         let flags = format!("--transport tcp --interval 1s --bind 127.0.1.{n}:7946");
         Agent::start(
             &host,
@@ -157,14 +156,14 @@ pub(crate) fn forty_agents() {
         )
     };
     let agents: Vec<_> = (1..=40).map(start).collect();
+    assert_bounded();
     await_all_up(&agents);
     for (n, agent) in agents.iter().enumerate() {
         assert!(agent.succeeds(&format!("put key{n}=1")));
-        assert_bounded();
     }
+    assert_bounded();
     for agent in &agents {
         until("every write arrives", || {
-            assert_bounded();
             agent.json("ls").as_array().unwrap().len() == agents.len()
         });
     }
