@@ -64,13 +64,17 @@ impl EventLoop {
             if timeout != Some(Duration::ZERO) && !self.alarm.try_sleep() {
                 timeout = Some(Duration::ZERO);
             }
-            let result = self.poll.poll(&mut events, timeout);
-            self.alarm.reset();
-            match result {
-                Ok(()) => events.iter().for_each(|event| self.reactor.dispatch(event)),
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
+            let mut result = self.poll.poll(&mut events, timeout);
+            // After a suspension, the turn must see what has arrived before it runs the timers.
+            while result
+                .as_ref()
+                .is_err_and(|error| error.kind() == ErrorKind::Interrupted)
+            {
+                result = self.poll.poll(&mut events, Some(Duration::ZERO));
             }
+            self.alarm.reset();
+            result?;
+            events.iter().for_each(|event| self.reactor.dispatch(event));
             // The turn that follows serves every wake-up so far.
             self.alarm.reset();
         }

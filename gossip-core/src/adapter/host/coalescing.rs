@@ -23,6 +23,8 @@ pub(super) struct Coalescer {
     period_end: Option<Instant>,
     writes: u32,
     is_sustained: bool,
+    /// Whether a write has arrived since the current turn began.
+    has_new_write: bool,
 }
 
 impl Coalescer {
@@ -30,10 +32,15 @@ impl Coalescer {
     /// wait for the turn that is already planned.
     pub(super) fn on_write(&mut self, now: Instant, timer: Option<Instant>) -> bool {
         self.writes = self.writes.saturating_add(1);
+        self.has_new_write = true;
         self.next_turn.is_some_and(|turn| {
             let is_in_time = self.is_sustained || timer.is_some_and(|timer| turn <= timer);
             is_in_time && turn <= now.saturating_add(COALESCING_PERIOD)
         })
+    }
+
+    pub(super) const fn begin_turn(&mut self) {
+        self.has_new_write = false;
     }
 
     /// Plans the next turn, at `deadline` or earlier.
@@ -43,7 +50,8 @@ impl Coalescer {
             self.is_sustained = core::mem::take(&mut self.writes) >= MIN_SUSTAINED_WRITES;
             self.period_end = Some(period_end);
         }
-        let periodic = self.is_sustained.then_some(period_end);
+        // A write cannot rely on the node's timer, because a read may have run it in the meantime.
+        let periodic = (self.is_sustained || self.has_new_write).then_some(period_end);
         self.next_turn = deadline.into_iter().chain(periodic).min();
         self.next_turn
     }

@@ -61,6 +61,7 @@ impl Driver {
     pub fn begin_turn(&mut self) {
         let mut state = self.host.lock();
         state.needs_turn = false;
+        state.coalescer.begin_turn();
         if !state.is_running() {
             return;
         }

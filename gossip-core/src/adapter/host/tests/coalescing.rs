@@ -85,3 +85,17 @@ fn a_coalesced_write_wakes_local_consumers_at_once() {
     assert!(sleeper.driver.poll_work(Waker::noop()).is_pending());
     assert_eq!(wakeups.load(SeqCst), 2);
 }
+
+#[test]
+fn a_write_during_a_turn_gets_another_turn_even_if_a_read_runs_its_timer() {
+    let (host, _events, mut sleeper) = Sleeper::start();
+    host.command(put()).unwrap();
+    sleeper.advance(Duration::ZERO);
+    ELAPSED.set(sleeper.wakes_at);
+    let driver = &mut sleeper.driver;
+    driver.begin_turn();
+    host.command(put()).unwrap();
+    ELAPSED.set(ELAPSED.get() + COALESCING_PERIOD);
+    host.read(|_| ());
+    assert_eq!(driver.end_turn(), Next::Wait(Some(COALESCING_PERIOD)));
+}
