@@ -62,7 +62,20 @@ impl Auto {
         for (to, payload) in datagrams.iter().take(run) {
             self.scratch.push(to, payload);
         }
-        self.udp.poll_send(cx, &self.scratch)
+        // UDP may take one datagram per call, and the run must not be copied for each.
+        let mut sent = 0;
+        while !self.scratch.is_empty() {
+            match self.udp.poll_send(cx, &self.scratch) {
+                Poll::Ready(Ok(count @ 1..)) => {
+                    self.scratch.advance(count);
+                    sent += count;
+                }
+                result if sent == 0 => return result,
+                // The next call retries this datagram, and reports its result.
+                _ => break,
+            }
+        }
+        Poll::Ready(Ok(sent))
     }
 }
 

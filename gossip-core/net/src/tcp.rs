@@ -33,6 +33,13 @@ pub(crate) use socket::listen;
 /// The bytes read from one connection before the next one has its turn.
 const READ_BYTES: usize = 32 << 10;
 
+/// The datagrams after which the next connection has its turn. The node's cost is per datagram, and
+/// one read can hold thousands of empty ones.
+const DATAGRAMS_PER_VISIT: usize = 64;
+
+/// The bytes decoded between two checks of [`DATAGRAMS_PER_VISIT`].
+const DECODE_BYTES: usize = 2 << 10;
+
 /// The reads per turn, so that a flood does not delay the timers.
 const MAX_READS_PER_TURN: usize = 64;
 
@@ -302,8 +309,15 @@ impl Tcp {
             Ok(length) => {
                 self.ready.push(&connection.ticket);
                 let bytes = self.buffer.get(..length).unwrap_or_default();
-                let deliver = |from, payload: &[u8]| datagrams.push(from, payload);
-                self.pool.handle_bytes(now, id, bytes, deliver);
+                let limit = datagrams.len().saturating_add(DATAGRAMS_PER_VISIT);
+                let mut chunks = bytes.chunks(DECODE_BYTES);
+                while datagrams.len() < limit
+                    && let Some(chunk) = chunks.next()
+                {
+                    let deliver = |from, payload: &[u8]| datagrams.push(from, payload);
+                    self.pool.handle_bytes(now, id, chunk, deliver);
+                }
+                chunks.for_each(|chunk| connection.unread(chunk));
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}
             Err(error) if error.kind() == ErrorKind::Interrupted => {
@@ -379,7 +393,8 @@ impl Transport for Tcp {
         }
         self.connections.retain(|_, connection| {
             connection.end_output();
-            connection.phase != Phase::Connecting
+            // The pool sends no datagram before the peer's preamble, so nothing can be lost.
+            connection.has_received
         });
         match self.connections.is_empty() {
             true => Poll::Ready(()),

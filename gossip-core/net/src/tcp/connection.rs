@@ -15,6 +15,10 @@ pub(super) struct Connection {
     pub(super) remote: SocketAddr,
     pub(super) ticket: Arc<Ticket>,
     pub(super) phase: Phase,
+    /// Whether any plaintext has arrived.
+    pub(super) has_received: bool,
+    /// The undecoded rest of the last read.
+    unread: Vec<u8>,
     socket: Socket,
     session: Option<Session>,
 }
@@ -40,6 +44,8 @@ impl Connection {
             remote,
             ticket,
             phase,
+            has_received: false,
+            unread: Vec::new(),
             socket: Socket { stream, waker },
             session,
         }
@@ -58,10 +64,20 @@ impl Connection {
 
     /// As [`Read::read`]. `Interrupted` means that TLS made progress without yielding plaintext.
     pub(super) fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        match &mut self.session {
-            Some(session) => session.read(&mut self.socket, buffer),
-            None => self.socket.read(buffer),
+        if !self.unread.is_empty() {
+            return std::mem::take(&mut self.unread).as_slice().read(buffer);
         }
+        let length = match &mut self.session {
+            Some(session) => session.read(&mut self.socket, buffer)?,
+            None => self.socket.read(buffer)?,
+        };
+        self.has_received = true;
+        Ok(length)
+    }
+
+    /// Keeps the end of the last read for the next one, whose buffer must be as large.
+    pub(super) fn unread(&mut self, bytes: &[u8]) {
+        self.unread.extend_from_slice(bytes);
     }
 
     pub(super) fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
@@ -83,10 +99,9 @@ impl Connection {
         }
     }
 
-    /// Whether all plaintext that `write` has taken is in the kernel.
+    /// Whether TLS has no ciphertext left to write.
     pub(super) fn is_flushed(&self) -> bool {
-        let is_buffering = |session: &Session| session.is_handshaking() || session.wants_write();
-        self.phase == Phase::ReadOnly || !self.session.as_ref().is_some_and(is_buffering)
+        self.phase == Phase::ReadOnly || !self.session.as_ref().is_some_and(Session::wants_write)
     }
 
     /// Sends the end of the stream, after the bytes that are already in the kernel.

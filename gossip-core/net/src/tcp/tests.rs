@@ -183,7 +183,7 @@ fn a_busy_connection_does_not_starve_another() {
     });
     until(|| a.turn() == 2);
     let mut bytes = Vec::new();
-    (0..1000).for_each(|_| encode_datagram(&[0; 60], &mut bytes));
+    (0..16_384).for_each(|_| encode_datagram(&[], &mut bytes));
     busy.set_nonblocking(true).unwrap();
     while busy.write_all(&bytes).is_ok() {}
     bytes.clear();
@@ -194,7 +194,30 @@ fn a_busy_connection_does_not_starve_another() {
         a.received.iter().any(|payload| payload == b"quiet")
     });
     let position = a.received.iter().position(|payload| payload == b"quiet");
-    assert!(position.unwrap() <= 2 + READ_BYTES / 64, "{position:?}");
+    assert!(position.unwrap() < 1000, "{position:?}");
+}
+
+#[test]
+fn small_frames_that_take_several_visits_all_arrive_in_order() {
+    let mut a = Endpoint::new();
+    let mut stream = TcpStream::connect(a.tcp.local).unwrap();
+    let mut bytes = preamble(stream.local_addr().unwrap());
+    let payloads: Vec<_> = (0..8000_u16).map(u16::to_le_bytes).collect();
+    for payload in &payloads {
+        encode_datagram(payload, &mut bytes);
+    }
+    stream.write_all(&bytes).unwrap();
+    stream.shutdown(std::net::Shutdown::Write).unwrap();
+    until(|| a.turn() >= payloads.len());
+    assert_eq!(a.received, payloads);
+}
+
+#[test]
+fn the_final_flush_does_not_wait_for_a_silent_connection() {
+    let mut a = Endpoint::new();
+    let _silent = TcpStream::connect(a.tcp.local).unwrap();
+    until(|| a.turn() == 0 && !a.tcp.connections.is_empty());
+    assert!(a.tcp.poll_flush(&mut cx()).is_ready());
 }
 
 #[test]

@@ -51,10 +51,6 @@ impl Session {
         match *self {}
     }
 
-    pub(crate) fn is_handshaking(&self) -> bool {
-        match *self {}
-    }
-
     pub(crate) fn close(&mut self, _: &mut (impl Read + Write)) {
         match *self {}
     }
