@@ -15,7 +15,8 @@ mod pem;
 mod session;
 #[cfg(feature = "tls")]
 mod shared;
-#[cfg(all(test, feature = "tls"))]
+#[cfg(test)]
+#[cfg(feature = "tls")]
 mod tests;
 #[cfg(feature = "tls")]
 mod verifier;
