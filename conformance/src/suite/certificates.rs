@@ -26,8 +26,8 @@ impl Certificates {
         let mut authority = CertificateParams::default();
         authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         authority.distinguished_name.push(DnType::CommonName, "CA");
-        let authority = CertifiedIssuer::self_signed(authority, KeyPair::generate()?)?;
-        let key = KeyPair::generate()?;
+        let authority = CertifiedIssuer::self_signed(authority, generate_key()?)?;
+        let key = generate_key()?;
         let node = CertificateParams::new(["127.0.0.1".to_owned()])?.signed_by(&key, &authority)?;
 
         let mut roots = RootCertStore::empty();
@@ -65,4 +65,9 @@ impl Certificates {
         let session = ClientConnection::new(Arc::clone(&self.client), name);
         Ok(StreamOwned::new(session.map_err(io::Error::other)?, socket))
     }
+}
+
+/// A P-256 key. With P-384, the handshakes of fifty nodes overload a small machine.
+fn generate_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }

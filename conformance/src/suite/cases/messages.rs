@@ -53,7 +53,7 @@ pub(super) fn by_topic<A: Adapter>(stage: &Stage<A>) -> Check {
 }
 
 pub(super) fn overflow<A: Adapter>(stage: &Stage<A>) -> Check {
-    let [a, b] = stage.cluster()?;
+    let [a, mut b] = stage.cluster()?;
     let (sender, receiver) = (calls(stage, &a)?, calls(stage, &b)?);
     let (mut slow, mut fast) = (
         ok(receiver.messages("slow"))?,
@@ -81,5 +81,7 @@ pub(super) fn overflow<A: Adapter>(stage: &Stage<A>) -> Check {
     })?;
     equal(stopped, Some(Err(CommandError::Stopped.into())))?;
     b.handle.shutdown();
+    // Until the node has ended, a slot that is freed may take the message still in flight.
+    b.hears_the_end()?;
     equal(rest(stage, &mut slow)?.len(), INBOX)
 }

@@ -164,7 +164,8 @@ fn a_peer_that_never_reads_costs_bounded_memory_and_delays_nobody() {
         a.send(b.tcp.local, 1, b"heartbeat");
         a.deliver(&mut b, round);
         let queued = usize::try_from(a.tcp.pool.statistics().queued_bytes).unwrap();
-        assert!(queued <= limit + 1000, "{queued}");
+        // Once a ping is overdue, the closing connection and its replacement each have a queue.
+        assert!(queued <= 2 * limit + 1000, "{queued}");
     }
     // Most of the 10 MB is neither in the queue nor in the kernel.
     assert!(a.tcp.pool.statistics().dropped_datagrams > 7000);
