@@ -2,6 +2,8 @@
 
 use core::time::Duration;
 
+use gossip_core::adapter::TransportKind;
+
 use crate::suite::adapter::{Adapter, Handle};
 use crate::suite::machine::Cost;
 use crate::suite::stage::{Check, Peer, Stage, ensure};
@@ -35,8 +37,13 @@ pub(super) fn idle<A: Adapter>(stage: &Stage<A>) -> Check {
         "idle: 2 nodes, {MEASURED:?}: {:?} of CPU time, {} wake-ups, {handled} datagrams sent and received",
         spent.cpu, spent.wake_ups
     );
+    // Over a stream, each node also sends and receives a pong every 250 ms.
+    let packets = match stage.adapter.setup().map(|setup| setup.variant.kind()) {
+        Some(TransportKind::Tcp) => handled + 2 * 2 * 4 * MEASURED.as_secs(),
+        _ => handled,
+    };
     // Several times what is needed, and far from what a loop costs that looks every millisecond.
-    let limit = 8 * handled + 500;
+    let limit = 8 * packets + 500;
     ensure(spent.wake_ups < limit, || {
         format!(
             "{} wake-ups in {MEASURED:?} for {handled} datagrams: the adapter does not sleep",
