@@ -76,6 +76,10 @@ pub(crate) struct Options {
 /// key file.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The interval between checks for faults while nothing happens. A check every second would be a
+/// seventh of an idle agent's CPU time.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
 /// A send failure is logged only after this long without one.
 const SEND_FAILURE_QUIET_PERIOD: Duration = Duration::from_secs(60);
 
@@ -357,9 +361,11 @@ impl Agent {
         let mut conflict = None;
         let mut looked = Instant::now();
         let (mut may_be_ready, mut was_ready) = (false, false);
+        let (mut period, mut has_events) = (CHECK_INTERVAL, false);
         loop {
-            match events.next_timeout(CHECK_INTERVAL) {
+            match events.next_timeout(period) {
                 Ok(event) => {
+                    (period, has_events) = (CHECK_INTERVAL, true);
                     self.report_event(&event);
                     may_be_ready |= matches!(event, Event::MapSynced | Event::Lagged);
                     if let Event::IdentityConflict { address } = event {
@@ -375,9 +381,14 @@ impl Agent {
                 self.print(&Line::ready());
             }
             // This also runs under a constant stream of events.
-            if looked.elapsed() >= CHECK_INTERVAL {
+            if looked.elapsed() >= period {
                 looked = Instant::now();
                 self.run_periodic_checks(&mut faults);
+                let is_idle = !mem::take(&mut has_events) && was_ready && self.can_idle();
+                period = match is_idle {
+                    true => IDLE_CHECK_INTERVAL,
+                    false => CHECK_INTERVAL,
+                };
             }
         }
         self.log_suppressed_conflicts();
@@ -387,6 +398,12 @@ impl Agent {
             ))),
             None => Ok(ExitCode::SUCCESS),
         }
+    }
+
+    /// Whether the checks may slow down. Fallback, TLS failures and connectivity problems emit no
+    /// event, so only a check finds them.
+    fn can_idle(&self) -> bool {
+        self.fallback_log.is_none() && self.handle.tls().is_none() && self.diagnosis.is_settled()
     }
 
     /// Logs the number of conflicts that were not logged individually.

@@ -55,6 +55,11 @@ impl Inbound {
         self.last = sample.map(|counters| (now, counters));
     }
 
+    /// Whether no heartbeat arrived between the last two samples.
+    pub(super) const fn is_in_doubt(&self) -> bool {
+        !self.unchanged_for.is_zero()
+    }
+
     pub(super) fn is_blocked(&self, interval: Duration) -> bool {
         self.unchanged_for > MAX_STEP.max(interval * MISSED_INTERVALS)
     }

@@ -107,7 +107,7 @@ impl Diagnosis {
         }
     }
 
-    /// Samples the node. The agent calls this about once a second.
+    /// Samples the node. The agent calls this every one to five seconds.
     pub(crate) fn tick(&self) {
         let now = Instant::now();
         let sample = self
@@ -115,6 +115,11 @@ impl Diagnosis {
             .read(|node| inbound::sample(node, self.interval));
         lock(&self.inbound).update(now, sample);
         lock(&self.probes).expire(now);
+    }
+
+    /// Whether the node has peers and their heartbeats arrive.
+    pub(crate) fn is_settled(&self) -> bool {
+        !self.is_alone() && !lock(&self.inbound).is_in_doubt()
     }
 
     /// Whether the node is looking for its cluster: it runs, and no other member is alive.
