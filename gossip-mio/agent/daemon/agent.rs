@@ -9,7 +9,7 @@ use std::time::{Duration, Instant, SystemTime};
 use std::{fs, mem, thread};
 
 use clap::Args;
-use gossip_mio::gossip_core::{AnswerToken, Command, Event, Key, Node, NodeId, Value};
+use gossip_mio::gossip_core::{Command, Event, Key, Node, NodeId};
 use gossip_mio::{Config, Events, Faults, Handle, NoEvent, TransportKind, restore, spawn};
 #[cfg(unix)]
 use signal_hook::{
@@ -32,6 +32,7 @@ use crate::daemon::{help, lines};
 #[cfg(unix)]
 use crate::output::report::print_stderr;
 use crate::output::report::{Format, Line, Names, Report, print_diagnostic};
+use crate::services::answers;
 use crate::services::diagnosis::Diagnosis;
 use crate::services::diagnosis::log::Log;
 use crate::services::fallback::FallbackLog;
@@ -468,9 +469,12 @@ impl Agent {
             };
             self.journal.follow(self.id, event, written);
         }
-        if let Event::Query { token, name, .. } = event {
-            self.answer_query(*token, name);
-        }
+        answers::respond(
+            &self.handle,
+            #[cfg(unix)]
+            self.reload.handlers(),
+            event,
+        );
         if let Event::MemberUp { id, name, .. } | Event::MemberRemoved { id, name } = event {
             self.names.remember(*id, name.as_str());
         }
@@ -485,18 +489,6 @@ impl Agent {
             line = line.qualified_by(self.handle.read(Node::readiness));
         }
         self.print(&line);
-    }
-
-    /// Answers a query with this node's attribute of that name. Without one, an empty answer
-    /// acknowledges the query.
-    fn answer_query(&self, token: AnswerToken, name: &Key) {
-        let payload = self.handle.read(|node| {
-            let value = node.member(node.id())?.attribute(name)?;
-            Value::new(value).ok()
-        });
-        let payload = payload.unwrap_or_default();
-        // If the answer is too late, the requester lists this node as missing.
-        let _ = self.handle.command(Command::Answer { token, payload });
     }
 
     fn print(&mut self, line: &Line) {

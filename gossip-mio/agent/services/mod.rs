@@ -1,5 +1,6 @@
 //! The components that run beside the node, shared by the main loop and the API.
 
+pub(crate) mod answers;
 pub(crate) mod diagnosis;
 pub(crate) mod fallback;
 #[cfg(unix)]
