@@ -6,4 +6,5 @@ pub(crate) mod parse;
 #[cfg(unix)]
 pub(crate) mod protocol;
 pub(crate) mod records;
+pub(crate) mod text;
 pub(crate) mod variables;

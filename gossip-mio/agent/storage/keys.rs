@@ -15,7 +15,7 @@ use gossip_mio::Handle;
 use gossip_mio::gossip_core::{Command, CommandError, MAX_KEYS, SecretKey};
 use zeroize::Zeroizing;
 
-use crate::base::parse;
+use crate::base::{parse, text};
 
 #[cfg(unix)]
 pub(crate) use edit::Change;
@@ -161,7 +161,7 @@ fn load(path: &Path) -> Result<Vec<SecretKey>, String> {
         ));
     }
     // The text and everything derived from it are zeroed when dropped.
-    let text = fs::read_to_string(path).map(Zeroizing::new);
+    let text = text::read(path, text::SETTINGS_LIMIT);
     let text = text.map_err(|e| format!("cannot read the key file {}: {e}", path.display()))?;
     read(&text, path)
 }
@@ -204,7 +204,7 @@ fn read(text: &str, path: &Path) -> Result<Vec<SecretKey>, String> {
 /// The only key in a file, with its fingerprint.
 #[cfg(unix)]
 pub(crate) fn single(path: &Path) -> Result<(String, Zeroizing<String>), String> {
-    let text = fs::read_to_string(path).map(Zeroizing::new);
+    let text = text::read(path, text::SETTINGS_LIMIT);
     let text = text.map_err(|e| format!("cannot read {}: {e}", path.display()))?;
     let keys = read(&text, path)?;
     let [key] = keys.as_slice() else {

@@ -1,0 +1,154 @@
+//! Bounded reading of text as editors and shells save it: UTF-8 or UTF-16, with or without a byte
+//! order mark, and with any line ending.
+//!
+//! Errors do not name the source, so that the caller can say what it is for.
+
+use std::fs::File;
+use std::io::{self, ErrorKind, Read};
+use std::path::Path;
+
+use zeroize::Zeroizing;
+
+/// The maximum size of a configuration, key or token file, in bytes.
+pub(crate) const SETTINGS_LIMIT: usize = 1 << 20;
+
+const BYTE_ORDER_MARK: char = '\u{feff}';
+
+/// Reads a file or a pipe of at most `limit` bytes as text whose lines end in LF.
+pub(crate) fn read(path: &Path, limit: usize) -> io::Result<Zeroizing<String>> {
+    read_from(File::open(path)?, limit)
+}
+
+/// Like [`read`], from any source.
+pub(crate) fn read_from(source: impl Read, limit: usize) -> io::Result<Zeroizing<String>> {
+    decode(&read_bytes(source, limit)?)
+}
+
+/// Reads at most `limit` bytes, and fails at the first byte beyond that.
+pub(crate) fn read_bytes(source: impl Read, limit: usize) -> io::Result<Zeroizing<Vec<u8>>> {
+    let mut source = source.take(u64::try_from(limit).unwrap_or(u64::MAX).saturating_add(1));
+    let (mut bytes, mut chunk) = (Zeroizing::new(Vec::new()), Zeroizing::new([0; 8192]));
+    loop {
+        let length = match source.read(chunk.as_mut_slice()) {
+            Ok(0) => return Ok(bytes),
+            Ok(length) => length,
+            Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+            Err(error) => return Err(error),
+        };
+        let needed = bytes.len() + length;
+        if needed > limit {
+            let sentence = format!("it is larger than the limit of {}", size(limit));
+            return Err(io::Error::new(ErrorKind::FileTooLarge, sentence));
+        }
+        if needed > bytes.capacity() {
+            // A vector that grows by itself frees its old allocation without zeroing it.
+            let mut larger = Zeroizing::new(Vec::with_capacity(needed.saturating_mul(2)));
+            larger.extend_from_slice(&bytes);
+            bytes = larger;
+        }
+        bytes.extend_from_slice(chunk.get(..length).unwrap_or_default());
+    }
+}
+
+/// A limit as it appears in messages, such as "1 MiB".
+pub(crate) fn size(bytes: usize) -> String {
+    let units = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
+    match units.iter().find(|(unit, _)| bytes.is_multiple_of(*unit)) {
+        Some((unit, name)) => format!("{} {name}", bytes / unit),
+        None => format!("{bytes} bytes"),
+    }
+}
+
+/// Converts two bytes of UTF-16 to a code unit.
+pub(super) type ByteOrder = fn([u8; 2]) -> u16;
+
+/// The byte order of text that starts with `head`, if it is UTF-16. Without a byte order mark, the
+/// first character has to be ASCII.
+pub(super) fn utf16_order(head: &[u8]) -> Option<ByteOrder> {
+    match head {
+        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => Some(u16::from_le_bytes),
+        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => Some(u16::from_be_bytes),
+        _ => None,
+    }
+}
+
+fn decode(bytes: &[u8]) -> io::Result<Zeroizing<String>> {
+    // The text never outgrows this, so it leaves no copy behind.
+    let mut text = Zeroizing::new(String::with_capacity(bytes.len().saturating_mul(2)));
+    let mut previous = None;
+    let mut push = |letter: char| {
+        match (previous, letter) {
+            // Concatenated files have a byte order mark on later lines too.
+            (None | Some('\r' | '\n'), BYTE_ORDER_MARK) | (Some('\r'), '\n') => {}
+            (_, '\r') => text.push('\n'),
+            _ => text.push(letter),
+        }
+        previous = Some(letter);
+    };
+    let (encoding, is_valid) = if let Some(order) = utf16_order(bytes) {
+        let (pairs, rest) = bytes.as_chunks();
+        let mut letters = char::decode_utf16(pairs.iter().copied().map(order));
+        // UTF-32 looks like UTF-16 with NUL characters.
+        let is_valid = letters.all(|one| one.ok().filter(|c| *c != '\0').map(&mut push).is_some());
+        ("UTF-16", is_valid && rest.is_empty())
+    } else {
+        let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+        valid.chars().for_each(push);
+        ("UTF-8", valid.len() == bytes.len())
+    };
+    if is_valid {
+        return Ok(text);
+    }
+    let line = text.matches('\n').count() + 1;
+    let sentence = format!("line {line} is not valid {encoding}; save the file as UTF-8");
+    Err(io::Error::new(ErrorKind::InvalidData, sentence))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn text_of(bytes: &[u8]) -> Result<String, String> {
+        let text = read_from(bytes, SETTINGS_LIMIT);
+        text.map(|text| text.to_string()).map_err(|e| e.to_string())
+    }
+
+    #[test]
+    fn every_encoding_and_line_ending_gives_the_same_text() {
+        let clean = "a = \"é 語 🦀\"\n\n# b\n".repeat(1000);
+        for mark in ["", "\u{feff}"] {
+            for ending in ["\n", "\r\n", "\r"] {
+                let text = format!("{mark}{}", clean.replace('\n', ending));
+                let little: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+                let big: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
+                for bytes in [text.as_bytes(), &little, &big] {
+                    assert_eq!(text_of(bytes).unwrap(), clean, "{mark:?} {ending:?}");
+                }
+            }
+        }
+        assert_eq!(text_of(b"").unwrap(), "");
+        assert_eq!(text_of("a\n\u{feff}b".as_bytes()).unwrap(), "a\nb");
+    }
+
+    #[test]
+    fn invalid_text_is_refused_with_its_line() {
+        for (bytes, expected) in [
+            (&b"a\r\nb\r\n# caf\xe9\r\n"[..], "line 3 is not valid UTF-8"),
+            (b"\xff\xfea\0\n\0b", "line 2 is not valid UTF-16"),
+            (b"\xff\xfe\0\xd8a\0", "line 1 is not valid UTF-16"),
+            (b"\xff\xfe\0\0a\0\0\0", "line 1 is not valid UTF-16"),
+        ] {
+            let error = text_of(bytes).unwrap_err();
+            assert!(error.starts_with(expected), "{error}");
+        }
+    }
+
+    #[test]
+    fn the_limit_is_exact_and_ends_an_endless_source() {
+        assert_eq!(read_bytes(&[7; 1024][..], 1024).unwrap().len(), 1024);
+        let over = read_bytes(&[7; 1025][..], 1024).unwrap_err();
+        assert_eq!(over.to_string(), "it is larger than the limit of 1 KiB");
+        let endless = read_from(io::repeat(0), SETTINGS_LIMIT).unwrap_err();
+        assert_eq!(endless.kind(), ErrorKind::FileTooLarge);
+    }
+}
