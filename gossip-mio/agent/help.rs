@@ -8,7 +8,7 @@ use clap::Command;
 #[rustfmt::skip]
 pub(crate) const COMMAND_GROUPS: [(&str, &[&str]); 8] = [
     ("Run a node", &["agent", "demo", "config"]),
-    ("Inspect the cluster", &["status", "members", "member", "neighbours", "top", "events", "metrics"]),
+    ("Inspect the cluster", &["status", "members", "member", "neighbours", "rtt", "top", "events", "metrics"]),
     ("Shared map", &["get", "ls", "watch", "put", "keep", "resolve", "add", "batch", "delete", "export", "import"]),
     ("Attributes and messages", &["set", "unset", "agree", "broadcast", "query"]),
     ("Administration", &["join", "leave", "forget", "reload", "keys", "store"]),

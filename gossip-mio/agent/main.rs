@@ -1,5 +1,6 @@
 //! The `gossip` binary: the agent, and the commands that inspect and manage a cluster.
 
+mod arguments;
 mod base;
 #[cfg(unix)]
 mod client;
@@ -58,9 +59,14 @@ enum Task {
 }
 
 fn main() -> ExitCode {
-    let command = help::with_groups(Cli::command())
-        .mut_subcommand("agent", |agent| agent.mut_args(variables::read));
-    let cli = command.try_get_matches();
+    let command = help::with_groups(Cli::command());
+    let arguments = match arguments::normalised(&command, std::env::args_os()) {
+        Ok(arguments) => arguments,
+        Err(sentence) => return fail(&Failure::Usage(sentence)),
+    };
+    variables::set_arguments(arguments.clone());
+    let command = command.mut_subcommand("agent", |agent| agent.mut_args(variables::read));
+    let cli = command.try_get_matches_from(arguments);
     let cli = match cli.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         // clap reports `--help` and `--version` as errors.

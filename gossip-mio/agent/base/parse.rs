@@ -242,6 +242,10 @@ pub(crate) fn sentence(error: &clap::Error) -> String {
             let reason = error.source().map(ToString::to_string).unwrap_or_default();
             format!("{option} {}: {reason}", shorten(&value))
         }
+        ErrorKind::UnknownArgument if !argument.starts_with('-') => format!(
+            "unexpected argument {}: quote a value that contains spaces, or see --help",
+            shorten(&argument)
+        ),
         ErrorKind::UnknownArgument => {
             let remedy = match context(ContextKind::SuggestedArg) {
                 Some(similar) => format!("did you mean {similar}?"),
@@ -417,7 +421,7 @@ mod tests {
             ),
             #[cfg(unix)]
             (
-                "gossip set a",
+                "gossip batch a",
                 "KEY=VALUE \"a\": missing '=': use key=value, like role=db",
             ),
             #[cfg(unix)]

@@ -188,7 +188,11 @@ fn parse(bytes: &[u8]) -> Result<RecordLine, String> {
         }
         // The message may quote a field of any length.
         let quoted = message.chars().take(MAX_MESSAGE_CHARS);
-        let message: String = quoted.filter(|c| !c.is_control()).collect();
+        let escape = |c: char| match c.is_control() {
+            true => c.escape_default().to_string(),
+            false => c.to_string(),
+        };
+        let message: String = quoted.map(escape).collect();
         match message.starts_with("the ") {
             // The errors of keys and values come with a remedy.
             true => message,

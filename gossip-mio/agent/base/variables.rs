@@ -4,7 +4,8 @@
 //! variables.
 
 use std::env;
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
+use std::sync::OnceLock;
 
 use clap::builder::Resettable;
 use clap::{Arg, ArgAction};
@@ -39,13 +40,22 @@ pub(crate) fn source(option: &str) -> String {
     }
 }
 
+/// The command line, with every flag in its canonical spelling.
+static ARGUMENTS: OnceLock<Vec<OsString>> = OnceLock::new();
+
+/// Records the command line that clap parses. Only the first call has an effect.
+pub(crate) fn set_arguments(arguments: Vec<OsString>) {
+    ARGUMENTS.get_or_init(|| arguments);
+}
+
 /// Whether a flag is on the command line.
 fn is_given(option: &str) -> bool {
     let is_it = |argument: &OsStr| {
         let rest = argument.to_str().and_then(|text| text.strip_prefix(option));
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('='))
     };
-    env::args_os().any(|argument| is_it(&argument))
+    let mut arguments = ARGUMENTS.get().into_iter().flatten();
+    arguments.any(|argument| is_it(argument))
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use super::print::{display_value, items, part, text};
 use crate::base::failure::Failure;
 use crate::base::parse;
 use crate::client::options::ClientOptions;
+use crate::output::printable::plain;
 
 type Bytes = gossip_core::Value;
 
@@ -20,9 +21,13 @@ const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Set attributes of the agent atomically
 #[derive(Args, Debug)]
 pub(crate) struct Set {
-    /// The attributes to set
-    #[arg(required = true, value_name = "KEY=VALUE", value_parser = parse::attribute)]
-    attributes: Vec<(Key, Bytes)>,
+    /// One or more KEY=VALUE, or KEY VALUE
+    #[arg(
+        required = true,
+        value_name = "KEY=VALUE",
+        allow_negative_numbers = true
+    )]
+    words: Vec<String>,
 
     #[command(flatten)]
     client: ClientOptions,
@@ -42,9 +47,13 @@ pub(crate) struct Unset {
 /// Send a message to all members
 #[derive(Args, Debug)]
 pub(crate) struct Broadcast {
-    /// The topic and the payload
-    #[arg(value_name = "TOPIC=TEXT", value_parser = parse::attribute)]
-    pair: (Key, Bytes),
+    /// The topic and the payload, as TOPIC=TEXT or TOPIC TEXT
+    #[arg(
+        required = true,
+        value_name = "TOPIC=TEXT",
+        allow_negative_numbers = true
+    )]
+    words: Vec<String>,
 
     #[command(flatten)]
     client: ClientOptions,
@@ -90,9 +99,27 @@ pub(crate) struct Forget {
     client: ClientOptions,
 }
 
+/// Parses `KEY VALUE`, or any number of `KEY=VALUE`. Errors refer to the argument as `label`.
+fn pairs(words: &[String], label: &str) -> Result<Vec<(Key, Bytes)>, Failure> {
+    let pair = |text: &String| {
+        let invalid = |e| Failure::Usage(format!("{label} {}: {e}", parse::shorten(text)));
+        parse::attribute(text).map_err(invalid)
+    };
+    match words {
+        [key, value] if !key.contains('=') && !value.contains('=') => {
+            Ok(vec![pair(&format!("{key}={value}"))?])
+        }
+        [key, value] if !key.contains('=') => Err(Failure::Usage(format!(
+            "{} has no value, or its value contains '=': use {label}",
+            parse::shorten(key)
+        ))),
+        _ => words.iter().map(pair).collect(),
+    }
+}
+
 impl Set {
     pub(super) fn run(self) -> Result<(), Failure> {
-        let changes = self.attributes.into_iter();
+        let changes = pairs(&self.words, "KEY=VALUE")?.into_iter();
         let changes = changes.map(|(key, value)| (key, Some(value))).collect();
         self.client
             .command(&gossip_core::Command::SetMany { changes })
@@ -109,7 +136,10 @@ impl Unset {
 
 impl Broadcast {
     pub(super) fn run(self) -> Result<(), Failure> {
-        let (name, payload) = self.pair;
+        let Ok([(name, payload)]) = <[_; 1]>::try_from(pairs(&self.words, "TOPIC=TEXT")?) else {
+            let sentence = "a broadcast has one topic: run the command once for each";
+            return Err(Failure::Usage(sentence.to_owned()));
+        };
         self.client
             .command(&gossip_core::Command::Broadcast { name, payload })
     }
@@ -149,7 +179,16 @@ impl Forget {
         let answer = if self.expel {
             link.post("/v1/expel", &json!({ "name": self.name.as_str() }))?
         } else {
-            link.post("/v1/forget", &json!({ "id": NodeId::of(&self.name) }))?
+            // The agent knows an unknown member only by the id in the request.
+            let id = NodeId::of(&self.name);
+            let named = |failure| match failure {
+                Failure::Runtime(sentence) => {
+                    Failure::Runtime(sentence.replace(&id.to_string(), self.name.as_str()))
+                }
+                other => other,
+            };
+            link.post("/v1/forget", &json!({ "id": id }))
+                .map_err(named)?
         };
         let kept: Vec<String> = items(part(&answer, "kept_by"))
             .iter()
@@ -165,7 +204,10 @@ impl Forget {
         let mut report = self.client.report();
         Ok(match self.client.is_json() {
             true => report.text(&answer.to_string()),
-            false => report.text(&format!("{} was removed from all agents", self.name)),
+            false => report.text(&format!(
+                "{} was removed from all agents",
+                plain(self.name.as_str())
+            )),
         }?)
     }
 }

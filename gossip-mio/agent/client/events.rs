@@ -10,6 +10,7 @@ use super::print::text;
 use crate::base::failure::Failure;
 use crate::base::parse;
 use crate::client::options::ClientOptions;
+use crate::output::printable::padded;
 use crate::output::report::Tone;
 
 /// Stream the agent's events
@@ -97,8 +98,8 @@ fn line(event: &Value) -> String {
     let kind = text(event, "event");
     let kind = tone_of(&kind).paint(format_args!("{kind:<17}"));
     format!(
-        "{time}Z  {kind}  {:<12}  {}",
-        text(event, "name"),
+        "{time}Z  {kind}  {}  {}",
+        padded(&text(event, "name"), 12),
         text(event, "text")
     )
 }

@@ -11,17 +11,17 @@ use super::link::encoded;
 use super::print::{age, items, part, print, screen, text};
 use crate::base::failure::Failure;
 use crate::client::options::ClientOptions;
-use crate::output::printable::escaped;
+use crate::output::printable::{escaped, width};
 use crate::output::report::print_stderr;
-use crate::output::table::{Cell, amount, span};
+use crate::output::table::{Cell, amount, head, span, tail};
 
 /// The width of the columns of `ls` other than the key and the value.
 const METADATA_CHARS: usize = 28;
 
 /// Print the value of a map key, or each sibling on its own line
 ///
-/// For a counter, prints the total. Control characters are escaped, and binary values are shown in
-/// hexadecimal. The remaining TTL goes to standard error.
+/// For a counter, prints the total. Control characters and invalid UTF-8 are escaped; --raw prints
+/// the exact bytes. The remaining TTL goes to standard error.
 #[derive(Args, Debug)]
 pub(crate) struct Get {
     /// The key
@@ -171,14 +171,12 @@ fn row(entry: &Value, key_chars: usize) -> Vec<Cell> {
     cells.map(Cell::from).into()
 }
 
-/// Shortens a long key to `width` characters. It keeps both ends, because keys with a common prefix
-/// differ at the end.
-fn without_middle(key: String, width: usize) -> String {
-    let length = key.chars().count();
-    if length <= width.max(MAX_KEY) {
+/// Shortens a long key to `columns`. It keeps both ends, because keys with a common prefix differ
+/// at the end.
+fn without_middle(key: String, columns: usize) -> String {
+    if width(&key) <= columns.max(MAX_KEY) {
         return key;
     }
-    let kept = width.saturating_sub(1) / 2;
-    let (start, end) = (key.chars().take(kept), key.chars().skip(length - kept));
-    start.chain(['…']).chain(end).collect()
+    let kept = columns.saturating_sub(1) / 2;
+    format!("{}…{}", head(&key, kept), tail(&key, kept))
 }

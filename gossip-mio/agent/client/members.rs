@@ -3,24 +3,26 @@
 use clap::Args;
 use gossip_mio::gossip_core::Key;
 use serde_json::{Value, json};
-use wildmatch::WildMatch;
 
 use super::link::{Link, encoded};
 use super::print::{age, display_value, items, lasting, names, part, show, text, tone_of};
+use super::rtt::estimate;
 use crate::base::failure::Failure;
 use crate::base::parse;
 use crate::client::options::ClientOptions;
-use crate::output::report::Tone;
+use crate::control::filter::{MemberFilter, STATUS_FILTERS};
+use crate::output::printable::plain;
+use crate::output::report::{Tone, print_diagnostic};
 use crate::output::table::{Cell, amount};
 
 /// List the members of the cluster
 ///
-/// Shows this agent's view. Empty columns are omitted, so scripts should use --json.
+/// Shows this agent's view, with all attributes. A member must pass every filter. Empty columns are
+/// omitted, so scripts should use --json.
 #[derive(Args, Debug)]
 pub(crate) struct Members {
-    /// Only members with this status; repeatable
-    #[arg(long, value_name = "STATUS", value_delimiter = ',',
-          value_parser = ["up", "suspect", "down", "joining", "leaving", "left"])]
+    /// Only members with this status; repeatable. alive is up or suspect, and failed is down
+    #[arg(long, value_name = "STATUS", value_delimiter = ',', value_parser = STATUS_FILTERS)]
     status: Vec<String>,
 
     /// Only members whose role attribute matches. Globs support * and ?
@@ -43,6 +45,10 @@ pub(crate) struct Members {
     #[arg(long, value_name = "COLUMN", default_value = "name",
           value_parser = ["name", "status", "address", "dc", "since", "phi"])]
     sort: String,
+
+    /// Sort by the estimated RTT from this member, nearest first. See gossip rtt
+    #[arg(long, value_name = "NAME", conflicts_with = "sort")]
+    near: Option<String>,
 
     /// Refresh every second until interrupted
     #[arg(long)]
@@ -85,45 +91,66 @@ pub(super) const MEMBER_TITLES: [&str; 9] = [
 impl Members {
     pub(super) fn run(&self) -> Result<(), Failure> {
         let link = self.client.link()?;
-        let mut titles = MEMBER_TITLES.to_vec();
+        // ATTRIBUTES includes the role, which is the last of the shared columns.
+        let [shared @ .., _role] = MEMBER_TITLES;
+        let mut titles = shared.to_vec();
         if self.long {
             titles.extend(["ID", "GENERATION", "VERSION", "STATE", "SILENT"]);
         }
-        titles.push("LACKS");
+        titles.extend(["LACKS", "RTT", "ATTRIBUTES"]);
+        let target = match &self.near {
+            Some(name) => format!("/v1/members?near={}", encoded(name)),
+            None => "/v1/members".to_owned(),
+        };
+        // Filtering here also works with agents that predate the filter parameters.
+        let filter = self.filter();
         show(&self.client, self.watch, &titles, || {
-            let found = link.get("/v1/members")?;
-            let mut found: Vec<_> = items(&found)
-                .iter()
-                .filter(|one| self.wants(one))
-                .cloned()
-                .collect();
+            let found = link.get(&target)?;
+            let found = items(&found).iter().filter(|one| filter.accepts(one));
+            let mut found: Vec<_> = found.cloned().collect();
+            self.check_estimates(&found)?;
             self.order(&mut found);
             let rows = found.iter().map(|one| self.row(one)).collect();
             Ok((found, rows))
         })
     }
 
-    fn wants(&self, member: &Value) -> bool {
-        let attribute = |key: &str| display_value(part(part(member, "attributes"), key));
-        let fits = |glob: &Option<String>, text: String| {
-            glob.as_ref()
-                .is_none_or(|glob| WildMatch::new(glob).matches(&text))
-        };
-        let shows = |(key, glob): &(Key, String)| {
-            let value = part(part(member, "attributes"), key.as_str());
-            !value.is_null() && WildMatch::new(glob).matches(&display_value(value))
-        };
-        (self.status.is_empty() || self.status.contains(&text(member, "status")))
-            && fits(&self.role, attribute("role"))
-            && fits(&self.dc, text(member, "datacenter"))
-            && fits(&self.name, text(member, "name"))
-            && self.shown.iter().all(shows)
+    fn filter(&self) -> MemberFilter {
+        let attribute = |(key, glob): &(Key, String)| (key.to_string(), glob.clone());
+        MemberFilter {
+            statuses: self.status.clone(),
+            name: self.name.clone(),
+            role: self.role.clone(),
+            datacenter: self.dc.clone(),
+            attributes: self.shown.iter().map(attribute).collect(),
+        }
+    }
+
+    /// Reports the members whose position in the order of `--near` means nothing.
+    fn check_estimates(&self, members: &[Value]) -> Result<(), Failure> {
+        if self.near.is_none() {
+            return Ok(());
+        }
+        if members
+            .iter()
+            .any(|one| one.get("estimated_rtt_ms").is_none())
+        {
+            let sentence = "the agent's version has no RTT estimates: upgrade it";
+            return Err(Failure::Runtime(sentence.to_owned()));
+        }
+        let lacks = |one: &&Value| part(one, "status") == "up" && estimate(one).is_empty();
+        let lacking = names(&members.iter().filter(lacks).cloned().collect());
+        if !lacking.is_empty() && !self.watch {
+            let warning = format!("no estimate for {lacking}: gossip rtt NAME says why");
+            print_diagnostic("warning", &warning);
+        }
+        Ok(())
     }
 
     fn order(&self, members: &mut [Value]) {
         let number = |member: &Value, field: &str| part(member, field).as_f64().unwrap_or(-1.0);
         match self.sort.as_str() {
-            // The agent already sorts by name.
+            // The agent already sorts by name, or by RTT for `--near`.
             "name" => {}
             "phi" => members.sort_by(|a, b| number(b, "phi").total_cmp(&number(a, "phi"))),
             "since" => {
@@ -135,15 +162,33 @@ impl Members {
     }
 
     fn row(&self, member: &Value) -> Vec<Cell> {
-        let mut row = row(member).to_vec();
+        let [shared @ .., _role] = row(member);
+        let mut row = shared.to_vec();
         if self.long {
             let field = |name| Cell::from(text(member, name));
             row.extend(["id", "generation", "frontier", "state_bytes"].map(field));
             row.push(seconds(member, "silence_s"));
         }
         row.push(Cell::in_tone(text(member, "lacks"), Tone::Doubt));
+        row.extend([estimate(member).into(), Cell::wrapping(attributes(member))]);
         row
     }
+}
+
+/// A member's attributes as `key=value` words. Text that could be misread is in quotes.
+fn attributes(member: &Value) -> String {
+    let quoted = |text: String, special: &[char]| match text
+        .contains(|c: char| c.is_whitespace() || special.contains(&c))
+    {
+        true => format!("\"{}\"", text.replace('"', "\\\"")),
+        false => text,
+    };
+    let word = |(key, value): (&String, &Value)| {
+        let key = quoted(plain(key), &['"', '=']);
+        format!("{key}={}", quoted(display_value(value), &['"']))
+    };
+    let all = part(member, "attributes").as_object().into_iter().flatten();
+    all.map(word).collect::<Vec<_>>().join(" ")
 }
 
 /// A member's cells, in the order of `MEMBER_TITLES`.

@@ -21,6 +21,7 @@ mod print;
 mod progress;
 mod query;
 mod reach;
+mod rtt;
 pub(crate) mod status;
 mod top;
 mod transfer;
@@ -44,6 +45,7 @@ pub(crate) enum Ask {
     Members(members::Members),
     Member(members::Member),
     Neighbours(members::Neighbours),
+    Rtt(rtt::Rtt),
     Metrics(metrics::Metrics),
     Events(events::Events),
     Set(change::Set),
@@ -98,6 +100,7 @@ pub(crate) fn run(ask: Ask) -> Result<ExitCode, Failure> {
         Ask::Members(options) => options.run(),
         Ask::Member(options) => options.run(),
         Ask::Neighbours(options) => options.run(),
+        Ask::Rtt(options) => options.run(),
         Ask::Metrics(options) => options.run(),
         Ask::Events(options) => options.run(),
         Ask::Set(options) => options.run(),

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::base::failure::Failure;
 use crate::client::options::ClientOptions;
-use crate::output::printable::plain;
+pub(super) use crate::output::json::display_value;
 use crate::output::report::{Format, Report, Tone};
 use crate::output::table;
 use crate::output::table::{Cell, span};
@@ -24,21 +24,6 @@ pub(super) fn part<'a>(object: &'a Value, field: &str) -> &'a Value {
 /// A field as display text, or an empty string if it is absent.
 pub(super) fn text(object: &Value, field: &str) -> String {
     display_value(part(object, field))
-}
-
-/// A value as display text. Binary data is shown in hexadecimal.
-pub(super) fn display_value(value: &Value) -> String {
-    match value {
-        Value::Null => String::new(),
-        Value::String(text) => plain(text),
-        Value::Object(binary) => binary.get("hex").map_or_else(String::new, display_value),
-        Value::Array(items) => items
-            .iter()
-            .map(display_value)
-            .collect::<Vec<_>>()
-            .join(", "),
-        other => other.to_string(),
-    }
 }
 
 /// The elements of an array, or an empty slice for any other value.
@@ -96,7 +81,7 @@ pub(super) fn lasting(member: &Value) -> String {
     }
 }
 
-/// The width available to a table, in characters.
+/// The width available to a table, in terminal columns.
 pub(super) fn screen() -> usize {
     let out = std::io::stdout();
     let size = out

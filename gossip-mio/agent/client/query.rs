@@ -6,13 +6,13 @@ use clap::Args;
 use gossip_mio::gossip_core::{self, Key, Name, NodeId, QueryId, Targets};
 use serde_json::Value;
 
-use super::link::next;
+use super::link::{Link, encoded, next};
 use super::print::{items, part, print, text};
 use crate::base::failure::Failure;
 use crate::base::parse;
 use crate::client::options::ClientOptions;
 use crate::control::http::HTTP_TIMEOUT;
-use crate::output::report::{Report, Tone};
+use crate::output::report::{Report, Tone, print_diagnostic};
 use crate::output::table::Cell;
 
 type Bytes = gossip_core::Value;
@@ -56,7 +56,7 @@ impl Query {
         let targets = match (self.showing.or(self.role), self.names) {
             (Some((key, value)), _) => Targets::Showing { key, value },
             (None, names) if !names.is_empty() => {
-                Targets::Members(names.iter().map(NodeId::of).collect())
+                Targets::Members(resolve(&self.client.link()?, &names)?)
             }
             _ => Targets::All,
         };
@@ -102,6 +102,23 @@ impl Query {
             _ => Ok(()),
         }
     }
+}
+
+/// Looks up members by name or id. An unknown one is an error.
+fn resolve(link: &Link, names: &[Name]) -> Result<Vec<NodeId>, Failure> {
+    let status = link.get("/v1/status")?;
+    let id_of = |name: &Name| {
+        let member = link.get(&format!("/v1/members/{}", encoded(name.as_str())))?;
+        let id = part(&member, "id");
+        if id == part(&status, "id") {
+            let warning = format!(
+                "{name} sends this query and does not answer it: send it through another agent"
+            );
+            print_diagnostic("warning", &warning);
+        }
+        Ok(serde_json::from_value(id.clone()).unwrap_or_else(|_| NodeId::of(name)))
+    };
+    names.iter().map(id_of).collect()
 }
 
 /// Prints the answers, and the members that did not answer.

@@ -1,5 +1,6 @@
 //! The checks of `gossip doctor`, which compare a cluster with production recommendations.
 
+mod data;
 mod tls;
 mod transport;
 
@@ -99,8 +100,9 @@ impl Control {
             check_convergence(settled),
             check_flaps(&metrics),
             clocks(&members, &replies),
-            check_state_size(&members, settings.max_state),
-            map_capacity(&metrics, settings.max_map),
+            data::check_state_size(&members, settings.max_state),
+            data::map_capacity(&metrics, settings.max_map),
+            self.check_persistence(metrics.map_keys, &members, &replies),
             check_traffic(&metrics, self.started.elapsed()),
             self.check_encryption()?,
         ]);
@@ -414,36 +416,6 @@ fn clocks(members: &[MemberSnapshot], replies: &[Reply]) -> Finding {
         .advised("within 2 s", "correct the clocks and run NTP")
 }
 
-fn check_state_size(members: &[MemberSnapshot], limit: u32) -> Finding {
-    let largest = members.iter().map(|one| (one.state_bytes, &one.name)).max();
-    let (size, name) = largest.map_or((0, String::new()), |(size, name)| (size, name.to_string()));
-    let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-    let is_fine = size <= 10_000.min(limit / 5 * 4);
-    Finding::new(
-        "state",
-        is_fine,
-        format!("largest is {size} bytes, on {name}"),
-    )
-    .advised(
-        "under 10 KB per member",
-        "store large values elsewhere and keep only references in attributes",
-    )
-}
-
-/// Checks that the shared map is within `max_map` and that no peer's writes are refused for lack of
-/// space. Both are needed, because only nodes that talk to a holder of the excess keys refuse them.
-fn map_capacity(metrics: &Metrics, limit: u32) -> Finding {
-    let (bytes, overflows) = (metrics.map_bytes, metrics.map_overflow_peers > 0);
-    let value = match overflows {
-        true => format!("{bytes} of {limit} bytes, and keys of other members do not fit"),
-        false => format!("{bytes} of {limit} bytes"),
-    };
-    Finding::new("map", !overflows && bytes <= limit.into(), value).advised(
-        "within max_map",
-        "delete keys, or raise max_map on every node; the nodes then converge by themselves",
-    )
-}
-
 fn check_traffic(metrics: &Metrics, uptime: Duration) -> Finding {
     let bytes = metrics.bytes_in + metrics.bytes_out;
     let rate = bytes / uptime.as_secs().max(1);
@@ -509,15 +481,6 @@ mod tests {
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
-
-    #[test]
-    fn the_map_check_fails_beyond_the_limit_and_while_keys_are_refused() {
-        for (bytes, peers, is_fine) in [(100, 0, true), (101, 0, false), (10, 1, false)] {
-            let mut metrics = Metrics::default();
-            (metrics.map_bytes, metrics.map_overflow_peers) = (bytes, peers);
-            assert_eq!(map_capacity(&metrics, 100).is_fine, is_fine);
-        }
-    }
 
     #[test]
     fn the_doctor_recommends_the_same_phi_convict_as_the_library() {

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::Control;
 use super::http::Request;
-use super::router::{Refusal, object, wrong};
+use super::router::{Refusal, object, unknown_member, wrong};
 use crate::output::json::timed;
 use crate::services::peers::{PEER_QUERY_TIMEOUT, Question};
 
@@ -58,7 +58,10 @@ impl Control {
             // It announces its departure for one interval, and would refute an earlier removal.
             thread::sleep(self.config.node.interval);
         }
-        self.forget(id)
+        self.forget(id).map_err(|refusal| match refusal.status {
+            404 => unknown_member(name),
+            _ => refusal,
+        })
     }
 
     /// Removes a member that is down or has left, on all agents. Any agent that kept it would

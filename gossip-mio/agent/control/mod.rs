@@ -7,6 +7,7 @@
 
 mod doctor;
 mod expel;
+pub(crate) mod filter;
 pub(crate) mod health;
 pub(crate) mod http;
 mod import;
@@ -17,6 +18,7 @@ mod page;
 mod reach;
 pub(crate) mod router;
 pub(crate) mod routes;
+mod rtt;
 pub(crate) mod server;
 pub(crate) mod socket;
 pub(crate) mod tcp;

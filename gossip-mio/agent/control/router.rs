@@ -123,15 +123,12 @@ impl From<CommandError> for Refusal {
             CommandError::KeyTooLong { .. }
             | CommandError::NameTooLong { .. }
             | CommandError::PayloadTooLarge { .. } => 400,
-            CommandError::UnknownMember(_) => 404,
             CommandError::ValueTooLarge { .. } | CommandError::BatchTooLarge { .. } => 413,
             _ => 409,
         };
         // The library's messages for these errors refer to its API, so use CLI terms.
         let sentence = match error {
-            CommandError::UnknownMember(_) => {
-                "unknown member: list the members with gossip members".to_owned()
-            }
+            CommandError::UnknownMember(id) => return unknown_member(id),
             CommandError::MemberAlive(_) => {
                 "this member is not down: if it has stopped, wait until gossip members shows it as down; if it is running, use gossip forget --expel".to_owned()
             }
@@ -159,9 +156,10 @@ impl Control {
         let answer = match (request.method.as_str(), path.as_slice()) {
             ("GET", [""]) => return Ok(Answer::Page),
             ("GET", ["v1", "status"]) => self.status(),
-            ("GET", ["v1", "members"]) => self.members(),
+            ("GET", ["v1", "members"]) => self.members(request)?,
             ("GET", ["v1", "members", name]) => self.member(name)?,
             ("GET", ["v1", "neighbours"]) => self.neighbours(),
+            ("GET", ["v1", "rtt"]) => self.rtt(request)?,
             ("GET", ["v1", "map"]) => self.map(request),
             // A key may contain slashes.
             ("GET", ["v1", "map", key @ ..]) => self.values(&key_of(&key.join("/"))?)?,
@@ -421,12 +419,13 @@ pub(super) fn id_of(node: &Node, name: &str) -> Result<NodeId, Refusal> {
     let named = Name::new(name).ok().map(|name| NodeId::of(&name));
     let numbered = serde_json::from_value(name.into()).ok();
     let mut ids = named.into_iter().chain(numbered);
-    ids.find(|id| node.member(*id).is_some()).ok_or_else(|| {
-        Refusal::new(
-            404,
-            format!("unknown member {name}: list the members with gossip members"),
-        )
-    })
+    ids.find(|id| node.member(*id).is_some())
+        .ok_or_else(|| unknown_member(name))
+}
+
+pub(super) fn unknown_member(name: impl std::fmt::Display) -> Refusal {
+    let sentence = format!("unknown member {name}: list the members with gossip members");
+    Refusal::new(404, sentence)
 }
 
 fn key_of(text: &str) -> Result<Key, Refusal> {

@@ -44,9 +44,10 @@ impl Route {
 pub(crate) const ROUTES: &[Route] = &[
     get("/", &[], "The status page, for a browser"),
     get("/v1/status", &[], "A summary of the agent and its cluster").returning("status"),
-    get("/v1/members", &[], "All members, sorted by name").returning("members"),
+    get("/v1/members", &["[status]", "[name]", "[role]", "[dc]", "[where]", "[near]"], "The members, sorted by name or by RTT").returning("members"),
     get("/v1/members/NAME", &[], "One member, by name or id").returning("member"),
     get("/v1/neighbours", &[], "The monitored members, highest phi first").returning("members"),
+    get("/v1/rtt", &["[from]", "to"], "The estimated RTT between two members").returning("rtt"),
     get("/v1/map", &["[prefix]", "[after]", "[preview]"], "Up to 1000 map entries, sorted by key").returning("map"),
     get("/v1/map/KEY", &[], "All values of a map key, newest first").returning("map"),
     get("/v1/raw/KEY", &[], "The exact bytes of a map value; 409 for siblings"),

@@ -8,6 +8,8 @@ use gossip_mio::gossip_core::{Capability, Key, MemberSnapshot, Name, Node, NodeI
 use serde_json::{Map, Value, json};
 
 use super::Control;
+use super::filter::MemberFilter;
+use super::http::Request;
 use super::router::{Refusal, id_of};
 use crate::output::json::{joined, timed};
 use crate::output::map;
@@ -205,11 +207,26 @@ impl Control {
         }
     }
 
-    /// All members, including this node, sorted by name.
-    pub(super) fn members(&self) -> Value {
+    /// The members that pass the request's filters, including this node. They are sorted by name,
+    /// or with `near` by their estimated RTT from that member.
+    pub(super) fn members(&self, request: &Request) -> Result<Value, Refusal> {
+        let filter = MemberFilter::of(request)?;
+        let distances = request.parameter("near").map(|name| self.distances(name));
+        let distances = distances.transpose()?;
+        let rtt = |member: &MemberSnapshot| distances.as_ref()?.get(&member.id).copied();
+        let rank = |member: &MemberSnapshot| rtt(member).unwrap_or(f64::INFINITY);
         let mut members = self.snapshots(|_| true);
-        members.sort_by(|a, b| a.name.cmp(&b.name));
-        members.into_iter().map(|one| self.form(one)).collect()
+        members.sort_by(|a, b| {
+            rank(a)
+                .total_cmp(&rank(b))
+                .then_with(|| a.name.cmp(&b.name))
+        });
+        let form = |member: MemberSnapshot| match (&distances, rtt(&member)) {
+            (Some(_), rtt) => joined(self.form(member), json!({ "estimated_rtt_ms": rtt })),
+            (None, _) => self.form(member),
+        };
+        let members = members.into_iter().map(form);
+        Ok(members.filter(|one| filter.accepts(one)).collect())
     }
 
     /// The members that this node monitors, the most suspected (highest phi) first.

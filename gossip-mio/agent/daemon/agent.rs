@@ -165,7 +165,9 @@ fn live(
         id: handle.read(Node::id),
         name: config.name.clone(),
         handle: handle.clone(),
-        peers: Arc::new(Peers::new(handle.clone(), key_file.clone(), roster)),
+        peers: Arc::new(
+            Peers::new(handle.clone(), key_file.clone(), roster).configured(&config.node),
+        ),
         names: Names::default(),
         conflicts: Conflicts::default(),
         unsent: None,

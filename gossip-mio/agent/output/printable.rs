@@ -1,24 +1,22 @@
-//! Escapes untrusted text for printing.
+//! Escapes and pads untrusted text for printing.
 //!
-//! Names, keys and values may contain invisible characters that change how a line is displayed or
-//! parsed: Unicode line separators and bidirectional controls. They could forge extra lines or make
-//! one name look like another.
+//! Names, keys and values may contain characters that change how a line is displayed or parsed:
+//! terminal controls, line separators and bidirectional controls. They could forge extra lines or
+//! make one name look like another. Text for people escapes them as Rust does (`\n`, `\u{1b}`), and
+//! shows bytes that are not UTF-8 as `\xff`. Backslashes are left alone, so escaping twice is safe.
 
 use gossip_mio::gossip_core::{MAX_VALUE, Value};
+use unicode_width::UnicodeWidthStr;
 
 /// The number of bytes that are shown of a large value.
 const PREVIEW_BYTES: usize = 48;
 
-/// A value as text if it is printable UTF-8, and with its bytes escaped otherwise. Of a value over
-/// `MAX_VALUE` bytes, only the beginning and the size are shown.
+/// A value as escaped text. Of a value over `MAX_VALUE` bytes, only the beginning and the size are
+/// shown.
 pub(crate) fn readable(value: &Value) -> String {
-    let text = |bytes: &[u8]| match std::str::from_utf8(bytes) {
-        Ok(text) if !text.contains(|c: char| c.is_control() || is_invisible(c)) => text.to_owned(),
-        _ => bytes.escape_ascii().to_string(),
-    };
     match value.len() {
-        ..=MAX_VALUE => text(value.as_bytes()),
-        size => format!("{}… ({size} bytes)", text(preview(value.as_bytes()))),
+        ..=MAX_VALUE => plain_bytes(value.as_bytes()),
+        size => format!("{}… ({size} bytes)", plain_bytes(preview(value.as_bytes()))),
     }
 }
 
@@ -32,7 +30,6 @@ pub(crate) fn preview(bytes: &[u8]) -> &[u8] {
 }
 
 /// Escapes all control and invisible characters, including line breaks.
-#[cfg(unix)]
 pub(crate) fn plain(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
     for c in text.chars() {
@@ -44,16 +41,41 @@ pub(crate) fn plain(text: &str) -> String {
     plain
 }
 
-/// Whether a character is a line or paragraph separator, or a control of the Unicode bidirectional
-/// algorithm (UAX #9, table 4).
+/// Like [`plain`], and escapes the bytes that are not valid UTF-8.
+pub(crate) fn plain_bytes(bytes: &[u8]) -> String {
+    let chunks = bytes.utf8_chunks();
+    chunks
+        .map(|chunk| plain(chunk.valid()) + &chunk.invalid().escape_ascii().to_string())
+        .collect()
+}
+
+/// The number of terminal columns that escaped text occupies.
+pub(crate) fn width(text: &str) -> usize {
+    text.width()
+}
+
+/// Pads escaped text with spaces to at least `columns` terminal columns.
+pub(crate) fn padded(text: &str, columns: usize) -> String {
+    text.to_owned() + &" ".repeat(columns.saturating_sub(width(text)))
+}
+
+/// Whether a character is invisible although JSON does not require escaping it. Joiners and
+/// variation selectors are not included, because emoji and some scripts need them.
 fn is_invisible(c: char) -> bool {
     matches!(
         c,
-        '\u{2028}' | '\u{2029}' | '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
+        // DEL and the C1 controls.
+        '\u{7f}'..='\u{9f}'
+        // Line and paragraph separators.
+        | '\u{2028}' | '\u{2029}'
+        // The controls of the bidirectional algorithm (UAX #9, table 4).
+        | '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
+        // The soft hyphen, zero-width spaces and the byte order mark.
+        | '\u{ad}' | '\u{200b}' | '\u{2060}' | '\u{feff}'
     )
 }
 
-/// Escapes invisible characters in the form `\u202e`, which is also valid in JSON strings.
+/// Escapes the invisible characters of a JSON text, in JSON's form: `\u202e`.
 pub(crate) fn escaped(line: &str) -> String {
     if !line.contains(is_invisible) {
         return line.to_owned();
@@ -92,6 +114,17 @@ mod tests {
         let read: serde_json::Value = serde_json::from_str(&line).unwrap();
         assert_eq!(read["name"], name);
         assert_eq!(escaped("plain é"), "plain é");
-        assert!(readable(&Value::new(name).unwrap()).is_ascii());
+        assert_eq!(escaped("\u{7f}\u{9b}"), r"\u007f\u009b");
+    }
+
+    #[test]
+    fn text_and_bytes_are_escaped_in_one_style() {
+        let text = "é\0\x1b[m\n\x7f\u{9b}\u{202e}\u{200b}\"東";
+        let expected = r#"é\u{0}\u{1b}[m\n\u{7f}\u{9b}\u{202e}\u{200b}"東"#;
+        assert_eq!(plain(text), expected);
+        assert_eq!(plain(expected), expected);
+        let bytes = [text.as_bytes(), b"\xff\xc3"].concat();
+        let value = Value::new(bytes.as_slice()).unwrap();
+        assert_eq!(readable(&value), format!(r"{expected}\xff\xc3"));
     }
 }

@@ -1,5 +1,8 @@
-//! Tables: a header and aligned columns, without borders.
+//! Tables: a header and aligned columns, without borders. Widths are in terminal columns.
 
+use unicode_segmentation::UnicodeSegmentation;
+
+use crate::output::printable::width;
 use crate::output::report::Tone;
 
 /// The space between two columns.
@@ -8,21 +11,58 @@ const COLUMN_GAP_CHARS: usize = 2;
 /// The width below which a column is not shrunk.
 const MIN_COLUMN_CHARS: usize = 8;
 
+/// The width below which a wrapping column is shrunk only together with the others.
+const MIN_WRAPPED_CHARS: usize = 20;
+
 /// A table cell. An empty one is shown as a dash.
 #[derive(Clone, Debug)]
 pub(crate) struct Cell {
     pub(crate) text: String,
     pub(crate) tone: Tone,
+    /// Whether long text continues on further lines instead of being truncated.
+    wraps: bool,
 }
 
 impl Cell {
     pub(crate) fn in_tone(text: impl Into<String>, tone: Tone) -> Self {
-        let text = text.into();
-        Self { text, tone }
+        Self {
+            text: text.into(),
+            tone,
+            wraps: false,
+        }
+    }
+
+    /// A cell that continues on further lines if it is too wide.
+    pub(crate) fn wrapping(text: String) -> Self {
+        Self {
+            wraps: true,
+            ..text.into()
+        }
     }
 
     fn width(&self) -> usize {
-        self.text.chars().count().max(1)
+        width(&self.text).max(1)
+    }
+
+    /// The cell's lines in a column of this width.
+    fn lines(&self, columns: usize) -> Vec<String> {
+        let (mut lines, mut rest) = (Vec::new(), self.text.as_str());
+        while self.wraps && width(rest) > columns {
+            let head = head(rest, columns);
+            let ends_word = rest.get(head.len()..).is_some_and(|at| at.starts_with(' '));
+            let line = match head.rsplit_once(' ') {
+                Some((words, _)) if !ends_word && !words.is_empty() => words,
+                _ if head.is_empty() => break,
+                _ => head,
+            };
+            lines.push(line.to_owned());
+            rest = rest.get(line.len()..).unwrap_or_default();
+            rest = rest.strip_prefix(' ').unwrap_or(rest);
+        }
+        if lines.is_empty() || !rest.is_empty() {
+            lines.push(shortened(rest, columns));
+        }
+        lines
     }
 }
 
@@ -32,7 +72,7 @@ impl<T: Into<String>> From<T> for Cell {
     }
 }
 
-/// Renders a table, shrunk to `screen` characters if possible. Empty columns other than the first
+/// Renders a table, shrunk to `screen` columns if possible. Empty columns other than the first
 /// are omitted.
 pub(crate) fn lines(titles: &[&str], rows: &[Vec<Cell>], screen: usize) -> Vec<String> {
     let is_used = |at: usize| {
@@ -44,20 +84,36 @@ pub(crate) fn lines(titles: &[&str], rows: &[Vec<Cell>], screen: usize) -> Vec<S
     let all = || std::iter::once(&header).chain(rows);
     let widest = |at: &usize| all().filter_map(|row| row.get(*at)).map(Cell::width).max();
     let mut widths: Vec<usize> = used.iter().map(|at| widest(at).unwrap_or(0)).collect();
-    fit(&mut widths, screen);
-    let line = |row: &Vec<Cell>| {
-        let mut line = String::new();
-        let mut space = 0;
-        for (at, width) in used.iter().zip(&widths) {
-            let Some(cell) = row.get(*at) else { continue };
-            let text = shortened(&cell.text, *width);
-            line.push_str(&" ".repeat(space));
-            line.push_str(&cell.tone.paint(&text));
-            space = width - text.chars().count().min(*width) + COLUMN_GAP_CHARS;
-        }
-        line
+    // Wrapping loses nothing, so that column gives way first.
+    let wraps = |at: &usize| {
+        rows.iter()
+            .filter_map(|row| row.get(*at))
+            .any(|cell| cell.wraps)
     };
-    all().map(line).collect()
+    let total = widths.iter().sum::<usize>() + COLUMN_GAP_CHARS * widths.len().saturating_sub(1);
+    if let Some((_, width)) = used.iter().zip(&mut widths).find(|(at, _)| wraps(at)) {
+        let remaining = width.saturating_sub(total.saturating_sub(screen));
+        *width = remaining.max(MIN_WRAPPED_CHARS).min(*width);
+    }
+    fit(&mut widths, screen);
+    let row_lines = |row: &Vec<Cell>| {
+        // Each line, with the number of columns that it fills.
+        let mut lines: Vec<(String, usize)> = Vec::new();
+        let mut start = 0;
+        for (at, columns) in used.iter().zip(&widths) {
+            let Some(cell) = row.get(*at) else { continue };
+            let texts = cell.lines(*columns);
+            lines.resize(lines.len().max(texts.len()), Default::default());
+            for ((line, filled), text) in lines.iter_mut().zip(texts) {
+                line.push_str(&" ".repeat(start - start.min(*filled)));
+                line.push_str(&cell.tone.paint(&text));
+                *filled = start + width(&text);
+            }
+            start += columns + COLUMN_GAP_CHARS;
+        }
+        lines.into_iter().map(|(line, _)| line)
+    };
+    all().flat_map(row_lines).collect()
 }
 
 /// Shrinks the widest columns until all fit. Returns whether they do.
@@ -72,17 +128,34 @@ pub(crate) fn fit(widths: &mut [usize], screen: usize) -> bool {
     true
 }
 
-/// Truncates text to `width` characters with an ellipsis. Empty text becomes a dash.
-pub(crate) fn shortened(text: &str, width: usize) -> String {
-    match text.chars().count() {
-        0 => "-".to_owned(),
-        length if length <= width => text.to_owned(),
-        _ => text
-            .chars()
-            .take(width.saturating_sub(1))
-            .chain(['…'])
-            .collect(),
+/// Truncates text to `columns` with an ellipsis. Empty text becomes a dash.
+pub(crate) fn shortened(text: &str, columns: usize) -> String {
+    match text {
+        "" => "-".to_owned(),
+        _ if width(text) <= columns => text.to_owned(),
+        _ => format!("{}…", head(text, columns.saturating_sub(1))),
     }
+}
+
+/// The longest prefix that fits `columns` and does not split a grapheme.
+pub(crate) fn head(text: &str, columns: usize) -> &str {
+    let bytes = fitting_bytes(text.graphemes(true), columns);
+    text.get(..bytes).unwrap_or_default()
+}
+
+/// The longest suffix that fits `columns` and does not split a grapheme.
+pub(crate) fn tail(text: &str, columns: usize) -> &str {
+    let bytes = fitting_bytes(text.graphemes(true).rev(), columns);
+    text.get(text.len() - bytes..).unwrap_or_default()
+}
+
+fn fitting_bytes<'a>(graphemes: impl Iterator<Item = &'a str>, columns: usize) -> usize {
+    let mut used = 0;
+    let fitting = graphemes.take_while(|grapheme| {
+        used += width(grapheme);
+        used <= columns
+    });
+    fitting.map(str::len).sum()
 }
 
 /// Formats a duration with a single unit, such as `12s`, `3m`, `5h` or `2d`.
@@ -131,6 +204,49 @@ mod tests {
             let lines = lines(&["NAME", "ADDRESS", "STATUS"], &rows, screen);
             assert!(lines.iter().all(|line| line.chars().count() <= screen));
             assert!(lines[1].contains("10.0.0.1:7946") && lines[1].contains('…'));
+        }
+    }
+
+    #[test]
+    fn columns_are_aligned_by_display_width() {
+        let names = ["東京", "e\u{301}", "👩\u{200d}💻", "abcde"];
+        let rows = rows(&names.map(|name| [name, "", "up"]));
+        assert_eq!(
+            lines(&["NAME", "DC", "STATUS"], &rows, 80)[1..],
+            [
+                "東京   up",
+                "e\u{301}      up",
+                "👩\u{200d}💻     up",
+                "abcde  up"
+            ]
+        );
+    }
+
+    #[test]
+    fn truncation_keeps_graphemes_whole() {
+        assert_eq!(shortened("東京都庁", 6), "東京…");
+        assert_eq!(shortened("e\u{301}e\u{301}ee", 3), "e\u{301}e\u{301}…");
+        assert_eq!(shortened("👩\u{200d}💻👩\u{200d}💻", 3), "👩\u{200d}💻…");
+        assert_eq!(tail("東京e\u{301}", 4), "京e\u{301}");
+    }
+
+    #[test]
+    fn a_wrapping_cell_loses_no_text_on_any_screen() {
+        let text = format!(
+            "role=db {} zone=z1 city={}",
+            "x".repeat(50),
+            "東".repeat(20)
+        );
+        let rows = [vec!["a".into(), Cell::wrapping(text.clone())]];
+        for screen in 14..130 {
+            let lines = lines(&["NAME", "TAGS"], &rows, screen);
+            assert!(lines.iter().all(|line| width(line) <= screen), "{lines:?}");
+            let shown: String = lines[1..].iter().map(|line| &line[6..]).collect();
+            assert_eq!(shown.replace(' ', ""), text.replace(' ', ""));
+            assert!(
+                lines.iter().any(|line| line.contains("zone=z1")),
+                "{lines:?}"
+            );
         }
     }
 

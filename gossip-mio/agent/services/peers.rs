@@ -50,7 +50,8 @@ pub(crate) enum Question {
     Reach,
     /// Asks for the fingerprints of the receiver's keys.
     Keys,
-    /// Asks for the hash of the receiver's member table, its wall-clock time and its version.
+    /// Asks for the hash of the receiver's member table, its wall-clock time, its version and
+    /// some of its settings.
     Health,
     /// Asks the receiver to leave. It sends an empty answer first.
     Leave,
@@ -170,6 +171,8 @@ pub(crate) struct Peers {
     /// Whether a `fetch_status_history` thread is running.
     is_fetching_history: AtomicBool,
     roster: Option<Roster>,
+    /// Whether this node publishes a network coordinate.
+    has_coordinates: bool,
 }
 
 impl Peers {
@@ -187,6 +190,15 @@ impl Peers {
             since: Mutex::default(),
             is_fetching_history: AtomicBool::new(false),
             roster,
+            has_coordinates: false,
+        }
+    }
+
+    /// Reports the relevant parts of the node's configuration to other agents.
+    pub(crate) fn configured(self, config: &gossip_core::Config) -> Self {
+        Self {
+            has_coordinates: config.coordinates,
+            ..self
         }
     }
 
@@ -410,6 +422,9 @@ impl Peers {
             "wall_ms": millis(SystemTime::now()),
             "version": env!("CARGO_PKG_VERSION"),
             "transport": self.handle.transport_stats().kind,
+            "coordinates": self.has_coordinates,
+            // The roster is kept in the state directory.
+            "stores": self.roster.is_some(),
         })
     }
 

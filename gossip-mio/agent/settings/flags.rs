@@ -110,6 +110,11 @@ pub(crate) struct Flags {
     #[arg(long, env = "GOSSIP_FANOUT", value_name = "N", value_parser = parse::count)]
     fanout: Option<u8>,
 
+    /// Measure round-trip times and publish a network coordinate, for gossip rtt and gossip members
+    /// --near. This adds idle traffic
+    #[arg(long, env = "GOSSIP_COORDINATES", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::truth)]
+    coordinates: Option<bool>,
+
     /// The path of the control socket. Defaults to NAME.sock in the first usable directory of
     /// /run/gossip, $XDG_RUNTIME_DIR/gossip and /tmp/gossip-UID
     #[cfg(unix)]
@@ -164,6 +169,7 @@ impl Flags {
         all.tls = flags.tls.over(all.tls);
         all.protocol.interval = flags.interval.or(all.protocol.interval);
         all.protocol.fanout = flags.fanout.or(all.protocol.fanout);
+        all.protocol.coordinates = flags.coordinates.or(all.protocol.coordinates);
         all.log.format = match flags.json {
             true => Format::Json,
             false => flags.output.unwrap_or(all.log.format),

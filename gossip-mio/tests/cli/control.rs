@@ -70,8 +70,15 @@ fn an_agent_tells_who_is_in_its_cluster() {
     assert_eq!(lines.len(), 3, "{table}");
     assert!(lines.iter().all(|line| line.len() <= 80), "{table}");
     let words: Vec<_> = lines[0].split_whitespace().collect();
-    assert_eq!(words, ["NAME", "STATUS", "ADDRESS", "SINCE", "PHI", "ROLE"]);
-    assert_eq!(lines[0].find("ROLE"), lines[2].find("db"), "{table}");
+    assert_eq!(
+        words,
+        ["NAME", "STATUS", "ADDRESS", "SINCE", "PHI", "ATTRIBUTES"]
+    );
+    assert_eq!(
+        lines[0].find("ATTRIBUTES"),
+        lines[2].find("role=db"),
+        "{table}"
+    );
 
     let member = a.json(&["member", "b"]);
     assert_eq!(member["observers"][0]["name"], "a");

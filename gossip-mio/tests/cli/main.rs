@@ -13,6 +13,8 @@ mod agent;
 mod browser;
 #[cfg(unix)]
 mod cluster;
+#[cfg(unix)]
+mod commands;
 mod config;
 #[cfg(unix)]
 mod control;

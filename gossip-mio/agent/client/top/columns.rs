@@ -8,6 +8,7 @@ use super::super::members::MEMBER_TITLES;
 use super::super::print::part;
 use super::board::{Board, Row};
 use super::view::{ITEM_GAP_COLUMNS, NARROW_SCREEN_COLUMNS, lines, split, style};
+use crate::output::printable;
 use crate::output::report::Tone;
 use crate::output::table::{fit, shortened};
 
@@ -41,7 +42,7 @@ impl Columns {
         let rows = &board.rows;
         let width = |(at, title): (usize, &&str)| {
             let cells = rows.iter().filter_map(|row| row.cells.get(at));
-            let widest = cells.map(|cell| cell.text.chars().count()).max();
+            let widest = cells.map(|cell| printable::width(&cell.text)).max();
             let is_used = at == 0 || widest > Some(0);
             is_used.then(|| (at, widest.unwrap_or(0).max(title.len())))
         };

@@ -14,6 +14,7 @@ use super::super::members::summary;
 use super::super::print::{items, part, text, tone_of};
 use super::board::{Board, STATUS_ORDER};
 use super::columns::Columns;
+use crate::output::printable::padded;
 use crate::output::report::Tone;
 use crate::output::table::{amount, span};
 
@@ -259,7 +260,7 @@ impl Board {
                 false => vec![
                     format!("{time}Z  ").dim(),
                     Span::styled(format!("{kind:<17}"), tone),
-                    format!("  {name:<12}  {details}").into(),
+                    format!("  {}  {details}", padded(&name, 12)).into(),
                 ],
             };
             Line::from(line).render(row, buffer);
@@ -381,6 +382,16 @@ EVENTS
 q quit  Enter details  / find  f status
 ";
         assert_eq!(screen(&board, 40, 20), expected);
+    }
+
+    #[test]
+    fn wide_names_are_shown_whole_and_aligned() {
+        let mut wide = member(1, "up", None);
+        wide["name"] = "東京サーバー".into();
+        let screen = screen(&board(vec![wide, member(2, "up", None)]), 80, 12);
+        // The buffer has one cell per column: a wide character is followed by a blank cell.
+        assert!(screen.contains("\n東 京 サ ー バ ー   up "), "{screen}");
+        assert!(screen.contains("\nnode-2        up "), "{screen}");
     }
 
     #[test]

@@ -15,7 +15,7 @@ use gossip_mio::gossip_core::{Event, Node, NodeId, Readiness};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, json};
 
-use crate::output::printable::escaped;
+use crate::output::printable::{escaped, padded, plain};
 
 /// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,6 +97,7 @@ pub(crate) fn print_diagnostic(kind: &str, sentence: &str) {
         "error" => Tone::Bad,
         _ => Tone::Doubt,
     };
+    let sentence = plain(sentence);
     // There is nowhere to report a failure to write to standard error.
     let _ = writeln!(anstream::stderr(), "{}: {sentence}", tone.paint(kind));
 }
@@ -392,8 +393,11 @@ impl Report {
             Format::Text => {
                 let time = self.elapsed().as_secs_f64();
                 let label = line.tone.paint(format_args!("{:<10}", line.label));
-                let subject = line.subject.as_deref().unwrap_or(agent);
-                let text = format!("{time:>10.3} s  {label}  {subject:<16}  {}", line.details);
+                let subject = padded(&plain(line.subject.as_deref().unwrap_or(agent)), 16);
+                let text = format!(
+                    "{time:>10.3} s  {label}  {subject}  {}",
+                    plain(&line.details)
+                );
                 self.text(text.trim_end())
             }
         }

@@ -1,0 +1,117 @@
+//! The checks of replicated data: its size, and whether it survives a restart.
+
+use gossip_mio::gossip_core::{MemberSnapshot, Metrics, Status};
+use serde_json::Value;
+
+use super::{Control, Finding, names};
+use crate::services::peers::Reply;
+
+impl Control {
+    pub(super) fn check_persistence(
+        &self,
+        keys: u64,
+        members: &[MemberSnapshot],
+        replies: &[Reply],
+    ) -> Finding {
+        let stores = |health: &Value| health.get("stores").and_then(Value::as_bool);
+        let others = members
+            .iter()
+            .filter(|one| one.status != Status::Left && one.name != self.config.name.as_str());
+        let others = others.map(|one| {
+            let reply = replies.iter().find(|reply| reply.from == one.id);
+            (
+                one.name.as_str(),
+                reply.and_then(|reply| stores(&reply.body)),
+            )
+        });
+        let is_stored_here = stores(&self.peers.health()) == Some(true);
+        persistence(keys, is_stored_here, &others.collect::<Vec<_>>())
+    }
+}
+
+/// Checks that a map with keys is stored. `others` says whether each other member has a store, if
+/// it reported that: embedded nodes, older agents and members that are down do not.
+fn persistence(keys: u64, is_stored_here: bool, others: &[(&str, Option<bool>)]) -> Finding {
+    let with = |answer: Option<bool>| {
+        let those = others.iter().filter(|(_, stores)| *stores == answer);
+        names(&those.map(|(name, _)| *name).collect::<Vec<_>>())
+    };
+    let (storing, unknown) = (with(Some(true)), with(None));
+    let lost = "the map is lost if all members stop at once: restart the agents one by one with --state DIR";
+    let (value, remedy) = if is_stored_here {
+        ("this agent stores the map".to_owned(), None)
+    } else if keys == 0 {
+        ("no --state, and the map is empty".to_owned(), None)
+    } else if !storing.is_empty() {
+        (
+            format!("this agent has no --state; the map is stored on {storing}"),
+            Some(
+                "a write here is lost if this agent stops before passing it on: restart it with --state DIR",
+            ),
+        )
+    } else if !unknown.is_empty() {
+        let value = format!("no member is known to store the map; not reported by {unknown}");
+        (value, Some(lost))
+    } else {
+        (
+            "the map has data, and no member stores it".to_owned(),
+            Some(lost),
+        )
+    };
+    Finding::new("persistence", remedy.is_none(), value)
+        .advised("--state if the map is used", remedy.unwrap_or_default())
+}
+
+pub(super) fn check_state_size(members: &[MemberSnapshot], limit: u32) -> Finding {
+    let largest = members.iter().map(|one| (one.state_bytes, &one.name)).max();
+    let (size, name) = largest.map_or((0, String::new()), |(size, name)| (size, name.to_string()));
+    let limit = usize::try_from(limit).unwrap_or(usize::MAX);
+    let is_fine = size <= 10_000.min(limit / 5 * 4);
+    Finding::new(
+        "state",
+        is_fine,
+        format!("largest is {size} bytes, on {name}"),
+    )
+    .advised(
+        "under 10 KB per member",
+        "store large values elsewhere and keep only references in attributes",
+    )
+}
+
+/// Checks that the shared map is within `max_map` and that no peer's writes are refused for lack of
+/// space. Both are needed, because only nodes that talk to a holder of the excess keys refuse them.
+pub(super) fn map_capacity(metrics: &Metrics, limit: u32) -> Finding {
+    let (bytes, overflows) = (metrics.map_bytes, metrics.map_overflow_peers > 0);
+    let value = match overflows {
+        true => format!("{bytes} of {limit} bytes, and keys of other members do not fit"),
+        false => format!("{bytes} of {limit} bytes"),
+    };
+    Finding::new("map", !overflows && bytes <= limit.into(), value).advised(
+        "within max_map",
+        "delete keys, or raise max_map on every node; the nodes then converge by themselves",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_map_check_fails_beyond_the_limit_and_while_keys_are_refused() {
+        for (bytes, peers, is_fine) in [(100, 0, true), (101, 0, false), (10, 1, false)] {
+            let mut metrics = Metrics::default();
+            (metrics.map_bytes, metrics.map_overflow_peers) = (bytes, peers);
+            assert_eq!(map_capacity(&metrics, 100).is_fine, is_fine);
+        }
+    }
+
+    #[test]
+    fn a_member_that_does_not_report_a_store_is_not_assumed_to_lack_one() {
+        let finding = persistence(1, false, &[("b", Some(false)), ("old", None)]);
+        assert!(!finding.is_fine);
+        assert!(
+            finding.value.ends_with("not reported by old"),
+            "{finding:?}"
+        );
+    }
+}

@@ -1,0 +1,162 @@
+//! The member filters that `GET /v1/members` and `gossip members` share.
+
+use serde_json::Value;
+use wildmatch::WildMatch;
+
+use super::http::Request;
+use super::router::{Refusal, wrong};
+use crate::base::parse;
+use crate::output::json::display_value;
+
+/// The statuses that a filter accepts. The last two are Serf's.
+pub(crate) const STATUS_FILTERS: [&str; 8] = [
+    "up", "suspect", "down", "joining", "leaving", "left", "alive", "failed",
+];
+
+/// The query parameters of `GET /v1/members`.
+const MEMBER_PARAMETERS: [&str; 6] = ["status", "name", "role", "dc", "where", "near"];
+
+/// The maximum number of query parameters, each of which is matched against every member.
+const MAX_MEMBER_PARAMETERS: usize = 32;
+
+/// Conditions that a member must all meet. Patterns are globs with `*` and `?`.
+#[derive(Debug, Default)]
+pub(crate) struct MemberFilter {
+    /// Any of these, or any status if it is empty.
+    pub(crate) statuses: Vec<String>,
+    pub(crate) name: Option<String>,
+    pub(crate) role: Option<String>,
+    pub(crate) datacenter: Option<String>,
+    /// Attributes that must be set, each with a pattern for its value.
+    pub(crate) attributes: Vec<(String, String)>,
+}
+
+impl MemberFilter {
+    pub(super) fn of(request: &Request) -> Result<Self, Refusal> {
+        if request.parameters.len() > MAX_MEMBER_PARAMETERS {
+            return Err(wrong(format!(
+                "too many parameters: send at most {MAX_MEMBER_PARAMETERS}"
+            )));
+        }
+        let mut filter = Self::default();
+        for (name, value) in &request.parameters {
+            let once = |slot: &mut Option<String>| match slot.replace(value.clone()) {
+                Some(_) => Err(wrong(format!(
+                    "{name} is given more than once: give it once"
+                ))),
+                None => Ok(()),
+            };
+            match name.as_str() {
+                "status" => filter.statuses.extend(value.split(',').map(str::to_owned)),
+                "name" => once(&mut filter.name)?,
+                "role" => once(&mut filter.role)?,
+                "dc" => once(&mut filter.datacenter)?,
+                "where" => {
+                    let pair = value.split_once('=');
+                    let remedy = "where has no '=': use where=KEY=GLOB, like where=role=db*";
+                    let (key, glob) = pair.ok_or_else(|| wrong(remedy))?;
+                    filter.attributes.push((key.to_owned(), glob.to_owned()));
+                }
+                "near" => {}
+                // A misspelled filter would return every member. Unrelated parameters, such as
+                // cache busters, are ignored.
+                _ => {
+                    if let Some(known) = parse::nearest(name, MEMBER_PARAMETERS.into_iter()) {
+                        return Err(wrong(format!(
+                            "unknown parameter {name}: did you mean {known}?"
+                        )));
+                    }
+                }
+            }
+        }
+        let is_unknown = |status: &&String| !STATUS_FILTERS.contains(&status.as_str());
+        if let Some(status) = filter.statuses.iter().find(is_unknown) {
+            return Err(wrong(format!(
+                "unknown status {}: use one of {}",
+                parse::shorten(status),
+                STATUS_FILTERS.join(", ")
+            )));
+        }
+        filter.statuses.sort_unstable();
+        filter.statuses.dedup();
+        Ok(filter)
+    }
+
+    /// Whether a member, in its JSON form, meets all conditions.
+    pub(crate) fn accepts(&self, member: &Value) -> bool {
+        let attribute = |key: &str| member.get("attributes")?.get(key);
+        let fits = |glob: &Option<String>, value: Option<&Value>| {
+            let value = value.unwrap_or(&Value::Null);
+            glob.as_ref().is_none_or(|glob| matches_glob(glob, value))
+        };
+        let has = |(key, glob): &(String, String)| {
+            attribute(key).is_some_and(|value| matches_glob(glob, value))
+        };
+        let status = member.get("status").and_then(Value::as_str);
+        let has_status = |wanted: &String| match wanted.as_str() {
+            "alive" => matches!(status, Some("up" | "suspect")),
+            "failed" => status == Some("down"),
+            wanted => status == Some(wanted),
+        };
+        (self.statuses.is_empty() || self.statuses.iter().any(has_status))
+            && fits(&self.name, member.get("name"))
+            && fits(&self.role, attribute("role"))
+            && fits(&self.datacenter, member.get("datacenter"))
+            && self.attributes.iter().all(has)
+    }
+}
+
+/// Whether a value matches as it is in JSON, or as it is printed in a table.
+fn matches_glob(glob: &str, value: &Value) -> bool {
+    let glob = WildMatch::new(glob);
+    let exact = value.get("hex").unwrap_or(value).as_str();
+    exact.is_some_and(|text| glob.matches(text)) || glob.matches(&display_value(value))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn filter(query: &str) -> Result<MemberFilter, Refusal> {
+        let target = format!("/v1/members?{query}");
+        MemberFilter::of(&Request::new("GET", &target, Vec::new()))
+    }
+
+    #[test]
+    fn a_member_must_meet_every_condition() {
+        let member = json!({
+            "name": "db-1", "status": "suspect", "datacenter": "north",
+            "attributes": { "role": "db", "note": "a\tb=c", "blob": { "hex": "00ff" } },
+        });
+        for (query, expected) in [
+            ("_=1700000000", true),
+            ("status=up,suspect&name=db-*&dc=n*&role=d?", true),
+            ("status=down&status=alive", true),
+            ("status=failed", false),
+            ("name=db", false),
+            ("dc=south", false),
+            ("role=web", false),
+            ("where=role=db&where=zone=*", false),
+            ("where=note=a%09b=c&where=note=a%5Ctb*", true),
+            ("where=blob=00ff&where=blob=*%5Cxff", true),
+        ] {
+            assert_eq!(filter(query).unwrap().accepts(&member), expected, "{query}");
+        }
+    }
+
+    #[test]
+    fn a_mistyped_filter_is_refused() {
+        let many = "where=a=b&".repeat(MAX_MEMBER_PARAMETERS + 1);
+        for query in [
+            "stauts=up",
+            "status=dead",
+            "where=role",
+            "name=a&name=b",
+            &many,
+        ] {
+            assert_eq!(filter(query).unwrap_err().status, 400, "{query}");
+        }
+    }
+}
