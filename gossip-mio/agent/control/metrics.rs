@@ -12,6 +12,7 @@ use serde_json::{Map, Value, json};
 
 use super::Control;
 use crate::output::json::timed;
+use crate::output::log;
 
 /// One sample with its metadata.
 #[derive(Debug)]
@@ -202,9 +203,17 @@ impl Control {
             .chain(transport(&self.handle.transport_stats()))
             .chain(tls(&self.handle.tls().map(Tls::status).unwrap_or_default()))
             .chain(handlers)
+            .chain(dropped_log_lines())
             .chain(histograms);
         all.chain(samples).collect()
     }
+}
+
+fn dropped_log_lines() -> [Metric; 2] {
+    let help = "Log lines dropped because their stream was blocked or a write failed.";
+    log::dropped().map(|(stream, lines)| {
+        Metric::counter("gossip_log_lines_dropped_total", help, float(lines)).of("stream", stream)
+    })
 }
 
 /// The samples of the transport. Those that do not apply to it are 0.

@@ -2,14 +2,14 @@
 
 use std::error::Error;
 use std::io::{self, BufRead, Read};
-use std::sync::{Mutex, PoisonError};
 
 use gossip_mio::Handle;
 use gossip_mio::gossip_core::{Command, CommandError, Key, Policy, Value};
 
+use super::event_log::EventLog;
 use crate::base::parse;
-use crate::output::map;
-use crate::output::report::{Line, Report, print_diagnostic};
+use crate::output::report::{Line, print_diagnostic};
+use crate::output::{log, map};
 
 /// The help text that lists the commands.
 pub(crate) const STDIN_HELP: &str = "\
@@ -87,7 +87,7 @@ impl LineCommand {
     }
 
     /// Executes the command, and prints the result of a `get`.
-    fn act(self, handle: &Handle, agent: &str, report: &Mutex<Report>) -> Result<(), LineError> {
+    fn act(self, handle: &Handle, events: &EventLog) -> Result<(), LineError> {
         let key = match self {
             Self::Command(Command::Delete { key }) => {
                 return match handle.delete(key)? {
@@ -98,9 +98,8 @@ impl LineCommand {
             Self::Command(command) => return Ok(handle.command(command)?),
             Self::Get(key) => key,
         };
-        let mut report = report.lock().unwrap_or_else(PoisonError::into_inner);
         for line in Line::values(handle, &key) {
-            report.line(agent, &line);
+            events.reply(&line);
         }
         Ok(())
     }
@@ -143,13 +142,13 @@ fn next_line(input: &mut impl BufRead) -> io::Result<Option<Result<String, &'sta
 }
 
 /// Executes the commands on standard input until it is closed.
-pub(crate) fn run_stdin_commands(handle: &Handle, agent: &str, report: &Mutex<Report>) {
+pub(super) fn run_stdin_commands(handle: &Handle, events: &EventLog) {
     let mut input = io::stdin().lock();
     loop {
         let line = match next_line(&mut input) {
             Ok(Some(Ok(line))) => line,
             Ok(Some(Err(reason))) => {
-                print_diagnostic("warning", &format!("ignored: {reason}"));
+                log::rejection(reason);
                 continue;
             }
             Ok(None) => return,
@@ -157,7 +156,7 @@ pub(crate) fn run_stdin_commands(handle: &Handle, agent: &str, report: &Mutex<Re
                 return print_diagnostic("warning", &format!("cannot read standard input: {e}"));
             }
         };
-        let done = LineCommand::by(&line).and_then(|asked| asked.act(handle, agent, report));
+        let done = LineCommand::by(&line).and_then(|asked| asked.act(handle, events));
         if let Err(error) = done {
             let unresolved = error.downcast_ref::<CommandError>();
             let remedy = match unresolved {
@@ -166,10 +165,7 @@ pub(crate) fn run_stdin_commands(handle: &Handle, agent: &str, report: &Mutex<Re
                 ),
                 _ => error.to_string(),
             };
-            print_diagnostic(
-                "warning",
-                &format!("ignored: {}: {remedy}", parse::shorten(&line)),
-            );
+            log::rejection(&format!("{}: {remedy}", parse::shorten(&line)));
         }
     }
 }

@@ -1,7 +1,13 @@
-//! `gossip agent`: the main loop, standard input and the service manager.
+//! `gossip agent`: startup, the main loop, signals, standard input and the service manager.
 
 pub(crate) mod agent;
+mod event_log;
+mod event_loop;
 mod help;
 pub(crate) mod lines;
+mod shutdown;
+#[cfg(unix)]
+mod signals;
 #[cfg(unix)]
 mod systemd;
+mod threads;

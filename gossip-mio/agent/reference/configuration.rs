@@ -14,7 +14,7 @@ use crate::services::reload::is_reloadable;
 use crate::settings::Settings;
 
 /// The keys whose flag is not their last segment with dashes for underscores.
-const FLAGS_BY_KEY: [(&str, &str); 15] = [
+const FLAGS_BY_KEY: [(&str, &str); 16] = [
     ("seeds", "seed"),
     ("attributes", "set"),
     ("state_dir", "state"),
@@ -30,6 +30,7 @@ const FLAGS_BY_KEY: [(&str, &str); 15] = [
     ("http.public", "http-public"),
     ("http.token_file", "http-token-file"),
     ("log.format", "output"),
+    ("log.level", "log-level"),
 ];
 
 /// The descriptions that neither a flag nor a field of `Config` provides.

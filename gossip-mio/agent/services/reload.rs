@@ -7,6 +7,7 @@ use gossip_mio::Handle;
 use gossip_mio::gossip_core::{Command, Key, Value};
 
 use crate::base::failure::Failure;
+use crate::output::log;
 use crate::services::handlers::Handlers;
 use crate::settings::ready::Ready;
 use crate::settings::{Flags, Settings};
@@ -42,8 +43,8 @@ impl Reload {
     }
 
     /// Whether there is anything to reload: a config file or TLS files.
-    pub(crate) fn has_file(&self) -> bool {
-        self.flags.config.is_some() || self.handle.tls().is_some()
+    fn has_file(&self) -> bool {
+        self.flags.has_files()
     }
 
     /// The event handlers.
@@ -122,6 +123,7 @@ impl Reload {
             }
         }
         self.handlers.replace(&new.on);
+        log::set_level(new.log_level());
         *used = new;
         Ok(changed)
     }
@@ -132,7 +134,8 @@ const KEY_FILE: &str = "encryption.key_file";
 /// Whether a running agent can change this setting, such as `ready.members`.
 pub(crate) fn is_reloadable(field: &str) -> bool {
     let section = field.split('.').next();
-    field == KEY_FILE || matches!(section, Some("seeds" | "attributes" | "ready" | "on"))
+    matches!(field, KEY_FILE | "log.level")
+        || matches!(section, Some("seeds" | "attributes" | "ready" | "on"))
 }
 
 /// The attribute changes between two versions of the file. Other attributes are unaffected.

@@ -147,7 +147,10 @@ mod tests {
                 "preset = 'lna'",
                 "unknown key or value lna: did you mean lan?",
             ),
-            ("[log]\nx = 1", "unknown key or value x: use one of format"),
+            (
+                "[log]\nx = 1",
+                "unknown key or value x: use one of format, level",
+            ),
             (
                 "key_file = '/k'",
                 "key_file is in the wrong section: put it under [encryption]",

@@ -13,6 +13,7 @@ use super::tls::TlsSettings;
 use super::{Advertise, Range, Settings};
 use crate::base::failure::Failure;
 use crate::base::parse;
+use crate::output::log::Level;
 use crate::output::report::{Format, parse_format};
 #[cfg(unix)]
 use crate::settings::http::Http;
@@ -137,9 +138,20 @@ pub(crate) struct Flags {
     /// Same as --output json
     #[arg(long)]
     json: bool,
+
+    /// The log level: error, warn, info (every event), debug or trace. The last two add the
+    /// protocol's own records on standard error [default: info]
+    #[arg(long, env = "GOSSIP_LOG_LEVEL", value_name = "LEVEL", value_parser = Level::parse)]
+    log_level: Option<Level>,
 }
 
 impl Flags {
+    /// Whether the agent will have files to reload: a config file or TLS files.
+    #[cfg(unix)]
+    pub(crate) fn has_files(&self) -> bool {
+        self.config.is_some() || self.tls.is_on()
+    }
+
     /// Applies the flags and variables over the file, or over the defaults without one. A list
     /// replaces the file's list, except that attributes are merged by key.
     pub(crate) fn settings(&self) -> Result<Settings, Failure> {
@@ -170,6 +182,7 @@ impl Flags {
         all.protocol.interval = flags.interval.or(all.protocol.interval);
         all.protocol.fanout = flags.fanout.or(all.protocol.fanout);
         all.protocol.coordinates = flags.coordinates.or(all.protocol.coordinates);
+        all.log.level = flags.log_level.unwrap_or(all.log.level);
         all.log.format = match flags.json {
             true => Format::Json,
             false => flags.output.unwrap_or(all.log.format),

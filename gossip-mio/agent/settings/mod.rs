@@ -32,6 +32,7 @@ use toml::Table;
 
 use crate::base::failure::Failure;
 use crate::base::parse;
+use crate::output::log::Level;
 use crate::output::report::Format;
 use crate::storage::keys::KeyFile;
 use crate::storage::roster::Roster;
@@ -159,12 +160,14 @@ impl Default for Control {
 #[serde(default, deny_unknown_fields)]
 struct Log {
     format: Format,
+    level: Level,
 }
 
 impl Default for Log {
     fn default() -> Self {
         Self {
             format: Format::Text,
+            level: Level::default(),
         }
     }
 }
@@ -268,6 +271,10 @@ impl Settings {
 
     pub(crate) fn format(&self) -> Format {
         self.log.format
+    }
+
+    pub(crate) fn log_level(&self) -> Level {
+        self.log.level
     }
 
     #[cfg(unix)]

@@ -27,6 +27,8 @@ mod http;
 #[cfg(target_os = "linux")]
 mod load;
 #[cfg(unix)]
+mod logs;
+#[cfg(unix)]
 mod map;
 #[cfg(target_os = "linux")]
 mod network;
@@ -100,7 +102,7 @@ fn a_wrong_command_line_gets_one_sentence_and_exit_code_2() {
         assert_eq!(output.status.code(), Some(2), "{arguments:?}: {stderr}");
         let errors: Vec<_> = stderr
             .lines()
-            .filter(|line| !line.starts_with("warning: "))
+            .filter(|line| !line.contains(" WARN   warning: "))
             .collect();
         assert_eq!(errors.len(), 1, "{stderr}");
         assert!(errors[0].starts_with("error: "), "{stderr}");
@@ -418,7 +420,7 @@ fn the_agent_prints_columns_for_people() {
     child.kill().unwrap();
     child.wait().unwrap();
     let words: Vec<_> = line.split_whitespace().collect();
-    assert_eq!(words[1..4], ["s", "started", "a"], "{line}");
+    assert_eq!(words[1..4], ["INFO", "started", "a"], "{line}");
     assert!(!line.contains('\x1b'), "no colour into a pipe: {line:?}");
 }
 

@@ -3,18 +3,24 @@
 use std::time::Duration;
 
 use gossip_mio::gossip_core::{
-    ClockDeviation, DownReason, Event, JoinCause, SuspicionReason, UpCause,
+    ClockDeviation, DownReason, Event, JoinCause, Severity, SuspicionReason, UpCause,
 };
 use serde_json::json;
 
 use super::{Line, Names, Tone, rounded, subject};
+use crate::output::log::Level;
 use crate::output::map::{describe_change, describe_conflict, describe_drop};
 use crate::output::printable::readable;
 
 impl Line {
     /// An event of the node.
     pub(crate) fn of(event: &Event, names: &Names) -> Self {
-        let line = Self::text_form(event, names);
+        let line = Self::text_form(event, names).at(match event.severity() {
+            Severity::Error => Level::Error,
+            Severity::Warn => Level::Warn,
+            // Programs read the log as an event stream, so the default level shows every event.
+            _ => Level::Info,
+        });
         let line = match subject(event) {
             Some(id) => line.about(id, names.of(id)),
             None => line,
@@ -200,11 +206,11 @@ impl Line {
                     _ => "this node has left and announced its departure",
                 }),
             Event::Lagged => line("lagged", "lagged", Tone::Doubt)
-                .with_details("events were dropped because this output was read too slowly"),
+                .with_details("events were dropped because the agent fell behind its node"),
             Event::MapSynced => line("map_synced", "synced", Tone::Plain)
                 .with_details("this node has a full copy of the shared map"),
             Event::MapLagged => line("map_lagged", "lagged", Tone::Doubt)
-                .with_details("map events were dropped because this output was read too slowly"),
+                .with_details("map events were dropped because the agent fell behind its node"),
             Event::MemberOutdated { capability, .. } => line("member_outdated", "outdated", Tone::Bad)
                 .with_details(format!("does not support {capability}, which the cluster uses: upgrade it")),
             Event::MapOverflow { .. } => line("map_overflow", "map overflow", Tone::Bad).with_details(

@@ -5,7 +5,6 @@ mod events;
 use std::collections::HashMap;
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
-use std::mem;
 use std::time::{Duration, Instant, SystemTime};
 
 use anstream::{AutoStream, ColorChoice};
@@ -15,6 +14,7 @@ use gossip_mio::gossip_core::{Event, Node, NodeId, Readiness};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, json};
 
+use crate::output::log::{self, Level};
 use crate::output::printable::{escaped, padded, plain};
 
 /// The output format.
@@ -86,20 +86,21 @@ impl Tone {
 /// Prints lines to standard error.
 #[cfg(unix)]
 pub(crate) fn print_stderr(lines: &[String]) {
-    let text: String = lines.iter().map(|line| escaped(line) + "\n").collect();
-    // There is nowhere to report a failure to write to standard error.
-    let _ = anstream::stderr().write_all(text.as_bytes());
+    let lines: Vec<_> = lines.iter().map(|line| escaped(line)).collect();
+    log::to_stderr(lines.join("\n"));
 }
 
-/// Prints a labelled message, such as an error or a warning, to standard error.
+/// Prints a labelled message, such as an error or a warning, to standard error. A running agent
+/// logs it instead, with a time and a level, and never blocks.
 pub(crate) fn print_diagnostic(kind: &str, sentence: &str) {
+    if log::is_running() {
+        return log::diagnostic(kind, sentence);
+    }
     let tone = match kind {
         "error" => Tone::Bad,
         _ => Tone::Doubt,
     };
-    let sentence = plain(sentence);
-    // There is nowhere to report a failure to write to standard error.
-    let _ = writeln!(anstream::stderr(), "{}: {sentence}", tone.paint(kind));
+    log::to_stderr(format!("{}: {}", tone.paint(kind), plain(sentence)));
 }
 
 /// The minimum number of removed members' names kept, because their writes may still arrive.
@@ -179,17 +180,24 @@ pub(crate) struct Line {
     /// The label in text output.
     label: &'static str,
     tone: Tone,
+    pub(crate) level: Level,
     subject: Option<String>,
     details: String,
     fields: Map<String, serde_json::Value>,
 }
 
 impl Line {
+    /// Creates a line whose level follows from its tone.
     pub(crate) fn new(event: &'static str, label: &'static str, tone: Tone) -> Self {
         Self {
             event,
             label,
             tone,
+            level: match tone {
+                Tone::Bad => Level::Error,
+                Tone::Doubt => Level::Warn,
+                Tone::Plain | Tone::Strong | Tone::Good => Level::Info,
+            },
             subject: None,
             details: String::new(),
             fields: Map::new(),
@@ -210,6 +218,26 @@ impl Line {
     pub(crate) fn with(mut self, key: &str, value: impl Into<serde_json::Value>) -> Self {
         self.fields.insert(key.to_owned(), value.into());
         self
+    }
+
+    fn at(mut self, level: Level) -> Self {
+        self.level = level;
+        self
+    }
+
+    /// The line in the text log. If it is not about a particular member, it is shown under the name
+    /// `agent`.
+    pub(crate) fn to_text(&self, agent: &str) -> String {
+        let prefix = self.level.prefix();
+        let label = self.tone.paint(format_args!("{:<10}", self.label));
+        let subject = padded(&plain(self.subject.as_deref().unwrap_or(agent)), 16);
+        let text = format!("{prefix}  {label}  {subject}  {}", plain(&self.details));
+        text.trim_end().to_owned()
+    }
+
+    /// The line in the JSON log.
+    pub(crate) fn to_json(&self, elapsed: Duration) -> String {
+        json_line(elapsed, self.event, self.fields.clone())
     }
 
     /// The JSON form, with the description under `text`.
@@ -249,7 +277,7 @@ impl Line {
             _ => return self,
         };
         (self.label, self.tone) = (label, Tone::Doubt);
-        self.with_details(details)
+        self.at(Level::Warn).with_details(details)
     }
 
     /// A seed's host name cannot be resolved.
@@ -289,7 +317,9 @@ impl Line {
         let message = format!(
             "{count} more keys: list them with gossip events --kind map_conflict --since 1m"
         );
-        Self::new("map_conflict", "conflict", Tone::Doubt).with_details(message)
+        Self::new("map_conflict", "conflict", Tone::Doubt)
+            .at(Level::Info)
+            .with_details(message)
     }
 }
 
@@ -323,6 +353,16 @@ fn subject(event: &Event) -> Option<NodeId> {
     }
 }
 
+/// A JSON line: the elapsed time, the wall-clock time, the event name and its fields.
+fn json_line(elapsed: Duration, event: &str, fields: Map<String, serde_json::Value>) -> String {
+    let mut object = Map::new();
+    object.insert("t".into(), json!(rounded(elapsed.as_secs_f64())));
+    object.insert("time".into(), json!(wall(SystemTime::now())));
+    object.insert("event".into(), json!(event));
+    object.extend(fields);
+    escaped(&serde_json::Value::Object(object).to_string())
+}
+
 /// Formats a time as RFC 3339, in UTC.
 pub(crate) fn wall(time: SystemTime) -> String {
     humantime::format_rfc3339_millis(time).to_string()
@@ -343,8 +383,6 @@ pub(crate) struct Report {
     start: Instant,
     /// The height of the table on the screen, which the next output erases.
     drawn: usize,
-    /// Whether writing the last log line failed.
-    has_failed: bool,
 }
 
 impl Report {
@@ -354,7 +392,6 @@ impl Report {
             format,
             start: Instant::now(),
             drawn: 0,
-            has_failed: false,
         }
     }
 
@@ -374,48 +411,14 @@ impl Report {
             && AutoStream::choice(&stdout) != ColorChoice::Never
     }
 
-    /// Logs a line. If it is not about a particular member, it is shown under the name `agent`.
-    ///
-    /// The agent must keep running if the reader has gone or the disk is full. A write error is
-    /// therefore reported once, and later lines are still attempted.
-    pub(crate) fn line(&mut self, agent: &str, line: &Line) {
-        let written = self.write(agent, line);
-        let failed_before = mem::replace(&mut self.has_failed, written.is_err());
-        if let (Err(e), false) = (written, failed_before) {
-            let warning = format!("cannot write to standard output: {e}; the agent keeps running");
-            print_diagnostic("warning", &warning);
-        }
-    }
-
-    fn write(&mut self, agent: &str, line: &Line) -> io::Result<()> {
-        match self.format {
-            Format::Json => self.json(line.event, line.fields.clone()),
-            Format::Text => {
-                let time = self.elapsed().as_secs_f64();
-                let label = line.tone.paint(format_args!("{:<10}", line.label));
-                let subject = padded(&plain(line.subject.as_deref().unwrap_or(agent)), 16);
-                let text = format!(
-                    "{time:>10.3} s  {label}  {subject}  {}",
-                    plain(&line.details)
-                );
-                self.text(text.trim_end())
-            }
-        }
-    }
-
-    /// Prints a JSON line: the elapsed time, the wall-clock time, the event name and its fields.
+    /// Prints an event as a line of JSON.
     pub(crate) fn json(
         &mut self,
         event: &str,
         fields: Map<String, serde_json::Value>,
     ) -> io::Result<()> {
-        let mut object = Map::new();
-        object.insert("t".into(), json!(rounded(self.elapsed().as_secs_f64())));
-        object.insert("time".into(), json!(wall(SystemTime::now())));
-        object.insert("event".into(), json!(event));
-        object.extend(fields);
-        let json = serde_json::Value::Object(object).to_string();
-        writeln!(self.out, "{}", escaped(&json))
+        let line = json_line(self.elapsed(), event, fields);
+        writeln!(self.out, "{line}")
     }
 
     /// Prints an event as JSON, with the name of the node that emitted it.
