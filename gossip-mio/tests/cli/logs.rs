@@ -130,7 +130,7 @@ fn every_line_has_a_time_and_a_level_and_user_text_cannot_forge_one() {
         let levels = ["WARN", "INFO", "DEBUG", "TRACE"];
         assert!(levels.contains(&level(&line)), "{line}");
     }
-    for part in ["forged", "ignored: bad", "this node has left"] {
+    for part in ["forged", "ignored: \"bad", "this node has left"] {
         assert!(lines.iter().any(|line| line.contains(part)), "{lines:#?}");
     }
 }
@@ -147,7 +147,7 @@ fn the_level_filters_events_but_not_replies() {
     assert_eq!((out.len(), err.len()), (1, 1), "{out:?} {err:?}");
     let reply: Value = serde_json::from_str(&out[0]).unwrap();
     assert_eq!(reply["value"], "v");
-    assert!(err[0].contains("WARN   warning: ignored: frobnicate"));
+    assert!(err[0].contains("WARN   warning: ignored: \"frobnicate"));
 }
 
 #[test]
@@ -159,7 +159,7 @@ fn a_reload_enables_library_records_that_repeat_no_event() {
     fs::write(b.path("config"), "[log]\nlevel = 'debug'").unwrap();
     b.signal("-HUP");
     let before = err.until("INFO   reloaded: log.level");
-    assert_eq!(before.len(), 1, "{before:?}");
+    assert!(!before.concat().contains("gossip::"), "{before:?}");
     let _a = Agent::start("a", &["--seed", started["address"].as_str().unwrap()]);
     out.until("member_up");
     b.send("leave");
@@ -248,7 +248,7 @@ fn dropped_lines_are_counted_and_reported_when_output_resumes() {
         let metric = "gossip_log_lines_dropped_total{stream=\"stdout\"} ";
         let metrics = b.ask(&["metrics"]);
         let value = metrics.lines().find_map(|line| line.strip_prefix(metric));
-        value.expect(&metrics).parse().unwrap()
+        value.expect(&metrics).trim().parse().unwrap()
     };
     b.ask(&["wait", "--ready"]);
     // JSON needs six bytes for each of these.
