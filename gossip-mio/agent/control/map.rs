@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::Control;
 use super::http::{self, Connection, Request};
-use super::router::Refusal;
+use super::router::{Refusal, wrong};
 use crate::base::records::RecordLine;
 use crate::output::json::timed;
 use crate::output::map;
@@ -24,7 +24,15 @@ const MAX_PAGE_BYTES: usize = 2 << 20;
 
 impl Control {
     /// A page of the shared map.
-    pub(super) fn map(&self, request: &Request) -> Value {
+    pub(super) fn map(&self, request: &Request) -> Result<Value, Refusal> {
+        let limit = match request.parameter("limit").map(str::parse) {
+            None => MAX_PAGE_KEYS,
+            Some(Ok(limit @ 1..=MAX_PAGE_KEYS)) => limit,
+            Some(_) => {
+                let sentence = format!("limit is invalid: use a number from 1 to {MAX_PAGE_KEYS}");
+                return Err(wrong(sentence));
+            }
+        };
         let prefix = request.parameter("prefix").unwrap_or_default();
         let after = request.parameter("after").unwrap_or_default();
         let wants_preview = request.parameter("preview").is_some();
@@ -36,17 +44,18 @@ impl Control {
             };
             Some(MapValueCopy::of(node, key, reading, value))
         };
-        let page = self.page((prefix, after), copy, |one| one.value.len());
-        page.into_iter().map(MapValueCopy::form).collect()
+        let page = self.page((prefix, after), limit, copy, |one| one.value.len());
+        Ok(page.into_iter().map(MapValueCopy::form).collect())
     }
 
     fn page<T>(
         &self,
         range: (&str, &str),
+        max_keys: usize,
         copy: impl Fn(&Node, &str, &Reading<'_>) -> Option<T>,
         size: impl Fn(&T) -> usize,
     ) -> Vec<T> {
-        let limits = (MAX_PAGE_KEYS, MAX_PAGE_BYTES);
+        let limits = (max_keys, MAX_PAGE_BYTES);
         read_bounded_page(|view| self.handle.read(view), range, limits, copy, size)
     }
 
@@ -92,7 +101,7 @@ impl Control {
         let mut after = String::new();
         loop {
             let turn = self.take_turn();
-            let page = self.page((prefix, &after), export_lines, size);
+            let page = self.page((prefix, &after), MAX_PAGE_KEYS, export_lines, size);
             let mut chunk = Vec::new();
             for line in page.iter().flatten() {
                 serde_json::to_writer(&mut chunk, line)?;

@@ -5,6 +5,7 @@
 //! I/O, using [`views`], [`map`], [`metrics`] and [`health`]. [`page`] serves the status page. All of
 //! them access the node through its [`Handle`], so the node never waits for a client.
 
+mod discovery;
 mod doctor;
 mod expel;
 pub(crate) mod filter;

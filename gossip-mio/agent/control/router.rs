@@ -160,7 +160,8 @@ impl Control {
             ("GET", ["v1", "members", name]) => self.member(name)?,
             ("GET", ["v1", "neighbours"]) => self.neighbours(),
             ("GET", ["v1", "rtt"]) => self.rtt(request)?,
-            ("GET", ["v1", "map"]) => self.map(request),
+            ("GET", ["v1", "discovery"]) => self.discovery(request)?,
+            ("GET", ["v1", "map"]) => self.map(request)?,
             // A key may contain slashes.
             ("GET", ["v1", "map", key @ ..]) => self.values(&key_of(&key.join("/"))?)?,
             ("GET", ["v1", "raw", key @ ..]) => {

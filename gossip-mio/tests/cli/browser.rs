@@ -1,4 +1,4 @@
-//! A real browser, Chromium without a window, for tests of pages. Where there is none, a test says so.
+//! Headless Chromium for tests of pages. Mark such tests `#[ignore = "requires chromium"]`.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
@@ -36,11 +36,12 @@ pub(crate) struct Browser {
 }
 
 impl Browser {
-    /// Opens a page. `None` if there is no Chromium.
-    pub(crate) fn open(url: &str) -> Option<Self> {
+    /// Opens a page.
+    pub(crate) fn open(url: &str) -> Self {
         let program = ["chromium", "chromium-browser", "google-chrome"]
             .into_iter()
-            .find(|name| Command::new(name).arg("--version").output().is_ok())?;
+            .find(|name| Command::new(name).arg("--version").output().is_ok())
+            .expect("chromium is installed");
         let number = OPENED.fetch_add(1, Ordering::Relaxed);
         let folder = format!("gossip-browser-{}-{number}", std::process::id());
         let folder = std::env::temp_dir().join(folder);
@@ -53,10 +54,20 @@ impl Browser {
             .args([folder.as_os_str(), program.as_ref()])
             .args([
                 "--headless",
-                "--no-sandbox",
                 "--disable-gpu",
+                "--disable-quic",
+                "--no-first-run",
+                "--disable-background-networking",
+                "--disable-component-update",
+                "--disable-sync",
                 "--remote-debugging-pipe",
             ])
+            // Chromium refuses to use its sandbox as root.
+            .args(
+                rustix::process::geteuid()
+                    .is_root()
+                    .then_some("--no-sandbox"),
+            )
             .arg(format!(
                 "--user-data-dir={}",
                 folder.join("profile").display()
@@ -93,10 +104,11 @@ impl Browser {
         let clock = json!({ "timeDomain": "threadTicks" });
         browser.order("Performance.enable", clock);
         browser.order("Page.navigate", json!({ "url": url }));
-        Some(browser)
+        browser
     }
 
-    fn order(&mut self, method: &str, params: Value) -> Value {
+    /// Sends a DevTools command and returns its result.
+    pub(crate) fn order(&mut self, method: &str, params: Value) -> Value {
         self.count = self.count.saturating_add(1);
         let mut order = json!({ "id": self.count, "method": method, "params": params });
         if !self.session.is_null() {

@@ -21,6 +21,8 @@ mod control;
 #[cfg(unix)]
 mod diagnosis;
 #[cfg(unix)]
+mod discovery;
+#[cfg(unix)]
 mod handlers;
 #[cfg(unix)]
 mod http;

@@ -1,19 +1,45 @@
-//! The page of an agent in a real browser, Chromium without a window. Where there is none, the test says so.
+//! The status page, mostly in headless Chromium.
 
 use std::fs;
 use std::net::SocketAddr;
-use std::time::Duration;
+
+use serde_json::{Value, json};
 
 use crate::agent::Agent;
 use crate::browser::Browser;
 use crate::http::{ask, readable};
 
-fn open(address: SocketAddr) -> Option<Browser> {
+fn open(address: SocketAddr) -> Browser {
     Browser::open(&format!("http://{address}/"))
 }
 
+/// Waits until an element is visible and contains the text.
+fn shows(browser: &mut Browser, id: &str, text: &str) {
+    let (element, text) = (format!("document.getElementById('{id}')"), json!(text));
+    browser.wait_for(&format!(
+        "{element}.checkVisibility() && {element}.textContent.includes({text})"
+    ));
+}
+
+fn is_visible(browser: &mut Browser, id: &str) -> Value {
+    browser.evaluate(&format!(
+        "document.getElementById('{id}').checkVisibility()"
+    ))
+}
+
+fn click(browser: &mut Browser, selector: &str) {
+    browser.evaluate(&format!("document.querySelector('{selector}').click()"));
+}
+
+fn enter(browser: &mut Browser, id: &str, text: &str) {
+    let (element, text) = (format!("document.getElementById('{id}')"), json!(text));
+    browser.evaluate(&format!(
+        "{element}.value = {text}; {element}.dispatchEvent(new Event('input'))"
+    ));
+}
+
 #[test]
-fn a_browser_is_given_a_page_that_runs_no_script_of_others() {
+fn the_page_allows_only_scripts_with_a_fresh_nonce() {
     let (_a, address) = readable("a", &[]);
     let (head, page) = ask(address, "GET /", "");
     let policy = head
@@ -32,68 +58,180 @@ fn a_browser_is_given_a_page_that_runs_no_script_of_others() {
         .unwrap();
     assert_eq!(page.matches(&format!(" nonce=\"{nonce}\">")).count(), 2);
     let (again, _) = ask(address, "GET /", "");
-    assert!(!again.contains(nonce), "it can be known before");
+    assert!(!again.contains(nonce), "the nonce is predictable");
 }
 
 #[test]
-fn a_page_shows_members_and_turns_a_killed_one_red() {
+#[ignore = "requires chromium"]
+fn the_page_follows_a_killed_member_and_a_restarted_agent() {
     let (a, address) = readable("a", &[]);
     let seed = ["--seed", &a.address];
-    // A name is text, whatever it holds.
-    let evil = "<img src=x onerror=alert(1)>";
-    let _b = Agent::start(
-        "b",
-        &[&seed[..], &["--set", &format!("role={evil}")]].concat(),
-    );
-    let c = Agent::start("c", &seed);
-    let Some(mut browser) = open(address) else {
-        println!("skipped: there is no Chromium here to look at the page");
-        return;
-    };
+    let (_b, c) = (Agent::start("b", &seed), Agent::start("c", &seed));
+    let browser = &mut open(address);
     browser.wait_for("document.querySelectorAll('#ring .dot.up').length === 3");
     browser.wait_for("document.querySelectorAll('#neighbours tr').length === 2");
-    browser.wait_for("document.getElementById('members').textContent.includes('<img src=x')");
-    browser.wait_for("document.getElementById('events').textContent.includes('member up c')");
+    shows(browser, "events", "member up c");
     a.asked(&["put", "colour=blue"]);
-    browser.wait_for("document.getElementById('map').textContent.includes('colourblue')");
+    shows(browser, "map", "colourblue");
     c.signal("-KILL");
     let red = "(() => { const dot = document.querySelector('#ring .dot.down'); \
                return dot?.textContent === 'c: down' && getComputedStyle(dot).fill === 'rgb(195, 22, 44)' })()";
     let took = browser.wait_for(red);
-    assert!(took < Duration::from_secs(5), "{took:?}");
+    assert!(took.as_secs() < 5, "{took:?}");
+    browser.wait_for("document.getElementById('members').textContent.startsWith('cdown')");
     browser.wait_for("document.getElementById('votes').textContent.startsWith('ca')");
     assert!(browser.console().is_empty(), "{:?}", browser.console());
 
     drop(a);
-    let silent =
-        "document.getElementById('trouble').textContent.startsWith('No response from the agent')";
-    browser.wait_for(silent);
+    shows(browser, "error", "No response from the agent");
+    shows(browser, "error", "The data below is from");
     let _again = Agent::start("again", &["--http", &address.to_string()]);
-    browser.wait_for("document.getElementById('name').textContent === 'again'");
-    browser.wait_for("document.getElementById('events').textContent.includes('started again')");
+    shows(browser, "name", "again");
+    shows(browser, "events", "started again");
+    assert_eq!(is_visible(browser, "error"), false);
 }
 
 #[test]
-fn a_page_asks_its_reader_for_the_token() {
-    let path = std::env::temp_dir().join(format!("gossip-page-token-{}", std::process::id()));
-    fs::write(&path, "secret\n").unwrap();
-    let (_a, address) = readable("a", &["--http-token-file", path.to_str().unwrap()]);
-    fs::remove_file(&path).unwrap();
-    let Some(mut browser) = open(address) else {
-        println!("skipped: there is no Chromium here to look at the page");
-        return;
-    };
-    browser.wait_for("!document.getElementById('ask').hidden");
-    browser.wait_for("document.getElementById('cluster').hidden");
-    for (token, says) in [("wrong", "Invalid token."), ("secret", "")] {
-        let give = format!(
-            "document.getElementById('token').value = '{token}'; document.querySelector('#ask button').click()"
-        );
-        browser.evaluate(&give);
-        browser.wait_for(&format!(
-            "document.getElementById('trouble').textContent === '{says}'"
-        ));
+#[ignore = "requires chromium"]
+fn the_page_shows_markup_as_text() {
+    let (name, key, value) = ("<i>n</i>", "<u>k</u>", "<img src=x onerror=alert(1)>");
+    let pair = format!("{key}={value}");
+    let (a, address) = readable(name, &["--set", &pair, "--datacenter", "<s>d</s>"]);
+    let _b = Agent::start("<b>\u{202e}", &["--seed", &a.address, "--set", &pair]);
+    assert!(a.asked(&["put", &pair]).status.success());
+    let browser = &mut open(address);
+    for (id, text) in [
+        ("name", name),
+        ("members", name),
+        ("members", &pair),
+        ("members", "<s>d</s>"),
+        ("neighbours", "<b>\\u{202e}"),
+        ("ring", name),
+        ("map", &format!("{key}{value}{name}")),
+        ("events", value),
+    ] {
+        shows(browser, id, text);
     }
-    browser.wait_for("document.querySelectorAll('#ring .dot.up').length === 1");
-    browser.wait_for("document.getElementById('ask').hidden");
+    enter(browser, "find", name);
+    shows(browser, "members-range", "1 of 2");
+    click(browser, "#members button");
+    shows(browser, "member-name", name);
+    shows(browser, "attributes", &format!("{key}{value}"));
+    let injected = browser.evaluate("document.querySelectorAll('i, u, s, b, img').length");
+    assert_eq!(injected, 0);
+    assert!(browser.console().is_empty(), "{:?}", browser.console());
+}
+
+#[test]
+fn a_page_of_the_map_has_at_most_the_requested_keys() {
+    let (a, address) = readable("a", &[]);
+    for pair in ["a=1", "b=2", "c=3"] {
+        assert!(a.asked(&["put", pair]).status.success());
+    }
+    let (_, body) = ask(address, "GET /v1/map?after=a&limit=1", "");
+    let entries: Vec<Value> = serde_json::from_str(&body).unwrap();
+    assert_eq!((entries.len(), &entries[0]["key"]), (1, &json!("b")));
+    for limit in ["0", "1001", "all", ""] {
+        let (head, body) = ask(address, &format!("GET /v1/map?limit={limit}"), "");
+        assert!(head.starts_with("HTTP/1.1 400 "), "{head}");
+        assert!(body.contains("from 1 to 1000"), "{body}");
+    }
+}
+
+#[test]
+#[ignore = "requires chromium"]
+fn the_page_lists_members_first_and_pages_through_the_map() {
+    let (mut a, address) = readable("a", &["--stdin"]);
+    let browser = &mut open(address);
+    shows(browser, "map-range", "The map is empty.");
+    // These characters have a meaning in a query string.
+    (0..45).for_each(|n| a.told(&format!("put k+&#{n:02}=v")));
+    a.wait_for("map_changed", |line| line["key"] == "k+&#44");
+    let lists = |browser: &mut Browser, first: &str, rows: usize| {
+        browser.wait_for(&format!(
+            "at('map').rows.length === {rows} && at('map').textContent.startsWith('k+&#{first}')"
+        ));
+    };
+    lists(browser, "00", 20);
+    browser.wait_for("!at('map-next').disabled");
+    for (button, first, rows) in [
+        ("next", "20", 20),
+        ("next", "40", 5),
+        ("previous", "20", 20),
+    ] {
+        click(browser, &format!("#map-{button}"));
+        lists(browser, first, rows);
+        assert_eq!(browser.evaluate("at('map-next').disabled"), rows < 20);
+    }
+    for (width, height) in [(390, 844), (1400, 900), (2560, 1440)] {
+        let size =
+            json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": false });
+        browser.order("Emulation.setDeviceMetricsOverride", size);
+        browser.wait_for(&format!("innerWidth === {width}"));
+        for layout in [
+            "at('members').getBoundingClientRect().bottom < innerHeight / 2",
+            "document.documentElement.scrollWidth <= innerWidth",
+            "at('ring').getBoundingClientRect().right > innerWidth * 0.85",
+        ] {
+            assert_eq!(browser.evaluate(layout), true, "{layout} at {width} px");
+        }
+    }
+    enter(browser, "prefix", "k+&#3");
+    lists(browser, "30", 10);
+    enter(browser, "prefix", "x");
+    shows(browser, "map-range", "No key has this prefix.");
+}
+
+#[test]
+#[ignore = "requires chromium"]
+fn the_page_claims_nothing_until_it_has_data() {
+    let (_a, address) = readable("a", &[]);
+    let browser = &mut Browser::open("about:blank");
+    // The request for the members stays pending until the test rejects it.
+    let source = "const real = fetch; window.fetch = (path, options) => \
+                  path === '/v1/members' && !window.released \
+                  ? new Promise((_, reject) => { window.reject = reject }) : real(path, options)";
+    browser.order("Page.enable", json!({}));
+    let script = json!({ "source": source });
+    browser.order("Page.addScriptToEvaluateOnNewDocument", script);
+    browser.order(
+        "Page.navigate",
+        json!({ "url": format!("http://{address}/") }),
+    );
+    browser.wait_for("'reject' in window");
+    let text = browser.evaluate("document.body.innerText");
+    let words: Vec<_> = text.as_str().unwrap().split_whitespace().collect();
+    assert_eq!(words, ["gossip", "Loading", "the", "cluster…"]);
+
+    browser.evaluate("reject(new TypeError()); delete window.reject");
+    shows(browser, "error", "No response from the agent.");
+    assert_eq!(is_visible(browser, "loading"), false);
+    assert_eq!(is_visible(browser, "cluster"), false);
+
+    browser.wait_for("'reject' in window");
+    browser.evaluate("window.released = true; reject(new TypeError())");
+    shows(browser, "members-range", "1 of 1");
+    assert_eq!(is_visible(browser, "error"), false);
+}
+
+#[test]
+#[ignore = "requires chromium"]
+fn the_page_shows_no_data_without_the_token() {
+    let token = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&token, "secret\n").unwrap();
+    let (a, address) = readable("a", &["--http-token-file", token.path().to_str().unwrap()]);
+    assert!(a.asked(&["put", "colour=magenta"]).status.success());
+    let browser = &mut open(address);
+    shows(browser, "ask", "Enter the token");
+    enter(browser, "token", "wrong ✓");
+    click(browser, "#ask button");
+    shows(browser, "error", "Invalid token.");
+    assert_eq!(is_visible(browser, "cluster"), false);
+    let leaks = browser.evaluate("document.body.textContent.includes('magenta')");
+    assert_eq!(leaks, false);
+    enter(browser, "token", "secret");
+    click(browser, "#ask button");
+    shows(browser, "map", "magenta");
+    assert_eq!(is_visible(browser, "ask"), false);
+    assert_eq!(is_visible(browser, "error"), false);
 }

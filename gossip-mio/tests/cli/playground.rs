@@ -1,5 +1,4 @@
-//! The playground of the book in a real browser, which is why this test stands here. Where the playground was not built, or
-//! where there is no Chromium, the test says so.
+//! The playground of the book in headless Chromium.
 
 use std::path::Path;
 use std::time::Duration;
@@ -7,25 +6,18 @@ use std::time::Duration;
 use crate::browser::Browser;
 
 /// The page, opened from its file as a reader may do.
-fn open() -> Option<Browser> {
+fn open() -> Browser {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/playground");
     let folder = folder.canonicalize().unwrap();
-    if !folder.join("module.js").exists() {
-        println!("skipped: conformance/playground/build has not built the playground");
-        return None;
-    }
-    let browser = Browser::open(&format!("file://{}/index.html", folder.display()));
-    if browser.is_none() {
-        println!("skipped: there is no Chromium here to look at the playground");
-    }
-    browser
+    let is_built = folder.join("module.js").exists();
+    assert!(is_built, "run conformance/playground/build first");
+    Browser::open(&format!("file://{}/index.html", folder.display()))
 }
 
 #[test]
+#[ignore = "requires chromium, playground"]
 fn each_scene_ends_as_it_says_and_a_hundred_nodes_are_drawn() {
-    let Some(mut browser) = open() else {
-        return;
-    };
+    let mut browser = open();
     browser.wait_for("state.clusters.length > 0");
     let scenes = browser.evaluate("SCENES.length").as_u64().unwrap();
     assert_eq!(scenes, 5);
