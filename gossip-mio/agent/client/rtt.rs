@@ -11,7 +11,7 @@ use crate::client::options::ClientOptions;
 /// Estimate the round-trip time between two members
 ///
 /// The estimate comes from network coordinates, so both members must run with --coordinates. It is
-/// ready about ten gossip intervals after they start. To measure instead, use gossip reach.
+/// ready about 10 to 30 gossip intervals after they start. To measure instead, use gossip reach.
 #[derive(Args, Debug)]
 pub(crate) struct Rtt {
     /// A member's name or id

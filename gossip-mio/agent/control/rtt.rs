@@ -131,7 +131,7 @@ fn refusal(causes: &[(&str, Cause)]) -> Refusal {
         let names: Vec<_> = group.iter().map(|(name, _)| *name).collect();
         let names = names.join(" and ");
         let measuring = format!(
-            "{NOT_READY}, because there is no coordinate for {names} so far: retry in about ten gossip intervals"
+            "{NOT_READY}, because there is no coordinate for {names} so far: retry shortly; a member needs about 10 to 30 gossip intervals"
         );
         Some(match group.first()?.1 {
             Cause::Disabled => {

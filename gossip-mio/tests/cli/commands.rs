@@ -123,7 +123,8 @@ fn unusual_text_is_escaped_in_one_style_everywhere() {
         .spawn()
         .unwrap();
     let lines = BufReader::new(logger.stdout.take().unwrap()).lines();
-    let line = lines.map(Result::unwrap).find(|line| line.contains("xff"));
+    let is_write = |line: &String| line.contains('é') && !line.contains("note");
+    let line = lines.map(Result::unwrap).find(is_write);
     logger.kill().unwrap();
     logger.wait().unwrap();
     let line = line.unwrap();
