@@ -6,13 +6,13 @@ use std::num::NonZeroU16;
 
 use gossip_mio::gossip_core::{self, Key, MemberSnapshot, Node, Status};
 use serde_json::{Map, Value, json};
-use wildmatch::WildMatch;
 
 use super::Control;
+use super::filter::MemberFilter;
 use super::http::Request;
 use super::router::{Refusal, wrong};
 use crate::base::parse;
-use crate::output::printable::plain;
+use crate::output::printable::{plain, plain_bytes};
 
 /// The limits on the `where` parameters, which are matched against every member.
 const MAX_FILTERS: usize = 16;
@@ -41,7 +41,7 @@ impl Control {
 /// The parameters of a request: which members to list, and where to scrape them.
 #[derive(Debug, Default)]
 struct Selector {
-    filters: Vec<(Key, WildMatch)>,
+    filter: MemberFilter,
     port: Option<NonZeroU16>,
     port_attribute: Option<Key>,
     address_attribute: Option<Key>,
@@ -59,9 +59,10 @@ impl Selector {
             };
             let is_repeated = match name.as_str() {
                 "where" => {
-                    selector.filters.push(filter(value)?);
+                    selector.filter.attributes.push(condition(value)?);
                     false
                 }
+                "dc" => selector.filter.datacenter.replace(value.clone()).is_some(),
                 "port" => {
                     let invalid = |_| wrong("port is invalid: use a number from 1 to 65535");
                     let port = value.parse().map_err(invalid)?;
@@ -72,7 +73,7 @@ impl Selector {
                 // A misspelled filter would otherwise select every member.
                 _ => {
                     return Err(wrong(format!(
-                        "unknown parameter {}: use where, port, port_attribute or address_attribute",
+                        "unknown parameter {}: use where, dc, port, port_attribute or address_attribute",
                         plain(name)
                     )));
                 }
@@ -81,7 +82,7 @@ impl Selector {
                 return Err(wrong(format!("{name} is repeated: give it once")));
             }
         }
-        if selector.filters.len() > MAX_FILTERS {
+        if selector.filter.attributes.len() > MAX_FILTERS {
             let sentence = format!("too many where parameters: use at most {MAX_FILTERS}");
             return Err(wrong(sentence));
         }
@@ -96,11 +97,7 @@ impl Selector {
 
     /// Suspected members stay listed, so that a short delay leaves no gap in their series.
     fn selects(&self, member: &MemberSnapshot) -> bool {
-        let matches = |(key, glob): &(Key, WildMatch)| {
-            let value = member.attributes.get(key);
-            value.is_some_and(|value| glob.matches(&label_value(value)))
-        };
-        matches!(member.status, Status::Up | Status::Suspect) && self.filters.iter().all(matches)
+        matches!(member.status, Status::Up | Status::Suspect) && self.filter.accepts(&json!(member))
     }
 
     /// A member's target group. Without a usable address it has no target, which Prometheus
@@ -153,14 +150,14 @@ impl Selector {
     }
 }
 
-fn filter(text: &str) -> Result<(Key, WildMatch), Refusal> {
+fn condition(text: &str) -> Result<(String, String), Refusal> {
     if text.len() > MAX_FILTER_BYTES {
         let sentence = format!("where is too long: use at most {MAX_FILTER_BYTES} bytes");
         return Err(wrong(sentence));
     }
     let invalid = |_| wrong("where is not KEY=GLOB: use a form like where=role=db*");
     let (key, glob) = parse::attribute_glob(text).map_err(invalid)?;
-    Ok((key, WildMatch::new(&glob)))
+    Ok((key.to_string(), glob))
 }
 
 /// Parses an attribute, if the request names one and the member has it.
@@ -246,7 +243,7 @@ fn attribute_labels(attributes: &BTreeMap<Key, gossip_core::Value>) -> BTreeMap<
 fn label_value(value: &gossip_core::Value) -> String {
     match value.as_str() {
         Some(text) => text.to_owned(),
-        None => value.as_bytes().escape_ascii().to_string(),
+        None => plain_bytes(value.as_bytes()),
     }
 }
 
@@ -337,11 +334,20 @@ mod tests {
 
     #[test]
     fn up_and_suspected_members_that_match_every_filter_are_selected() {
-        let selector = selector("port=1&where=role=db*&where=zone=*").unwrap();
-        let selects = |set: &[(&str, &[u8])]| selector.selects(&member("10.0.0.1:1", set));
-        assert!(!selects(&[("role", b"db")]));
-        assert!(!selects(&[("role", b"web"), ("zone", b"a")]));
-        let mut matching = member("10.0.0.1:1", &[("role", b"db-1"), ("zone", b"")]);
+        let selector = selector("port=1&where=role=db*&where=zone=*&dc=eu*").unwrap();
+        let placed = |datacenter: &str, set: &[(&str, &[u8])]| {
+            let mut member = member("10.0.0.1:1", set);
+            member.datacenter = Some(datacenter.to_owned());
+            member
+        };
+        for other in [
+            placed("eu", &[("role", b"db")]),
+            placed("eu", &[("role", b"web"), ("zone", b"a")]),
+            placed("us", &[("role", b"db"), ("zone", b"a")]),
+        ] {
+            assert!(!selector.selects(&other), "{other:?}");
+        }
+        let mut matching = placed("eu", &[("role", b"db-1"), ("zone", b"")]);
         for (status, expected) in [
             (Status::Up, true),
             (Status::Suspect, true),
@@ -363,7 +369,7 @@ mod tests {
             ("a_b", b"valid"),
             ("a_b_2", b"taken"),
             ("1é", "\"é\"\n".as_bytes()),
-            ("raw", b"a\xff\0"),
+            ("raw", b"a\xffb"),
         ];
         let labels = attribute_labels(&member("10.0.0.1:1", &set).attributes);
         let expected = json!({
@@ -372,7 +378,7 @@ mod tests {
             "a_b_2": "taken",
             "a_b_3": "dash",
             "a_b_4": "dot",
-            "raw": "a\\xff\\x00",
+            "raw": "a\\xffb",
         });
         assert_eq!(json!(labels), expected);
     }

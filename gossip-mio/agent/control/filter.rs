@@ -1,4 +1,4 @@
-//! The member filters that `GET /v1/members` and `gossip members` share.
+//! The member filters that `GET /v1/members`, `GET /v1/discovery` and `gossip members` share.
 
 use serde_json::Value;
 use wildmatch::WildMatch;

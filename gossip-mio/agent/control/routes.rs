@@ -48,7 +48,7 @@ pub(crate) const ROUTES: &[Route] = &[
     get("/v1/members/NAME", &[], "One member, by name or id").returning("member"),
     get("/v1/neighbours", &[], "The monitored members, highest phi first").returning("members"),
     get("/v1/rtt", &["[from]", "to"], "The estimated RTT between two members").returning("rtt"),
-    get("/v1/discovery", &["[where]", "[port]", "[port_attribute]", "[address_attribute]"], "The live members as Prometheus targets").returning("discovery"),
+    get("/v1/discovery", &["[where]", "[dc]", "[port]", "[port_attribute]", "[address_attribute]"], "The live members as Prometheus targets").returning("discovery"),
     get("/v1/map", &["[prefix]", "[after]", "[limit]", "[preview]"], "Up to 1000 map entries, sorted by key").returning("map"),
     get("/v1/map/KEY", &[], "All values of a map key, newest first").returning("map"),
     get("/v1/raw/KEY", &[], "The exact bytes of a map value; 409 for siblings"),
