@@ -50,7 +50,6 @@ const SERF_OPTIONS: &[(&str, &str, Equivalent)] = &[
     ("agent", "node", Renamed("name")),
     ("agent", "tag", Renamed("set")),
     ("agent", "config-file", Different("use --config with a TOML file; see gossip config --help")),
-    ("agent", "config-dir", Different("use --config; see gossip config --help")),
     ("agent", "discover", Different("there is no mDNS discovery, so give --seed a DNS or SRV name")),
     ("agent", "encrypt", Different("write the key to a file and use --key-file FILE")),
     ("agent", "event-handler", Different("add an [[on]] section to the config file; see gossip config --help")),

@@ -67,6 +67,9 @@ fn main() -> ExitCode {
     variables::set_arguments(arguments.clone());
     let command = command.mut_subcommand("agent", |agent| agent.mut_args(variables::read));
     let cli = command.try_get_matches_from(arguments);
+    for warning in cli.iter().flat_map(parse::duration_warnings) {
+        report::print_diagnostic("warning", &warning);
+    }
     let cli = match cli.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         // clap reports `--help` and `--version` as errors.

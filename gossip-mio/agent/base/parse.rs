@@ -2,9 +2,12 @@
 
 use std::error::Error;
 use std::net::SocketAddr;
+use std::num::ParseIntError;
+use std::path::Path;
 use std::time::Duration;
 
 use anstream::ColorChoice;
+use clap::ArgMatches;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 #[cfg(unix)]
 use gossip_mio::gossip_core::Event;
@@ -34,7 +37,82 @@ pub(crate) fn range(text: &str) -> Result<AddressRange, String> {
 /// A duration with a unit.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     gossip_core::parse_duration(text)
-        .ok_or_else(|| "expected a duration with a unit, like 500ms, 1s or 2m".to_owned())
+        .ok_or_else(|| "expected a duration with a unit, like 500ms, 1s or 1m".to_owned())
+}
+
+/// Warns about the unit `M` in a duration, which is easily meant as minutes.
+pub(crate) fn months_warning(text: &str) -> Option<String> {
+    let mut units = text.split(|c: char| !c.is_alphabetic());
+    (units.any(|unit| unit == "M") && duration(text).is_ok()).then(|| {
+        format!(
+            "M in {} means months: write {} for minutes, or {} to confirm months",
+            shorten(text),
+            shorten(&text.replace('M', "m")),
+            shorten(&text.replace('M', "months"))
+        )
+    })
+}
+
+/// The warnings of [`months_warning`] for all durations on a command line.
+pub(crate) fn duration_warnings(matches: &ArgMatches) -> Vec<String> {
+    let ids = matches.ids().map(clap::Id::as_str);
+    let durations = ids.filter(|id| matches!(matches.try_get_one::<Duration>(id), Ok(Some(_))));
+    let texts = durations.filter_map(|id| matches.get_raw(id)).flatten();
+    let mut warnings: Vec<_> = texts
+        .filter_map(|text| months_warning(text.to_str()?))
+        .collect();
+    if let Some((_, matches)) = matches.subcommand() {
+        warnings.extend(duration_warnings(matches));
+    }
+    // A global option appears at every level.
+    warnings.dedup();
+    warnings
+}
+
+/// Whether a character is easily overlooked: control characters, zero-width characters, and spaces
+/// other than U+0020.
+pub(crate) fn is_invisible(c: char) -> bool {
+    let is_zero_width = matches!(
+        c,
+        '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2060}' | '\u{feff}'
+    );
+    c.is_control() || is_zero_width || (c.is_whitespace() && c != ' ')
+}
+
+/// Describes what an editor, an environment file or the lack of a shell has left in a value.
+pub(crate) fn blemish(text: &str) -> Option<&'static str> {
+    const QUOTES: [char; 6] = ['"', '\'', '“', '”', '‘', '’'];
+    let starts_variable = |c: char| c.is_ascii_alphabetic() || matches!(c, '{' | '(');
+    Some(if text.contains('\r') {
+        "it contains a carriage return: save the file that sets it with Unix line endings"
+    } else if text.trim() != text {
+        "it starts or ends with whitespace: remove it"
+    } else if text.contains(is_invisible) {
+        "it contains an invisible character: retype it"
+    } else if text.starts_with(QUOTES) || text.ends_with(QUOTES) {
+        "the quotes are part of the value: remove them"
+    } else if text.contains(" #") {
+        "the comment is part of the value: move it to its own line"
+    } else if text.starts_with('~') {
+        "~ is not expanded: write the full path"
+    } else if text
+        .split('$')
+        .skip(1)
+        .any(|rest| rest.starts_with(starts_variable))
+    {
+        "variables such as $HOME are not expanded: write the value itself"
+    } else {
+        return None;
+    })
+}
+
+/// A path that could not be opened, with the likely reason if it has a [`blemish`].
+pub(crate) fn explain_path(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    match blemish(&text) {
+        Some(blemish) => format!("{text:?} ({blemish})"),
+        None => text.into_owned(),
+    }
 }
 
 /// A small count, such as the fanout.
@@ -239,8 +317,20 @@ pub(crate) fn sentence(error: &clap::Error) -> String {
     match error.kind() {
         ErrorKind::ValueValidation => {
             let value = context(ContextKind::InvalidValue).unwrap_or_default();
-            let reason = error.source().map(ToString::to_string).unwrap_or_default();
-            format!("{option} {}: {reason}", shorten(&value))
+            let reason = match error.source() {
+                Some(reason) if reason.is::<ParseIntError>() => {
+                    "expected a whole number without a unit, like 3".to_owned()
+                }
+                reason => reason.map(ToString::to_string).unwrap_or_default(),
+            };
+            let is_variable = option.starts_with(variables::VARIABLE_PREFIX);
+            let blemish = blemish(&value).filter(|_| is_variable);
+            let blemish = blemish.map(|blemish| format!("; {blemish}"));
+            format!(
+                "{option} {}: {reason}{}",
+                shorten(&value),
+                blemish.unwrap_or_default()
+            )
         }
         ErrorKind::UnknownArgument if !argument.starts_with('-') => format!(
             "unexpected argument {}: quote a value that contains spaces, or see --help",
@@ -375,9 +465,10 @@ mod tests {
         let long_key = format!("gossip agent --name a --set {}=v", "k".repeat(65));
         let long_value = format!("gossip agent --name a --set k={}", "v".repeat(1025));
         for (line, expected) in [
+            #[cfg(unix)]
             (
-                "gossip agent",
-                "--name <NAME> is missing: add it, or see --help",
+                "gossip events --count 1k",
+                "--count \"1k\": expected a whole number without a unit, like 3",
             ),
             (
                 "gossip agent --name",
@@ -397,7 +488,7 @@ mod tests {
             ),
             (
                 "gossip agent --name a --interval 5",
-                "--interval \"5\": expected a duration with a unit, like 500ms, 1s or 2m",
+                "--interval \"5\": expected a duration with a unit, like 500ms, 1s or 1m",
             ),
             (
                 "gossip agent --name a --fanout many",

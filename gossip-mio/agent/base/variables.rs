@@ -4,14 +4,20 @@
 //! variables.
 
 use std::env;
+use std::error::Error;
 use std::ffi::{OsStr, OsString};
 use std::sync::OnceLock;
 
 use clap::builder::Resettable;
-use clap::{Arg, ArgAction};
+use clap::{Arg, ArgAction, Command};
 
 /// The prefix of the environment variables that stand in for flags.
-const VARIABLE_PREFIX: &str = "GOSSIP_";
+pub(crate) const VARIABLE_PREFIX: &str = "GOSSIP_";
+
+/// The flags whose variables release 0.2.0 reads. It starts whatever the others contain.
+const RELEASED_FLAGS: &str = "config name bind advertise seed expect set state datacenter bridge \
+    cluster admit admit-name key-file encryption interval fanout socket no-control http \
+    http-public http-token-file output";
 
 /// Configures how a flag is read from its environment variable. An empty variable counts as unset,
 /// because container tooling often cannot omit one. A repeatable flag's variable is
@@ -22,12 +28,32 @@ pub(crate) fn read(option: Arg) -> Arg {
     };
     let long = option.get_long().unwrap_or_default();
     let is_list = matches!(option.get_action(), ArgAction::Append);
-    match value.is_empty() {
+    match value.is_empty() || ignored(&option).is_some() {
         true => option.env(Resettable::Reset),
         // On the command line, a comma is part of the value.
         false if is_list && !is_given(&format!("--{long}")) => option.value_delimiter(','),
         false => option,
     }
+}
+
+/// The warning for a flag's variable that is invalid, and that must not keep the agent from
+/// starting because release 0.2.0 does not read it.
+pub(crate) fn ignored(option: &Arg) -> Option<String> {
+    let (name, long) = (option.get_env()?, option.get_long()?);
+    let value = env::var_os(name).filter(|value| !value.is_empty())?;
+    if RELEASED_FLAGS.split(' ').any(|flag| flag == long) || is_given(&format!("--{long}")) {
+        return None;
+    }
+    let alone = Arg::new("value").value_parser(option.get_value_parser().clone());
+    let words = [OsStr::new("gossip"), OsStr::new("--"), &value];
+    let error = Command::new("gossip")
+        .arg(alone)
+        .try_get_matches_from(words)
+        .err()?;
+    let reason = error
+        .source()
+        .map_or(error.kind().to_string(), ToString::to_string);
+    Some(format!("{} {value:?} is ignored: {reason}", name.display()))
 }
 
 /// Where an option's value came from, for error messages: the flag or its environment variable.

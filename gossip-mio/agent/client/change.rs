@@ -12,6 +12,7 @@ use crate::base::failure::Failure;
 use crate::base::parse;
 use crate::client::options::ClientOptions;
 use crate::output::printable::plain;
+use crate::output::report::print_diagnostic;
 
 type Bytes = gossip_core::Value;
 
@@ -148,6 +149,9 @@ impl Broadcast {
 impl Reload {
     pub(super) fn run(self) -> Result<(), Failure> {
         let answer = self.client.link()?.post("/v1/reload", &json!({}))?;
+        for warning in items(part(&answer, "warnings")) {
+            print_diagnostic("warning", &display_value(warning));
+        }
         let mut report = self.client.report();
         Ok(match (self.client.is_json(), text(&answer, "changed")) {
             (true, _) => report.text(&answer.to_string()),

@@ -106,6 +106,9 @@ impl Control {
             check_traffic(&metrics, self.started.elapsed()),
             self.check_encryption()?,
         ]);
+        findings.extend(self.settings_warnings().into_iter().map(|warning| {
+            Finding::new("config", false, "likely mistake").advised("no warnings", warning)
+        }));
         findings.extend(self.check_tls());
         findings.extend(self.check_transport(&members, &replies));
         let transport = self.config.transport;

@@ -307,7 +307,9 @@ impl Control {
         let reload = self.reload.as_ref();
         let reload = reload.ok_or_else(|| wrong("this agent has no config file"))?;
         match reload.reload() {
-            Ok(changed) => Ok(timed(json!({ "changed": changed }))),
+            Ok(changed) => Ok(timed(
+                json!({ "changed": changed, "warnings": reload.warnings().all }),
+            )),
             Err(failure) => Err(Refusal::new(409, failure.to_string())),
         }
     }

@@ -134,7 +134,7 @@ fn listen(path: &Path, name: &Name, group: Option<u32>) -> Result<UnixListener, 
     match UnixStream::connect(path) {
         Ok(_) => {
             return Err(Failure::Runtime(format!(
-                "agent {name} is already running at {shown}: stop it, or choose another --name or --socket"
+                "agent {name} is already running at {shown}: stop it, or choose another --name or --socket; each agent on a host needs its own --name and --bind"
             )));
         }
         // A stale socket of a killed agent.
@@ -176,7 +176,9 @@ fn is_socket(path: &Path) -> bool {
 /// Finds the control socket that a client command should use.
 pub(crate) fn find(agent: Option<&str>, option: Option<&Path>) -> Result<PathBuf, Failure> {
     // `--agent` overrides the environment variable.
-    let chosen = agent.map_or_else(|| chosen(option), |_| None);
+    let spelled_as_key = env::var_os("GOSSIP_CONTROL_SOCKET").filter(|path| !path.is_empty());
+    let chosen = chosen(option).or(spelled_as_key.map(PathBuf::from));
+    let chosen = chosen.filter(|_| agent.is_none());
     let directories = directories()
         .into_iter()
         .filter(|directory| is_trusted(directory));

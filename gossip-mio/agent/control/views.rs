@@ -75,6 +75,12 @@ impl Census {
 }
 
 impl Control {
+    /// The warnings about the settings that API clients may see.
+    pub(super) fn settings_warnings(&self) -> Vec<String> {
+        let reload = self.reload.iter();
+        reload.flat_map(|reload| reload.warnings().public).collect()
+    }
+
     /// A summary of this node and its cluster.
     pub(crate) fn status(&self) -> Value {
         let settings = &self.config.node;
@@ -109,7 +115,8 @@ impl Control {
         if let Some(reload) = &self.reload {
             config.seeds = reload.seeds();
         }
-        let warnings = config.warnings();
+        let mut warnings = self.settings_warnings();
+        warnings.extend(config.warnings().iter().map(ToString::to_string));
         let missing = |one: &Entry| json!({ "name": one.name, "address": one.address });
         let rest = json!({
             "http": self.http,
@@ -129,7 +136,7 @@ impl Control {
             "unresolved_seeds": unresolved.collect::<Vec<_>>(),
             "send_errors": faults.send,
             "store_failure": faults.store,
-            "warnings": warnings.iter().map(ToString::to_string).collect::<Vec<_>>(),
+            "warnings": warnings,
         });
         let own = joined(own, self.transport_status());
         timed(joined(joined(own, self.join_problems()), rest))

@@ -81,6 +81,10 @@ fn live(
 ) -> Result<ExitCode, Failure> {
     let settings = options.flags.settings()?;
     log::set_level(settings.log_level());
+    // Before anything can fail, because a warning often explains the error.
+    for warning in settings.warnings() {
+        print_diagnostic("warning", &warning);
+    }
     settings.check_transport()?;
     #[cfg(unix)]
     let socket = match settings.control.enabled {

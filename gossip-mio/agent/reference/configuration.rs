@@ -55,19 +55,7 @@ const KEY_DESCRIPTIONS: [(&str, &str); 15] = [
 
 /// Every key with its value, such as `protocol.fanout`.
 fn values(file: &str) -> Vec<(String, Value)> {
-    let Value::Object(all) =
-        serde_json::to_value(Settings::parse(file).unwrap().effective()).unwrap()
-    else {
-        panic!("settings are a table");
-    };
-    let flatten = |(key, value): (String, Value)| match value {
-        Value::Object(section) if !section.is_empty() => section
-            .into_iter()
-            .map(|(name, value)| (format!("{key}.{name}"), value))
-            .collect(),
-        value => vec![(key, value)],
-    };
-    all.into_iter().flat_map(flatten).collect()
+    Settings::parse(file).unwrap().flattened()
 }
 
 /// The rustdoc of each field of `Config`, on one line.
@@ -136,7 +124,7 @@ fn the_configuration_page_is_up_to_date() {
     let docs = field_docs();
     let defaults = values("");
     let (mut general, mut protocol) = (Vec::new(), Vec::new());
-    let mut flags = vec!["config"];
+    let mut flags = vec!["config", "config-dir"];
     for (key, default) in &defaults {
         let name = key.rsplit('.').next().unwrap();
         let renamed = FLAGS_BY_KEY.iter().find(|(of, _)| of == key);

@@ -8,6 +8,7 @@ use gossip_mio::gossip_core::{Command, Key, Value};
 
 use crate::base::failure::Failure;
 use crate::output::log;
+use crate::output::report::print_diagnostic;
 use crate::services::handlers::Handlers;
 use crate::settings::ready::Ready;
 use crate::settings::{Flags, Settings};
@@ -20,7 +21,28 @@ pub(crate) struct Reload {
     handle: Handle,
     keys: Option<Arc<Mutex<KeyFile>>>,
     used: Mutex<Settings>,
+    warnings: Mutex<Warnings>,
     handlers: Arc<Handlers>,
+}
+
+/// The warnings about the settings, as of the last time that they were read.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Warnings {
+    pub(crate) all: Vec<String>,
+    /// For API clients, which must not see paths or handler commands.
+    pub(crate) public: Vec<String>,
+}
+
+impl Warnings {
+    fn of(settings: &Settings) -> Self {
+        let (all, mut public) = (settings.warnings(), settings.public_warnings());
+        if let hidden @ 1.. = all.len().saturating_sub(public.len()) {
+            public.push(format!(
+                "warnings about config files, variables or handlers: {hidden}; see the agent's log, or run gossip config check"
+            ));
+        }
+        Self { all, public }
+    }
 }
 
 impl Reload {
@@ -32,8 +54,10 @@ impl Reload {
         socket: Option<PathBuf>,
     ) -> Self {
         let handlers = Arc::new(Handlers::new(&used.on, socket));
+        let warnings = Mutex::new(Warnings::of(&used));
         let used = Mutex::new(used);
         Self {
+            warnings,
             handlers,
             flags,
             handle,
@@ -56,6 +80,11 @@ impl Reload {
         self.used.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(crate) fn warnings(&self) -> Warnings {
+        let warnings = self.warnings.lock();
+        warnings.unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
     /// The configured seeds.
     pub(crate) fn seeds(&self) -> Vec<String> {
         self.used().seeds().to_vec()
@@ -75,11 +104,15 @@ impl Reload {
     /// cannot change at runtime, the whole reload is rejected.
     pub(crate) fn reload(&self) -> Result<Vec<String>, Failure> {
         if !self.has_file() {
-            let sentence = "this agent has no config file to reload: start it with --config FILE";
+            let sentence = "this agent has no config file to reload: start it with --config FILE or --config-dir DIR";
             return Err(Failure::Usage(sentence.to_owned()));
         }
         let mut used = self.used();
         let new = self.flags.settings()?;
+        let warnings = Warnings::of(&new);
+        for warning in &warnings.all {
+            print_diagnostic("warning", warning);
+        }
         new.check()?;
         let mut changed = used.differing(&new);
         // A reload can replace the key file, but cannot turn encryption on or off.
@@ -124,6 +157,7 @@ impl Reload {
         }
         self.handlers.replace(&new.on);
         log::set_level(new.log_level());
+        *self.warnings.lock().unwrap_or_else(PoisonError::into_inner) = warnings;
         *used = new;
         Ok(changed)
     }

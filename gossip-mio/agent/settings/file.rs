@@ -1,54 +1,199 @@
-//! Reads and writes the config file. Errors give the line number and a remedy.
+//! Reads and writes one config file. Errors give the line number and a remedy.
 
-use std::fs;
+use std::ops::Range;
 use std::path::Path;
 
-use gossip_mio::gossip_core::ProtocolTable;
-#[cfg(unix)]
+use gossip_mio::gossip_core::{Encryption, ProtocolTable};
+use toml::de::{DeTable, DeValue};
 use toml::{Table, Value};
 
-use super::Settings;
-use crate::base::parse::{nearest, quoted};
+use super::{Settings, catalog};
+use crate::base::parse::{self, nearest, quoted};
 
-impl Settings {
-    /// Reads the settings from a TOML config file.
-    pub(crate) fn read(path: &Path) -> Result<Self, String> {
-        let shown = path.display();
-        let text = fs::read_to_string(path)
-            .map_err(|e| format!("cannot read the config file {shown}: {e}"))?;
-        Self::parse(&text).map_err(|error| {
-            let position = error.span().map(|span| {
-                let before = text.get(..span.start).unwrap_or_default();
-                format!(
-                    "line {} of ",
-                    before.matches('\n').count().saturating_add(1)
-                )
-            });
-            format!(
-                "{}{shown}: {}",
-                position.unwrap_or_default(),
-                sentence(error.message())
-            )
+/// A config file whose keys and types are valid.
+pub(super) struct File {
+    pub(super) table: Table,
+    /// The place of each key, such as `line 3 of a.toml` for `protocol.fanout`.
+    pub(super) origins: Vec<(String, String)>,
+    pub(super) warnings: Vec<String>,
+}
+
+/// A key at the top level or directly in a section, with its position.
+struct Entry {
+    key: String,
+    key_start: usize,
+    value: Range<usize>,
+    text: Option<String>,
+}
+
+impl File {
+    pub(super) fn parse(text: &str, path: &Path) -> Result<Self, String> {
+        let breaks: Vec<_> = text.match_indices('\n').map(|(at, _)| at).collect();
+        let place = |offset: usize| {
+            let line = breaks.partition_point(|at| *at < offset) + 1;
+            format!("line {line} of {}", path.display())
+        };
+        let locate = |error: &toml::de::Error, sentence: String| match error.span() {
+            Some(span) => format!("{}: {sentence}", place(span.start)),
+            None => format!("{}: {sentence}", path.display()),
+        };
+        let syntax = |error| locate(&error, syntax_error(text, &error));
+        let entries = entries(DeTable::parse(text).map_err(syntax)?.get_ref());
+        Settings::parse(text).map_err(|error| locate(&error, value_error(&entries, &error)))?;
+        let table: Table = text.parse().map_err(syntax)?;
+        let warning = |entry: &Entry| {
+            let warning = match entry.key.split_once('.')? {
+                ("attributes", name) => misplaced_attribute(name, entry, text, &table)?,
+                ("protocol" | "streams", _) => parse::months_warning(entry.text.as_ref()?)?,
+                _ => return None,
+            };
+            Some(format!("{}: {warning}", place(entry.key_start)))
+        };
+        let warnings = entries.iter().filter_map(warning).collect();
+        let origins = entries
+            .into_iter()
+            .map(|one| (one.key, place(one.key_start)));
+        Ok(Self {
+            table,
+            origins: origins.collect(),
+            warnings,
         })
     }
+}
 
+fn entries(top: &DeTable<'_>) -> Vec<Entry> {
+    let entry = |key, key_start, value: &toml::Spanned<DeValue<'_>>| Entry {
+        key,
+        key_start,
+        value: value.span(),
+        text: value.get_ref().as_str().map(str::to_owned),
+    };
+    let mut entries = Vec::new();
+    for (key, value) in top {
+        match value.get_ref() {
+            DeValue::Table(section) => entries.extend(section.iter().map(|(name, value)| {
+                let key = format!("{}.{}", key.get_ref(), name.get_ref());
+                entry(key, name.span().start, value)
+            })),
+            _ => entries.push(entry(key.get_ref().to_string(), key.span().start, value)),
+        }
+    }
+    entries
+}
+
+/// Warns about a setting that became an attribute because it follows the `[attributes]` header.
+fn misplaced_attribute(name: &str, entry: &Entry, text: &str, table: &Table) -> Option<String> {
+    let remedy = match catalog::section_of(name) {
+        _ if catalog::is_top_level(name) => "move it above the first [section]".to_owned(),
+        // Plain words such as `group` and `mode` are common attribute names.
+        Some(section) if name.contains('_') => format!("put it under [{section}]"),
+        _ => return None,
+    };
+    let (before, key) = text.split_at_checked(entry.key_start)?;
+    let before = before.trim_end_matches([' ', '\t']);
+    let is_bare = before.ends_with('\n') && !key.starts_with(['"', '\'']);
+    let repeats_setting = table
+        .get(name)
+        .is_some_and(|top| top.as_str() == entry.text.as_deref());
+    (is_bare && !repeats_setting).then(|| format!(
+        "{name} is under [attributes], so it is an attribute and not the setting: {remedy}, or write \"{name}\" in quotes to keep the attribute"
+    ))
+}
+
+/// Describes text that is not TOML.
+fn syntax_error(text: &str, error: &toml::de::Error) -> String {
+    let at = error.span().map_or(0, |span| span.start);
+    let (before, after) = text.split_at_checked(at).unwrap_or_default();
+    let start = before.rsplit('\n').next().unwrap_or_default();
+    let line = format!("{start}{}", after.lines().next().unwrap_or_default());
+    let message = error.message().replace('\n', ", ");
+    if line.contains(['“', '”', '‘', '’']) {
+        return format!("{message}; replace the typographic quotes with \"");
+    }
+    if let Some(odd) = line.chars().find(|c| parse::is_invisible(*c) && *c != '\t') {
+        let code = u32::from(odd);
+        return format!("{message}; remove the invisible character U+{code:04X}");
+    }
+    match line.split_once('=').map(|(key, value)| (key.trim(), value)) {
+        Some(_) if message.contains("escape") => {
+            format!("{message}; put a value with backslashes in single quotes")
+        }
+        Some((key, value)) if start.contains('=') && !value.contains(['"', '\'', '[', '{']) => {
+            match value.split('#').next().unwrap_or_default().trim() {
+                "" => format!(
+                    "{} has no value: add one, or remove the line",
+                    key.escape_debug()
+                ),
+                value if parse::truth(value).is_ok() => {
+                    "expected true or false in lower case, or text in quotes".to_owned()
+                }
+                value => {
+                    let (key, value) = (key.escape_debug(), parse::shorten(value));
+                    format!("text and values with a unit need quotes: write {key} = {value}")
+                }
+            }
+        }
+        None if line.contains(':') || line.trim_start().starts_with('{') => {
+            format!("{message}; the file must be TOML, with lines like name = \"node-1\"")
+        }
+        _ => message,
+    }
+}
+
+/// Describes an unknown key or an invalid value.
+fn value_error(entries: &[Entry], error: &toml::de::Error) -> String {
+    let sentence = sentence(error.message());
+    let at = error.span().map_or(0, |span| span.start);
+    let Some(entry) = entries.iter().find(|entry| entry.value.contains(&at)) else {
+        return sentence;
+    };
+    match (
+        entry.key.strip_prefix("attributes."),
+        catalog::default_of(&entry.key),
+    ) {
+        (Some(name), _) if catalog::is_top_level(name) => wrong_section(name).unwrap_or(sentence),
+        (_, Some(default)) if default.is_number() && !sentence.contains("like") => {
+            format!("{sentence}, like {default}")
+        }
+        _ => sentence,
+    }
+}
+
+fn wrong_section(name: &str) -> Option<String> {
+    let remedy = match catalog::is_top_level(name) {
+        true => "move it above the first [section]".to_owned(),
+        false => format!("put it under [{}]", catalog::section_of(name)?),
+    };
+    Some(format!("{name} is in the wrong section: {remedy}"))
+}
+
+impl Settings {
     pub(crate) fn parse(text: &str) -> Result<Self, toml::de::Error> {
         let mut settings: Self = toml::from_str(text)?;
-        // `config print` and reloads need the effective value of every key.
-        settings.protocol = ProtocolTable::of(&settings.tuned_preset());
+        settings.fill_protocol();
         Ok(settings)
+    }
+
+    /// Spells out the preset, because `config print` and reloads need the value of every key.
+    pub(super) fn fill_protocol(&mut self) {
+        self.protocol = ProtocolTable::of(&self.tuned_preset());
     }
 }
 
 impl std::fmt::Display for Settings {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let text = toml::to_string(&self.effective()).map_err(|_| std::fmt::Error)?;
+        let mut settings = self.effective();
+        let keys = &mut settings.encryption;
+        // Without a key file, the default level would promise encryption that is not there.
+        if keys.key_file.is_none() && keys.level == Some(Encryption::Require) {
+            keys.level = None;
+        }
+        let text = toml::to_string(&settings).map_err(|_| std::fmt::Error)?;
         f.write_str(text.trim_end())
     }
 }
 
 /// Appends the names of the fields in which two tables differ, prefixed with `section`.
-#[cfg(unix)]
 pub(super) fn differ(section: &str, one: &Table, other: &Table, names: &mut Vec<String>) {
     let added = other.keys().filter(|key| !one.contains_key(*key));
     for key in one.keys().chain(added) {
@@ -63,26 +208,15 @@ pub(super) fn differ(section: &str, one: &Table, other: &Table, names: &mut Vec<
     }
 }
 
-/// Keys that are often misplaced at the top level, with their correct sections.
-const MISPLACED_KEYS: [(&str, &str); 9] = [
-    ("key_file", "encryption"),
-    ("socket", "control"),
-    ("group", "control"),
-    ("listen", "http"),
-    ("token_file", "http"),
-    ("max_outbound", "streams"),
-    ("max_inbound", "streams"),
-    ("interval", "protocol"),
-    ("fanout", "protocol"),
-];
-
 /// Formats a parser error as one sentence with a remedy.
-fn sentence(message: &str) -> String {
+pub(super) fn sentence(message: &str) -> String {
     // Such as: unknown field `a`, expected one of `b`, `c`
     let mut words = quoted(message);
     if let (true, Some(wrong)) = (message.starts_with("unknown "), words.next()) {
-        if let Some((_, section)) = MISPLACED_KEYS.iter().find(|(key, _)| *key == wrong) {
-            return format!("{wrong} is in the wrong section: put it under [{section}]");
+        if message.starts_with("unknown field")
+            && let Some(sentence) = wrong_section(wrong)
+        {
+            return sentence;
         }
         let known: Vec<_> = words.collect();
         let remedy = match nearest(wrong, known.iter().copied()) {
@@ -111,6 +245,14 @@ fn sentence(message: &str) -> String {
         (
             "expected struct",
             "expected a section: write its name in brackets on its own line, with its settings below",
+        ),
+        (
+            "expected u16",
+            "expected a whole number from 0 to 65535 without quotes",
+        ),
+        (
+            "expected a boolean",
+            "expected true or false, without quotes",
         ),
         (
             "invalid socket address",
@@ -221,7 +363,6 @@ mod tests {
         let written = settings.to_string();
         let again = Settings::parse(&written).unwrap();
         assert_eq!(again.to_string(), written);
-        #[cfg(unix)]
         assert_eq!(again.table(), settings.table());
         for line in [
             "role = \"db\"",

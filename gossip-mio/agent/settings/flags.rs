@@ -5,14 +5,15 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Args;
+use clap::{Args, Command, FromArgMatches};
 use gossip_mio::TransportKind;
 use gossip_mio::gossip_core::{AddressRange, Encryption, Key, Name, Value};
 
+use super::environment::Environment;
 use super::tls::TlsSettings;
-use super::{Advertise, Range, Settings};
+use super::{Advertise, Range, Settings, Sources, host};
 use crate::base::failure::Failure;
-use crate::base::parse;
+use crate::base::{parse, variables};
 use crate::output::log::Level;
 use crate::output::report::{Format, parse_format};
 #[cfg(unix)]
@@ -23,11 +24,16 @@ pub(crate) struct Flags {
     /// Read settings from a TOML file; see gossip config --help. Flags override environment
     /// variables, which override the file
     #[arg(long, env = "GOSSIP_CONFIG", value_name = "FILE")]
-    pub(crate) config: Option<PathBuf>,
+    config: Option<PathBuf>,
+
+    /// Read the *.toml files in this directory in lexical order, after --config. Later files
+    /// override values, and add to tables and lists
+    #[arg(long, env = "GOSSIP_CONFIG_DIR", value_name = "DIR")]
+    config_dir: Option<PathBuf>,
 
     /// The node name, 1 to 255 bytes, unique in the cluster. A restart under the same name is the
-    /// same node
-    #[arg(long, env = "GOSSIP_NAME", value_parser = Name::new, required_unless_present = "config")]
+    /// same node [default: the host name]
+    #[arg(long, env = "GOSSIP_NAME", value_parser = Name::new)]
     name: Option<Name>,
 
     /// The address to bind; port 0 picks a free port [default: 127.0.0.1:7946]
@@ -146,18 +152,70 @@ pub(crate) struct Flags {
 }
 
 impl Flags {
-    /// Whether the agent will have files to reload: a config file or TLS files.
-    #[cfg(unix)]
-    pub(crate) fn has_files(&self) -> bool {
-        self.config.is_some() || self.tls.is_on()
+    /// A command that has only these flags.
+    pub(super) fn command() -> Command {
+        Self::augment_args(Command::new("agent"))
     }
 
-    /// Applies the flags and variables over the file, or over the defaults without one. A list
-    /// replaces the file's list, except that attributes are merged by key.
+    /// The flags that the environment variables set.
+    pub(crate) fn from_environment() -> Result<Self, Failure> {
+        let command = Self::command().mut_args(variables::read);
+        let matches = command.try_get_matches_from(["agent"]);
+        let flags = matches.and_then(|matches| Self::from_arg_matches(&matches));
+        flags.map_err(|error| Failure::Usage(parse::sentence(&error)))
+    }
+
+    /// Whether the agent will have files to reload: config files or TLS files.
+    #[cfg(unix)]
+    pub(crate) fn has_files(&self) -> bool {
+        self.config.is_some() || self.config_dir.is_some() || self.tls.is_on()
+    }
+
+    /// Reads the config files, and returns the settings for an agent on this host.
     pub(crate) fn settings(&self) -> Result<Settings, Failure> {
+        let mut paths = Vec::from_iter(self.config.clone());
+        let mut ignored = None;
+        match &self.config_dir {
+            Some(directory) if !directory.is_dir() => {
+                let problem = format!(
+                    "{} is not a directory: create it, or pass a file with --config",
+                    parse::explain_path(directory)
+                );
+                // Release 0.2.0 ignores the variable, and starts if it has a name or a file.
+                let started = self.name.is_some() || self.config.is_some();
+                match variables::source("--config-dir") {
+                    source if started && !source.starts_with('-') => {
+                        ignored = Some(format!("{source} is ignored: {problem}"));
+                    }
+                    source => return Err(Failure::Usage(format!("{source} {problem}"))),
+                }
+            }
+            directory => paths.extend(directory.clone()),
+        }
+        let mut settings = self.over(&Sources::read(&paths).map_err(Failure::Usage)?)?;
+        settings.notes.extend(ignored);
+        if settings.name.is_none() {
+            settings.name = Some(host::name()?);
+            settings.is_named_after_host = true;
+        }
+        Ok(settings)
+    }
+
+    /// Applies the variables and the flags over the config files.
+    pub(crate) fn over(&self, sources: &Sources) -> Result<Settings, Failure> {
+        let environment = Environment::read(&Self::command());
+        let settings = environment.layer(sources, |settings| self.apply(settings))?;
+        let mut origins = sources.origins.clone();
+        for overridden in settings.differing(&sources.settings().map_err(Failure::Usage)?) {
+            origins.remove(&overridden);
+        }
+        settings.check_ranges(&origins)?;
+        Ok(settings)
+    }
+
+    /// A list replaces the files' list, except that attributes are merged by key.
+    fn apply(&self, mut all: Settings) -> Result<Settings, Failure> {
         let flags = self.clone();
-        let read = flags.config.as_deref().map(Settings::read).transpose();
-        let mut all = read.map_err(Failure::Usage)?.unwrap_or_default();
         all.name = flags.name.or(all.name);
         all.bind = flags.bind.unwrap_or(all.bind);
         all.advertise = flags.advertise.or(all.advertise);
@@ -177,7 +235,7 @@ impl Flags {
         if flags.encryption.is_some() && all.encryption.key_file.is_none() {
             return Err(missing("--key-file <FILE>"));
         }
-        all.encryption.level = flags.encryption.unwrap_or(all.encryption.level);
+        all.encryption.level = flags.encryption.or(all.encryption.level);
         all.tls = flags.tls.over(all.tls);
         all.protocol.interval = flags.interval.or(all.protocol.interval);
         all.protocol.fanout = flags.fanout.or(all.protocol.fanout);

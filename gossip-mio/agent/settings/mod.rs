@@ -1,19 +1,26 @@
-//! The agent's configuration. Flags override the config file, which overrides the preset.
+//! The agent's configuration. Flags override variables, which override the config files, which
+//! override the preset.
 //!
 //! [`Settings`] holds all of it, in the structure of the file. [`flags`] applies the flags.
 
 mod address;
+mod catalog;
+mod environment;
 mod file;
 mod flags;
 #[cfg(unix)]
 pub(crate) mod group;
+mod host;
 #[cfg(unix)]
 pub(crate) mod http;
 #[cfg(unix)]
 pub(crate) mod ready;
 #[cfg(unix)]
 pub(crate) mod rule;
+mod sources;
 mod tls;
+mod trial;
+mod warnings;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -27,7 +34,6 @@ use gossip_mio::gossip_core::{
 };
 use gossip_mio::{Config, Store, StreamLimits, TransportKind};
 use serde::{Deserialize, Serialize};
-#[cfg(unix)]
 use toml::Table;
 
 use crate::base::failure::Failure;
@@ -47,8 +53,9 @@ use rule::Rule;
 use tls::TlsSettings;
 
 pub(crate) use flags::Flags;
+pub(crate) use sources::Sources;
 
-/// The agent's settings. All except the name have a default.
+/// The agent's settings. All are optional.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Settings {
@@ -90,6 +97,11 @@ pub(crate) struct Settings {
     #[cfg(unix)]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) on: Vec<Rule>,
+    /// Warnings about the files and variables that the settings were read from.
+    #[serde(skip)]
+    notes: Vec<String>,
+    #[serde(skip)]
+    is_named_after_host: bool,
 }
 
 /// The nodes that are admitted to the cluster.
@@ -118,19 +130,17 @@ impl From<Range> for String {
     }
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Keys {
     key_file: Option<PathBuf>,
-    level: Encryption,
+    /// `None` if it is not set.
+    level: Option<Encryption>,
 }
 
-impl Default for Keys {
-    fn default() -> Self {
-        Self {
-            key_file: None,
-            level: Encryption::Require,
-        }
+impl Keys {
+    fn level(&self) -> Encryption {
+        self.level.unwrap_or(Encryption::Require)
     }
 }
 
@@ -221,6 +231,8 @@ impl Default for Settings {
             protocol: ProtocolTable::of(&config),
             #[cfg(unix)]
             on: Vec::new(),
+            notes: Vec::new(),
+            is_named_after_host: false,
         }
     }
 }
@@ -241,12 +253,12 @@ impl Settings {
         })
     }
 
-    /// The settings with the transport spelled out, for printing and comparing them.
+    /// The settings with implied values spelled out, for printing and comparing them.
     pub(crate) fn effective(&self) -> Self {
-        Self {
-            transport: Some(self.transport()),
-            ..self.clone()
-        }
+        let mut settings = self.clone();
+        settings.transport = Some(self.transport());
+        settings.encryption.level = Some(self.encryption.level());
+        settings
     }
 
     /// Checks the stream limits, and that the HTTP listener leaves the node's TCP port free.
@@ -260,7 +272,7 @@ impl Settings {
         Ok(())
     }
 
-    /// The node's name, which is required.
+    /// The node's name. [`Flags::settings`] always sets one.
     pub(crate) fn name(&self) -> Result<&Name, Failure> {
         self.name.as_ref().ok_or_else(|| {
             let sentence =
@@ -335,7 +347,7 @@ impl Settings {
         node.bridge = self.bridge;
         node.bootstrap = self.bootstrap;
         node.expect = self.expect;
-        node.encryption = self.encryption.level;
+        node.encryption = self.encryption.level();
         for range in &self.admit.ranges {
             node.admit.allow_range(range.0);
         }
@@ -354,7 +366,7 @@ impl Settings {
 
     /// Validates the settings like [`Settings::check`], and also the TLS files.
     pub(crate) fn check_with_files(&self) -> Result<Config, Failure> {
-        let config = self.check()?;
+        let config = self.named().check()?;
         tls::check(&config)?;
         Ok(config)
     }
@@ -382,7 +394,6 @@ impl Settings {
     }
 
     /// The names of the settings that differ, such as `protocol.interval`.
-    #[cfg(unix)]
     pub(crate) fn differing(&self, other: &Self) -> Vec<String> {
         let mut names = Vec::new();
         file::differ("", &self.table(), &other.table(), &mut names);
@@ -402,7 +413,6 @@ impl Settings {
     }
 
     /// All settings as a TOML table.
-    #[cfg(unix)]
     fn table(&self) -> Table {
         // Tests ensure that every setting can be serialised.
         Table::try_from(self.effective()).unwrap_or_default()

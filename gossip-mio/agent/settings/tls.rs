@@ -53,6 +53,11 @@ impl TlsSettings {
         *self != Self::default()
     }
 
+    /// Whether `name` is the only key, as when the node's name follows an empty `[tls]` section.
+    pub(super) fn has_only_a_name(&self) -> bool {
+        self.name.is_some() && self.ca.is_none() && self.cert.is_none() && self.key.is_none()
+    }
+
     /// The library's settings. An incomplete set is an error, and never means plaintext.
     pub(super) fn files(&self, transport: TransportKind) -> Result<Option<TlsFiles>, Failure> {
         if !self.is_on() {

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 
 use crate::base::failure::Failure;
 use crate::output::report::{Format, Report, print_diagnostic};
-use crate::settings::Settings;
+use crate::settings::{Flags, Settings, Sources};
 
 /// Validate or print an agent config file
 #[derive(Args, Debug)]
@@ -19,15 +19,21 @@ pub(crate) struct Options {
 
 #[derive(Debug, Subcommand)]
 enum Task {
-    /// Validate a config file and warn about values that are not recommended
+    /// Validate config files with the current GOSSIP_* variables, and warn about likely mistakes
     Check {
-        /// The config file
-        file: PathBuf,
+        /// Config files and directories, merged in this order
+        #[arg(value_name = "PATH", required = true)]
+        paths: Vec<PathBuf>,
+
+        /// Exit with code 2 if there are warnings
+        #[arg(long)]
+        strict: bool,
     },
-    /// Print the effective configuration as TOML
+    /// Print the merged config files and the defaults as TOML
     Print {
-        /// The config file; without it, print the defaults
-        file: Option<PathBuf>,
+        /// Config files and directories; without any, print the defaults
+        #[arg(value_name = "PATH")]
+        paths: Vec<PathBuf>,
     },
 }
 
@@ -63,25 +69,53 @@ A handler runs without a shell. It receives the event as JSON on standard input,
 in variables such as GOSSIP_EVENT and GOSSIP_NAME. It is killed after 10 s. Up to four handlers \
 run at a time, and up to 256 events are queued.
 
-These settings have no default: name, advertise, datacenter, state_dir, encryption.key_file, \
-control.socket, control.group, http.listen and http.token_file.
+These settings have no default: advertise, datacenter, state_dir, encryption.key_file, \
+control.socket, control.group, http.listen and http.token_file. name defaults to the host name.
 
-Flags override environment variables, which override the config file.";
+Flags override environment variables, which override the config files. Every key is also a \
+variable, such as GOSSIP_STATE_DIR or GOSSIP_PROTOCOL_MAX_MAP.";
 
 pub(crate) fn run(options: Options) -> Result<ExitCode, Failure> {
-    let read = |file: PathBuf| Settings::read(&file).map_err(Failure::Usage);
-    let mut report = Report::new(Format::Text);
+    let read = |paths: &[PathBuf]| Sources::read(paths).map_err(Failure::Usage);
     match options.task {
-        Task::Check { file } => {
-            let config = read(file)?.check_with_files()?;
-            for warning in config.warnings() {
-                print_diagnostic("warning", &warning.to_string());
+        Task::Check { paths, strict } => {
+            let count = check(&read(&paths)?)?;
+            if strict && count > 0 {
+                let sentence = "--strict allows no warnings: fix those above";
+                return Err(Failure::Usage(sentence.to_owned()));
             }
         }
-        Task::Print { file } => {
-            let settings = file.map(read).transpose()?.unwrap_or_default();
-            report.text(&settings.to_string())?;
+        Task::Print { paths } => {
+            let settings = read(&paths)?.settings().map_err(Failure::Usage)?;
+            Report::new(Format::Text).text(&settings.to_string())?;
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Validates the files together with the environment. Prints the warnings and returns their number.
+fn check(sources: &Sources) -> Result<usize, Failure> {
+    let inspect = |settings: Result<Settings, Failure>| match settings {
+        Ok(settings) => (settings.warnings(), settings.check_with_files()),
+        Err(failure) => (Vec::new(), Err(failure)),
+    };
+    let (mut warnings, mut config) =
+        inspect(Flags::from_environment().and_then(|flags| flags.over(sources)));
+    // The agent's flags may override a faulty variable, so valid files still pass.
+    if let Err(failure) = &config
+        && let (of_files, Ok(valid)) = inspect(sources.checked())
+    {
+        if warnings.is_empty() {
+            warnings = of_files;
+        }
+        warnings.push(format!("the environment variables are unusable: {failure}"));
+        config = Ok(valid);
+    }
+    let ranges = config.iter().flat_map(|config| config.warnings());
+    warnings.extend(ranges.map(|warning| warning.to_string()));
+    // A warning often explains the error.
+    for warning in &warnings {
+        print_diagnostic("warning", warning);
+    }
+    config.map(|_| warnings.len())
 }

@@ -137,7 +137,6 @@ fn wrong_settings_are_refused_with_their_place_and_a_remedy() {
         ),
         ("name = 'a'\n[protocol]\nfanout = 0", "use 1 to 16"),
         ("name = ", "line 1 of"),
-        ("bind = '127.0.0.1:0'", "pass --name"),
         (
             "name = 'a'\nseeds = ['b:0']",
             "use a form like 10.0.0.1:7946",

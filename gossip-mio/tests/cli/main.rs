@@ -46,6 +46,8 @@ mod readiness;
 mod recovery;
 #[cfg(unix)]
 mod schema;
+#[cfg(unix)]
+mod settings;
 #[cfg(target_os = "linux")]
 mod store;
 #[cfg(unix)]
@@ -78,7 +80,7 @@ fn a_wrong_command_line_gets_one_sentence_and_exit_code_2() {
     too_much.extend(many.iter().flat_map(|set| ["--set", set]));
     let cases: [(&[&str], &str); 14] = [
         (&["--interval", "0s"], "interval is 0 s"),
-        (&["--interval", "soon"], "500ms, 1s or 2m"),
+        (&["--interval", "soon"], "500ms, 1s or 1m"),
         (&["--fanout", "0"], "fanout is 0"),
         (&["--bind", "localhost"], "like 127.0.0.1:7946"),
         (

@@ -1,0 +1,174 @@
+//! Finds the config files, and merges them in order.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use toml::{Table, Value};
+
+use super::Settings;
+use super::file::{File, sentence};
+use crate::base::failure::Failure;
+use crate::base::{parse, text};
+
+/// The maximum number of entries in a config directory, including those that are skipped.
+const MAX_DIRECTORY_ENTRIES: usize = 4096;
+
+/// The maximum number of config files in a directory.
+const MAX_CONFIG_FILES: usize = 256;
+
+/// The maximum size of all config files together.
+const MAX_CONFIG_MIB: usize = 4;
+
+/// The endings of files that were probably meant as configuration.
+const FOREIGN_ENDINGS: [&str; 7] = [
+    ".conf",
+    ".hcl",
+    ".json",
+    ".tml",
+    ".toml.txt",
+    ".yaml",
+    ".yml",
+];
+
+/// The merged contents of the config files.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Sources {
+    pub(super) table: Table,
+    /// The place that last set each key, such as `line 3 of a.toml`.
+    pub(super) origins: BTreeMap<String, String>,
+    pub(super) warnings: Vec<String>,
+}
+
+impl Sources {
+    /// Reads files and directories in the given order.
+    pub(crate) fn read(paths: &[PathBuf]) -> Result<Self, String> {
+        // Kubernetes updates a ConfigMap by replacing this link. Reading again avoids a mix of old
+        // and new files.
+        let versions =
+            || Vec::from_iter(paths.iter().map(|p| fs::read_link(p.join("..data")).ok()));
+        let before = versions();
+        let sources = Self::read_once(paths);
+        match versions() == before {
+            true => sources,
+            false => Self::read_once(paths),
+        }
+    }
+
+    fn read_once(paths: &[PathBuf]) -> Result<Self, String> {
+        let mut sources = Self::default();
+        let mut files = Vec::new();
+        for path in paths {
+            match path.is_dir() {
+                true => files.extend(list(path, &mut sources.warnings)?),
+                false => files.push(path.clone()),
+            }
+        }
+        if let (true, Some(directory)) = (files.is_empty(), paths.first()) {
+            sources.warnings.push(format!(
+                "the config directory {} has no *.toml files: add one, or check the path",
+                directory.display()
+            ));
+        }
+        // `--config` may name a file in the directory, whose handlers must not run twice.
+        let mut seen = BTreeSet::new();
+        files.retain(|path| seen.insert(fs::canonicalize(path).unwrap_or_else(|_| path.clone())));
+        let mut bytes = 0;
+        for path in files {
+            let shown = path.display();
+            let text = text::read(&path, text::SETTINGS_LIMIT).map_err(|e| {
+                format!(
+                    "cannot read the config file {}: {e}",
+                    parse::explain_path(&path)
+                )
+            })?;
+            bytes += text.len();
+            if bytes > MAX_CONFIG_MIB << 20 {
+                return Err(format!(
+                    "with {shown}, the config files exceed the limit of {MAX_CONFIG_MIB} MiB in total: remove some"
+                ));
+            }
+            let file = File::parse(&text, &path)?;
+            merge(&mut sources.table, file.table);
+            sources.origins.extend(file.origins);
+            sources.warnings.extend(file.warnings);
+        }
+        Ok(sources)
+    }
+
+    /// The settings of the files alone, with their ranges checked.
+    pub(crate) fn checked(&self) -> Result<Settings, Failure> {
+        let settings = self.settings().map_err(Failure::Usage)?;
+        settings.check_ranges(&self.origins)?;
+        Ok(settings)
+    }
+
+    /// The settings of the files alone.
+    pub(crate) fn settings(&self) -> Result<Settings, String> {
+        let settings = self.table.clone().try_into::<Settings>();
+        let mut settings = settings.map_err(|error| sentence(error.message()))?;
+        settings.fill_protocol();
+        settings.notes.clone_from(&self.warnings);
+        Ok(settings)
+    }
+}
+
+/// The config files of a directory, in the byte order of their names.
+fn list(directory: &Path, warnings: &mut Vec<String>) -> Result<Vec<PathBuf>, String> {
+    let shown = directory.display();
+    let entries = fs::read_dir(directory).and_then(|entries| {
+        let entries = entries.take(MAX_DIRECTORY_ENTRIES + 1);
+        entries.map(|entry| Ok(entry?.file_name())).collect()
+    });
+    let mut names: Vec<_> =
+        entries.map_err(|e| format!("cannot read the config directory {shown}: {e}"))?;
+    if names.len() > MAX_DIRECTORY_ENTRIES {
+        return Err(format!(
+            "the config directory {shown} exceeds the limit of {MAX_DIRECTORY_ENTRIES} entries: use a directory that holds only configuration"
+        ));
+    }
+    names.sort();
+    let mut files = Vec::new();
+    for name in names {
+        let path = directory.join(&name);
+        let name = name.to_string_lossy().to_ascii_lowercase();
+        // Lock files and backups of editors, and the internals of a ConfigMap volume.
+        if name.starts_with(['.', '#', '~']) || path.is_dir() {
+            continue;
+        }
+        if FOREIGN_ENDINGS.iter().any(|ending| name.ends_with(ending)) {
+            warnings.push(format!(
+                "{} is ignored because only *.toml files are read: convert or rename it, or move it elsewhere",
+                path.display()
+            ));
+        } else if name.ends_with(".toml") {
+            // Opening a pipe would block. A broken link fails when it is read.
+            if path.exists() && !path.is_file() {
+                let path = path.display();
+                return Err(format!("{path} is not a regular file: remove it"));
+            }
+            files.push(path);
+        }
+    }
+    if files.len() > MAX_CONFIG_FILES {
+        return Err(format!(
+            "the config directory {shown} exceeds the limit of {MAX_CONFIG_FILES} files: combine some"
+        ));
+    }
+    Ok(files)
+}
+
+/// Merges tables by key, appends lists without repeating a string, and replaces other values.
+fn merge(all: &mut Table, later: Table) {
+    for (key, value) in later {
+        match (all.get_mut(&key), value) {
+            (Some(Value::Table(all)), Value::Table(later)) => merge(all, later),
+            (Some(Value::Array(all)), Value::Array(mut later)) => {
+                let known: BTreeSet<_> = all.iter().filter_map(Value::as_str).collect();
+                later.retain(|item| item.as_str().is_none_or(|text| !known.contains(text)));
+                all.extend(later);
+            }
+            (_, value) => drop(all.insert(key, value)),
+        }
+    }
+}
