@@ -28,7 +28,7 @@ use crate::base::{parse, variables};
 use crate::daemon::agent;
 use crate::output::report;
 use crate::storage::store;
-use crate::tools::{config, demo, dissect, generate};
+use crate::tools::{config, demo, dissect, generate, keygen};
 
 /// Leaderless cluster membership, failure detection and shared state
 ///
@@ -52,6 +52,7 @@ enum Task {
     Dissect(dissect::Options),
     Completions(generate::Completions),
     Man(generate::Man),
+    Keygen(keygen::Options),
     Store(store::Options),
     #[cfg(unix)]
     #[command(flatten)]
@@ -85,6 +86,7 @@ fn main() -> ExitCode {
         Task::Dissect(options) => dissect::run(&options),
         Task::Completions(options) => options.run(Cli::command()),
         Task::Man(options) => options.run(Cli::command()),
+        Task::Keygen(options) => keygen::run(&options),
         Task::Store(options) => store::run(&options),
         #[cfg(unix)]
         Task::Ask(ask) => client::run(*ask),

@@ -31,6 +31,18 @@ pub(crate) fn replace(path: &Path, contents: &[u8]) -> io::Result<()> {
     sync_parent(path)
 }
 
+/// Durably creates a new file that only its owner can access.
+pub(crate) fn create_private(path: &Path, contents: &[u8]) -> io::Result<()> {
+    let mut options = OpenOptions::new();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    let mut file = options.write(true).create_new(true).open(path)?;
+    let written = file.write_all(contents).and_then(|()| file.sync_all());
+    drop(file);
+    written.inspect_err(|_| drop(fs::remove_file(path)))?;
+    sync_parent(path)
+}
+
 /// Durably removes a file that [`replace`] wrote. A missing file is not an error.
 pub(crate) fn remove(path: &Path) -> io::Result<()> {
     let _ = fs::remove_file(draft_of(path));

@@ -6,5 +6,6 @@ pub(crate) mod parse;
 #[cfg(unix)]
 pub(crate) mod protocol;
 pub(crate) mod records;
+pub(crate) mod stream;
 pub(crate) mod text;
 pub(crate) mod variables;

@@ -8,6 +8,8 @@ use std::time::Duration;
 use gossip_mio::gossip_core::{Key, Policy, Value};
 use serde::{Deserialize, Serialize};
 
+use super::stream::Utf8Reader;
+
 /// The maximum size of an import, in bytes.
 pub(crate) const MAX_IMPORT_BYTES: usize = 1 << 30;
 
@@ -21,6 +23,8 @@ pub(crate) const INCOMPLETE_MARKER: &str = r#"{"incomplete":true}"#;
 const MAX_MESSAGE_CHARS: usize = 200;
 
 const EXAMPLE: &str = r#"write one object per line, like {"key":"color","value":"blue"}"#;
+
+const CR_ALONE: &str = "the lines end in CR alone: save the file with LF or CRLF";
 
 /// A smaller `expires_ms` is a duration or a time in seconds, and would be skipped as expired.
 const MIN_EXPIRES_MS: u64 = 100_000_000_000;
@@ -86,7 +90,7 @@ impl Display for BadLine {
 
 /// Parses an import line by line.
 pub(crate) struct RecordReader<R> {
-    input: R,
+    input: Utf8Reader<R>,
     /// The bytes of the latest line.
     buffer: Vec<u8>,
     line: usize,
@@ -98,7 +102,7 @@ pub(crate) struct RecordReader<R> {
 impl<R: BufRead> RecordReader<R> {
     pub(crate) fn new(input: R) -> Self {
         Self {
-            input,
+            input: Utf8Reader::new(input),
             buffer: Vec::new(),
             line: 0,
             bytes: 0,
@@ -118,7 +122,7 @@ impl<R: BufRead> RecordReader<R> {
             copy(&self.buffer);
             // Concatenated files have a byte order mark on later lines too.
             let text = self.buffer.strip_prefix(UTF8_BOM).unwrap_or(&self.buffer);
-            if text.trim_ascii().is_empty() {
+            if is_blank_or_comment(text) {
                 continue;
             }
             let record = parse(text).and_then(|form| form.record(line));
@@ -163,16 +167,26 @@ impl<R: BufRead> RecordReader<R> {
     }
 }
 
+fn is_blank_or_comment(line: &[u8]) -> bool {
+    let line = line.trim_ascii();
+    // If lines end in CR alone, records may follow the comment.
+    line.is_empty() || is_comment(line) && !line.contains(&b'\r')
+}
+
+fn is_comment(line: &[u8]) -> bool {
+    let line = line.trim_ascii_start();
+    line.starts_with(b"#") || line.starts_with(b"//")
+}
+
 fn parse(bytes: &[u8]) -> Result<RecordLine, String> {
-    match bytes {
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, 1..=0x7f, 0, ..] | [1..=0x7f, 0, _, 0, ..] => {
-            return Err("the input is UTF-16: save it as UTF-8".into());
-        }
-        [0x1f, 0x8b, ..] => return Err("the input is compressed: pipe it through gunzip".into()),
-        _ => {}
+    if bytes.starts_with(&[0x1f, 0x8b]) {
+        return Err("the input is compressed: pipe it through gunzip".into());
     }
     let text = std::str::from_utf8(bytes);
     let text = text.map_err(|_| "the line is not valid UTF-8: save the file as UTF-8")?;
+    if is_comment(bytes) {
+        return Err(CR_ALONE.to_owned());
+    }
     if !text.trim_start().starts_with('{') {
         return Err(format!("the line is not a JSON object: {EXAMPLE}"));
     }
@@ -184,7 +198,7 @@ fn parse(bytes: &[u8]) -> Result<RecordLine, String> {
             return r#"the value is not a string: use "text" or {"hex":"00ff"}"#.to_owned();
         }
         if message == "trailing characters" && text.trim().contains('\r') {
-            return "the lines end in CR alone: save the file with LF or CRLF".to_owned();
+            return CR_ALONE.to_owned();
         }
         // The message may quote a field of any length.
         let quoted = message.chars().take(MAX_MESSAGE_CHARS);

@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 /// The maximum size of a configuration, key or token file, in bytes.
 pub(crate) const SETTINGS_LIMIT: usize = 1 << 20;
 
-const BYTE_ORDER_MARK: char = '\u{feff}';
+pub(crate) const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// Reads a file or a pipe of at most `limit` bytes as text whose lines end in LF.
 pub(crate) fn read(path: &Path, limit: usize) -> io::Result<Zeroizing<String>> {

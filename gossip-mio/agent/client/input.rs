@@ -1,12 +1,13 @@
 //! Files and standard input as the source of values and imports.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, BufRead, BufReader, ErrorKind};
 use std::path::Path;
 
 use gossip_mio::gossip_core::{MAX_MAP_VALUE, Value};
 
 use crate::base::failure::Failure;
+use crate::base::text;
 
 /// The path as it appears in messages.
 pub(super) fn label(path: &Path) -> String {
@@ -22,7 +23,7 @@ pub(super) fn open(path: &Path) -> Result<Box<dyn BufRead>, Failure> {
         return Ok(Box::new(io::stdin().lock()));
     }
     if path.is_dir() {
-        return Err(unreadable(path, &io::ErrorKind::IsADirectory.into()));
+        return Err(unreadable(path, &ErrorKind::IsADirectory.into()));
     }
     let file = File::open(path).map_err(|e| unreadable(path, &e))?;
     Ok(Box::new(BufReader::new(file)))
@@ -30,16 +31,14 @@ pub(super) fn open(path: &Path) -> Result<Box<dyn BufRead>, Failure> {
 
 /// Reads a value, and stops at the first byte beyond the limit.
 pub(super) fn read_value(path: &Path) -> Result<Value, Failure> {
-    let mut bytes = Vec::new();
-    let max = u64::try_from(MAX_MAP_VALUE + 1).unwrap_or(u64::MAX);
-    let read = open(path)?.take(max).read_to_end(&mut bytes);
-    read.map_err(|e| unreadable(path, &e))?;
-    Value::new(bytes).map_err(|_| {
-        Failure::Usage(format!(
+    match text::read_bytes(open(path)?, MAX_MAP_VALUE) {
+        Ok(bytes) => Value::new(bytes.to_vec()).map_err(|e| Failure::Usage(e.to_string())),
+        Err(error) if error.kind() == ErrorKind::FileTooLarge => Err(Failure::Usage(format!(
             "{} is larger than {MAX_MAP_VALUE} bytes: shorten it, or store a reference to the data",
             label(path)
-        ))
-    })
+        ))),
+        Err(error) => Err(unreadable(path, &error)),
+    }
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> Failure {

@@ -21,6 +21,7 @@ mod print;
 mod progress;
 mod query;
 mod reach;
+mod rotation;
 mod rtt;
 pub(crate) mod status;
 mod top;

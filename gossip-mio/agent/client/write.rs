@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use gossip_mio::gossip_core::{AtomicBatch, Command, Key, Policy, Value};
+use gossip_mio::gossip_core::{AtomicBatch, Command, Key, MAX_BATCH_BYTES, Policy, Value};
 use serde_json::json;
 
 use super::input::read_value;
@@ -224,8 +224,15 @@ impl Batch {
     pub(super) fn run(self) -> Result<(), Failure> {
         self.check()?;
         let mut puts = self.puts;
+        let mut total = 0;
         for (key, path) in self.file {
-            puts.push((key, read_value(&path)?));
+            let value = read_value(&path)?;
+            total += value.as_bytes().len();
+            if total > MAX_BATCH_BYTES {
+                let sentence = "the files are larger than 4 MiB in total: split the batch";
+                return Err(Failure::Usage(sentence.to_owned()));
+            }
+            puts.push((key, value));
         }
         let put = |batch: AtomicBatch, (key, value)| {
             batch.put_with(key, value, Policy::LastWriteWins, self.ttl)

@@ -12,7 +12,7 @@ use super::http::Request;
 use super::router::{Refusal, object, wrong};
 use crate::output::json::timed;
 use crate::services::peers::{PEER_QUERY_TIMEOUT, Question};
-use crate::storage::keys::Change;
+use crate::storage::keys::{Change, Consent};
 
 /// The members that use or accept a key.
 #[derive(Default)]
@@ -33,12 +33,19 @@ impl Control {
         let replies = replies.map_err(|e| Refusal::new(503, e))?;
         let own = self.handle.read(|node| node.id());
         let bodies = replies.into_iter().map(|reply| (reply.from, reply.body));
-        let bodies: HashMap<NodeId, Value> = bodies.chain([(own, self.peers.keys())]).collect();
+        let bodies: HashMap<NodeId, Value> = bodies
+            .chain([(own, self.peers.key_report(Question::Keys))])
+            .collect();
 
         let members = self.snapshots(|_| true);
         let mut keys: BTreeMap<String, Holders<'_>> = BTreeMap::new();
         let (mut reporting, mut unknown, mut down) = (Vec::new(), Vec::new(), Vec::new());
+        let mut accepting = Vec::new();
         for member in &members {
+            let consent = bodies.get(&member.id).and_then(|body| body.get("consent"));
+            if consent == Some(&json!(Consent::Given)) {
+                accepting.push(&member.name);
+            }
             let held = bodies.get(&member.id).and_then(|body| body.get("keys"));
             let Some(held) = held.and_then(Value::as_array) else {
                 match member.status {
@@ -71,7 +78,7 @@ impl Control {
         };
         let keys: Vec<_> = keys.into_iter().map(form).collect();
         Ok(timed(
-            json!({ "keys": keys, "unknown": unknown, "down": down }),
+            json!({ "keys": keys, "unknown": unknown, "down": down, "accept_changes": accepting }),
         ))
     }
 

@@ -17,6 +17,7 @@ mod map;
 mod metrics;
 mod page;
 mod reach;
+mod rotation;
 pub(crate) mod router;
 pub(crate) mod routes;
 mod rtt;

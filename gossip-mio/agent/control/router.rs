@@ -182,6 +182,7 @@ impl Control {
             ("GET", ["v1", "events"]) => return self.events(request).map(Answer::Events),
             ("POST", ["v1", "keys"]) => self.keys()?,
             ("POST", ["v1", "keys", change]) => self.change_keys(change, request)?,
+            ("POST", ["v1", "cluster_keys"]) => self.change_cluster_keys(&request.body)?,
             ("POST", ["v1", "reach"]) => self.reach(request)?,
             ("POST", ["v1", "doctor"]) => self.doctor()?,
             ("POST", ["v1", "expel"]) => self.expel(request)?,

@@ -79,9 +79,10 @@ pub(crate) const ROUTES: &[Route] = &[
     post("/v1/expel", &["name"], "Make a member leave, then remove it"),
     post("/v1/reload", &[], "Reload the config file"),
     post("/v1/keys", &[], "List the encryption keys of all members").returning("keys"),
-    post("/v1/keys/add", &["key"], "Install a key of 64 hexadecimal digits"),
+    post("/v1/keys/add", &["key"], "Install a key, in hexadecimal or base64"),
     post("/v1/keys/use", &["fingerprint"], "Encrypt with an installed key"),
     post("/v1/keys/remove", &["fingerprint"], "Remove a key"),
+    post("/v1/cluster_keys", &["change", "[key]", "[fingerprint]", "[ignore_down]"], "Add, use, remove or retain a key on all members").returning("key_change"),
     post("/v1/reach", &["[count]", "[members]"], "Test connectivity between members").returning("reach"),
     post("/v1/doctor", &[], "Check the cluster against recommendations").returning("doctor"),
 ];

@@ -41,8 +41,11 @@ impl Guard {
         {
             return Ok(());
         }
+        // A client may send the token file as it is, including its byte order mark.
+        let sent = request.token();
+        let sent = sent.strip_prefix(b"\xef\xbb\xbf").unwrap_or(sent);
         match &self.token {
-            Some(token) if request.token().ct_eq(token.as_bytes()).into() => Ok(()),
+            Some(token) if sent.ct_eq(token.as_bytes()).into() => Ok(()),
             Some(_) => refuse(
                 401,
                 "the token is missing or wrong: send the header Authorization: Bearer TOKEN",

@@ -1,19 +1,20 @@
 //! The commands that `gossip agent --stdin` reads.
 
 use std::error::Error;
-use std::io::{self, BufRead, Read};
+use std::io;
 
 use gossip_mio::Handle;
 use gossip_mio::gossip_core::{Command, CommandError, Key, Policy, Value};
 
 use super::event_log::EventLog;
 use crate::base::parse;
+use crate::base::stream::{InputLine, LineReader};
 use crate::output::report::{Line, print_diagnostic};
 use crate::output::{log, map};
 
 /// The help text that lists the commands.
 pub(crate) const STDIN_HELP: &str = "\
-Commands for --stdin, one per line:
+Commands for --stdin, one per line of at most 128 KiB; # starts a comment line:
   set KEY=VALUE         Set an attribute of this node
   unset KEY             Delete an attribute of this node
   put KEY=VALUE         Write a map key; the last write wins
@@ -122,33 +123,18 @@ fn named(text: &str, usage: &str) -> Result<Key, LineError> {
 /// The maximum line length in bytes. Larger values need `gossip put --file`.
 const MAX_LINE_BYTES: usize = 128 * 1024;
 
-/// Reads a line without its terminator, or returns `None` at the end of the input. A line that
-/// exceeds [`MAX_LINE_BYTES`] is skipped and yields an error.
-fn next_line(input: &mut impl BufRead) -> io::Result<Option<Result<String, &'static str>>> {
-    let max = u64::try_from(MAX_LINE_BYTES).unwrap_or(u64::MAX);
-    let mut line = Vec::new();
-    input.by_ref().take(max).read_until(b'\n', &mut line)?;
-    if line.is_empty() {
-        return Ok(None);
-    }
-    if line.last() != Some(&b'\n') && line.len() >= MAX_LINE_BYTES {
-        input.skip_until(b'\n')?;
-        return Ok(Some(Err("the line is longer than 128 KiB")));
-    }
-    let text = line.strip_suffix(b"\n").unwrap_or(&line);
-    let text = text.strip_suffix(b"\r").unwrap_or(text);
-    let text = std::str::from_utf8(text).map(str::to_owned);
-    Ok(Some(text.map_err(|_| "the line is not valid UTF-8")))
-}
-
 /// Executes the commands on standard input until it is closed.
 pub(super) fn run_stdin_commands(handle: &Handle, events: &EventLog) {
-    let mut input = io::stdin().lock();
+    let mut input = LineReader::new(io::stdin().lock(), MAX_LINE_BYTES);
     loop {
-        let line = match next_line(&mut input) {
-            Ok(Some(Ok(line))) => line,
-            Ok(Some(Err(reason))) => {
-                log::rejection(reason);
+        let line = match input.read() {
+            Ok(Some(InputLine::Text(line))) => line,
+            Ok(Some(InputLine::TooLong)) => {
+                log::rejection("the line is longer than 128 KiB");
+                continue;
+            }
+            Ok(Some(InputLine::NotUtf8)) => {
+                log::rejection("the line is not valid UTF-8");
                 continue;
             }
             Ok(None) => return,
@@ -156,7 +142,16 @@ pub(super) fn run_stdin_commands(handle: &Handle, events: &EventLog) {
                 return print_diagnostic("warning", &format!("cannot read standard input: {e}"));
             }
         };
-        let done = LineCommand::by(&line).and_then(|asked| asked.act(handle, events));
+        let line = line.trim_start();
+        if line.contains('\r') {
+            let sentence =
+                "a CR on standard input does not end a command: end lines with LF or CRLF";
+            print_diagnostic("warning", sentence);
+        }
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        let done = LineCommand::by(line).and_then(|asked| asked.act(handle, events));
         if let Err(error) = done {
             let unresolved = error.downcast_ref::<CommandError>();
             let remedy = match unresolved {
@@ -165,7 +160,7 @@ pub(super) fn run_stdin_commands(handle: &Handle, events: &EventLog) {
                 ),
                 _ => error.to_string(),
             };
-            log::rejection(&format!("{}: {remedy}", parse::shorten(&line)));
+            log::rejection(&format!("{}: {remedy}", parse::shorten(line)));
         }
     }
 }
@@ -176,20 +171,6 @@ mod tests {
 
     fn key(text: &str) -> Key {
         Key::new(text).unwrap()
-    }
-
-    #[test]
-    fn overlong_line_is_skipped_in_bounded_memory() {
-        let long = "x".repeat(MAX_LINE_BYTES + 1);
-        let text = format!("a b \r\n{long}\n\nlast");
-        let mut input = text.as_bytes();
-        let mut lines = Vec::new();
-        while let Some(line) = next_line(&mut input).unwrap() {
-            lines.push(line.map_err(|_| ()));
-        }
-        let expected = ["a b ", "", "last"].map(|text| Ok(text.to_owned()));
-        let [first, empty, last] = expected;
-        assert_eq!(lines, [first, Err(()), empty, last]);
     }
 
     #[test]

@@ -7,6 +7,7 @@ pub(crate) mod fallback;
 pub(crate) mod handlers;
 #[cfg(unix)]
 pub(crate) mod journal;
+pub(crate) mod key_changes;
 pub(crate) mod peers;
 #[cfg(unix)]
 mod propagation;

@@ -17,8 +17,9 @@ use gossip_mio::gossip_core::{
 use serde_json::{Value, json};
 
 use crate::output::report::print_diagnostic;
+use crate::services::key_changes::{self, ChangeRequest, ChangeResult, KeyReport};
 use crate::services::since::Since;
-use crate::storage::keys::KeyFile;
+use crate::storage::keys::{KeyFile, STALE_TICKET};
 use crate::storage::roster::Roster;
 
 /// The timeout for queries that are answered immediately.
@@ -50,6 +51,10 @@ pub(crate) enum Question {
     Reach,
     /// Asks for the fingerprints of the receiver's keys.
     Keys,
+    /// Like `Keys`, but the receiver first issues a new ticket for a key change.
+    KeyClaim,
+    /// Asks the receiver to change its keys.
+    KeyChange,
     /// Asks for the hash of the receiver's member table, its wall-clock time, its version and
     /// some of its settings.
     Health,
@@ -62,10 +67,12 @@ pub(crate) enum Question {
 }
 
 impl Question {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 9] = [
         Self::Ping,
         Self::Reach,
         Self::Keys,
+        Self::KeyClaim,
+        Self::KeyChange,
         Self::Health,
         Self::Leave,
         Self::Forget,
@@ -77,6 +84,8 @@ impl Question {
             Self::Ping => "gossip/ping",
             Self::Reach => "gossip/reach",
             Self::Keys => "gossip/keys",
+            Self::KeyClaim => "gossip/key-claim",
+            Self::KeyChange => "gossip/key-change",
             Self::Health => "gossip/health",
             Self::Leave => "gossip/leave",
             Self::Forget => "gossip/forget",
@@ -354,8 +363,7 @@ impl Peers {
         let body = match question {
             Question::Ping => return self.reply(token, gossip_core::Value::default()),
             Question::Leave => {
-                let name = self.handle.read(|node| Some(node.member(from)?.name()));
-                let by = name.map_or_else(|| from.to_string(), |name| name.to_string());
+                let by = self.name_of(from);
                 print_diagnostic(
                     "warning",
                     &format!("leaving the cluster at the request of {by}"),
@@ -385,7 +393,8 @@ impl Peers {
                     .map(|id| since.age(id, now));
                 json!({ "ages_s": ages.collect::<Vec<_>>() })
             }
-            Question::Keys => self.keys(),
+            Question::Keys | Question::KeyClaim => self.key_report(question),
+            Question::KeyChange => return self.answer_key_change(from, token, about),
             Question::Health => self.health(),
             Question::Reach => {
                 let peers = Arc::clone(self);
@@ -403,12 +412,59 @@ impl Peers {
         self.reply(token, encoded(&body));
     }
 
+    fn name_of(&self, id: NodeId) -> String {
+        let name = self.handle.read(|node| Some(node.member(id)?.name()));
+        name.map_or_else(|| id.to_string(), |name| name.to_string())
+    }
+
+    /// The answer to `Question::Keys` or `Question::KeyClaim`.
+    pub(crate) fn key_report(&self, question: Question) -> Value {
+        let mut file = self.key_file();
+        if let (Question::KeyClaim, Some(file)) = (question, &mut file) {
+            file.issue_ticket();
+        }
+        json!(KeyReport::new(file.as_deref(), &self.handle))
+    }
+
+    /// Answers a key change from a thread, because it waits for the disk.
+    fn answer_key_change(
+        self: &Arc<Self>,
+        from: NodeId,
+        token: AnswerToken,
+        about: &gossip_core::Value,
+    ) {
+        let is_honoured = |request: &ChangeRequest| {
+            let file = self.key_file();
+            file.is_some_and(|file| file.honours(&request.tickets))
+        };
+        let request = serde_json::from_slice(about.as_bytes()).ok();
+        let Some(request) = request.filter(is_honoured) else {
+            let refusal: ChangeResult = Err(STALE_TICKET.to_owned());
+            return self.reply(token, encoded(&json!(refusal)));
+        };
+        let peers = Arc::clone(self);
+        let change = move || peers.reply(token, encoded(&json!(peers.change_keys(from, &request))));
+        // On an error, the requester lists this agent as missing.
+        let _ = thread::Builder::new().name("keys".to_owned()).spawn(change);
+    }
+
+    /// Takes a step of a cluster-wide key change, and logs it.
+    pub(crate) fn change_keys(&self, from: NodeId, request: &ChangeRequest) -> ChangeResult {
+        let mut file = self.key_file().ok_or(STALE_TICKET)?;
+        file.change_with_ticket(&request.tickets, &request.change, &self.handle)?;
+        drop(file);
+        let (done, by) = (key_changes::describe(&request.change), self.name_of(from));
+        print_diagnostic("keys", &format!("{done} at the request of {by}"));
+        Ok(())
+    }
+
     fn reply(&self, token: AnswerToken, payload: gossip_core::Value) {
         // If the answer is too late, the requester lists this agent as missing.
         let _ = self.handle.command(Command::Answer { token, payload });
     }
 
     /// The fingerprints of this agent's keys, primary key first.
+    #[cfg(unix)]
     pub(crate) fn keys(&self) -> Value {
         let held = self.key_file().map(|file| file.fingerprints());
         json!({ "keys": held.unwrap_or_default() })

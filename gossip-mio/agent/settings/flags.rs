@@ -95,7 +95,7 @@ pub(crate) struct Flags {
     #[arg(long = "admit-name", env = "GOSSIP_ADMIT_NAME", value_name = "NAME", value_parser = parse::item(Name::new))]
     names: Vec<Name>,
 
-    /// Encrypt with the keys in this file: one key of 64 hexadecimal digits per line. The first key
+    /// Encrypt with the keys in this file: one key from gossip keygen per line. The first key
     /// encrypts, and all decrypt. The file is watched for changes
     #[arg(long, env = "GOSSIP_KEY_FILE", value_name = "FILE")]
     key_file: Option<PathBuf>,
@@ -105,6 +105,11 @@ pub(crate) struct Flags {
     /// require]
     #[arg(long, env = "GOSSIP_ENCRYPTION", value_name = "LEVEL", value_parser = parse::encryption)]
     encryption: Option<Encryption>,
+
+    /// Let any member change this agent's keys and key file with gossip keys --cluster. Needs the
+    /// encryption level require
+    #[arg(long, env = "GOSSIP_ACCEPT_KEY_CHANGES", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::truth)]
+    accept_key_changes: Option<bool>,
 
     #[command(flatten)]
     tls: TlsSettings,
@@ -236,6 +241,8 @@ impl Flags {
             return Err(missing("--key-file <FILE>"));
         }
         all.encryption.level = flags.encryption.or(all.encryption.level);
+        let accepts = &mut all.encryption.accept_key_changes;
+        *accepts = flags.accept_key_changes.unwrap_or(*accepts);
         all.tls = flags.tls.over(all.tls);
         all.protocol.interval = flags.interval.or(all.protocol.interval);
         all.protocol.fanout = flags.fanout.or(all.protocol.fanout);

@@ -1,13 +1,13 @@
 //! The settings of the TCP listener, and the access policy that follows from them.
 
-use std::fs;
 use std::net::{IpAddr, SocketAddr, TcpListener};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
+use super::token;
 use crate::base::failure::Failure;
 use crate::base::parse;
 
@@ -65,6 +65,11 @@ impl Http {
         self.is_public() || self.token_file.is_some()
     }
 
+    /// A warning about the contents of the token file.
+    pub(crate) fn token_warning(&self) -> Option<String> {
+        self.token_file.as_deref().and_then(token::warning)
+    }
+
     fn is_public(&self) -> bool {
         self.public.unwrap_or(false)
     }
@@ -79,7 +84,7 @@ impl Http {
                 "--http {address} exposes all of the agent's data to other hosts: use 127.0.0.1, or allow it with --http-public"
             )));
         }
-        let token = self.token_file.as_deref().map(read_token);
+        let token = self.token_file.as_deref().map(token::read);
         let guard = Guard {
             token: token.transpose()?,
             is_public: self.is_public(),
@@ -118,19 +123,6 @@ fn overlap(a: SocketAddr, b: SocketAddr) -> bool {
     let covers =
         |x: IpAddr, y: IpAddr| x == y || x.is_unspecified() && (x.is_ipv6() || y.is_ipv4());
     a.port() != 0 && a.port() == b.port() && (covers(a_ip, b_ip) || covers(b_ip, a_ip))
-}
-
-fn read_token(path: &Path) -> Result<Zeroizing<String>, Failure> {
-    let shown = path.display();
-    let text = fs::read_to_string(path).map(Zeroizing::new);
-    let text =
-        text.map_err(|e| Failure::Usage(format!("cannot read the token file {shown}: {e}")))?;
-    match text.trim() {
-        "" => Err(Failure::Usage(format!(
-            "the token file {shown} is empty: write a long random token to it"
-        ))),
-        token => Ok(Zeroizing::new(token.to_owned())),
-    }
 }
 
 /// The access policy of the TCP listener.

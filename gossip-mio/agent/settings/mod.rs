@@ -19,6 +19,8 @@ pub(crate) mod ready;
 pub(crate) mod rule;
 mod sources;
 mod tls;
+#[cfg(unix)]
+mod token;
 mod trial;
 mod warnings;
 
@@ -40,7 +42,7 @@ use crate::base::failure::Failure;
 use crate::base::parse;
 use crate::output::log::Level;
 use crate::output::report::Format;
-use crate::storage::keys::KeyFile;
+use crate::storage::keys::{Consent, KeyFile};
 use crate::storage::roster::Roster;
 use crate::storage::store;
 use address::Advertise;
@@ -136,6 +138,7 @@ struct Keys {
     key_file: Option<PathBuf>,
     /// `None` if it is not set.
     level: Option<Encryption>,
+    accept_key_changes: bool,
 }
 
 impl Keys {
@@ -358,6 +361,8 @@ impl Settings {
         node.attributes = attributes.map(|(k, v)| (k.clone(), v.clone())).collect();
         let key_file = self.encryption.key_file.as_deref().map(KeyFile::read);
         let key_file = key_file.transpose().map_err(Failure::Usage)?;
+        let consent = Consent::new(self.encryption.accept_key_changes, node.encryption);
+        let key_file = key_file.map(|file| file.with_consent(consent));
         if let Some(file) = &key_file {
             node.keys = file.keys().to_vec();
         }

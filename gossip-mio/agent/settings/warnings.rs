@@ -4,6 +4,7 @@
 
 use std::env;
 
+use gossip_mio::gossip_core::Encryption;
 use serde_json::Value;
 
 use super::{Settings, host};
@@ -28,12 +29,15 @@ impl Settings {
         let mut warnings = self.public_warnings();
         warnings.extend(self.notes.iter().cloned());
         warnings.extend(self.path_warnings());
+        #[cfg(unix)]
+        warnings.extend(self.http.token_warning());
         warnings
     }
 
     /// The warnings that name no path or handler command, and that API clients may see.
     pub(crate) fn public_warnings(&self) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.encryption_warning());
+        warnings.extend(self.key_change_warning());
         let from_host = self.name.as_ref().filter(|_| self.is_named_after_host);
         warnings.extend(from_host.and_then(host::warning));
         if self.tls.has_only_a_name() {
@@ -64,6 +68,15 @@ impl Settings {
         (self.encryption.key_file.is_none() && !self.tls.is_on()).then(|| format!(
             "traffic is NOT ENCRYPTED: level = {level} has no effect without a key file; set key_file under [encryption], or remove level"
         ))
+    }
+
+    fn key_change_warning(&self) -> Option<String> {
+        let keys = &self.encryption;
+        let is_protected = keys.key_file.is_some() && keys.level() == Encryption::Require;
+        (keys.accept_key_changes && !is_protected).then(|| {
+            "accept_key_changes has no effect: it needs a key file and the encryption level require"
+                .to_owned()
+        })
     }
 
     fn path_warnings(&self) -> Vec<String> {

@@ -3,17 +3,20 @@
 //! After an outage of the whole cluster, no peer can report which members have not returned. An
 //! agent with a store therefore keeps the member list in a file beside it.
 
+use std::mem;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
-use std::{fs, mem};
 
 use gossip_mio::Handle;
 use gossip_mio::gossip_core::{Member, Name, NodeId, Status, UnixTime};
 use serde::{Deserialize, Serialize};
 
-use crate::base::durable;
+use crate::base::{durable, text};
+
+/// The maximum size of the file, in bytes. It holds over 100,000 members with the longest names.
+const MAX_ROSTER_BYTES: usize = 64 << 20;
 
 /// A member as recorded in the file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,8 +62,8 @@ impl Roster {
     /// Reads the file, if it exists. Every member in it is missing until it is seen again.
     pub(crate) fn open(file: PathBuf, timeout: Duration) -> Self {
         // The roster is only a diagnostic, so an unreadable file counts as empty.
-        let text = fs::read(&file).unwrap_or_default();
-        let written: Vec<Entry> = serde_json::from_slice(&text).unwrap_or_default();
+        let text = text::read(&file, MAX_ROSTER_BYTES).unwrap_or_default();
+        let written: Vec<Entry> = serde_json::from_str(&text).unwrap_or_default();
         let state = State {
             missing: written.clone(),
             written,

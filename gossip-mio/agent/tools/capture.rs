@@ -1,6 +1,9 @@
 //! Parses the output of `tcpdump -x`: a summary line per packet, followed by a hex dump that starts
 //! at the IP header.
 
+/// The length of the largest IP packet: an IPv6 header and a full payload.
+pub(crate) const MAX_PACKET_BYTES: usize = 40 + 65_535;
+
 /// The length of a UDP header.
 const UDP_HEADER_BYTES: usize = 8;
 

@@ -1,7 +1,7 @@
 //! `gossip dissect`: decodes captured datagrams.
 
 use std::collections::BTreeMap;
-use std::io::{self, BufRead, ErrorKind, Write};
+use std::io::{self, ErrorKind, Write};
 use std::process::ExitCode;
 
 use clap::Args;
@@ -9,6 +9,7 @@ use gossip_mio::gossip_core::Dissection;
 
 use crate::base::failure::Failure;
 use crate::base::parse;
+use crate::base::stream::{InputLine, LineReader};
 #[cfg(unix)]
 use crate::client;
 use crate::output::report::print_diagnostic;
@@ -32,11 +33,15 @@ pub(crate) struct Options {
 
 const DISSECT_EXAMPLES: &str = "\
 Spaces and colons between digits are ignored. Encrypted datagrams cannot be decoded.
+An input line is limited to 256 KiB.
 
   tcpdump -i lo -l -n -x udp port 7946 | gossip dissect --names
   tshark -i lo -f 'udp port 7946' -l -T fields -e udp.payload | gossip dissect
 
 Exit codes: 0 all datagrams were decoded, 1 some were not, 2 usage error.";
+
+/// The maximum length of a line, in bytes. It holds the largest datagram with separators.
+const MAX_CAPTURE_LINE_BYTES: usize = 256 << 10;
 
 pub(crate) fn run(options: &Options) -> Result<ExitCode, Failure> {
     let mut out = io::stdout().lock();
@@ -54,10 +59,17 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode, Failure> {
     }
     let mut all_read = ExitCode::SUCCESS;
     let mut packet = Some(Vec::new());
-    for (number, line) in (1_u64..).zip(io::stdin().lock().lines()) {
-        let decoded = match line {
-            Ok(line) => decode_line(&line, &mut packet),
-            Err(e) if e.kind() == ErrorKind::InvalidData => Err("not valid UTF-8".to_owned()),
+    let mut input = LineReader::new(io::stdin().lock(), MAX_CAPTURE_LINE_BYTES);
+    for number in 1_u64.. {
+        let decoded = match input.read() {
+            Ok(None) => break,
+            Ok(Some(InputLine::Text(line))) => decode_line(&line, &mut packet),
+            Ok(Some(InputLine::NotUtf8)) => Err("not valid UTF-8".to_owned()),
+            Ok(Some(InputLine::TooLong)) => {
+                return Err(Failure::Usage(format!(
+                    "line {number} is longer than the limit of 256 KiB: give one datagram per line in hexadecimal, or the output of tcpdump -x"
+                )));
+            }
             Err(e) => return Err(Failure::Runtime(format!("cannot read standard input: {e}"))),
         };
         match decoded {
@@ -99,6 +111,10 @@ fn decode_line(line: &str, packet: &mut Option<Vec<u8>>) -> Result<Option<String
         };
         bytes.extend(read(digits)?);
         let Some(datagram) = capture::payload(bytes) else {
+            if bytes.len() > capture::MAX_PACKET_BYTES {
+                *packet = None;
+                return Err("the packet is longer than any UDP datagram".to_owned());
+            }
             return Ok(None);
         };
         let decoded = decode_datagram(datagram);
@@ -113,7 +129,7 @@ fn decode_line(line: &str, packet: &mut Option<Vec<u8>>) -> Result<Option<String
             false => Err("the previous packet is not a complete UDP datagram".to_owned()),
         };
     }
-    match line.trim().is_empty() {
+    match line.trim().is_empty() || line.trim_start().starts_with('#') {
         true => Ok(None),
         false => decode_hex(line).map(Some),
     }

@@ -5,4 +5,5 @@ pub(crate) mod config;
 pub(crate) mod demo;
 pub(crate) mod dissect;
 pub(crate) mod generate;
+pub(crate) mod keygen;
 mod story;

@@ -169,7 +169,7 @@ impl Drop for Files {
 
 #[test]
 fn a_key_is_changed_by_steps_none_of_which_cuts_a_member_off() {
-    let files = Files::new("keys");
+    let files = Files::new("key-steps");
     let (held, other) = (files.with("a", "0a"), files.with("b", "0a"));
     let new = files.with("new", "0b");
     let a = Agent::start("a", &["--key-file", &held]);

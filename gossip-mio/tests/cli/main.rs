@@ -23,6 +23,8 @@ mod diagnosis;
 #[cfg(unix)]
 mod discovery;
 #[cfg(unix)]
+mod files;
+#[cfg(unix)]
 mod handlers;
 #[cfg(unix)]
 mod http;
@@ -44,6 +46,8 @@ mod printed;
 mod readiness;
 #[cfg(target_os = "linux")]
 mod recovery;
+#[cfg(unix)]
+mod rotation;
 #[cfg(unix)]
 mod schema;
 #[cfg(unix)]

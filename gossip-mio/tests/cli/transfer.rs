@@ -237,16 +237,32 @@ fn earlier_writes_of_the_agent_count_against_max_map() {
 fn files_are_read_as_editors_save_them() {
     let a = ready("a", &[]);
     let plain = numbered(2, "é");
-    let saved = format!("\u{feff}{}", plain.trim_end().replace('\n', "\r\n \r\n"));
+    let saved = plain.trim_end().replace('\n', " \r\n \r\n  // next\r\n");
+    let saved = format!("\u{feff}# a backup\r\n{saved}");
     succeeded(&import(&a, saved));
     assert_eq!(run(&a, "export"), plain);
-    for text in [format!("\u{feff}{plain}"), plain] {
+    for text in [format!("\u{feff}{plain}"), plain.clone()] {
         for encode in [u16::to_le_bytes, u16::to_be_bytes] {
             let bytes: Vec<_> = text.encode_utf16().flat_map(encode).collect();
-            assert_fails(&import(&a, bytes), 2, "UTF-16");
+            assert_fails(&import(&a, &bytes[..bytes.len() - 1]), 2, "UTF-16");
+            run(&a, "delete --all");
+            succeeded(&import(&a, bytes));
+            assert_eq!(run(&a, "export"), plain);
         }
     }
     assert_fails(&import(&a, numbered(2, "v").replace('\n', "\r")), 2, "CR");
+    let commented = format!("# a backup\n{plain}").replace('\n', "\r");
+    assert_fails(&import(&a, commented), 2, "CR");
+    for (line, cause) in [
+        ("```json", "not a JSON object"),
+        (r#"[{"key":"n","counter":3}]"#, "not a JSON object"),
+        (r#"{"key":"n","counter":3,}"#, "trailing comma"),
+        (r#"{"key":"n","counter":3.0}"#, "floating point"),
+        (r#"{"key":"n","counter":"3"}"#, "string"),
+        (r#"{"key":"n","counter":null}"#, "value is missing"),
+    ] {
+        assert_fails(&import(&a, line), 2, cause);
+    }
     let latin1 = b"{\"key\":\"k\",\"value\":\"\xe9\"}";
     assert_fails(&import(&a, latin1), 2, "UTF-8");
 }

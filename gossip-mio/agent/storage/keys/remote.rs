@@ -1,0 +1,81 @@
+//! The guard on key changes that other members request.
+//!
+//! A change needs the ticket that this agent issued last. The ticket is random and kept only in
+//! memory. Using it, any other key change and a restart each invalidate it, so a delayed or
+//! replayed request has no effect.
+
+use gossip_mio::Handle;
+use gossip_mio::gossip_core::Encryption;
+use serde::{Deserialize, Serialize};
+
+use super::{Change, KeyFile};
+
+/// Whether an agent accepts key changes from other members.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Consent {
+    Given,
+    #[default]
+    Withheld,
+    /// The agent accepts plaintext, so an outsider could forge a request.
+    Unprotected,
+    /// The key file cannot be loaded, and may differ from the keys in use.
+    InvalidFile,
+}
+
+impl Consent {
+    pub(crate) const fn new(is_enabled: bool, level: Encryption) -> Self {
+        match (is_enabled, level) {
+            (false, _) => Self::Withheld,
+            (true, Encryption::Require) => Self::Given,
+            (true, _) => Self::Unprotected,
+        }
+    }
+}
+
+impl KeyFile {
+    pub(crate) fn with_consent(self, consent: Consent) -> Self {
+        Self { consent, ..self }
+    }
+
+    pub(crate) const fn consent(&self) -> Consent {
+        match (self.consent, &self.complaint) {
+            (Consent::Given, Some(_)) => Consent::InvalidFile,
+            (consent, _) => consent,
+        }
+    }
+
+    /// The ticket that the next change needs.
+    pub(crate) const fn ticket(&self) -> Option<u64> {
+        self.ticket
+    }
+
+    /// Replaces the ticket. Without consent there is none.
+    pub(crate) fn issue_ticket(&mut self) {
+        let ticket = getrandom::u64().ok();
+        self.ticket = ticket.filter(|_| self.consent() == Consent::Given);
+    }
+
+    /// Whether the current ticket is among `tickets`.
+    pub(crate) fn honours(&self, tickets: &[u64]) -> bool {
+        self.ticket.is_some_and(|own| tickets.contains(&own))
+    }
+
+    /// Like [`KeyFile::change`], if the current ticket is among `tickets`.
+    pub(crate) fn change_with_ticket(
+        &mut self,
+        tickets: &[u64],
+        change: &Change,
+        handle: &Handle,
+    ) -> Result<(), String> {
+        // An edit of the file since the last reload invalidates the ticket too.
+        self.refresh(handle);
+        match self.honours(tickets) {
+            true => self.change(change, handle),
+            false => Err(STALE_TICKET.to_owned()),
+        }
+    }
+}
+
+/// Why a change without the current ticket is refused.
+pub(crate) const STALE_TICKET: &str = "another key change or a restart intervened";

@@ -1,0 +1,230 @@
+//! Key changes for a whole cluster from one agent.
+
+use std::fs;
+use std::process::{Command, Output, Stdio};
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::agent::{Agent, cluster, gossip};
+use crate::files::{assert_exits, fingerprint, write};
+
+const OPT_IN: &str = "--accept-key-changes";
+
+fn key(byte: &str) -> String {
+    byte.repeat(32)
+}
+
+/// The key files and logs of some agents.
+struct Hosts(TempDir);
+
+impl Hosts {
+    fn new() -> Self {
+        Self(tempfile::tempdir().unwrap())
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.0.path().join(name)).unwrap()
+    }
+
+    /// Starts an agent, with the key `0a` unless it has a key file already.
+    fn start(&self, interval: &str, name: &str, more: &[&str]) -> Agent {
+        let path = self.0.path().join(name);
+        if !path.exists() {
+            write(&self.0, name, format!("# ours\n{}\n", key("0a")));
+        }
+        let mut shell = Command::new("sh");
+        shell.args(["-c", "exec \"$0\" \"$@\" 2>>\"$LOG\""]);
+        shell.arg(env!("CARGO_BIN_EXE_gossip"));
+        shell.env("LOG", self.0.path().join("log"));
+        shell.env("GOSSIP_CLUSTER", cluster());
+        let more = [&["--key-file", path.to_str().unwrap()], more].concat();
+        Agent::spawn(shell, interval, name, &more)
+    }
+
+    /// Starts the agents a, b and c, which accept key changes.
+    fn three(&self) -> [Agent; 3] {
+        let a = self.start("200ms", "a", &[OPT_IN]);
+        let [b, c] = ["b", "c"].map(|n| self.start("200ms", n, &[OPT_IN, "--seed", &a.address]));
+        meet(&[&a, &b, &c]);
+        [a, b, c]
+    }
+
+    /// Runs `keys COMMAND --cluster` with a file that holds the key.
+    fn change(&self, agent: &Agent, command: &[&str], byte: &str) -> Output {
+        let file = write(&self.0, byte, key(byte));
+        agent.asked(&[&["keys"], command, &["--cluster", "--key-file", &file]].concat())
+    }
+
+    #[track_caller]
+    fn assert_only_key(&self, names: &[&str], byte: &str) {
+        for name in names {
+            assert_eq!(self.read(name), format!("# ours\n{}\n", key(byte)));
+        }
+    }
+}
+
+#[track_caller]
+fn meet(agents: &[&Agent]) {
+    let count = agents.len().to_string();
+    for agent in agents {
+        let waited = agent.asked(&["wait", "--members", &count, "--timeout", "40s"]);
+        assert_exits(&waited, 0, "");
+    }
+}
+
+fn step(agent: &Agent, change: &str, byte: &str) -> Output {
+    agent.asked(&["keys", change, "--cluster", &fingerprint(&key(byte))])
+}
+
+#[test]
+fn a_rotation_from_one_agent_survives_a_restart_and_reveals_no_key() {
+    let hosts = Hosts::new();
+    let [a, b, c] = hosts.three();
+    let rotated = hosts.change(&a, &["rotate"], "0b");
+    assert_exits(&rotated, 0, "");
+    hosts.assert_only_key(&["a", "b", "c"], "0b");
+    let new = fingerprint(&key("0b"));
+    let printed = String::from_utf8(rotated.stdout).unwrap();
+    let last = format!("{new} is the only key on 3 members\n");
+    assert!(printed.ends_with(&last), "{printed}");
+
+    // The queries of the rotation are not events, so handlers do not receive them either.
+    a.asked(&["query", "marker", "--timeout", "1s"]);
+    let query = b.wait_for("query", |_| true).to_string();
+    assert!(query.contains("marker"), "{query}");
+    let log = hosts.read("log");
+    let logged = format!("installed key {new} at the request of a");
+    assert!(log.contains(&logged), "{log}");
+    assert!(!log.contains("0b0b0b0b") && !log.contains("0a0a0a0a"));
+
+    drop((a, b, c));
+    let [a, ..] = &hosts.three();
+    let listed = a.json(&["keys", "list"]);
+    assert_eq!(listed["keys"][0]["fingerprint"], new);
+    assert_eq!(listed["accept_changes"].as_array().unwrap().len(), 3);
+}
+
+#[test]
+fn unsafe_steps_are_refused_and_a_partial_rotation_can_be_repeated() {
+    let hosts = Hosts::new();
+    let [a, b, _c] = hosts.three();
+    let new = write(&hosts.0, "new", key("0b"));
+    a.json(&["keys", "add", "--key-file", &new]);
+    assert_exits(&step(&a, "use", "0b"), 4, "b, c (lacks the key");
+    assert_exits(&step(&a, "remove", "0a"), 4, "a, b, c (uses the key");
+    assert_exits(&step(&a, "remove", "0c"), 4, "no live member has");
+    assert_exits(&step(&b, "remove", "0b"), 0, "");
+    hosts.assert_only_key(&["a", "b", "c"], "0a");
+
+    // A directory in place of the temporary file makes c's key file unwritable, even for root.
+    assert_exits(&hosts.change(&a, &["install"], "0b"), 0, "");
+    let obstruction = hosts.0.path().join("c.new");
+    fs::create_dir(&obstruction).unwrap();
+    let partial = hosts.change(&a, &["rotate"], "0b");
+    assert_exits(&partial, 4, "c (the agent cannot update its key file");
+    assert_exits(&step(&b, "remove", "0a"), 4, ": c (uses the key");
+    fs::remove_dir(obstruction).unwrap();
+    for _ in 0..2 {
+        assert_exits(&hosts.change(&b, &["rotate"], "0b"), 0, "");
+        hosts.assert_only_key(&["a", "b", "c"], "0b");
+    }
+}
+
+#[test]
+fn members_that_have_not_opted_in_or_accept_plaintext_are_named() {
+    let hosts = Hosts::new();
+    let a = hosts.start("200ms", "a", &[OPT_IN]);
+    let b = hosts.start("200ms", "b", &["--seed", &a.address]);
+    let lax = [OPT_IN, "--encryption", "prefer", "--seed", &a.address];
+    let c = hosts.start("200ms", "c", &lax);
+    meet(&[&a, &b, &c]);
+    let refused = hosts.change(&a, &["rotate"], "0b");
+    assert_exits(&refused, 4, "b (not opted in");
+    assert_exits(&refused, 4, "c (accepts plaintext");
+    hosts.assert_only_key(&["a", "b", "c"], "0a");
+    for name in ["b", "c"] {
+        let report = query(&a, name, "gossip/key-claim", &Value::Null);
+        assert_eq!(report["ticket"], Value::Null, "{report}");
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn an_unreachable_member_stops_a_rotation_until_it_is_ignored() {
+    let hosts = Hosts::new();
+    let a = hosts.start("1s", "a", &[OPT_IN]);
+    let b = hosts.start("1s", "b", &[OPT_IN, "--seed", &a.address]);
+    meet(&[&a, &b]);
+    b.signal("-STOP");
+    assert_exits(&hosts.change(&a, &["rotate"], "0b"), 4, "b (did not answer");
+    a.wait_for("member_down", |_| true);
+    assert_exits(&hosts.change(&a, &["rotate"], "0b"), 4, "b (down");
+    hosts.assert_only_key(&["a", "b"], "0a");
+    let forced = hosts.change(&a, &["rotate", "--ignore-down"], "0b");
+    assert_exits(&forced, 0, "not changed: b; they cannot rejoin");
+    hosts.assert_only_key(&["a"], "0b");
+
+    // The remedy that the warning gives.
+    write(&hosts.0, "b", hosts.read("a"));
+    b.signal("-CONT");
+    meet(&[&a, &b]);
+}
+
+/// One member's answer to a query between agents.
+fn query(from: &Agent, to: &str, topic: &str, payload: &Value) -> Value {
+    let payload = payload.to_string();
+    let asked = from.asked(&["query", topic, &payload, "--name", to, "--json"]);
+    assert_exits(&asked, 0, "");
+    let mut lines = serde_json::Deserializer::from_slice(&asked.stdout).into_iter::<Value>();
+    let answer = lines.find_map(|line| line.unwrap().get("payload").cloned());
+    serde_json::from_str(answer.unwrap().as_str().unwrap()).unwrap()
+}
+
+#[test]
+fn a_repeated_or_delayed_request_changes_nothing() {
+    let hosts = Hosts::new();
+    let [a, _b, _c] = hosts.three();
+    let prepare = || {
+        let ticket = query(&a, "b", "gossip/key-claim", &Value::Null)["ticket"].take();
+        json!({ "tickets": [ticket], "change": { "add": key("0c") } })
+    };
+    let is_applied = |request| {
+        query(&a, "b", "gossip/key-change", request)
+            .get("Ok")
+            .is_some()
+    };
+    let request = prepare();
+    assert!(is_applied(&request));
+    assert!(hosts.read("b").contains(&key("0c")));
+    assert!(!is_applied(&request));
+
+    let delayed = prepare();
+    assert_exits(&hosts.change(&a, &["rotate"], "0b"), 0, "");
+    assert!(!is_applied(&request) && !is_applied(&delayed));
+    hosts.assert_only_key(&["a", "b", "c"], "0b");
+}
+
+#[test]
+fn concurrent_rotations_leave_every_member_with_every_key_in_use() {
+    let hosts = Hosts::new();
+    let [a, b, c] = hosts.three();
+    for _ in 0..5 {
+        let rivals = [(&a, "0b"), (&b, "0c")].map(|(agent, byte)| {
+            let file = write(&hosts.0, byte, key(byte));
+            let mut rotate = gossip(&["keys", "rotate", "--cluster", "--key-file", &file]);
+            rotate.env("GOSSIP_SOCKET", &agent.socket);
+            rotate.stdout(Stdio::null()).stderr(Stdio::null());
+            rotate.spawn().unwrap()
+        });
+        for mut rival in rivals {
+            assert!(matches!(rival.wait().unwrap().code(), Some(0 | 4)));
+        }
+        let files = ["a", "b", "c"].map(|name| hosts.read(name));
+        for primary in files.iter().map(|file| file.lines().nth(1).unwrap()) {
+            assert!(files.iter().all(|file| file.contains(primary)), "{files:?}");
+        }
+    }
+    assert_exits(&hosts.change(&c, &["rotate"], "0d"), 0, "");
+    hosts.assert_only_key(&["a", "b", "c"], "0d");
+}
