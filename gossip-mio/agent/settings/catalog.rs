@@ -22,6 +22,13 @@ pub(super) fn is_top_level(name: &str) -> bool {
     !name.contains('.') && default_of(name).is_some_and(|default| !default.is_object())
 }
 
+pub(super) fn is_section(name: &str) -> bool {
+    all().any(|(key, _)| {
+        key.split_once('.')
+            .is_some_and(|(section, _)| section == name)
+    })
+}
+
 /// The section that has a key of this name.
 pub(super) fn section_of(name: &str) -> Option<&'static str> {
     let mut keys = all().filter_map(|(key, _)| key.split_once('.'));

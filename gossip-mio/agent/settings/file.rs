@@ -86,7 +86,9 @@ fn misplaced_attribute(name: &str, entry: &Entry, text: &str, table: &Table) -> 
     let remedy = match catalog::section_of(name) {
         _ if catalog::is_top_level(name) => "move it above the first [section]".to_owned(),
         // Plain words such as `group` and `mode` are common attribute names.
-        Some(section) if name.contains('_') => format!("put it under [{section}]"),
+        Some(section) if name.contains('_') || matches!(name, "interval" | "fanout") => {
+            format!("put it under [{section}]")
+        }
         _ => return None,
     };
     let (before, key) = text.split_at_checked(entry.key_start)?;
@@ -124,6 +126,9 @@ fn syntax_error(text: &str, error: &toml::de::Error) -> String {
                     "{} has no value: add one, or remove the line",
                     key.escape_debug()
                 ),
+                value if value.chars().all(|c| c.is_ascii_digit() || ",. ".contains(c)) => {
+                    "write a number like 1000 or 8.5, without separators or leading zeros, or put text in quotes".to_owned()
+                }
                 value if parse::truth(value).is_ok() => {
                     "expected true or false in lower case, or text in quotes".to_owned()
                 }
@@ -133,6 +138,7 @@ fn syntax_error(text: &str, error: &toml::de::Error) -> String {
                 }
             }
         }
+        None if line.starts_with("```") => "remove the Markdown code fence".to_owned(),
         None if line.contains(':') || line.trim_start().starts_with('{') => {
             format!("{message}; the file must be TOML, with lines like name = \"node-1\"")
         }
@@ -152,6 +158,9 @@ fn value_error(entries: &[Entry], error: &toml::de::Error) -> String {
         catalog::default_of(&entry.key),
     ) {
         (Some(name), _) if catalog::is_top_level(name) => wrong_section(name).unwrap_or(sentence),
+        (Some(name), _) if catalog::is_section(name) && entry.text.is_none() => {
+            format!("{name} is under [attributes]: start its own section with [{name}]")
+        }
         (_, Some(default)) if default.is_number() && !sentence.contains("like") => {
             format!("{sentence}, like {default}")
         }

@@ -268,6 +268,9 @@ fn a_key_in_the_wrong_section_is_named() {
     );
     site.warns("[attributes]\nkey_file = 'k'", &[], "under [encryption]");
     site.is_clean("[attributes]\n\"cluster\" = 'prod'\ngroup = 'a'", &[]);
+    site.warns("[attributes]\ninterval = '2s'", &[], "under [protocol]");
+    site.check("[attributes]\nhttp.public = true", &[])
+        .is(2, "its own section with [http]");
     site.is_clean("attributes = { cluster = 'prod' }", &[]);
     site.is_clean("datacenter = 'eu'\n[attributes]\ndatacenter = 'eu'", &[]);
     for text in [
@@ -429,6 +432,10 @@ fn a_config_file_reads_the_same_however_an_editor_saves_it() {
         ("name =\u{a0}\"a\"".as_bytes(), "U+00A0"),
         (b"state_dir = \"C:\\gossip\"", "single quotes"),
         (b"name: a", "must be TOML"),
+        (b"```toml\nname = 'a'\n```", "code fence"),
+        (b"expect = '3'", "without quotes"),
+        (b"expect = 1,000", "without separators"),
+        (b"name = ''", "the name is empty"),
         (b"bridge = True", "true or false"),
     ] {
         print(variant).is(2, "line 1").is(2, cause);
