@@ -1,8 +1,12 @@
-//! The HTTP client for an agent's control socket. It opens one connection per request.
+//! The HTTP client for an agent's control socket.
+//!
+//! `GET` requests for JSON share a connection. Any other request opens its own, because it could not
+//! be repeated safely if the agent had just closed an idle connection.
 
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use gossip_mio::gossip_core::Command;
@@ -10,7 +14,8 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
 use crate::base::failure::Failure;
-use crate::control::{http, socket};
+use crate::control::http::{self, Persistence};
+use crate::control::socket;
 
 /// The minimum timeout of a bulk write. The agent waits up to a minute for its disk.
 const MIN_BULK_TIMEOUT: Duration = Duration::from_secs(120);
@@ -20,6 +25,8 @@ const MIN_BULK_TIMEOUT: Duration = Duration::from_secs(120);
 pub(crate) struct Link {
     path: PathBuf,
     timeout: Duration,
+    /// The connection of the last `GET`, if the agent keeps it open.
+    idle: Arc<Mutex<Option<UnixStream>>>,
 }
 
 impl Link {
@@ -29,12 +36,22 @@ impl Link {
         timeout: Duration,
     ) -> Result<Self, Failure> {
         let path = socket::find(agent, socket)?;
-        Ok(Self { path, timeout })
+        Ok(Self {
+            path,
+            timeout,
+            idle: Arc::default(),
+        })
     }
 
     /// Returns the same link with another request timeout, for slow requests.
     pub(crate) fn with_timeout(self, timeout: Duration) -> Self {
-        Self { timeout, ..self }
+        // An open connection has the old timeout.
+        let idle = Arc::default();
+        Self {
+            timeout,
+            idle,
+            ..self
+        }
     }
 
     /// Returns the same link with a timeout that suits an import or a prefix deletion.
@@ -50,14 +67,43 @@ impl Link {
 
     /// Sends a `GET` request and parses the JSON response.
     pub(crate) fn get(&self, target: &str) -> Result<Value, Failure> {
-        read_json(&mut self.ask("GET", target, &[])?).map_err(|e| self.broken(&e))
+        match self.fetch(target).map_err(|e| self.broken(&e))? {
+            (200, answer) => Ok(answer),
+            (status, refusal) => Err(refused(status, &refusal)),
+        }
+    }
+
+    /// The status and the JSON body of the response to a `GET` request.
+    fn fetch(&self, target: &str) -> io::Result<(u16, Value)> {
+        let idle = self
+            .idle
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .take();
+        match idle.map(|stream| self.fetch_on(stream, target)) {
+            Some(Ok(response)) => Ok(response),
+            Some(Err(e)) if http::is_timeout(&e) => Err(e),
+            // The agent may close an idle connection at any time.
+            Some(Err(_)) | None => self.fetch_on(self.connect()?, target),
+        }
+    }
+
+    fn fetch_on(&self, mut stream: UnixStream, target: &str) -> io::Result<(u16, Value)> {
+        let route = ("GET", target);
+        let sent = http::ask(&mut stream, route, &[], Persistence::KeepAlive, &mut |_| {});
+        let head = response_to(sent, &mut stream)?;
+        let length = head.length.and_then(|length| u64::try_from(length).ok());
+        let body = Cursor::new(head.body).chain(&stream);
+        let answer = read_json(&mut body.take(length.unwrap_or(u64::MAX)))?;
+        if length.is_some() && head.persistence == Persistence::KeepAlive {
+            *self.idle.lock().unwrap_or_else(PoisonError::into_inner) = Some(stream);
+        }
+        Ok((head.status, answer))
     }
 
     /// Fetches a health check. A failed check is returned as a response, not as an error.
     pub(crate) fn probe(&self, target: &str) -> Result<Value, Failure> {
-        let sent = self.send(("GET", target), &[], &mut |_| {});
-        let (status, _, mut stream) = sent.map_err(|e| self.broken(&e))?;
-        let answer = read_json(&mut stream).map_err(|e| self.broken(&e))?;
+        let (status, answer) = self.fetch(target).map_err(|e| self.broken(&e))?;
         match answer.get("verdict") {
             Some(_) => Ok(answer),
             None => Err(refused(status, &answer)),
@@ -150,18 +196,19 @@ impl Link {
         body: &[u8],
         on_sent: &mut dyn FnMut(usize),
     ) -> io::Result<(u16, Option<usize>, Stream)> {
-        let mut stream = UnixStream::connect(&self.path)?;
+        let mut stream = self.connect()?;
+        let sent = http::ask(&mut stream, route, body, Persistence::Close, on_sent);
+        let head = response_to(sent, &mut stream)?;
+        let body = BufReader::new(Cursor::new(head.body).chain(stream));
+        Ok((head.status, head.length, body))
+    }
+
+    fn connect(&self) -> io::Result<UnixStream> {
+        let stream = UnixStream::connect(&self.path)?;
         let timeout = Some(self.timeout.max(Duration::from_millis(1)));
         stream.set_read_timeout(timeout)?;
         stream.set_write_timeout(timeout)?;
-        match http::ask(&mut stream, route, body, on_sent) {
-            // An agent that refuses a request may close the connection without reading all of it.
-            Err(e) if e.kind() != io::ErrorKind::BrokenPipe => return Err(e),
-            _ => {}
-        }
-        let head = http::answered(&mut stream)?;
-        let body = BufReader::new(Cursor::new(head.body).chain(stream));
-        Ok((head.status, head.length, body))
+        Ok(stream)
     }
 
     /// Converts an I/O error on the connection into a failure with a remedy.
@@ -179,6 +226,15 @@ impl Link {
     }
 }
 
+/// Reads the head of the response, given the result of sending the request.
+fn response_to(sent: io::Result<()>, stream: &mut UnixStream) -> io::Result<http::ResponseHead> {
+    match sent {
+        // An agent that refuses a request may close the connection without reading all of it.
+        Err(e) if e.kind() != io::ErrorKind::BrokenPipe => Err(e),
+        _ => http::answered(stream),
+    }
+}
+
 /// Converts an error response into a failure.
 pub(crate) fn refused(status: u16, refusal: &Value) -> Failure {
     let part = |name: &str| refusal.get(name).and_then(Value::as_str);
@@ -188,7 +244,7 @@ pub(crate) fn refused(status: u16, refusal: &Value) -> Failure {
         None => error.to_owned(),
     };
     match status {
-        400 | 413 => Failure::Usage(sentence),
+        400 | 413 | 414 | 431 => Failure::Usage(sentence),
         _ => Failure::Runtime(sentence),
     }
 }
@@ -196,7 +252,7 @@ pub(crate) fn refused(status: u16, refusal: &Value) -> Failure {
 /// A response body that is being read.
 pub(crate) type Stream = BufReader<io::Chain<Cursor<Vec<u8>>, UnixStream>>;
 
-fn read_json(stream: &mut Stream) -> io::Result<Value> {
+fn read_json(stream: &mut impl Read) -> io::Result<Value> {
     let mut body = Vec::new();
     match stream.read_to_end(&mut body) {
         // A complete refusal is followed by a reset if the agent has not read the whole request.

@@ -23,7 +23,8 @@ impl Control {
     pub(super) fn expel(&self, request: &Request) -> Result<Value, Refusal> {
         let form = object(&request.body)?;
         let name = form.get("name").and_then(Value::as_str).unwrap_or_default();
-        let id = NodeId::of(&Name::new(name).map_err(|e| wrong(format!("name: {e}")))?);
+        let id =
+            NodeId::of(&Name::new(name).map_err(|e| wrong(format!("the name is invalid: {e}")))?);
         let status = || self.handle.read(|node| Some(node.member(id)?.status()));
         if id == self.handle.read(|node| node.id()) {
             return Err(Refusal::new(

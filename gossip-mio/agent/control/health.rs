@@ -212,7 +212,9 @@ impl Control {
         let max = max.transpose();
         let wanted = ProbeConditions {
             max_down,
-            unsettled: max.map_err(|e| Refusal::new(400, format!("unsettled: {e}")))?,
+            unsettled: max.map_err(|e| {
+                Refusal::new(400, format!("the parameter unsettled is invalid: {e}"))
+            })?,
         };
         let missing = u64::try_from(self.missing().len()).unwrap_or(u64::MAX);
         let unsettled = self.unsettled();

@@ -1,6 +1,6 @@
 //! The routes that read the shared map.
 
-use std::io::{self, BufWriter, Write};
+use std::io;
 use std::time::SystemTime;
 
 use gossip_mio::gossip_core::adapter::read_bounded_page;
@@ -9,7 +9,7 @@ use gossip_mio::gossip_core::{self, Key, MAX_VALUE, Name, Node, NodeId, Policy, 
 use serde_json::{Value, json};
 
 use super::Control;
-use super::http::{self, Connection, Request};
+use super::http::Request;
 use super::router::{Refusal, wrong};
 use crate::base::records::RecordLine;
 use crate::output::json::timed;
@@ -85,22 +85,20 @@ impl Control {
         })
     }
 
-    /// Streams the keys with a prefix as JSON Lines, one page per chunk. Only a complete export
-    /// ends with the final chunk, so clients can detect truncation.
-    pub(super) fn export(&self, to: &mut dyn Connection, prefix: &str) -> io::Result<()> {
-        let headers = "application/x-ndjson\r\nX-Content-Type-Options: nosniff\r\n\
-                       Transfer-Encoding: chunked";
-        http::answer(to, 200, headers, None)?;
-        // A client such as a pager may stop reading for a long time.
-        to.set_write_timeout(None)?;
+    /// Passes the keys with a prefix to `write` as JSON Lines, one page at a time. The last page is
+    /// empty.
+    pub(super) fn export(
+        &self,
+        prefix: &str,
+        mut write: impl FnMut(&[u8]) -> io::Result<()>,
+    ) -> io::Result<()> {
         let size = |lines: &Vec<RecordLine>| {
             let values = lines.iter().filter_map(|line| line.value.as_ref());
             values.map(gossip_core::Value::len).sum()
         };
-        let mut to = BufWriter::new(to);
         let mut after = String::new();
         loop {
-            let turn = self.take_turn();
+            let turn = self.gate.enter();
             let page = self.page((prefix, &after), MAX_PAGE_KEYS, export_lines, size);
             let mut chunk = Vec::new();
             for line in page.iter().flatten() {
@@ -108,10 +106,7 @@ impl Control {
                 chunk.push(b'\n');
             }
             drop(turn);
-            write!(to, "{:x}\r\n", chunk.len())?;
-            to.write_all(&chunk)?;
-            to.write_all(b"\r\n")?;
-            to.flush()?;
+            write(&chunk)?;
             let last = page.iter().flatten().next_back();
             match last.and_then(|line| line.key.as_ref()) {
                 Some(key) => after = key.to_string(),

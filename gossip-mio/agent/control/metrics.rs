@@ -6,11 +6,12 @@
 use std::fmt::Write;
 use std::sync::atomic::Ordering;
 
-use gossip_mio::gossip_core::{Node, Sample, SampleKind, Standing, Status};
+use gossip_mio::gossip_core::{Node, NodeId, Sample, SampleKind, Standing, Status};
 use gossip_mio::{Durations, Tls, TlsCause, TlsStatus, TransportStats};
 use serde_json::{Map, Value, json};
 
 use super::Control;
+use super::views::SNAPSHOT_PAGE_MEMBERS;
 use crate::output::json::timed;
 use crate::output::log;
 
@@ -98,23 +99,26 @@ struct MemberAggregates {
 }
 
 impl MemberAggregates {
-    fn of(node: &Node) -> Self {
-        let mut survey = Self::default();
-        for member in node.members() {
+    /// Adds a page of the members after `last`, and returns the last of them.
+    fn add_page(&mut self, node: &Node, last: Option<NodeId>) -> Option<NodeId> {
+        let rest = node.members().filter(|member| Some(member.id()) > last);
+        let mut last = None;
+        for member in rest.take(SNAPSHOT_PAGE_MEMBERS) {
             let status = member.status();
             if matches!(status, Status::Down | Status::Suspect) {
-                survey.unreachable += 1;
+                self.unreachable += 1;
             }
             if let Some(phi) = node.phi(member.id()) {
-                survey.neighbours += 1;
+                self.neighbours += 1;
                 // The phi of a down member grows without bound.
                 if status != Status::Down {
-                    survey.phi_max = survey.phi_max.max(phi);
+                    self.phi_max = self.phi_max.max(phi);
                 }
             }
-            survey.state_max = survey.state_max.max(member.state_bytes());
+            self.state_max = self.state_max.max(member.state_bytes());
+            last = Some(member.id());
         }
-        survey
+        last
     }
 }
 
@@ -125,8 +129,11 @@ impl Control {
         let truth = |name, help, holds: bool| gauge(name, help, f64::from(u8::from(holds)));
         let settings = &self.config.node;
         let faults = self.handle.faults();
+        let (mut survey, mut last) = (MemberAggregates::default(), None);
+        while let Some(end) = self.handle.read(|node| survey.add_page(node, last)) {
+            last = Some(end);
+        }
         let (own, samples) = self.handle.read(|node| {
-            let survey = MemberAggregates::of(node);
             let standing = [
                 (Standing::Joining, "joining"),
                 (Standing::Up, "up"),

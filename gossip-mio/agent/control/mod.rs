@@ -1,14 +1,21 @@
 //! The agent's HTTP/1.1 and JSON API, served on the control socket and read-only over TCP.
 //!
 //! [`socket`] locates the control socket, and [`tcp`] authorises TCP clients. [`server`] accepts
-//! connections, and [`http`] parses requests. [`router`] maps a request to a response without any
-//! I/O, using [`views`], [`map`], [`metrics`] and [`health`]. [`page`] serves the status page. All of
-//! them access the node through its [`Handle`], so the node never waits for a client.
+//! connections within the limits of [`slots`], and a thread of the [`pool`] runs [`exchange`] on
+//! each. [`head`], [`body`] and [`response`] implement the message format on a [`connection`].
+//! [`router`] maps a request to a response without any I/O, using [`views`], [`map`], [`metrics`]
+//! and [`health`]. [`page`] serves the status page. All of them access the node through its
+//! [`Handle`], so the node never waits for a client.
 
+mod body;
+mod connection;
 mod discovery;
 mod doctor;
+mod exchange;
 mod expel;
 pub(crate) mod filter;
+mod gate;
+mod head;
 pub(crate) mod health;
 pub(crate) mod http;
 mod import;
@@ -16,23 +23,27 @@ mod keys;
 mod map;
 mod metrics;
 mod page;
+mod pool;
 mod reach;
+mod response;
 mod rotation;
 pub(crate) mod router;
 pub(crate) mod routes;
 mod rtt;
 pub(crate) mod server;
+mod slots;
 pub(crate) mod socket;
 pub(crate) mod tcp;
 mod views;
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use gossip_mio::{Config, Handle};
 
+use self::gate::Gate;
 use crate::services::diagnosis::Diagnosis;
 use crate::services::journal::Journal;
 use crate::services::peers::Peers;
@@ -51,7 +62,7 @@ pub(crate) struct Control {
     /// The id of the latest query.
     queries: AtomicU64,
     /// Held while an expensive response is computed, so that only one is computed at a time.
-    turn: Mutex<()>,
+    gate: Gate,
     /// Held during an import.
     importing: Mutex<()>,
     /// The address of the TCP listener.
@@ -82,7 +93,7 @@ impl Control {
             encrypts,
             started: Instant::now(),
             queries: AtomicU64::new(0),
-            turn: Mutex::new(()),
+            gate: Gate::default(),
             importing: Mutex::new(()),
             http: None,
             reload: None,
@@ -93,10 +104,6 @@ impl Control {
     /// Whether the agent removes its store after leaving.
     pub(crate) fn forgets(&self) -> bool {
         self.forgets.load(Ordering::Relaxed)
-    }
-
-    fn take_turn(&self) -> MutexGuard<'_, ()> {
-        self.turn.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn reloading(self, reload: Arc<Reload>) -> Self {

@@ -5,7 +5,7 @@
 
 use std::io;
 
-use super::http::{self, Connection};
+use super::response::Response;
 
 /// The page's HTML. Scripts and styles need a random nonce, so injected markup cannot run.
 const PAGE_HTML: &str = include_str!("page.html");
@@ -13,7 +13,7 @@ const PAGE_HTML: &str = include_str!("page.html");
 /// The placeholder for the nonce.
 const NONCE_PLACEHOLDER: &str = "NONCE";
 
-pub(super) fn write(to: &mut dyn Connection) -> io::Result<()> {
+pub(super) fn response() -> io::Result<Response> {
     let mut random = [0; 16];
     getrandom::fill(&mut random).map_err(io::Error::other)?;
     let nonce = format!("{:032x}", u128::from_ne_bytes(random));
@@ -26,8 +26,7 @@ pub(super) fn write(to: &mut dyn Connection) -> io::Result<()> {
          Cache-Control: no-store"
     );
     let page = PAGE_HTML.replace(NONCE_PLACEHOLDER, &nonce);
-    http::answer(to, 200, &headers, Some(page.len()))?;
-    to.write_all(page.as_bytes())
+    Ok(Response::new(200, headers, page.into_bytes()))
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use gossip_mio::gossip_core::{
 use serde_json::{Map, Value, json};
 
 use super::http::{BodyLimit, MAX_BODY_BYTES, Request};
-use super::{Control, metrics};
+use super::{Control, metrics, routes};
 use crate::base::parse;
 use crate::base::records::MAX_IMPORT_BYTES;
 use crate::output::json::{joined, timed};
@@ -102,7 +102,15 @@ impl Refusal {
     }
 
     pub(crate) fn value(&self) -> Value {
-        let (error, remedy) = match self.sentence.split_once(": ") {
+        // A single word before a colon, such as a file name, is not a message by itself.
+        let splits = self
+            .sentence
+            .match_indices(' ')
+            .map(|(at, _)| self.sentence.split_at(at));
+        let split = splits.skip(1).find_map(|(error, remedy)| {
+            Some((error.strip_suffix(':')?, remedy.strip_prefix(' ')?))
+        });
+        let (error, remedy) = match split {
             Some((error, remedy)) => (error, Some(remedy)),
             None => (self.sentence.as_str(), None),
         };
@@ -144,6 +152,28 @@ impl From<CommandError> for Refusal {
 /// A 400 Bad Request error.
 pub(super) fn wrong(sentence: impl ToString) -> Refusal {
     Refusal::new(400, sentence.to_string())
+}
+
+/// The error for a request that matches no route.
+fn unrouted(request: &Request) -> Refusal {
+    const KNOWN_METHODS: [&str; 7] = ["GET", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "TRACE"];
+    let (method, path) = (request.method.as_str(), request.path.join("/"));
+    if !KNOWN_METHODS.contains(&method) {
+        return Refusal::new(
+            501,
+            format!("unsupported method {method}: use GET, HEAD or POST"),
+        );
+    }
+    let allowed = routes::methods(&request.path).join(" or ");
+    if allowed.is_empty() {
+        let sentence =
+            format!("no route for {method} /{path}: gossip agent --help lists the routes");
+        return Refusal::new(404, sentence);
+    }
+    Refusal::new(
+        405,
+        format!("/{path} does not support the method {method}: use {allowed}"),
+    )
 }
 
 impl Control {
@@ -206,17 +236,7 @@ impl Control {
                 self.flush()?;
                 timed(json!({}))
             }
-            ("GET" | "POST", _) => {
-                let path = path.join("/");
-                return Err(Refusal::new(
-                    404,
-                    format!(
-                        "no route for {} /{path}: gossip agent --help lists the routes",
-                        request.method
-                    ),
-                ));
-            }
-            _ => return Err(wrong("unsupported method: use GET or POST")),
+            _ => return Err(unrouted(request)),
         };
         Ok(Answer::Value(answer))
     }
@@ -264,7 +284,7 @@ impl Control {
             key,
             value: gossip_core::Value::new(request.body.as_slice()).map_err(wrong)?,
             policy: policy.transpose().map_err(unknown)?.unwrap_or_default(),
-            lifetime: lifetime.map_err(|e| wrong(format!("ttl: {e}")))?,
+            lifetime: lifetime.map_err(|e| wrong(format!("the parameter ttl is invalid: {e}")))?,
         })?;
         self.flush()?;
         Ok(timed(json!({})))
@@ -328,7 +348,7 @@ impl Control {
         let since = request.parameter("since").map(parse::duration);
         let since = since
             .transpose()
-            .map_err(|e| wrong(format!("since: {e}")))?;
+            .map_err(|e| wrong(format!("the parameter since is invalid: {e}")))?;
         let after = request.parameter("after").map(str::parse).transpose();
         let after = after.map_err(|_| wrong("after is not a number: use the seq of an event"))?;
         let kinds = request.parameter("kind").unwrap_or_default().split(',');
@@ -523,6 +543,26 @@ mod tests {
     }
 
     #[test]
+    fn an_error_is_never_a_single_word() {
+        for (sentence, error, remedy) in [
+            (
+                "a.toml: no such key: remove it",
+                "a.toml: no such key",
+                json!("remove it"),
+            ),
+            ("name: too long", "name: too long", Value::Null),
+            (
+                "no token: send Name: value",
+                "no token",
+                json!("send Name: value"),
+            ),
+        ] {
+            let body = wrong(sentence).value();
+            assert_eq!((&body["error"], &body["remedy"]), (&json!(error), &remedy));
+        }
+    }
+
+    #[test]
     fn event_streams_start_at_the_requested_position() {
         let control = control();
         for _ in 0..3 {
@@ -558,7 +598,7 @@ mod tests {
         assert_eq!(refused("POST", "/v1/put", "{"), 400);
         assert_eq!(refused("POST", "/v1/seeds", r#"{"seeds": ["x y"]}"#), 400);
         // A `GET` never changes anything.
-        assert_eq!(refused("GET", "/v1/leave", ""), 404);
+        assert_eq!(refused("GET", "/v1/leave", ""), 405);
         let own = json!({ "id": control.handle.read(Node::id) }).to_string();
         assert_eq!(refused("POST", "/v1/forget", &own), 409);
         control.handle.shutdown();

@@ -1,4 +1,4 @@
-//! The documentation of the HTTP routes, for the help and the reference.
+//! The list of HTTP routes, for the help, the reference and the `Allow` header.
 
 /// One route of the API.
 pub(crate) struct Route {
@@ -38,6 +38,47 @@ impl Route {
             ..self
         }
     }
+
+    fn matches(&self, path: &[String]) -> bool {
+        let mut segments = path.iter();
+        for part in self.path.split('/').skip(1) {
+            let is_placeholder = part.starts_with(|c: char| c.is_ascii_uppercase());
+            match segments.next() {
+                // A key may contain slashes.
+                Some(_) if part == "KEY" => return true,
+                Some(segment) if is_placeholder || segment == part => {}
+                _ => return false,
+            }
+        }
+        segments.next().is_none()
+    }
+}
+
+/// Whether a path, given without its leading slash, ends in a key.
+pub(super) fn has_key(path: &str) -> bool {
+    let prefixes = ROUTES
+        .iter()
+        .map(|route| route.path.trim_start_matches('/'));
+    prefixes
+        .filter_map(|pattern| path.strip_prefix(pattern.strip_suffix("KEY")?))
+        .any(|key| !key.is_empty())
+}
+
+/// The methods that a path supports.
+pub(super) fn methods(path: &[String]) -> Vec<&'static str> {
+    let has = |method| {
+        ROUTES
+            .iter()
+            .any(|route| route.method == method && route.matches(path))
+    };
+    let all = [
+        ("GET", has("GET")),
+        ("HEAD", has("GET")),
+        ("POST", has("POST")),
+    ];
+    all.into_iter()
+        .filter_map(|(method, is_routed)| is_routed.then_some(method))
+        .collect()
 }
 
 #[rustfmt::skip]

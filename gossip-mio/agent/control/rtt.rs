@@ -82,14 +82,14 @@ impl Control {
         members.dedup_by_key(|one| one.id);
         let peers = members.iter().filter(|one| one.status == Status::Up);
         let peers = peers.map(|one| one.id).filter(|id| *id != own).collect();
-        let replies = self
-            .peers
-            .ask(
+        let ask = || {
+            self.peers.ask(
                 Question::Health,
                 Targets::Members(peers),
                 SETTING_QUERY_TIMEOUT,
             )
-            .unwrap_or_default();
+        };
+        let replies = self.gate.aside(ask).unwrap_or_default();
         let causes = members.iter().map(|member| {
             let health = match member.id == own {
                 true => self.peers.health(),

@@ -37,8 +37,7 @@ impl Guard {
             );
         }
         // Orchestrators and load balancers have no token, and the page contains no data.
-        if matches!(request.path.as_slice(), [one] if ["livez", "readyz", ""].contains(&one.as_str()))
-        {
+        if request.is_probe_or_page() {
             return Ok(());
         }
         // A client may send the token file as it is, including its byte order mark.
@@ -109,7 +108,7 @@ mod tests {
         ] {
             assert_eq!(status(&guard, "GET", "/v1/map", host, ""), 403, "{host}");
         }
-        for method in ["POST", "PUT", "HEAD", "get"] {
+        for method in ["POST", "PUT", "get"] {
             assert_eq!(status(&guard, method, "/v1/leave", "", ""), 405, "{method}");
         }
     }

@@ -20,7 +20,7 @@ use crate::services::tls;
 use crate::storage::roster::{Entry, Roster};
 
 /// The number of members copied per acquisition of the node's lock.
-const SNAPSHOT_PAGE_MEMBERS: usize = 256;
+pub(super) const SNAPSHOT_PAGE_MEMBERS: usize = 256;
 
 /// The maximum number of members in each list of the status.
 const MAX_STATUS_MEMBERS: usize = 100;

@@ -213,7 +213,10 @@ fn events_are_told_from_the_past_and_as_they_come() {
 #[test]
 fn any_client_of_http_is_answered_and_a_bad_one_told_why() {
     let a = Agent::start("a", &[]);
-    let answer = raw(&a, "GET /v1/status HTTP/1.1\r\nHost: x\r\n\r\n");
+    let answer = raw(
+        &a,
+        "GET /v1/status HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n",
+    );
     let (head, body) = answer.split_once("\r\n\r\n").unwrap();
     assert!(head.starts_with("HTTP/1.1 200 OK\r\n"), "{head}");
     assert!(head.contains("Content-Type: application/json"), "{head}");
@@ -222,7 +225,7 @@ fn any_client_of_http_is_answered_and_a_bad_one_told_why() {
     let flood = format!("GET / HTTP/1.1\r\nx: {}\r\n\r\n", "x".repeat(20_000));
     for (request, status, reason) in [
         ("GET /v1/secrets HTTP/1.1\r\n\r\n", "404", "GET /v1/secrets"),
-        ("PUT /v1/status HTTP/1.1\r\n\r\n", "400", "method"),
+        ("PUT /v1/status HTTP/1.1\r\n\r\n", "405", "method"),
         ("POST /v1/set HTTP/1.1\r\n\r\n", "400", "missing field"),
         (
             "POST /v1/set HTTP/1.1\r\nContent-Length: 999999999\r\n\r\n",
@@ -230,7 +233,7 @@ fn any_client_of_http_is_answered_and_a_bad_one_told_why() {
             "at most 65536",
         ),
         ("POST /v1/add_key HTTP/1.1\r\n\r\n", "404", "add_key"),
-        (&flood, "400", "8192"),
+        (&flood, "431", "8192"),
     ] {
         let answer = raw(&a, request);
         assert!(
@@ -248,29 +251,39 @@ fn any_client_of_http_is_answered_and_a_bad_one_told_why() {
 
 #[test]
 #[ignore = "long"]
-fn who_says_nothing_takes_a_place_for_a_while_only() {
+fn a_silent_connection_times_out() {
     let a = Agent::start("a", &[]);
-    let silent: Vec<_> = (0..32)
-        .map(|_| UnixStream::connect(&a.socket).unwrap())
-        .collect();
-    let busy = raw(&a, "GET /v1/status HTTP/1.1\r\n\r\n");
-    assert!(busy.starts_with("HTTP/1.1 503 "), "{busy}");
+    let answer = raw(&a, "");
+    assert!(answer.starts_with("HTTP/1.1 408 "), "{answer}");
+    assert!(answer.contains("timed out"), "{answer}");
+}
+
+#[test]
+#[ignore = "long"]
+fn a_command_is_refused_while_all_connections_are_working() {
+    // With this interval, the stopped member is not marked down during the test.
+    let a = Agent::start_at("20s", "a", &[]);
+    let b = Agent::start_at("20s", "b", &["--seed", &a.address]);
+    a.wait_for("member_up", |line| line["name"] == "b");
+    b.signal("-STOP");
+    let body = r#"{"topic":"t","timeout_s":30}"#;
+    let query = |_| {
+        let mut stream = UnixStream::connect(&a.socket).unwrap();
+        stream.set_read_timeout(Some(LIMIT)).unwrap();
+        let length = body.len();
+        write!(
+            stream,
+            "POST /v1/query HTTP/1.1\r\nContent-Length: {length}\r\n\r\n{body}"
+        )
+        .unwrap();
+        stream
+    };
+    let _queries: Vec<_> = (0..32).map(query).collect();
     // A command is told why, and does not take the agent for dead.
-    let refused = a.asked(&["put", &format!("k={}", "v".repeat(1000))]);
+    let refused = a.asked(&["put", "k=v", "--timeout", "40s"]);
     assert_eq!(refused.status.code(), Some(1));
     let reason = stderr(&refused);
     assert!(reason.contains("too many concurrent requests"), "{reason}");
-    // The agent ends them: nobody sends a request within five seconds.
-    for mut stream in silent {
-        stream.set_read_timeout(Some(LIMIT)).unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).unwrap();
-        assert!(answer.contains("timed out"), "{answer}");
-    }
-    let deadline = Instant::now() + LIMIT;
-    while !raw(&a, "GET /v1/status HTTP/1.1\r\n\r\n").starts_with("HTTP/1.1 200 ") {
-        assert!(Instant::now() < deadline);
-    }
 }
 
 #[test]

@@ -27,7 +27,7 @@ pub(crate) fn readable_at(interval: &str, name: &str, more: &[&str]) -> (Agent, 
 pub(crate) fn ask(address: SocketAddr, request: &str, headers: &str) -> (String, String) {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(LIMIT)).unwrap();
-    let request = format!("{request} HTTP/1.1\r\n{headers}\r\n");
+    let request = format!("{request} HTTP/1.1\r\nConnection: close\r\n{headers}\r\n");
     stream.write_all(request.as_bytes()).unwrap();
     let mut answer = Vec::new();
     stream.read_to_end(&mut answer).unwrap();
@@ -50,16 +50,16 @@ fn an_agent_is_read_over_tcp_and_not_changed() {
     assert_eq!(members[0]["name"], "a");
     let (head, _) = ask(address, "POST /v1/leave", "");
     assert!(head.starts_with("HTTP/1.1 405 "), "{head}");
-    assert!(head.contains("\r\nAllow: GET"), "{head}");
+    assert!(head.contains("\r\nAllow: \r\n"), "{head}");
     // A page of another site, which a browser on this machine shows.
     let foreign = "Host: evil.example\r\n";
     assert_eq!(status(address, "GET /v1/members", foreign), 403);
     assert_eq!(a.json(&["status"])["standing"], "up");
 
-    // Who connects and says nothing takes no place at the control socket.
+    // Silent connections lock out neither listener.
     let silent = || TcpStream::connect(address).unwrap();
     let _silent: Vec<_> = (0..32).map(|_| silent()).collect();
-    assert_eq!(status(address, "GET /v1/members", ""), 503);
+    assert_eq!(status(address, "GET /v1/members", ""), 200);
     assert_eq!(a.json(&["status"])["name"], "a");
 }
 

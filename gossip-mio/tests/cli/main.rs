@@ -28,6 +28,8 @@ mod files;
 mod handlers;
 #[cfg(unix)]
 mod http;
+#[cfg(unix)]
+mod keep_alive;
 #[cfg(target_os = "linux")]
 mod load;
 #[cfg(unix)]

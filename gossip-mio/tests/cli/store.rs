@@ -47,7 +47,9 @@ fn ask(socket: &Path, method: &str, target: &str, body: &Value) -> Option<(u16, 
     stream.set_read_timeout(Some(LIMIT)).ok()?;
     let body = body.to_string();
     let length = body.len();
-    let head = format!("{method} {target} HTTP/1.1\r\nHost: a\r\nContent-Length: {length}\r\n\r\n");
+    let head = format!(
+        "{method} {target} HTTP/1.1\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n"
+    );
     stream.write_all((head + &body).as_bytes()).ok()?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer).ok()?;

@@ -1,0 +1,386 @@
+//! Serves the requests of one connection, in order.
+
+use std::io::{self, BufReader, Write};
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+use socket2::Socket;
+
+use super::body::Body;
+use super::connection::Connection;
+use super::head::{Framing, Head};
+use super::http::{BodyLimit, HTTP_TIMEOUT, MAX_BODY_BYTES, Persistence, Request};
+use super::response::{Delimiter, Response, json_line};
+use super::router::{Answer, Refusal, body_limit};
+use super::slots::Phase;
+use super::{Control, page, routes};
+use crate::base::records::MAX_IMPORT_BYTES;
+use crate::output::json::timed;
+use crate::services::journal::{EventFilter, Next};
+use crate::settings::http::Guard;
+
+/// The limit on event streams and exports, which can last forever and are never evicted. It leaves
+/// slots for probes and commands.
+const MAX_EVENT_STREAMS: usize = 24;
+
+/// How long a TCP connection keeps its slot after a malformed request. This limits the rate of a
+/// flood of garbage.
+const MALFORMED_REQUEST_DELAY: Duration = Duration::from_millis(250);
+
+/// The interval at which an event stream checks for a disconnect.
+const DISCONNECT_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+const JSON_LINES_HEADERS: &str = "application/x-ndjson\r\nX-Content-Type-Options: nosniff";
+
+const METRICS_HEADERS: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+/// Values are written by any member, so a browser must not render them or run them as scripts.
+const RAW_VALUE_HEADERS: &str = "application/octet-stream\r\n\
+    X-Content-Type-Options: nosniff\r\n\
+    Content-Disposition: attachment\r\n\
+    Content-Security-Policy: default-src 'none'; sandbox\r\n\
+    Cross-Origin-Resource-Policy: same-origin\r\n\
+    Cache-Control: no-store";
+
+/// The API as one listener offers it.
+pub(super) struct Service {
+    control: Arc<Control>,
+    /// The restrictions of the TCP listener.
+    guard: Option<Guard>,
+    /// Each event stream and export holds a clone.
+    streams: Arc<()>,
+}
+
+/// What remains to be sent for a request.
+enum Reply {
+    Whole(Response),
+    /// A response after which the connection closes, because the body has not been read.
+    Early(Response),
+    /// The response was a stream, which has ended.
+    Streamed,
+}
+
+impl Service {
+    pub(super) fn new(control: Arc<Control>, guard: Option<Guard>) -> Self {
+        let streams = Arc::new(());
+        Self {
+            control,
+            guard,
+            streams,
+        }
+    }
+
+    pub(super) fn serve(&self, mut connection: Connection) -> io::Result<()> {
+        while self.exchange(&mut connection)? == Persistence::KeepAlive {
+            connection.await_request()?;
+        }
+        Ok(())
+    }
+
+    /// Reads one request and responds to it.
+    fn exchange(&self, connection: &mut Connection) -> io::Result<Persistence> {
+        let deadline = Instant::now() + HTTP_TIMEOUT;
+        let mut head = match connection.read_head(deadline) {
+            Ok(Some(head)) => head,
+            Ok(None) => return Ok(Persistence::Close),
+            Err(refusal) => {
+                send(connection, None, &refusal.into(), Persistence::Close)?;
+                match self.guard {
+                    Some(_) => thread::sleep(MALFORMED_REQUEST_DELAY),
+                    None => connection.linger(),
+                }
+                return Ok(Persistence::Close);
+            }
+        };
+        let (mut response, is_read) = match self.reply(connection, &mut head, deadline)? {
+            Reply::Whole(response) => (response, true),
+            Reply::Early(response) => (response, false),
+            Reply::Streamed => return Ok(Persistence::Close),
+        };
+        if response.status == 405 {
+            let mut methods = routes::methods(&head.request.path);
+            methods.retain(|method| self.guard.is_none() || *method != "POST");
+            response = response.with_header("Allow", &methods.join(", "));
+        }
+        let persistence = match is_read && !connection.slot.is_contended() {
+            true => head.persistence,
+            false => Persistence::Close,
+        };
+        send(connection, Some(&head), &response, persistence)?;
+        // A client that did not ask to close may already be sending its next request.
+        if !is_read || persistence != head.persistence {
+            connection.linger();
+        }
+        Ok(persistence)
+    }
+
+    fn reply(
+        &self,
+        connection: &mut Connection,
+        head: &mut Head,
+        deadline: Instant,
+    ) -> io::Result<Reply> {
+        let limit = match self.guard {
+            Some(_) => BodyLimit::Buffered(MAX_BODY_BYTES),
+            None => body_limit(&head.request),
+        };
+        let received = Body::new(connection, head, limit, deadline).and_then(|mut body| {
+            if let Some(guard) = &self.guard {
+                guard.admit(&head.request)?;
+            }
+            match limit {
+                BodyLimit::Buffered(_) => body.read_all(),
+                BodyLimit::Streamed(_) => Ok(Vec::new()),
+            }
+        });
+        let is_bodiless = head.framing == Framing::Length(0);
+        head.request.body = match received {
+            Ok(body) => body,
+            Err(refusal) if is_bodiless => return Ok(Reply::Whole(refusal.into())),
+            Err(refusal) => return Ok(Reply::Early(refusal.into())),
+        };
+        connection.slot.enter(Phase::Working)?;
+        // The turn covers serialising the response, but never writing it to a slow client.
+        let turn = is_expensive(&head.request).then(|| self.control.gate.enter());
+        let response = match self.control.answer(&head.request) {
+            Answer::Value(value) => Response::json(200, &value),
+            Answer::Unmet(value) => Response::json(503, &value),
+            Answer::Refused(refusal) => refusal.into(),
+            Answer::Metrics(text) => Response::new(200, METRICS_HEADERS, text.into_bytes()),
+            Answer::Raw(value) => Response::new(200, RAW_VALUE_HEADERS, value.into_bytes()),
+            Answer::Page => page::response()?,
+            Answer::Import => return self.import(connection, head, deadline),
+            Answer::Export(prefix) => {
+                drop(turn);
+                return self.export(connection, head, &prefix);
+            }
+            Answer::Events(wanted) => {
+                drop(turn);
+                return self.events(connection, head, wanted);
+            }
+        };
+        Ok(match limit {
+            BodyLimit::Streamed(_) if !is_bodiless => Reply::Early(response),
+            _ => Reply::Whole(response),
+        })
+    }
+
+    /// Reserves a slot for a response that a slow client can hold open indefinitely.
+    fn stream_slot(&self) -> Result<Arc<()>, Refusal> {
+        let slot = Arc::clone(&self.streams);
+        // `self` holds one reference.
+        if Arc::strong_count(&slot) > MAX_EVENT_STREAMS + 1 {
+            let sentence = "too many event streams and exports: close one, or retry later";
+            return Err(Refusal::new(503, sentence));
+        }
+        Ok(slot)
+    }
+
+    /// Reads, checks and writes an import. With the parameter `progress`, the response to a valid
+    /// import is a stream of progress lines that ends with the result.
+    fn import(
+        &self,
+        connection: &mut Connection,
+        head: &Head,
+        deadline: Instant,
+    ) -> io::Result<Reply> {
+        let limit = BodyLimit::Streamed(MAX_IMPORT_BYTES);
+        let mut body = match Body::new(connection, head, limit, deadline) {
+            Ok(body) => body,
+            Err(refusal) => return Ok(Reply::Early(refusal.into())),
+        };
+        let plan = match self.control.plan_import(BufReader::new(&mut body)) {
+            Ok(plan) => plan,
+            Err(refusal) => {
+                // The client reads the response only after it has sent everything.
+                let is_complete = body.discard()?;
+                let refusal = body.failure.unwrap_or(refusal);
+                let response = refusal.after("nothing was imported").into();
+                return Ok(if is_complete {
+                    Reply::Whole(response)
+                } else {
+                    Reply::Early(response)
+                });
+            }
+        };
+        if head.request.parameter("progress").is_none() {
+            let result = self.control.import(plan, |_| {});
+            let response = result.map_or_else(Response::from, |value| Response::json(200, &value));
+            return Ok(Reply::Whole(response));
+        }
+        // The import goes on if the client has left or has stopped reading.
+        let mut written = start_stream(connection, Delimiter::Close);
+        let result = self.control.import(plan, |progress| {
+            if written.is_ok() {
+                written = connection.write(&json_line(&progress));
+            }
+        });
+        written?;
+        connection.write(&json_line(
+            &result.unwrap_or_else(|refusal| refusal.value()),
+        ))?;
+        Ok(Reply::Streamed)
+    }
+
+    /// Only a complete export ends with the final chunk, so clients can detect truncation.
+    fn export(&self, connection: &Connection, head: &Head, prefix: &str) -> io::Result<Reply> {
+        let _slot = match self.stream_slot() {
+            Ok(slot) => slot,
+            Err(refusal) => return Ok(Reply::Whole(refusal.into())),
+        };
+        let delimiter = if head.is_http_10 {
+            Delimiter::Close
+        } else {
+            Delimiter::Chunks
+        };
+        start_stream(connection, delimiter)?;
+        if head.omits_body {
+            return Ok(Reply::Streamed);
+        }
+        // A client such as a pager may stop reading for a long time.
+        connection.slot.socket().set_write_timeout(None)?;
+        self.control.export(prefix, |page| {
+            if head.is_http_10 {
+                return connection.write(page);
+            }
+            connection.write_both(format!("{:x}\r\n", page.len()).into_bytes(), page)?;
+            connection.write(b"\r\n")
+        })?;
+        Ok(Reply::Streamed)
+    }
+
+    /// Streams events until the client disconnects or the stream ends. They are not chunked,
+    /// because the commands of release 0.2.0 read plain lines.
+    fn events(
+        &self,
+        connection: &Connection,
+        head: &Head,
+        mut wanted: EventFilter,
+    ) -> io::Result<Reply> {
+        // A query's stream is finite, so it needs no slot. It can be evicted if it is not read.
+        let (_slot, writing) = match wanted.query.is_none().then(|| self.stream_slot()) {
+            Some(Ok(slot)) => (Some(slot), Phase::Working),
+            Some(Err(refusal)) => return Ok(Reply::Whole(refusal.into())),
+            None => (None, Phase::Transferring),
+        };
+        start_stream(connection, Delimiter::Close)?;
+        if head.omits_body {
+            return Ok(Reply::Streamed);
+        }
+        // A client such as a pager may stop reading for a long time.
+        connection.slot.socket().set_write_timeout(None)?;
+        let write = |line: Vec<u8>| {
+            connection.slot.enter(writing)?;
+            connection.write(&line)?;
+            connection.slot.enter(Phase::Working)
+        };
+        let mut written_at = Instant::now();
+        loop {
+            match self
+                .control
+                .journal
+                .after(wanted.after, DISCONNECT_POLL_INTERVAL)
+            {
+                Next::Entry(entry) => {
+                    wanted.after = entry.seq;
+                    if wanted.has(&entry) {
+                        write(json_line(&entry.object))?;
+                        written_at = Instant::now();
+                    }
+                    if wanted.ends_with(&entry) {
+                        break;
+                    }
+                }
+                Next::Lagged(first) => {
+                    // A client that asked for all available events has missed none.
+                    if wanted.after > 0 {
+                        let lost = first - 1 - wanted.after;
+                        let text = "events were dropped because they were read too slowly";
+                        let lagged = json!({ "event": "lagged", "lost": lost, "text": text });
+                        write(json_line(&timed(lagged)))?;
+                    }
+                    wanted.after = first - 1;
+                    // The query's final event may have been dropped.
+                    if wanted.query.is_some() {
+                        break;
+                    }
+                }
+                Next::Nothing => {}
+                Next::Over => break,
+            }
+            // Events that the filter drops must not hide a disconnect.
+            if written_at.elapsed() >= DISCONNECT_POLL_INTERVAL {
+                if connection.is_disconnected() {
+                    break;
+                }
+                written_at = Instant::now();
+            }
+        }
+        Ok(Reply::Streamed)
+    }
+}
+
+/// Whether a request waits for its turn, so that reads do not compete with the node's thread for
+/// the CPU and the node's lock. Probes are cheap and requests that query other members are slow, so
+/// neither waits.
+fn is_expensive(request: &Request) -> bool {
+    request.method == "GET" && !request.is_probe_or_page()
+}
+
+fn send(
+    connection: &Connection,
+    to: Option<&Head>,
+    response: &Response,
+    persistence: Persistence,
+) -> io::Result<()> {
+    connection.slot.enter(Phase::Transferring)?;
+    let body = match to {
+        Some(head) if head.omits_body => &[],
+        _ => response.body.as_slice(),
+    };
+    connection.write_both(response.head(Delimiter::Length, persistence), body)
+}
+
+fn start_stream(connection: &Connection, delimiter: Delimiter) -> io::Result<()> {
+    let response = Response::new(200, JSON_LINES_HEADERS, Vec::new());
+    connection.write(&response.head(delimiter, Persistence::Close))
+}
+
+fn busy() -> Response {
+    Refusal::new(503, "too many concurrent requests: retry later").into()
+}
+
+/// Responds to a connection that got no slot.
+pub(super) fn refuse(mut connection: Connection) -> io::Result<()> {
+    let head = connection
+        .read_head(Instant::now() + HTTP_TIMEOUT)
+        .ok()
+        .flatten();
+    send(&connection, head.as_ref(), &busy(), Persistence::Close)?;
+    connection.linger();
+    Ok(())
+}
+
+/// Like [`refuse`], but without waiting for the client.
+pub(super) fn refuse_unread(mut socket: &Socket) -> io::Result<()> {
+    let response = busy();
+    let head = response.head(Delimiter::Length, Persistence::Close);
+    socket.write_all(&[head, response.body].concat())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn metrics_wait_for_their_turn_and_probes_do_not() {
+        let waits = |method, target| is_expensive(&Request::new(method, target, Vec::new()));
+        for target in ["/metrics", "/metrics/", "/v1/metrics", "/v1/members"] {
+            assert!(waits("GET", target), "{target}");
+        }
+        assert!(!waits("GET", "/livez") && !waits("GET", "/readyz?verbose"));
+        assert!(!waits("POST", "/v1/reach"));
+    }
+}
