@@ -9,6 +9,7 @@
 //! release builds of everything that it measures. To add a row, see `rows.rs`.
 
 mod agents;
+mod api;
 mod cluster;
 mod process;
 mod programs;
@@ -96,7 +97,10 @@ fn run(options: &Options) -> Outcome<()> {
         }
     }
 
-    let scope = if lines.iter().any(|line| line.row == Row::Agents) {
+    let scope = if lines
+        .iter()
+        .any(|line| matches!(line.row, Row::Agents | Row::Api))
+    {
         Scope::NodeAndAgent
     } else {
         Scope::Node

@@ -6,6 +6,7 @@
 use clap::ValueEnum;
 
 use crate::agents::AGENTS;
+use crate::api::API;
 use crate::replication::{BUSY, CATCH_UP, CATCH_UP_LARGE, CPU, MAX_RATE, READS};
 use crate::trial::Side::{self, Baseline, Redis, Serf, Tcp, Udp};
 use crate::trial::Trial;
@@ -27,6 +28,8 @@ pub(crate) enum Row {
     Busy,
     /// Latency, crash detection and idle cost of agents, beside Serf
     Agents,
+    /// Writes per second through the control socket, beside unpipelined Redis SET
+    Api,
 }
 
 /// One comparison. `subject` and `reference` each name a figure of the trial and a side.
@@ -256,6 +259,22 @@ pub(crate) const LINES: &[Line] = &[
         subject: ("idle_bytes", Udp),
         reference: ("idle_bytes", Baseline),
         target: "≤ 1",
+    },
+    Line {
+        row: Row::Api,
+        trial: &API,
+        label: "Control socket, 8 clients (writes/s)",
+        subject: ("requests", Udp),
+        reference: ("requests", Redis),
+        target: "≥ 0.5",
+    },
+    Line {
+        row: Row::Api,
+        trial: &API,
+        label: "The same, without an event and a log line per write (writes/s)",
+        subject: ("requests_unwatched", Udp),
+        reference: ("requests", Redis),
+        target: "",
     },
 ];
 

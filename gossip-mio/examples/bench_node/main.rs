@@ -4,6 +4,7 @@
 //! ```text
 //! bench_node node CLUSTER NAME ADDRESS udp|tcp [SEED]   a node; prints its address
 //! bench_node redis ADDRESS                              a Redis client with the same workload
+//! bench_node requests http|resp SOCKET                  unpipelined clients of an agent or Redis
 //! bench_node spin                                       keeps one core busy
 //! ```
 //!
@@ -14,6 +15,8 @@
 
 mod node;
 mod redis;
+#[cfg(unix)]
+mod requests;
 mod workload;
 
 use std::error::Error;
@@ -31,6 +34,10 @@ fn main() -> ExitCode {
             node::run(cluster, name, address, transport, seeds)
         }
         ["redis", address] => redis::run(address),
+        #[cfg(unix)]
+        ["requests", "http", socket] => requests::run(&requests::HTTP, socket),
+        #[cfg(unix)]
+        ["requests", "resp", socket] => requests::run(&requests::RESP, socket),
         ["spin"] => spin(),
         _ => Err("this program is started by the `bench` example: run that instead".into()),
     };

@@ -1,0 +1,87 @@
+//! The request rate of the control API, beside unpipelined Redis `SET`.
+
+use std::env;
+use std::path::Path;
+use std::process::Command;
+
+use crate::Outcome;
+use crate::process::{Process, scratch_directory, wait_until};
+use crate::trial::{Bench, Figures, Side, Trial};
+
+pub(crate) const API: Trial = Trial {
+    name: "api",
+    run: |bench, side, _| run(bench, side),
+    is_concurrent: false,
+};
+
+const CLIENTS: u32 = 8;
+const WARM_UP_MILLIS: u32 = 500;
+const MEASURED_MILLIS: u32 = 3000;
+
+fn run(bench: &Bench, side: Side) -> Outcome<Figures> {
+    if side == Side::Redis {
+        return Ok(vec![("requests", redis(bench)?)]);
+    }
+    Ok(vec![
+        ("requests", agent(bench, &[])?),
+        (
+            "requests_unwatched",
+            agent(bench, &["--watch-map", "other/"])?,
+        ),
+    ])
+}
+
+fn redis(bench: &Bench) -> Outcome<f64> {
+    let directory = scratch_directory()?;
+    let socket = directory.join("socket");
+    let _server = Process::start(
+        Command::new("redis-server")
+            .current_dir(&directory)
+            .args([
+                "--port",
+                "0",
+                "--save",
+                "",
+                "--appendonly",
+                "no",
+                "--unixsocket",
+            ])
+            .arg(&socket),
+    )?;
+    request_rate(bench, "resp", &socket)
+}
+
+fn agent(bench: &Bench, flags: &[&str]) -> Outcome<f64> {
+    let socket = scratch_directory()?.join("socket");
+    // The agent logs every change. Reading that log here would take CPU time from it.
+    let _agent = Process::start(
+        Command::new("sh")
+            .env_clear()
+            .envs(env::var_os("PATH").map(|path| ("PATH", path)))
+            .args(["-c", r#"exec "$0" "$@" >/dev/null"#])
+            .arg(&bench.current.agent)
+            .args([
+                "agent",
+                "--name",
+                "api",
+                "--bind",
+                "127.0.0.1:0",
+                "--cluster",
+            ])
+            .arg(format!("bench-{}", std::process::id()))
+            .args(flags)
+            .arg("--socket")
+            .arg(&socket),
+    )?;
+    request_rate(bench, "http", &socket)
+}
+
+fn request_rate(bench: &Bench, protocol: &str, socket: &Path) -> Outcome<f64> {
+    wait_until("the server listens", || Ok(socket.exists()))?;
+    let mut command = Command::new(&bench.current.node);
+    let clients = Process::start(command.args(["requests", protocol]).arg(socket))?;
+    clients.ask(&format!("requests {CLIENTS} {WARM_UP_MILLIS}"))?;
+    Ok(clients
+        .ask(&format!("requests {CLIENTS} {MEASURED_MILLIS}"))?
+        .parse()?)
+}

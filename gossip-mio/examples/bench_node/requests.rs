@@ -1,0 +1,90 @@
+//! Clients that each send one write at a time over a Unix socket, to an agent or to Redis.
+
+use std::io::{self, Read, Write};
+use std::os::unix::net::UnixStream;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use crate::{Outcome, serve};
+
+const VALUE_BYTES: usize = 100;
+
+/// Each client cycles through this many keys of its own.
+const KEYS_PER_CLIENT: u64 = 1000;
+
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// All that differs between the two sides.
+pub(crate) struct Protocol {
+    encode: fn(to: &mut Vec<u8>, key: &str, value: &str) -> io::Result<()>,
+    success: &'static [u8],
+    end: &'static [u8],
+}
+
+pub(crate) const HTTP: Protocol = Protocol {
+    encode: |to, key, value| {
+        let length = r#"{"key":"","value":""}"#.len() + key.len() + value.len();
+        write!(to, "POST /v1/put HTTP/1.1\r\nHost: localhost\r\n")?;
+        write!(to, "Content-Length: {length}\r\n\r\n")?;
+        write!(to, r#"{{"key":"{key}","value":"{value}"}}"#)
+    },
+    success: b"HTTP/1.1 200 ",
+    end: b"}\n",
+};
+
+pub(crate) const RESP: Protocol = Protocol {
+    encode: |to, key, value| {
+        write!(to, "*3\r\n$3\r\nSET\r\n${}\r\n{key}\r\n", key.len())?;
+        write!(to, "${}\r\n{value}\r\n", value.len())
+    },
+    success: b"+OK",
+    end: b"\r\n",
+};
+
+/// Answers `requests CLIENTS MILLIS` with the successful requests per second.
+pub(crate) fn run(protocol: &Protocol, socket: &str) -> Outcome<()> {
+    serve(|command, numbers| {
+        let ("requests", &[clients, millis]) = (command, numbers) else {
+            return Err(format!("invalid command: {command} {numbers:?}").into());
+        };
+        let began = Instant::now();
+        let end = began + Duration::from_millis(millis);
+        let requests: io::Result<u32> = thread::scope(|scope| {
+            let start = |client| scope.spawn(move || write_until(end, protocol, socket, client));
+            let threads: Vec<_> = (0..clients).map(start).collect();
+            let panicked = |_| io::Error::other("a client panicked");
+            threads
+                .into_iter()
+                .map(|thread| thread.join().map_err(panicked)?)
+                .sum()
+        });
+        Ok((f64::from(requests?) / began.elapsed().as_secs_f64()).to_string())
+    })
+}
+
+fn write_until(end: Instant, protocol: &Protocol, socket: &str, client: u64) -> io::Result<u32> {
+    let mut stream = UnixStream::connect(socket)?;
+    stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
+    let (mut message, mut buffer, mut requests) = (Vec::new(), [0; 1024], 0);
+    let padding = "v".repeat(VALUE_BYTES - 10);
+    while Instant::now() < end {
+        let key = client * KEYS_PER_CLIENT + u64::from(requests) % KEYS_PER_CLIENT;
+        // Every write changes its value.
+        let (key, value) = (format!("key/{key:07}"), format!("{requests:010}{padding}"));
+        (protocol.encode)(&mut message, &key, &value)?;
+        stream.write_all(&message)?;
+        message.clear();
+        while !message.ends_with(protocol.end) {
+            match stream.read(&mut buffer)? {
+                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+                length => message.extend_from_slice(buffer.split_at(length).0),
+            }
+        }
+        if !message.starts_with(protocol.success) {
+            return Err(io::Error::other(String::from_utf8_lossy(&message)));
+        }
+        message.clear();
+        requests += 1;
+    }
+    Ok(requests)
+}
