@@ -13,9 +13,6 @@ pub(crate) const STATUS_FILTERS: [&str; 8] = [
     "up", "suspect", "down", "joining", "leaving", "left", "alive", "failed",
 ];
 
-/// The query parameters of `GET /v1/members`.
-const MEMBER_PARAMETERS: [&str; 6] = ["status", "name", "role", "dc", "where", "near"];
-
 /// The maximum number of query parameters, each of which is matched against every member.
 const MAX_MEMBER_PARAMETERS: usize = 32;
 
@@ -57,16 +54,8 @@ impl MemberFilter {
                     let (key, glob) = pair.ok_or_else(|| wrong(remedy))?;
                     filter.attributes.push((key.to_owned(), glob.to_owned()));
                 }
-                "near" => {}
-                // A misspelled filter would return every member. Unrelated parameters, such as
-                // cache busters, are ignored.
-                _ => {
-                    if let Some(known) = parse::nearest(name, MEMBER_PARAMETERS.into_iter()) {
-                        return Err(wrong(format!(
-                            "unknown parameter {name}: did you mean {known}?"
-                        )));
-                    }
-                }
+                // Clients of 0.2.0 may send parameters of their own, such as cache busters.
+                _ => {}
             }
         }
         let is_unknown = |status: &&String| !STATUS_FILTERS.contains(&status.as_str());
@@ -138,6 +127,7 @@ mod tests {
             ("name=db", false),
             ("dc=south", false),
             ("role=web", false),
+            ("cb=1&state=x", true),
             ("where=role=db&where=zone=*", false),
             ("where=note=a%09b=c&where=note=a%5Ctb*", true),
             ("where=blob=00ff&where=blob=*%5Cxff", true),
@@ -150,7 +140,6 @@ mod tests {
     fn a_mistyped_filter_is_refused() {
         let many = "where=a=b&".repeat(MAX_MEMBER_PARAMETERS + 1);
         for query in [
-            "stauts=up",
             "status=dead",
             "where=role",
             "name=a&name=b",
