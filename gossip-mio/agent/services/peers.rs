@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use crate::output::report::print_diagnostic;
 use crate::services::key_changes::{self, ChangeRequest, ChangeResult, KeyReport};
 use crate::services::since::Since;
-use crate::storage::keys::{KeyFile, STALE_TICKET};
+use crate::storage::keys::KeyFile;
 use crate::storage::roster::Roster;
 
 /// The timeout for queries that are answered immediately.
@@ -433,15 +433,14 @@ impl Peers {
         token: AnswerToken,
         about: &gossip_core::Value,
     ) {
-        let is_honoured = |request: &ChangeRequest| {
-            let file = self.key_file();
-            file.is_some_and(|file| file.honours(&request.tickets))
+        let request = serde_json::from_slice::<ChangeRequest>(about.as_bytes());
+        let (Ok(request), Some(file)) = (request, self.key_file()) else {
+            return self.reply(token, gossip_core::Value::default());
         };
-        let request = serde_json::from_slice(about.as_bytes()).ok();
-        let Some(request) = request.filter(is_honoured) else {
-            let refusal: ChangeResult = Err(STALE_TICKET.to_owned());
-            return self.reply(token, encoded(&json!(refusal)));
-        };
+        if !file.honours(&request.tickets) {
+            return self.reply(token, encoded(&json!(file.confirm(&request.change))));
+        }
+        drop(file);
         let peers = Arc::clone(self);
         let change = move || peers.reply(token, encoded(&json!(peers.change_keys(from, &request))));
         // On an error, the requester lists this agent as missing.
@@ -450,7 +449,7 @@ impl Peers {
 
     /// Takes a step of a cluster-wide key change, and logs it.
     pub(crate) fn change_keys(&self, from: NodeId, request: &ChangeRequest) -> ChangeResult {
-        let mut file = self.key_file().ok_or(STALE_TICKET)?;
+        let mut file = self.key_file().ok_or("the agent has no key file")?;
         file.change_with_ticket(&request.tickets, &request.change, &self.handle)?;
         drop(file);
         let (done, by) = (key_changes::describe(&request.change), self.name_of(from));

@@ -20,7 +20,7 @@ use crate::base::text;
 
 pub(crate) use edit::Change;
 pub(crate) use encoding::KeyBytes;
-pub(crate) use remote::{Consent, STALE_TICKET};
+pub(crate) use remote::Consent;
 
 /// The public identifier of a key: eight hexadecimal digits.
 pub(crate) fn fingerprint(key: &SecretKey) -> String {

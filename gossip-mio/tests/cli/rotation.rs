@@ -171,6 +171,17 @@ fn an_unreachable_member_stops_a_rotation_until_it_is_ignored() {
     meet(&[&a, &b]);
 }
 
+#[test]
+fn agents_that_share_a_key_file_rotate_together() {
+    let hosts = Hosts::new();
+    let a = hosts.start("200ms", "a", &[OPT_IN]);
+    std::os::unix::fs::symlink("a", hosts.0.path().join("b")).unwrap();
+    let b = hosts.start("200ms", "b", &[OPT_IN, "--seed", &a.address]);
+    meet(&[&a, &b]);
+    assert_exits(&hosts.change(&a, &["rotate"], "0b"), 0, "");
+    hosts.assert_only_key(&["a", "b"], "0b");
+}
+
 /// One member's answer to a query between agents.
 fn query(from: &Agent, to: &str, topic: &str, payload: &Value) -> Value {
     let payload = payload.to_string();
@@ -197,7 +208,8 @@ fn a_repeated_or_delayed_request_changes_nothing() {
     let request = prepare();
     assert!(is_applied(&request));
     assert!(hosts.read("b").contains(&key("0c")));
-    assert!(!is_applied(&request));
+    let reused = json!({ "tickets": request["tickets"], "change": { "add": key("0d") } });
+    assert!(!is_applied(&reused));
 
     let delayed = prepare();
     assert_exits(&hosts.change(&a, &["rotate"], "0b"), 0, "");

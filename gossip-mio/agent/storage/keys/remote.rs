@@ -72,10 +72,23 @@ impl KeyFile {
         self.refresh(handle);
         match self.honours(tickets) {
             true => self.change(change, handle),
-            false => Err(STALE_TICKET.to_owned()),
+            false => self.confirm(change),
+        }
+    }
+
+    /// The result of a change without the current ticket. It succeeds only if it is already in
+    /// effect, which happens when several agents on a host share one key file.
+    pub(crate) fn confirm(&self, change: &Change) -> Result<(), String> {
+        let (key, held) = (change.fingerprint()?, self.fingerprints());
+        let is_in_effect = match change {
+            Change::Add(_) => held.contains(&key),
+            Change::Use(_) => held.first() == Some(&key),
+            Change::Remove(_) => !held.contains(&key),
+            Change::Retain(_) => held == [key],
+        };
+        match is_in_effect && self.consent() == Consent::Given {
+            true => Ok(()),
+            false => Err("another key change or a restart intervened".to_owned()),
         }
     }
 }
-
-/// Why a change without the current ticket is refused.
-pub(crate) const STALE_TICKET: &str = "another key change or a restart intervened";
