@@ -12,6 +12,7 @@ use crate::base::failure::Failure;
 use crate::base::parse;
 use crate::client::options::ClientOptions;
 use crate::control::http::HTTP_TIMEOUT;
+use crate::output::printable::plain;
 use crate::output::report::{Report, Tone, print_diagnostic};
 use crate::output::table::Cell;
 
@@ -19,8 +20,9 @@ type Bytes = gossip_core::Value;
 
 /// Send a query to other members and print their answers
 ///
-/// An agent answers with its attribute of that name, or with an empty answer if it has none. The
-/// query ends when every member that is up has answered, or after --timeout.
+/// An agent answers with the output of its handler for that query. Without one, it answers with its
+/// attribute of that name, or with an empty answer. The query ends when every member that is up has
+/// answered, or after --timeout. A failed handler does not count as an answer.
 #[derive(Args, Debug)]
 pub(crate) struct Query {
     /// The topic, such as role
@@ -75,14 +77,19 @@ impl Query {
         let begun = Instant::now();
         let mut stream = link.follow(&query)?;
         let (mut answers, mut last) = (Vec::new(), Value::Null);
+        let mut failed = 0;
         while let Some(event) = next(&mut stream).map_err(|e| link.broken(&e))? {
             if self.client.is_json() {
                 self.client.report().text(&event.to_string())?;
             }
             if part(&event, "event") == "answer" {
                 let took = format!("{} ms", begun.elapsed().as_millis());
-                let answer = [text(&event, "name"), took, text(&event, "payload")];
-                answers.push(answer.map(Cell::from).to_vec());
+                failed += usize::from(event.get("error").is_some());
+                answers.push(vec![
+                    text(&event, "name").into(),
+                    took.into(),
+                    answer_cell(&event),
+                ]);
             }
             last = event;
         }
@@ -91,11 +98,11 @@ impl Query {
             return Err(Failure::Runtime(sentence.to_owned()));
         }
         if !self.client.is_json() {
-            show(&mut self.client.report(), &answers, &last)?;
+            show(&mut self.client.report(), &answers, failed, &last)?;
         }
         let all = answers.len() + items(part(&last, "missing")).len();
         let need = self.need.map_or(0, |need| need.of(all));
-        match answers.len() {
+        match answers.len() - failed {
             answered if answered < need => Err(Failure::Unmet(format!(
                 "{answered} of {all} answered, but {need} are needed"
             ))),
@@ -121,17 +128,38 @@ fn resolve(link: &Link, names: &[Name]) -> Result<Vec<NodeId>, Failure> {
     names.iter().map(id_of).collect()
 }
 
-/// Prints the answers, and the members that did not answer.
-fn show(report: &mut Report, answers: &[Vec<Cell>], done: &Value) -> Result<(), Failure> {
+/// An answer without its final line break, or the error of its handler.
+fn answer_cell(event: &Value) -> Cell {
+    if event.get("error").is_some() {
+        return Cell::in_tone(format!("error: {}", text(event, "reason")), Tone::Bad);
+    }
+    let payload = part(event, "payload").as_str();
+    Cell::wrapping(match payload.and_then(|text| text.strip_suffix('\n')) {
+        Some(line) => plain(line),
+        None => text(event, "payload"),
+    })
+}
+
+/// Prints the answers, of which `failed` are errors, and the members that did not answer.
+fn show(
+    report: &mut Report,
+    answers: &[Vec<Cell>],
+    failed: usize,
+    done: &Value,
+) -> Result<(), Failure> {
     print(report, &["FROM", "TIME", "ANSWER"], answers)?;
-    let answered = answers.len();
+    let answered = answers.len() - failed;
+    let counts = match failed {
+        0 => format!("{answered} answered"),
+        _ => format!("{answered} answered, {failed} failed"),
+    };
     let message = match items(part(done, "missing")).len() {
-        0 => Tone::Good.paint(format_args!("{answered} answered, 0 did not")),
+        0 if failed == 0 => Tone::Good.paint(format_args!("{counts}, 0 did not")),
+        0 => Tone::Doubt.paint(counts),
         missing => {
             let names = text(done, "missing_names");
-            Tone::Doubt.paint(format_args!(
-                "{answered} answered, {missing} did not: {names}"
-            ))
+            let verb = if failed == 0 { "" } else { " answer" };
+            Tone::Doubt.paint(format_args!("{counts}, {missing} did not{verb}: {names}"))
         }
     };
     Ok(report.text(&message)?)

@@ -188,7 +188,8 @@ impl Control {
                 ("skipped", &counts.skipped),
             ]
             .map(|(result, count)| {
-                let help = "Event handler runs, by result. Skipped runs found the queue full.";
+                let help =
+                    "Handler runs, by result. Skipped runs were superseded or exceeded a limit.";
                 let count = float(count.load(Ordering::Relaxed));
                 Metric::counter("gossip_handlers_total", help, count).of("result", result)
             })

@@ -1,22 +1,54 @@
-//! Answers the queries of users.
+//! Answers the queries of users. `Peers` has already taken those between agents.
+
+#[cfg(unix)]
+use std::sync::Arc;
 
 use gossip_mio::Handle;
-use gossip_mio::gossip_core::{Command, Event, Value};
+use gossip_mio::gossip_core::{AnswerToken, Command, Event, Value};
 
+#[cfg(unix)]
+use crate::output::json::timed;
+#[cfg(unix)]
+use crate::output::report::{Line, Names};
 #[cfg(unix)]
 use crate::services::handlers::Handlers;
 
-/// Answers a query with this node's attribute of that name. Without one, an empty answer
-/// acknowledges the query. Other events are ignored.
-pub(crate) fn respond(handle: &Handle, #[cfg(unix)] _: &Handlers, event: &Event) {
+/// Answers a query with the output of its handler, or else with this node's attribute of that
+/// name. Without either, an empty answer acknowledges the query. Other events are ignored.
+pub(crate) fn respond(handle: &Handle, #[cfg(unix)] handlers: &Arc<Handlers>, event: &Event) {
     let Event::Query { token, name, .. } = event else {
         return;
     };
+    #[cfg(unix)]
+    if start_handler(handle, handlers, event) {
+        return;
+    }
     let payload = handle.read(|node| {
         let value = node.member(node.id())?.attribute(name)?;
         Value::new(value).ok()
     });
-    let (token, payload) = (*token, payload.unwrap_or_default());
+    send(handle, *token, payload.unwrap_or_default());
+}
+
+/// Passes a query to its handler. Returns whether it has one.
+#[cfg(unix)]
+fn start_handler(handle: &Handle, handlers: &Arc<Handlers>, event: &Event) -> bool {
+    let Event::Query { token, payload, .. } = event else {
+        return false;
+    };
+    let mut names = Names::default();
+    handle.read(|node| names.learn_of(node, event));
+    let fields = timed(Line::of(event, &names).object());
+    let (handle, token) = (handle.clone(), *token);
+    handlers.answer(&fields, payload.as_bytes(), move |outcome| {
+        // Both an answer and an error are far below the size limit of a `Value`.
+        if let Ok(payload) = Value::new(outcome.unwrap_or_else(|error| error.encode())) {
+            send(&handle, token, payload);
+        }
+    })
+}
+
+fn send(handle: &Handle, token: AnswerToken, payload: Value) {
     // If the answer is too late, the requester lists this node as missing.
     let _ = handle.command(Command::Answer { token, payload });
 }

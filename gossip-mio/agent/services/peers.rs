@@ -339,6 +339,7 @@ impl Peers {
                     });
                 }
             }
+            Event::QueryRefused { query, .. } if query.0 >= FIRST_PEER_QUERY_ID => {}
             Event::QueryDone { query, .. } if query.0 >= FIRST_PEER_QUERY_ID => {
                 if let Some(survey) = self.surveys().open.get_mut(query) {
                     survey.is_over = true;

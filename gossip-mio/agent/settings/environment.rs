@@ -19,7 +19,9 @@ use crate::base::variables::{self, VARIABLE_PREFIX};
 use crate::output::schema;
 
 /// The variables that handlers receive besides the fields of their event.
-const HANDLER_FIELDS: [&str; 7] = ["event", "t", "text", "time", "seq", "omitted", "socket"];
+const HANDLER_FIELDS: [&str; 8] = [
+    "missed", "event", "t", "text", "time", "seq", "omitted", "socket",
+];
 
 /// A variable that sets a config key.
 struct Assignment {
@@ -193,7 +195,7 @@ fn is_foreign(name: &str, value: &str) -> bool {
     });
     // An operator's `GOSSIP_PORT=7946` is a mistake, unlike `GOSSIP_PORT=udp://10.0.0.1:7946`.
     let is_link = name.ends_with("_PORT") && value.contains("://");
-    is_service || is_link || handler_variables().contains(name)
+    is_service || is_link || handler_variables().contains(name.strip_suffix("_HEX").unwrap_or(name))
 }
 
 fn handler_variables() -> &'static BTreeSet<String> {

@@ -1,25 +1,200 @@
 //! The `[[on]]` sections of the config file.
 
+mod warnings;
+
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use wildmatch::WildMatch;
 
+pub(crate) use self::warnings::warnings;
 use crate::base::parse;
 
-/// A program, and the events that trigger it.
+/// The time after which an event rule's program is killed, unless the rule sets `timeout`.
+const DEFAULT_EVENT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The same for a query rule. It is below the default timeout of `gossip query`, so that the
+/// requester learns why there is no answer.
+const DEFAULT_QUERY_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// The longest timeout of an event rule.
+const MAX_EVENT_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+
+/// The longest timeout of a query rule. No requester waits longer.
+const MAX_QUERY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A program, and the events or queries that trigger it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(try_from = "Section", into = "Section")]
 pub(crate) struct Rule {
-    pub(crate) event: EventName,
+    pub(crate) trigger: Trigger,
     /// Patterns that the event's fields must match.
-    #[serde(rename = "where", default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) filter: BTreeMap<String, Pattern>,
     pub(crate) run: Program,
+    timeout: Option<Duration>,
+}
+
+/// What starts a rule's program.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Trigger {
+    /// An event of this name.
+    Event(String),
+    /// A query whose topic matches. The program's output is the answer.
+    Query(Pattern),
+}
+
+impl fmt::Display for Trigger {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Event(name) => f.write_str(name),
+            Self::Query(topic) => write!(f, "query {}", topic.0),
+        }
+    }
+}
+
+impl Rule {
+    pub(crate) fn answers_queries(&self) -> bool {
+        matches!(self.trigger, Trigger::Query(_))
+    }
+
+    /// The time after which the program is killed.
+    pub(crate) fn timeout(&self) -> Duration {
+        self.timeout.unwrap_or(match self.trigger {
+            Trigger::Event(_) => DEFAULT_EVENT_TIMEOUT,
+            Trigger::Query(_) => DEFAULT_QUERY_TIMEOUT,
+        })
+    }
+
+    /// The rule's name in the log.
+    pub(crate) fn label(&self) -> String {
+        format!("handler {} for {}", self.run.program(), self.trigger)
+    }
+
+    /// Whether an event, in its JSON form, triggers the rule.
+    pub(crate) fn matches(&self, event: &Value) -> bool {
+        let has = |field: &str, pattern: &Pattern| {
+            let value = event.get(field);
+            value.is_some_and(|value| pattern.matches(&field_text(value)))
+        };
+        event.get("event").and_then(Value::as_str) == Some(self.event())
+            && self
+                .filter
+                .iter()
+                .all(|(field, pattern)| has(field, pattern))
+            && match &self.trigger {
+                Trigger::Event(_) => true,
+                Trigger::Query(topic) => has("topic", topic),
+            }
+    }
+
+    /// The name of the event whose fields the rule sees.
+    fn event(&self) -> &str {
+        match &self.trigger {
+            Trigger::Event(name) => name,
+            Trigger::Query(_) => "query",
+        }
+    }
+}
+
+/// An event's field as the text that patterns match and variables contain.
+pub(crate) fn field_text(value: &Value) -> Cow<'_, str> {
+    match value {
+        Value::Null => "".into(),
+        Value::String(text) => text.into(),
+        other => other.to_string().into(),
+    }
+}
+
+/// A rule as it is written in the file.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Section {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    event: Option<EventName>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    query: Option<Pattern>,
+    #[serde(rename = "where", default, skip_serializing_if = "BTreeMap::is_empty")]
+    filter: BTreeMap<String, Pattern>,
+    run: Program,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    timeout: Option<Timeout>,
+}
+
+impl TryFrom<Section> for Rule {
+    type Error = String;
+
+    fn try_from(section: Section) -> Result<Self, String> {
+        let (trigger, max_timeout) = match (section.event, section.query) {
+            (Some(event), None) => (Trigger::Event(event.0), MAX_EVENT_TIMEOUT),
+            (None, Some(topic)) if !topic.0.is_empty() => {
+                (Trigger::Query(topic), MAX_QUERY_TIMEOUT)
+            }
+            _ => {
+                let remedy = "like event = \"member_down\" or query = \"uptime\"";
+                return Err(format!(
+                    "a handler needs either an event or a query, {remedy}"
+                ));
+            }
+        };
+        let timeout = section.timeout.map(|timeout| timeout.0);
+        if timeout.is_some_and(|timeout| timeout.is_zero() || timeout > max_timeout) {
+            return Err(format!(
+                "the timeout of the handler for {trigger} must be above 0 and at most {}",
+                humantime::format_duration(max_timeout)
+            ));
+        }
+        Ok(Self {
+            trigger,
+            filter: section.filter,
+            run: section.run,
+            timeout,
+        })
+    }
+}
+
+impl From<Rule> for Section {
+    fn from(rule: Rule) -> Self {
+        let (event, query) = match rule.trigger {
+            Trigger::Event(name) => (Some(EventName(name)), None),
+            Trigger::Query(topic) => (None, Some(topic)),
+        };
+        Self {
+            event,
+            query,
+            filter: rule.filter,
+            run: rule.run,
+            timeout: rule.timeout.map(Timeout),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+#[serde(try_from = "toml::Value", into = "String")]
+struct Timeout(Duration);
+
+impl TryFrom<toml::Value> for Timeout {
+    type Error = String;
+
+    fn try_from(value: toml::Value) -> Result<Self, String> {
+        let duration = value.as_str().and_then(|text| parse::duration(text).ok());
+        let error = || "expected a duration in quotes, like timeout = \"30s\"".to_owned();
+        duration.map(Self).ok_or_else(error)
+    }
+}
+
+impl From<Timeout> for String {
+    fn from(timeout: Timeout) -> Self {
+        humantime::format_duration(timeout.0).to_string()
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String")]
-pub(crate) struct EventName(pub(crate) String);
+struct EventName(String);
 
 impl TryFrom<String> for EventName {
     type Error = String;
@@ -30,9 +205,15 @@ impl TryFrom<String> for EventName {
 }
 
 /// A pattern with the wildcards `*` and `?`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "toml::Value")]
-pub(crate) struct Pattern(pub(crate) String);
+pub(crate) struct Pattern(String);
+
+impl Pattern {
+    fn matches(&self, text: &str) -> bool {
+        WildMatch::new(&self.0).matches(text)
+    }
+}
 
 impl TryFrom<toml::Value> for Pattern {
     type Error = String;
@@ -49,9 +230,19 @@ impl TryFrom<toml::Value> for Pattern {
 }
 
 /// A program and its arguments, which are not interpreted by a shell.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Vec<String>")]
-pub(crate) struct Program(pub(crate) Vec<String>);
+pub(crate) struct Program(Vec<String>);
+
+impl Program {
+    pub(crate) fn program(&self) -> &str {
+        self.0.first().map_or("", String::as_str)
+    }
+
+    pub(crate) fn arguments(&self) -> &[String] {
+        self.0.get(1..).unwrap_or_default()
+    }
+}
 
 impl TryFrom<Vec<String>> for Program {
     type Error = String;
@@ -61,5 +252,52 @@ impl TryFrom<Vec<String>> for Program {
             Some(program) if !program.is_empty() => Ok(Self(words)),
             _ => Err("the handler has no program: use run = [\"/path/to/program\"]".to_owned()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn rule(text: &str) -> Result<Rule, toml::de::Error> {
+        toml::from_str(&format!("run = ['x']\n{text}"))
+    }
+
+    #[test]
+    fn rule_matches_event_name_and_fields() {
+        let down = json!({ "event": "member_down", "name": "db-1", "votes": 2, "phi": null });
+        for (filter, expected) in [
+            ("", true),
+            ("name = 'db-*'", true),
+            ("name = 'web-*'", false),
+            ("name = 'db-*', votes = 2", true),
+            ("votes = 3", false),
+            ("phi = ''", true),
+            ("nmae = '*'", false),
+        ] {
+            let rule = rule(&format!("event = 'member_down'\nwhere = {{ {filter} }}"));
+            assert_eq!(rule.unwrap().matches(&down), expected, "{filter}");
+        }
+        assert!(!rule("event = 'member_up'").unwrap().matches(&down));
+    }
+
+    #[test]
+    fn rule_needs_one_trigger_and_a_timeout_in_range() {
+        for (text, expected) in [
+            ("", "either an event or a query"),
+            ("query = ''", "either an event or a query"),
+            ("event = 'query'\nquery = 'q'", "either an event or a query"),
+            ("event = 'ready'\ntimeout = 30", "like timeout = \"30s\""),
+            ("event = 'ready'\ntimeout = '0s'", "above 0 and at most 1h"),
+            ("query = 'q'\ntimeout = '61s'", "at most 1m"),
+        ] {
+            let error = rule(text).unwrap_err();
+            assert!(error.message().contains(expected), "{text}: {error}");
+        }
+        let printed = toml::to_string(&rule("query = 'q'\ntimeout = '1500ms'").unwrap()).unwrap();
+        let read: Rule = toml::from_str(&printed).unwrap();
+        assert!(read.answers_queries() && read.timeout() == Duration::from_millis(1500));
     }
 }

@@ -31,6 +31,8 @@ impl Settings {
         warnings.extend(self.path_warnings());
         #[cfg(unix)]
         warnings.extend(self.http.token_warning());
+        #[cfg(unix)]
+        warnings.extend(super::rule::warnings(&self.on));
         warnings
     }
 
@@ -82,12 +84,6 @@ impl Settings {
     fn path_warnings(&self) -> Vec<String> {
         let mut paths = self.texts();
         paths.retain(|(key, _)| PATH_KEYS.contains(&key.as_str()));
-        #[cfg(unix)]
-        paths.extend(
-            self.on
-                .iter()
-                .filter_map(|rule| Some(("the handler".to_owned(), rule.run.0.first()?.clone()))),
-        );
         let warning = |(key, path): &(String, String)| match path.as_str() {
             "" => Some(format!("{key} is empty: give a path, or remove the key")),
             _ => text_warning(key, path),

@@ -66,8 +66,9 @@ The file is TOML and needs only the settings that differ from gossip config prin
   run = [\"/usr/local/bin/page\", \"db\"]
 
 A handler runs without a shell. It receives the event as JSON on standard input, and its fields \
-in variables such as GOSSIP_EVENT and GOSSIP_NAME. It is killed after 10 s. Up to four handlers \
-run at a time, and up to 256 events are queued.
+in variables such as GOSSIP_EVENT and GOSSIP_NAME. Each rule handles its events one at a time, in \
+order, and kills its program after 10 s unless it sets timeout. A rule with query = \"NAME\" instead \
+of event answers that query: its program reads the payload and prints up to 1024 bytes within 4 s.
 
 These settings have no default: advertise, datacenter, state_dir, encryption.key_file, \
 control.socket, control.group, http.listen and http.token_file. name defaults to the host name.

@@ -1,10 +1,14 @@
 //! Programs that an agent starts when something happens.
 
 use std::fs;
+use std::io::Write;
+use std::process::Stdio;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::agent::{Agent, LIMIT};
+use serde_json::Value;
+
+use crate::agent::{Agent, LIMIT, gossip, output};
 use crate::config::File;
 
 /// Waits until a program has written this file, and reads it.
@@ -36,7 +40,7 @@ fn an_agent_starts_the_programs_that_its_file_names_for_an_event() {
     a.told("put other=1\nput deploy/web=2");
     let told = written(&first);
     let mut lines = told.lines();
-    let event: serde_json::Value = serde_json::from_str(lines.next().unwrap()).unwrap();
+    let event: Value = serde_json::from_str(lines.next().unwrap()).unwrap();
     assert_eq!(
         (&event["event"], &event["new"]),
         (&"map_changed".into(), &"2".into())
@@ -72,29 +76,229 @@ fn a_handler_gets_a_large_value_on_standard_input_only() {
     assert_eq!(lines[1], "unset new");
 }
 
-#[test]
-fn programs_that_hang_or_fail_do_not_hold_up_an_agent() {
-    let settings = File::new(
-        "hang",
-        "[[on]]\nevent = 'map_changed'\nrun = ['sleep', '20']\n[[on]]\nevent = 'started'\nrun = ['/nowhere']",
-    );
-    let mut a = Agent::start("a", &["--config", settings.path(), "--stdin"]);
-    let count = |a: &Agent, result: &str| {
-        let metrics = a.json(&["metrics"]);
-        let mut metrics = metrics.as_array().unwrap().iter();
-        let found = metrics.find(|one| {
+/// A rule that runs a shell script.
+fn rule(keys: &str, script: &str) -> String {
+    format!("[[on]]\n{keys}\nrun = ['sh', '-c', '{script}']\n")
+}
+
+/// A shell command that waits until a file is not empty, or is gone because its test has ended.
+fn wait_for_gate(gate: &File) -> String {
+    let path = gate.path();
+    format!("while [ -e {path} ] && [ ! -s {path} ]; do sleep 0.05; done")
+}
+
+/// Waits until `gossip_handlers_total` has reached a value for a result.
+fn wait_for_count(agent: &Agent, result: &str, expected: f64) {
+    let deadline = Instant::now() + LIMIT;
+    loop {
+        let metrics = agent.json(&["metrics"]);
+        let found = metrics.as_array().unwrap().iter().find(|one| {
             one["name"] == "gossip_handlers_total" && one["labels"]["result"] == result
         });
-        found.unwrap()["value"].as_f64().unwrap()
-    };
-    for key in 0..270 {
-        a.told(&format!("put {key}=1"));
+        if found.unwrap()["value"].as_f64().unwrap() >= expected {
+            return;
+        }
+        assert!(Instant::now() < deadline, "{result}: {found:?}");
+        thread::sleep(Duration::from_millis(20));
     }
-    a.wait_for("map_changed", |line| line["key"] == "269");
-    let deadline = Instant::now() + LIMIT;
-    // Four run, and 256 wait.
-    while count(&a, "skipped") < 10.0 || count(&a, "failed") < 1.0 {
-        assert!(Instant::now() < deadline);
+}
+
+#[test]
+fn a_blocked_rule_keeps_its_order_across_a_reload_and_delays_no_other() {
+    let [gate, slow, fast] = ["order-gate", "order-slow", "order-fast"].map(|n| File::new(n, ""));
+    let copy = |file: &File| format!("echo $GOSSIP_NEW >> {}", file.path());
+    let wait = format!("[ $GOSSIP_NEW = 1 ] && {}", wait_for_gate(&gate));
+    let slow_rule = |keys: &str| rule(keys, &format!("{wait}; {}", copy(&slow)));
+    let fast_rule = rule("event = 'map_changed'", &copy(&fast));
+    let first = slow_rule("event = 'map_changed'\ntimeout = '1m'") + &fast_rule;
+    let settings = File::new("order", &first);
+    let mut a = Agent::start("a", &["--config", settings.path(), "--stdin"]);
+    a.told("put k=1\nput k=2\nput k=3");
+    a.wait_for("map_changed", |line| line["new"] == "3");
+    settings.write(&(fast_rule + &slow_rule("event = 'map_changed'\nwhere.key = 'k'")));
+    assert!(a.asked(&["reload"]).status.success());
+    a.told("put k=end");
+    assert_eq!(written(&fast), "1\n2\n3\nend\n");
+    assert_eq!(fs::read_to_string(slow.path()).unwrap(), "");
+    gate.write("open");
+    assert_eq!(written(&slow), "1\n2\n3\nend\n");
+}
+
+#[test]
+fn a_rule_that_falls_behind_ends_with_the_latest_value_of_every_key() {
+    let [gate, result] = ["behind-gate", "behind-result"].map(|name| File::new(name, ""));
+    let (wait, path) = (wait_for_gate(&gate), result.path());
+    let script = format!("{wait}; echo $GOSSIP_KEY=$GOSSIP_NEW >> {path}");
+    let keys = "event = 'map_changed'\ntimeout = '1m'";
+    let settings = File::new("behind", &rule(keys, &script));
+    let mut a = Agent::start("a", &["--config", settings.path(), "--stdin"]);
+    a.told("put quiet=old\nput quiet=new");
+    for value in 0..270 {
+        a.told(&format!("put busy={value}"));
     }
+    a.told("put busy=end");
+    wait_for_count(&a, "skipped", 16.0);
+    gate.write("open");
+    let result = written(&result);
+    let values = |key: &'static str| result.lines().filter_map(move |l| l.strip_prefix(key));
+    assert_eq!(values("quiet=").next_back(), Some("new"));
+    assert!(values("busy=").is_sorted_by_key(|value| value.parse().unwrap_or(u32::MAX)));
+}
+
+#[test]
+fn programs_that_hang_flood_or_fail_do_not_hold_up_an_agent() {
+    let keys = "event = 'map_changed'\ntimeout = '200ms'";
+    let missing = "[[on]]\nevent = 'started'\nrun = ['/nowhere']";
+    let settings = File::new(
+        "hang",
+        &(rule(keys, "sleep 60") + &rule(keys, "yes") + missing),
+    );
+    let mut a = Agent::start("a", &["--config", settings.path(), "--stdin"]);
+    a.told("put k=1\nput k=2");
+    wait_for_count(&a, "killed", 4.0);
+    wait_for_count(&a, "failed", 1.0);
     assert_eq!(a.json(&["check", "--ready"])["verdict"], "OK");
+}
+
+#[test]
+fn handlers_run_while_nobody_reads_the_agents_output() {
+    let result = File::new("unread-result", "");
+    // Each rule logs more than a pipe holds.
+    let flood = "head -c 300000 /dev/zero | tr \"\\0\" x";
+    let script = format!(
+        "{flood}; {flood} >&2; echo $GOSSIP_NEW >> {}",
+        result.path()
+    );
+    let settings = File::new("unread", &rule("event = 'map_changed'", &script));
+    let mut agent = gossip(&["agent", "--name", "a", "--bind", "127.0.0.1:0", "--stdin"])
+        .args(["--config", settings.path()])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    writeln!(agent.stdin.as_mut().unwrap(), "put k=1\nput k=end").unwrap();
+    let result = std::panic::catch_unwind(|| written(&result));
+    agent.kill().unwrap();
+    agent.wait().unwrap();
+    assert_eq!(result.unwrap(), "1\nend\n");
+}
+
+#[test]
+fn a_value_with_nul_reaches_the_handler_exactly() {
+    let result = File::new("nul-result", "");
+    let script =
+        r#"{ cat; echo "${GOSSIP_NEW-unset} $GOSSIP_OMITTED $GOSSIP_NEW_HEX"; echo end; }"#;
+    let script = format!("{script} > {}", result.path());
+    let settings = File::new("nul", &rule("event = 'map_changed'", &script));
+    let a = Agent::start("a", &["--config", settings.path()]);
+    a.wait_for("ready", |_| true);
+    let put = a.piped(&["put", "k", "--file", "-"], b"a\0b");
+    assert!(put.status.success());
+    let result = written(&result);
+    let lines: Vec<_> = result.lines().collect();
+    let event: Value = serde_json::from_str(lines[0]).unwrap();
+    assert_eq!(event["new"], "a\0b");
+    assert_eq!(lines[1], "unset new 610062");
+}
+
+#[test]
+fn rules_that_can_never_run_are_warnings_and_fail_a_strict_check() {
+    let rules = "name = 'a'\n[[on]]\nevent = 'member_down'\nwhere.key = 'k'\nrun = ['/no/such']";
+    let settings = File::new("never", rules);
+    let checked = output(&["config", "check", settings.path()]);
+    assert_eq!(checked.status.code(), Some(0));
+    let warnings = String::from_utf8(checked.stderr).unwrap();
+    assert!(warnings.contains("has no field key"), "{warnings}");
+    assert!(warnings.contains("/no/such was not found"), "{warnings}");
+    let strict = output(&["config", "check", "--strict", settings.path()]);
+    assert_eq!(strict.status.code(), Some(2));
+}
+
+/// An agent that asks, and one with these rules that answers.
+fn query_pair(settings: &File) -> (Agent, Agent) {
+    let a = Agent::start("a", &[]);
+    let config = ["--config", settings.path(), "--set", "role=db"];
+    let b = Agent::start("b", &[&config[..], &["--seed", &a.address]].concat());
+    a.wait_for("member_up", |line| line["name"] == "b");
+    b.wait_for("ready", |_| true);
+    (a, b)
+}
+
+/// The `answer` event of a query to one member.
+fn answer(agent: &Agent, topic: &str, payload: &str) -> Value {
+    let asked = agent.asked(&["query", topic, payload, "--json", "--timeout", "30s"]);
+    let lines = String::from_utf8(asked.stdout).unwrap();
+    let event: Value = serde_json::from_str(lines.lines().next().unwrap()).unwrap();
+    assert_eq!(event["event"], "answer", "{lines}");
+    event
+}
+
+#[test]
+fn a_query_handler_answers_with_its_output_or_with_an_error() {
+    let observed = File::new("query-observed", "");
+    let observe = format!("echo ignored; echo $GOSSIP_TOPIC >> {}", observed.path());
+    let rules = [
+        rule(
+            "query = 'echo/*'",
+            r#"echo "$GOSSIP_NAME $GOSSIP_TOPIC $(cat)""#,
+        ),
+        rule("query = 'fail'", "echo partial; exit 3"),
+        rule("query = 'hang'\ntimeout = '100ms'", "sleep 60"),
+        rule("query = 'flood'", "yes"),
+        rule("query = '*/*'", &observe),
+        rule("event = 'query'", &observe),
+    ];
+    let settings = File::new("query", &rules.concat());
+    let (a, _b) = query_pair(&settings);
+    // These send queries between the agents.
+    a.asked(&["reach"]);
+    a.asked(&["doctor"]);
+
+    let echoed = answer(&a, "echo/x", "$(id) <b>");
+    assert_eq!(echoed["payload"], "a echo/x $(id) <b>\n");
+    assert_eq!(echoed.get("error"), None);
+    assert_eq!(answer(&a, "role", "")["payload"], "db");
+    for (topic, error) in [
+        ("fail", "failed"),
+        ("hang", "timeout"),
+        ("flood", "too_large"),
+    ] {
+        assert_eq!(answer(&a, topic, "")["error"], error);
+    }
+    assert_eq!(answer(&a, "end", "")["payload"], "");
+    assert_eq!(written(&observed), "echo/x\nrole\nfail\nhang\nflood\nend\n");
+
+    let echoed = a.asked(&["query", "echo/x", "\x1b[2J", "--need", "all"]);
+    assert_eq!(echoed.status.code(), Some(0));
+    let table = String::from_utf8(echoed.stdout).unwrap();
+    assert!(
+        table.contains("[2J\n") && !table.contains('\x1b'),
+        "{table}"
+    );
+    let failed = a.asked(&["query", "fail", "--need", "all"]);
+    assert_eq!(failed.status.code(), Some(4));
+    let table = String::from_utf8(failed.stdout).unwrap();
+    assert!(table.contains("exit status: 3"), "{table}");
+    assert!(table.contains("0 answered, 1 failed"), "{table}");
+}
+
+#[test]
+fn a_query_rule_at_its_concurrency_limit_answers_busy() {
+    let gate = File::new("busy-gate", "");
+    let rules = rule("query = 'slow'\ntimeout = '1m'", &wait_for_gate(&gate));
+    let settings = File::new("busy", &rules);
+    let (a, b) = query_pair(&settings);
+    thread::scope(|scope| {
+        for _ in 0..16 {
+            let mut query = gossip(&["query", "slow", "--need", "all", "--timeout", "40s"]);
+            query.env("GOSSIP_SOCKET", &a.socket);
+            scope.spawn(move || assert!(query.output().unwrap().status.success()));
+            b.wait_for("query", |_| true);
+        }
+        assert_eq!(answer(&a, "slow", "")["error"], "busy");
+        assert_eq!(answer(&a, "role", "")["payload"], "db");
+        gate.write("open");
+    });
+    assert_eq!(answer(&a, "slow", "").get("error"), None);
 }

@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use gossip_mio::gossip_core::{
-    ClockDeviation, DownReason, Event, JoinCause, Severity, SuspicionReason, UpCause,
+    ClockDeviation, DownReason, Event, JoinCause, Severity, SuspicionReason, UpCause, Value,
 };
 use serde_json::json;
 
 use super::{Line, Names, Tone, rounded, subject};
+use crate::base::answer::AnswerError;
 use crate::output::log::Level;
 use crate::output::map::{describe_change, describe_conflict, describe_drop};
-use crate::output::printable::readable;
+use crate::output::printable::{plain, readable};
 
 impl Line {
     /// An event of the node.
@@ -97,8 +98,7 @@ impl Line {
                 .with_details(format!("broadcasts {first} to {last} did not arrive in time")),
             Event::Query { name, payload, .. } => line("query", "query", Tone::Plain)
                 .with_details(format!("{name}: {}", readable(payload))),
-            Event::Answer { payload, .. } => line("answer", "answer", Tone::Plain)
-                .with_details(readable(payload)),
+            Event::Answer { payload, .. } => Self::answer(payload),
             Event::QueryDone {
                 answered, missing, ..
             } => line("query_done", "answered", Tone::Plain)
@@ -226,6 +226,17 @@ impl Line {
             }
             other => line("unknown", "unknown", Tone::Plain).with_details(format!("{other:?}")),
         }
+    }
+
+    /// An answer to a query, or the error of the handler that should have produced it.
+    fn answer(payload: &Value) -> Self {
+        let Some(error) = AnswerError::decode(payload.as_bytes()) else {
+            return Self::new("answer", "answer", Tone::Plain).with_details(readable(payload));
+        };
+        Self::new("answer", "no answer", Tone::Doubt)
+            .with_details(plain(&error.reason))
+            .with("error", error.kind)
+            .with("reason", error.reason)
     }
 
     /// Adds the event's serde fields, so that the JSON can be deserialised as an `Event`, and a
