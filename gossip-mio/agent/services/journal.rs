@@ -213,7 +213,7 @@ impl EventFilter {
     /// Whether this entry ends the stream.
     pub(crate) fn ends_with(&self, entry: &Entry) -> bool {
         let kind = entry.object.get("event").and_then(Value::as_str);
-        self.query.is_some() && kind == Some("query_done")
+        self.query.is_some() && kind == Some("query_done") && self.has(entry)
     }
 }
 
