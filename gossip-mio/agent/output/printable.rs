@@ -31,6 +31,9 @@ pub(crate) fn preview(bytes: &[u8]) -> &[u8] {
 
 /// Escapes all control and invisible characters, including line breaks.
 pub(crate) fn plain(text: &str) -> String {
+    if text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+        return text.to_owned();
+    }
     let mut plain = String::with_capacity(text.len());
     for c in text.chars() {
         match c.is_control() || is_invisible(c) {
@@ -43,6 +46,9 @@ pub(crate) fn plain(text: &str) -> String {
 
 /// Like [`plain`], and escapes the bytes that are not valid UTF-8.
 pub(crate) fn plain_bytes(bytes: &[u8]) -> String {
+    if let Ok(text) = std::str::from_utf8(bytes) {
+        return plain(text);
+    }
     let chunks = bytes.utf8_chunks();
     chunks
         .map(|chunk| plain(chunk.valid()) + &chunk.invalid().escape_ascii().to_string())
@@ -77,7 +83,7 @@ fn is_invisible(c: char) -> bool {
 
 /// Escapes the invisible characters of a JSON text, in JSON's form: `\u202e`.
 pub(crate) fn escaped(line: &str) -> String {
-    if !line.contains(is_invisible) {
+    if line.is_ascii() || !line.contains(is_invisible) {
         return line.to_owned();
     }
     let mut escaped = String::with_capacity(line.len());

@@ -6,10 +6,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use gossip_mio::Durations;
 use gossip_mio::gossip_core::{Event, NodeId, UnixTime};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::propagation::Propagation;
-use crate::output::json::joined;
 use crate::output::report::{Line, wall};
 
 /// The number of events kept.
@@ -54,6 +53,7 @@ struct JournalState {
     /// The sequence number of the latest event.
     latest: u64,
     propagation: Propagation,
+    waiting_readers: usize,
     /// Whether the node has stopped, so that no more events will follow.
     is_over: bool,
 }
@@ -97,13 +97,16 @@ impl Journal {
 
     /// Appends an event and wakes the readers.
     pub(crate) fn note(&self, line: &Line) -> Arc<Entry> {
-        let (time, fields) = (SystemTime::now(), line.object());
+        let time = SystemTime::now();
+        // `seq` is filled in under the lock.
+        let mut object = line.object_after([("seq", Value::Null), ("time", wall(time).into())]);
+        let bytes = string_bytes(&object);
         let mut past = self.lock();
         past.latest += 1;
         let seq = past.latest;
-        let head = json!({ "seq": seq, "time": wall(time) });
-        let object = joined(head, fields);
-        let bytes = string_bytes(&object);
+        if let Some(field) = object.get_mut("seq") {
+            *field = seq.into();
+        }
         let entry = Arc::new(Entry {
             seq,
             time,
@@ -118,8 +121,12 @@ impl Journal {
             past.bytes -= oldest.bytes;
         }
         past.entries.push_back(Arc::clone(&entry));
+        let has_readers = past.waiting_readers > 0;
         drop(past);
-        self.updated.notify_all();
+        // Notifying costs a system call even if nobody waits.
+        if has_readers {
+            self.updated.notify_all();
+        }
         entry
     }
 
@@ -164,11 +171,13 @@ impl Journal {
 
     /// Returns the event after `seq`, and waits at most `timeout` for it.
     pub(crate) fn after(&self, seq: u64, timeout: Duration) -> Next {
-        let past = self.lock();
+        let mut past = self.lock();
+        past.waiting_readers += 1;
         let seq = seq.max(past.begin);
         let nothing = |past: &mut JournalState| past.latest <= seq && !past.is_over;
         let waited = self.updated.wait_timeout_while(past, timeout, nothing);
-        let past = waited.unwrap_or_else(PoisonError::into_inner).0;
+        let mut past = waited.unwrap_or_else(PoisonError::into_inner).0;
+        past.waiting_readers -= 1;
         let nothing = match past.is_over {
             true => Next::Over,
             false => Next::Nothing,
@@ -262,6 +271,19 @@ mod tests {
         }
         assert!(matches!(journal.after(last, Duration::ZERO), Next::Nothing));
         assert_eq!(journal.latest(), last);
+    }
+
+    #[test]
+    fn an_event_wakes_a_waiting_reader() {
+        let journal = Arc::new(journal(0));
+        let (copy, (sender, receiver)) = (Arc::clone(&journal), std::sync::mpsc::channel());
+        std::thread::spawn(move || sender.send(copy.after(0, Duration::from_secs(3600))));
+        while journal.lock().waiting_readers == 0 {
+            std::thread::yield_now();
+        }
+        journal.note(&Line::new("isolated", "isolated", Tone::Bad));
+        let next = receiver.recv_timeout(Duration::from_secs(40));
+        assert!(matches!(next, Ok(Next::Entry(_))), "{next:?}");
     }
 
     #[test]

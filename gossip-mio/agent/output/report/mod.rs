@@ -172,6 +172,9 @@ impl Names {
     }
 }
 
+/// Most lines have at most this many JSON fields.
+const USUAL_FIELDS: usize = 14;
+
 /// One log entry, in both its text and its JSON form.
 #[derive(Debug)]
 pub(crate) struct Line {
@@ -200,7 +203,7 @@ impl Line {
             },
             subject: None,
             details: String::new(),
-            fields: Map::new(),
+            fields: Map::with_capacity(USUAL_FIELDS),
         }
     }
 
@@ -240,11 +243,18 @@ impl Line {
         json_line(elapsed, self.event, self.fields.clone())
     }
 
-    /// The JSON form, with the description under `text`.
+    /// The JSON form, with `head` first and the description under `text`.
     #[cfg(unix)]
-    pub(crate) fn object(&self) -> serde_json::Value {
-        let mut object = Map::from_iter([("event".to_owned(), json!(self.event))]);
-        object.extend(self.fields.clone());
+    pub(crate) fn object_after(&self, head: [(&str, serde_json::Value); 2]) -> serde_json::Value {
+        // This runs for every write to the map, so the object is built once, at its final size.
+        let mut object = Map::with_capacity(head.len() + self.fields.len() + 2);
+        object.extend(head.map(|(key, value)| (key.to_owned(), value)));
+        object.insert("event".to_owned(), json!(self.event));
+        object.extend(
+            self.fields
+                .iter()
+                .map(|(key, value)| (key.clone(), value.clone())),
+        );
         object.insert("text".to_owned(), json!(self.details));
         object.into()
     }
