@@ -139,12 +139,7 @@ mod tests {
     #[test]
     fn a_mistyped_filter_is_refused() {
         let many = "where=a=b&".repeat(MAX_MEMBER_PARAMETERS + 1);
-        for query in [
-            "status=dead",
-            "where=role",
-            "name=a&name=b",
-            &many,
-        ] {
+        for query in ["status=dead", "where=role", "name=a&name=b", &many] {
             assert_eq!(filter(query).unwrap_err().status, 400, "{query}");
         }
     }

@@ -38,7 +38,7 @@ fn start_handler(handle: &Handle, handlers: &Arc<Handlers>, event: &Event) -> bo
     };
     let mut names = Names::default();
     handle.read(|node| names.learn_of(node, event));
-    let fields = timed(Line::of(event, &names).object());
+    let fields = timed(Line::of(event, &names).object_after([]));
     let (handle, token) = (handle.clone(), *token);
     handlers.answer(&fields, payload.as_bytes(), move |outcome| {
         // Both an answer and an error are far below the size limit of a `Value`.

@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::thread;
+use std::time::Instant;
 
 use serde_json::Value;
 
@@ -316,6 +317,30 @@ fn slow_senders_and_readers_do_not_lock_out_a_command() {
             client.send(text);
         }
         assert_eq!(a.json(&["status"])["name"], "a", "{text}");
+    }
+}
+
+#[test]
+fn a_closed_stream_frees_its_slot_while_its_filter_drops_every_event() {
+    let a = Agent::start("a", &[]);
+    let follow = || {
+        let mut client = unix(&a);
+        let status = client
+            .send(&request("GET /v1/events?kind=isolated", ""))
+            .head()
+            .status;
+        (status == 200).then_some(client)
+    };
+    let streams: Vec<_> = std::iter::from_fn(follow).collect();
+    assert_eq!(streams.len(), 24);
+    drop(streams);
+    let deadline = Instant::now() + LIMIT;
+    while follow().is_none() {
+        assert!(Instant::now() < deadline);
+        assert_eq!(
+            unix(&a).ask("POST /v1/add", r#"{"key":"n","by":1}"#).status,
+            200
+        );
     }
 }
 

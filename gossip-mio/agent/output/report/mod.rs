@@ -245,7 +245,10 @@ impl Line {
 
     /// The JSON form, with `head` first and the description under `text`.
     #[cfg(unix)]
-    pub(crate) fn object_after(&self, head: [(&str, serde_json::Value); 2]) -> serde_json::Value {
+    pub(crate) fn object_after<const N: usize>(
+        &self,
+        head: [(&str, serde_json::Value); N],
+    ) -> serde_json::Value {
         // This runs for every write to the map, so the object is built once, at its final size.
         let mut object = Map::with_capacity(head.len() + self.fields.len() + 2);
         object.extend(head.map(|(key, value)| (key.to_owned(), value)));
