@@ -3,36 +3,42 @@
 //! `READY=1` means that the agent is running. It does not wait for the cluster, so that a missing
 //! seed cannot fail the unit or block the boot. `STATUS=` carries the node's readiness.
 
+use std::ffi::OsStr;
+use std::io;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
-use std::{env, thread};
+use std::{env, process, thread};
 
 use gossip_mio::Handle;
-use sd_notify::NotifyState;
 
 use crate::control::health::hangs;
+use crate::output::report::print_diagnostic;
 
 /// The time between status checks.
 const NOTIFY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Reports startup, then starts a thread for updates. Does nothing without `NOTIFY_SOCKET`.
 pub(crate) fn spawn_notifier(handle: Handle, interval: Duration) {
-    if env::var_os("NOTIFY_SOCKET").is_none() {
+    let Some(socket) = env::var_os("NOTIFY_SOCKET").filter(|socket| !socket.is_empty()) else {
         return;
+    };
+    if let Err(error) = notify(&socket, "READY=1") {
+        let socket = socket.display();
+        let warning = format!("cannot notify the service manager at {socket}: {error}");
+        print_diagnostic("warning", &format!("{warning}; check NOTIFY_SOCKET"));
     }
-    let _ = sd_notify::notify(&[NotifyState::Ready]);
-    // systemd restarts the agent if no keepalive arrives within this time.
-    let watchdog = sd_notify::watchdog_enabled();
+    let watchdog = watchdog_timeout();
     let pause = watchdog.map_or(NOTIFY_INTERVAL, |limit| NOTIFY_INTERVAL.min(limit / 3));
     let notify_loop = move || {
         let mut last_status = String::new();
         loop {
             let status = status(&handle);
             if status != last_status {
-                let _ = sd_notify::notify(&[NotifyState::Status(&status)]);
+                let _ = notify(&socket, &format!("STATUS={status}"));
                 last_status = status;
             }
             if watchdog.is_some() && !hangs(handle.last_turn(), interval) {
-                let _ = sd_notify::notify(&[NotifyState::Watchdog]);
+                let _ = notify(&socket, "WATCHDOG=1");
             }
             thread::sleep(pause);
         }
@@ -41,6 +47,33 @@ pub(crate) fn spawn_notifier(handle: Handle, interval: Duration) {
     let _ = thread::Builder::new()
         .name("notify".to_owned())
         .spawn(notify_loop);
+}
+
+/// Sends one notification. The `sd-notify` crate cannot send to an abstract socket.
+fn notify(socket: &OsStr, state: &str) -> io::Result<()> {
+    let sender = UnixDatagram::unbound()?;
+    // A service manager that does not read must not block the start.
+    sender.set_write_timeout(Some(NOTIFY_INTERVAL))?;
+    sender.send_to_addr(format!("{state}\n").as_bytes(), &address(socket)?)?;
+    Ok(())
+}
+
+/// Parses `NOTIFY_SOCKET`: a path, or `@` and a name in Linux's abstract namespace.
+fn address(socket: &OsStr) -> io::Result<SocketAddr> {
+    #[cfg(target_os = "linux")]
+    if let Some(name) = socket.as_encoded_bytes().strip_prefix(b"@") {
+        use std::os::linux::net::SocketAddrExt;
+        return SocketAddr::from_abstract_name(name);
+    }
+    SocketAddr::from_pathname(socket)
+}
+
+/// The time without a keepalive after which systemd restarts this process.
+fn watchdog_timeout() -> Option<Duration> {
+    let number = |name| env::var(name).ok()?.parse::<u64>().ok();
+    let is_watched = number("WATCHDOG_PID").is_none_or(|pid| pid == u64::from(process::id()));
+    let micros = number("WATCHDOG_USEC").filter(|&micros| is_watched && micros > 0);
+    micros.map(Duration::from_micros)
 }
 
 /// A one-line summary of the cluster.

@@ -150,9 +150,18 @@ fn others(path: &Path) -> Others {
     let mode = fs::metadata(path).map_or(0, |file| file.permissions().mode());
     match mode {
         _ if mode & 0o002 != 0 => Others::Write,
-        _ if mode & 0o044 != 0 => Others::Read,
+        _ if mode & 0o004 != 0 => Others::Read,
+        _ if mode & 0o040 != 0 && !is_credential(path) => Others::Read,
         _ => Others::Nothing,
     }
+}
+
+/// Whether systemd provides the file. It grants the service's user access with an ACL, whose mask
+/// appears as the group bits of the mode. Outside the service, the variable is not set.
+#[cfg(unix)]
+fn is_credential(path: &Path) -> bool {
+    let directory = std::env::var_os("CREDENTIALS_DIRECTORY").filter(|name| !name.is_empty());
+    path.starts_with("/run/credentials") || directory.is_some_and(|name| path.starts_with(name))
 }
 
 #[cfg(not(unix))]

@@ -71,7 +71,7 @@ mod tests {
             false => one,
         });
         lines.push(["gossip"].into_iter().chain(arguments).collect());
-        assert_eq!(lines.len(), 4);
+        assert_eq!(lines.len(), 3);
         for line in lines {
             if let Err(error) = Cli::try_parse_from(&line) {
                 panic!("{line:?}: {error}");

@@ -41,6 +41,8 @@ mod network;
 #[cfg(unix)]
 mod page;
 #[cfg(unix)]
+mod pipes;
+#[cfg(unix)]
 mod playground;
 #[cfg(unix)]
 mod printed;
@@ -56,6 +58,8 @@ mod schema;
 mod settings;
 #[cfg(target_os = "linux")]
 mod store;
+#[cfg(target_os = "linux")]
+mod systemd;
 #[cfg(unix)]
 mod tls;
 #[cfg(unix)]
