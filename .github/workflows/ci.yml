@@ -29,5 +29,7 @@ jobs:
           key: ${{ runner.os }}-${{ hashFiles('**/Cargo.lock', '.ci/run', '.ci/releases') }}
           restore-keys: ${{ runner.os }}-
       # .ci/run installs system packages only when it runs as root.
-      - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends faketime nftables qemu-system-arm
+      - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends nftables prometheus qemu-system-arm strace
+      # The tests start their own Prometheus.
+      - run: sudo systemctl disable --now prometheus
       - run: bash .ci/run

@@ -45,6 +45,7 @@ fn join(bind: &str, advertise: Option<&str>, seed: &str) -> String {
 }
 
 #[test]
+#[ignore = "requires namespaces"]
 fn a_dual_stack_node_detects_its_ipv4_address() {
     in_namespace("a_dual_stack_node_detects_its_ipv4_address", SETUP, || {
         assert_eq!(join("[::]:7946", None, "192.0.2.1"), "192.0.2.1:7946");
@@ -52,6 +53,7 @@ fn a_dual_stack_node_detects_its_ipv4_address() {
 }
 
 #[test]
+#[ignore = "requires namespaces"]
 fn link_local_addresses_work() {
     in_namespace("link_local_addresses_work", SETUP, || {
         let seed = join("[fe80::1%eth0]:7946", Some("eth1"), "fe80::1");

@@ -25,35 +25,28 @@ const AWAIT_LINKS: &str =
 ///
 /// The test binary is started again for the test named `test` alone, after the shell commands in
 /// `setup`. There the body has only the interfaces that `setup` creates, may overwrite `/etc/hosts`,
-/// and sends DNS queries to `127.0.0.1`. Without namespaces the test prints that it is skipped.
+/// and sends DNS queries to `127.0.0.1`. Mark the test `#[ignore = "requires namespaces"]`.
 ///
 /// # Panics
-/// If `setup` or the body fails, or no test has that name.
+/// If namespaces are unavailable, `setup` or the body fails, or no test has that name.
 pub fn in_namespace(test: &str, setup: &str, body: impl FnOnce()) {
     if env::var_os(INSIDE).is_some() {
         return body();
     }
-    let unshare = |script: &str| {
-        let mut command = Command::new("unshare");
-        command.args(["--map-root-user", "--net", "--mount", "sh", "-c", script]);
-        command
-    };
-    let probe = unshare("ip link add eth0 type veth && mount --bind /etc /etc").output();
-    if !probe.is_ok_and(|output| output.status.success()) {
-        return println!("skipped: network namespaces are not available");
-    }
     let name = format!("gossip-{}-{}", std::process::id(), test.replace(':', "-"));
     let folder = env::temp_dir().join(name);
     fs::create_dir_all(&folder).expect("the temporary directory is writable");
-    let output = unshare(&format!("{PRELUDE}\n{setup}\n{AWAIT_LINKS}\nexec \"$@\""))
+    let output = Command::new("unshare")
+        .args(["--map-root-user", "--net", "--mount", "sh", "-c"])
+        .arg(format!("{PRELUDE}\n{setup}\n{AWAIT_LINKS}\nexec \"$@\""))
         .arg(&folder)
         .arg(env::current_exe().expect("the test binary has a path"))
-        .args(["--exact", test])
+        .args(["--include-ignored", "--exact", test])
         .env(INSIDE, "1")
         .env("RESOLV_MULTI", "on")
         .output();
     let _ = fs::remove_dir_all(&folder);
-    let output = output.expect("unshare ran before");
+    let output = output.expect("unshare is installed");
     let [out, err] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text));
     assert!(out.contains("ok. 1 passed"), "{out}{err}");
 }

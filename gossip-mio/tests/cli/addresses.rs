@@ -48,6 +48,7 @@ fn assert_connected(a: &Agent, b: &Agent) {
 }
 
 #[test]
+#[ignore = "requires namespaces"]
 fn an_address_is_detected_or_taken_from_an_interface_or_a_name() {
     let test = "addresses::an_address_is_detected_or_taken_from_an_interface_or_a_name";
     in_namespace(test, ONE_INTERFACE, || {
@@ -73,6 +74,7 @@ fn an_address_is_detected_or_taken_from_an_interface_or_a_name() {
 }
 
 #[test]
+#[ignore = "requires namespaces"]
 fn an_ambiguous_address_is_refused_with_the_candidates() {
     let test = "addresses::an_ambiguous_address_is_refused_with_the_candidates";
     let setup = format!("{ONE_INTERFACE}\nip address add 198.51.100.1/24 dev far0");
@@ -100,6 +102,7 @@ fn config_check_does_not_depend_on_the_network_of_this_host() {
 }
 
 #[test]
+#[ignore = "requires namespaces"]
 fn a_stale_seed_name_is_resolved_again() {
     in_namespace("addresses::a_stale_seed_name_is_resolved_again", "", || {
         fs::write("/etc/hosts", "127.0.0.9 peers.test\n").unwrap();
@@ -137,6 +140,7 @@ fn serve_dns(socket: &UdpSocket) {
 }
 
 #[test]
+#[ignore = "requires namespaces"]
 fn an_srv_name_is_a_seed_at_start_and_for_join() {
     let test = "addresses::an_srv_name_is_a_seed_at_start_and_for_join";
     in_namespace(test, "", || {
@@ -152,6 +156,7 @@ fn an_srv_name_is_a_seed_at_start_and_for_join() {
 }
 
 #[test]
+#[ignore = "requires namespaces"]
 fn the_ipv6_wildcard_is_dual_stack_whatever_the_system_default() {
     let test = "addresses::the_ipv6_wildcard_is_dual_stack_whatever_the_system_default";
     in_namespace(test, "echo 1 >/proc/sys/net/ipv6/bindv6only", || {
@@ -169,6 +174,7 @@ fn the_ipv6_wildcard_is_dual_stack_whatever_the_system_default() {
 }
 
 #[test]
+#[ignore = "requires namespaces"]
 fn link_local_addresses_work() {
     // The decoy comes first and has the seed's address, so it gets datagrams without a scope.
     let setup = "

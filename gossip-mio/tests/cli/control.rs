@@ -661,53 +661,6 @@ fn an_agent_that_is_alone_says_which_seeds_do_not_answer() {
     assert!(status.contains("compare --cluster"), "{status}");
 }
 
-/// An address that this machine has for the time of a test. Only root may change that, with the program `ip`.
-#[cfg(target_os = "linux")]
-struct Address(String);
-
-#[cfg(target_os = "linux")]
-impl Address {
-    fn change(&self, how: &str) -> bool {
-        let change = ["address", how, &self.0, "dev", "lo"];
-        let changed = std::process::Command::new("ip").args(change).output();
-        changed.is_ok_and(|output| output.status.success())
-    }
-}
-
-#[cfg(target_os = "linux")]
-impl Drop for Address {
-    fn drop(&mut self) {
-        self.change("del");
-    }
-}
-
-/// Machines lose their addresses when a lease ends or a cable is pulled.
-#[test]
-#[cfg(target_os = "linux")]
-fn an_agent_whose_address_is_gone_for_a_while_is_back_by_itself() {
-    let net = std::process::id() % 250;
-    let [stays, goes] = [1, 2].map(|host| Address(format!("10.231.{net}.{host}")));
-    if !stays.change("add") || !goes.change("add") {
-        return eprintln!(
-            "cannot be had here: adding addresses to the machine takes root and `ip`"
-        );
-    }
-    let start = |name: &str, address: &Address, more: &[&str]| {
-        let bind = format!("{}:0", address.0);
-        let more = [&["--bind", &bind, "--interval", "100ms"], more].concat();
-        Agent::run(gossip(&[]), name, &more)
-    };
-    let a = start("a", &stays, &[]);
-    let b = start("b", &goes, &["--seed", &a.address]);
-    let is_b = |line: &Value| line["name"] == "b";
-    a.wait_for("member_up", is_b);
-    assert!(goes.change("del"));
-    b.wait_for("send_failed", |_| true);
-    a.wait_for("member_down", is_b);
-    assert!(goes.change("add"));
-    a.wait_for("member_up", is_b);
-}
-
 /// The address that an agent is bound to by default reaches no other machine.
 #[test]
 fn an_agent_that_cannot_send_says_so() {

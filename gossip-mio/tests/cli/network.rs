@@ -30,13 +30,8 @@ fn beside(agent: &Agent, program: &str) -> Command {
 }
 
 #[test]
+#[ignore = "requires namespaces"]
 fn an_agent_whose_address_vanishes_says_so_and_is_back_with_it() {
-    if !in_a_new_network("true")
-        .status()
-        .is_ok_and(|status| status.success())
-    {
-        return println!("skipped: no network namespace can be made here");
-    }
     let at = |address| ["--interval", "100ms", "--bind", address];
     let a = Agent::run(in_a_new_network(GOSSIP), "a", &at("192.0.2.1:0"));
     let seeded = [&at("192.0.2.2:0")[..], &["--seed", &a.address]].concat();

@@ -122,8 +122,8 @@ fn an_agent_starts_after_it_was_killed_while_creating_its_store() {
     }
 }
 
-/// Needs the right to mount a small file system, and says so if it is missing.
 #[test]
+#[ignore = "requires mount"]
 fn an_agent_starts_once_the_disk_that_was_full_at_its_first_start_has_space() {
     for free_pages in [0, 1] {
         let folder = tempfile::tempdir().unwrap();
@@ -132,10 +132,7 @@ fn an_agent_starts_once_the_disk_that_was_full_at_its_first_start_has_space() {
             let output = command.args(arguments).arg(folder.path()).output();
             output.is_ok_and(|output| output.status.success())
         };
-        if !run("mount", &["-t", "tmpfs", "-o", "size=4m", "none"]) {
-            println!("skipped: no file system can be mounted here");
-            return;
-        }
+        assert!(run("mount", &["-t", "tmpfs", "-o", "size=4m", "none"]));
         let filler = folder.path().join("filler");
         fs::write(&filler, vec![1; (4 << 20) - free_pages * 4096]).unwrap();
         let refused = stderr(&agent_a(folder.path()).output().unwrap());
@@ -220,14 +217,9 @@ fn a_long_name_has_a_store_and_a_roster_and_reset_removes_both() {
     }
 }
 
-/// Needs `strace`, and says so if it is missing.
 #[test]
+#[ignore = "requires strace"]
 fn every_new_or_replaced_file_is_followed_by_a_sync_of_its_directory() {
-    let probe = Command::new("strace").arg("true").output();
-    if !probe.is_ok_and(|output| output.status.success()) {
-        println!("skipped: strace does not work here");
-        return;
-    }
     let folder = tempfile::tempdir().unwrap();
     let root = folder.path().canonicalize().unwrap();
     let path = |name: &str| text(&root.join(name)).to_owned();

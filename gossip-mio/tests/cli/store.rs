@@ -340,9 +340,8 @@ fn an_agent_that_leaves_keeps_its_store_unless_it_is_to_forget() {
     }
 }
 
-/// Needs the right to mount a small disk. Where there is none, it says so.
 #[test]
-#[ignore = "long"]
+#[ignore = "requires mount"]
 fn an_agent_whose_disk_is_full_goes_on_and_stores_all_once_there_is_room() {
     let folder = tempfile::tempdir().unwrap();
     let place = folder.path().to_str().unwrap();
@@ -352,10 +351,7 @@ fn an_agent_whose_disk_is_full_goes_on_and_stores_all_once_there_is_room() {
             .output();
         mounted.is_ok_and(|output| output.status.success())
     };
-    if !mount("size=4m") {
-        println!("skipped: no disk can be mounted here");
-        return;
-    }
+    assert!(mount("size=4m"));
     let agent = start(folder.path(), 11, None);
     let value = "x".repeat(1000);
     let put = |n: usize| {

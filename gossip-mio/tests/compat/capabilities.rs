@@ -16,10 +16,6 @@ use crate::release::{current_agent, released_agent};
 /// Far more broadcasts of 100 bytes than a member log holds.
 const MANY_BROADCASTS: usize = 500;
 
-fn is_release_without_capabilities() -> bool {
-    std::env::var("COMPAT_VERSION").unwrap() == "0.2.0"
-}
-
 /// Starts a node in this process and waits until it has joined.
 fn join(cluster: &Cluster, seed: &Agent) -> (Handle, Events) {
     let mut config = gossip_mio::Config::new("writer", "127.0.0.1:0".parse().unwrap());
@@ -75,9 +71,6 @@ fn wait_for_value(agent: &Agent, key: &str, size: usize) {
 #[test]
 #[ignore = "needs the agent of a release: run .ci/compat"]
 fn new_limits_name_a_released_agent_and_apply_after_its_upgrade() {
-    if !is_release_without_capabilities() {
-        return;
-    }
     let cluster = Cluster::new(Keys::None);
     let mut old = cluster.start(&released_agent(), "old", None);
     let (node, _events) = join(&cluster, &old);
@@ -139,9 +132,6 @@ fn new_limits_name_a_released_agent_and_apply_after_its_upgrade() {
 #[test]
 #[ignore = "needs the agent of a release: run .ci/compat"]
 fn a_released_agent_that_joins_too_late_is_reported_and_not_flooded() {
-    if !is_release_without_capabilities() {
-        return;
-    }
     let cluster = Cluster::new(Keys::None);
     let seed = cluster.start(&current_agent(), "seed", None);
     let (node, mut events) = join(&cluster, &seed);

@@ -5,7 +5,7 @@
 //!
 //! Each test runs this executable again as the first process of new user, mount, network and PID
 //! namespaces. When it exits, the kernel removes every agent, link and mount that it created. A
-//! test is listed as ignored if the system cannot create its network.
+//! test is reported as ignored, with the reason, if the system cannot create its network.
 #![expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,
@@ -22,7 +22,7 @@ use std::num::NonZero;
 use std::process::{Command, ExitCode};
 use std::{env, thread};
 
-use libtest_mimic::{Arguments, Failed, Trial};
+use libtest_mimic::{Arguments, Completion, Failed, Trial};
 
 use topologies::Mode::{Auto, AutoWithoutUdp, Tcp, Udp};
 
@@ -84,10 +84,14 @@ fn main() -> ExitCode {
         body();
         return ExitCode::SUCCESS;
     }
-    let trials = TESTS.iter().map(|&(name, needs, _)| {
-        Trial::test(name, move || run(name)).with_ignored_flag(!is_available(needs))
-    });
     let mut arguments = Arguments::from_args();
+    let is_listing = arguments.list;
+    let trials = TESTS.iter().map(|&(name, needs, _)| match probe(needs) {
+        Ok(()) => Trial::test(name, move || run(name)),
+        // Only a result can carry a reason, and a listing shows only the flag.
+        Err(reason) => Trial::ignorable_test(name, move || Ok(Completion::ignored_with(reason)))
+            .with_ignored_flag(is_listing),
+    });
     let cores = thread::available_parallelism().map_or(1, NonZero::get);
     arguments.test_threads.get_or_insert(cores * TESTS_PER_CORE);
     libtest_mimic::run(&arguments, trials.collect()).exit_code()
@@ -103,10 +107,16 @@ fn sandbox() -> Command {
     command
 }
 
-fn is_available(needs: &[&str]) -> bool {
+/// Fails with the reason if the system lacks a feature.
+fn probe(needs: &[&str]) -> Result<(), String> {
     let script = [&[ROUTING], needs].concat().join(" && ");
-    let output = sandbox().args(["sh", "-c", &script]).output();
-    output.is_ok_and(|output| output.status.success())
+    let error = match sandbox().args(["sh", "-c", &script]).output() {
+        Ok(output) if output.status.success() => return Ok(()),
+        Ok(output) => String::from_utf8_lossy(&output.stderr).into_owned(),
+        Err(error) => format!("unshare: {error}"),
+    };
+    let cause = error.lines().next().unwrap_or_default();
+    Err(format!("its network cannot be created: {cause}"))
 }
 
 fn run(name: &str) -> Result<(), Failed> {

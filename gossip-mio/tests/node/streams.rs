@@ -332,10 +332,8 @@ fn auto_returns_to_udp_when_it_works_again() {
 }
 
 #[test]
+#[ignore = "requires ipv6"]
 fn a_dual_stack_listener_serves_ipv4_peers() {
-    if TcpListener::bind("[::1]:0").is_err() {
-        return eprintln!("skipped: this system has no IPv6");
-    }
     for transport in [Tcp, Auto] {
         let b = Member::start(config("b", Tcp, &[]));
         let mut config = config("a", transport, &[b.address()]);

@@ -63,7 +63,7 @@ fn forty_nodes_stay_up_with_sixteen_outbound_connections() {
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "minutes: cargo test --profile long -p gossip-conformance --test it hundreds_of_nodes -- --ignored"]
 fn hundreds_of_nodes_stay_up_with_sixteen_outbound_connections() {
     exercise_tcp_cluster(1, 300);
 }

@@ -142,22 +142,20 @@ fn a_refused_segmented_send_loses_nothing_and_offload_resumes() {
 
 #[test]
 #[cfg(target_os = "linux")]
+#[ignore = "requires ipv6"]
 fn a_datagram_above_the_mtu_is_fragmented() {
     // With IPv6 headers, this exceeds the loopback interface's MTU of 65,536.
     let sent = payloads([65_500]);
-    let Ok(mut udp) = open("[::1]:0", |_| {}) else {
-        return eprintln!("skipped: this host has no IPv6");
-    };
+    let mut udp = open("[::1]:0", |_| {}).unwrap();
     let to = udp.local;
     send(&mut udp, to, &sent);
     assert!(receive(&mut udp, 1) == sent);
 }
 
 #[test]
+#[ignore = "requires ipv6"]
 fn a_dual_stack_socket_sends_segments_to_ipv4() {
-    let Ok(mut a) = open("[::ffff:127.0.0.1]:0", |_| {}) else {
-        return eprintln!("skipped: this host has no dual-stack sockets");
-    };
+    let mut a = open("[::ffff:127.0.0.1]:0", |_| {}).unwrap();
     let (mut b, sent) = (loopback(true), payloads([500; 20]));
     let was_offloading = stats(&a).send_offload;
     let to = crate::AddressMap::new(a.local).outgoing(b.local);
