@@ -246,6 +246,7 @@ fn run(keys: u32, has_store: bool) -> bool {
 }
 
 fn main() -> ExitCode {
+    conformance::pipe::exit_when_broken();
     let sizes: Vec<u32> = std::env::args()
         .filter_map(|arg| arg.parse().ok())
         .collect();

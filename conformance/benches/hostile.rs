@@ -416,6 +416,7 @@ fn kinds(taker: Known) -> Vec<(&'static str, Make)> {
 }
 
 fn main() {
+    conformance::pipe::exit_when_broken();
     println!(
         "{:>30} {:>7} {:>10} {:>10} {:>10} {:>10}",
         "", "bytes", "at 1000", "at 10,000", "ratio", "answered"

@@ -211,4 +211,4 @@ criterion_group!(
     config = Criterion::default().with_measurement(CpuTime);
     targets = rates
 );
-criterion_main!(benches);
+criterion_main!(conformance::pipe::exit_when_broken, benches);

@@ -282,4 +282,4 @@ fn exchange(c: &mut Criterion) {
 }
 
 criterion_group!(benches, heartbeat, exchange);
-criterion_main!(benches);
+criterion_main!(conformance::pipe::exit_when_broken, benches);

@@ -124,4 +124,4 @@ fn count(by: &str, keys: u64, owner: impl Fn(u64) -> u64) {
 }
 
 criterion_group!(benches, place);
-criterion_main!(benches);
+criterion_main!(conformance::pipe::exit_when_broken, benches);

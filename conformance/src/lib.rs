@@ -18,6 +18,8 @@ pub mod fuzz;
 pub mod invariant;
 pub mod map;
 mod num;
+#[doc(hidden)]
+pub mod pipe;
 pub mod scenario;
 pub mod sim;
 pub mod stats;

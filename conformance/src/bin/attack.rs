@@ -63,6 +63,7 @@ fn attack_sockets(cli: &Cli) -> ExitCode {
 }
 
 fn main() -> ExitCode {
+    conformance::pipe::exit_when_broken();
     let cli = Cli::parse();
     if let Some(page) = &cli.write {
         return match write(page) {

@@ -16,6 +16,7 @@ use conformance::fuzz::corpus;
 const USAGE: &str = "usage: corpus unpack|pack [TARGET]...";
 
 fn main() -> ExitCode {
+    conformance::pipe::exit_when_broken();
     let mut arguments = env::args().skip(1);
     let action: fn(&Path, &Path) -> io::Result<usize> = match arguments.next().as_deref() {
         Some("unpack") => |packed, folder| corpus::unpack(packed, folder),

@@ -50,6 +50,7 @@ fn rule(name: &str) -> Result<Missing, String> {
 }
 
 fn main() -> ExitCode {
+    conformance::pipe::exit_when_broken();
     let cli = Cli::parse();
     let missing = cli.without.unwrap_or(Missing::Nothing);
     let started = Instant::now();

@@ -39,6 +39,8 @@ mod messages;
 mod networks;
 mod partition;
 mod paths;
+#[cfg(feature = "simulate")]
+mod pipes;
 mod protocol;
 mod push_rate;
 mod queries;

@@ -60,6 +60,7 @@ struct Options {
 }
 
 fn main() -> ExitCode {
+    conformance::pipe::clean_up_and_exit_when_broken(process::clean_up);
     let outcome = run(&Options::parse());
     process::clean_up();
     match outcome {

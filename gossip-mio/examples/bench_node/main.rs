@@ -20,8 +20,9 @@ mod requests;
 mod workload;
 
 use std::error::Error;
-use std::io::{self, BufRead};
-use std::process::ExitCode;
+use std::fmt::Display;
+use std::io::{self, BufRead, Write};
+use std::process::{self, ExitCode};
 use std::{hint, thread};
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
@@ -50,6 +51,13 @@ fn main() -> ExitCode {
     }
 }
 
+/// Prints a line. If that fails, the benchmark has ended, so this process ends too.
+fn reply(line: impl Display) {
+    if writeln!(io::stdout(), "{line}").is_err() {
+        process::exit(1);
+    }
+}
+
 /// Answers commands, each a word followed by numbers, until standard input closes.
 fn serve(mut answer: impl FnMut(&str, &[u64]) -> Outcome<String>) -> Outcome<()> {
     for line in io::stdin().lock().lines() {
@@ -57,7 +65,7 @@ fn serve(mut answer: impl FnMut(&str, &[u64]) -> Outcome<String>) -> Outcome<()>
         let mut words = line.split_whitespace();
         let command = words.next().unwrap_or_default();
         let numbers: Vec<u64> = words.map(str::parse).collect::<Result<_, _>>()?;
-        println!("{}", answer(command, &numbers)?);
+        reply(answer(command, &numbers)?);
     }
     Ok(())
 }

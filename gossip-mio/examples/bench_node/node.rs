@@ -48,7 +48,7 @@ pub(crate) fn run(
     let observed = Arc::new(Mutex::new(Observed::default()));
     let shared = Arc::clone(&observed);
     thread::spawn(move || observe(events, &shared));
-    println!("{}", handle.local_addr());
+    crate::reply(handle.local_addr());
 
     let mut sink = handle.clone();
     serve(|command, numbers| {

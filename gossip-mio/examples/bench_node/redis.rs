@@ -14,7 +14,7 @@ pub(crate) fn run(address: &str) -> Outcome<()> {
         pipeline: Vec::new(),
         commands: 0,
     };
-    println!("connected");
+    crate::reply("connected");
     serve(|command, numbers| workload::run(&mut client, command, numbers))
 }
 

@@ -55,6 +55,7 @@ struct Cli {
 }
 
 fn main() -> ExitCode {
+    conformance::pipe::clean_up_and_exit_when_broken(trial::kill_all);
     match run(&Cli::parse()) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,

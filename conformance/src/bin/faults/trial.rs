@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::list::Fault;
@@ -131,32 +132,58 @@ fn read(succeeds: bool, said: &str, test: &str) -> Outcome {
     }
 }
 
-/// Starts a process in a group of its own, so that those that it starts can be ended with it.
+/// The ids of the running tests, or `None` once the program is exiting.
+static RUNNING: Mutex<Option<Vec<u32>>> = Mutex::new(Some(Vec::new()));
+
+fn running() -> MutexGuard<'static, Option<Vec<u32>>> {
+    RUNNING.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Kills the running tests and prevents new ones. A mutated test may never end by itself.
+pub(crate) fn kill_all() {
+    for id in running().take().into_iter().flatten() {
+        // The test may have ended just now.
+        let _ = kill_group(id);
+    }
+}
+
+fn kill_group(id: u32) -> io::Result<()> {
+    let group = format!("-{id}");
+    Command::new("kill")
+        .args(["-KILL", "--", &group])
+        .output()?;
+    Ok(())
+}
+
+/// Starts a process in a group of its own, so that its descendants can be killed with it.
 fn spawn(command: &mut Command) -> io::Result<Child> {
     #[cfg(unix)]
     std::os::unix::process::CommandExt::process_group(command, 0);
-    command.spawn()
+    let mut running = running();
+    let running = running.as_mut().ok_or(io::ErrorKind::Interrupted)?;
+    command.spawn().inspect(|child| running.push(child.id()))
 }
 
-/// How a process ended; `None` if it had to be ended.
+/// The exit status of a process, or `None` if it was killed at the time limit.
 fn wait(mut child: Child, limit: Duration) -> io::Result<Option<ExitStatus>> {
     let began = Instant::now();
-    while began.elapsed() < limit {
-        if let Some(status) = child.try_wait()? {
-            return Ok(Some(status));
-        }
+    let mut status = child.try_wait()?;
+    while status.is_none() && began.elapsed() < limit {
         std::thread::sleep(Duration::from_millis(20));
+        status = child.try_wait()?;
     }
-    let group = format!("-{}", child.id());
-    if cfg!(unix) {
-        Command::new("kill")
-            .args(["-KILL", "--", &group])
-            .status()?;
-    } else {
-        child.kill()?;
+    if let Some(running) = running().as_mut() {
+        running.retain(|&id| id != child.id());
     }
-    child.wait()?;
-    Ok(None)
+    if status.is_none() {
+        if cfg!(unix) {
+            kill_group(child.id())?;
+        } else {
+            child.kill()?;
+        }
+        child.wait()?;
+    }
+    Ok(status)
 }
 
 #[cfg(test)]

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 
-use anstream::println;
 use conformance::scenario::Report;
 use conformance::stats::Sample;
 use conformance::swarm::{Exploration, Failure, NetworkFeature, Plan, Recording, Trial};

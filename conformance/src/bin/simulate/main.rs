@@ -37,6 +37,7 @@ fn memory() -> Memory {
 }
 
 fn main() -> ExitCode {
+    conformance::pipe::exit_when_broken();
     let cli = Cli::parse();
     let gauges = Gauges {
         memory: Some(memory),

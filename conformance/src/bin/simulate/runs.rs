@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use anstream::println;
 use conformance::scenario::{Clock, Gauges, Outcome, Report, Setup, Unplayable};
 use gossip_core::{Dissemination, Mode};
 use indicatif::{ProgressBar, ProgressStyle};

@@ -1,6 +1,5 @@
 //! Figures for people.
 
-use anstream::println;
 use conformance::scenario::{Figure, Report};
 use conformance::stats::Sample;
 
