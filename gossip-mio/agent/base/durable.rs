@@ -52,9 +52,43 @@ pub(crate) fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-/// The temporary file beside `path`. A name that leaves no space for the suffix is shortened.
+/// Excludes other processes from replacing `path`, until the result is dropped. The lock is on the
+/// directory, because [`replace`] swaps the file. It is `None` if the file system has no locks.
+#[cfg(unix)]
+pub(crate) fn lock(path: &Path) -> io::Result<Option<File>> {
+    use rustix::fs::{FlockOperation, flock};
+    use std::time::{Duration, Instant};
+    /// The holder may be a stopped process, so the wait is bounded.
+    const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
+    const LOCK_RETRY_DELAY: Duration = Duration::from_millis(2);
+
+    let Some(Ok(directory)) = path::absolute(path)?.parent().map(File::open) else {
+        return Ok(None);
+    };
+    let deadline = Instant::now() + LOCK_TIMEOUT;
+    loop {
+        match flock(&directory, FlockOperation::NonBlockingLockExclusive) {
+            Ok(()) => return Ok(Some(directory)),
+            Err(rustix::io::Errno::WOULDBLOCK) if Instant::now() < deadline => {
+                std::thread::sleep(LOCK_RETRY_DELAY);
+            }
+            Err(rustix::io::Errno::WOULDBLOCK) => {
+                return Err(io::Error::other("another process has locked its directory"));
+            }
+            Err(_) => return Ok(None),
+        }
+    }
+}
+
+#[cfg(not(unix))]
+pub(crate) fn lock(_: &Path) -> io::Result<Option<File>> {
+    Ok(None)
+}
+
+/// The temporary file beside `path`. It is overwritten, so its suffix is one that no operator would
+/// choose. A name that leaves no space for the suffix is shortened.
 fn draft_of(path: &Path) -> PathBuf {
-    const DRAFT_SUFFIX: &str = ".new";
+    const DRAFT_SUFFIX: &str = ".gossip-draft";
     let name = path.file_name().unwrap_or_default();
     if name.len() + DRAFT_SUFFIX.len() <= MAX_FILE_NAME_BYTES {
         let mut name = name.to_owned();
@@ -108,6 +142,31 @@ mod tests {
     use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
     use super::*;
+
+    #[test]
+    fn replacing_a_file_leaves_the_operators_files_beside_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let next = directory.path().join("keys.new");
+        fs::write(&next, "the next key").unwrap();
+        replace(&directory.path().join("keys"), b"both keys").unwrap();
+        assert_eq!(fs::read(next).unwrap(), b"the next key");
+    }
+
+    #[test]
+    fn concurrent_edits_under_the_lock_lose_nothing() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("keys");
+        replace(&path, b"").unwrap();
+        let append = || {
+            for _ in 0..10 {
+                let _lock = lock(&path).unwrap();
+                let contents = fs::read_to_string(&path).unwrap() + "x";
+                replace(&path, contents.as_bytes()).unwrap();
+            }
+        };
+        std::thread::scope(|scope| [(); 3].map(|()| scope.spawn(append)).len());
+        assert_eq!(fs::read(&path).unwrap().len(), 30);
+    }
 
     #[test]
     fn a_replaced_file_keeps_its_mode_whatever_its_name_and_despite_a_stale_draft() {

@@ -242,13 +242,14 @@ fn every_new_or_replaced_file_is_followed_by_a_sync_of_its_directory() {
 
     // Each pair is a system call with a path, and a sync that has to follow it.
     let roster = path("var/state/a.members");
+    let draft = |file: &str| format!("{file}.gossip-draft");
     for (call, target, synced) in [
         ("mkdir", path("var"), text(&root).to_owned()),
         ("mkdir", state.clone(), path("var")),
         ("O_CREAT", path("var/state/a.redb"), state.clone()),
-        ("O_CREAT", format!("{roster}.new"), format!("{roster}.new")),
+        ("O_CREAT", draft(&roster), draft(&roster)),
         ("rename", roster.clone(), state.clone()),
-        ("O_CREAT", format!("{keys}.new"), format!("{keys}.new")),
+        ("O_CREAT", draft(&keys), draft(&keys)),
         ("rename", keys.clone(), path("secrets")),
     ] {
         wait_until(&format!("fsync of {synced} after {call} {target}"), || {

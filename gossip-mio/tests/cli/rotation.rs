@@ -119,7 +119,7 @@ fn unsafe_steps_are_refused_and_a_partial_rotation_can_be_repeated() {
 
     // A directory in place of the temporary file makes c's key file unwritable, even for root.
     assert_exits(&hosts.change(&a, &["install"], "0b"), 0, "");
-    let obstruction = hosts.0.path().join("c.new");
+    let obstruction = hosts.0.path().join("c.gossip-draft");
     fs::create_dir(&obstruction).unwrap();
     let partial = hosts.change(&a, &["rotate"], "0b");
     assert_exits(&partial, 4, "c (the agent cannot update its key file");

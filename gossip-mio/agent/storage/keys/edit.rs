@@ -75,6 +75,8 @@ impl KeyFile {
                     .to_owned(),
             );
         }
+        // Several agents may share the file, and a rotation changes it on all of them at once.
+        let _lock = durable::lock(&path).map_err(unwritable)?;
         // A file that the agent would reject is left unchanged.
         let text = contents(&path).and_then(|text| read(&text, &path).map(|_| text));
         let text = text.map_err(|e| without_path(&e, &path))?;
