@@ -4,12 +4,16 @@
 use std::sync::Arc;
 
 use gossip_mio::Handle;
-use gossip_mio::gossip_core::{AnswerToken, Command, Event, Value};
+#[cfg(unix)]
+use gossip_mio::gossip_core::CommandError;
+use gossip_mio::gossip_core::{Command, Event, Value};
 
+#[cfg(unix)]
+use crate::base::answer::{AnswerError, ErrorKind};
 #[cfg(unix)]
 use crate::output::json::timed;
 #[cfg(unix)]
-use crate::output::report::{Line, Names};
+use crate::output::report::{Line, Names, print_diagnostic};
 #[cfg(unix)]
 use crate::services::handlers::Handlers;
 
@@ -27,7 +31,9 @@ pub(crate) fn respond(handle: &Handle, #[cfg(unix)] handlers: &Arc<Handlers>, ev
         let value = node.member(node.id())?.attribute(name)?;
         Value::new(value).ok()
     });
-    send(handle, *token, payload.unwrap_or_default());
+    let (token, payload) = (*token, payload.unwrap_or_default());
+    // If the answer is too late, the requester lists this node as missing.
+    let _ = handle.command(Command::Answer { token, payload });
 }
 
 /// Passes a query to its handler. Returns whether it has one.
@@ -41,14 +47,17 @@ fn start_handler(handle: &Handle, handlers: &Arc<Handlers>, event: &Event) -> bo
     let fields = timed(Line::of(event, &names).object_after([]));
     let (handle, token) = (handle.clone(), *token);
     handlers.answer(&fields, payload.as_bytes(), move |outcome| {
-        // Both an answer and an error are far below the size limit of a `Value`.
-        if let Ok(payload) = Value::new(outcome.unwrap_or_else(|error| error.encode())) {
-            send(&handle, token, payload);
+        let send = |bytes: Vec<u8>| {
+            // Both an answer and an error are far below the size limit of a `Value`.
+            let payload = Value::new(bytes).ok()?;
+            // If the answer is too late, the requester lists this node as missing.
+            handle.command(Command::Answer { token, payload }).err()
+        };
+        let refusal = send(outcome.unwrap_or_else(|error| error.encode()));
+        if let Some(CommandError::EntryTooLarge { .. }) = refusal {
+            let problem = "wrote an answer that exceeds max_datagram";
+            print_diagnostic("warning", &format!("a query handler {problem}"));
+            send(AnswerError::new(ErrorKind::TooLarge, problem).encode());
         }
     })
-}
-
-fn send(handle: &Handle, token: AnswerToken, payload: Value) {
-    // If the answer is too late, the requester lists this node as missing.
-    let _ = handle.command(Command::Answer { token, payload });
 }

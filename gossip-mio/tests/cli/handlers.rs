@@ -302,3 +302,33 @@ fn a_query_rule_at_its_concurrency_limit_answers_busy() {
     });
     assert_eq!(answer(&a, "slow", "").get("error"), None);
 }
+
+#[test]
+fn an_answer_that_exceeds_the_datagram_limit_is_an_error() {
+    let protocol = "protocol.max_datagram = 512\n".to_owned();
+    let rules = protocol + &rule("query = 'large'", "head -c 600 /dev/zero");
+    let settings = File::new("datagram", &rules);
+    let a = Agent::start("a", &["--config", settings.path()]);
+    let b = Agent::start("b", &["--config", settings.path(), "--seed", &a.address]);
+    a.wait_for("member_up", |line| line["name"] == "b");
+    b.wait_for("ready", |_| true);
+    assert_eq!(answer(&a, "large", "")["error"], "too_large");
+}
+
+#[test]
+fn a_handler_that_outlives_its_agent_can_still_write() {
+    let [gate, result] = ["outlive-gate", "outlive-result"].map(|name| File::new(name, ""));
+    let (wait, path) = (wait_for_gate(&gate), result.path());
+    let script = format!("echo end > {path}; {wait}; echo late && echo the end > {path}");
+    let settings = File::new(
+        "outlive",
+        &rule("event = 'started'\ntimeout = '1m'", &script),
+    );
+    let mut a = Agent::start("a", &["--config", settings.path()]);
+    written(&result);
+    result.write("");
+    a.signal("-TERM");
+    a.child.wait().unwrap();
+    gate.write("open");
+    assert_eq!(written(&result), "the end\n");
+}

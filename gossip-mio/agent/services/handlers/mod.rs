@@ -293,6 +293,7 @@ impl Handlers {
             let is_busy = |state: &mut LaneState| state.workers > 0;
             let waited = lane.idle.wait_timeout_while(lane.state(), left, is_busy);
             let state = waited.unwrap_or_else(PoisonError::into_inner).0;
+            lane.output.hand_over();
             let queued = state.queue.len();
             if queued > 0 {
                 let problem = format!("still has {queued} queued events as the agent exits");

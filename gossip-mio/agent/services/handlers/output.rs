@@ -4,7 +4,9 @@
 //! to a pipe instead. The pipe outlives each run, because a background process that the program
 //! leaves behind would otherwise die of SIGPIPE.
 
-use std::io::{self, BufRead, BufReader, PipeWriter, Read, Write};
+use std::io::{self, BufRead, BufReader, PipeReader, PipeWriter, Read, Write};
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -21,9 +23,17 @@ const MAX_LINES_PER_WINDOW: usize = 100;
 
 const RATE_WINDOW: Duration = Duration::from_secs(1);
 
-/// The output pipe of a rule, with the label of its lines. It is opened on first use.
+#[derive(Debug)]
+struct Pipe {
+    /// The prefix of its lines in the log.
+    label: String,
+    writer: Arc<PipeWriter>,
+    reader: PipeReader,
+}
+
+/// The output pipe of a rule. It is opened on first use.
 #[derive(Debug, Default)]
-pub(super) struct OutputLog(Mutex<Option<(String, Arc<PipeWriter>)>>);
+pub(super) struct OutputLog(Mutex<Option<Pipe>>);
 
 impl OutputLog {
     /// Calls `run` with the pipe for a program's output.
@@ -39,18 +49,36 @@ impl OutputLog {
         Ok(outcome)
     }
 
+    /// Passes the pipe to `cat`, which copies it to standard error until its last writer exits.
+    /// Programs that outlive the agent would otherwise die of SIGPIPE.
+    pub(super) fn hand_over(&self) {
+        let pipe = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let Some(pipe) = pipe else {
+            return;
+        };
+        let mut cat = Command::new("cat");
+        cat.stdin(pipe.reader).stdout(io::stderr());
+        // Nothing more can be done on a system without `cat`.
+        let _ = cat.stderr(Stdio::null()).process_group(0).spawn();
+    }
+
     fn open(&self, label: String) -> io::Result<Arc<PipeWriter>> {
         let mut current = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, pipe)) = current.as_ref().filter(|(known, _)| *known == label) {
-            return Ok(Arc::clone(pipe));
+        if let Some(pipe) = current.as_ref().filter(|pipe| pipe.label == label) {
+            return Ok(Arc::clone(&pipe.writer));
         }
         let (reader, writer) = io::pipe()?;
         let writer = Arc::new(writer);
         let name = label.clone();
         let log = move |kind: &str, text: &str| print_diagnostic(kind, &format!("{name}: {text}"));
         let thread = thread::Builder::new().name("handler-output".to_owned());
-        thread.spawn(move || forward(reader, Instant::now, log))?;
-        *current = Some((label, Arc::clone(&writer)));
+        let source = reader.try_clone()?;
+        thread.spawn(move || forward(source, Instant::now, log))?;
+        *current = Some(Pipe {
+            label,
+            writer: Arc::clone(&writer),
+            reader,
+        });
         Ok(writer)
     }
 }
