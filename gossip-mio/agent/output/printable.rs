@@ -83,7 +83,7 @@ fn is_invisible(c: char) -> bool {
 
 /// Escapes the invisible characters of a JSON text, in JSON's form: `\u202e`.
 pub(crate) fn escaped(line: &str) -> String {
-    if line.is_ascii() || !line.contains(is_invisible) {
+    if line.bytes().all(|byte| byte < 0x7f) || !line.contains(is_invisible) {
         return line.to_owned();
     }
     let mut escaped = String::with_capacity(line.len());
@@ -120,6 +120,7 @@ mod tests {
         let read: serde_json::Value = serde_json::from_str(&line).unwrap();
         assert_eq!(read["name"], name);
         assert_eq!(escaped("plain é"), "plain é");
+        assert_eq!(escaped("a\x7f"), r"a\u007f");
         assert_eq!(escaped("\u{7f}\u{9b}"), r"\u007f\u009b");
     }
 
