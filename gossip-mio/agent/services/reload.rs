@@ -1,7 +1,7 @@
 //! Reloads the config file of a running agent.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use gossip_mio::Handle;
 use gossip_mio::gossip_core::{Command, Key, Value};
@@ -20,7 +20,10 @@ pub(crate) struct Reload {
     flags: Flags,
     handle: Handle,
     keys: Option<Arc<Mutex<KeyFile>>>,
-    used: Mutex<Settings>,
+    /// Locked only to copy or replace the pointer, so that no request waits for a file.
+    used: Mutex<Arc<Settings>>,
+    /// Held during a reload.
+    reloading: Mutex<()>,
     warnings: Mutex<Warnings>,
     handlers: Arc<Handlers>,
 }
@@ -55,7 +58,7 @@ impl Reload {
     ) -> Self {
         let handlers = Arc::new(Handlers::new(&used.on, socket));
         let warnings = Mutex::new(Warnings::of(&used));
-        let used = Mutex::new(used);
+        let used = Mutex::new(Arc::new(used));
         Self {
             warnings,
             handlers,
@@ -63,6 +66,7 @@ impl Reload {
             handle,
             keys,
             used,
+            reloading: Mutex::new(()),
         }
     }
 
@@ -76,8 +80,8 @@ impl Reload {
         &self.handlers
     }
 
-    fn used(&self) -> MutexGuard<'_, Settings> {
-        self.used.lock().unwrap_or_else(PoisonError::into_inner)
+    fn used(&self) -> Arc<Settings> {
+        Arc::clone(&self.used.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     pub(crate) fn warnings(&self) -> Warnings {
@@ -107,7 +111,11 @@ impl Reload {
             let sentence = "this agent has no config file to reload: start it with --config FILE or --config-dir DIR";
             return Err(Failure::Usage(sentence.to_owned()));
         }
-        let mut used = self.used();
+        let _exclusive = self
+            .reloading
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let used = self.used();
         let new = self.flags.settings()?;
         let warnings = Warnings::of(&new);
         for warning in &warnings.all {
@@ -158,7 +166,7 @@ impl Reload {
         self.handlers.replace(&new.on);
         log::set_level(new.log_level());
         *self.warnings.lock().unwrap_or_else(PoisonError::into_inner) = warnings;
-        *used = new;
+        *self.used.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(new);
         Ok(changed)
     }
 }

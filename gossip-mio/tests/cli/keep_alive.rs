@@ -345,6 +345,31 @@ fn a_closed_stream_frees_its_slot_while_its_filter_drops_every_event() {
 }
 
 #[test]
+fn a_reload_that_waits_for_its_file_delays_no_read() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("a.toml");
+    std::fs::write(&path, "").unwrap();
+    let a = Agent::start("a", &["--config", path.to_str().unwrap()]);
+    std::fs::remove_file(&path).unwrap();
+    assert!(
+        std::process::Command::new("mkfifo")
+            .arg(&path)
+            .status()
+            .unwrap()
+            .success()
+    );
+    let mut reload = unix(&a);
+    reload.send(&request("POST /v1/reload", ""));
+    // This returns once the agent has opened the pipe for reading.
+    let pipe = std::fs::File::create(&path).unwrap();
+    for line in ["GET /v1/status", "GET /v1/config", "GET /metrics"] {
+        assert_eq!(unix(&a).ask(line, "").status, 200, "{line}");
+    }
+    drop(pipe);
+    assert_eq!(reload.response().status, 200);
+}
+
+#[test]
 fn more_active_clients_than_slots_lose_no_write() {
     let a = Agent::start("a", &[]);
     let socket = &a.socket;
