@@ -262,7 +262,7 @@ mod tests {
         });
         let owned = |(key, value): &(&str, &[u8])| {
             let value = gossip_core::Value::new(*value).unwrap();
-            (Key::new(*key).unwrap(), value)
+            (Key::new(key).unwrap(), value)
         };
         let mut member = TEMPLATE.clone();
         member.status = Status::Up;
