@@ -26,12 +26,9 @@ impl Control {
     /// A page of the shared map.
     pub(super) fn map(&self, request: &Request) -> Result<Value, Refusal> {
         let limit = match request.parameter("limit").map(str::parse) {
-            None => MAX_PAGE_KEYS,
             Some(Ok(limit @ 1..=MAX_PAGE_KEYS)) => limit,
-            Some(_) => {
-                let sentence = format!("limit is invalid: use a number from 1 to {MAX_PAGE_KEYS}");
-                return Err(wrong(sentence));
-            }
+            // Release 0.2.0 ignores the parameter, so no value of it may be an error.
+            _ => MAX_PAGE_KEYS,
         };
         let prefix = request.parameter("prefix").unwrap_or_default();
         let after = request.parameter("after").unwrap_or_default();

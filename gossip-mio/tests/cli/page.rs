@@ -132,9 +132,9 @@ fn a_page_of_the_map_has_at_most_the_requested_keys() {
     let entries: Vec<Value> = serde_json::from_str(&body).unwrap();
     assert_eq!((entries.len(), &entries[0]["key"]), (1, &json!("b")));
     for limit in ["0", "1001", "all", ""] {
-        let (head, body) = ask(address, &format!("GET /v1/map?limit={limit}"), "");
-        assert!(head.starts_with("HTTP/1.1 400 "), "{head}");
-        assert!(body.contains("from 1 to 1000"), "{body}");
+        let (_, body) = ask(address, &format!("GET /v1/map?limit={limit}"), "");
+        let entries: Vec<Value> = serde_json::from_str(&body).unwrap();
+        assert_eq!(entries.len(), 3, "{body}");
     }
 }
 
