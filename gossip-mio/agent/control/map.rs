@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::Control;
 use super::http::Request;
-use super::router::{Refusal, wrong};
+use super::router::Refusal;
 use crate::base::records::RecordLine;
 use crate::output::json::timed;
 use crate::output::map;
