@@ -62,6 +62,7 @@ impl Query {
             }
             _ => Targets::All,
         };
+        let is_filtered = matches!(targets, Targets::Showing { .. });
         let payload = Bytes::new(self.text).map_err(|e| Failure::Usage(e.to_string()))?;
         let query = gossip_core::Command::Query {
             // The agent assigns the id.
@@ -101,6 +102,10 @@ impl Query {
             show(&mut self.client.report(), &answers, failed, &last)?;
         }
         let all = answers.len() + items(part(&last, "missing")).len();
+        if is_filtered && all == 0 {
+            let warning = "no other member matches: --where and --role need the exact value";
+            print_diagnostic("warning", warning);
+        }
         let need = self.need.map_or(0, |need| need.of(all));
         match answers.len() - failed {
             answered if answered < need => Err(Failure::Unmet(format!(

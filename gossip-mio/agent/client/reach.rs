@@ -166,7 +166,7 @@ fn problems(found: &Value, protocol: &str) -> Vec<String> {
     for one in all() {
         if let Some(knows) = knows(one).filter(|knows| *knows < max_known) {
             problems.push(format!(
-                "{} knows {knows} of {max_known} other members: retry in a minute, then compare --admit and --admit-name on all agents",
+                "{} knows {knows} of {max_known} other members: retry in a minute, then compare --transport, --admit and --admit-name on all agents",
                 text(one, "name"),
             ));
         }

@@ -474,6 +474,9 @@ fn read(name: &str, mut form: Map<String, Value>) -> Result<Command, Refusal> {
         if problem.starts_with("the value is ") {
             return Refusal::new(413, problem);
         }
+        if problem.contains("untagged enum") {
+            return wrong("a value is not a string: put it in quotes, or use an object with hex");
+        }
         // The first colon separates the error from the remedy.
         let problem = problem.replace(": ", ", ");
         wrong(format!(
@@ -508,6 +511,13 @@ mod tests {
             Answer::Refused(refusal) => (refusal.status, refusal.value()),
             other => panic!("no JSON: {other:?}"),
         }
+    }
+
+    #[test]
+    fn a_number_as_a_value_gets_advice() {
+        let form = object(br#"{"key": "n", "value": 1}"#).unwrap();
+        let refusal = read("put", form).unwrap_err().value().to_string();
+        assert!(refusal.contains("put it in quotes"), "{refusal}");
     }
 
     #[test]

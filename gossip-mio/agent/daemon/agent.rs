@@ -36,7 +36,7 @@ use crate::storage::store;
 /// Without seeds it starts a new cluster.
 ///
 /// Ctrl-C or SIGTERM leaves the cluster gracefully, and a second signal more than half a second
-/// later exits immediately. With --config or TLS, SIGHUP reloads the files. SIGUSR1 prints the
+/// later exits immediately. With config files or TLS, SIGHUP reloads the files. SIGUSR1 prints the
 /// status to standard error.
 #[derive(Args, Debug)]
 #[command(after_long_help = help::agent())]

@@ -22,6 +22,9 @@ pub(super) const PATH_KEYS: [&str; 7] = [
     "http.token_file",
 ];
 
+/// Variables that ask for encryption, but do not stop the agent if they are unusable or misspelled.
+const SKIPPABLE_KEY_VARIABLES: [&str; 2] = ["GOSSIP_ENCRYPTION_KEY_FILE", "GOSSIP_KEYFILE"];
+
 impl Settings {
     /// All warnings, one sentence each. They are logged at start and on reload, and make
     /// `config check --strict` fail.
@@ -66,8 +69,17 @@ impl Settings {
     }
 
     fn encryption_warning(&self) -> Option<String> {
+        if self.encryption.key_file.is_some() || self.tls.is_on() {
+            return None;
+        }
+        let is_set = |name: &&str| env::var_os(name).is_some_and(|value| !value.is_empty());
+        if let Some(name) = SKIPPABLE_KEY_VARIABLES.into_iter().find(is_set) {
+            return Some(format!(
+                "traffic is NOT ENCRYPTED: {name} is ignored; set GOSSIP_KEY_FILE to a readable key file"
+            ));
+        }
         let level = serde_json::to_string(&self.encryption.level?).ok()?;
-        (self.encryption.key_file.is_none() && !self.tls.is_on()).then(|| format!(
+        Some(format!(
             "traffic is NOT ENCRYPTED: level = {level} has no effect without a key file; set key_file under [encryption], or remove level"
         ))
     }

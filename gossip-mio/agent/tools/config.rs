@@ -109,7 +109,9 @@ fn check(sources: &Sources) -> Result<usize, Failure> {
         if warnings.is_empty() {
             warnings = of_files;
         }
-        warnings.push(format!("the environment variables are unusable: {failure}"));
+        warnings.push(format!(
+            "the agent does not start with these variables unless a flag overrides them: {failure}"
+        ));
         config = Ok(valid);
     }
     let ranges = config.iter().flat_map(|config| config.warnings());

@@ -228,6 +228,23 @@ fn a_variable_that_the_first_release_ignores_does_not_stop_the_agent() {
 }
 
 #[test]
+fn a_skipped_key_file_variable_shows_in_the_status() {
+    for name in ["GOSSIP_ENCRYPTION_KEY_FILE", "GOSSIP_KEYFILE"] {
+        let site = Site::new();
+        let status = site.agent(&[], &[(name, "missing")]).json(&["status"]);
+        let expected = format!("NOT ENCRYPTED: {name} is ignored");
+        assert!(status.to_string().contains(&expected), "{status}");
+    }
+}
+
+#[test]
+fn a_query_whose_filter_matches_nobody_gets_a_warning() {
+    let site = Site::new();
+    let agent = site.agent(&[], &[]);
+    Outcome::from(agent.asked(&["query", "role", "--role", "w*"])).is(0, "no other member matches");
+}
+
+#[test]
 fn unknown_variables_get_a_warning_unless_another_program_sets_them() {
     let site = Site::new();
     for (name, meant) in [
