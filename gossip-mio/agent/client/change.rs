@@ -110,7 +110,7 @@ fn pairs(words: &[String], label: &str) -> Result<Vec<(Key, Bytes)>, Failure> {
         [key, value] if !key.contains('=') && !value.contains('=') => {
             Ok(vec![pair(&format!("{key}={value}"))?])
         }
-        [key, value] if !key.contains('=') => Err(Failure::Usage(format!(
+        [key, _] if !key.contains('=') => Err(Failure::Usage(format!(
             "{} has no value, or its value contains '=': use {label}",
             parse::shorten(key)
         ))),
