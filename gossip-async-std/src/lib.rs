@@ -40,6 +40,7 @@
 //! ```
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+mod alarm;
 mod handle;
 mod reactor;
 mod task;

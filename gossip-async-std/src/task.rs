@@ -3,18 +3,17 @@
 use std::future::poll_fn;
 use std::io;
 use std::panic::AssertUnwindSafe;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use async_io::Timer;
 use async_std::task;
 use gossip_core::adapter::SpawnError;
 use gossip_core::adapter::host::{EventStream, Next, Pump};
 use gossip_net::host::{Owner, Setup};
 use gossip_net::reactor::Reactor;
 
+use crate::alarm::Alarm;
 use crate::reactor::AsyncIo;
 
 /// Starts the task, which runs until the node has left, is stopped or loses its transport.
@@ -25,7 +24,7 @@ pub(crate) async fn spawn(setup: Setup) -> Result<(Owner, EventStream), SpawnErr
     let node = unblock_if(may_block, start).await?;
     let mut pump = node.pump;
     task::spawn(async move {
-        let mut alarm = Alarm::default();
+        let mut alarm = Alarm::new();
         // The store is saved even after a panic in this library or in a custom transport.
         let run = AssertUnwindSafe(poll_fn(|cx| poll_turn(cx, &mut pump, &mut alarm)));
         let panicked = |_| Err(io::Error::other("the node's task panicked"));
@@ -62,28 +61,4 @@ fn poll_turn(cx: &mut Context<'_>, pump: &mut Pump, alarm: &mut Alarm) -> Poll<i
         Next::Wait(None) => {}
     }
     Poll::Pending
-}
-
-/// A timer that is never postponed, because each change interrupts the reactor's thread.
-#[derive(Default)]
-struct Alarm(Option<(Instant, Timer)>);
-
-impl Alarm {
-    /// The precision of the timer. The same deadline yields slightly different timeouts.
-    const SLACK: Duration = Duration::from_micros(100);
-
-    /// Wakes the task after `timeout`, or earlier.
-    fn wake_within(&mut self, cx: &mut Context<'_>, timeout: Duration) {
-        let now = Instant::now();
-        let Some(latest) = now.checked_add(timeout.saturating_add(Self::SLACK)) else {
-            return;
-        };
-        self.0.take_if(|(at, _)| *at <= now || *at > latest);
-        let at = latest - Self::SLACK;
-        let (_, timer) = self.0.get_or_insert_with(|| (at, Timer::at(at)));
-        if Pin::new(timer).poll(cx).is_ready() {
-            self.0 = None;
-            cx.waker().wake_by_ref();
-        }
-    }
 }
