@@ -15,7 +15,7 @@ use async_io::Timer;
 /// A timer that is never postponed, because each change has a cost.
 pub(crate) struct Alarm {
     deadline: Option<Instant>,
-    /// A kernel timer. Setting it wakes nobody, whereas setting a `Timer` interrupts the reactor's
+    /// A kernel timer. Setting it wakes no thread, but setting a `Timer` interrupts the reactor's
     /// thread, which then wakes about ten more times as it backs off.
     #[cfg(target_os = "linux")]
     descriptor: Option<Async<OwnedFd>>,

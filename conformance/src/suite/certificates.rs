@@ -67,7 +67,7 @@ impl Certificates {
     }
 }
 
-/// A P-256 key. With P-384, the handshakes of fifty nodes overload a small machine.
+/// A P-256 key. With P-384, the handshakes of fifty nodes overload a two-core host.
 fn generate_key() -> Result<KeyPair, rcgen::Error> {
     KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }

@@ -123,7 +123,7 @@ impl Journal {
         past.entries.push_back(Arc::clone(&entry));
         let has_readers = past.waiting_readers > 0;
         drop(past);
-        // Notifying costs a system call even if nobody waits.
+        // Notifying costs a system call even without a waiter.
         if has_readers {
             self.updated.notify_all();
         }

@@ -57,7 +57,7 @@ impl Settings {
         }
         for (key, value) in &self.attributes {
             warnings.extend(text_warning("the attribute key", key.as_str()));
-            // Elsewhere than in a variable, unusual values are written on purpose.
+            // Unusual values are assumed to be intentional, except in variables.
             let value = String::from_utf8_lossy(value.as_bytes());
             if parse::blemish(&value).is_some()
                 && variable_with(&format!("{}={value}", key.as_str())).is_some()

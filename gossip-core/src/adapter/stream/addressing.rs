@@ -1,7 +1,7 @@
 //! Receives from streams, and decides which address a connection stands for.
 //!
 //! The source port of a TCP connection is random, so the dialler announces its address in the
-//! preamble. That is only a claim. It is proven by a ticket, which this node gives only to whoever
+//! preamble. The address is verified by a ticket, which this node issues only to the peer that
 //! accepts a connection at that address. Until then the address is dialled like any other.
 
 use alloc::vec::Vec;

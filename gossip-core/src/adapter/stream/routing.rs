@@ -23,7 +23,7 @@ impl Pool {
     /// Routes an outgoing datagram. This never blocks: a full queue drops the datagram.
     pub fn send(&mut self, now: Instant, to: SocketAddr, payload: &[u8]) -> Route {
         let (name, mode, interval) = (canonical(to), self.options.mode, self.options.interval);
-        // If UDP works with nobody, there is no reason to wait for it to fail with each peer.
+        // If no UDP arrives at all, each peer is checked without waiting for a timeout.
         let is_cut_off = !self.fallen_back.is_empty()
             && (self.udp_heard)
                 .is_none_or(|it| now.saturating_since(it) > interval.saturating_mul(2));
