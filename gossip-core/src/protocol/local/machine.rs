@@ -4,6 +4,7 @@ use core::net::SocketAddr;
 
 use super::agreement::Watches;
 use super::broadcast::Broadcasts;
+use super::learned::Learning;
 use super::readiness::Tracker;
 use super::standing::Standing;
 use crate::api::event::JoinCause;
@@ -20,6 +21,7 @@ pub(crate) struct Local {
     pub(super) standing: Standing,
     pub(super) joining: Joining,
     pub(super) readiness: Tracker,
+    pub(super) learning: Learning,
     /// When this node came up, by the clocks of the members that it knew.
     pub(super) up_since: UnixTime,
     /// How many times `Left` has been pushed.
@@ -36,6 +38,7 @@ impl Local {
             standing: Standing::Joining,
             joining: Joining::default(),
             readiness: Tracker::default(),
+            learning: Learning::default(),
             up_since: UnixTime::from_millis(0),
             leave_pushes: 0,
             conflict: None,

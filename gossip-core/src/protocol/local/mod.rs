@@ -10,6 +10,7 @@
 //! | [`machine`], [`standing`] | the state |
 //! | [`lifecycle`] | joins, leaves, refutes votes, raises the generation |
 //! | [`readiness`] | decides whether the node is ready to serve |
+//! | [`learned`] | decides whether the node knows all members of its cluster |
 //! | [`name_conflict`] | decides which of two live nodes keeps a name |
 //! | [`attributes`] | writes the application's attributes |
 //! | [`broadcast`] | writes broadcasts and delivers those of others |
@@ -25,6 +26,7 @@
 pub(crate) mod agreement;
 pub(crate) mod attributes;
 pub(crate) mod broadcast;
+mod learned;
 pub(crate) mod lifecycle;
 mod machine;
 mod name_conflict;

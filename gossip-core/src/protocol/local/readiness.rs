@@ -1,19 +1,11 @@
 //! Whether this node is ready to serve, and whether it may start a cluster on its own (rule N3b).
 
-use alloc::vec::Vec;
 use core::fmt;
 use core::net::SocketAddr;
 
 use super::machine::Local;
 use super::standing::Standing;
-use crate::base::identity::NodeId;
-use crate::base::time::Instant;
 use crate::context::{Env, Members};
-
-/// Intervals for which a restored node waits for stored members that its peers do not know either.
-/// They may be gone for good.
-#[cfg(feature = "store")]
-const STORED_MEMBER_WAIT_INTERVALS: u32 = 30;
 
 /// Whether a node has joined its cluster and has the shared map, or why not. See
 /// [`Node::readiness`](crate::Node::readiness).
@@ -105,11 +97,6 @@ pub(super) struct Tracker {
     first_seed: FirstSeed,
     /// A seed address that leads back to this node, although the node advertises another one.
     alias: Option<SocketAddr>,
-    /// Whether an exchange has shown that this node knows all members that a peer knows.
-    has_peer_table: bool,
-    /// Stored members that may be missing from the table.
-    stored_members: Vec<NodeId>,
-    stored_members_deadline: Option<Instant>,
 }
 
 impl Tracker {
@@ -125,18 +112,10 @@ impl Tracker {
         is_same(seed, env.address) || Some(seed) == self.alias
     }
 
-    /// Whether nothing suggests that the cluster has members that this node does not know.
-    fn knows_all_members(&mut self, env: &Env, members: &Members) -> bool {
-        let is_known = |id: &mut NodeId| members.table.get(*id).is_some();
-        while self.stored_members.pop_if(is_known).is_some() {}
-        let config = &env.config;
-        if self.has_peer_table || config.bootstrap {
-            let is_overdue = self.stored_members_deadline.is_some_and(|at| at <= env.now);
-            return self.stored_members.is_empty() || is_overdue;
-        }
-        self.stored_members_deadline.is_none()
-            && self.may_start_cluster(env)
-            && config.seeds.iter().all(|seed| self.is_own(env, *seed))
+    /// Whether this node may start a cluster, and has no seed but itself.
+    pub(super) fn is_own_only_seed(&self, env: &Env) -> bool {
+        let mut seeds = env.config.seeds.iter();
+        self.may_start_cluster(env) && seeds.all(|seed| self.is_own(env, *seed))
     }
 
     fn may_start_cluster(&self, env: &Env) -> bool {
@@ -187,31 +166,6 @@ impl Local {
     /// service.
     pub(crate) fn review_readiness(&mut self, env: &Env, members: &Members, map: MapSync) {
         self.readiness.was_ready |= self.readiness(env, members, map).is_ready();
-    }
-
-    /// Latches whether this node has learned which members its cluster has (rule U1a). Readiness is
-    /// not enough: the first seed becomes ready on its own after a restart.
-    pub(crate) fn review_learned(&mut self, env: &Env, members: &mut Members) {
-        if !members.is_learned
-            && self.standing == Standing::Up
-            && self.readiness.knows_all_members(env, members)
-        {
-            members.is_learned = true;
-            self.readiness.stored_members = Vec::new();
-        }
-    }
-
-    /// Records that this node knows all members that a peer knows.
-    pub(super) const fn on_peer_table(&mut self) {
-        self.readiness.has_peer_table = true;
-    }
-
-    /// Records the other members that a store lists.
-    #[cfg(feature = "store")]
-    pub(crate) fn set_stored_members(&mut self, env: &Env, ids: Vec<NodeId>) {
-        let deadline = env.in_intervals(STORED_MEMBER_WAIT_INTERVALS);
-        self.readiness.stored_members_deadline = (!ids.is_empty()).then_some(deadline);
-        self.readiness.stored_members = ids;
     }
 
     /// Records the addresses of the first listed seed.
