@@ -25,7 +25,7 @@ pub struct Sent {
     pub from: HostId,
     /// The receiver.
     pub to: HostId,
-    /// The arrival time, or `None` if it is lost.
+    /// When it reaches the receiver's downlink, or `None` if it is lost before that.
     pub arrives: Option<Time>,
     /// The kind of its message: see [`forge::kind`](crate::forge::kind).
     pub kind: Option<u8>,

@@ -9,7 +9,7 @@ use gossip_core::{Config, Instant, Node, NodeId, UnixTime};
 use super::arena::Slot;
 use super::disk::Disk;
 use super::hosts::HostId;
-use super::network::{Attachment, Endpoint, Shape};
+use super::network::{AccessLink, Attachment, Bandwidth, Endpoint, Shape};
 use super::time::{Time, nanos};
 use crate::invariant::Fate;
 use crate::invariant::step::Limits;
@@ -31,6 +31,7 @@ pub struct Host {
     /// When it was started last.
     pub(crate) started: Option<Time>,
     pub(crate) attachment: Attachment,
+    pub(crate) link: AccessLink,
     /// Until when its seeds resolve to dead addresses.
     pub(crate) stale_dns_until: Time,
     /// Whether its node still has the dead addresses as seeds.
@@ -205,6 +206,7 @@ impl Host {
             lives: 0,
             started: None,
             attachment: Attachment::new(id),
+            link: AccessLink::default(),
             stale_dns_until: Time::START,
             has_stale_seeds: false,
             origin: 0,
@@ -252,6 +254,12 @@ impl Host {
     #[must_use]
     pub const fn shape(&self) -> Shape {
         self.attachment.shape()
+    }
+
+    /// The capacity of its link to the network.
+    #[must_use]
+    pub const fn bandwidth(&self) -> Bandwidth {
+        self.link.bandwidth
     }
 
     /// The number of its location, such as a datacenter. Traffic between sites is counted

@@ -18,6 +18,8 @@ pub(crate) struct Parcel {
 pub(crate) enum Leg {
     /// In the network.
     Network,
+    /// In the queue of the receiver's downlink.
+    Downlink,
     /// Arrived, and waiting for a slow process.
     Inside,
 }

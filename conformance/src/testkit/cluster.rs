@@ -9,7 +9,7 @@ use super::options::{Options, datacenter};
 use super::{MILLI, key, value};
 use crate::forge::Body;
 use crate::num::count;
-use crate::sim::network::{Effect, Fault, FaultId, Scope};
+use crate::sim::network::{Bandwidth, Effect, Fault, FaultId, Scope};
 use crate::sim::{Action, HostId, HostSet, Time, Traffic, WallClock, World};
 
 /// How often [`Cluster::until`] looks.
@@ -197,6 +197,11 @@ impl Cluster {
         let set = self.world.set_config(host(number), config);
         set.expect("a legal configuration");
         self.world.set_site(host(number), site);
+    }
+
+    /// Sets the capacity of a host's link. [`Bandwidth::UNLIMITED`] removes the limit.
+    pub fn set_bandwidth(&mut self, number: usize, bandwidth: Bandwidth) {
+        self.world.set_bandwidth(host(number), bandwidth);
     }
 
     /// Adds a network fault to the existing ones.

@@ -7,7 +7,7 @@ use gossip_core::{Config, Name};
 use super::cluster::{Cluster, host};
 use super::{MILLI, SECOND};
 use crate::num::{narrow, position};
-use crate::sim::network::{Delay, Effect, Scope, Shape};
+use crate::sim::network::{Bandwidth, Delay, Effect, Scope, Shape};
 use crate::sim::{Disk, Durability, Time, World};
 
 /// How long a cluster may take to come to rest after its warm-up.
@@ -16,7 +16,7 @@ const FORMS: Duration = Duration::from_secs(60);
 /// A builder for a simulated cluster. [`Cluster::of`] starts with these defaults:
 ///
 /// - `Config::lan()`, and the first three nodes as seeds;
-/// - delays of 1 to 10 ms, no loss, seed 1;
+/// - delays of 1 to 10 ms, unlimited bandwidth, no loss, seed 1;
 /// - one IPv4 address per host, and no NAT;
 /// - one datacenter, and no disks;
 /// - a warm-up of 20 seconds.
@@ -27,6 +27,7 @@ pub struct Options {
     configs: Vec<Config>,
     sites: Vec<u32>,
     shapes: Vec<(usize, Shape)>,
+    bandwidths: Vec<(usize, Bandwidth)>,
     stale_dns: Vec<(usize, Duration)>,
     spare: usize,
     seed: u64,
@@ -45,6 +46,7 @@ impl Options {
             common,
             sites: vec![0; nodes],
             shapes: Vec::new(),
+            bandwidths: Vec::new(),
             stale_dns: Vec::new(),
             spare: 0,
             seed: 1,
@@ -97,6 +99,17 @@ impl Options {
     /// [`Shape::addresses`] lists the others.
     pub fn shape(mut self, number: usize, shape: Shape) -> Self {
         self.shapes.push((number, shape));
+        self
+    }
+
+    /// Limits the links of these hosts, which may include spare ones.
+    pub fn bandwidth(
+        mut self,
+        numbers: impl IntoIterator<Item = usize>,
+        bandwidth: Bandwidth,
+    ) -> Self {
+        let limits = numbers.into_iter().map(|number| (number, bandwidth));
+        self.bandwidths.extend(limits);
         self
     }
 
@@ -163,6 +176,9 @@ impl Options {
         }
         for (number, shape) in self.shapes {
             cluster.world.set_shape(host(number), shape);
+        }
+        for (number, bandwidth) in self.bandwidths {
+            cluster.set_bandwidth(number, bandwidth);
         }
         for (number, lasts) in self.stale_dns {
             cluster

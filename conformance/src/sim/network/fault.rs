@@ -57,7 +57,8 @@ pub enum Effect {
     Duplicate(f64),
     /// This fraction arrives with flipped bits or truncated.
     Corrupt(f64),
-    /// Each sender's bandwidth is limited.
+    /// Each sender's bandwidth is limited. For the capacity of a host's own link, see
+    /// [`Bandwidth`](super::Bandwidth).
     Bandwidth {
         /// Payload bytes per second.
         bytes_per_s: u64,

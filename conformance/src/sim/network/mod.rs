@@ -1,6 +1,7 @@
 //! The simulated network: delay, loss and other faults.
 
 mod attachment;
+mod bandwidth;
 mod bursts;
 mod damage;
 mod delay;
@@ -9,6 +10,7 @@ mod fault;
 mod links;
 mod shape;
 
+use core::time::Duration;
 use std::collections::BTreeMap;
 
 use rand_chacha::ChaCha8Rng;
@@ -16,8 +18,10 @@ use rand_chacha::ChaCha8Rng;
 use super::hosts::HostId;
 use super::seeds::{Seeds, Stream, chance};
 use super::time::{Time, nanos};
-use crate::num::real;
 pub(crate) use attachment::Attachment;
+pub(crate) use bandwidth::AccessLink;
+pub use bandwidth::Bandwidth;
+use bandwidth::TransmitQueue;
 pub use bursts::Bursts;
 use bursts::Weather;
 pub(crate) use damage::Damage;
@@ -59,8 +63,8 @@ struct Active {
     rng: ChaCha8Rng,
     /// For bursts: the state of every link used so far.
     weather: BTreeMap<(HostId, HostId), Weather>,
-    /// For bandwidth: until when each sender's line is busy.
-    busy: BTreeMap<HostId, Time>,
+    /// For bandwidth: the queue of each sender.
+    queues: BTreeMap<HostId, TransmitQueue>,
 }
 
 /// One copy of a datagram on its way.
@@ -89,6 +93,19 @@ pub(crate) enum Delivery {
 }
 
 impl Delivery {
+    /// The same outcome for a datagram that first waits for its sender's uplink.
+    pub(crate) fn after(self, wait: Duration) -> Self {
+        let delay = |passage: Passage| Passage {
+            takes: passage.takes.saturating_add(nanos(wait)),
+            ..passage
+        };
+        match self {
+            Self::Lost => Self::Lost,
+            Self::Once(passage) => Self::Once(delay(passage)),
+            Self::Twice(first, second) => Self::Twice(delay(first), delay(second)),
+        }
+    }
+
     /// The passage of the first copy, if any arrives.
     pub(crate) const fn first(self) -> Option<Passage> {
         match self {
@@ -129,7 +146,7 @@ impl Network {
             fault,
             rng: self.seeds.rng(Stream::Fault(id.0)),
             weather: BTreeMap::new(),
-            busy: BTreeMap::new(),
+            queues: BTreeMap::new(),
         });
     }
 
@@ -228,14 +245,9 @@ impl Active {
                 bytes_per_s,
                 buffer,
             } => {
-                let busy = self.busy.entry(from).or_insert(now);
-                let waits = busy.since(now);
-                if waits > *buffer {
-                    return Impact::Lost;
-                }
-                let takes = real(length) / real((*bytes_per_s).max(1));
-                *busy = (*busy).max(now) + core::time::Duration::from_secs_f64(takes);
-                Impact::Later(nanos(busy.since(now)))
+                let queue = self.queues.entry(from).or_default();
+                let sent = queue.push_bytes(now, length, *bytes_per_s, *buffer);
+                sent.map_or(Impact::Lost, |at| Impact::Later(nanos(at.since(now))))
             }
             Effect::Loss(_)
             | Effect::Longer(_)

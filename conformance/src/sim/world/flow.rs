@@ -62,12 +62,21 @@ impl World {
         let now = self.now;
         let length = self.parcels.arena().bytes(parcel.slot).len();
         let host = self.hosts.get_mut(parcel.to.host.position())?;
-        if parcel.leg == Leg::Network && !host.attachment.receive(now, parcel.from, parcel.to) {
-            self.parcels.arena_mut().free(parcel.slot);
-            return None;
+        if parcel.leg == Leg::Network {
+            let is_accepted = host.attachment.receive(now, parcel.from, parcel.to);
+            let Some(at) = host.link.receive(now, length).filter(|_| is_accepted) else {
+                self.parcels.arena_mut().free(parcel.slot);
+                return None;
+            };
+            if at > now {
+                parcel.leg = Leg::Downlink;
+                let number = self.parcels.insert(parcel);
+                self.queue.push(at, Due::Arrival(number));
+                return None;
+            }
         }
         match &mut host.process {
-            Process::Running(_) if parcel.leg == Leg::Network && !host.lag.is_zero() => {
+            Process::Running(_) if parcel.leg != Leg::Inside && !host.lag.is_zero() => {
                 parcel.leg = Leg::Inside;
                 let at = host.reacts(now);
                 let number = self.parcels.insert(parcel);
@@ -206,6 +215,7 @@ impl World {
             let bytes = self.parcels.arena().bytes(slot);
             let length = bytes.len();
             host.traffic.send(length);
+            let departure = host.link.send(now, length);
             let site = host.site;
             self.trace.datagram(now, id, to, bytes);
             let (kind, is_marked) = (forge::kind(bytes), self.marker.look(bytes));
@@ -226,7 +236,10 @@ impl World {
                 slot,
                 leg: Leg::Network,
             };
-            let delivery = self.network.carry(now, id, to, count(length));
+            let delivery = match departure {
+                Some(at) => (self.network.carry(now, id, to, count(length))).after(at.since(now)),
+                None => Delivery::Lost,
+            };
             self.outputs.sent.push(Sent {
                 from: id,
                 to,

@@ -19,7 +19,7 @@ use super::host::{Host, Traffic};
 use super::hosts::HostId;
 use super::inspector::{Finding, Inspector, Scrutiny, Word};
 use super::meter::{Marker, Meter};
-use super::network::{Delay, Network, Shape};
+use super::network::{Bandwidth, Delay, Network, Shape};
 use super::parcels::Parcels;
 use super::queue::{Due, Queue};
 use super::seeds::{Seeds, Stream, between};
@@ -163,6 +163,13 @@ impl World {
     pub fn set_shape(&mut self, id: HostId, shape: Shape) {
         if let Some(host) = self.host_mut(id) {
             host.attachment.set_shape(shape);
+        }
+    }
+
+    /// Sets the capacity of a host's link. Datagrams that are already queued keep their times.
+    pub fn set_bandwidth(&mut self, id: HostId, bandwidth: Bandwidth) {
+        if let Some(host) = self.host_mut(id) {
+            host.link.bandwidth = bandwidth;
         }
     }
 

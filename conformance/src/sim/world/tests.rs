@@ -5,6 +5,7 @@ use gossip_core::Status;
 use super::*;
 use crate::sim::network::{Delay, Effect, Fault, FaultId, Scope};
 use crate::sim::{HostSet, WallClock};
+use crate::testkit::{key, value};
 
 const MILLI: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
@@ -186,6 +187,39 @@ fn a_cut_makes_each_side_hold_the_other_down_and_mending_it_brings_all_back() {
     world.perform(Action::Mend(FAULT));
     later(&mut world, 20 * SECOND);
     assert_eq!(world.check_quiescence(), []);
+}
+
+/// Writes 50 kB at each of `writers`, and returns how long it takes until all of `readers` have it.
+fn transfer_time(limit: (usize, Bandwidth), writers: &[usize], readers: &[usize]) -> Duration {
+    let mut world = formed(1, 3);
+    world.set_bandwidth(host(limit.0), limit.1);
+    let began = world.now();
+    for writer in writers {
+        let put = Command::put(key(&format!("k{writer}")), value([0; 50_000]));
+        assert_eq!(world.ask(host(*writer), put), Some(Ok(())));
+    }
+    let lacks_one = |world: &World, reader: usize| {
+        world.host(host(reader)).node().unwrap().entries("").count() < writers.len()
+    };
+    while readers.iter().any(|reader| lacks_one(&world, *reader)) {
+        assert!(world.step(began + 60 * SECOND).is_some(), "no progress");
+    }
+    world.now().since(began)
+}
+
+#[test]
+fn a_transfer_is_limited_by_the_senders_uplink_and_the_receivers_downlink() {
+    let (slow, fast) = (25_000, 25_000_000);
+    let slow_up = (0, Bandwidth::asymmetric(slow, fast));
+    let slow_down = (0, Bandwidth::asymmetric(fast, slow));
+    assert!(transfer_time(slow_up, &[0], &[1]) > 2 * SECOND);
+    assert!(transfer_time(slow_up, &[1], &[0]) < SECOND);
+    assert!(transfer_time(slow_down, &[0], &[1, 2]) < SECOND);
+    let shared = transfer_time(slow_down, &[1, 2], &[0]);
+    assert!(
+        shared > 4 * SECOND,
+        "senders share the downlink: {shared:?}"
+    );
 }
 
 #[test]
