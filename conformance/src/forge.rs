@@ -335,7 +335,7 @@ impl Body {
     pub fn map_pull(self) -> Self {
         let body = self.byte(message::MAP_PULL).varint(0).cursor(0, 0);
         let body = body.fixed(0).fixed(0).fixed(0).byte(1);
-        // "That is all."
+        // A final `COMPLETE` entry: the sender knows no writers.
         body.byte(told::COMPLETE).byte(0).byte(0)
     }
 
@@ -425,7 +425,8 @@ impl Body {
         self.byte(piece::PRUNED).known(known)
     }
 
-    /// A place in a stream of the shared map: so much of the order of application has been told.
+    /// Appends a cursor into a map transfer: a position in the listing and one in the order in
+    /// which writes were applied.
     fn cursor(self, listing: u8, applied: u64) -> Self {
         let mut body = self.fixed(listing.into()).fixed(applied);
         body.0.extend_from_slice(&[0; 4]);

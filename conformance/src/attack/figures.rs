@@ -3,7 +3,7 @@
 use core::fmt;
 use core::time::Duration;
 
-use super::reflection::{Liar, told};
+use super::reflection::{Liar, advertised};
 
 /// The marker lines above and below the table of traffic amplification figures in the
 /// documentation.
@@ -40,7 +40,7 @@ const fn row(by: Liar, nodes: usize, hours: u32) -> Row {
 impl fmt::Display for Row {
     /// Runs the measurement and formats the row.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let tally = told(self.by, self.nodes, HOUR.saturating_mul(self.hours));
+        let tally = advertised(self.by, self.nodes, HOUR.saturating_mul(self.hours));
         let who = match self.by {
             Liar::Blind => "spoofs the victim's address",
             Liar::Posing => "spoofs a member's address, and knows its id and generation",

@@ -18,7 +18,7 @@ use rand_chacha::ChaCha8Rng;
 use crate::forge::{Body, HEADER, Known, TRAILER};
 use crate::testkit::{LIAR, LIAR_ADDRESS, Loopback, MINUTE, address, echo, liar, stamp};
 
-/// Where an attacker lives that hears what it is answered.
+/// The attacker's own address, at which it receives replies.
 const ACCOMPLICE: ([u8; 4], u16) = ([127, 0, 0, 1], 92);
 
 /// The traffic from the attacker and to the victim.
@@ -40,11 +40,12 @@ impl Tally {
     }
 }
 
-/// By so many bytes the answer to a ping may exceed it, where nodes believe a member to be at the victim's address. A node that
-/// has just sent a SYN there takes the ping for a demand for proof, and says its SYN again, twice at most.
+/// The bytes by which the reply to a ping may exceed the ping, if a member is advertised at the
+/// victim's address. A node that has just sent a SYN there treats the ping as an address challenge
+/// and resends the SYN, at most twice.
 const SLACK: usize = 256;
 
-/// Which of the random datagrams is a ping.
+/// The random datagram kind that stands for a ping.
 const PING: u8 = 3;
 
 /// What the nodes know about the victim's address.
@@ -67,7 +68,7 @@ pub enum Liar {
     Proven,
 }
 
-/// The log of a member that there is not, at the victim's address.
+/// The log of a fake member that advertises the victim's address.
 fn phantom(number: u64) -> (Known, Vec<u8>) {
     let ([a, b, c, d], port) = LIAR_ADDRESS;
     let [high, low] = port.to_be_bytes();
@@ -81,40 +82,41 @@ fn phantom(number: u64) -> (Known, Vec<u8>) {
     (known, log.0)
 }
 
-/// The bytes of a datagram with this body.
+/// The size of a datagram with this body, in bytes.
 fn length(body: &Body) -> usize {
     body.0.len().saturating_add(HEADER + TRAILER)
 }
 
-/// A datagram comes to the first node. Gives what that makes nodes send to strangers.
+/// Delivers a datagram to the first node. Returns the datagrams that nodes then send to addresses
+/// outside the cluster.
 fn deliver(cluster: &mut Loopback, from: SocketAddr, body: &Body) -> Vec<(SocketAddr, Vec<u8>)> {
     let datagram = cluster.framed(body);
     cluster.deliver(0, from, &datagram);
     cluster.settle()
 }
 
-/// Tells of a member at the victim's address. Gives how many bytes the attacker has sent.
-fn tell(cluster: &mut Loopback, by: Liar) -> usize {
+/// Advertises a fake member at the victim's address. Returns the bytes that the attacker sent.
+fn advertise(cluster: &mut Loopback, by: Liar) -> usize {
     let (known, log) = phantom(0);
     let member = Known::of(cluster.node(1), 0);
-    let (from, teller) = match by {
+    let (from, sender) = match by {
         Liar::Posing => (address(1), member),
         Liar::Blind | Liar::Proven => (LIAR_ADDRESS.into(), known),
     };
-    let news = Body::from(teller.origin, teller.generation)
+    let push = Body::from(sender.origin, sender.generation)
         .push()
         .delta(known, 0, 2, 0, &log);
     if by != Liar::Proven {
-        deliver(cluster, from, &news);
-        return length(&news);
+        deliver(cluster, from, &push);
+        return length(&push);
     }
     let syn = liar().exchange(1, 7);
     let answer = deliver(cluster, ACCOMPLICE.into(), &syn);
     let challenge = answer.first().map(|(_, bytes)| echo(bytes));
     let proof = challenge.unwrap_or_default();
     deliver(cluster, ACCOMPLICE.into(), &proof);
-    deliver(cluster, ACCOMPLICE.into(), &news);
-    length(&syn) + length(&proof) + length(&news)
+    deliver(cluster, ACCOMPLICE.into(), &push);
+    length(&syn) + length(&proof) + length(&push)
 }
 
 /// Sends random datagrams from the victim's address. Returns the largest number of bytes by which
@@ -130,7 +132,7 @@ pub fn answered(victim: Victim, seed: u64) -> usize {
     let (known, log) = phantom(0);
     let member = || Body::from(known.origin, known.generation);
     if victim == Victim::Member {
-        tell(&mut cluster, Liar::Proven);
+        advertise(&mut cluster, Liar::Proven);
     }
     let mut worst = 0;
     for _ in 0..rng.random_range(1..60) {
@@ -168,7 +170,7 @@ pub fn answered(victim: Victim, seed: u64) -> usize {
         };
         worst = worst.max(answered.saturating_sub(length(&body) + slack));
         if rng.random_bool(0.1) {
-            // A member that does not answer goes down within some seconds.
+            // Let time pass, so that the silent member may be marked down.
             cluster.pass(Duration::from_millis(rng.random_range(0..20_000)));
         }
     }
@@ -177,11 +179,11 @@ pub fn answered(victim: Victim, seed: u64) -> usize {
 
 /// Advertises a member at the victim's address, and counts the traffic for `time`.
 #[must_use]
-pub fn told(by: Liar, nodes: usize, time: Duration) -> Tally {
+pub fn advertised(by: Liar, nodes: usize, time: Duration) -> Tally {
     let mut cluster = Loopback::formed(nodes, |_| {});
     cluster.heard.clear();
     let mut tally = Tally {
-        forged: tell(&mut cluster, by),
+        forged: advertise(&mut cluster, by),
         ..Tally::default()
     };
     let end = cluster.now().saturating_add(time);
@@ -198,4 +200,11 @@ pub fn told(by: Liar, nodes: usize, time: Duration) -> Tally {
         }
         cluster.pass(left.min(MINUTE));
     }
+}
+
+/// The former name of [`advertised`].
+#[must_use]
+#[deprecated(note = "use `advertised`")]
+pub fn told(by: Liar, nodes: usize, time: Duration) -> Tally {
+    advertised(by, nodes, time)
 }

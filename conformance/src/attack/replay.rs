@@ -50,7 +50,7 @@ impl fmt::Display for Difference {
     }
 }
 
-/// Something that nodes do.
+/// One step of a plan.
 #[derive(Clone, Copy, Debug)]
 enum Act {
     Write(usize, u8),
@@ -80,7 +80,7 @@ impl Act {
     }
 }
 
-/// One of the two clusters.
+/// The cluster of one run, with or without the attacker.
 struct Played {
     cluster: Loopback,
     keys: Vec<SecretKey>,
@@ -106,8 +106,8 @@ impl Played {
         self.cluster.start(node, &format!("n{node}"), configure);
     }
 
-    /// Tells a node something, if it runs. It may refuse.
-    fn tell(&mut self, node: usize, command: Command) {
+    /// Submits a command to a node if it is running, and ignores a rejection.
+    fn submit(&mut self, node: usize, command: Command) {
         self.cluster
             .give(node, |node, now| node.handle_command(now, command));
     }
@@ -116,14 +116,14 @@ impl Played {
         let name = |what: u8| key(&format!("k{what}"));
         match act {
             Act::Write(node, what) => {
-                let said = format!("{act:?} at {:?}", self.cluster.now());
-                self.tell(node, Command::put(name(what), crate::testkit::value(said)));
+                let text = format!("{act:?} at {:?}", self.cluster.now());
+                self.submit(node, Command::put(name(what), crate::testkit::value(text)));
             }
-            Act::Delete(node, what) => self.tell(node, Command::Delete { key: name(what) }),
+            Act::Delete(node, what) => self.submit(node, Command::Delete { key: name(what) }),
             Act::Set(node, what) => {
                 let value = crate::testkit::value(format!("{:?}", self.cluster.now()));
                 let key = name(what);
-                self.tell(node, Command::Set { key, value });
+                self.submit(node, Command::Set { key, value });
             }
             Act::Stop(node) => self.cluster.stop(node),
             Act::Restart(node) => {
@@ -151,7 +151,7 @@ impl Played {
                 ];
                 for command in steps.into_iter().flatten() {
                     for node in 0..nodes {
-                        self.tell(node, command.clone());
+                        self.submit(node, command.clone());
                     }
                     self.cluster.pass(100 * MILLI);
                 }
@@ -167,7 +167,8 @@ impl Played {
         };
         let view = View::of(node);
         let members = view.members.iter();
-        // A node that was down for a moment has refuted that, and its log is longer by a few entries.
+        // Log versions are not compared: a node that was briefly marked down has refuted that,
+        // which adds log entries.
         let members = members.map(|member| {
             let status = member.status;
             let attributes = if status == Status::Up {
@@ -205,19 +206,20 @@ pub fn replay(seed: u64) -> Result<Tally, Box<Difference>> {
     let mut history = Vec::new();
     for step in 0..rng.random_range(1..12) {
         let act = Act::draw(&mut rng, nodes, step);
-        // What is written gets the time to leave its node, and who ends has had the time to tell what it knows: a replay makes
-        // others ask for it sooner, and that is no harm. At times all lives end in one moment, and begin in the next.
+        // Let writes propagate before a node stops. A replay can make peers fetch them earlier,
+        // which is harmless but would make the runs differ. Only restarts may be followed
+        // immediately by the next step.
         if matches!(act, Act::Stop(_) | Act::Restart(_)) {
             for played in [&mut attacked, &mut quiet] {
                 played.cluster.pass(SECOND);
             }
         }
-        let least = match act {
+        let min_pause = match act {
             Act::Restart(_) | Act::RestartAll => 0,
             _ => 100,
         };
         let pause = rng.random_range(0..6000_u64).saturating_sub(1500);
-        let pause = Duration::from_millis(pause.max(least));
+        let pause = Duration::from_millis(pause.max(min_pause));
         history.push(format!("{act:?}, {pause:?}"));
         for played in [&mut attacked, &mut quiet] {
             played.play(act, nodes);
@@ -234,7 +236,7 @@ pub fn replay(seed: u64) -> Result<Tally, Box<Difference>> {
             .pass(rest.saturating_since(attacked.cluster.now()));
     }
     tally.recorded = attacked.cluster.heard.len();
-    // To the very end: nobody is kept alive for as long as a recording lasts.
+    // Attack until the end, to check that replays cannot keep a stopped node marked up.
     for _ in 0..15 {
         attack(&mut attacked.cluster, &mut rng, nodes, &mut tally);
         for played in [&mut attacked, &mut quiet] {
@@ -254,7 +256,7 @@ pub fn replay(seed: u64) -> Result<Tally, Box<Difference>> {
     Ok(tally)
 }
 
-/// Replays some of what was recorded.
+/// Replays a random selection of the recorded datagrams.
 fn attack(cluster: &mut Loopback, rng: &mut ChaCha8Rng, nodes: usize, tally: &mut Tally) {
     let heard = cluster.heard.len();
     let count = rng.random_range(0..200_usize).min(heard);
@@ -268,7 +270,7 @@ fn attack(cluster: &mut Loopback, rng: &mut ChaCha8Rng, nodes: usize, tally: &mu
         let Some(recorded) = cluster.heard.get(at).cloned() else {
             continue;
         };
-        // Mostly it goes where it went, from where it came.
+        // Often keep the original destination and source.
         let went_to = (0..nodes).find(|node| address(*node) == recorded.to);
         let anywhere = rng.random_range(0..nodes);
         let to = went_to.filter(|_| rng.random_bool(0.5)).unwrap_or(anywhere);
@@ -300,7 +302,7 @@ mod tests {
 
     #[test]
     #[ignore = "long"]
-    fn what_is_replayed_changes_nothing() {
+    fn replayed_datagrams_change_no_view() {
         for seed in 0..40 {
             match replay(seed) {
                 Ok(tally) => assert_eq!(tally.beyond, 0, "seed {seed}"),

@@ -23,16 +23,17 @@ use rand_chacha::ChaCha8Rng;
 
 use crate::testkit::{key, value};
 
-/// How many nodes there are.
+/// The number of nodes.
 const NODES: usize = 5;
-/// By then all nodes have to show what has happened. A death takes some intervals, of which each lasts a fifth of a second.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// The time between two looks at the nodes. In each of them the attacker replays a few datagrams.
-const LOOK: Duration = Duration::from_millis(5);
-/// How many datagrams are replayed at a time.
+/// The time limit for all views to reflect an action. Detecting a crash takes several intervals of
+/// 200 ms.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// The interval at which views are polled. The attacker replays one burst per poll.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The number of datagrams in a burst of replays.
 const BURST: usize = 10;
-/// No datagram is longer.
-const LONGEST: usize = 2048;
+/// An upper bound on the datagram size.
+const MAX_DATAGRAM: usize = 2048;
 
 /// The statistics of one attack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +54,7 @@ struct Door {
     node: Mutex<Option<SocketAddr>>,
 }
 
-/// What stands between the nodes. It hands on and records.
+/// The relay between the nodes, which forwards and records all datagrams.
 #[derive(Debug)]
 struct Relay {
     doors: Vec<Door>,
@@ -84,46 +85,46 @@ impl Relay {
         })
     }
 
-    /// Hands on what comes to a door, until all is over.
+    /// Forwards the datagrams that arrive at a door, until the run ends.
     fn serve(&self, door: &Door) {
-        let mut buffer = [0; LONGEST];
+        let mut buffer = [0; MAX_DATAGRAM];
         while !self.is_over.load(Ordering::Relaxed) {
-            // Nothing has come for a while, or a port was closed: a node has been stopped.
+            // Ignore read timeouts, and ICMP errors from the port of a stopped node.
             let Ok((length, from)) = door.socket.recv_from(&mut buffer) else {
                 continue;
             };
             let datagram = buffer.get(..length).unwrap_or_default();
             let is_sender = |door: &&Door| *lock(&door.node) == Some(from);
             if let Some(sender) = self.doors.iter().find(is_sender) {
-                hand_on(sender, door, datagram);
+                forward(sender, door, datagram);
                 lock(&self.recorded).push(datagram.to_vec());
             }
         }
     }
 
-    /// Replays a few of the datagrams that were recorded.
+    /// Replays a burst of recorded datagrams, and returns their number.
     fn attack(&self, rng: &mut ChaCha8Rng) -> usize {
         let recorded = lock(&self.recorded);
         let any = |rng: &mut ChaCha8Rng| self.doors.get(rng.random_range(0..NODES));
         for _ in 0..BURST.min(recorded.len()) {
             let datagram = recorded.get(rng.random_range(0..recorded.len()));
             if let (Some(from), Some(to), Some(datagram)) = (any(rng), any(rng), datagram) {
-                hand_on(from, to, datagram);
+                forward(from, to, datagram);
             }
         }
         BURST.min(recorded.len())
     }
 }
 
-/// A datagram comes to the node behind a door, from another door.
-fn hand_on(from: &Door, to: &Door, datagram: &[u8]) {
+/// Sends a datagram to the node behind `to`, from the address of `from`.
+fn forward(from: &Door, to: &Door, datagram: &[u8]) {
     if let Some(node) = *lock(&to.node) {
-        // What the system refuses to send is lost, as it may be anywhere.
+        // A failed send is equivalent to packet loss.
         drop(from.socket.send_to(datagram, node));
     }
 }
 
-/// The nodes, and what they have to show.
+/// The nodes, and the map contents that they must converge to.
 struct Cluster<'a> {
     relay: &'a Relay,
     nodes: Vec<Option<Handle>>,
@@ -162,21 +163,21 @@ impl Cluster<'_> {
         handle.join().map_err(|error| error.to_string())
     }
 
-    /// Tells all nodes that run.
-    fn tell_all(&self, command: &Command) -> Result<(), String> {
+    /// Submits a command to every running node.
+    fn command_all(&self, command: &Command) -> Result<(), String> {
         let mut nodes = self.nodes.iter().flatten();
         nodes.try_for_each(|node| node.command(command.clone()).map_err(|e| e.to_string()))
     }
 
-    /// Does something at random, and waits until all nodes show it.
+    /// Performs a random action, and waits until all views reflect it.
     fn act(&mut self) -> Result<(), String> {
         let number = self.rng.random_range(0..NODES);
         let name = format!("k{}", self.rng.random_range(0..6));
         match self.rng.random_range(0..16) {
             0..7 => {
-                let says = self.rng.random::<u64>().to_string();
-                self.command(number, Command::put(key(&name), value(&says)))?;
-                self.written.insert(name, says.into_bytes());
+                let text = self.rng.random::<u64>().to_string();
+                self.command(number, Command::put(key(&name), value(&text)))?;
+                self.written.insert(name, text.into_bytes());
             }
             7..10 => {
                 self.command(number, Command::Delete { key: key(&name) })?;
@@ -188,7 +189,7 @@ impl Cluster<'_> {
             }
             12..14 => {
                 self.stop(number)?;
-                self.until_shown("a death")?;
+                self.wait_for_convergence("a crash")?;
                 self.start(number)?;
             }
             14 => {
@@ -199,15 +200,15 @@ impl Cluster<'_> {
             _ => {
                 let new = SecretKey::new(self.rng.random());
                 let old = core::mem::replace(&mut self.keys, vec![new.clone()]);
-                self.tell_all(&Command::AddKey { key: new.clone() })?;
-                self.tell_all(&Command::UseKey { key: new })?;
-                self.until_shown("a new key")?;
+                self.command_all(&Command::AddKey { key: new.clone() })?;
+                self.command_all(&Command::UseKey { key: new })?;
+                self.wait_for_convergence("a new key")?;
                 for key in old {
-                    self.tell_all(&Command::RemoveKey { key })?;
+                    self.command_all(&Command::RemoveKey { key })?;
                 }
             }
         }
-        self.until_shown("what was done")
+        self.wait_for_convergence("an action")
     }
 
     fn command(&self, number: usize, command: Command) -> Result<(), String> {
@@ -216,8 +217,8 @@ impl Cluster<'_> {
             .map_err(|error| error.to_string())
     }
 
-    /// Goes on with the attack until each node shows who runs and what is written.
-    fn until_shown(&mut self, what: &str) -> Result<(), String> {
+    /// Continues the attack until every node has the expected members and map entries.
+    fn wait_for_convergence(&mut self, what: &str) -> Result<(), String> {
         let begins = Instant::now();
         let runs = |node: &Option<Handle>| node.as_ref().map(|node| node.read(Node::id));
         let running: Vec<_> = self.nodes.iter().filter_map(runs).collect();
@@ -239,13 +240,13 @@ impl Cluster<'_> {
             let Some(differs) = differs else {
                 return Ok(());
             };
-            if begins.elapsed() > PATIENCE {
+            if begins.elapsed() > TIMEOUT {
                 let written = &self.written;
                 return Err(format!(
-                    "after {what}: {differs}, and {written:?} is written"
+                    "after {what}: {differs}, but the expected entries are {written:?}"
                 ));
             }
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 }
@@ -272,7 +273,7 @@ pub fn replay(seed: u64, time: Duration) -> Result<Tally, String> {
         }
         let mut play = || {
             (0..NODES).try_for_each(|number| cluster.start(number))?;
-            cluster.until_shown("the start")?;
+            cluster.wait_for_convergence("the start")?;
             while begins.elapsed() < time {
                 cluster.act()?;
                 acts += 1;
@@ -295,7 +296,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_replayed_over_sockets_changes_nothing() {
+    fn replays_over_real_sockets_change_no_view() {
         let tally = replay(1, Duration::from_secs(3)).unwrap();
         assert!(tally.replayed > 100, "{tally:?}");
     }

@@ -106,7 +106,7 @@ fn main() -> ExitCode {
         .into_iter()
         .flat_map(|by| [3, 10, 30].map(|n| (by, n)))
     {
-        let tally = reflection::told(
+        let tally = reflection::advertised(
             by,
             nodes,
             Duration::from_secs(cli.hours.saturating_mul(3600)),

@@ -1,4 +1,4 @@
-//! Turns the corpora of the fuzz targets into folders for a fuzzer, and back into text files.
+//! Unpacks the fuzz corpora into directories for the fuzzer, and packs them back into text files.
 //!
 //! ```sh
 //! cargo run -p gossip-conformance --bin corpus -- unpack          # all targets

@@ -96,7 +96,8 @@ fn main() -> ExitCode {
     verdict(tally.failures.is_empty(), missing)
 }
 
-/// With all rules in place nothing may fail; with one missing, something must.
+/// The run succeeds if no schedule fails with all rules enabled, or if one fails with a rule
+/// disabled.
 fn verdict(sound: bool, missing: Missing) -> ExitCode {
     if sound == (missing == Missing::Nothing) {
         ExitCode::SUCCESS

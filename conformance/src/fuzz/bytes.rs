@@ -20,19 +20,19 @@ impl Bytes<'_> {
         *first
     }
 
-    /// A number below `n`, which is at least one.
+    /// Reads a number below `n`, which must be at least 1.
     pub(crate) fn below(&mut self, n: usize) -> usize {
         usize::from(self.byte()).checked_rem(n).unwrap_or(0)
     }
 
-    /// One of several things.
+    /// Picks one element of a slice.
     pub(crate) fn pick<'t, T>(&mut self, things: &'t [T]) -> &'t T {
         let at = self.below(things.len());
-        things.get(at).expect("a choice has something to choose")
+        things.get(at).expect("the slice is not empty")
     }
 
-    /// From nothing to a little over a day, evenly over the orders of magnitude: a byte is an
-    /// exponent of five bits over a mantissa of three.
+    /// Reads a duration on a logarithmic scale, from zero to several hours. The byte holds a
+    /// five-bit exponent and a three-bit mantissa.
     pub(crate) fn time(&mut self) -> Duration {
         let byte = u32::from(self.byte());
         let mantissa = u64::from(byte & 7);

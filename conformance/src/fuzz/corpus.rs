@@ -84,7 +84,7 @@ pub fn format(inputs: impl IntoIterator<Item = Input>) -> String {
     let inputs = inputs.into_iter();
     let mut inputs: Vec<_> = inputs.filter(|input| !input.bytes.is_empty()).collect();
     inputs.sort_by_cached_key(|Input { bytes, name }| {
-        // An input with a name comes before the same input without one.
+        // Sort a named input before an identical unnamed one, so that deduplication keeps the name.
         (bytes.len(), bytes.clone(), name.is_none(), name.clone())
     });
     inputs.dedup_by(|next, first| next.bytes == first.bytes);
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_packed_corpus_is_read_as_it_was_written() {
+    fn a_packed_corpus_round_trips() {
         let inputs = vec![
             input(b"\x00", None),
             input(b"\xff", Some("lost-it")),
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_is_no_input_is_told_by_its_number() {
+    fn a_malformed_line_is_reported_with_its_number() {
         for line in ["", "0", "0g", " name", "é0", "+1"] {
             let error = parse(&format!("00\n{line}\n")).unwrap_err();
             assert!(error.starts_with("line 2:"), "{line:?}: {error}");
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unpacked_corpus_packs_to_the_same_file_and_findings_outlive_a_cleared_folder() {
+    fn unpacking_and_packing_round_trips_and_keeps_named_inputs() {
         let root = env::temp_dir().join(format!("gossip-corpus-{}", process::id()));
         let (packed, folder) = (root.join("target.txt"), root.join("target"));
         fs::create_dir_all(&root).unwrap();
@@ -199,10 +199,10 @@ mod tests {
     }
 
     #[test]
-    fn the_packed_corpora_are_written_as_the_command_writes_them() {
+    fn the_checked_in_corpora_are_in_canonical_form() {
         for target in ["datagrams", "decode", "merge", "phi", "script"] {
-            let text = fs::read_to_string(file(target)).expect("a corpus of the repository");
-            let inputs = parse(&text).expect("a corpus in the right form");
+            let text = fs::read_to_string(file(target)).expect("the corpus file is readable");
+            let inputs = parse(&text).expect("the corpus is well-formed");
             assert!(format(inputs) == text, "pack {target} again");
         }
     }

@@ -9,15 +9,15 @@ use super::bytes::Bytes;
 use super::{FEW_SAMPLES, WALL, address};
 use crate::map::play_script;
 
-/// An input that begins with this byte is a schedule of replicas of the shared map. No input of the corpus
-/// began with it before there were such schedules.
+/// The first byte of an input that encodes a shared map schedule. The value was unused in the
+/// corpus, so older inputs keep their meaning.
 const SCHEDULE: u8 = 0xfc;
 
-/// Steps read from one input, at most.
-const MOST: usize = 200;
-/// Datagrams kept for late delivery.
-const HELD: usize = 64;
-/// Intervals in which replicas and origin meet in the end.
+/// The maximum number of steps per input.
+const MAX_STEPS: usize = 200;
+/// The maximum number of datagrams kept for late delivery.
+const MAX_HELD: usize = 64;
+/// The number of fault-free intervals at the end, in which the nodes must converge.
 const ROUNDS: u32 = 12;
 
 /// Target `merge`: an origin writes, deletes and collects tombstones, while its datagrams to two
@@ -32,7 +32,7 @@ pub fn merge(bytes: &[u8]) {
     match bytes.split_first() {
         Some((&SCHEDULE, schedule)) => {
             let flaw = play_script(schedule);
-            assert_eq!(flaw, None, "replicas of the map go wrong");
+            assert_eq!(flaw, None, "the map schedule violates an invariant");
         }
         _ => merge_logs(Bytes(bytes)),
     }
@@ -43,7 +43,7 @@ fn merge_logs(mut bytes: Bytes<'_>) {
     let mut now = Instant::ORIGIN;
     let mut held: Vec<(usize, usize, Vec<u8>)> = Vec::new();
     let mut shown = [0; 3];
-    for _ in 0..MOST {
+    for _ in 0..MAX_STEPS {
         if bytes.is_empty() {
             break;
         }
@@ -54,7 +54,7 @@ fn merge_logs(mut bytes: Bytes<'_>) {
                 let at = bytes.below(held.len());
                 held.swap_remove(at);
             }
-            // Delivered and kept: it may come again.
+            // Deliver the datagram but keep it, so that it can be duplicated.
             _ if !held.is_empty() => {
                 let at = bytes.below(held.len());
                 if let Some((from, to, datagram)) = held.get(at).cloned() {
@@ -64,7 +64,7 @@ fn merge_logs(mut bytes: Bytes<'_>) {
             _ => now = now.saturating_add(Duration::from_secs(1)),
         }
         turn(&mut nodes, now, |from, to, datagram| {
-            if held.len() < HELD {
+            if held.len() < MAX_HELD {
                 held.push((from, to, datagram.to_vec()));
             }
         });
@@ -88,13 +88,17 @@ fn merge_logs(mut bytes: Bytes<'_>) {
         assert_eq!(
             first.table_hash(),
             other.table_hash(),
-            "replicas that have met agree"
+            "the table hashes converge"
         );
-        assert_eq!(attributes(first), attributes(other), "and show the same");
+        assert_eq!(
+            attributes(first),
+            attributes(other),
+            "the attributes converge"
+        );
     }
 }
 
-/// Lets every node do what is due, and hands over what it sends.
+/// Runs every node's timers, and passes the datagrams that it sends to `send`.
 fn turn(nodes: &mut [Node; 3], now: Instant, mut send: impl FnMut(usize, usize, &[u8])) {
     for (from, node) in nodes.iter_mut().enumerate() {
         node.handle_timeout(now);
@@ -116,35 +120,35 @@ fn deliver(nodes: &mut [Node; 3], now: Instant, from: usize, to: usize, datagram
 
 fn write(nodes: &mut [Node; 3], now: Instant, bytes: &mut Bytes<'_>) {
     let which = bytes.below(nodes.len());
-    let key = Key::new(bytes.pick::<&str>(&["a", "b", "c", "d"])).expect("a legal key");
+    let key = Key::new(bytes.pick::<&str>(&["a", "b", "c", "d"])).expect("a valid key");
     let size = usize::from(bytes.byte());
     let command = if size < 64 {
         Command::Unset { key }
     } else {
         let value = vec![bytes.byte(); size];
-        let value = Value::new(value).expect("a legal value");
+        let value = Value::new(value).expect("a valid value");
         Command::Set { key, value }
     };
     if let Some(node) = nodes.get_mut(which) {
-        // A full state is refused, and that is all.
+        // The write is rejected if the node's state is full, which is fine.
         let _ = node.handle_command(now, command);
     }
 }
 
-/// No replica knows more of an origin than it has written, and none forgets.
+/// Checks that no replica is ahead of an origin's own log, and that no replica regresses.
 fn check(nodes: &[Node; 3], shown: &mut [u64; 3]) {
     for (node, shown) in nodes.iter().zip(shown) {
         let mut sum = 0_u64;
         for origin in nodes {
             let written = origin.member(origin.id()).expect("itself").frontier();
-            let same_life = node
+            let same_generation = node
                 .member(origin.id())
                 .filter(|member| member.generation() == origin.generation());
-            let known = same_life.map_or(0, |member| member.frontier());
-            assert!(known <= written, "nobody knows more than was written");
+            let known = same_generation.map_or(0, |member| member.frontier());
+            assert!(known <= written, "a replica is ahead of the origin's log");
             sum = sum.saturating_add(known);
         }
-        assert!(*shown <= sum, "nobody forgets");
+        assert!(*shown <= sum, "a replica has regressed");
         *shown = sum;
     }
 }
@@ -165,11 +169,11 @@ fn node(number: u16) -> Node {
     config.seeds = vec![address(1), address(2), address(3)];
     config.max_datagram = 512;
     config.gc_grace = Duration::from_secs(60);
-    // Silence is not what this is about.
+    // Keep failure detection out of this target.
     config.acceptable_pause = 60.0;
     config.window = FEW_SAMPLES;
-    let identity = Identity::new(&format!("n{number}"), address(number)).expect("a legal identity");
+    let identity = Identity::new(&format!("n{number}"), address(number)).expect("a valid identity");
     let mut seed = [3; 32];
     seed[0] = u8::try_from(number).unwrap_or(0);
-    Node::new(config, identity, seed, Instant::ORIGIN, WALL).expect("a legal configuration")
+    Node::new(config, identity, seed, Instant::ORIGIN, WALL).expect("a valid configuration")
 }

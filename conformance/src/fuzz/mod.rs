@@ -23,7 +23,7 @@ pub use phi::phi;
 pub use script::script;
 pub use stream::stream;
 
-/// When nodes of a fuzzer start: 2026-01-01.
+/// The wall-clock time at which fuzzed nodes start: 2026-01-01.
 const WALL: UnixTime = UnixTime::from_millis(1_767_225_600_000);
 
 /// Three nodes on a network without delay or loss.
@@ -32,18 +32,18 @@ pub struct Trio {
     nodes: Vec<Node>,
     now: Instant,
     /// Every datagram sent so far, up to a bound.
-    heard: Vec<Vec<u8>>,
+    recorded: Vec<Vec<u8>>,
 }
 
-/// Datagrams remembered for mutation.
-const HEARD: usize = 256;
-/// A node answers one input with no more datagrams than this, however the input was chosen: a full
-/// outbox of legs.
-const MOST_ANSWERS: usize = 1024 * 16;
-/// Three nodes find together, and tell one another something, within this. Every input pays for it.
-const FORMS: Duration = Duration::from_millis(1500);
-/// Samples in the windows of nodes whose silence is not what a target is about: a node works out
-/// quantiles for each number of them when it is made, which would take most of a target's time.
+/// The maximum number of datagrams recorded for mutation.
+const MAX_RECORDED: usize = 256;
+/// The maximum number of datagrams that one input may cause: a full outbox of exchange steps.
+const MAX_RESPONSES: usize = 1024 * 16;
+/// The time for three nodes to join or to replicate a write. It is short because every input runs
+/// the setup.
+const SETTLE_TIME: Duration = Duration::from_millis(1500);
+/// A small phi window, for targets that do not test failure detection. A new node computes
+/// quantiles for every sample count, which would otherwise dominate the run time.
 const FEW_SAMPLES: u8 = 8;
 
 impl Trio {
@@ -58,7 +58,7 @@ impl Trio {
         cluster
     }
 
-    /// The same under a key that the fuzzer does not have.
+    /// Creates three nodes that encrypt with a key unknown to the fuzzer.
     #[cfg(feature = "encryption")]
     fn sealed() -> Self {
         Self::of(|config| config.keys = vec![gossip_core::SecretKey::new([7; 32])])
@@ -69,11 +69,11 @@ impl Trio {
         let mut cluster = Self {
             nodes,
             now: Instant::ORIGIN,
-            heard: Vec::new(),
+            recorded: Vec::new(),
         };
-        cluster.pass(FORMS);
-        let key = Key::new("role").expect("a legal key");
-        let value = Value::new("db").expect("a legal value");
+        cluster.pass(SETTLE_TIME);
+        let key = Key::new("role").expect("a valid key");
+        let value = Value::new("db").expect("a valid value");
         let now = cluster.now;
         for node in &mut cluster.nodes {
             assert_eq!(node.metrics().live, 3, "the cluster has formed");
@@ -81,9 +81,9 @@ impl Trio {
                 key: key.clone(),
                 value: value.clone(),
             };
-            node.handle_command(now, set).expect("there is room");
+            node.handle_command(now, set).expect("the attribute fits");
         }
-        cluster.pass(FORMS);
+        cluster.pass(SETTLE_TIME);
         cluster.ask();
         cluster.send_messages();
         cluster.write_documents();
@@ -107,7 +107,7 @@ impl Trio {
         let ids: Vec<_> = self.nodes.iter().take(2).map(Node::id).collect();
         for (number, to) in ids.into_iter().rev().enumerate() {
             let topic = Key::new("job").expect("a valid key");
-            let send = Command::send_acked(MessageId(1), to, topic, Value::default(), FORMS);
+            let send = Command::send_acked(MessageId(1), to, topic, Value::default(), SETTLE_TIME);
             if let Some(node) = self.nodes.get_mut(number) {
                 let accepted = node.handle_command(self.now, send);
                 accepted.expect("the member is up");
@@ -132,14 +132,14 @@ impl Trio {
         self.pass(Duration::from_millis(100));
     }
 
-    /// The first node asks the others something.
+    /// Sends a query from the first node to the others.
     fn ask(&mut self) {
         let command = Command::Query {
             id: QueryId(1),
             targets: Targets::All,
-            name: Key::new("who").expect("a legal key"),
+            name: Key::new("who").expect("a valid key"),
             payload: Value::default(),
-            timeout: FORMS,
+            timeout: SETTLE_TIME,
         };
         if let Some(first) = self.nodes.first_mut() {
             let asked = first.handle_command(self.now, command);
@@ -148,7 +148,7 @@ impl Trio {
         self.settle(0);
     }
 
-    /// Shows a node that there is somebody at the address that datagrams out of the blue come from.
+    /// Validates the address that fuzzed datagrams come from, by answering the node's challenge.
     fn introduce(&mut self, number: usize) {
         let stranger = || forge::Body::from(1, 1);
         let syn = self.framed(&stranger().exchange(1, 0).0);
@@ -158,7 +158,7 @@ impl Trio {
         node.handle_datagram(self.now, address(200), &syn);
         let mut buffer = vec![0; node.max_datagram()];
         let challenge = node.poll_transmit(self.now, &mut buffer);
-        let challenge = challenge.expect("strangers are asked for a proof").payload;
+        let challenge = challenge.expect("an unknown address is challenged").payload;
         let token = forge::body(challenge)
             .get(17..)
             .unwrap_or_default()
@@ -194,9 +194,9 @@ impl Trio {
         self.now = end;
     }
 
-    /// A body in a frame of the cluster, whose head is read off a real datagram.
+    /// Frames a body, with the header copied from a real datagram.
     fn framed(&self, body: &[u8]) -> Vec<u8> {
-        forge::framed(self.heard.first().map_or(&[], Vec::as_slice), body)
+        forge::framed(self.recorded.first().map_or(&[], Vec::as_slice), body)
     }
 
     /// Delivers a datagram from an outside address to a node, and processes all resulting traffic.
@@ -219,13 +219,13 @@ impl Trio {
         self.settle(number);
     }
 
-    /// Datagrams that the first node has dropped.
+    /// The number of datagrams that the first node has dropped.
     fn dropped(&self) -> u64 {
         let first = self.nodes.first();
         first.map_or(0, |node| node.metrics().dropped.total())
     }
 
-    /// Hands on what a node has to send, until all are silent.
+    /// Delivers a node's output, and all the traffic that it causes.
     fn settle(&mut self, number: usize) {
         let mut open = vec![number];
         let mut sent = 0_usize;
@@ -235,37 +235,34 @@ impl Trio {
             };
             while let Some(event) = node.poll_event() {
                 if let Event::Query { token, .. } = event {
-                    // Of the others, one answers at length.
+                    // One of the two responders sends a long answer.
                     let payload =
-                        Value::new(vec![b'a'; 100 * (number % 2)]).expect("a legal value");
-                    // It may be over.
+                        Value::new(vec![b'a'; 100 * (number % 2)]).expect("a valid value");
+                    // The query may have ended already.
                     let _ = node.handle_command(self.now, Command::Answer { token, payload });
                 }
             }
-            // There is room for more than may come.
+            // Larger than `max_datagram`, so that an oversized datagram is detected.
             let mut buffer = [0; 2048];
             let mut out = Vec::new();
             let limit = node.max_datagram();
             while let Some(datagram) = node.poll_transmit(self.now, &mut buffer) {
                 assert!(
                     datagram.payload.len() <= limit,
-                    "no datagram outgrows its limit"
+                    "a datagram exceeds max_datagram"
                 );
                 out.push((datagram.to, datagram.payload.to_vec()));
             }
             sent = sent.saturating_add(out.len());
-            assert!(
-                sent <= MOST_ANSWERS,
-                "one input ends in a bounded number of datagrams"
-            );
+            assert!(sent <= MAX_RESPONSES, "one input caused too many datagrams");
             for (to, payload) in out {
                 let port = usize::from(to.port());
                 if let Some(node) = self.nodes.get_mut(port.wrapping_sub(1)) {
                     node.handle_datagram(self.now, address(narrow(number)), &payload);
                     open.push(port.wrapping_sub(1));
                 }
-                if self.heard.len() < HEARD {
-                    self.heard.push(payload);
+                if self.recorded.len() < MAX_RECORDED {
+                    self.recorded.push(payload);
                 }
             }
         }
@@ -282,7 +279,7 @@ pub fn decode(bytes: &[u8]) {
     cluster.deliver(0, bytes);
     let framed = cluster.framed(bytes);
     cluster.deliver(0, &framed);
-    // What was dropped has no consequences to wait for.
+    // If both datagrams were dropped, there are no delayed effects to wait for.
     if cluster.dropped() < before.saturating_add(2) {
         cluster.pass(Duration::from_secs(3));
     }
@@ -306,9 +303,9 @@ pub fn datagrams(script: &[u8]) {
             continue;
         };
         let pick = usize::from(which)
-            .checked_rem(cluster.heard.len())
+            .checked_rem(cluster.recorded.len())
             .unwrap_or(0);
-        let mut datagram = cluster.heard.get(pick).cloned().unwrap_or_default();
+        let mut datagram = cluster.recorded.get(pick).cloned().unwrap_or_default();
         let place = usize::from(place)
             .checked_rem(datagram.len().max(1))
             .unwrap_or(0);
@@ -317,12 +314,12 @@ pub fn datagrams(script: &[u8]) {
         }
         match act % 4 {
             1 | 2 if is_sealed => {
-                let replayed = cluster.heard.get(pick).cloned().unwrap_or_default();
+                let replayed = cluster.recorded.get(pick).cloned().unwrap_or_default();
                 cluster.deliver(usize::from(act / 4), &replayed);
             }
-            // Damaged on the way.
+            // Corrupted in transit: the checksum is wrong.
             0 => cluster.deliver(usize::from(act / 4), &datagram),
-            // Forged: the checksum is right.
+            // Forged: the checksum is valid.
             1 | 2 => {
                 let framed = cluster.framed(forge::body(&datagram));
                 cluster.deliver(usize::from(act / 4), &framed);
@@ -339,14 +336,14 @@ fn node(number: u16, configure: fn(&mut Config)) -> Node {
     config.seeds = vec![address(0)];
     config.window = FEW_SAMPLES;
     configure(&mut config);
-    let identity = Identity::new(&format!("n{number}"), address(number)).expect("a legal identity");
+    let identity = Identity::new(&format!("n{number}"), address(number)).expect("a valid identity");
     let [low, high] = number.to_le_bytes();
     let mut seed = [low; 32];
     seed[0] = high;
-    Node::new(config, identity, seed, Instant::ORIGIN, WALL).expect("a legal configuration")
+    Node::new(config, identity, seed, Instant::ORIGIN, WALL).expect("a valid configuration")
 }
 
-/// Ports count from one, since nobody can send to port 0.
+/// The address of a node. Ports start at 1, because port 0 is not a valid destination.
 fn address(number: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], number.saturating_add(1)))
 }
@@ -360,11 +357,11 @@ mod tests {
     use super::*;
     use std::fs;
 
-    /// Plays a whole corpus. The last line printed before a failure tells the input that fails.
+    /// Replays a whole corpus. The last line printed before a failure identifies the failing input.
     fn replay(target: &str, play: fn(&[u8])) {
-        let text = fs::read_to_string(corpus::file(target)).expect("a corpus of the repository");
-        let inputs = corpus::parse(&text).expect("a corpus in the right form");
-        assert!(!inputs.is_empty(), "there is something to replay");
+        let text = fs::read_to_string(corpus::file(target)).expect("the corpus file is readable");
+        let inputs = corpus::parse(&text).expect("the corpus is well-formed");
+        assert!(!inputs.is_empty(), "the corpus is empty");
         for (index, input) in inputs.iter().enumerate() {
             let name = input.name.as_deref().unwrap_or_default();
             println!("fuzz/corpus/{target}.txt:{} {name}", index + 1);
@@ -374,25 +371,25 @@ mod tests {
 
     #[test]
     #[ignore = "long"]
-    fn the_corpus_of_decode_holds() {
+    fn the_decode_corpus_passes() {
         replay("decode", decode);
     }
 
     #[test]
     #[ignore = "long"]
-    fn the_corpus_of_datagrams_holds() {
+    fn the_datagrams_corpus_passes() {
         replay("datagrams", datagrams);
     }
 
     #[test]
     #[ignore = "long"]
-    fn the_corpus_of_script_holds() {
+    fn the_script_corpus_passes() {
         replay("script", script);
     }
 
     /// A newcomer learns that a member is down, and is paused before it votes. Meanwhile the only voter restarts.
     #[test]
-    fn nobody_is_told_up_whose_only_voter_has_restarted() {
+    fn a_down_member_is_not_reported_up_when_its_only_voter_restarts() {
         script(&[
             11, 1, 53, 28, 36, 116, 151, 1, 174, 53, 212, 118, 97, 108, 117, 101, 32, 52, 32, 108,
             215, 215, 132, 215, 208, 209, 251, 255, 174, 1, 237, 0, 0, 209, 209, 41,
@@ -400,23 +397,23 @@ mod tests {
     }
 
     #[test]
-    fn the_corpus_of_stream_holds() {
+    fn the_stream_corpus_passes() {
         replay("stream", stream);
     }
 
     #[test]
-    fn the_corpus_of_phi_holds() {
+    fn the_phi_corpus_passes() {
         replay("phi", phi);
     }
 
     #[test]
     #[ignore = "long"]
-    fn the_corpus_of_merge_holds() {
+    fn the_merge_corpus_passes() {
         replay("merge", merge);
     }
 
     #[test]
-    fn a_framed_body_is_let_through_to_the_decoder() {
+    fn a_framed_body_reaches_the_message_decoder() {
         let mut cluster = Trio::formed();
         let framed = cluster.framed(b"not a message");
         cluster.deliver(0, &framed);

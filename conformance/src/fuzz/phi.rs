@@ -8,13 +8,13 @@ use super::bytes::Bytes;
 use super::{FEW_SAMPLES, WALL, address};
 use crate::forge::{self, message};
 
-/// Heartbeats and looks read from one input, at most.
-const MOST: usize = 160;
-/// The observer is not asked to live longer than this between two heartbeats: its own rounds take
-/// the fuzzer's time.
-const LONGEST: Duration = Duration::from_secs(30);
-/// Except in the end.
-const SILENCE: Duration = Duration::from_secs(120);
+/// The maximum number of heartbeats per input.
+const MAX_HEARTBEATS: usize = 160;
+/// The maximum gap between heartbeats. Longer gaps would spend the fuzzer's time on the observer's
+/// rounds.
+const MAX_GAP: Duration = Duration::from_secs(30);
+/// The length of the silence after the last heartbeat.
+const FINAL_SILENCE: Duration = Duration::from_secs(120);
 
 /// Target `phi`: for any heartbeat times, phi is finite, non-negative and never falls during
 /// silence.
@@ -27,12 +27,12 @@ pub fn phi(bytes: &[u8]) {
     let window = bytes.byte() % 61 + 4;
     let (mut observer, mut subject) = (node(1, model, window), node(2, model, FEW_SAMPLES));
     let mut clocks = (Instant::ORIGIN, Instant::ORIGIN);
-    // They meet.
+    // Let the two nodes discover each other.
     for _ in 0..3 {
         pass_all(&mut subject, clocks.1, &mut observer, clocks.0);
         pass_all(&mut observer, clocks.0, &mut subject, clocks.1);
     }
-    for _ in 0..MOST {
+    for _ in 0..MAX_HEARTBEATS {
         if bytes.is_empty() {
             break;
         }
@@ -40,7 +40,7 @@ pub fn phi(bytes: &[u8]) {
             &mut observer,
             &mut clocks.0,
             subject.id(),
-            bytes.time().min(LONGEST),
+            bytes.time().min(MAX_GAP),
         );
         clocks.1 = clocks.1.saturating_add(Duration::from_millis(1050));
         subject.handle_timeout(clocks.1);
@@ -51,10 +51,10 @@ pub fn phi(bytes: &[u8]) {
             }
         }
     }
-    silence(&mut observer, &mut clocks.0, subject.id(), SILENCE);
+    silence(&mut observer, &mut clocks.0, subject.id(), FINAL_SILENCE);
 }
 
-/// Nothing comes for so long.
+/// Runs the observer without input for `lasts`, and checks phi at every timer.
 fn silence(observer: &mut Node, now: &mut Instant, of: gossip_core::NodeId, lasts: Duration) {
     let end = now.saturating_add(lasts);
     let mut last = observer.phi(of).unwrap_or(0.0);
@@ -87,8 +87,8 @@ fn node(number: u16, model: PhiModel, window: u8) -> Node {
     config.phi_model = model;
     config.window = window;
     config.seeds = vec![address(1), address(2)];
-    let identity = Identity::new(&format!("n{number}"), address(number)).expect("a legal identity");
+    let identity = Identity::new(&format!("n{number}"), address(number)).expect("a valid identity");
     let mut seed = [7; 32];
     seed[0] = u8::try_from(number).unwrap_or(0);
-    Node::new(config, identity, seed, Instant::ORIGIN, WALL).expect("a legal configuration")
+    Node::new(config, identity, seed, Instant::ORIGIN, WALL).expect("a valid configuration")
 }

@@ -19,31 +19,30 @@ use crate::sim::{
 use crate::swarm::documents::revision;
 use crate::swarm::{Episode, Plan, Recording, Trial, What};
 
-/// Episodes read from one input, at most.
-const MOST: usize = 24;
-/// Intervals from one episode's beginning to the next one's, and from its beginning to its end.
+/// The maximum number of episodes per input.
+const MAX_EPISODES: usize = 24;
+/// The possible gaps between episodes and durations of episodes, in intervals.
 const SPANS: [u32; 8] = [0, 1, 2, 3, 5, 8, 20, 60];
 
-/// With these numbers for the hosts, a script can lie. No input of the corpus had one of them before there
-/// were lies.
-const LIARS: RangeInclusive<u8> = 248..=253;
-/// Episodes of these kinds are lies then.
-const LIES: RangeInclusive<u8> = 208..=255;
+/// Values of the host-count byte that enable forged map messages. These values, and those below,
+/// were unused in the corpus, so older inputs keep their meaning.
+const WITH_FORGERY: RangeInclusive<u8> = 248..=253;
+/// The episode kinds that the host-count byte can redefine, for example as forged messages.
+const EXTRA_KINDS: RangeInclusive<u8> = 208..=255;
 
-/// With these numbers for the hosts, episodes of the same kinds are queries instead. With the later three, answers are
-/// long. No input of the corpus had one of them before there were queries.
-const ASKERS: RangeInclusive<u8> = 238..=243;
+/// Values of the host-count byte that turn those episodes into queries. The last three select long
+/// answers.
+const WITH_QUERIES: RangeInclusive<u8> = 238..=243;
 
-/// With these numbers for the hosts, they have disks, from which their processes come back. No input of the corpus had one
-/// of them before there were disks.
-const KEEPERS: [u8; 3] = [204, 206, 217];
+/// Values of the host-count byte that give each host a disk to restart from.
+const WITH_SYNCED_DISKS: [u8; 3] = [204, 206, 217];
 
-/// With these, disks lose what was stored last.
-const FORGETFUL: [u8; 3] = [203, 207, 235];
+/// Values of the host-count byte that select disks that lose unsynced writes.
+const WITH_UNSYNCED_DISKS: [u8; 3] = [203, 207, 235];
 
-/// With these numbers for the hosts, episodes of the same kinds write large values, long keys,
-/// batches and bursts of broadcasts instead. With the later three, hosts have unsynced disks.
-const DOCUMENT_WRITERS: RangeInclusive<u8> = 170..=175;
+/// Values of the host-count byte that turn those episodes into large values, long keys, batches and
+/// bursts of broadcasts. The last three select unsynced disks.
+const WITH_DOCUMENTS: RangeInclusive<u8> = 170..=175;
 
 /// Target `script`: runs a small cluster through the commands and faults that the bytes encode.
 ///
@@ -60,12 +59,14 @@ fn read(bytes: &mut Bytes<'_>) -> Plan {
     let seed = u64::from(bytes.byte());
     let number = bytes.byte();
     let hosts = usize::from(number % 3).saturating_add(2);
-    let lies = LIARS.contains(&number);
-    let asks = ASKERS.contains(&number);
-    let writes_documents = DOCUMENT_WRITERS.contains(&number);
-    let is_forgetful = FORGETFUL.contains(&number) || (writes_documents && number > 172);
-    let synced = KEEPERS.contains(&number).then_some(Durability::Synced);
-    let disks = synced.or(is_forgetful.then_some(Durability::Unsynced));
+    let lies = WITH_FORGERY.contains(&number);
+    let asks = WITH_QUERIES.contains(&number);
+    let writes_documents = WITH_DOCUMENTS.contains(&number);
+    let is_unsynced = WITH_UNSYNCED_DISKS.contains(&number) || (writes_documents && number > 172);
+    let synced = WITH_SYNCED_DISKS
+        .contains(&number)
+        .then_some(Durability::Synced);
+    let disks = synced.or(is_unsynced.then_some(Durability::Unsynced));
     let answer = if number > 240 { 500 } else { 0 };
     let config = read_config(bytes, hosts);
     let interval = config.interval;
@@ -73,18 +74,21 @@ fn read(bytes: &mut Bytes<'_>) -> Plan {
     let mut starts = vec![now];
     starts.resize_with(hosts, || Time::START + interval * *bytes.pick(&SPANS));
     let mut episodes = Vec::new();
-    while !bytes.is_empty() && episodes.len() < MOST {
+    while !bytes.is_empty() && episodes.len() < MAX_EPISODES {
         now = now + interval * *bytes.pick(&SPANS);
         let what = match bytes.0.first() {
-            Some(kind) if lies && LIES.contains(kind) => read_lie(bytes, hosts),
-            Some(kind) if asks && LIES.contains(kind) => read_query(bytes, hosts, episodes.len()),
-            Some(kind) if writes_documents && LIES.contains(kind) => {
+            Some(kind) if lies && EXTRA_KINDS.contains(kind) => read_lie(bytes, hosts),
+            Some(kind) if asks && EXTRA_KINDS.contains(kind) => {
+                read_query(bytes, hosts, episodes.len())
+            }
+            Some(kind) if writes_documents && EXTRA_KINDS.contains(kind) => {
                 read_document(bytes, hosts, episodes.len())
             }
             _ => read_what(bytes, hosts, interval, episodes.len()),
         };
         let number = episodes.len();
-        // Two lives of a process never begin in the same millisecond: they could not be told apart.
+        // Two incarnations of a node must not start in the same millisecond, or they would have the
+        // same generation.
         let apart = Duration::from_millis(10 + u64::from(narrow(number)));
         let ends = now + interval * *bytes.pick(&SPANS) + apart;
         episodes.push(Episode {
@@ -110,7 +114,7 @@ fn read(bytes: &mut Bytes<'_>) -> Plan {
         last_death: None,
         answers: Answers {
             after: Duration::ZERO,
-            payload: Value::new(vec![b'a'; answer]).expect("a legal value"),
+            payload: Value::new(vec![b'a'; answer]).expect("a valid value"),
         },
         ends: ends.unwrap_or(now),
     }
@@ -119,7 +123,7 @@ fn read(bytes: &mut Bytes<'_>) -> Plan {
 fn read_config(bytes: &mut Bytes<'_>, hosts: usize) -> Config {
     let mut config = Config::lan();
     config.cluster = "script".to_owned();
-    // Full within few intervals; quantiles for each number of samples take time with every start.
+    // A small window fills within a few intervals, and makes each start cheaper.
     config.window = FEW_SAMPLES * 2;
     config.seeds = (0..hosts).map(|host| HostId::at(host).address(0)).collect();
     config.mode = *bytes.pick(&[Mode::PushPull, Mode::Push, Mode::Pull]);
@@ -133,15 +137,15 @@ fn read_config(bytes: &mut Bytes<'_>, hosts: usize) -> Config {
 fn read_what(bytes: &mut Bytes<'_>, hosts: usize, interval: Duration, number: usize) -> What {
     let kind = bytes.below(13);
     let host = HostId::at(bytes.below(hosts));
-    // The first host stays: a seed that is there in the end is what joining takes.
-    let mortal = HostId::at(host.position().max(1));
+    // The first host never stops for good, because joining needs a seed that is running at the end.
+    let not_first = HostId::at(host.position().max(1));
     let of = bytes.byte();
     match kind {
         0..=2 => What::Fault(read_fault(bytes, hosts, interval, of)),
         3 => What::Restart(host),
-        4 => What::Crash(mortal),
-        5 => What::LeaveAndReturn(mortal),
-        6 => What::Leave(mortal),
+        4 => What::Crash(not_first),
+        5 => What::LeaveAndReturn(not_first),
+        6 => What::Leave(not_first),
         7 => What::Pause(host),
         8 => What::Slow(host, interval * u32::from(of % 7) / 2),
         // Within what the default `max_clock_skew` allows between any two nodes.
@@ -159,7 +163,7 @@ fn read_what(bytes: &mut Bytes<'_>, hosts: usize, interval: Duration, number: us
     }
 }
 
-/// A write to the shared map, long ones and mortal ones among them.
+/// Reads a shared map write, which may have a long value or a TTL.
 fn read_put(bytes: &mut Bytes<'_>, interval: Duration, of: u8, number: usize) -> Command {
     let how = bytes.byte();
     let (key, value) = (key(of), value(how, number));
@@ -190,7 +194,7 @@ fn read_document(bytes: &mut Bytes<'_>, hosts: usize, number: usize) -> What {
     )
 }
 
-/// A lie about the shared map, told once or many times.
+/// Reads a forged shared map message, and how many times it is sent.
 fn read_lie(bytes: &mut Bytes<'_>, hosts: usize) -> What {
     let kind = bytes.byte();
     let to = HostId::at(bytes.below(hosts));
@@ -219,7 +223,7 @@ fn read_lie(bytes: &mut Bytes<'_>, hosts: usize) -> What {
     What::Lie(to, lie, *bytes.pick(&[1, 1, 4, 40]))
 }
 
-/// A query to all, or to some.
+/// Reads a query to all members or to a subset.
 fn read_query(bytes: &mut Bytes<'_>, hosts: usize, number: usize) -> What {
     let kind = bytes.byte();
     let asker = HostId::at(bytes.below(hosts));
@@ -277,16 +281,16 @@ fn read_fault(bytes: &mut Bytes<'_>, hosts: usize, interval: Duration, of: u8) -
     Fault { scope, effect }
 }
 
-/// Few keys, so that they are written again.
+/// Picks one of only two keys, so that keys are overwritten.
 fn key(of: u8) -> Key {
     let name = if of & 1 == 0 { "a" } else { "b" };
-    Key::new(name).expect("a legal key")
+    Key::new(name).expect("a valid key")
 }
 
 fn value(of: u8, number: usize) -> Value {
     let mut value = format!("value {number} ").into_bytes();
     value.resize(value.len() + usize::from(of >> 1) * 8 % 900, b'.');
-    Value::new(value).expect("a legal value")
+    Value::new(value).expect("a valid value")
 }
 
 #[cfg(test)]
@@ -298,8 +302,8 @@ mod tests {
 
     #[test]
     fn the_corpus_has_large_values_long_keys_batches_and_broadcasts() {
-        let text = fs::read_to_string(corpus::file("script")).expect("a corpus of the repository");
-        let inputs = corpus::parse(&text).expect("a corpus in the right form");
+        let text = fs::read_to_string(corpus::file("script")).expect("the corpus file is readable");
+        let inputs = corpus::parse(&text).expect("the corpus is well-formed");
         let plans = inputs.iter().map(|input| read(&mut Bytes(&input.bytes)));
         let kinds: BTreeSet<&str> = plans
             .flat_map(|plan| plan.episodes)
@@ -315,9 +319,9 @@ mod tests {
     }
 
     #[test]
-    fn the_corpus_has_a_lie_of_each_kind() {
-        let text = fs::read_to_string(corpus::file("script")).expect("a corpus of the repository");
-        let inputs = corpus::parse(&text).expect("a corpus in the right form");
+    fn the_corpus_has_a_forged_message_of_each_kind() {
+        let text = fs::read_to_string(corpus::file("script")).expect("the corpus file is readable");
+        let inputs = corpus::parse(&text).expect("the corpus is well-formed");
         let plans = inputs.iter().map(|input| read(&mut Bytes(&input.bytes)));
         let lies: BTreeSet<String> = plans
             .flat_map(|plan| plan.episodes)

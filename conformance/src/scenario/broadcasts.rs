@@ -30,7 +30,7 @@ pub struct Broadcasts {
     pub lasts: Duration,
 }
 
-/// What became of the accepted broadcasts.
+/// The delivery progress of the accepted broadcasts.
 #[derive(Default)]
 struct Progress {
     /// For each sender's broadcasts, in order: when it was sent, and how many nodes still lack it.

@@ -5,7 +5,7 @@ use core::time::Duration;
 use gossip_core::{Command, Node, Standing};
 
 use super::Outcome;
-use super::cluster::{Clock, STAYS, Setup, Subject, Unplayable};
+use super::cluster::{Clock, STABLE_INTERVALS, Setup, Subject, Unplayable};
 use super::report::{Panel, Report};
 use crate::num::{amount, real};
 use crate::sim::network::exponential;
@@ -29,8 +29,8 @@ pub struct Churn {
 /// How often the curve is sampled.
 const SAMPLE: Duration = Duration::from_millis(200);
 
-/// How long a leaving node gets to say farewell before its process ends.
-const FAREWELL: Duration = Duration::from_secs(3);
+/// The time that a leaving node has to announce its departure before its process exits.
+const LEAVE_GRACE: Duration = Duration::from_secs(3);
 
 impl Churn {
     /// Runs the scenario.
@@ -66,19 +66,19 @@ impl Churn {
                     .perform(Action::Command(victim, Command::Leave));
                 cluster
                     .world
-                    .schedule(now + FAREWELL, Action::Crash(victim));
+                    .schedule(now + LEAVE_GRACE, Action::Crash(victim));
                 cluster
                     .world
-                    .schedule(now + FAREWELL + away, Action::Start(victim));
+                    .schedule(now + LEAVE_GRACE + away, Action::Start(victim));
             }
         }
         let traffic = cluster.traffic().since(before);
         let during = cluster.tally.wrong_downs().count();
-        // All are back in the end.
-        cluster.run(FAREWELL + self.away);
-        let well = |node: &Node| node.metrics().live == all;
-        let stays = setup.interval.saturating_mul(STAYS);
-        let well = cluster.run_until_all_stay(self.limit, stays, well);
+        // Wait until every node has restarted.
+        cluster.run(LEAVE_GRACE + self.away);
+        let recovered = |node: &Node| node.metrics().live == all;
+        let stays = setup.interval.saturating_mul(STABLE_INTERVALS);
+        let recovered = cluster.run_until_all_stay(self.limit, stays, recovered);
         let node_seconds = (real(all) * self.lasts.as_secs_f64()).max(1e-9);
         let report = Report::default()
             .with("crashes", crashes)
@@ -93,7 +93,10 @@ impl Churn {
                 real(traffic.bytes_out) / node_seconds,
             )
             .with("max_datagram", traffic.longest)
-            .with("all_up_after_s", well.map(|well| well.as_secs_f64()))
+            .with(
+                "all_up_after_s",
+                recovered.map(|recovered| recovered.as_secs_f64()),
+            )
             .with("differences", cluster.world.check_quiescence().len());
         let panel = Panel::new(
             "Live members seen by running nodes",
@@ -108,7 +111,8 @@ impl Churn {
     }
 }
 
-/// A node that runs and stays; one seed is left alone, so that there is always a way in.
+/// Picks a running node that is not leaving. The first seed is never picked, so nodes can always
+/// rejoin.
 fn draw_running(cluster: &mut Subject) -> Option<HostId> {
     let stays = |node: &Node| matches!(node.standing(), Standing::Up | Standing::Joining);
     let hosts = cluster.world.hosts().iter().skip(1);

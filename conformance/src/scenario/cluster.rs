@@ -78,15 +78,15 @@ impl Default for Setup {
 /// How many of the nodes are seeds (three to five are recommended).
 const SEEDS: u32 = 3;
 
-/// The nodes start within this time, as those of the peers in the reference did.
+/// All nodes start within this time, as in the benchmarks of other libraries.
 const STARTS: Duration = Duration::from_secs(1);
 
-/// What has come right must stay so for this many intervals to count.
-pub(crate) const STAYS: u32 = 15;
+/// A condition counts as reached only if it then holds for this many intervals.
+pub(crate) const STABLE_INTERVALS: u32 = 15;
 
-/// Names of faults that scenarios set.
+/// The ids of the faults that scenarios inject.
 pub(crate) const LOSS: FaultId = FaultId::new(0);
-pub(crate) const SPLIT: FaultId = FaultId::new(1);
+pub(crate) const PARTITION: FaultId = FaultId::new(1);
 pub(crate) const LINK: FaultId = FaultId::new(2);
 
 impl Setup {
@@ -246,12 +246,12 @@ pub struct Subject {
     clock: Clock,
 }
 
-/// How many intervals a cluster may take to form. A thousand nodes that only push take four hundred
-/// where half of all datagrams are lost.
+/// The time limit for forming a cluster, in intervals. A thousand push-only nodes need 400 at 50 %
+/// loss.
 const FORMING: u32 = 600;
 
 impl Subject {
-    /// The next step by `until`, with its verdicts tallied.
+    /// Runs the next step that is due by `until`, and records its verdicts.
     pub(crate) fn step(&mut self, until: Time) -> Option<Step> {
         let step = self.world.step(until);
         match step {
@@ -262,24 +262,24 @@ impl Subject {
         step
     }
 
-    /// Does something to the world, and tallies the verdicts that come of it.
+    /// Performs an action, and records the resulting verdicts.
     pub(crate) fn perform(&mut self, action: Action) {
         if let Some(step) = self.world.perform(action) {
             self.tally.note(&self.world, step);
         }
     }
 
-    /// Lets time pass.
+    /// Advances virtual time.
     pub(crate) fn run(&mut self, lasts: Duration) {
         let end = self.world.now() + lasts;
         while self.world.now() < end {
-            // In slices, so that the clock is seen to move.
+            // Run in slices, so that progress reports see the clock advance.
             let slice = end.min(self.world.now() + Duration::from_millis(100));
             while self.step(slice).is_some() {}
         }
     }
 
-    /// Lets time pass until something holds of every node; `None` if that takes longer.
+    /// Runs until a condition holds on every node. Returns the elapsed time, or `None` on timeout.
     pub(crate) fn run_until_all(
         &mut self,
         within: Duration,
@@ -288,8 +288,8 @@ impl Subject {
         self.run_until_all_stay(within, Duration::ZERO, holds)
     }
 
-    /// Lets time pass until something begins to hold of every node and goes on to hold for a while;
-    /// `None` if it does not begin in time. Gives the time until it began.
+    /// Runs until a condition has held on every node for `stays`. Returns the time until that
+    /// period began, or `None` if it did not begin in time.
     pub(crate) fn run_until_all_stay(
         &mut self,
         within: Duration,
@@ -309,7 +309,7 @@ impl Subject {
         }
     }
 
-    /// Lets the nodes start and come to know one another; then lets `warm_up` pass.
+    /// Runs until all nodes have discovered each other, and then for `warm_up`.
     ///
     /// # Errors
     /// [`Unplayable::NeverFormed`].
@@ -332,12 +332,12 @@ impl Subject {
         Ok(formed)
     }
 
-    /// The share of all pairs of running nodes of which the first holds the second to be alive.
+    /// The fraction of ordered pairs of running nodes in which the first sees the second as live.
     pub(crate) fn live_share(&self) -> f64 {
         live_share(&self.world)
     }
 
-    /// Sets the loss everywhere.
+    /// Sets the loss rate of all links.
     pub(crate) fn lose(&mut self, share: f64) {
         self.perform(Action::Set(
             LOSS,
@@ -348,7 +348,7 @@ impl Subject {
         ));
     }
 
-    /// Some hosts, each as likely as any other.
+    /// Picks distinct hosts uniformly at random.
     pub(crate) fn draw(&mut self, hosts: u32) -> Vec<HostId> {
         let mut all: Vec<HostId> = self.world.hosts().iter().map(|host| host.id()).collect();
         let wanted = position(hosts).min(all.len());
@@ -360,7 +360,7 @@ impl Subject {
             .collect()
     }
 
-    /// Some hosts, as a set.
+    /// Like [`Self::draw`], but returns a set.
     pub(crate) fn draw_set(&mut self, hosts: u32) -> HostSet {
         self.draw(hosts).into_iter().collect()
     }
@@ -369,7 +369,7 @@ impl Subject {
         self.world.traffic()
     }
 
-    /// The most datagrams that one of the seeds has sent.
+    /// The highest number of datagrams that any seed has sent.
     pub(crate) fn datagrams_of_a_seed(&self) -> u64 {
         let seeds = self.world.hosts().iter().take(position(SEEDS));
         let sent = seeds.map(|host| host.traffic.datagrams_out);

@@ -24,7 +24,7 @@ const CONVERGED_ERROR: f64 = 0.15;
 /// The number of times that the error is sampled in each third of the run.
 const SAMPLES_PER_THIRD: u32 = 20;
 
-/// The least one-way delays between two datacenters, in milliseconds.
+/// The minimum one-way delays between two datacenters, in milliseconds.
 const WAN_DELAYS_MS: [u64; 3] = [15, 40, 50];
 
 /// The number of classes of access links, each with its own delay.
@@ -185,7 +185,8 @@ impl Coordinates {
         Ok(Outcome::new(cluster, report, vec![panel]))
     }
 
-    /// What a node of the same cluster sends when idle without coordinates, and that run's trace.
+    /// The bytes per second that an idle node sends in the same cluster without coordinates, and
+    /// that run's trace hash.
     fn idle_bytes_per_s(
         setup: &Setup,
         clock: &Clock,

@@ -22,7 +22,7 @@ pub struct Crash {
     pub limit: Duration,
 }
 
-/// How often phi is taken for the plot.
+/// How often phi is sampled for the plot.
 const SAMPLE: Duration = Duration::from_millis(100);
 
 impl Crash {
@@ -44,7 +44,7 @@ impl Crash {
             .map(|&host| cluster.world.host(host).node_id());
         cluster.sampler.start(began, SAMPLE);
         cluster.sampler.watch(watched);
-        // Done when nobody counts more than the survivors.
+        // Run until no node counts more live members than there are survivors.
         cluster.run_until_all(self.limit, |node| node.metrics().live <= survivors);
         let dead: HostSet = victims.iter().copied().collect();
         let times = detections(&cluster, &dead, began);
@@ -77,7 +77,7 @@ impl Crash {
     }
 }
 
-/// When each survivor first held each of the dead down, in seconds after the crash.
+/// When each survivor first marked each crashed node down, in seconds after the crash.
 fn detections(cluster: &Subject, dead: &HostSet, began: Time) -> Vec<f64> {
     let mut first: BTreeMap<(HostId, HostId), Time> = BTreeMap::new();
     for sighting in cluster.tally.sightings() {

@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use super::Outcome;
-use super::cluster::{Clock, SPLIT, STAYS, Setup, Subject, Unplayable};
+use super::cluster::{Clock, PARTITION, STABLE_INTERVALS, Setup, Subject, Unplayable};
 use super::partition::alone;
 use super::report::{Panel, Report};
 use super::spread::{Place, Spread, Travel};
@@ -33,11 +33,11 @@ pub struct Datacenters {
 /// How often the curve is sampled.
 const SAMPLE: Duration = Duration::from_millis(100);
 
-/// What crossed between the parts of a cluster.
+/// The traffic between the groups of a cluster.
 struct Crossing {
-    /// In a second of rest.
-    rest: f64,
-    /// For each write, beyond that.
+    /// Bytes per second when idle.
+    idle: f64,
+    /// Additional bytes per write.
     write: f64,
     travels: Vec<Travel>,
 }
@@ -56,7 +56,7 @@ impl Datacenters {
         let (single, trace) = {
             let setup = of(1);
             let mut cluster = setup.cluster(clock)?;
-            // The same parts as in the other cluster.
+            // Group the hosts as in the cluster with several datacenters.
             for number in 0..setup.nodes {
                 cluster
                     .world
@@ -72,7 +72,7 @@ impl Datacenters {
         let formed = cluster.form(setup, self.warm_up)?;
         let crossing = self.crossing(&mut cluster, setup);
         let site = |host: HostId| setup.site(host.number());
-        let arrivals = |abroad: bool| -> Sample {
+        let arrivals = |remote: bool| -> Sample {
             let travels = crossing.travels.iter();
             let arrivals = travels.flat_map(|travel| {
                 travel
@@ -81,25 +81,25 @@ impl Datacenters {
                     .zip([travel.writer].into_iter().cycle())
             });
             arrivals
-                .filter(|((to, _), from)| (site(*to) != site(*from)) == abroad)
+                .filter(|((to, _), from)| (site(*to) != site(*from)) == remote)
                 .map(|((_, after), _)| *after)
                 .collect()
         };
-        let (here, abroad) = (arrivals(false), arrivals(true));
+        let (here, remote) = (arrivals(false), arrivals(true));
         let report = Report::default()
             .with("datacenters", u64::from(self.datacenters))
             .with("formed_s", formed.as_secs_f64())
-            .with("crossing_bytes_per_s", crossing.rest)
-            .with("crossing_bytes_per_s_in_one", single.rest)
-            .with("rest_ratio", single.rest / crossing.rest.max(1e-9))
+            .with("crossing_bytes_per_s", crossing.idle)
+            .with("crossing_bytes_per_s_in_one", single.idle)
+            .with("rest_ratio", single.idle / crossing.idle.max(1e-9))
             .with("crossing_bytes_per_write", crossing.write)
             .with("crossing_bytes_per_write_in_one", single.write)
             .with("write_ratio", single.write / crossing.write.max(1e-9))
             .with("here_p99_s", here.percentile(99))
             .with("here_max_s", here.max())
-            .with("abroad_p50_s", abroad.percentile(50))
-            .with("abroad_p99_s", abroad.percentile(99))
-            .with("abroad_max_s", abroad.max())
+            .with("abroad_p50_s", remote.percentile(50))
+            .with("abroad_p99_s", remote.percentile(99))
+            .with("abroad_max_s", remote.max())
             .with(
                 "unfinished",
                 crossing.travels.iter().filter(|t| t.last.is_none()).count(),
@@ -129,7 +129,7 @@ impl Datacenters {
         Ok(Outcome::new(cluster, report, vec![panel]))
     }
 
-    /// At rest, and with writes.
+    /// Measures the cross-traffic when idle, and then with writes.
     fn crossing(&self, cluster: &mut Subject, setup: &Setup) -> Crossing {
         let measure = |cluster: &Subject, before: (Time, Traffic)| {
             let lasted = cluster.world.now().since(before.0).as_secs_f64();
@@ -140,7 +140,7 @@ impl Datacenters {
         let before = mark(cluster);
         cluster.run(self.rests);
         let (bytes, lasted) = measure(cluster, before);
-        let rest = bytes / lasted;
+        let idle = bytes / lasted;
         let before = mark(cluster);
         let spread = Spread {
             to: Place::Attribute,
@@ -151,17 +151,17 @@ impl Datacenters {
         let travels: Vec<Travel> = (0..self.writes)
             .map(|number| spread.write(cluster, setup, number))
             .collect();
-        // What is told of a change for a while is over.
+        // Wait until the last write is no longer being gossiped.
         cluster.run(setup.interval.saturating_mul(10));
         let (bytes, lasted) = measure(cluster, before);
         Crossing {
-            rest,
-            write: (bytes - rest * lasted) / real(u64::from(self.writes.max(1))),
+            idle,
+            write: (bytes - idle * lasted) / real(u64::from(self.writes.max(1))),
             travels,
         }
     }
 
-    /// Some nodes of one datacenter crash; then they start again.
+    /// Crashes some nodes of one datacenter, measures detection, and restarts them.
     fn crash(
         &self,
         cluster: &mut Subject,
@@ -183,28 +183,30 @@ impl Datacenters {
                 && victims.contains(sighting.subject)
             {
                 let site = |host: HostId| setup.site(host.number());
-                let abroad = site(sighting.observer) != site(sighting.subject);
+                let remote = site(sighting.observer) != site(sighting.subject);
                 let after = sighting.at.since(began).as_secs_f64();
-                let latest = last.entry(abroad).or_default();
+                let latest = last.entry(remote).or_default();
                 *latest = latest.max(after);
             }
         }
         for victim in victims.iter() {
             cluster.perform(Action::Start(victim));
         }
-        cluster.run_until_all_stay(self.limit, setup.interval.saturating_mul(STAYS), |node| {
-            node.metrics().live == all
-        });
-        let [here, abroad] = keys;
+        cluster.run_until_all_stay(
+            self.limit,
+            setup.interval.saturating_mul(STABLE_INTERVALS),
+            |node| node.metrics().live == all,
+        );
+        let [here, remote] = keys;
         Report::default()
             .with(here, last.get(&false).copied())
-            .with(abroad, last.get(&true).copied())
+            .with(remote, last.get(&true).copied())
     }
 
-    /// The first datacenter is cut off, and comes back.
+    /// Partitions the first datacenter from the others, and heals the partition.
     fn cut(&self, cluster: &mut Subject, setup: &Setup) -> Report {
         let all = u64::from(setup.nodes);
-        let stays = setup.interval.saturating_mul(STAYS);
+        let stays = setup.interval.saturating_mul(STABLE_INTERVALS);
         let hosts = (0..setup.nodes).map(HostId::new);
         let side: HostSet = hosts
             .filter(|host| setup.site(host.number()) == 0)
@@ -216,14 +218,14 @@ impl Datacenters {
             scope: Scope::Across(side.clone()),
             effect: Effect::Cut,
         };
-        cluster.perform(Action::Set(SPLIT, fault));
+        cluster.perform(Action::Set(PARTITION, fault));
         let alone = alone(cluster, &side);
         let settled = cluster.run_until_all_stay(self.limit, stays, alone);
         let during = cluster.tally.wrong_downs().count();
         let apart = cluster.live_share();
         cluster.run((began + self.rests).since(cluster.world.now()));
         cluster.tally.clear();
-        cluster.perform(Action::Mend(SPLIT));
+        cluster.perform(Action::Mend(PARTITION));
         let healed =
             cluster.run_until_all_stay(self.limit, stays, |node| node.metrics().live == all);
         Report::default()
@@ -236,7 +238,7 @@ impl Datacenters {
     }
 }
 
-/// The bridges of a datacenter as one of its nodes sees them, and the others.
+/// The bridges of a datacenter, as one of its nodes sees them, and its other hosts.
 fn bridges(cluster: &Subject, site: u32) -> (HostSet, Vec<HostId>) {
     let world = &cluster.world;
     let here = || world.hosts().iter().filter(move |host| host.site() == site);

@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use super::Outcome;
-use super::cluster::{Clock, STAYS, Setup, Subject, Unplayable};
+use super::cluster::{Clock, STABLE_INTERVALS, Setup, Subject, Unplayable};
 use super::report::{Panel, Report, steps_up};
 use crate::sim::{Action, HostId, HostSet, Time, between, nanos};
 
@@ -56,7 +56,7 @@ impl Disturb {
                 cluster.perform(Action::Slow(victim, Duration::ZERO));
             }
         }
-        let stays = setup.interval.saturating_mul(STAYS);
+        let stays = setup.interval.saturating_mul(STABLE_INTERVALS);
         let up = cluster.run_until_all_stay(self.limit, stays, |node| node.metrics().live == all);
 
         let victims: HostSet = victims.into_iter().collect();
@@ -87,7 +87,7 @@ impl Disturb {
         match self.how {
             Disturbance::Slow(lag) => cluster.perform(Action::Slow(victim, lag)),
             Disturbance::Pause { pause, every } => {
-                // Each at its own time, over and over.
+                // Each victim pauses periodically, with a random phase.
                 let first = between(&mut cluster.rng, 0, nanos(every));
                 let mut at = now + Duration::from_nanos(first);
                 while at + pause < end {

@@ -30,7 +30,7 @@ pub struct Fetch {
     pub limit: Duration,
 }
 
-/// How many values are written at a time before the newcomer starts.
+/// The number of values per batch while the map is filled.
 const BATCH: u32 = 50;
 
 /// The time from one batch to the next.
@@ -82,9 +82,9 @@ impl Fetch {
             let gap = self.rate.map_or(0.1, |rate| 1.0 / rate);
             next = (next + Duration::from_secs_f64(gap)).min(end);
             while let Some(step) = cluster.step(next) {
-                let told = cluster.world.events().iter();
-                let told = told.filter(|event| matches!(event, Event::MemberSuspected { .. }));
-                suspicions = suspicions.saturating_add(count(told.count()));
+                let events = cluster.world.events().iter();
+                let events = events.filter(|event| matches!(event, Event::MemberSuspected { .. }));
+                suspicions = suspicions.saturating_add(count(events.count()));
                 let node = cluster.world.host(newcomer).node();
                 if step.host == newcomer && node.is_some_and(has_all) {
                     fetched = fetched.or(Some(step.at));
@@ -124,14 +124,14 @@ impl Fetch {
         Ok(Outcome::new(cluster, report, vec![panel]))
     }
 
-    /// Writes a key. Tells whether the node has taken it.
+    /// Writes a key. Returns whether the node accepted the write.
     fn put(&self, cluster: &mut Subject, writer: HostId, number: u32) -> bool {
-        let key = Key::new(&format!("key {number}")).expect("a legal key");
+        let key = Key::new(&format!("key {number}")).expect("a valid key");
         let mut bytes = format!("{number:08}").into_bytes();
         bytes.resize(self.value.max(8), b'.');
         let command = Command::Put {
             key,
-            value: Value::new(bytes).expect("a legal value"),
+            value: Value::new(bytes).expect("a valid value"),
             policy: Policy::LastWriteWins,
             lifetime: None,
         };
@@ -139,7 +139,7 @@ impl Fetch {
     }
 }
 
-/// Bytes sent and bytes received by all nodes, the earlier lives included.
+/// The bytes sent and received by all nodes, including their earlier incarnations.
 fn totals(cluster: &Subject) -> (f64, f64) {
     let hosts = cluster.world.hosts().iter();
     let all = hosts.map(|host| (host.traffic().bytes_out, host.traffic().bytes_in));

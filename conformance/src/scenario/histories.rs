@@ -24,11 +24,12 @@ pub struct Histories {
 /// for that long.
 const QUIET: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(130));
 
-/// Intervals after its start in which a node need not tell a death.
-const STARTED: u32 = 5;
+/// The number of intervals after its start during which a node need not report a crash.
+const STARTUP_INTERVALS: u32 = 5;
 
-/// Intervals within which a death must be told, times the patience with a member that has flapped.
-const TOLD: u32 = 6;
+/// The number of intervals within which a crash must be reported. It is scaled up for a member that
+/// has flapped.
+const DETECTION_INTERVALS: u32 = 6;
 
 impl Histories {
     /// Runs the scenario.
@@ -43,28 +44,28 @@ impl Histories {
         for (after, action) in &history.script {
             cluster.world.schedule(began + *after, action.clone());
         }
-        let (least, most) = QUIET;
-        let quiet = Duration::from_nanos(between(&mut cluster.rng, nanos(least), nanos(most)));
+        let (min, max) = QUIET;
+        let quiet = Duration::from_nanos(between(&mut cluster.rng, nanos(min), nanos(max)));
         cluster.run(history.lasts + quiet);
 
-        let settled = setup.interval.saturating_mul(STARTED);
+        let settled = setup.interval.saturating_mul(STARTUP_INTERVALS);
         let (victim, mut untold) = draw_victim(&mut cluster, &history.living, settled);
         let watchers = untold.by().len();
         let flaps = untold.flaps(&cluster.world);
-        let told_within = TOLD.saturating_mul(untold.patience(&cluster.world));
+        let max_intervals = DETECTION_INTERVALS.saturating_mul(untold.patience(&cluster.world));
         let died = cluster.world.now();
         cluster.perform(Action::Crash(victim));
-        let mut told = Vec::new();
+        let mut detections = Vec::new();
         while !untold.by().is_empty()
             && let Some(step) = cluster.step(died + self.limit)
         {
             if untold.look(&cluster.world, step) {
-                told.push((step.host, step.at.since(died)));
+                detections.push((step.host, step.at.since(died)));
             }
         }
         let never = untold.by().len();
-        let last = told.last().copied().filter(|_| never == 0);
-        let allowed = setup.interval.saturating_mul(told_within);
+        let last = detections.last().copied().filter(|_| never == 0);
+        let allowed = setup.interval.saturating_mul(max_intervals);
         let waited = cluster.world.now().since(died);
         let silent = untold.by().first().map(|host| (*host, waited));
         if let Some((host, ago)) = silent.or(last).filter(|(_, ago)| *ago > allowed) {
@@ -72,10 +73,13 @@ impl Histories {
             let violation = Violation::DeathUntold { about, ago };
             cluster.world.report(host, violation);
         }
-        let times: Vec<f64> = told.iter().map(|(_, time)| time.as_secs_f64()).collect();
+        let times: Vec<f64> = detections
+            .iter()
+            .map(|(_, time)| time.as_secs_f64())
+            .collect();
         let wrong = cluster.tally.wrong_downs();
-        let after_mend = wrong.map(|wrong| history.since_mend(wrong.at.since(began)));
-        let after_mend = after_mend.max().map(|time| time.as_secs_f64());
+        let after_heal = wrong.map(|wrong| history.since_heal(wrong.at.since(began)));
+        let after_heal = after_heal.max().map(|time| time.as_secs_f64());
         let report = Report::default()
             .with("acts", history.acts.len())
             .with("history", history.to_string())
@@ -88,14 +92,14 @@ impl Histories {
             .with("told_last_s", last.map(|(_, time)| time.as_secs_f64()))
             .with("never", never)
             .with("wrong_down", cluster.tally.wrong_downs().count())
-            .with("wrong_after_mend_s", after_mend);
+            .with("wrong_after_mend_s", after_heal);
         let panel = Panel::new("Share of nodes that have detected the crash", "s", "share")
             .with(format!("seed {}", setup.seed), steps_up(times, watchers));
         Ok(Outcome::new(cluster, report, vec![panel]))
     }
 }
 
-/// One of the living, each as likely as the others, but for those that nobody holds up.
+/// Picks a running node at random, from those that at least one peer sees as up.
 fn draw_victim(cluster: &mut Subject, living: &[HostId], settled: Duration) -> (HostId, Untold) {
     let mut living = living.to_vec();
     loop {
@@ -108,7 +112,7 @@ fn draw_victim(cluster: &mut Subject, living: &[HostId], settled: Duration) -> (
     }
 }
 
-/// What came of several runs.
+/// Summarises several runs.
 pub(super) fn summary(reports: &[Report]) -> Report {
     let real = |report: &Report, key| match report.figure(key) {
         Some(Figure::Real(real)) => Some(*real),
@@ -120,8 +124,8 @@ pub(super) fn summary(reports: &[Report]) -> Report {
     };
     let last = |report: &Report| real(report, "told_last_s");
     let sample: Sample = reports.iter().filter_map(last).collect();
-    let told = reports.iter().filter(|report| last(report).is_some());
-    let slowest = told.max_by(|one, other| {
+    let detections = reports.iter().filter(|report| last(report).is_some());
+    let slowest = detections.max_by(|one, other| {
         let [one, other] = [one, other].map(|report| last(report).unwrap_or(0.0));
         one.total_cmp(&other)
     });

@@ -9,55 +9,55 @@ use crate::num::count;
 use crate::sim::network::{Effect, Fault, FaultId, Scope};
 use crate::sim::{Action, HostId, HostSet, between, chance, nanos, pick};
 
-/// What happens to a cluster, and who is left.
+/// A sequence of faults, and the nodes that survive it.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct History {
-    /// What is done, and how long after the beginning.
+    /// The simulator actions, each with its offset from the start.
     pub(super) script: Vec<(Duration, Action)>,
-    /// When it begins, and what it is.
+    /// The acts, each with its offset from the start.
     pub(super) acts: Vec<(Duration, Act)>,
-    /// When all of it is over.
+    /// The total duration.
     pub(super) lasts: Duration,
-    /// Whose processes run in the end.
+    /// The hosts that are running at the end.
     pub(super) living: Vec<HostId>,
 }
 
 /// One part of a history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Act {
-    /// So many die at one moment.
+    /// This number of nodes crash at the same time.
     Mass(usize),
-    /// Several masses die one after the other.
+    /// Groups of these sizes crash one after another.
     Waves(Vec<usize>),
-    /// So many of the dead are started again.
+    /// This number of crashed nodes restart.
     Revival(usize),
-    /// So many of the living die, and are started again after this time.
+    /// This number of nodes crash, and restart after the given time.
     Restart(usize, Duration),
-    /// So many of the living are apart from the others for this long.
-    Split(usize, Duration),
+    /// This number of nodes are partitioned from the others for the given time.
+    Partition(usize, Duration),
 }
 
-/// The most acts.
-const ACTS: u64 = 6;
+/// The maximum number of acts.
+const MAX_ACTS: u64 = 6;
 
-/// The most masses of an act of waves.
-const WAVES: u64 = 5;
+/// The maximum number of groups in [`Act::Waves`].
+const MAX_WAVES: u64 = 5;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The longest time from one act to the next.
-const BETWEEN: Duration = Duration::from_secs(30);
+/// The maximum gap between acts.
+const MAX_GAP: Duration = Duration::from_secs(30);
 
-/// The shortest and the longest split.
-const APART: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));
+/// The minimum and maximum duration of a partition.
+const PARTITION_DURATION: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));
 
-/// The longest time for which a process that restarts is away.
-const AWAY: Duration = Duration::from_secs(10);
+/// The maximum downtime of a restarting node.
+const MAX_DOWNTIME: Duration = Duration::from_secs(10);
 
-/// The name of the first split: no other fault has it.
-const SPLITS: u32 = 1000;
+/// The fault id of the first partition, above the ids of all other faults.
+const FIRST_PARTITION_ID: u32 = 1000;
 
-/// How often the next act begins while a split lasts.
+/// The probability that the next act starts during a partition.
 const OVERLAPS: f64 = 0.3;
 
 struct Draft<'a> {
@@ -65,14 +65,14 @@ struct Draft<'a> {
     now: Duration,
     history: History,
     dead: Vec<HostId>,
-    /// How many stay alive at least.
-    least: usize,
-    splits: u32,
+    /// The minimum number of running nodes.
+    min: usize,
+    partitions: u32,
 }
 
 impl History {
-    /// Draws one for a cluster of so many nodes, all of which live. Two are left after one more death, or one of
-    /// three.
+    /// Draws a history for a cluster of `nodes` running nodes. At least three survive it, or two in
+    /// a cluster of three.
     pub(super) fn draw(rng: &mut ChaCha8Rng, nodes: u32) -> Self {
         let mut draft = Draft {
             rng,
@@ -84,22 +84,22 @@ impl History {
                 living: (0..nodes).map(HostId::new).collect(),
             },
             dead: Vec::new(),
-            least: if nodes > 3 { 3 } else { 2 },
-            splits: 0,
+            min: if nodes > 3 { 3 } else { 2 },
+            partitions: 0,
         };
-        for _ in 0..between(draft.rng, 1, ACTS) {
+        for _ in 0..between(draft.rng, 1, MAX_ACTS) {
             draft.act();
-            let pause = draft.time(Duration::ZERO, BETWEEN);
+            let pause = draft.time(Duration::ZERO, MAX_GAP);
             draft.now += pause;
         }
         draft.history
     }
 
-    /// How long before this time of the history the latest split has ended, or else the history has begun.
-    pub(super) fn since_mend(&self, time: Duration) -> Duration {
-        let mends = self.script.iter();
-        let mends = mends.filter(|(_, action)| matches!(action, Action::Mend(_)));
-        let since = mends.filter_map(|(at, _)| time.checked_sub(*at));
+    /// The time from the last healed partition to `time`, or from the start if none has healed.
+    pub(super) fn since_heal(&self, time: Duration) -> Duration {
+        let heals = self.script.iter();
+        let heals = heals.filter(|(_, action)| matches!(action, Action::Mend(_)));
+        let since = heals.filter_map(|(at, _)| time.checked_sub(*at));
         since.min().unwrap_or(time)
     }
 }
@@ -107,27 +107,27 @@ impl History {
 impl Draft<'_> {
     fn act(&mut self) {
         let living = self.history.living.len();
-        let mortal = living.saturating_sub(self.least);
+        let spare = living.saturating_sub(self.min);
         let began = self.now;
         let act = match pick(self.rng, 5) {
-            0 if mortal > 0 => {
-                let victims = self.some(mortal);
+            0 if spare > 0 => {
+                let victims = self.some(spare);
                 self.kill(victims);
                 Act::Mass(victims)
             }
-            1 if mortal > 0 => self.waves(mortal),
+            1 if spare > 0 => self.waves(spare),
             2 if !self.dead.is_empty() => self.revive(),
-            3 if mortal > 0 => self.restart(mortal),
-            _ => self.split(living),
+            3 if spare > 0 => self.restart(spare),
+            _ => self.partition(living),
         };
         self.history.lasts = self.history.lasts.max(self.now);
         self.history.acts.push((began, act));
     }
 
-    fn waves(&mut self, mortal: usize) -> Act {
-        let mut left = mortal;
+    fn waves(&mut self, spare: usize) -> Act {
+        let mut left = spare;
         let mut waves = Vec::new();
-        for number in 0..between(self.rng, 2, WAVES) {
+        for number in 0..between(self.rng, 2, MAX_WAVES) {
             if left == 0 {
                 break;
             }
@@ -135,7 +135,7 @@ impl Draft<'_> {
                 let pause = self.time(SECOND, SECOND * 10);
                 self.now += pause;
             }
-            // Mostly not so many that there is nobody left for the next wave.
+            // Crash at most half, to leave nodes for the next wave.
             let victims = self.some(left.div_ceil(2));
             self.kill(victims);
             left = left.saturating_sub(victims);
@@ -155,11 +155,11 @@ impl Draft<'_> {
         Act::Revival(number)
     }
 
-    fn restart(&mut self, mortal: usize) -> Act {
-        let number = self.some(mortal);
+    fn restart(&mut self, spare: usize) -> Act {
+        let number = self.some(spare);
         let before = self.dead.len();
         self.kill(number);
-        let away = self.time(SECOND / 100, AWAY);
+        let away = self.time(SECOND / 100, MAX_DOWNTIME);
         self.now += away;
         for host in self.dead.split_off(before) {
             self.perform(Action::Start(host));
@@ -168,7 +168,7 @@ impl Draft<'_> {
         Act::Restart(number, away)
     }
 
-    fn split(&mut self, living: usize) -> Act {
+    fn partition(&mut self, living: usize) -> Act {
         let number = self.some(living.saturating_sub(1).max(1));
         let mut others = self.history.living.clone();
         let side = (0..number.min(living)).map(|_| {
@@ -176,13 +176,13 @@ impl Draft<'_> {
             others.swap_remove(drawn)
         });
         let side: HostSet = side.collect();
-        let id = FaultId::new(SPLITS + self.splits);
-        self.splits = self.splits.saturating_add(1);
+        let id = FaultId::new(FIRST_PARTITION_ID + self.partitions);
+        self.partitions = self.partitions.saturating_add(1);
         let fault = Fault {
             scope: Scope::Across(side),
             effect: Effect::Cut,
         };
-        let lasts = self.time(APART.0, APART.1);
+        let lasts = self.time(PARTITION_DURATION.0, PARTITION_DURATION.1);
         self.perform(Action::Set(id, fault));
         let began = self.now;
         self.now += lasts;
@@ -191,7 +191,7 @@ impl Draft<'_> {
         if chance(self.rng, OVERLAPS) {
             self.now = began;
         }
-        Act::Split(number, lasts)
+        Act::Partition(number, lasts)
     }
 
     fn kill(&mut self, victims: usize) {
@@ -207,20 +207,21 @@ impl Draft<'_> {
         self.history.script.push((self.now, action));
     }
 
-    /// Between one and so many: in a third of cases few, in another third all but few.
-    fn some(&mut self, most: usize) -> usize {
+    /// Draws a number from 1 to `max`. A third of the draws are close to 1, and another third are
+    /// close to `max`.
+    fn some(&mut self, max: usize) -> usize {
         const FEW: usize = 3;
         let (low, high) = match pick(self.rng, 3) {
-            0 => (1, FEW.min(most)),
-            1 => (most.saturating_sub(FEW).max(1), most),
-            _ => (1, most),
+            0 => (1, FEW.min(max)),
+            1 => (max.saturating_sub(FEW).max(1), max),
+            _ => (1, max),
         };
         let drawn = between(self.rng, count(low), count(high));
-        usize::try_from(drawn).unwrap_or(most)
+        usize::try_from(drawn).unwrap_or(max)
     }
 
-    fn time(&mut self, least: Duration, most: Duration) -> Duration {
-        Duration::from_nanos(between(self.rng, nanos(least), nanos(most)))
+    fn time(&mut self, min: Duration, max: Duration) -> Duration {
+        Duration::from_nanos(between(self.rng, nanos(min), nanos(max)))
     }
 }
 
@@ -246,7 +247,7 @@ impl fmt::Display for Act {
             Self::Restart(number, away) => {
                 write!(f, "restart of {number} within {:.1} s", away.as_secs_f64())
             }
-            Self::Split(number, lasts) => {
+            Self::Partition(number, lasts) => {
                 write!(f, "partition of {number} for {:.1} s", lasts.as_secs_f64())
             }
         }
@@ -271,26 +272,26 @@ mod tests {
     }
 
     #[test]
-    fn enough_live_at_any_moment_and_every_split_heals_by_the_end() {
+    fn enough_nodes_always_run_and_every_partition_heals() {
         for (seed, nodes) in (0..300).flat_map(|seed| [3, 10, 50].map(|nodes| (seed, nodes))) {
             let history = drawn(seed, nodes);
             let mut script = history.script.clone();
             script.sort_by_key(|(at, _)| *at);
             let mut living: BTreeSet<HostId> = (0..nodes).map(HostId::new).collect();
-            let mut splits = BTreeSet::new();
+            let mut partitions = BTreeSet::new();
             for (at, action) in script {
                 assert!(at <= history.lasts, "{history}");
-                let is_news = match action {
+                let changes_state = match action {
                     Action::Start(host) => living.insert(host),
                     Action::Crash(host) => living.remove(&host),
-                    Action::Set(id, _) => splits.insert(id),
-                    Action::Mend(id) => splits.remove(&id),
+                    Action::Set(id, _) => partitions.insert(id),
+                    Action::Mend(id) => partitions.remove(&id),
                     _ => false,
                 };
-                assert!(is_news, "{history}");
+                assert!(changes_state, "{history}");
                 assert!(living.len() >= if nodes > 3 { 3 } else { 2 }, "{history}");
             }
-            assert!(splits.is_empty(), "{history}");
+            assert!(partitions.is_empty(), "{history}");
             assert_eq!(
                 living,
                 history.living.iter().copied().collect(),
@@ -308,7 +309,7 @@ mod tests {
                 Act::Waves(_) => 1,
                 Act::Revival(_) => 2,
                 Act::Restart(..) => 3,
-                Act::Split(..) => 4,
+                Act::Partition(..) => 4,
             })
             .collect();
         assert_eq!(kinds.len(), 5);

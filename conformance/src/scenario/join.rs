@@ -14,7 +14,7 @@ pub struct Join {
     pub limit: Duration,
 }
 
-/// How often the share of pairs that know one another is taken.
+/// How often the fraction of pairs that know each other is sampled.
 const SAMPLE: Duration = Duration::from_millis(50);
 
 impl Join {

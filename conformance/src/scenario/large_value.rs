@@ -243,8 +243,8 @@ impl Run {
     fn put(&mut self, writer: HostId, kind: Kind, bytes: usize) {
         self.writes += 1;
         let command = Command::Put {
-            key: Key::new(&format!("key {}", self.writes)).expect("a legal key"),
-            value: Value::new(vec![b'.'; bytes]).expect("a legal value"),
+            key: Key::new(&format!("key {}", self.writes)).expect("a valid key"),
+            value: Value::new(vec![b'.'; bytes]).expect("a valid value"),
             policy: Policy::LastWriteWins,
             lifetime: None,
         };

@@ -48,7 +48,7 @@ impl MissingLinks {
         let hosts = cluster.world.hosts().len();
         let site = |host| setup.site(narrow(host));
         let missing = self.links.faults(hosts, site, Seeds::new(setup.seed));
-        // No other fault has such a name.
+        // These ids are above those of all other faults.
         for (number, fault) in missing.into_iter().enumerate() {
             let id = FaultId::new(narrow(number).saturating_add(1000));
             cluster.perform(Action::Set(id, fault));
@@ -83,10 +83,11 @@ impl MissingLinks {
         Ok(Outcome::new(cluster, report, vec![panel]))
     }
 
-    /// Lets time pass. In each interval one node writes: news of members must not change what others hold of them.
+    /// Runs the cluster with one write per interval, because updates about a member must not change
+    /// its status in other views.
     fn watch(&self, cluster: &mut Subject, setup: &Setup) {
         let end = cluster.world.now() + self.settles + self.lasts;
-        let key = Key::new("links").expect("a legal key");
+        let key = Key::new("links").expect("a valid key");
         for number in 0.. {
             let left = end.since(cluster.world.now());
             if left.is_zero() {
@@ -96,7 +97,7 @@ impl MissingLinks {
             let writer = HostId::new(number % setup.nodes);
             let command = Command::Set {
                 key: key.clone(),
-                value: Value::new(number.to_string()).expect("a legal value"),
+                value: Value::new(number.to_string()).expect("a valid value"),
             };
             cluster.perform(Action::Command(writer, command));
         }

@@ -44,7 +44,7 @@ pub enum Target {
     Siblings,
 }
 
-/// How long after the last write everything must have been read.
+/// The time limit for replication after the last write.
 const GRACE: Duration = Duration::from_secs(30);
 
 /// A write that not all nodes have read.
@@ -57,23 +57,23 @@ struct Written {
     missing: usize,
 }
 
-/// Which of two writes of a key is the later, and how to see that a node knows it.
+/// Orders the writes of a key, and identifies a write in a node's view.
 #[derive(Clone, Copy, Debug)]
 enum Rank {
     /// The number in the value.
     Number(u64),
-    /// The stamp, and the dot.
+    /// The write's stamp, origin and version.
     Write(Stamp, Origin, u64),
 }
 
-/// What a key is: one of the map, or an attribute of one node.
+/// A map key, or with a host, an attribute of that host.
 type Place = (Option<HostId>, Key);
 
-/// What has been written, and who has read it.
+/// The writes in flight, and the latency of the completed ones.
 #[derive(Debug, Default)]
 struct Log {
     unread: BTreeMap<Place, Vec<Written>>,
-    /// (when it was written, seconds until the last node read it).
+    /// For each write: when it was made, and the seconds until the last node read it.
     lateness: Vec<(f64, f64)>,
     refused: u64,
     writes: u64,
@@ -88,10 +88,10 @@ impl Load {
         let nodes = real(u64::from(setup.nodes));
         let mut cluster = setup.cluster(clock)?;
         cluster.form(setup, self.warm_up)?;
-        let rest = cluster.traffic();
-        let rest_lasts = setup.interval.saturating_mul(5);
-        cluster.run(rest_lasts);
-        let rest = real(cluster.traffic().since(rest).bytes_out) / rest_lasts.as_secs_f64();
+        let idle = cluster.traffic();
+        let idle_time = setup.interval.saturating_mul(5);
+        cluster.run(idle_time);
+        let idle = real(cluster.traffic().since(idle).bytes_out) / idle_time.as_secs_f64();
 
         let mut log = Log::default();
         let began = cluster.world.now();
@@ -120,7 +120,7 @@ impl Load {
         cluster.world.meter().set(Metering::Off);
         let core = cluster.world.meter().core().as_secs_f64();
         let lasted = cluster.world.now().since(began).as_secs_f64();
-        let bytes = real(cluster.traffic().since(before).bytes_out) - rest * lasted;
+        let bytes = real(cluster.traffic().since(before).bytes_out) - idle * lasted;
 
         let writes = real(log.writes).max(1.0);
         let never: usize = log.unread.values().map(Vec::len).sum();
@@ -153,12 +153,12 @@ impl Load {
         Ok(Outcome::new(cluster, report, vec![panel]))
     }
 
-    /// A node drawn at random writes to a key drawn at random.
+    /// Writes to a random key from a random node.
     fn write(&self, cluster: &mut Subject, log: &mut Log, began: Time) {
         let hosts = cluster.world.hosts().len();
         let writer = HostId::at(pick(&mut cluster.rng, hosts));
         let key = pick(&mut cluster.rng, position(self.keys));
-        let key = Key::new(&format!("key {key}")).expect("a legal key");
+        let key = Key::new(&format!("key {key}")).expect("a valid key");
         let place = (
             (self.to == Target::Attributes).then_some(writer),
             key.clone(),
@@ -169,7 +169,7 @@ impl Load {
         let number = log.writes.saturating_add(1);
         let mut bytes = format!("{number:08}").into_bytes();
         bytes.resize(self.value.max(8), b'.');
-        let value = Value::new(bytes).expect("a legal value");
+        let value = Value::new(bytes).expect("a valid value");
         let node = cluster.world.host(writer).node();
         let is_read = node.is_some_and(|node| node.get(&key).is_some());
         let put = |policy| Command::Put {
@@ -210,7 +210,7 @@ impl Load {
                 Rank::Write(stamp, origin, version)
             }
         };
-        // A node may read a later write already: one that was made at the same time by a clock that is ahead.
+        // A node may already read a later write, made concurrently by a node whose clock is ahead.
         let reads_later = |node: &Node| match rank {
             Rank::Number(_) => false,
             Rank::Write(stamp, ..) => node.get(&key).is_some_and(|reading| reading.stamp >= stamp),
@@ -225,7 +225,7 @@ impl Load {
         });
         log.look(cluster, writer, began);
         if self.to == Target::Attributes {
-            // A node is not told of what it sets itself.
+            // A node emits no event for its own attributes.
             log.note_number(
                 &(Some(writer), key),
                 writer,
@@ -242,7 +242,7 @@ impl Log {
         !self.unread.is_empty()
     }
 
-    /// A node has handled an input: notes what it reads now.
+    /// Records the writes that a node can read after it has handled an input.
     fn look(&mut self, cluster: &Subject, host: HostId, began: Time) {
         let world = &cluster.world;
         for event in world.events() {
@@ -283,7 +283,7 @@ impl Log {
         self.note(place, host, reads, now, began);
     }
 
-    /// Notes that a node reads those writes of a key for which `reads` holds.
+    /// Records that a node has read the writes of a key for which `reads` returns `true`.
     fn note(
         &mut self,
         place: &Place,
@@ -318,7 +318,7 @@ impl Log {
     }
 }
 
-/// The most that a node hands to its socket because of one input.
+/// Tracks the most bytes that a node sends in response to one input.
 #[derive(Debug)]
 struct Bursts {
     sent: Vec<u64>,
@@ -343,7 +343,7 @@ impl Bursts {
     }
 }
 
-/// The most values that a key has at any node.
+/// The largest number of siblings of any key on any node.
 fn siblings(cluster: &Subject) -> u64 {
     let nodes = cluster.world.hosts().iter().filter_map(|host| host.node());
     let most = nodes.flat_map(|node| {

@@ -22,13 +22,13 @@ pub struct Newcomer {
     pub limit: Duration,
 }
 
-/// Bytes of each attribute.
+/// The size of each attribute, in bytes.
 const VALUE: u32 = 1000;
 
-/// How often traffic is looked at.
+/// How often traffic is sampled.
 const SAMPLE: Duration = Duration::from_millis(10);
 
-/// Samples in the time over which the rate of one peer is taken: a second.
+/// The number of samples over which a peer's rate is measured: one second.
 const WINDOW: usize = 100;
 
 impl Newcomer {
@@ -74,21 +74,21 @@ impl Newcomer {
             .with("state_kb", real(all) / 1000.0)
             .with("taken_kb", real(taken) / 1000.0)
             .with("sent_kb", real(asked) / 1000.0)
-            .with("max_kb_per_peer", real(rates.most) / 1000.0)
+            .with("max_kb_per_peer", real(rates.max_total) / 1000.0)
             .with("max_kb_per_peer_and_s", real(rates.fastest) / 1000.0)
             .with("wrong_down", cluster.tally.wrong_downs().count());
         Ok(Outcome::new(cluster, report, vec![]))
     }
 
-    /// Each node writes its attributes, a part of them at a time.
+    /// Writes the attributes of every node, one attribute per interval.
     fn fill(&self, cluster: &mut Subject, setup: &Setup) {
         for part in 0..self.state.div_ceil(VALUE) {
             let size = self.state.saturating_sub(part.saturating_mul(VALUE));
             let value = vec![b'.'; position(size.min(VALUE))];
             for number in 0..setup.nodes {
                 let command = Command::Set {
-                    key: Key::new(&format!("state{part}")).expect("a legal key"),
-                    value: Value::new(value.clone()).expect("a legal value"),
+                    key: Key::new(&format!("state{part}")).expect("a valid key"),
+                    value: Value::new(value.clone()).expect("a valid value"),
                 };
                 cluster.perform(Action::Command(HostId::new(number), command));
             }
@@ -103,14 +103,14 @@ fn held(cluster: &Subject, host: HostId) -> u64 {
     node.map_or(0, |node: &Node| node.metrics().state_bytes)
 }
 
-/// What each peer sends, the traffic at rest included.
+/// The bytes that each peer sends, including idle traffic.
 struct Rates {
     peers: usize,
-    /// What each peer had sent at the last so many samples.
+    /// Each peer's total at each of the last `WINDOW` samples.
     sent: VecDeque<Vec<u64>>,
     first: Vec<u64>,
-    /// The most that one peer has sent in all, and within a second.
-    most: u64,
+    /// The most bytes that one peer has sent in total. `fastest` is the most within one second.
+    max_total: u64,
     fastest: u64,
 }
 
@@ -122,7 +122,7 @@ impl Rates {
             peers,
             sent: VecDeque::from([first.clone()]),
             first,
-            most: 0,
+            max_total: 0,
             fastest: 0,
         }
     }
@@ -130,9 +130,9 @@ impl Rates {
     fn look(&mut self, cluster: &Subject) {
         let now = sent(cluster, self.peers);
         if let Some(before) = self.sent.front() {
-            self.fastest = self.fastest.max(most(&now, before));
+            self.fastest = self.fastest.max(max_increase(&now, before));
         }
-        self.most = self.most.max(most(&now, &self.first));
+        self.max_total = self.max_total.max(max_increase(&now, &self.first));
         if self.sent.len() >= WINDOW {
             self.sent.pop_front();
         }
@@ -145,8 +145,8 @@ fn sent(cluster: &Subject, peers: usize) -> Vec<u64> {
     hosts.map(|host| host.traffic().bytes_out).collect()
 }
 
-/// The most by which one has grown.
-fn most(now: &[u64], before: &[u64]) -> u64 {
+/// The largest increase of any element.
+fn max_increase(now: &[u64], before: &[u64]) -> u64 {
     let grown = now.iter().zip(before);
     let grown = grown.map(|(now, before)| now.saturating_sub(*before));
     grown.max().unwrap_or(0)

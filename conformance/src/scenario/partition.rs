@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use gossip_core::{Command, Key, Node, NodeId, Value};
 
 use super::Outcome;
-use super::cluster::{Clock, SPLIT, STAYS, Setup, Subject, Unplayable};
+use super::cluster::{Clock, PARTITION, STABLE_INTERVALS, Setup, Subject, Unplayable};
 use super::report::{Panel, Report};
 use super::unanimity::Unanimity;
 use crate::num::{count, real};
@@ -29,7 +29,7 @@ pub struct Partition {
 /// How often the curve is sampled.
 const SAMPLE: Duration = Duration::from_millis(50);
 
-/// How long the traffic of a healing is counted, so that what is put off is counted, too.
+/// How long traffic is counted after healing, to include deferred transfers.
 const AFTERMATH: Duration = Duration::from_secs(10);
 
 impl Partition {
@@ -39,14 +39,14 @@ impl Partition {
     /// [`Unplayable`] if the setup is invalid or the cluster does not form.
     pub fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
         let all = u64::from(setup.nodes);
-        let stays = setup.interval.saturating_mul(STAYS);
+        let stays = setup.interval.saturating_mul(STABLE_INTERVALS);
         let mut cluster = setup.cluster(clock)?;
         cluster.form(setup, self.warm_up)?;
         let side = cluster.draw_set(self.smaller.min(setup.nodes));
         let began = cluster.world.now();
         cluster.sampler.start(began, SAMPLE);
         cluster.perform(Action::Set(
-            SPLIT,
+            PARTITION,
             Fault {
                 scope: Scope::Across(side.clone()),
                 effect: Effect::Cut,
@@ -61,17 +61,17 @@ impl Partition {
         let apart = cluster.live_share();
 
         cluster.tally.clear();
-        cluster.perform(Action::Mend(SPLIT));
+        cluster.perform(Action::Mend(PARTITION));
         let healing = cluster.world.now();
         let end = healing + self.limit;
         let is_whole = |node: &Node| node.metrics().live == all;
-        let is_told = |node: &Node| written.iter().all(|write| write.known_to(node));
+        let has_writes = |node: &Node| written.iter().all(|write| write.known_to(node));
         let mut whole = Unanimity::new(&cluster.world, &is_whole);
-        let mut told = Unanimity::new(&cluster.world, &is_told);
+        let mut replicated = Unanimity::new(&cluster.world, &has_writes);
         let lasting = |since: Time, now: Time| now >= since + stays;
         let before = cluster.traffic();
         let (mut at_once, mut in_all) = (before, None);
-        while (told.since().is_none()
+        while (replicated.since().is_none()
             || !whole
                 .since()
                 .is_some_and(|since| lasting(since, cluster.world.now())))
@@ -85,7 +85,7 @@ impl Partition {
             if in_all.is_none() && step.at >= healing + AFTERMATH {
                 in_all = Some(cluster.traffic());
             }
-            told.look(&cluster.world, step, &is_told);
+            replicated.look(&cluster.world, step, &has_writes);
         }
         let after = |since: Time| since.since(healing).as_secs_f64();
         let healed = at_once.since(before);
@@ -100,7 +100,7 @@ impl Partition {
                 "bytes_per_node_in_10s",
                 aftermath.map(|traffic| real(traffic.bytes_out) / real(all)),
             )
-            .with("keys_everywhere_s", told.since().map(after))
+            .with("keys_everywhere_s", replicated.since().map(after))
             .with("wrong_down_during", during)
             .with("wrong_down_after_heal", cluster.tally.wrong_downs().count())
             .with("live_share_before_heal", apart)
@@ -118,7 +118,7 @@ impl Partition {
     }
 }
 
-/// Whether a node holds all of its own side up and all of the other side down.
+/// A condition that holds when a node sees only its own side as live.
 pub(super) fn alone(cluster: &Subject, side: &HostSet) -> impl Fn(&Node) -> bool + use<> {
     let on_side = side.iter().map(|host| cluster.world.host(host).node_id());
     let on_side: BTreeSet<NodeId> = on_side.collect();
@@ -133,7 +133,7 @@ pub(super) fn alone(cluster: &Subject, side: &HostSet) -> impl Fn(&Node) -> bool
     }
 }
 
-/// Something written during the cut.
+/// An attribute that was written during the partition.
 struct Write {
     origin: NodeId,
     key: Key,
@@ -147,7 +147,7 @@ impl Write {
     }
 }
 
-/// One node on either side writes.
+/// Writes an attribute on one node of each side.
 fn write_on_both_sides(cluster: &mut Subject, side: &HostSet) -> Vec<Write> {
     let others = side.others(cluster.world.hosts().len());
     let writers: Vec<HostId> = [side, &others]
@@ -155,8 +155,8 @@ fn write_on_both_sides(cluster: &mut Subject, side: &HostSet) -> Vec<Write> {
         .filter_map(|side| side.iter().next())
         .collect();
     let write = |writer: HostId| {
-        let key = Key::new("written-while-apart").expect("a legal key");
-        let value = Value::new(format!("by {writer}").as_bytes()).expect("a legal value");
+        let key = Key::new("written-while-apart").expect("a valid key");
+        let value = Value::new(format!("by {writer}").as_bytes()).expect("a valid value");
         let origin = cluster.world.host(writer).node_id();
         let command = Command::Set {
             key: key.clone(),

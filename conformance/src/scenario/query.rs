@@ -24,13 +24,13 @@ pub struct Query {
     pub timeout: Duration,
 }
 
-/// What became of one query.
+/// The measurements of one query.
 struct Asked {
-    /// When each answer was told, in seconds after the query.
+    /// When each answer was emitted, in seconds after the query.
     answers: Vec<f64>,
-    /// When it was done.
+    /// When the query completed, in seconds.
     done: Option<f64>,
-    /// What the asker has received and sent meanwhile, in bytes.
+    /// The bytes that the querying node received during the query. `sent` is what it sent.
     received: f64,
     sent: f64,
 }
@@ -86,7 +86,7 @@ impl Query {
         Ok(Outcome::new(cluster, report, vec![panel]))
     }
 
-    /// One node asks, and waits until that is done.
+    /// Sends a query from a random node, and waits for it to complete.
     fn ask(&self, cluster: &mut Subject, setup: &Setup, number: u32) -> Asked {
         let wait = between(&mut cluster.rng, 0, nanos(setup.interval));
         cluster.run(Duration::from_nanos(wait));
@@ -96,7 +96,7 @@ impl Query {
         let command = Command::Query {
             id: QueryId(number.into()),
             targets: Targets::All,
-            name: Key::new("ping").expect("a legal key"),
+            name: Key::new("ping").expect("a valid key"),
             payload: Value::default(),
             timeout: self.timeout,
         };

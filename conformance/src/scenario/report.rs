@@ -94,7 +94,7 @@ impl Serialize for Figure {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
             Self::Count(figure) => serializer.serialize_u64(*figure),
-            // Six digits after the point are a microsecond; more would be noise.
+            // Round to six decimals, which is a microsecond. More digits would be noise.
             Self::Real(figure) => serializer.serialize_f64((figure * 1e6).round() / 1e6),
             Self::Text(figure) => serializer.serialize_str(figure),
             Self::Missing => serializer.serialize_none(),
@@ -145,7 +145,7 @@ impl Panel {
     }
 }
 
-/// The share of `total` events that had happened at each of the times at which one did.
+/// The points of a step curve: the fraction of `total` events that had occurred by each time.
 pub(crate) fn steps_up(mut times: Vec<f64>, total: usize) -> Vec<(f64, f64)> {
     times.sort_by(f64::total_cmp);
     let share = |n: usize| crate::num::amount(n) / crate::num::amount(total.max(1));

@@ -53,7 +53,7 @@ impl Restart {
                 sees_all = sees_all.or(sees.then_some(since));
                 continue;
             }
-            let lives = cluster
+            let current = cluster
                 .world
                 .host(victim)
                 .node()
@@ -68,10 +68,10 @@ impl Restart {
                 if *up != id {
                     continue;
                 }
-                if Some(*generation) == lives && !aware.contains(step.host) {
+                if Some(*generation) == current && !aware.contains(step.host) {
                     aware = aware.iter().chain([step.host]).collect();
                     seen.push(since);
-                } else if Some(*generation) != lives && aware.contains(step.host) {
+                } else if Some(*generation) != current && aware.contains(step.host) {
                     old_again = old_again.saturating_add(1);
                 }
             }

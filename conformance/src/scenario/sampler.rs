@@ -8,20 +8,20 @@ use crate::num::real;
 use crate::sim::{Time, World};
 use crate::stats::Sample;
 
-/// Looks at the cluster at regular times, once it has been told to.
+/// Samples the cluster at regular intervals, once started.
 #[derive(Debug)]
 pub(crate) struct Sampler {
     every: Duration,
     next: Time,
     began: Time,
     watched: Option<NodeId>,
-    moments: Vec<Moment>,
+    snapshots: Vec<Snapshot>,
 }
 
-/// What the cluster looked like at one moment.
+/// One sample of the cluster.
 #[derive(Clone, Copy, Debug)]
-struct Moment {
-    /// Seconds since the sampler was told to look.
+struct Snapshot {
+    /// Seconds since sampling started.
     at: f64,
     live_share: f64,
     bytes_per_node: f64,
@@ -35,22 +35,22 @@ impl Default for Sampler {
             next: Time::NEVER,
             began: Time::START,
             watched: None,
-            moments: Vec::new(),
+            snapshots: Vec::new(),
         }
     }
 }
 
 impl Sampler {
-    /// Looks from now on, counting time from now.
+    /// Starts sampling, with `now` as time zero.
     pub(crate) fn start(&mut self, now: Time, every: Duration) {
         self.every = every;
         self.next = now;
         self.began = now;
-        // Room for what most runs need, so that looking does not disturb figures of memory.
-        self.moments.reserve(4096);
+        // Preallocate for a typical run, so that sampling does not distort memory measurements.
+        self.snapshots.reserve(4096);
     }
 
-    /// Looks at the phi of a member, too.
+    /// Also samples the phi of this member.
     pub(crate) fn watch(&mut self, member: Option<NodeId>) {
         self.watched = member;
     }
@@ -61,7 +61,7 @@ impl Sampler {
         }
         self.next = world.now() + self.every;
         let nodes = real(crate::num::count(world.hosts().len()));
-        self.moments.push(Moment {
+        self.snapshots.push(Snapshot {
             at: world.now().since(self.began).as_secs_f64(),
             live_share: live_share(world),
             bytes_per_node: real(world.traffic().bytes_out) / nodes.max(1.0),
@@ -69,19 +69,19 @@ impl Sampler {
         });
     }
 
-    /// The share of pairs that hold each other to be alive.
+    /// The fraction of pairs that see each other as live.
     pub(crate) fn live_shares(&self) -> Vec<(f64, f64)> {
-        self.curve(|moment| Some(moment.live_share))
+        self.curve(|snapshot| Some(snapshot.live_share))
     }
 
     /// The bytes that each node has sent so far.
     pub(crate) fn bytes(&self) -> Vec<(f64, f64)> {
-        self.curve(|moment| Some(moment.bytes_per_node))
+        self.curve(|snapshot| Some(snapshot.bytes_per_node))
     }
 
     /// The bytes that each node sends in a second.
     pub(crate) fn byte_rates(&self) -> Vec<(f64, f64)> {
-        let pairs = self.moments.iter().zip(self.moments.iter().skip(1));
+        let pairs = self.snapshots.iter().zip(self.snapshots.iter().skip(1));
         pairs
             .map(|(from, to)| {
                 let rate = (to.bytes_per_node - from.bytes_per_node) / (to.at - from.at).max(1e-9);
@@ -92,18 +92,18 @@ impl Sampler {
 
     /// The lowest phi of the watched member at any of its observers.
     pub(crate) fn lowest_phi(&self) -> Vec<(f64, f64)> {
-        self.curve(|moment| moment.phi.map(|(low, _)| low))
+        self.curve(|snapshot| snapshot.phi.map(|(low, _)| low))
     }
 
     /// The highest phi of the watched member at any of its observers.
     pub(crate) fn highest_phi(&self) -> Vec<(f64, f64)> {
-        self.curve(|moment| moment.phi.map(|(_, high)| high))
+        self.curve(|snapshot| snapshot.phi.map(|(_, high)| high))
     }
 
-    fn curve(&self, figure: impl Fn(&Moment) -> Option<f64>) -> Vec<(f64, f64)> {
-        let moments = self.moments.iter();
-        moments
-            .filter_map(|moment| Some((moment.at, figure(moment)?)))
+    fn curve(&self, figure: impl Fn(&Snapshot) -> Option<f64>) -> Vec<(f64, f64)> {
+        let snapshots = self.snapshots.iter();
+        snapshots
+            .filter_map(|snapshot| Some((snapshot.at, figure(snapshot)?)))
             .collect()
     }
 }
@@ -114,7 +114,7 @@ fn phi_range(world: &World, id: NodeId) -> Option<(f64, f64)> {
     phis.min().zip(phis.max())
 }
 
-/// The share of all pairs of running nodes of which the first holds the second to be alive.
+/// The fraction of ordered pairs of running nodes in which the first sees the second as live.
 pub(super) fn live_share(world: &World) -> f64 {
     let running = world.hosts().iter().filter(|host| host.runs());
     let (hosts, live) = running.fold((0_u64, 0_u64), |(hosts, live), host| {

@@ -26,13 +26,13 @@ pub struct Soak {
     pub pause: Duration,
 }
 
-/// The fewest nodes that are drawn.
-const FEWEST: u32 = 5;
+/// The minimum cluster size.
+const MIN_NODES: u32 = 5;
 
-/// How long a spell lasts, at least and at most.
-const SPELL: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(120));
+/// The minimum and maximum duration of a period with fixed network conditions.
+const PERIOD: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(120));
 
-/// How many of the nodes are paused once in a spell, on average, in the worst of them.
+/// The upper bound on the probability that a node pauses during one period.
 const PAUSED: f64 = 0.5;
 
 const LOST: FaultId = FaultId::new(2);
@@ -45,10 +45,10 @@ impl Soak {
     /// [`Unplayable`] if the setup is invalid or the cluster does not form.
     pub fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
         let mut rng = Seeds::new(setup.seed).rng(Stream::Plan);
-        let most = u64::from(setup.nodes.max(FEWEST));
-        let drawn = between(&mut rng, u64::from(FEWEST), most);
+        let max = u64::from(setup.nodes.max(MIN_NODES));
+        let drawn = between(&mut rng, u64::from(MIN_NODES), max);
         let setup = Setup {
-            nodes: u32::try_from(drawn).unwrap_or(FEWEST),
+            nodes: u32::try_from(drawn).unwrap_or(MIN_NODES),
             loss: 0.0,
             ..setup.clone()
         };
@@ -56,10 +56,10 @@ impl Soak {
         cluster.form(&setup, self.warm_up)?;
         let began = cluster.world.now();
         let end = began + self.lasts;
-        let mut spells = 0_u64;
+        let mut periods = 0_u64;
         while cluster.world.now() < end {
-            spells = spells.saturating_add(1);
-            self.spell(&mut cluster, end);
+            periods = periods.saturating_add(1);
+            self.run_period(&mut cluster, end);
         }
         let wrong: Vec<_> = cluster.tally.wrong_downs().collect();
         let node_hours = real(drawn) * self.lasts.as_secs_f64() / 3600.0;
@@ -74,7 +74,7 @@ impl Soak {
             .collect();
         let report = Report::default()
             .with("drawn_nodes", drawn)
-            .with("spells", spells)
+            .with("spells", periods)
             .with("node_hours", node_hours)
             .with("wrong_down", wrong.len())
             .with("wrong_down_about", subjects.iter().count())
@@ -85,11 +85,11 @@ impl Soak {
         Ok(Outcome::new(cluster, report, vec![panel]))
     }
 
-    /// One spell: some loss, some delay, and a few processes that stand still.
-    fn spell(&self, cluster: &mut Subject, end: Time) {
+    /// Runs one period with random loss, delay and process pauses.
+    fn run_period(&self, cluster: &mut Subject, end: Time) {
         let now = cluster.world.now();
-        let (least, most) = SPELL;
-        let lasts = Duration::from_nanos(between(&mut cluster.rng, nanos(least), nanos(most)));
+        let (min, max) = PERIOD;
+        let lasts = Duration::from_nanos(between(&mut cluster.rng, nanos(min), nanos(max)));
         let until = end.min(now + lasts);
         let scope = draw_scope(cluster);
         let effect = Effect::Loss(self.loss * unit(&mut cluster.rng));
@@ -113,7 +113,8 @@ impl Soak {
     }
 }
 
-/// Everywhere, as often as not; otherwise around some nodes, or to them, or from them.
+/// Draws the scope of a fault: all links half of the time, otherwise the links to, from, or to and
+/// from some nodes.
 fn draw_scope(cluster: &mut Subject) -> Scope {
     let all = cluster.world.hosts().len();
     let some = u32::try_from(pick(&mut cluster.rng, all)).unwrap_or(0);

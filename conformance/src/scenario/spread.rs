@@ -36,13 +36,13 @@ pub enum Place {
     Map,
 }
 
-/// What became of one write.
+/// The propagation of one write.
 pub(super) struct Travel {
-    /// Whose it was.
+    /// The host that made the write.
     pub(super) writer: HostId,
     /// When each other node learned of it, in seconds after the write.
     pub(super) arrivals: Vec<(HostId, f64)>,
-    /// When the last one did, if all did.
+    /// The latest arrival, if the write reached all nodes.
     pub(super) last: Option<f64>,
 }
 
@@ -61,10 +61,10 @@ impl Spread {
         let nodes = real(u64::from(setup.nodes));
         let mut cluster = setup.cluster(clock)?;
         cluster.form(setup, self.warm_up)?;
-        let rest = cluster.traffic();
-        let rest_lasts = setup.interval.saturating_mul(10);
-        cluster.run(rest_lasts);
-        let rest = real(cluster.traffic().since(rest).bytes_out) / rest_lasts.as_secs_f64();
+        let idle = cluster.traffic();
+        let idle_time = setup.interval.saturating_mul(10);
+        cluster.run(idle_time);
+        let idle = real(cluster.traffic().since(idle).bytes_out) / idle_time.as_secs_f64();
 
         let began = cluster.world.now();
         let before = cluster.traffic();
@@ -73,7 +73,7 @@ impl Spread {
             .map(|number| self.write(&mut cluster, setup, number))
             .collect();
         let lasted = cluster.world.now().since(began).as_secs_f64();
-        let bytes = real(cluster.traffic().since(before).bytes_out) - rest * lasted;
+        let bytes = real(cluster.traffic().since(before).bytes_out) - idle * lasted;
         let payloads = cluster.world.marked().saturating_sub(marked);
 
         let arrivals: Sample = travels.iter().flat_map(Travel::times).collect();
@@ -109,16 +109,17 @@ impl Spread {
         Ok(Outcome::new(cluster, report, vec![panel]))
     }
 
-    /// One node writes; waits until all know, and an interval more for what is still on its way.
+    /// Writes on one node and waits until all nodes have the write, plus one interval for datagrams
+    /// still in flight.
     pub(super) fn write(&self, cluster: &mut Subject, setup: &Setup, number: u32) -> Travel {
-        // At any moment of the round, by any node.
+        // Pick a random phase of the round and a random writer.
         let wait = between(&mut cluster.rng, 0, nanos(setup.interval));
         cluster.run(Duration::from_nanos(wait));
         let writer = cluster.draw(1).first().copied().unwrap_or(HostId::new(0));
         let value = format!("<<news {number:08} of {}>>", setup.seed);
         cluster.world.mark(value.as_bytes());
-        let key = Key::new("news").expect("a legal key");
-        let written = Value::new(value.as_bytes()).expect("a legal value");
+        let key = Key::new("news").expect("a valid key");
+        let written = Value::new(value.as_bytes()).expect("a valid value");
         let command = match self.to {
             Place::Attribute => Command::Set {
                 key,
@@ -140,18 +141,19 @@ impl Spread {
         while arrivals.len() < others
             && let Some(step) = cluster.step(began + self.limit)
         {
-            let news = |event: &&Event| match event {
+            let is_arrival = |event: &&Event| match event {
                 Event::AttributeChanged {
                     id,
-                    value: Some(told),
+                    value: Some(received),
                     ..
-                } => *id == origin && told.as_bytes() == value.as_bytes(),
+                } => *id == origin && received.as_bytes() == value.as_bytes(),
                 Event::MapChanged {
-                    new: Some(told), ..
-                } => told.as_bytes() == value.as_bytes(),
+                    new: Some(received),
+                    ..
+                } => received.as_bytes() == value.as_bytes(),
                 _ => false,
             };
-            if step.host != writer && cluster.world.events().iter().find(news).is_some() {
+            if step.host != writer && cluster.world.events().iter().find(is_arrival).is_some() {
                 arrivals.push((step.host, step.at.since(began).as_secs_f64()));
             }
         }

@@ -1,7 +1,7 @@
 //! The resource usage of an idle cluster.
 
 use core::time::Duration;
-// In a browser there is no processor time to measure.
+// CPU time cannot be measured in a browser.
 #[cfg(not(any(unix, windows)))]
 use std::time::Instant as ThreadTime;
 
@@ -26,7 +26,7 @@ pub struct Steady {
 /// How often the curve is sampled.
 const SAMPLE: Duration = Duration::from_secs(1);
 
-/// How long it is measured with the clock in hand, for the share of the core.
+/// The duration of the instrumented run that measures the core's share of CPU time.
 const METERED: Duration = Duration::from_secs(10);
 
 impl Steady {
@@ -48,7 +48,7 @@ impl Steady {
         let heap = gauges.heap_since(heap_before);
         let joining = cluster.traffic();
 
-        // First undisturbed, for the speed; then with the clock in hand, for the share of the core.
+        // Measure speed without instrumentation first, and the core's share of CPU time afterwards.
         let steps = cluster.world.steps();
         let liveness = liveness_bytes(&cluster);
         let allocated = gauges.allocated();
@@ -87,13 +87,13 @@ impl Steady {
     }
 }
 
-/// What all nodes have sent to see who lives.
+/// The bytes that all nodes have sent for failure detection.
 fn liveness_bytes(cluster: &Subject) -> u64 {
     let nodes = cluster.world.hosts().iter().filter_map(|host| host.node());
     nodes.map(|node| node.metrics().liveness_bytes_out).sum()
 }
 
-/// The share of the time that nodes take.
+/// The fraction of run time spent in the nodes, as opposed to the simulator.
 fn core_share(cluster: &mut Subject) -> f64 {
     let began = std::time::Instant::now();
     cluster.world.meter().set(Metering::On);

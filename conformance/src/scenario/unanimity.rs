@@ -4,8 +4,8 @@ use gossip_core::Node;
 
 use crate::sim::{Host, Step, Time, World};
 
-/// Keeps track of the nodes of which something holds. Only the node of a step can change, so a step
-/// costs one look at one node.
+/// Tracks on which nodes a condition holds. A step changes only one node, so only that node is
+/// checked again.
 #[derive(Clone, Debug)]
 pub(crate) struct Unanimity {
     holds: Vec<bool>,
@@ -14,8 +14,8 @@ pub(crate) struct Unanimity {
 }
 
 impl Unanimity {
-    /// Looks at every node. A process that has crashed has no say; one that has not started does not
-    /// agree yet.
+    /// Checks every node. A crashed node is ignored, and one that has not started yet counts as
+    /// failing the condition.
     pub(crate) fn new(world: &World, holds: &impl Fn(&Node) -> bool) -> Self {
         let ask = |host: &Host| match host.node() {
             Some(node) => holds(node),
@@ -30,7 +30,7 @@ impl Unanimity {
         }
     }
 
-    /// Looks at the node of a step.
+    /// Checks the node that a step ran on.
     pub(crate) fn look(&mut self, world: &World, step: Step, holds: &impl Fn(&Node) -> bool) {
         let Some(node) = world.host(step.host).node() else {
             return;
@@ -48,7 +48,7 @@ impl Unanimity {
         self.since = (self.missing == 0).then_some(step.at);
     }
 
-    /// Since when it has held of all without a break, if it does.
+    /// The time since which the condition has held continuously on all nodes, if it holds now.
     pub(crate) const fn since(&self) -> Option<Time> {
         self.since
     }

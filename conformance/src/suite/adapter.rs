@@ -39,9 +39,9 @@ pub type PollEvent<E> = fn(&mut E, &mut Context<'_>) -> Poll<Option<Event>>;
 /// The provided methods represent the environment. Real adapters keep them; a simulator overrides
 /// them with its own time and network.
 pub trait Adapter: Send + Sync + Sized + 'static {
-    /// What the application commands and reads a node by.
+    /// The type through which the application sends commands to a node and reads its state.
     type Handle: Handle;
-    /// What the application takes events from.
+    /// The type from which the application receives events.
     type Events: Events;
 
     /// Starts a node, which begins to join immediately.

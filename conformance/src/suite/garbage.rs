@@ -6,7 +6,7 @@ use gossip_core::{Config, Dropped, Identity, Instant, Node, UnixTime};
 
 use super::stage::{Check, Failure, fail};
 
-/// A kind of datagram that is dropped, and where that is counted.
+/// An invalid datagram, and the counter that must record it.
 #[derive(Clone, Debug)]
 pub(super) struct Garbage {
     pub(super) reason: &'static str,
@@ -14,9 +14,9 @@ pub(super) struct Garbage {
     pub(super) counter: fn(&Dropped) -> u64,
 }
 
-/// One of each kind, for a node of this name, cluster and address.
+/// One invalid datagram of each kind, for a node with this name, cluster and address.
 ///
-/// They are made of a datagram that would be accepted, so that each is wrong in one way only.
+/// Each is derived from a valid datagram, so it has exactly one defect.
 pub(super) fn for_node(name: &str, cluster: &str, to: SocketAddr) -> Check<Vec<Garbage>> {
     let good = greeting("stranger", cluster, to)?;
     let garbage = |reason, datagram, counter| Garbage {
@@ -44,8 +44,8 @@ pub(super) fn for_node(name: &str, cluster: &str, to: SocketAddr) -> Check<Vec<G
     ])
 }
 
-/// Datagrams of a thousand bytes that are dropped for one reason or another: long enough for memory
-/// to show where they are kept.
+/// Invalid datagrams of 1,000 bytes each, which is enough to show in memory use if a node retains
+/// them.
 pub(super) fn large(cluster: &str, to: SocketAddr) -> Check<[Vec<u8>; 3]> {
     let damaged = greeting("stranger", cluster, to)?;
     let foreign = greeting("stranger", "x", to)?;
@@ -59,20 +59,20 @@ pub(super) fn large(cluster: &str, to: SocketAddr) -> Check<[Vec<u8>; 3]> {
     }))
 }
 
-/// A datagram far longer than a node accepts that begins as a good one: cut to a node's limit, it
-/// would be taken for a damaged one.
+/// An oversized datagram that starts with a valid one. If an adapter truncated it to the node's
+/// limit, it would be counted as a checksum error.
 fn oversize(good: &[u8]) -> Vec<u8> {
     let mut datagram = good.to_vec();
     datagram.resize(9000, 0);
     datagram
 }
 
-/// What a node of this name and cluster would send to a seed at `to`.
+/// The first datagram that a node with this name and cluster sends to a seed at `to`.
 fn greeting(name: &str, cluster: &str, to: SocketAddr) -> Check<Vec<u8>> {
     let mut config = Config::local();
     cluster.clone_into(&mut config.cluster);
     config.seeds = vec![to];
-    // Nobody receives there, and nobody will answer, because nobody accepts what it says.
+    // This address is never used, because the receiver drops the datagram.
     let identity = Identity::new(name, SocketAddr::from(([127, 0, 0, 1], 9)))
         .map_err(|error| Failure(error.to_string()))?;
     let (now, wall) = (Instant::ORIGIN, UnixTime::from_millis(1_750_000_000_000));

@@ -3,24 +3,24 @@
 use core::time::Duration;
 use std::fs;
 
-/// What this process has used so far.
+/// The cumulative resource usage of this process.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cost {
-    /// Time on a processor.
+    /// CPU time.
     pub(super) cpu: Duration,
-    /// How often one of its threads has woken up after waiting for something.
+    /// Voluntary context switches, summed over all threads.
     pub(super) wake_ups: u64,
 }
 
 impl Cost {
-    /// The cost up to now. `None` where this machine does not tell.
+    /// The usage so far, or `None` if the system does not report it.
     pub(super) fn now() -> Option<Self> {
         let mut cost = Self {
             cpu: Duration::ZERO,
             wake_ups: 0,
         };
         for thread in fs::read_dir("/proc/self/task").ok()? {
-            // A thread that has just ended has no files any more.
+            // Skip a thread that has just exited.
             let Some((cpu, wake_ups)) = thread.ok().and_then(|t| of_thread(&t.path())) else {
                 continue;
             };
@@ -48,7 +48,7 @@ fn of_thread(task: &std::path::Path) -> Option<(Duration, u64)> {
     Some((Duration::from_nanos(nanos), waits.trim().parse().ok()?))
 }
 
-/// Bytes of memory that this process holds. `None` where this machine does not tell.
+/// The resident memory of this process in bytes, or `None` if the system does not report it.
 pub(super) fn resident() -> Option<u64> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
     let line = status

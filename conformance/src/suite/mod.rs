@@ -27,6 +27,7 @@ mod calls;
 mod cases;
 #[cfg(feature = "tls")]
 mod certificates;
+mod former_names;
 mod garbage;
 mod machine;
 mod order;
@@ -51,34 +52,41 @@ pub use stage::Failure;
 use stage::{Check, Stage};
 
 /// The default timeout of each wait. It is generous, to allow for a heavily loaded host.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A case waits for several things, none of which takes nearly as long as it may.
-const WAITS: u32 = 4;
+/// The former name of [`DEFAULT_TIMEOUT`].
+#[deprecated(note = "use `DEFAULT_TIMEOUT`")]
+pub const PATIENCE: Duration = DEFAULT_TIMEOUT;
+
+/// The timeout of a whole case, as a multiple of the timeout of one wait.
+const CASE_TIMEOUT_FACTOR: u32 = 4;
 
 /// A test case of the suite.
 pub struct Case<A> {
     /// The name, which reads as a sentence.
+    pub test_name: &'static str,
+    /// The name under which the case was first released.
+    #[deprecated(note = "use `test_name`")]
     pub name: &'static str,
     /// The abilities that the case requires.
     pub needs: &'static [Ability],
     /// Returns the reason to skip the case if the adapter lacks an optional method that it calls.
     unsupported: fn(&A) -> Option<&'static str>,
-    company: Company,
+    concurrency: Concurrency,
     run: fn(&Stage<A>) -> Check,
 }
 
 impl<A> fmt::Debug for Case<A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Case").field(&self.name).finish()
+        f.debug_tuple("Case").field(&self.test_name).finish()
     }
 }
 
-/// Whether a case may run beside others in this process.
+/// Whether a case may run concurrently with others in this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Company {
-    Welcome,
-    /// It measures this process, or needs all of the machine.
+enum Concurrency {
+    Shared,
+    /// It measures this process, or needs all CPU cores.
     Alone,
 }
 
@@ -94,26 +102,32 @@ pub enum Outcome {
 }
 
 impl<A: Adapter> Case<A> {
-    /// Runs the case against an adapter. `patience` is the timeout of each wait.
+    /// The former name of [`run`](Self::run).
+    #[deprecated(note = "use `Case::run`")]
     pub fn ask(&self, adapter: A, patience: Duration) -> Outcome {
+        self.run(adapter, patience)
+    }
+
+    /// Runs the case against an adapter. `timeout` applies to each wait.
+    pub fn run(&self, adapter: A, timeout: Duration) -> Outcome {
         static MACHINE: RwLock<()> = RwLock::new(());
         if let Some(reason) = self.lacking(&adapter) {
             return Outcome::Skipped(reason);
         }
-        // A case that panicked while it held the machine has let go of it.
-        let (_beside, _alone) = match self.company {
-            Company::Welcome => (
+        // The lock guards no data, so poisoning by a failed case is harmless.
+        let (_shared, _alone) = match self.concurrency {
+            Concurrency::Shared => (
                 Some(MACHINE.read().unwrap_or_else(PoisonError::into_inner)),
                 None,
             ),
-            Company::Alone => (
+            Concurrency::Alone => (
                 None,
                 Some(MACHINE.write().unwrap_or_else(PoisonError::into_inner)),
             ),
         };
-        match self.watched(Arc::new(adapter), patience) {
+        match self.run_with_watchdog(Arc::new(adapter), timeout) {
             Ok(()) => Outcome::Passed,
-            Err(Failure(why)) => Outcome::Failed(Failure(format!("{}: {why}", self.name))),
+            Err(Failure(why)) => Outcome::Failed(Failure(format!("{}: {why}", self.test_name))),
         }
     }
 
@@ -126,14 +140,14 @@ impl<A: Adapter> Case<A> {
         lacking.or_else(|| (self.unsupported)(adapter))
     }
 
-    /// Runs it on a thread of its own, because an adapter may fail by never returning.
-    fn watched(&self, adapter: Arc<A>, patience: Duration) -> Check {
+    /// Runs the case on its own thread, so that an adapter that hangs causes a timeout.
+    fn run_with_watchdog(&self, adapter: Arc<A>, timeout: Duration) -> Check {
         let awaited = Arc::new(Mutex::new(String::new()));
-        let stage = Stage::new(adapter, patience, Arc::clone(&awaited));
-        let (tell, told) = channel();
+        let stage = Stage::new(adapter, timeout, Arc::clone(&awaited));
+        let (sender, receiver) = channel();
         let run = self.run;
-        thread::spawn(move || tell.send(run(&stage)));
-        match told.recv_timeout(patience.saturating_mul(WAITS)) {
+        thread::spawn(move || sender.send(run(&stage)));
+        match receiver.recv_timeout(timeout.saturating_mul(CASE_TIMEOUT_FACTOR)) {
             Ok(check) => check,
             Err(RecvTimeoutError::Disconnected) => stage::fail("the test case panicked"),
             Err(RecvTimeoutError::Timeout) => {
@@ -147,9 +161,19 @@ impl<A: Adapter> Case<A> {
 }
 
 /// Runs the case with this name against an adapter. Returns `None` if there is no such case.
+/// The former name of a renamed case is accepted too.
+pub fn run_case<A: Adapter>(name: &str, adapter: A, timeout: Duration) -> Option<Outcome> {
+    let names = |case: &Case<A>| [case.test_name, former_names::first_name(case.test_name)];
+    let case = cases()
+        .into_iter()
+        .find(|case| names(case).contains(&name))?;
+    Some(case.run(adapter, timeout))
+}
+
+/// The former name of [`run_case`].
+#[deprecated(note = "use `run_case`")]
 pub fn ask<A: Adapter>(case: &str, adapter: A, patience: Duration) -> Option<Outcome> {
-    let case = cases().into_iter().find(|known| known.name == case)?;
-    Some(case.ask(adapter, patience))
+    run_case(case, adapter, patience)
 }
 
 /// Creates an adapter for one case.
@@ -165,8 +189,8 @@ pub fn run<A: Adapter>(make: Make<A>) -> ! {
 pub fn run_each<A: Adapter, const N: usize>(adapters: [(&str, Make<A>); N]) -> ! {
     let arguments = arguments();
     let each = |(prefix, make)| cases().into_iter().map(move |case| (prefix, make, case));
-    let asked = adapters.into_iter().flat_map(each);
-    let trials = asked.map(|(prefix, make, case)| trial(&arguments, prefix, case, make));
+    let selected = adapters.into_iter().flat_map(each);
+    let trials = selected.map(|(prefix, make, case)| trial(&arguments, prefix, case, make));
     libtest_mimic::run(&arguments, trials.collect()).exit()
 }
 
@@ -174,7 +198,7 @@ pub fn run_each<A: Adapter, const N: usize>(adapters: [(&str, Make<A>); N]) -> !
 const SMOKE_CASES: [&str; 4] = [
     "nodes_find_each_other",
     "an_address_in_use_is_refused",
-    "a_leave_is_told_as_left_and_not_as_down",
+    "a_leave_is_reported_as_left_and_not_as_down",
     "every_useless_datagram_is_counted_by_reason",
 ];
 
@@ -183,12 +207,12 @@ const SMOKE_CASES: [&str; 4] = [
 pub fn run_variants<A: Adapter>(variants: &[Variant], make: fn(Setup) -> A) -> ! {
     let arguments = arguments();
     let each = |&variant| cases().into_iter().map(move |case| (variant, case));
-    let mut asked: Vec<(Variant, Case<A>)> = variants.iter().flat_map(each).collect();
+    let mut selected: Vec<(Variant, Case<A>)> = variants.iter().flat_map(each).collect();
     // A case that runs alone waits for all others to end, so these come last.
-    asked.sort_by_key(|(_, case)| case.company == Company::Alone);
-    let trials = asked.into_iter().filter_map(|(variant, case)| {
+    selected.sort_by_key(|(_, case)| case.concurrency == Concurrency::Alone);
+    let trials = selected.into_iter().filter_map(|(variant, case)| {
         let make = move || make(Setup::new(variant));
-        let is_long = variant != Variant::Udp && !SMOKE_CASES.contains(&case.name);
+        let is_long = variant != Variant::Udp && !SMOKE_CASES.contains(&case.test_name);
         // An unsupported case is listed as ignored too, but `--ignored` must not run it.
         if case.lacking(&make()).is_some() && (is_long || arguments.ignored) {
             return None;
@@ -213,12 +237,12 @@ fn trial<A: Adapter>(
     case: Case<A>,
     make: impl Fn() -> A + Send + 'static,
 ) -> Trial {
-    let name = format!("{prefix}{}", case.name);
+    let name = former_names::listed_name(arguments, prefix, case.test_name);
     let skipped = case.lacking(&make());
     if let (Some(reason), false) = (skipped, arguments.list) {
         println!("{name} is skipped: {reason}");
     }
-    let trial = Trial::test(name, move || match case.ask(make(), PATIENCE) {
+    let trial = Trial::test(name, move || match case.run(make(), DEFAULT_TIMEOUT) {
         Outcome::Passed => Ok(()),
         Outcome::Skipped(reason) => Err(Failed::from(format!(
             "unsupported by this adapter: {reason}"

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use gossip_core::{Event, Generation, NodeId, UpCause};
 
-/// What has been told of a member last.
+/// The last membership event about a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Last {
     Up(Generation),
@@ -12,10 +12,10 @@ enum Last {
     Left(Generation),
 }
 
-/// What is wrong with the order of these events, which are all that a node has told, if anything.
+/// Describes the first ordering violation in a node's complete event history, if there is one.
 ///
-/// A member is told of as long as it is up: first that it is, then what it says of itself, then
-/// that it is down or has left. What comes after is a new life.
+/// For each member, `MemberUp` comes first, then attribute changes, then `MemberDown` or
+/// `MemberLeft`. Another `MemberUp` must be a recovery or have a higher generation.
 pub(super) fn broken(events: &[Event]) -> Option<String> {
     let mut members: BTreeMap<NodeId, Last> = BTreeMap::new();
     for event in events {
@@ -35,7 +35,7 @@ pub(super) fn broken(events: &[Event]) -> Option<String> {
             }
             Event::MemberLeft { id, generation, .. } => {
                 let before = members.insert(*id, Last::Left(*generation));
-                // A member that was held down may turn out to have left.
+                // A member that was marked down may turn out to have left.
                 match before {
                     Some(Last::Down(up)) if up == *generation => None,
                     _ => wrong_end(before, *generation),

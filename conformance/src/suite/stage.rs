@@ -28,32 +28,32 @@ impl fmt::Display for Failure {
 
 impl core::error::Error for Failure {}
 
-/// What a case, or a part of one, comes to.
+/// The result of a case or of one of its steps.
 pub(super) type Check<T = ()> = Result<T, Failure>;
 
-/// Fails with a sentence.
-pub(super) fn fail<T>(sentence: impl Into<String>) -> Check<T> {
-    Err(Failure(sentence.into()))
+/// Fails with a message.
+pub(super) fn fail<T>(message: impl Into<String>) -> Check<T> {
+    Err(Failure(message.into()))
 }
 
-/// Fails with a sentence, unless something holds.
-pub(super) fn ensure(holds: bool, sentence: impl FnOnce() -> String) -> Check {
-    if holds { Ok(()) } else { fail(sentence()) }
+/// Fails with a message unless the condition holds.
+pub(super) fn ensure(holds: bool, message: impl FnOnce() -> String) -> Check {
+    if holds { Ok(()) } else { fail(message()) }
 }
 
-/// How often a condition is looked at that no event tells of.
-const LOOK_AGAIN: Duration = Duration::from_millis(2);
+/// The polling interval for conditions that have no event.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// An interval longer than any case takes.
+/// A gossip interval that is longer than any case.
 pub(super) const SLOW: Duration = Duration::from_secs(30);
 
-/// What a case has at hand.
+/// The environment of one case: the adapter, the timeout and the cluster name.
 pub(super) struct Stage<A> {
     pub(super) adapter: Arc<A>,
-    /// How long anything may take before it counts as not happening.
-    pub(super) patience: Duration,
-    /// The name of the cluster, which is this case's alone: the system may give a node the address of
-    /// one that was stopped in another case, whose peers look for it there.
+    /// The timeout of each wait.
+    pub(super) timeout: Duration,
+    /// A cluster name unique to this case. The OS may give a node the port of another case's
+    /// stopped node, whose peers still send to it.
     pub(super) cluster_name: String,
     awaited: Arc<Mutex<String>>,
     /// The connections for [`Self::throw`], by the node's address.
@@ -61,19 +61,19 @@ pub(super) struct Stage<A> {
 }
 
 impl<A: Adapter> Stage<A> {
-    pub(super) fn new(adapter: Arc<A>, patience: Duration, awaited: Arc<Mutex<String>>) -> Self {
+    pub(super) fn new(adapter: Arc<A>, timeout: Duration, awaited: Arc<Mutex<String>>) -> Self {
         static STAGES: AtomicU64 = AtomicU64::new(0);
         let stage = STAGES.fetch_add(1, Ordering::Relaxed);
         Self {
             adapter,
-            patience,
+            timeout,
             cluster_name: format!("case {stage} of process {}", process::id()),
             awaited,
             strangers: Mutex::default(),
         }
     }
 
-    /// A node that is to find its cluster through these others.
+    /// The parameters of a node that joins through `seeds`.
     pub(super) fn spec(&self, name: &str, seeds: &[&Peer<A>]) -> Spec {
         let mut config = Config::local();
         config.cluster.clone_from(&self.cluster_name);
@@ -85,7 +85,8 @@ impl<A: Adapter> Stage<A> {
         }
     }
 
-    /// The same, for one that does by timers what it does so rarely that a case does not see it.
+    /// Like [`Self::spec`], but with an interval so long that no periodic round runs during the
+    /// case.
     pub(super) fn slow_spec(&self, name: &str, seeds: &[&Peer<A>]) -> Spec {
         let mut spec = self.spec(name, seeds);
         spec.config.interval = SLOW;
@@ -105,19 +106,19 @@ impl<A: Adapter> Stage<A> {
                 Ok(Peer {
                     adapter: Arc::clone(&self.adapter),
                     awaited: Arc::clone(&self.awaited),
-                    patience: self.patience,
+                    timeout: self.timeout,
                     name,
                     id,
                     handle,
                     events,
-                    told: Vec::new(),
+                    history: Vec::new(),
                 })
             }
             Err(error) => fail(format!("{name} did not start: {error}")),
         }
     }
 
-    /// A node that must not start, and what the adapter says about it.
+    /// Starts a node that must fail to start, and returns the adapter's error.
     pub(super) fn refused(&self, spec: Spec, why: &str) -> Check<StartError> {
         match self.adapter.start(spec) {
             Err(error) => Ok(error),
@@ -125,7 +126,7 @@ impl<A: Adapter> Stage<A> {
         }
     }
 
-    /// Nodes `a`, `b`, … that all know each other; all join through the first.
+    /// Starts nodes `a`, `b`, … with `a` as their seed, and waits until all know each other.
     pub(super) fn cluster<const N: usize>(&self) -> Check<[Peer<A>; N]> {
         let mut peers: Vec<Peer<A>> = Vec::new();
         for name in ["a", "b", "c", "d", "e"].into_iter().take(N) {
@@ -134,7 +135,7 @@ impl<A: Adapter> Stage<A> {
         }
         let everybody: Vec<NodeId> = peers.iter().map(|peer| peer.id).collect();
         for peer in &mut peers {
-            peer.meets(&everybody)?;
+            peer.expect_up(&everybody)?;
         }
         match peers.try_into() {
             Ok(peers) => Ok(peers),
@@ -143,7 +144,7 @@ impl<A: Adapter> Stage<A> {
     }
 
     pub(super) fn closed_address(&self) -> Check<SocketAddr> {
-        self.adapter.closed_address().map_err(refused_by_the_system)
+        self.adapter.closed_address().map_err(os_failure)
     }
 
     /// Sends a node datagrams that come from no node. With `auto`, half go over each protocol.
@@ -158,7 +159,7 @@ impl<A: Adapter> Stage<A> {
             }
             _ => self.adapter.throw(to, datagrams),
         };
-        thrown.map_err(refused_by_the_system)
+        thrown.map_err(os_failure)
     }
 
     fn throw_over_stream(
@@ -174,24 +175,24 @@ impl<A: Adapter> Stage<A> {
         }
     }
 
-    /// Waits for what no event tells of.
+    /// Polls a condition that has no event until it holds.
     pub(super) fn until(&self, what: &str, done: impl FnMut() -> bool) -> Check {
-        self.look(what, LOOK_AGAIN, done)
+        self.poll(what, POLL_INTERVAL, done)
     }
 
-    /// The same for what happens often and takes next to no time.
+    /// Like [`Self::until`], but polls faster, for frequent and short waits.
     pub(super) fn until_soon(&self, what: &str, done: impl FnMut() -> bool) -> Check {
-        self.look(what, LOOK_AGAIN / 50, done)
+        self.poll(what, POLL_INTERVAL / 50, done)
     }
 
-    fn look(&self, what: &str, every: Duration, mut done: impl FnMut() -> bool) -> Check {
+    fn poll(&self, what: &str, every: Duration, mut done: impl FnMut() -> bool) -> Check {
         self.note(what);
         let start = self.adapter.now();
         while !done() {
-            if self.adapter.now().saturating_sub(start) > self.patience {
+            if self.adapter.now().saturating_sub(start) > self.timeout {
                 return fail(format!(
                     "timed out waiting for {what} after {:?}",
-                    self.patience
+                    self.timeout
                 ));
             }
             self.adapter.pass(every);
@@ -199,23 +200,23 @@ impl<A: Adapter> Stage<A> {
         Ok(())
     }
 
-    /// Remembers what is being waited for, for the case that it never returns.
+    /// Records the current wait, for the failure message if the adapter hangs.
     fn note(&self, what: &str) {
         what.clone_into(&mut self.awaited.lock().unwrap_or_else(PoisonError::into_inner));
     }
 }
 
-/// A node under test, with all that the application holds of it.
+/// A node under test, with its handle and its event stream.
 pub(super) struct Peer<A: Adapter> {
     adapter: Arc<A>,
     awaited: Arc<Mutex<String>>,
-    patience: Duration,
+    timeout: Duration,
     pub(super) name: String,
     pub(super) id: NodeId,
     pub(super) handle: A::Handle,
     pub(super) events: A::Events,
-    /// The events taken so far.
-    pub(super) told: Vec<Event>,
+    /// The events consumed so far.
+    pub(super) history: Vec<Event>,
 }
 
 impl<A: Adapter> Peer<A> {
@@ -223,16 +224,16 @@ impl<A: Adapter> Peer<A> {
         self.handle.local_addr()
     }
 
-    /// Takes events until `wanted` recognises one.
-    pub(super) fn hears<T>(
+    /// Consumes events until `wanted` returns `Some`.
+    pub(super) fn expect_event<T>(
         &mut self,
         what: &str,
         wanted: impl FnMut(&Event) -> Option<T>,
     ) -> Check<T> {
-        self.hears_within(self.patience, what, wanted)
+        self.expect_event_within(self.timeout, what, wanted)
     }
 
-    pub(super) fn hears_within<T>(
+    pub(super) fn expect_event_within<T>(
         &mut self,
         limit: Duration,
         what: &str,
@@ -246,7 +247,7 @@ impl<A: Adapter> Peer<A> {
             match self.events.next(limit.saturating_sub(passed)) {
                 Ok(event) => {
                     let found = wanted(&event);
-                    self.told.push(event);
+                    self.history.push(event);
                     if let Some(found) = found {
                         return Ok(found);
                     }
@@ -255,57 +256,58 @@ impl<A: Adapter> Peer<A> {
                 Err(NoEvent::Yet) => {
                     return fail(format!(
                         "timed out waiting for {note} after {limit:?}; {}",
-                        self.last_told()
+                        self.recent_events()
                     ));
                 }
                 Err(NoEvent::Ended) => {
                     return fail(format!(
                         "waited for {note}, but its events ended; {}",
-                        self.last_told()
+                        self.recent_events()
                     ));
                 }
             }
         }
     }
 
-    /// The latest events, in a sentence.
-    fn last_told(&self) -> String {
-        let from = self.told.len().saturating_sub(8);
-        let last = self.told.get(from..).unwrap_or_default();
+    /// The last few events, for failure messages.
+    fn recent_events(&self) -> String {
+        let from = self.history.len().saturating_sub(8);
+        let last = self.history.get(from..).unwrap_or_default();
         format!("the last events were {last:?}")
     }
 
-    /// Waits until this node's events have ended, and returns what was still told.
-    pub(super) fn hears_the_end(&mut self) -> Check<Vec<Event>> {
+    /// Waits for the event stream to end, and returns the remaining events.
+    pub(super) fn drain_events(&mut self) -> Check<Vec<Event>> {
         let note = format!("{}'s events to end", self.name);
         note.clone_into(&mut self.awaited.lock().unwrap_or_else(PoisonError::into_inner));
         let start = self.adapter.now();
         let mut rest = Vec::new();
         loop {
             let passed = self.adapter.now().saturating_sub(start);
-            match self.events.next(self.patience.saturating_sub(passed)) {
+            match self.events.next(self.timeout.saturating_sub(passed)) {
                 Ok(event) => rest.push(event),
                 Err(NoEvent::Ended) => return Ok(rest),
-                Err(NoEvent::Yet) if passed < self.patience => {}
+                Err(NoEvent::Yet) if passed < self.timeout => {}
                 Err(NoEvent::Yet) => {
                     return fail(format!(
                         "timed out waiting for {note} after {:?}",
-                        self.patience
+                        self.timeout
                     ));
                 }
             }
         }
     }
 
-    /// Takes events until this node has been told that each of these, apart from itself, is up.
-    pub(super) fn meets(&mut self, everybody: &[NodeId]) -> Check {
-        let met = |told: &[Event], id| {
-            told.iter()
+    /// Consumes events until this node has reported every other listed node as up.
+    pub(super) fn expect_up(&mut self, everybody: &[NodeId]) -> Check {
+        let met = |history: &[Event], id| {
+            history
+                .iter()
                 .any(|event| matches!(event, Event::MemberUp { id: up, .. } if *up == id))
         };
         for id in everybody {
-            if *id != self.id && !met(&self.told, *id) {
-                self.hears(&format!("that {id} is up"), |event| match event {
+            if *id != self.id && !met(&self.history, *id) {
+                self.expect_event(&format!("that {id} is up"), |event| match event {
                     Event::MemberUp { id: up, .. } if up == id => Some(()),
                     _ => None,
                 })?;
@@ -314,12 +316,12 @@ impl<A: Adapter> Peer<A> {
         Ok(())
     }
 
-    /// Takes events until this node has been told of a value.
-    pub(super) fn hears_value(&mut self, of: NodeId, name: &str, wanted: Option<&str>) -> Check {
-        self.hears_value_within(self.patience, of, name, wanted)
+    /// Consumes events until this node reports that an attribute has the `wanted` value.
+    pub(super) fn expect_value(&mut self, of: NodeId, name: &str, wanted: Option<&str>) -> Check {
+        self.expect_value_within(self.timeout, of, name, wanted)
     }
 
-    pub(super) fn hears_value_within(
+    pub(super) fn expect_value_within(
         &mut self,
         limit: Duration,
         of: NodeId,
@@ -327,7 +329,7 @@ impl<A: Adapter> Peer<A> {
         wanted: Option<&str>,
     ) -> Check {
         let what = format!("that {name} of {of} is {wanted:?}");
-        self.hears_within(limit, &what, |event| match event {
+        self.expect_event_within(limit, &what, |event| match event {
             Event::AttributeChanged { id, key, value } if *id == of && key.as_str() == name => {
                 let value = value.as_ref().map(Value::as_bytes);
                 (value == wanted.map(str::as_bytes)).then_some(())
@@ -340,7 +342,7 @@ impl<A: Adapter> Peer<A> {
         set(&self.handle, name, text)
     }
 
-    /// A command that must be accepted.
+    /// Submits a command, and fails if it is rejected.
     pub(super) fn commands(&self, command: Command) -> Check {
         let what = format!("{command:?}");
         self.handle
@@ -348,12 +350,12 @@ impl<A: Adapter> Peer<A> {
             .map_err(|error| Failure(format!("{} refused {what}: {error}", self.name)))
     }
 
-    /// What this node holds of an attribute.
+    /// This node's view of a member's attribute.
     pub(super) fn value(&self, of: NodeId, name: &str) -> Check<Option<Vec<u8>>> {
         value_held(&self.handle, of, name)
     }
 
-    /// Whether this node holds this value of an attribute.
+    /// Whether a member's attribute has this value in this node's view.
     pub(super) fn holds(&self, of: NodeId, name: &str, text: &str) -> bool {
         holds(&self.handle, of, name, text)
     }
@@ -367,9 +369,9 @@ impl<A: Adapter> Peer<A> {
         self.handle.read(Node::generation)
     }
 
-    /// Fails if this node sent fewer than half of the heartbeats that were due since it had sent
-    /// `before` of them.
-    pub(super) fn kept_its_rhythm(&self, before: u64, passed: Duration) -> Check {
+    /// Fails if this node sent fewer than half of the heartbeats that were due in `passed`.
+    /// `before` is its heartbeat count at the start of that period.
+    pub(super) fn check_heartbeat_rate(&self, before: u64, passed: Duration) -> Check {
         let (every, sent) = (Config::local().interval, self.heartbeats() - before);
         let due = passed.as_nanos() / every.as_nanos();
         ensure(u128::from(sent) * 2 >= due, || {
@@ -386,17 +388,17 @@ impl<A: Adapter> Peer<A> {
         self.handle.read(own).unwrap_or_default()
     }
 
-    /// Fails if this node has been told, so far, that any of these went down.
-    pub(super) fn was_told_of_no_failure(&self) -> Check {
+    /// Fails if this node has emitted `MemberDown` or `Isolated`.
+    pub(super) fn check_no_failure_reported(&self) -> Check {
         let down = |event: &&Event| matches!(event, Event::MemberDown { .. } | Event::Isolated);
-        match self.told.iter().find(down) {
+        match self.history.iter().find(down) {
             None => Ok(()),
             Some(event) => fail(format!("{} unexpectedly emitted {event:?}", self.name)),
         }
     }
 }
 
-/// Has a node set an attribute.
+/// Sets an attribute.
 pub(super) fn set(handle: &impl Handle, name: &str, text: &str) -> Check {
     let (key, value) = (key(name)?, value(text)?);
     let done = handle.command(Command::Set { key, value });
@@ -411,13 +413,13 @@ fn value_held(handle: &impl Handle, of: NodeId, name: &str) -> Check<Option<Vec<
     }))
 }
 
-/// Whether a node holds this value of an attribute.
+/// Whether a member's attribute has this value in a node's view.
 pub(super) fn holds(handle: &impl Handle, of: NodeId, name: &str, text: &str) -> bool {
     value_held(handle, of, name).is_ok_and(|value| value.as_deref() == Some(text.as_bytes()))
 }
 
 /// Fails unless a command was refused because the node has stopped.
-pub(super) fn is_over(result: Result<(), CommandError>) -> Check {
+pub(super) fn check_stopped(result: Result<(), CommandError>) -> Check {
     match result {
         Err(CommandError::Stopped) => Ok(()),
         other => fail(format!(
@@ -426,7 +428,7 @@ pub(super) fn is_over(result: Result<(), CommandError>) -> Check {
     }
 }
 
-fn refused_by_the_system(error: std::io::Error) -> Failure {
+fn os_failure(error: std::io::Error) -> Failure {
     Failure(format!("a system call in the test case failed: {error}"))
 }
 

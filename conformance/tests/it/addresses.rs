@@ -213,7 +213,7 @@ fn nobody_is_answered_with_more_than_was_sent_in_its_name() {
 #[ignore = "long"]
 fn nobody_makes_a_member_of_an_address_at_which_it_cannot_hear() {
     for nodes in [2, 5, 20] {
-        let tally = reflection::told(Liar::Blind, nodes, 60 * MINUTE);
+        let tally = reflection::advertised(Liar::Blind, nodes, 60 * MINUTE);
         assert_eq!(tally.datagrams, 1, "{tally:?}: the demand for a proof");
         assert!(tally.reflected < tally.forged, "{tally:?}");
     }
@@ -223,7 +223,7 @@ fn nobody_makes_a_member_of_an_address_at_which_it_cannot_hear() {
 #[ignore = "long"]
 fn a_member_that_never_answers_is_sent_less_and_less() {
     let [first, later] =
-        [10, 60].map(|minutes| reflection::told(Liar::Proven, 5, minutes * MINUTE));
+        [10, 60].map(|minutes| reflection::advertised(Liar::Proven, 5, minutes * MINUTE));
     assert!(first.datagrams > 10, "{first:?}: it is looked for");
     let further = later.datagrams - first.datagrams;
     // Some node would ask for it in each of 3000 intervals.

@@ -57,12 +57,12 @@ const CAUGHT: &[(Defect, &str, &str)] = &[
     ),
     (
         Defect::LosesDeletes,
-        "a_delete_beats_what_is_earlier_and_no_more",
+        "a_delete_wins_only_over_earlier_writes",
         "to read [] under",
     ),
     (
         Defect::StartsItsClockLate,
-        "a_write_bears_the_time_of_day",
+        "a_write_is_stamped_with_the_wall_clock",
         "was written at",
     ),
     (
@@ -77,22 +77,22 @@ const CAUGHT: &[(Defect, &str, &str)] = &[
     ),
     (
         Defect::DecidesConflicts,
-        "who_adds_to_a_set_wins_over_who_removes",
+        "a_set_add_wins_over_a_concurrent_remove",
         r#"to read ["in"] under"#,
     ),
     (
         Defect::RepeatsEvents,
-        "of_keys_that_are_not_watched_nothing_is_told",
+        "unwatched_keys_emit_no_events",
         "b reported",
     ),
     (
         Defect::HidesConflicts,
-        "the_last_write_wins_on_both_sides_of_a_split",
+        "the_last_write_wins_after_a_partition",
         "that 10 has lost to 20",
     ),
     (
         Defect::SwallowsRefusals,
-        "a_refused_command_is_told",
+        "a_rejected_command_returns_its_error",
         "beyond max_state returned Ok",
     ),
     (
@@ -108,17 +108,17 @@ const CAUGHT: &[(Defect, &str, &str)] = &[
     ),
     (
         Defect::ForgetsLagged,
-        "a_stalled_consumer_is_told_that_it_lagged",
+        "a_stalled_consumer_receives_lagged",
         "that it has lagged",
     ),
     (
         Defect::BlocksOnItsConsumer,
-        "a_stalled_consumer_holds_up_nobody",
+        "a_stalled_consumer_does_not_block_the_node",
         "a to apply change",
     ),
     (
         Defect::HoardsEvents,
-        "a_stalled_consumer_is_told_that_it_lagged",
+        "a_stalled_consumer_receives_lagged",
         "the adapter buffers events",
     ),
     (
@@ -128,7 +128,7 @@ const CAUGHT: &[(Defect, &str, &str)] = &[
     ),
     (
         Defect::NeverEndsItsEvents,
-        "a_leave_is_told_as_left_and_not_as_down",
+        "a_leave_is_reported_as_left_and_not_as_down",
         "c's events to end",
     ),
     (
@@ -173,12 +173,12 @@ const CAUGHT: &[(Defect, &str, &str)] = &[
     ),
     (
         Defect::HidesItsPauses,
-        "a_node_that_was_held_up_blames_nobody",
+        "a_paused_node_marks_no_peer_down",
         "marked others down",
     ),
     (
         Defect::SaysGoodbyeInACrash,
-        "a_crash_is_told_as_down",
+        "a_crash_is_reported_as_down",
         "that c is down",
     ),
     (
@@ -188,7 +188,7 @@ const CAUGHT: &[(Defect, &str, &str)] = &[
     ),
     (
         Defect::StaysAfterLeaving,
-        "a_leave_is_told_as_left_and_not_as_down",
+        "a_leave_is_reported_as_left_and_not_as_down",
         "c's events to end",
     ),
     (
@@ -213,7 +213,7 @@ const CAUGHT: &[(Defect, &str, &str)] = &[
     ),
     (
         Defect::RunsForEver,
-        "a_node_runs_as_long_as_it_is_held",
+        "a_node_runs_until_its_last_owner_is_dropped",
         "an unreferenced node to stop",
     ),
 ];
@@ -223,9 +223,9 @@ const PATIENCE: Duration = Duration::from_secs(3);
 
 fn main() {
     let sound = suite::cases().into_iter().map(|case| {
-        let name = format!("the blocking adapter: {}", case.name);
+        let name = format!("the blocking adapter: {}", case.test_name);
         Trial::test(name, move || {
-            match case.ask(Blocking::default(), suite::PATIENCE) {
+            match case.run(Blocking::default(), suite::DEFAULT_TIMEOUT) {
                 Outcome::Passed => Ok(()),
                 // This adapter drives the core directly, so it has none of the handles' calls.
                 Outcome::Skipped(suite::NO_CALLS) => Ok(()),
@@ -247,7 +247,7 @@ fn is_caught(defect: Defect, case: &str, reason: &str) -> Result<(), Failed> {
     let broken = Blocking {
         defect: Some(defect),
     };
-    match suite::ask(case, broken, PATIENCE) {
+    match suite::run_case(case, broken, PATIENCE) {
         None => Err(format!("there is no case {case}").into()),
         Some(Outcome::Failed(failure)) if failure.to_string().contains(reason) => Ok(()),
         Some(other) => Err(format!("{case} came to {other:?}").into()),

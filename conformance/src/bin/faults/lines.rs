@@ -1,4 +1,4 @@
-//! Whether the faults can still be put in.
+//! Checks that every mutation still applies to the code.
 
 use core::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use crate::list::{Fault, List};
 use crate::tree::Tree;
 
-/// What keeps a fault from being put in, or its test from being asked.
+/// Why a mutation cannot be applied or tested.
 #[derive(Debug, PartialEq, Eq)]
-enum Trouble {
-    /// The lines that it changes are in no file.
+enum Problem {
+    /// No file contains the lines to replace.
     Gone,
     /// The lines are in another file.
     Moved(String),
@@ -19,73 +19,68 @@ enum Trouble {
     NoTest,
 }
 
-/// Looks whether each fault can be put in, and tells where its lines are otherwise. Mends the list where
-/// that is asked for. Whether all is well then.
-pub(crate) fn check(
-    tree: &Tree,
-    list: &List,
-    faults: &[Fault],
-    mend: bool,
-) -> Result<bool, String> {
+/// Checks that each mutation applies and that its test exists, and prints those that do not. With
+/// `fix`, updates the table for lines that have moved. Returns `true` if no problem remains.
+pub(crate) fn check(tree: &Tree, list: &List, faults: &[Fault], fix: bool) -> Result<bool, String> {
     let code = tree.code();
     let width = crate::list::width(faults);
-    let (mut moved, mut troubled) = (Vec::new(), 0_usize);
+    let (mut moved, mut unresolved) = (Vec::new(), 0_usize);
     for fault in faults {
-        for trouble in troubles(fault, &code) {
-            let told = match trouble {
-                Trouble::Gone => format!(
+        for problem in problems(fault, &code) {
+            let message = match problem {
+                Problem::Gone => format!(
                     "the lines were not found; they were in {}\n     {}",
                     fault.file,
                     nearest(fault, &code).unwrap_or_default()
                 ),
-                Trouble::Moved(to) if mend => {
+                Problem::Moved(to) if fix => {
                     moved.push((fault.number, to.clone()));
-                    troubled = troubled.saturating_sub(1);
+                    unresolved = unresolved.saturating_sub(1);
                     format!("updated: {to}, was {}", fault.file)
                 }
-                Trouble::Moved(to) => format!("the lines are in {to}, not in {}", fault.file),
-                Trouble::Ambiguous(files) => format!(
+                Problem::Moved(to) => format!("the lines are in {to}, not in {}", fault.file),
+                Problem::Ambiguous(files) => format!(
                     "the lines are not in {}, and match several files: {}",
                     fault.file,
                     files.join(", ")
                 ),
-                Trouble::NoTest => format!("test {} does not exist", fault.test),
+                Problem::NoTest => format!("test {} does not exist", fault.test),
             };
-            troubled = troubled.saturating_add(1);
-            println!("{:>3}  {:<width$}  {told}", fault.number, fault.name);
+            unresolved = unresolved.saturating_add(1);
+            println!("{:>3}  {:<width$}  {message}", fault.number, fault.name);
         }
     }
     if !moved.is_empty() {
-        list.mend(tree, &moved)?;
+        list.update_files(tree, &moved)?;
     }
-    if troubled == 0 {
+    if unresolved == 0 {
         println!("all {} faults apply", faults.len());
     }
-    Ok(troubled == 0)
+    Ok(unresolved == 0)
 }
 
-fn troubles(fault: &Fault, code: &[(&str, String)]) -> Vec<Trouble> {
-    let mut troubles = Vec::new();
+fn problems(fault: &Fault, code: &[(&str, String)]) -> Vec<Problem> {
+    let mut problems = Vec::new();
     let holds = |(_, text): &&(&str, String)| fault.find(text).is_some();
     let files: Vec<&str> = code.iter().filter(holds).map(|(file, _)| *file).collect();
     match files.as_slice() {
         files if files.contains(&fault.file.as_str()) => {}
-        [] => troubles.push(Trouble::Gone),
-        [file] => troubles.push(Trouble::Moved((*file).to_owned())),
+        [] => problems.push(Problem::Gone),
+        [file] => problems.push(Problem::Moved((*file).to_owned())),
         files => {
             let files = files.iter().map(|file| (*file).to_owned());
-            troubles.push(Trouble::Ambiguous(files.collect()));
+            problems.push(Problem::Ambiguous(files.collect()));
         }
     }
     let name = fault.test.rsplit("::").next().unwrap_or_default();
     let is_there = |(_, code): &(&str, String)| names_test(code, name);
     if !code.iter().any(is_there) {
-        troubles.push(Trouble::NoTest);
+        problems.push(Problem::NoTest);
     }
-    troubles
+    problems
 }
 
-/// The line that has most words in common with the lines of a fault, and where it is.
+/// Describes the source line that shares the most words with the lines to replace.
 fn nearest(fault: &Fault, code: &[(&str, String)]) -> Option<String> {
     let wanted: BTreeSet<&str> = words(fault.old()).collect();
     let lines = code.iter().flat_map(|(file, text)| {
@@ -95,7 +90,7 @@ fn nearest(fault: &Fault, code: &[(&str, String)]) -> Option<String> {
     let common = |line: &str| {
         let words: BTreeSet<&str> = words(line).collect();
         let common = words.intersection(&wanted).count();
-        // Of lines that have as much in common, the shortest.
+        // Ties go to the line with the fewest words.
         (common, Reverse(words.len()))
     };
     let (file, number, line) = lines.max_by_key(|(_, _, line)| common(line))?;
@@ -107,8 +102,8 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
     words.filter(|word| word.len() > 2)
 }
 
-/// Whether there is a test whose name contains a text: a function, or a string where the tests bring
-/// their own main function.
+/// Whether `code` defines a test whose name contains `name`. The test is a function, or a string
+/// literal in a custom harness.
 fn names_test(code: &str, name: &str) -> bool {
     code.match_indices(name).any(|(at, _)| {
         let before = code.get(..at).unwrap_or_default();

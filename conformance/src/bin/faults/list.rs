@@ -1,4 +1,4 @@
-//! The list of faults.
+//! The mutation table.
 
 use core::fmt;
 use core::ops::Range;
@@ -9,25 +9,25 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::tree::Tree;
 
-/// Where the list is, from the root of the repository.
-const PLACE: &str = "conformance/mutations/faults.toml";
+/// The path of the table, relative to the repository root.
+const TABLE_PATH: &str = "conformance/mutations/faults.toml";
 
-/// One fault.
+/// One mutation.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Fault {
-    /// Its place in the list, counted from one.
+    /// Its position in the table, starting at 1.
     #[serde(skip)]
     pub(crate) number: usize,
-    /// What is wrong then.
+    /// The bug that it introduces.
     pub(crate) name: String,
-    /// Where it is put in, from the root of the repository.
+    /// The file to mutate, relative to the repository root.
     pub(crate) file: String,
     old: String,
     new: String,
-    /// Whose test is to catch it.
+    /// The test binary that must catch it.
     pub(crate) target: Target,
-    /// The test, or a part of its name that no other test has.
+    /// The name of the test, or a substring that matches no other test.
     pub(crate) test: String,
 }
 
@@ -36,7 +36,7 @@ pub(crate) struct Fault {
 #[serde(from = "String")]
 pub(crate) struct Target {
     package: String,
-    /// An integration test; the unit tests otherwise.
+    /// The name of an integration test, or `None` for the unit tests.
     test: Option<String>,
 }
 
@@ -65,7 +65,7 @@ impl fmt::Display for Target {
 }
 
 impl Target {
-    /// What cargo calls it.
+    /// The cargo arguments that select this binary.
     pub(crate) fn arguments(&self) -> Vec<&str> {
         // Only the features that contain mutated code are enabled, to keep the builds short.
         let features = match self.package.as_str() {
@@ -84,25 +84,25 @@ impl Target {
 }
 
 impl Fault {
-    /// The lines that it changes.
+    /// The lines to replace.
     pub(crate) fn old(&self) -> &str {
         &self.old
     }
 
-    /// Where the fault is to be put in a text.
+    /// The byte range in `text` that the mutation replaces.
     pub(crate) fn find(&self, text: &str) -> Option<Range<usize>> {
         find(text, &self.old)
     }
 
-    /// The text with the fault.
-    pub(crate) fn put_into(&self, text: &str) -> Option<String> {
+    /// Applies the mutation to `text`. Returns `None` if it does not match.
+    pub(crate) fn apply(&self, text: &str) -> Option<String> {
         let Range { start, end } = self.find(text)?;
         let (before, after) = (text.get(..start)?, text.get(end..)?);
         Some([before, self.new.trim_matches('\n'), after].concat())
     }
 }
 
-/// Where the words of `old` stand in a text, with any white space where `old` has some.
+/// Finds `old` in `text`. Each run of whitespace in `old` matches any run of whitespace.
 fn find(text: &str, old: &str) -> Option<Range<usize>> {
     let first = old.split_whitespace().next()?;
     text.match_indices(first).find_map(|(start, _)| {
@@ -133,7 +133,7 @@ pub(crate) fn width(faults: &[Fault]) -> usize {
     widths.max().unwrap_or(0)
 }
 
-/// The list, and its text.
+/// The parsed table and its source text.
 #[derive(Debug)]
 pub(crate) struct List {
     faults: Vec<Fault>,
@@ -147,12 +147,12 @@ struct Toml {
 }
 
 impl List {
-    /// Reads the list.
+    /// Reads the table.
     pub(crate) fn read(tree: &Tree) -> Result<Self, String> {
         let text = tree
-            .read(PLACE)
-            .map_err(|error| format!("{PLACE}: {error}"))?;
-        let toml: Toml = toml::from_str(&text).map_err(|error| format!("{PLACE}: {error}"))?;
+            .read(TABLE_PATH)
+            .map_err(|error| format!("{TABLE_PATH}: {error}"))?;
+        let toml: Toml = toml::from_str(&text).map_err(|error| format!("{TABLE_PATH}: {error}"))?;
         let mut faults = toml.fault;
         for (fault, number) in faults.iter_mut().zip(1..) {
             fault.number = number;
@@ -160,7 +160,7 @@ impl List {
         Ok(Self { faults, text })
     }
 
-    /// The faults from a number on whose name contains a word.
+    /// The mutations numbered `from` or higher whose name contains `word`.
     pub(crate) fn pick(&self, word: &str, from: usize) -> Vec<Fault> {
         let rest = self.faults.iter().filter(|fault| fault.number >= from);
         rest.filter(|fault| fault.name.contains(word))
@@ -168,8 +168,13 @@ impl List {
             .collect()
     }
 
-    /// Names other files for some faults, by their numbers, and leaves the rest of the list as it is.
-    pub(crate) fn mend(&self, tree: &Tree, moved: &[(usize, String)]) -> Result<(), String> {
+    /// Rewrites the `file` field of the given mutations, and preserves the rest of the table's
+    /// text.
+    pub(crate) fn update_files(
+        &self,
+        tree: &Tree,
+        moved: &[(usize, String)],
+    ) -> Result<(), String> {
         let mut number = 0;
         let lines = self.text.lines().map(|line| {
             number += usize::from(line == "[[fault]]");
@@ -180,7 +185,7 @@ impl List {
             }
         });
         let text: String = lines.collect();
-        fs::write(tree.path(PLACE), text).map_err(|error| format!("{PLACE}: {error}"))
+        fs::write(tree.path(TABLE_PATH), text).map_err(|error| format!("{TABLE_PATH}: {error}"))
     }
 }
 
@@ -189,7 +194,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn white_space_is_as_good_as_any_other() {
+    fn whitespace_matches_any_other_whitespace() {
         let text = "if a\n    && b\n{";
         assert_eq!(find(text, "a && b {"), Some(3..text.len()));
         assert_eq!(find(text, "\n  && b"), Some(9..13));
@@ -198,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lines_of_a_fault_are_replaced_and_nothing_else() {
+    fn a_mutation_replaces_only_its_own_lines() {
         let fault = Fault {
             number: 1,
             name: String::new(),
@@ -208,8 +213,8 @@ mod tests {
             target: Target::from("p".to_owned()),
             test: String::new(),
         };
-        assert_eq!(fault.put_into("a b c d").as_deref(), Some("a x d"));
-        assert_eq!(fault.put_into("a b d"), None);
+        assert_eq!(fault.apply("a b c d").as_deref(), Some("a x d"));
+        assert_eq!(fault.apply("a b d"), None);
     }
 
     #[test]

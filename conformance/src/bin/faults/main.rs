@@ -6,7 +6,7 @@
 //! cargo run -p gossip-conformance --bin faults -- vote             # those with "vote" in the name
 //! cargo run -p gossip-conformance --bin faults -- --sample 40      # a random sample
 //! cargo run -p gossip-conformance --bin faults -- --lines          # only check that all apply
-//! cargo run -p gossip-conformance --bin faults -- --lines --mend   # and follow moved code
+//! cargo run -p gossip-conformance --bin faults -- --lines --fix    # and follow moved code
 //! ```
 
 mod lines;
@@ -43,11 +43,12 @@ struct Cli {
     /// Only check that each fault still applies and that its test exists.
     #[arg(long)]
     lines: bool,
-    /// Update the file of each fault whose lines have moved to exactly one other file.
-    #[arg(long, requires = "lines")]
-    mend: bool,
+    /// Update the file of each fault whose lines have moved to exactly one other file. `--mend` is a
+    /// deprecated alias.
+    #[arg(long, alias = "mend", requires = "lines")]
+    fix: bool,
     /// The number of parallel workers. Each compiles its own copy of the workspace.
-    #[arg(long, value_name = "N", default_value_t = workers::usual())]
+    #[arg(long, value_name = "N", default_value_t = workers::default_count())]
     workers: usize,
     /// The timeout per test, including compilation. A timeout counts as a missed fault.
     #[arg(long, value_name = "SECONDS", default_value_t = 900)]
@@ -66,7 +67,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Whether all is well.
+/// Runs the selected mode. Returns `true` if every check passed.
 fn run(cli: &Cli) -> Result<bool, String> {
     let tree = Tree::of_this_repository()?;
     let list = List::read(&tree)?;
@@ -89,7 +90,7 @@ fn run(cli: &Cli) -> Result<bool, String> {
         return Ok(true);
     }
     if cli.lines {
-        return lines::check(&tree, &list, &faults, cli.mend);
+        return lines::check(&tree, &list, &faults, cli.fix);
     }
     workers::run(
         &tree,

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{fs, io};
 
-/// The files of the repository that faults and tests are made of.
+/// The repository files that are needed to build and run the tests.
 #[derive(Debug)]
 pub(crate) struct Tree {
     root: PathBuf,
@@ -17,7 +17,7 @@ impl Tree {
     pub(crate) fn of_this_repository() -> Result<Self, String> {
         let package = Path::new(env!("CARGO_MANIFEST_DIR"));
         let root = package.parent().unwrap_or(package).to_owned();
-        // Files that are new and not yet tracked belong to it, too.
+        // Include new files that are not tracked yet.
         let listed = Command::new("git")
             .args([
                 "ls-files",
@@ -49,15 +49,15 @@ impl Tree {
         fs::read_to_string(self.path(file))
     }
 
-    /// All files of Rust code, with what they say.
+    /// The path and contents of every Rust file.
     pub(crate) fn code(&self) -> Vec<(&str, String)> {
         let files = self.files.iter().filter(|file| file.ends_with(".rs"));
         let read = files.filter_map(|file| Some((file.as_str(), self.read(file).ok()?)));
         read.collect()
     }
 
-    /// Makes a folder the same as this tree. What is the same already is not touched, so that nothing is
-    /// compiled twice.
+    /// Mirrors this tree into `folder`. Unchanged files are not rewritten, so cargo does not
+    /// rebuild them.
     pub(crate) fn copy_to(&self, folder: &Path) -> io::Result<()> {
         for stale in files_in(folder, Path::new(""))? {
             let name = stale.to_string_lossy();
@@ -77,7 +77,7 @@ impl Tree {
     }
 }
 
-/// The files below a folder, as seen from `folder`.
+/// The files under `folder/below`, as paths relative to `folder`.
 fn files_in(folder: &Path, below: &Path) -> io::Result<Vec<PathBuf>> {
     let here = folder.join(below);
     if !here.exists() {

@@ -1,4 +1,4 @@
-//! One fault, put in and asked about.
+//! Applies one mutation and runs its test.
 
 use std::fs::{self, File};
 use std::io;
@@ -10,22 +10,22 @@ use std::time::{Duration, Instant};
 use crate::list::Fault;
 use crate::tree::Tree;
 
-/// What came of a fault.
+/// The result of testing a mutation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     /// Its test fails.
     Caught,
     /// Its test passes.
     Missed,
-    /// Its test does not come to an end.
-    Endless,
-    /// Something fails, but not its test.
+    /// Its test timed out.
+    TimedOut,
+    /// The run failed, but not in the named test.
     Elsewhere,
     /// There is no such test.
     NoTest,
-    /// The lines that it changes are gone.
+    /// The lines to replace were not found.
     Gone,
-    /// The code with the fault does not compile: why not.
+    /// The mutated code does not compile. Holds the compiler's first error.
     Broken(String),
 }
 
@@ -34,7 +34,7 @@ impl Outcome {
         match self {
             Self::Caught => "caught",
             Self::Missed => "NOT CAUGHT",
-            Self::Endless => "TIMED OUT",
+            Self::TimedOut => "TIMED OUT",
             Self::Elsewhere => "FAILS ELSEWHERE",
             Self::NoTest => "NO SUCH TEST",
             Self::Gone => "LINES NOT FOUND",
@@ -43,7 +43,7 @@ impl Outcome {
     }
 }
 
-/// A copy of the code, and what is built of it.
+/// A working copy of the code, with its own build directory.
 #[derive(Debug)]
 pub(crate) struct Bench {
     code: PathBuf,
@@ -53,7 +53,7 @@ pub(crate) struct Bench {
 }
 
 impl Bench {
-    /// Makes a copy in a folder, or brings the one that is there up to date.
+    /// Creates or updates the working copy in `folder`.
     pub(crate) fn new(tree: &Tree, folder: &Path, jobs: usize) -> io::Result<Self> {
         let bench = Self {
             code: folder.join("code"),
@@ -66,18 +66,18 @@ impl Bench {
         Ok(bench)
     }
 
-    /// Puts a fault in, asks its test, and takes the fault out again.
-    pub(crate) fn ask(&self, fault: &Fault, limit: Duration) -> io::Result<Outcome> {
+    /// Applies a mutation, runs its test and restores the file.
+    pub(crate) fn run(&self, fault: &Fault, limit: Duration) -> io::Result<Outcome> {
         let file = self.code.join(&fault.file);
-        let Ok(sound) = fs::read_to_string(&file) else {
+        let Ok(original) = fs::read_to_string(&file) else {
             return Ok(Outcome::Gone);
         };
-        let Some(faulty) = fault.put_into(&sound) else {
+        let Some(mutated) = fault.apply(&original) else {
             return Ok(Outcome::Gone);
         };
-        fs::write(&file, faulty)?;
+        fs::write(&file, mutated)?;
         let outcome = self.test(fault, limit);
-        fs::write(&file, sound)?;
+        fs::write(&file, original)?;
         outcome
     }
 
@@ -95,38 +95,40 @@ impl Bench {
             .stderr(log.try_clone()?)
             .stdout(log);
         if std::env::var_os("PROPTEST_CASES").is_none() {
-            // Some faults show in one of several hundred cases.
+            // Some mutations fail only one in several hundred cases.
             cargo.env("PROPTEST_CASES", "2000");
         }
         let Some(status) = wait(spawn(&mut cargo)?, limit)? else {
-            return Ok(Outcome::Endless);
+            return Ok(Outcome::TimedOut);
         };
-        let said = String::from_utf8_lossy(&fs::read(&self.log)?).into_owned();
-        Ok(read(status.success(), &said, &fault.test))
+        let output = String::from_utf8_lossy(&fs::read(&self.log)?).into_owned();
+        Ok(classify(status.success(), &output, &fault.test))
     }
 
-    /// Where the latest test left what it said.
+    /// The path of the last test's output.
     pub(crate) fn log(&self) -> &Path {
         &self.log
     }
 }
 
-/// What a test said of a fault.
-fn read(succeeds: bool, said: &str, test: &str) -> Outcome {
+/// Derives the outcome from cargo's exit status and output.
+fn classify(succeeds: bool, output: &str, test: &str) -> Outcome {
     let any = |begin: &str| {
-        let mut lines = said.lines();
+        let mut lines = output.lines();
         lines.any(|line| line.starts_with(begin) && line.contains(test))
     };
     let is_there = any("test ");
-    // Each failure has a heading. A test that is ended by a signal has none.
+    // libtest prints a heading for each failure, unless a signal killed the test.
     let fails = any("---- ");
-    let dies = is_there && said.contains("(signal: ");
+    let dies = is_there && output.contains("(signal: ");
     match (succeeds, is_there) {
         (true, true) => Outcome::Missed,
         (true, false) => Outcome::NoTest,
         (false, _) if fails || dies => Outcome::Caught,
-        (false, _) => match said.lines().find(|line| line.starts_with("error")) {
-            Some(error) if said.contains("could not compile") => Outcome::Broken(error.to_owned()),
+        (false, _) => match output.lines().find(|line| line.starts_with("error")) {
+            Some(error) if output.contains("could not compile") => {
+                Outcome::Broken(error.to_owned())
+            }
             _ => Outcome::Elsewhere,
         },
     }
@@ -191,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_test_says_is_told_from_what_a_compiler_says() {
+    fn test_failures_are_distinguished_from_compile_errors() {
         let cases = [
             (true, "test a::it_is_so ... ok", Outcome::Missed),
             (true, "running 0 tests", Outcome::NoTest),
@@ -200,7 +202,7 @@ mod tests {
                 "test a::it_is_so ... FAILED\n---- a::it_is_so stdout ----",
                 Outcome::Caught,
             ),
-            // What prints its own words between the name and the result.
+            // A test that prints output between its name and its result.
             (
                 false,
                 "test it_is_so ... why\nFAILED\n---- it_is_so ----",
@@ -222,8 +224,8 @@ mod tests {
                 Outcome::Broken("error[E0425]: what?".to_owned()),
             ),
         ];
-        for (succeeds, said, expected) in cases {
-            assert_eq!(read(succeeds, said, "it_is_so"), expected, "{said}");
+        for (succeeds, output, expected) in cases {
+            assert_eq!(classify(succeeds, output, "it_is_so"), expected, "{output}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Several copies of the code at work.
+//! Runs mutations in parallel, each worker in its own copy of the code.
 
 use std::fs;
 use std::path::PathBuf;
@@ -13,19 +13,19 @@ use crate::list::{self, Fault};
 use crate::tree::Tree;
 use crate::trial::{Bench, Outcome};
 
-/// A fault, what came of it, and how long that took.
+/// A mutation, its outcome and the time that it took.
 type Answer = (Fault, Outcome, Duration);
 
 fn cores() -> usize {
     thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// One copy of the code for each core, and no more than four: while one compiles, another tests.
-pub(crate) fn usual() -> usize {
+/// The default number of workers: one per core, up to four, so that compiling and testing overlap.
+pub(crate) fn default_count() -> usize {
     cores().clamp(1, 4)
 }
 
-/// Puts in one fault after the other, and shows what comes of it. Whether all were caught.
+/// Tests each mutation and prints its outcome. Returns `true` if all were caught.
 pub(crate) fn run(
     tree: &Tree,
     mut faults: Vec<Fault>,
@@ -34,7 +34,7 @@ pub(crate) fn run(
 ) -> Result<bool, String> {
     let began = Instant::now();
     let (number, width) = (faults.len(), list::width(&faults));
-    // The faults of one test binary follow one another, so that little is compiled between them.
+    // Group the mutations by test binary, to minimise recompilation.
     faults.sort_by_key(|fault| fault.target.clone());
     let queue = Mutex::new(faults.into_iter());
     let folder = tree.path("target").join("faults");
@@ -43,17 +43,18 @@ pub(crate) fn run(
     let style = "{bar:30} {pos} of {len} faults, {elapsed}, {eta} left";
     bar.set_style(ProgressStyle::with_template(style).map_err(|error| error.to_string())?);
     bar.enable_steady_tick(Duration::from_secs(1));
-    let (tell, told) = channel();
+    let (sender, results) = channel();
     let caught = thread::scope(|scope| {
         let workers: Vec<_> = (0..workers.min(number))
             .map(|worker| {
-                let (folder, tell, queue) = (folder.join(worker.to_string()), tell.clone(), &queue);
-                scope.spawn(move || work(tree, folder, jobs, queue, limit, &tell))
+                let (folder, sender, queue) =
+                    (folder.join(worker.to_string()), sender.clone(), &queue);
+                scope.spawn(move || work(tree, folder, jobs, queue, limit, &sender))
             })
             .collect();
-        drop(tell);
+        drop(sender);
         let mut caught = 0_usize;
-        for (fault, outcome, took) in told {
+        for (fault, outcome, took) in results {
             caught = caught.saturating_add(usize::from(outcome == Outcome::Caught));
             bar.suspend(|| show(&fault, &outcome, took, width));
             bar.inc(1);
@@ -77,7 +78,7 @@ fn work(
     jobs: usize,
     queue: &Mutex<impl Iterator<Item = Fault>>,
     limit: Duration,
-    tell: &Sender<Answer>,
+    sender: &Sender<Answer>,
 ) -> Result<(), String> {
     let failed = |error| format!("{}: {error}", folder.display());
     let bench = Bench::new(tree, &folder, jobs).map_err(failed)?;
@@ -87,17 +88,17 @@ fn work(
             return Ok(());
         };
         let began = Instant::now();
-        let outcome = bench.ask(&fault, limit).map_err(failed)?;
+        let outcome = bench.run(&fault, limit).map_err(failed)?;
         if outcome != Outcome::Caught && bench.log().exists() {
             let kept = folder.join(format!("log of {}", fault.number));
             fs::copy(bench.log(), kept).map_err(failed)?;
         }
-        // Nobody listens any more only where another worker has failed.
-        let _ = tell.send((fault, outcome, began.elapsed()));
+        // The receiver is gone only if another worker has failed.
+        let _ = sender.send((fault, outcome, began.elapsed()));
     }
 }
 
-/// One line of the table.
+/// Prints one result row.
 fn show(fault: &Fault, outcome: &Outcome, took: Duration, width: usize) {
     let Fault {
         number, name, test, ..

@@ -35,7 +35,7 @@ pub(super) fn writes<A: Adapter>(stage: &Stage<A>) -> Check {
         b.handle.read(move |node| node.is_deleted(&lease))
     })?;
     ok(writer.broadcast("news", "1"))?;
-    b.hears("the broadcast", |event| {
+    b.expect_event("the broadcast", |event| {
         matches!(event, Event::Broadcast { from, .. } if *from == a.id).then_some(())
     })
 }

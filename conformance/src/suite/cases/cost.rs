@@ -10,8 +10,7 @@ use crate::suite::stage::{Check, Peer, Stage, ensure};
 
 const MEASURED: Duration = Duration::from_secs(3);
 
-/// Two nodes that have nothing to say to each other but heartbeats wait for the next datagram or
-/// deadline; they do not look again and again whether there is one.
+/// Two idle nodes block until the next datagram or deadline, instead of polling.
 pub(super) fn idle<A: Adapter>(stage: &Stage<A>) -> Check {
     let peers = stage.cluster::<2>()?;
     let datagrams = || -> u64 {
@@ -23,15 +22,16 @@ pub(super) fn idle<A: Adapter>(stage: &Stage<A>) -> Check {
     };
     let beats = peers.each_ref().map(Peer::heartbeats);
     let (before, cost) = (datagrams(), Cost::now());
-    // Nothing is waited for: this is what is measured.
+    // This sleep is the measurement period, not a wait for a condition.
     stage.adapter.pass(MEASURED);
     let spent = Cost::now().zip(cost).map(|(now, then)| now.since(then));
     let handled = datagrams() - before;
-    let mut rhythms = peers.iter().zip(beats);
-    let mut rhythm = || rhythms.try_for_each(|(peer, then)| peer.kept_its_rhythm(then, MEASURED));
+    let mut baselines = peers.iter().zip(beats);
+    let mut check_heartbeats =
+        || baselines.try_for_each(|(peer, then)| peer.check_heartbeat_rate(then, MEASURED));
     let Some(spent) = spent else {
         println!("idle: not measured, because this system does not report process CPU usage");
-        return rhythm();
+        return check_heartbeats();
     };
     println!(
         "idle: 2 nodes, {MEASURED:?}: {:?} of CPU time, {} wake-ups, {handled} datagrams sent and received",
@@ -42,7 +42,7 @@ pub(super) fn idle<A: Adapter>(stage: &Stage<A>) -> Check {
         Some(TransportKind::Tcp) => handled + 2 * 2 * 4 * MEASURED.as_secs(),
         _ => handled,
     };
-    // Several times what is needed, and far from what a loop costs that looks every millisecond.
+    // Several times the expected number, but far below that of a loop that polls every millisecond.
     let limit = 8 * packets + 500;
     ensure(spent.wake_ups < limit, || {
         format!(
@@ -56,6 +56,7 @@ pub(super) fn idle<A: Adapter>(stage: &Stage<A>) -> Check {
             spent.cpu
         )
     })?;
-    // Last: on a busy machine, who never sleeps has no time for heartbeats either.
-    rhythm()
+    // Checked last: on a busy host, an adapter that spins also misses heartbeats, and the failures
+    // above describe that better.
+    check_heartbeats()
 }

@@ -11,7 +11,7 @@ use crate::suite::stage::{
     Check, Failure, Peer, SLOW, Stage, ensure, fail, holds, key, set, value,
 };
 
-/// A node starts with attributes. Who is told that it is up finds them there.
+/// A node's initial attributes are readable as soon as a peer emits `MemberUp` for it.
 pub(super) fn first_attributes<A: Adapter>(stage: &Stage<A>) -> Check {
     let mut a = stage.start("a", &[])?;
     let mut spec = stage.spec("b", &[&a]);
@@ -20,8 +20,8 @@ pub(super) fn first_attributes<A: Adapter>(stage: &Stage<A>) -> Check {
         (key("zone")?, value("north")?),
     ];
     let b = stage.start_as(spec)?;
-    a.meets(&[b.id])?;
-    // It may be told later, but has been there before.
+    a.expect_up(&[b.id])?;
+    // The `AttributeChanged` events may come later, but the values must already be readable.
     for (name, text) in [("role", "db"), ("zone", "north")] {
         ensure(a.holds(b.id, name, text), || {
             format!("b is up without its initial attribute {name}")
@@ -39,8 +39,8 @@ pub(super) fn first_attributes<A: Adapter>(stage: &Stage<A>) -> Check {
     })
 }
 
-/// Two attributes that change at once are never seen apart.
-pub(super) fn at_one_time<A: Adapter>(stage: &Stage<A>) -> Check {
+/// Two attributes that are set by one command are never observed separately.
+pub(super) fn atomic_attributes<A: Adapter>(stage: &Stage<A>) -> Check {
     let [a, mut b] = stage.cluster()?;
     for round in 0..20 {
         let text = round.to_string();
@@ -49,7 +49,7 @@ pub(super) fn at_one_time<A: Adapter>(stage: &Stage<A>) -> Check {
             (key("port")?, Some(value(&text)?)),
         ];
         a.commands(Command::SetMany { changes })?;
-        b.hears_value(a.id, "address", Some(&text))?;
+        b.expect_value(a.id, "address", Some(&text))?;
         ensure(b.holds(a.id, "port", &text), || {
             format!("b sees the address of round {round} without its port")
         })?;
@@ -78,13 +78,13 @@ pub(super) fn at_one_time<A: Adapter>(stage: &Stage<A>) -> Check {
     })
 }
 
-/// A value that is set, replaced and deleted is told to the others, and shows in their views.
+/// Peers emit an event when an attribute is set, replaced or deleted, and their views match it.
 pub(super) fn spread<A: Adapter>(stage: &Stage<A>) -> Check {
     let [a, mut b, mut c] = stage.cluster()?;
     for wanted in ["db", "web", "a longer text than the others"] {
         a.sets("role", wanted)?;
         for peer in [&mut b, &mut c] {
-            peer.hears_value(a.id, "role", Some(wanted))?;
+            peer.expect_value(a.id, "role", Some(wanted))?;
             ensure(peer.holds(a.id, "role", wanted), || {
                 format!(
                     "{} reported {wanted:?}, but a read does not return it",
@@ -95,7 +95,7 @@ pub(super) fn spread<A: Adapter>(stage: &Stage<A>) -> Check {
     }
     a.commands(Command::Unset { key: key("role")? })?;
     for peer in [&mut b, &mut c] {
-        peer.hears_value(a.id, "role", None)?;
+        peer.expect_value(a.id, "role", None)?;
         ensure(peer.value(a.id, "role")?.is_none(), || {
             format!("{} reported a deletion, but still has the value", peer.name)
         })?;
@@ -103,7 +103,8 @@ pub(super) fn spread<A: Adapter>(stage: &Stage<A>) -> Check {
     Ok(())
 }
 
-/// One node of five moves to a new schema, the others follow, and each is told when all have.
+/// One of five nodes moves to a new schema and the others follow. Each then emits
+/// `AgreementReached`.
 pub(super) fn agreement<A: Adapter>(stage: &Stage<A>) -> Check {
     let mut peers = stage.cluster::<5>()?;
     for peer in &peers {
@@ -113,12 +114,12 @@ pub(super) fn agreement<A: Adapter>(stage: &Stage<A>) -> Check {
     let [first, others @ ..] = &mut peers;
     first.sets("schema", "v5")?;
     for peer in others {
-        peer.hears_value(first.id, "schema", Some("v5"))?;
+        peer.expect_value(first.id, "schema", Some("v5"))?;
         peer.sets("schema", "v5")?;
     }
     let v5 = Some(value("v5")?);
     for peer in &mut peers {
-        peer.hears("that all are at v5", |event| match event {
+        peer.expect_event("that all are at v5", |event| match event {
             Event::AgreementReached { key, value } if key.as_str() == "schema" => {
                 (*value == v5).then_some(())
             }
@@ -142,8 +143,8 @@ pub(super) fn agreement<A: Adapter>(stage: &Stage<A>) -> Check {
 
 const BROADCASTS: u32 = 30;
 
-/// Broadcasts are told to all others, each once and in the order of their writer; also to one that
-/// joins before they have expired.
+/// Every peer delivers each broadcast once and in the sender's order, including a peer that joins
+/// before the broadcasts expire.
 pub(super) fn broadcasts<A: Adapter>(stage: &Stage<A>) -> Check {
     let [a, mut b, mut c] = stage.cluster()?;
     for number in 1..=BROADCASTS {
@@ -152,16 +153,16 @@ pub(super) fn broadcasts<A: Adapter>(stage: &Stage<A>) -> Check {
     }
     let mut d = stage.start("d", &[&a])?;
     for peer in [&mut b, &mut c, &mut d] {
-        let mut told = 0;
-        peer.hears("the last broadcast", |event| {
-            told += u32::from(matches!(event, Event::Broadcast { .. }));
-            (told == BROADCASTS).then_some(())
+        let mut delivered = 0;
+        peer.expect_event("the last broadcast", |event| {
+            delivered += u32::from(matches!(event, Event::Broadcast { .. }));
+            (delivered == BROADCASTS).then_some(())
         })?;
-        // Whatever is told twice comes with what comes next.
+        // Wait for a later write, so that any duplicate delivery has been emitted.
         let name = peer.name.clone();
-        a.sets("told", &name)?;
-        peer.hears_value(a.id, "told", Some(&name))?;
-        let numbers = peer.told.iter().filter_map(|event| match event {
+        a.sets("marker", &name)?;
+        peer.expect_value(a.id, "marker", Some(&name))?;
+        let numbers = peer.history.iter().filter_map(|event| match event {
             Event::Broadcast {
                 from,
                 number,
@@ -183,18 +184,18 @@ pub(super) fn broadcasts<A: Adapter>(stage: &Stage<A>) -> Check {
     Ok(())
 }
 
-/// All answer a query, or those that show an attribute, and it is over at once.
+/// A query to all members, or to those with an attribute, completes as soon as they have answered.
 pub(super) fn query<A: Adapter>(stage: &Stage<A>) -> Check {
     let [mut a, mut b, mut c] = stage.cluster()?;
     b.sets("role", "db")?;
-    a.hears_value(b.id, "role", Some("db"))?;
+    a.expect_value(b.id, "role", Some("db"))?;
     let ask = |a: &Peer<A>, id, targets| {
         a.commands(Command::Query {
             id: QueryId(id),
             targets,
             name: key("who")?,
             payload: value("are you?")?,
-            // Nobody waits for so long.
+            // Longer than the case waits, so the query must complete without its timeout.
             timeout: Duration::from_secs(60),
         })
     };
@@ -202,19 +203,19 @@ pub(super) fn query<A: Adapter>(stage: &Stage<A>) -> Check {
     answer(&mut b)?;
     answer(&mut c)?;
     let all = BTreeMap::from([(b.id, b"b".to_vec()), (c.id, b"c".to_vec())]);
-    gathers(&mut a, 1, &all)?;
+    expect_answers(&mut a, 1, &all)?;
     let db = Targets::Showing {
         key: key("role")?,
         value: value("db")?,
     };
     ask(&a, 2, db)?;
     answer(&mut b)?;
-    gathers(&mut a, 2, &BTreeMap::from([(b.id, b"b".to_vec())]))
+    expect_answers(&mut a, 2, &BTreeMap::from([(b.id, b"b".to_vec())]))
 }
 
-/// Has a node answer the next question with its name.
+/// Waits for the next query, and answers it with the node's name.
 fn answer<A: Adapter>(peer: &mut Peer<A>) -> Check {
-    let token = peer.hears("a query", |event| match event {
+    let token = peer.expect_event("a query", |event| match event {
         Event::Query { token, name, .. } if name.as_str() == "who" => Some(*token),
         _ => None,
     })?;
@@ -222,16 +223,20 @@ fn answer<A: Adapter>(peer: &mut Peer<A>) -> Check {
     peer.commands(Command::Answer { token, payload })
 }
 
-/// Waits until a query is done, and fails unless these answers have been told.
-fn gathers<A: Adapter>(peer: &mut Peer<A>, id: u64, expected: &BTreeMap<NodeId, Vec<u8>>) -> Check {
-    let mut told = BTreeMap::new();
-    let done = peer.hears("that all have answered", |event| match event {
+/// Waits for a query to complete, and fails unless it yielded exactly the `expected` answers.
+fn expect_answers<A: Adapter>(
+    peer: &mut Peer<A>,
+    id: u64,
+    expected: &BTreeMap<NodeId, Vec<u8>>,
+) -> Check {
+    let mut answers = BTreeMap::new();
+    let done = peer.expect_event("that all have answered", |event| match event {
         Event::Answer {
             query,
             from,
             payload,
         } if query.0 == id => {
-            told.insert(*from, payload.as_bytes().to_vec());
+            answers.insert(*from, payload.as_bytes().to_vec());
             None
         }
         Event::QueryDone {
@@ -241,18 +246,19 @@ fn gathers<A: Adapter>(peer: &mut Peer<A>, id: u64, expected: &BTreeMap<NodeId, 
         } if query.0 == id => Some((*answered, missing.len())),
         _ => None,
     })?;
-    ensure(done == (expected.len(), 0) && told == *expected, || {
-        format!("query {id} had the answers {told:?} and completed with {done:?}")
+    ensure(done == (expected.len(), 0) && answers == *expected, || {
+        format!("query {id} had the answers {answers:?} and completed with {done:?}")
     })
 }
 
-/// What follows from a command, or from a datagram, does not wait for the next timer.
-pub(super) fn at_once<A: Adapter>(stage: &Stage<A>) -> Check {
+/// The output caused by a command or a datagram is sent without waiting for the next timer.
+pub(super) fn sent_immediately<A: Adapter>(stage: &Stage<A>) -> Check {
     let mut a = stage.start_as(stage.slow_spec("a", &[]))?;
     let mut b = stage.start_as(stage.slow_spec("b", &[&a]))?;
-    // Those who join at the same moment hear of each other in a round, which would take too long.
-    a.meets(&[b.id])?;
-    // The first round goes to all seeds. Nobody answers at the first two of these.
+    // Join one at a time. Nodes that join together discover each other only in the next round,
+    // which is too late for this case.
+    a.expect_up(&[b.id])?;
+    // The first round contacts all seeds, so two unreachable seeds must not delay the join.
     let mut spec = stage.slow_spec("c", &[&a]);
     for _ in 0..2 {
         spec.config.seeds.insert(0, stage.closed_address()?);
@@ -260,34 +266,35 @@ pub(super) fn at_once<A: Adapter>(stage: &Stage<A>) -> Check {
     let mut c = stage.start_as(spec)?;
     let everybody = [a.id, b.id, c.id];
     for peer in [&mut a, &mut b, &mut c] {
-        peer.meets(&everybody)?;
+        peer.expect_up(&everybody)?;
     }
-    let soon = stage.patience.min(SLOW / 4);
-    // Any datagram that comes late wakes a node that sleeps through commands.
+    let soon = stage.timeout.min(SLOW / 4);
+    // Wait until the node is idle: a late datagram would wake an adapter that commands fail to
+    // wake.
     let until_quiet = |peer: &Peer<A>| {
-        let (mut before, mut looks) = (None, 0);
+        let (mut before, mut quiet_polls) = (None, 0);
         stage.until("a gap in incoming datagrams", || {
             let arrived = peer.handle.read(|node| node.metrics().datagrams_in);
             let is_quiet = before.replace(arrived) == Some(arrived);
-            looks = if is_quiet { looks + 1 } else { 0 };
-            looks > 10
+            quiet_polls = if is_quiet { quiet_polls + 1 } else { 0 };
+            quiet_polls > 10
         })
     };
     for round in 1..=20 {
         let round = &*round.to_string();
         until_quiet(&a)?;
         a.sets("round", round)?;
-        b.hears_value_within(soon, a.id, "round", Some(round))?;
-        c.hears_value_within(soon, a.id, "round", Some(round))?;
+        b.expect_value_within(soon, a.id, "round", Some(round))?;
+        c.expect_value_within(soon, a.id, "round", Some(round))?;
         until_quiet(&b)?;
         b.sets("round", round)?;
-        a.hears_value_within(soon, b.id, "round", Some(round))?;
-        c.hears_value_within(soon, b.id, "round", Some(round))?;
+        a.expect_value_within(soon, b.id, "round", Some(round))?;
+        c.expect_value_within(soon, b.id, "round", Some(round))?;
     }
     Ok(())
 }
 
-/// Whoever gives a command that is refused learns why, and nothing has changed.
+/// A rejected command returns the reason to its caller and changes nothing.
 pub(super) fn refused<A: Adapter>(stage: &Stage<A>) -> Check {
     let mut spec = stage.spec("a", &[]);
     spec.config.max_state = 256;
@@ -313,7 +320,7 @@ pub(super) fn refused<A: Adapter>(stage: &Stage<A>) -> Check {
 const THREADS: usize = 8;
 const WRITES: usize = 100;
 
-/// Commands that come from many threads at once are all carried out, in each thread's order.
+/// Concurrent commands from many threads are all applied, in each thread's order.
 pub(super) fn many_threads<A: Adapter>(stage: &Stage<A>) -> Check {
     let [a, b] = stage.cluster()?;
     let names: Vec<String> = (0..THREADS).map(|n| format!("thread-{n}")).collect();

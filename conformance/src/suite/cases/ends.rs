@@ -5,15 +5,15 @@ use std::thread;
 use gossip_core::{Command, Event, Generation, Status, UpCause};
 
 use crate::suite::adapter::{Adapter, Events, Handle, NoEvent};
-use crate::suite::stage::{Check, Peer, Stage, ensure, fail, is_over, key, value};
+use crate::suite::stage::{Check, Peer, Stage, check_stopped, ensure, fail, key, value};
 
-/// A node that stops without a word is down for the others, and nobody else is.
+/// A node that stops without leaving is marked down by its peers, and no other node is.
 pub(super) fn crash<A: Adapter>(stage: &Stage<A>) -> Check {
     let [mut a, mut b, mut c] = stage.cluster()?;
     let generation = c.generation();
     c.handle.shutdown();
     for peer in [&mut a, &mut b] {
-        let down = peer.hears("that c is down", |event| match event {
+        let down = peer.expect_event("that c is down", |event| match event {
             Event::MemberDown { id, generation, .. } => Some((*id, *generation)),
             _ => None,
         })?;
@@ -27,7 +27,7 @@ pub(super) fn crash<A: Adapter>(stage: &Stage<A>) -> Check {
             )
         })?;
     }
-    c.hears_the_end()?;
+    c.drain_events()?;
     for (peer, other) in [(&a, &b), (&b, &a)] {
         stage.until("the survivors to see each other as up", || {
             peer.status(other.id) == Some(Status::Up)
@@ -36,27 +36,27 @@ pub(super) fn crash<A: Adapter>(stage: &Stage<A>) -> Check {
     Ok(())
 }
 
-/// A node that comes back under its name is the same node in a new life.
+/// A node that restarts under the same name keeps its id and has a higher generation.
 pub(super) fn restart<A: Adapter>(stage: &Stage<A>) -> Check {
     let [mut a, mut b, mut c] = stage.cluster()?;
-    c.sets("life", "first")?;
+    c.sets("incarnation", "first")?;
     for peer in [&mut a, &mut b] {
-        peer.hears_value(c.id, "life", Some("first"))?;
+        peer.expect_value(c.id, "incarnation", Some("first"))?;
     }
-    // Once before anybody has noticed, and once after.
+    // Restart once before the crash is detected, and once after.
     for noticed in [false, true] {
         let before = c.generation();
         c.handle.shutdown();
-        c.hears_the_end()?;
+        c.drain_events()?;
         if noticed {
-            a.hears("that c is down", |event| match event {
+            a.expect_event("that c is down", |event| match event {
                 Event::MemberDown { id, .. } if *id == c.id => Some(()),
                 _ => None,
             })?;
         }
         c = stage.start("c", &[&a])?;
         for peer in [&mut a, &mut b] {
-            let (cause, generation, address) = peer.meets_again(&c)?;
+            let (cause, generation, address) = peer.expect_up_again(&c)?;
             ensure(cause == UpCause::Restarted, || {
                 format!("{} reported c up with cause {cause:?}", peer.name)
             })?;
@@ -66,7 +66,7 @@ pub(super) fn restart<A: Adapter>(stage: &Stage<A>) -> Check {
             ensure(address == c.address(), || {
                 format!("c is at {}, not at {address}", c.address())
             })?;
-            ensure(peer.value(c.id, "life")?.is_none(), || {
+            ensure(peer.value(c.id, "incarnation")?.is_none(), || {
                 format!(
                     "{} still has an attribute of c's previous incarnation",
                     peer.name
@@ -78,36 +78,36 @@ pub(super) fn restart<A: Adapter>(stage: &Stage<A>) -> Check {
 }
 
 impl<A: Adapter> Peer<A> {
-    /// Takes events until this node has been told that the other is up in its present life.
-    pub(super) fn meets_again(
+    /// Consumes events until this node reports `other` as up in its current generation.
+    pub(super) fn expect_up_again(
         &mut self,
         other: &Self,
     ) -> Check<(UpCause, Generation, core::net::SocketAddr)> {
-        let life = other.generation();
+        let current = other.generation();
         let what = format!("that {} is up with a new generation", other.name);
-        self.hears(&what, |event| match event {
+        self.expect_event(&what, |event| match event {
             Event::MemberUp {
                 id,
                 cause,
                 generation,
                 address,
                 ..
-            } if *id == other.id && *generation >= life => Some((*cause, *generation, *address)),
+            } if *id == other.id && *generation >= current => Some((*cause, *generation, *address)),
             _ => None,
         })
     }
 }
 
-/// A node that leaves is not missed, and stops by itself.
+/// A node that leaves is reported as left, not as down, and stops by itself.
 pub(super) fn leave<A: Adapter>(stage: &Stage<A>) -> Check {
     let [mut a, mut b, mut c] = stage.cluster()?;
     c.commands(Command::Leave)?;
     for peer in [&mut a, &mut b] {
-        peer.hears("that c has left", |event| match event {
+        peer.expect_event("that c has left", |event| match event {
             Event::MemberLeft { id, .. } if *id == c.id => Some(()),
             _ => None,
         })?;
-        peer.was_told_of_no_failure()?;
+        peer.check_no_failure_reported()?;
         ensure(peer.status(c.id) == Some(Status::Left), || {
             format!(
                 "{} emitted MemberLeft, but does not list c as left",
@@ -115,38 +115,38 @@ pub(super) fn leave<A: Adapter>(stage: &Stage<A>) -> Check {
             )
         })?;
     }
-    let rest = c.hears_the_end()?;
+    let rest = c.drain_events()?;
     ensure(rest.last() == Some(&Event::LeaveCompleted), || {
         format!("the last events of a leaving node were {rest:?}")
     })?;
-    is_over(c.handle.command(Command::Unset { key: key("x")? }))?;
+    check_stopped(c.handle.command(Command::Unset { key: key("x")? }))?;
     stage.until("the socket of a node that has left to be closed", || {
         !stage.adapter.is_taken(c.address())
     })
 }
 
-/// A node that has left joins again, in the same process and under the same name. It is the same member.
+/// A node that has left can rejoin as the same member, from the same process.
 pub(super) fn join_again<A: Adapter>(stage: &Stage<A>) -> Check {
     let [mut a, _b, mut c] = stage.cluster()?;
     for _ in 0..2 {
         c.commands(Command::Leave)?;
-        c.hears_the_end()?;
+        c.drain_events()?;
         c = stage.start("c", &[&a])?;
-        a.meets_again(&c)?;
+        a.expect_up_again(&c)?;
     }
-    a.was_told_of_no_failure()
+    a.check_no_failure_reported()
 }
 
 const THREADS: usize = 4;
 
-/// A node that is shut down in the middle of everything stops, and lets everybody go.
+/// A node that is shut down under load stops, and unblocks its writers and its event consumer.
 pub(super) fn busy<A: Adapter>(stage: &Stage<A>) -> Check {
     let [a, mut b] = stage.cluster()?;
     let (address, id) = (a.address(), a.id);
     let Peer { handle, events, .. } = a;
     let consumer = thread::spawn({
-        let patience = stage.patience;
-        move || consume_all(events, patience)
+        let timeout = stage.timeout;
+        move || consume_all(events, timeout)
     });
     let writers: Vec<_> = (0..THREADS)
         .map(|_| {
@@ -154,7 +154,7 @@ pub(super) fn busy<A: Adapter>(stage: &Stage<A>) -> Check {
             thread::spawn(move || write_until_refused(&handle))
         })
         .collect();
-    b.hears("that a is busy", |event| match event {
+    b.expect_event("that a is busy", |event| match event {
         Event::AttributeChanged { id: of, .. } if *of == id => Some(()),
         _ => None,
     })?;
@@ -169,17 +169,17 @@ pub(super) fn busy<A: Adapter>(stage: &Stage<A>) -> Check {
         "the socket of a node that was shut down to be closed",
         || !stage.adapter.is_taken(address),
     )?;
-    // To be shut down again is no harm.
+    // A second shutdown is harmless.
     handle.shutdown();
-    b.hears("that a is down", |event| match event {
+    b.expect_event("that a is down", |event| match event {
         Event::MemberDown { id: down, .. } if *down == id => Some(()),
         _ => None,
     })
 }
 
-fn consume_all<E: Events>(mut events: E, patience: core::time::Duration) -> Check {
+fn consume_all<E: Events>(mut events: E, timeout: core::time::Duration) -> Check {
     loop {
-        match events.next(patience) {
+        match events.next(timeout) {
             Ok(_) => {}
             Err(NoEvent::Ended) => return Ok(()),
             Err(NoEvent::Yet) => return fail("the events of a node that was shut down do not end"),
@@ -191,13 +191,13 @@ fn write_until_refused<H: Handle>(handle: &H) -> Check {
     for round in 0_u64.. {
         let (key, value) = (key("round")?, value(&round.to_string())?);
         if let Err(refused) = handle.command(Command::Set { key, value }) {
-            return is_over(Err(refused));
+            return check_stopped(Err(refused));
         }
     }
     Ok(())
 }
 
-/// A node runs while there is a handle or somebody who takes events, and not longer.
+/// A node runs until its last handle and its event stream have been dropped.
 pub(super) fn held<A: Adapter>(stage: &Stage<A>) -> Check {
     let [a, mut b] = stage.cluster()?;
     let (address, id) = (a.address(), a.id);
@@ -213,7 +213,7 @@ pub(super) fn held<A: Adapter>(stage: &Stage<A>) -> Check {
     ensure(accepted.is_ok(), || {
         format!("a node stopped although it was still referenced: {accepted:?}")
     })?;
-    b.hears_value(id, "still", Some("here"))?;
+    b.expect_value(id, "still", Some("here"))?;
     drop(clone);
     stage.until("an unreferenced node to stop", || {
         !stage.adapter.is_taken(address)

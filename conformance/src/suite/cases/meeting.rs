@@ -8,12 +8,12 @@ use crate::suite::adapter::{Adapter, Handle};
 use crate::suite::order;
 use crate::suite::stage::{Check, Peer, Stage, ensure, fail};
 
-/// Three nodes learn each other's name, address and status, and are told so once.
+/// Three nodes learn each other's name, address and status, and emit one `MemberUp` per peer.
 pub(super) fn find_each_other<A: Adapter>(stage: &Stage<A>) -> Check {
     let mut peers = stage.cluster::<3>()?;
     for peer in &mut peers {
-        if !peer.told.iter().any(is_joined) {
-            peer.hears("that it has joined", |event| is_joined(event).then_some(()))?;
+        if !peer.history.iter().any(is_joined) {
+            peer.expect_event("that it has joined", |event| is_joined(event).then_some(()))?;
         }
     }
     for peer in &peers {
@@ -50,7 +50,7 @@ fn is_joined(event: &Event) -> bool {
 
 fn up_once<A: Adapter>(peer: &Peer<A>, other: &Peer<A>) -> Check {
     let ups: Vec<_> = peer
-        .told
+        .history
         .iter()
         .filter(|event| matches!(event, Event::MemberUp { id, .. } if *id == other.id))
         .collect();
@@ -72,17 +72,17 @@ fn up_once<A: Adapter>(peer: &Peer<A>, other: &Peer<A>) -> Check {
     }
 }
 
-/// A node that knows nobody finds its cluster when it is given seeds.
+/// A node without seeds joins its cluster after `SetSeeds`.
 pub(super) fn replace_seeds<A: Adapter>(stage: &Stage<A>) -> Check {
     let mut a = stage.start("a", &[])?;
     let mut b = stage.start("b", &[])?;
     let seeds = vec![a.address()];
     b.commands(Command::SetSeeds { seeds })?;
-    a.meets(&[b.id])?;
-    b.meets(&[a.id])
+    a.expect_up(&[b.id])?;
+    b.expect_up(&[a.id])
 }
 
-/// Settings, names and addresses that cannot work start nothing, and the reason is told.
+/// Starting a node with invalid settings or an empty name fails with the reason.
 pub(super) fn refuse_what_cannot_work<A: Adapter>(stage: &Stage<A>) -> Check {
     let mut spec = stage.spec("a", &[]);
     spec.config.fanout = 0;
@@ -95,7 +95,7 @@ pub(super) fn refuse_what_cannot_work<A: Adapter>(stage: &Stage<A>) -> Check {
     Ok(())
 }
 
-/// Two sockets cannot have one address: the second is refused, and told which.
+/// Starting a node on an address in use fails with an error that names the address.
 pub(super) fn refuse_an_address_in_use<A: Adapter>(stage: &Stage<A>) -> Check {
     let a = stage.start("a", &[])?;
     let mut spec = stage.spec("b", &[]);
@@ -108,27 +108,27 @@ pub(super) fn refuse_an_address_in_use<A: Adapter>(stage: &Stage<A>) -> Check {
 
 const FIFTY: usize = 50;
 
-/// Fifty nodes in one process all know each other, through three seeds.
+/// Fifty nodes in one process discover each other through three seeds.
 pub(super) fn fifty<A: Adapter>(stage: &Stage<A>) -> Check {
     let mut peers: Vec<Peer<A>> = Vec::new();
     for number in 0..FIFTY {
         let seeds: Vec<_> = peers.iter().take(3).collect();
         let mut spec = stage.spec(&format!("n{number}"), &seeds);
-        // They share one machine, in a debug build.
+        // A longer interval, because all nodes share one host and run in a debug build.
         spec.config.interval = Duration::from_millis(500);
         let peer = stage.start_as(spec)?;
         peers.push(peer);
     }
     let everybody: Vec<_> = peers.iter().map(|peer| peer.id).collect();
     for peer in &mut peers {
-        peer.meets(&everybody)?;
-        if let Some(wrong) = order::broken(&peer.told) {
+        peer.expect_up(&everybody)?;
+        if let Some(wrong) = order::broken(&peer.history) {
             return fail(format!(
                 "{} emitted events out of order: {wrong}",
                 peer.name
             ));
         }
-        peer.was_told_of_no_failure()?;
+        peer.check_no_failure_reported()?;
     }
     for peer in &peers {
         stage.until(&format!("{} to see {FIFTY} members up", peer.name), || {

@@ -34,7 +34,7 @@ pub(super) fn by_topic<A: Adapter>(stage: &Stage<A>) -> Check {
     // A confirmed message outlives its receiver.
     ok(sender.send_acked(b.id, "jobs", "unread", FOREVER))?;
     drop(jobs);
-    let unread = b.hears("a message", |event| match event {
+    let unread = b.expect_event("a message", |event| match event {
         Event::Message { payload, .. } => Some(payload.clone()),
         _ => None,
     })?;
@@ -49,7 +49,7 @@ pub(super) fn by_topic<A: Adapter>(stage: &Stage<A>) -> Check {
             Event::MessageDelivered { .. } | Event::MessageFailed { .. }
         )
     };
-    equal(a.hears_the_end()?.into_iter().find(is_outcome), None)
+    equal(a.drain_events()?.into_iter().find(is_outcome), None)
 }
 
 pub(super) fn overflow<A: Adapter>(stage: &Stage<A>) -> Check {
@@ -82,6 +82,6 @@ pub(super) fn overflow<A: Adapter>(stage: &Stage<A>) -> Check {
     equal(stopped, Some(Err(CommandError::Stopped.into())))?;
     b.handle.shutdown();
     // Until the node has ended, a slot that is freed may take the message still in flight.
-    b.hears_the_end()?;
+    b.drain_events()?;
     equal(rest(stage, &mut slow)?.len(), INBOX)
 }

@@ -6,19 +6,20 @@ mod broadcasts;
 mod cost;
 mod data;
 mod ends;
+mod events;
 mod map;
 mod meeting;
 mod messages;
 mod requests;
 mod seeds;
 mod streams;
-mod telling;
 mod trouble;
 mod wakers;
 mod watches;
 
+use super::former_names::first_name;
 use super::stage::{Check, Stage};
-use super::{Ability, Adapter, Case, Company};
+use super::{Ability, Adapter, Case, Concurrency};
 
 /// All cases, with the most basic first.
 #[must_use]
@@ -30,7 +31,7 @@ pub fn cases<A: Adapter>() -> Vec<Case<A>> {
         case("seeds_stay_until_names_are_resolved", seeds::names_only).unless(seeds::unsupported),
         case("an_invalid_seed_changes_nothing", seeds::invalid).unless(seeds::unsupported),
         case(
-            "what_cannot_work_is_refused",
+            "invalid_settings_are_refused",
             meeting::refuse_what_cannot_work,
         ),
         case(
@@ -45,38 +46,45 @@ pub fn cases<A: Adapter>() -> Vec<Case<A>> {
         ),
         case("attributes_spread", data::spread),
         case(
-            "attributes_changed_at_once_are_seen_at_once",
-            data::at_one_time,
+            "attributes_set_together_are_seen_together",
+            data::atomic_attributes,
         ),
-        case("agreement_is_told_when_all_have_followed", data::agreement),
-        case("broadcasts_are_told_once_and_in_order", data::broadcasts),
+        case(
+            "agreement_is_reported_when_all_members_match",
+            data::agreement,
+        ),
+        case(
+            "broadcasts_are_delivered_once_and_in_order",
+            data::broadcasts,
+        ),
         call(
             "a_burst_of_broadcasts_reaches_a_topic_in_order",
             broadcasts::burst,
         ),
-        case("a_query_is_over_when_all_have_answered", data::query),
+        case("a_query_completes_when_all_have_answered", data::query),
         case(
-            "the_last_write_wins_on_both_sides_of_a_split",
+            "the_last_write_wins_after_a_partition",
             map::last_write_wins,
         ),
         case("siblings_are_kept_until_they_are_resolved", map::siblings),
         case("a_counter_is_the_sum_of_what_all_have_added", map::counter),
-        case("who_adds_to_a_set_wins_over_who_removes", map::set),
-        case("a_write_bears_the_time_of_day", map::time_of_day).needs(&[RealTime]),
-        case(
-            "a_delete_beats_what_is_earlier_and_no_more",
-            map::later_stands,
-        ),
+        case("a_set_add_wins_over_a_concurrent_remove", map::set),
+        case("a_write_is_stamped_with_the_wall_clock", map::time_of_day).needs(&[RealTime]),
+        case("a_delete_wins_only_over_earlier_writes", map::delete_order),
         case("a_delete_stays_when_a_node_returns", map::delete_stays),
-        case("of_keys_that_are_not_watched_nothing_is_told", map::watched),
-        case("a_command_is_sent_at_once", data::at_once),
-        case("a_refused_command_is_told", data::refused),
+        case("unwatched_keys_emit_no_events", map::watched),
+        case("a_command_is_sent_at_once", data::sent_immediately),
+        case("a_rejected_command_returns_its_error", data::refused),
         case("commands_come_from_many_threads", data::many_threads),
-        case("events_come_in_order", telling::in_order),
-        case("an_event_wakes_a_consumer_that_waits", telling::wakes).needs(&[RealTime]),
+        case("events_come_in_order", events::in_order),
+        case("an_event_wakes_a_consumer_that_waits", events::wakes).needs(&[RealTime]),
         case("wakers_may_use_the_node", wakers::reentrant).unless(wakers::unsupported),
-        case("a_stalled_consumer_holds_up_nobody", telling::stalled).needs(&[Backlog]),
-        case("a_stalled_consumer_is_told_that_it_lagged", telling::lagged).needs(&[Backlog]),
+        case(
+            "a_stalled_consumer_does_not_block_the_node",
+            events::stalled,
+        )
+        .needs(&[Backlog]),
+        case("a_stalled_consumer_receives_lagged", events::lagged).needs(&[Backlog]),
         call("a_slow_subscriber_lags_alone", watches::slow_subscriber),
         call(
             "a_member_watch_yields_every_kind_of_change",
@@ -134,17 +142,19 @@ pub fn cases<A: Adapter>() -> Vec<Case<A>> {
         ),
         call("simple_writes_reach_other_members", basics::writes),
         call("members_have_estimated_distances", basics::distances),
-        case("a_crash_is_told_as_down", ends::crash),
+        case("a_crash_is_reported_as_down", ends::crash),
         case("a_restart_has_a_newer_generation", ends::restart),
-        case("a_leave_is_told_as_left_and_not_as_down", ends::leave),
+        case("a_leave_is_reported_as_left_and_not_as_down", ends::leave),
         case("a_node_that_has_left_joins_again", ends::join_again),
         case("a_node_that_is_shut_down_while_busy_stops", ends::busy).needs(&[RealTime]),
-        case("a_node_runs_as_long_as_it_is_held", ends::held).needs(&[Sockets, Ownership]),
+        case("a_node_runs_until_its_last_owner_is_dropped", ends::held)
+            .needs(&[Sockets, Ownership]),
         case(
             "unreachable_seeds_change_nothing",
             trouble::unreachable_seeds,
         ),
-        // Alone, so that no stopped node of another case is looked for at the address, and counted.
+        // Runs alone. Otherwise this node could reuse the port of another case's stopped node, and
+        // count the datagrams that its peers still send there.
         case(
             "every_useless_datagram_is_counted_by_reason",
             trouble::useless,
@@ -152,23 +162,22 @@ pub fn cases<A: Adapter>() -> Vec<Case<A>> {
         .alone(),
         case("a_flood_of_garbage_changes_nothing", trouble::flood).alone(),
         case("a_full_socket_loses_nothing", trouble::full_socket).needs(&[FullSocket]),
-        case(
-            "a_wall_clock_that_is_set_changes_nothing",
-            trouble::wall_clock,
-        ),
-        case("a_node_that_was_held_up_blames_nobody", trouble::held_up),
+        case("a_wall_clock_step_changes_nothing", trouble::wall_clock),
+        case("a_paused_node_marks_no_peer_down", trouble::held_up),
         case("an_idle_node_sleeps_between_heartbeats", cost::idle)
             .needs(&[RealTime])
             .alone(),
     ]
 }
 
-const fn case<A>(name: &'static str, run: fn(&Stage<A>) -> Check) -> Case<A> {
+#[allow(deprecated, reason = "the deprecated field keeps its released value")]
+fn case<A>(name: &'static str, run: fn(&Stage<A>) -> Check) -> Case<A> {
     Case {
-        name,
+        test_name: name,
+        name: first_name(name),
         needs: &[],
         unsupported: |_| None,
-        company: Company::Welcome,
+        concurrency: Concurrency::Shared,
         run,
     }
 }
@@ -190,7 +199,7 @@ impl<A> Case<A> {
     }
 
     const fn alone(mut self) -> Self {
-        self.company = Company::Alone;
+        self.concurrency = Concurrency::Alone;
         self
     }
 }

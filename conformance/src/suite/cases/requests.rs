@@ -55,7 +55,7 @@ pub(super) fn query<A: Adapter>(stage: &Stage<A>) -> Check {
     equal((answer.from, answer.payload), (b.id, value("0.7")?))?;
     equal(answers.outcome(), None)?;
     // A topic without a receiver reaches the events.
-    c.hears("a query", |event| {
+    c.expect_event("a query", |event| {
         matches!(event, Event::Query { .. }).then_some(())
     })?;
     c.commands(Command::Leave)?;
@@ -67,7 +67,7 @@ pub(super) fn query<A: Adapter>(stage: &Stage<A>) -> Check {
     a.handle.shutdown();
     let is_of_query =
         |event: &Event| matches!(event, Event::Answer { .. } | Event::QueryDone { .. });
-    equal(a.hears_the_end()?.into_iter().find(is_of_query), None)
+    equal(a.drain_events()?.into_iter().find(is_of_query), None)
 }
 
 pub(super) fn query_cancelled<A: Adapter>(stage: &Stage<A>) -> Check {
@@ -88,7 +88,7 @@ pub(super) fn query_cancelled<A: Adapter>(stage: &Stage<A>) -> Check {
             payload: Value::default(),
             timeout: FOREVER,
         })?;
-        let done = a.hears("the end of a query", |event| match event {
+        let done = a.expect_event("the end of a query", |event| match event {
             Event::QueryDone { query, .. } => Some(*query),
             _ => None,
         })?;

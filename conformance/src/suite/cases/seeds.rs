@@ -36,7 +36,7 @@ pub(super) fn names_only<A: Adapter>(stage: &Stage<A>) -> Check {
             format!("a replaced seed is still in use: {current:?}")
         })?;
     }
-    c.meets(&[a.id])
+    c.expect_up(&[a.id])
 }
 
 /// A list with an invalid seed is rejected as a whole.

@@ -34,7 +34,7 @@ pub(super) fn equal<T: Debug + PartialEq>(found: T, expected: T) -> Check {
 
 pub(super) fn next<A, T>(stage: &Stage<A>, items: &mut Boxed<T>) -> Check<T> {
     let name = core::any::type_name::<T>();
-    let item = items.next(stage.patience);
+    let item = items.next(stage.timeout);
     item.map_err(|none| Failure(format!("waited for a {name}, but got {none:?}")))
 }
 
@@ -56,7 +56,7 @@ pub(super) fn find<A, T>(
 pub(super) fn rest<A, T>(stage: &Stage<A>, items: &mut Boxed<T>) -> Check<Vec<T>> {
     let mut rest = Vec::new();
     loop {
-        match items.next(stage.patience) {
+        match items.next(stage.timeout) {
             Ok(item) => rest.push(item),
             Err(NoEvent::Ended) => return Ok(rest),
             Err(NoEvent::Yet) => return fail("the items did not end"),

@@ -11,8 +11,8 @@ use crate::suite::garbage::{self, Garbage};
 use crate::suite::machine;
 use crate::suite::stage::{Check, SLOW, Stage, ensure};
 
-/// Seeds at which nobody receives, seeds to which the system sends nothing, and a peer that is gone:
-/// neither an error nor the news of a closed port (ICMP) is any harm.
+/// Send errors and ICMP "port unreachable" messages are harmless. They are caused here by closed
+/// ports, by addresses that the OS refuses to send to, and by a crashed peer.
 pub(super) fn unreachable_seeds<A: Adapter>(stage: &Stage<A>) -> Check {
     let mut a = stage.start("a", &[])?;
     let mut spec = stage.spec("b", &[&a]);
@@ -20,31 +20,31 @@ pub(super) fn unreachable_seeds<A: Adapter>(stage: &Stage<A>) -> Check {
         let closed = stage.closed_address()?;
         spec.config.seeds.push(closed);
     }
-    // Of another family than the socket, and for programs that may broadcast only.
+    // Sends to these fail: one is in the wrong address family, and the other needs `SO_BROADCAST`.
     spec.config.seeds.push((Ipv6Addr::LOCALHOST, 9).into());
     spec.config.seeds.push((Ipv4Addr::BROADCAST, 9).into());
-    // Everybody who is of use comes last.
+    // Move the only reachable seed to the end.
     spec.config.seeds.rotate_left(1);
     let mut b = stage.start_as(spec)?;
-    b.meets(&[a.id])?;
+    b.expect_up(&[a.id])?;
     let mut c = stage.start("c", &[&a])?;
     for peer in [&mut a, &mut b] {
-        peer.meets(&[c.id])?;
+        peer.expect_up(&[c.id])?;
     }
     c.handle.shutdown();
-    c.hears_the_end()?;
+    c.drain_events()?;
     for peer in [&mut a, &mut b] {
-        peer.hears("that c is down", |event| match event {
+        peer.expect_event("that c is down", |event| match event {
             Event::MemberDown { id, .. } if *id == c.id => Some(()),
             _ => None,
         })?;
     }
     a.sets("still", "here")?;
-    b.hears_value(a.id, "still", Some("here"))
+    b.expect_value(a.id, "still", Some("here"))
 }
 
-/// Each datagram that cannot be used is dropped and counted for what it is: none is cut short, an
-/// empty one is not the end.
+/// Each invalid datagram is dropped and counted under the right reason. Oversized datagrams are not
+/// truncated, and an empty one is not treated as end of file.
 pub(super) fn useless<A: Adapter>(stage: &Stage<A>) -> Check {
     let [a, mut b] = stage.cluster()?;
     for Garbage {
@@ -64,19 +64,19 @@ pub(super) fn useless<A: Adapter>(stage: &Stage<A>) -> Check {
         )?;
     }
     a.sets("still", "here")?;
-    b.hears_value(a.id, "still", Some("here"))
+    b.expect_value(a.id, "still", Some("here"))
 }
 
-/// Datagrams of the flood.
+/// The number of datagrams in the flood.
 const FLOOD: u64 = 100_000;
-/// Datagrams on their way at a time: fewer than a socket's buffer holds, so that every one counts.
+/// The number of datagrams in flight. They fit in a socket buffer, so the OS drops none.
 const WAVE: usize = 32;
-/// How long a command may take meanwhile.
-const RESPONSIVE: Duration = Duration::from_secs(2);
-/// What the memory may differ by. The flood carries ten times as much.
-const FLAT: u64 = 8 << 20;
+/// The maximum latency of a command during the flood.
+const MAX_COMMAND_LATENCY: Duration = Duration::from_secs(2);
+/// The maximum growth of resident memory, in bytes. The flood is ten times as large.
+const MAX_MEMORY_GROWTH: u64 = 8 << 20;
 
-/// A hundred thousand useless datagrams are counted, and that is all.
+/// A flood of invalid datagrams is counted and has no other effect.
 pub(super) fn flood<A: Adapter>(stage: &Stage<A>) -> Check {
     let [a, mut b] = stage.cluster()?;
     let kinds = garbage::large(&stage.cluster_name, a.address())?;
@@ -112,41 +112,41 @@ pub(super) fn flood<A: Adapter>(stage: &Stage<A>) -> Check {
             dropped() - before
         )
     })?;
-    ensure(slowest < RESPONSIVE, || {
+    ensure(slowest < MAX_COMMAND_LATENCY, || {
         format!("a command took {slowest:?} during the flood")
     })?;
-    a.kept_its_rhythm(beats, stage.adapter.now().saturating_sub(start))?;
+    a.check_heartbeat_rate(beats, stage.adapter.now().saturating_sub(start))?;
     if let Some(grown) = grown {
-        ensure(grown < FLAT, || {
+        ensure(grown < MAX_MEMORY_GROWTH, || {
             format!("the flood made the process {grown} bytes larger")
         })?;
     }
     a.sets("still", "here")?;
-    b.hears_value(a.id, "still", Some("here"))?;
-    b.was_told_of_no_failure()
+    b.expect_value(a.id, "still", Some("here"))?;
+    b.check_no_failure_reported()
 }
 
-/// A socket that takes nothing for a while: the node still receives and answers, and what it has to
-/// say leaves as soon as there is room.
+/// While its socket is not writable, a node still receives datagrams and handles commands. It sends
+/// its queued output as soon as the socket is writable.
 pub(super) fn full_socket<A: Adapter>(stage: &Stage<A>) -> Check {
-    // Repair would bring what is lost only after the case is over.
+    // With a long interval, anti-entropy cannot hide a lost datagram before the case ends.
     let mut a = stage.start_as(stage.slow_spec("a", &[]))?;
     let mut b = stage.start_as(stage.slow_spec("b", &[&a]))?;
-    a.meets(&[b.id])?;
-    b.meets(&[a.id])?;
-    let soon = stage.patience.min(SLOW / 4);
+    a.expect_up(&[b.id])?;
+    b.expect_up(&[a.id])?;
+    let soon = stage.timeout.min(SLOW / 4);
     let sent = || a.handle.read(|node| node.metrics().datagrams_out);
     let before = sent();
     stage.adapter.set_room(&a.handle, Room::Full);
     a.sets("said", "while full")?;
     stage.until("a to try to send", || sent() > before)?;
     b.sets("heard", "while full")?;
-    a.hears_value_within(soon, b.id, "heard", Some("while full"))?;
+    a.expect_value_within(soon, b.id, "heard", Some("while full"))?;
     stage.adapter.set_room(&a.handle, Room::Free);
-    b.hears_value_within(soon, a.id, "said", Some("while full"))
+    b.expect_value_within(soon, a.id, "said", Some("while full"))
 }
 
-/// Somebody sets the wall clock forth and back: nothing that is written is lost, nobody dies.
+/// Stepping the wall clock forwards and backwards loses no write and marks no member down.
 pub(super) fn wall_clock<A: Adapter>(stage: &Stage<A>) -> Check {
     const HOUR: Duration = Duration::from_secs(3600);
     let [mut a, mut b, mut c] = stage.cluster()?;
@@ -157,24 +157,24 @@ pub(super) fn wall_clock<A: Adapter>(stage: &Stage<A>) -> Check {
         let text = wall.as_millis().to_string();
         b.sets("clock", &text)?;
         for reader in [&mut a, &mut c] {
-            reader.hears_value(b.id, "clock", Some(&text))?;
+            reader.expect_value(b.id, "clock", Some(&text))?;
         }
         a.sets("clock", &text)?;
-        b.hears_value(a.id, "clock", Some(&text))?;
+        b.expect_value(a.id, "clock", Some(&text))?;
     }
     for peer in [&a, &b, &c] {
-        peer.was_told_of_no_failure()?;
+        peer.check_no_failure_reported()?;
     }
     Ok(())
 }
 
-/// A node that gets no time for a while knows, afterwards, that the silence was its own.
+/// A node that was paused does not mark its peers down for the heartbeats that it missed.
 pub(super) fn held_up<A: Adapter>(stage: &Stage<A>) -> Check {
     let [mut a, b, c] = stage.cluster()?;
     stage.adapter.hold_up(&a.handle, Duration::from_secs(3));
     for peer in [&b, &c] {
         peer.sets("after", "the pause")?;
-        a.hears_value(peer.id, "after", Some("the pause"))?;
+        a.expect_value(peer.id, "after", Some("the pause"))?;
     }
     for (peer, other) in [(&a, &b), (&a, &c), (&b, &a), (&c, &a)] {
         let what = format!("{} to see {} up again", peer.name, other.name);
@@ -184,5 +184,5 @@ pub(super) fn held_up<A: Adapter>(stage: &Stage<A>) -> Check {
     ensure(paused == 0, || {
         "a paused node marked others down".to_owned()
     })?;
-    a.was_told_of_no_failure()
+    a.check_no_failure_reported()
 }

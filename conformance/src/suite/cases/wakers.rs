@@ -60,7 +60,7 @@ fn register<A: Adapter>(
         handle: peer.handle.clone(),
         key: key("unused")?,
         // Shorter than the case's own waits, so that the probe reports first.
-        timeout: stage.patience / 2,
+        timeout: stage.timeout / 2,
         woken: Arc::clone(&woken),
         violation: Arc::clone(violation),
     }));

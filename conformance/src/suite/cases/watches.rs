@@ -41,7 +41,7 @@ pub(super) fn slow_subscriber<A: Adapter>(stage: &Stage<A>) -> Check {
     }
     find(stage, &mut slow, |event| *event == Event::MapLagged)?;
     // The node's own queue overflows as it does without subscriptions.
-    a.hears("MapLagged", |event| {
+    a.expect_event("MapLagged", |event| {
         (*event == Event::MapLagged).then_some(())
     })?;
     let lost = a.handle.read(|node| node.metrics().events_lost);
@@ -80,7 +80,7 @@ pub(super) fn filtered_members<A: Adapter>(stage: &Stage<A>) -> Check {
     equal(ids(&next(stage, &mut watch)?), vec![])?;
     a.sets("role", "web")?;
     b.sets("role", "cache")?;
-    a.hears_value(b.id, "role", Some("cache"))?;
+    a.expect_value(b.id, "role", Some("cache"))?;
     is_idle(&mut watch)?;
     b.sets("role", "db")?;
     equal(ids(&next(stage, &mut watch)?), vec![b.id])?;

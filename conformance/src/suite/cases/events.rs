@@ -11,38 +11,38 @@ use crate::suite::stage::{Check, Peer, Stage, ensure, fail, set};
 
 const ROUNDS: u32 = 20;
 
-/// A member's life is told in its order: up, what it says of itself, down or left, up again.
+/// A member's events are ordered: up, attribute changes, down or left, and up again.
 pub(super) fn in_order<A: Adapter>(stage: &Stage<A>) -> Check {
     let [mut a, b] = stage.cluster()?;
     let mut c = stage.start("c", &[&a])?;
-    // As applications do: before it has joined.
+    // Set before the node has joined, as applications do.
     c.sets("life", "first")?;
-    a.meets(&[c.id])?;
+    a.expect_up(&[c.id])?;
     for writer in [&b, &c] {
         for round in 1..=ROUNDS {
             let text = round.to_string();
             writer.sets("round", &text)?;
-            // One at a time, so that each is an event of its own.
+            // Wait for each change, so that changes are not coalesced into one event.
             stage.until(&format!("a to have value {round}"), || {
                 a.holds(writer.id, "round", &text)
             })?;
         }
     }
     c.handle.shutdown();
-    a.hears("that c is down", |event| match event {
+    a.expect_event("that c is down", |event| match event {
         Event::MemberDown { id, .. } if *id == c.id => Some(()),
         _ => None,
     })?;
-    c.hears_the_end()?;
+    c.drain_events()?;
     let c = stage.start("c", &[&a])?;
     c.sets("life", "second")?;
-    a.hears_value(c.id, "life", Some("second"))?;
+    a.expect_value(c.id, "life", Some("second"))?;
     b.commands(Command::Leave)?;
-    a.hears("that b has left", |event| match event {
+    a.expect_event("that b has left", |event| match event {
         Event::MemberLeft { id, .. } if *id == b.id => Some(()),
         _ => None,
     })?;
-    if let Some(wrong) = order::broken(&a.told) {
+    if let Some(wrong) = order::broken(&a.history) {
         return fail(format!("a emitted events out of order: {wrong}"));
     }
     for of in [b.id, c.id] {
@@ -51,29 +51,29 @@ pub(super) fn in_order<A: Adapter>(stage: &Stage<A>) -> Check {
     Ok(())
 }
 
-/// The values told of a counter only ever rise. Some may be left out, where they came together.
+/// Checks that the reported values of a counter never decrease. Coalesced values may be missing.
 fn rising<A: Adapter>(peer: &Peer<A>, of: gossip_core::NodeId) -> Check {
-    let told = peer.told.iter().filter_map(|event| match event {
+    let values = peer.history.iter().filter_map(|event| match event {
         Event::AttributeChanged { id, key, value } if *id == of && key.as_str() == "round" => {
             let text = core::str::from_utf8(value.as_ref()?.as_bytes()).ok()?;
             text.parse::<u32>().ok()
         }
         _ => None,
     });
-    let told: Vec<u32> = told.collect();
-    ensure(told.is_sorted() && told.last() == Some(&ROUNDS), || {
-        format!("the values of a counter were reported as {told:?}")
+    let values: Vec<u32> = values.collect();
+    ensure(values.is_sorted() && values.last() == Some(&ROUNDS), || {
+        format!("the values of a counter were reported as {values:?}")
     })
 }
 
-/// A consumer that waits long is woken by the event, and by the end.
+/// A blocked consumer is woken by an event, and by the end of the event stream.
 pub(super) fn wakes<A: Adapter>(stage: &Stage<A>) -> Check {
     let [mut a, b] = stage.cluster()?;
-    let soon = stage.patience / 2;
+    let soon = stage.timeout / 2;
     let adapter = &stage.adapter;
     b.sets("x", "first")?;
-    a.hears_value(b.id, "x", Some("first"))?;
-    // What wakes it: another thread, while this one waits.
+    a.expect_value(b.id, "x", Some("first"))?;
+    // Another thread causes the event while this one is blocked.
     let woken = thread::scope(|scope| {
         let writer = b.handle.clone();
         scope.spawn(move || {
@@ -81,7 +81,7 @@ pub(super) fn wakes<A: Adapter>(stage: &Stage<A>) -> Check {
             set(&writer, "x", "second")
         });
         let start = adapter.now();
-        a.hears_value(b.id, "x", Some("second"))?;
+        a.expect_value(b.id, "x", Some("second"))?;
         Ok(adapter.now().saturating_sub(start))
     })?;
     ensure(woken < soon, || format!("the event came {woken:?} late"))?;
@@ -96,7 +96,7 @@ pub(super) fn wakes<A: Adapter>(stage: &Stage<A>) -> Check {
         let start = adapter.now();
         let mut next = Ok(Event::Lagged);
         while next.is_ok() {
-            next = events.next(stage.patience);
+            next = events.next(stage.timeout);
         }
         (next, adapter.now().saturating_sub(start))
     });
@@ -105,20 +105,20 @@ pub(super) fn wakes<A: Adapter>(stage: &Stage<A>) -> Check {
     })
 }
 
-/// A queue that soon is full.
+/// An event queue size that overflows quickly.
 const QUEUE: u16 = 16;
-/// More than any reasonable buffer of an adapter's own.
+/// More changes than an adapter could reasonably buffer itself.
 const CHANGES: u32 = 200;
 
-/// Nobody takes events: the node goes on, and its views show everything.
+/// A node whose events are not consumed keeps running, and its views stay current.
 pub(super) fn stalled<A: Adapter>(stage: &Stage<A>) -> Check {
     let (a, mut b) = overwhelmed(stage)?;
     a.sets("still", "here")?;
-    b.hears_value(a.id, "still", Some("here"))?;
-    b.was_told_of_no_failure()
+    b.expect_value(a.id, "still", Some("here"))?;
+    b.check_no_failure_reported()
 }
 
-/// A consumer that comes back is told that it has missed something, and then of what is new.
+/// A consumer that resumes after an overflow receives `Lagged`, and then new events.
 pub(super) fn lagged<A: Adapter>(stage: &Stage<A>) -> Check {
     let (mut a, b) = overwhelmed(stage)?;
     let waiting = a.handle.read(|node| node.metrics().events_lost);
@@ -127,28 +127,28 @@ pub(super) fn lagged<A: Adapter>(stage: &Stage<A>) -> Check {
             "{CHANGES} unread events did not overflow a queue of {QUEUE}: the adapter buffers events"
         )
     })?;
-    a.hears("that it has lagged", |event| {
+    a.expect_event("that it has lagged", |event| {
         (*event == Event::Lagged).then_some(())
     })?;
     b.sets("news", "after the gap")?;
-    a.hears_value(b.id, "news", Some("after the gap"))?;
-    let lags = a.told.iter().filter(|event| **event == Event::Lagged);
+    a.expect_value(b.id, "news", Some("after the gap"))?;
+    let lags = a.history.iter().filter(|event| **event == Event::Lagged);
     ensure(lags.count() == 1, || {
         "one gap was reported twice".to_owned()
     })
 }
 
-/// Two nodes, of which the first's events were not taken while there were far too many.
+/// Starts two nodes, and overflows the event queue of the first.
 fn overwhelmed<A: Adapter>(stage: &Stage<A>) -> Check<(Peer<A>, Peer<A>)> {
     let mut spec = stage.spec("a", &[]);
     spec.config.event_queue = QUEUE;
     let a = stage.start_as(spec)?;
     let mut b = stage.start("b", &[&a])?;
-    b.meets(&[a.id])?;
+    b.expect_up(&[a.id])?;
     for change in 0..CHANGES {
         let text = change.to_string();
         b.sets("change", &text)?;
-        // One at a time, so that each is an event of its own.
+        // Wait for each change, so that changes are not coalesced into one event.
         stage.until(&format!("a to apply change {change}"), || {
             a.holds(b.id, "change", &text)
         })?;
