@@ -1,5 +1,5 @@
-//! What inputs make a node allocate, counted to the byte. One test after the other, in one thread:
-//! the counter tells no threads apart.
+//! Measures the exact heap usage that inputs cause in a node. The tests run sequentially on one
+//! thread, because the allocation counter is process-wide.
 #![expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,
@@ -17,10 +17,10 @@ use libtest_mimic::{Arguments, Failed, Trial};
 #[global_allocator]
 static ALLOCATOR: Cap<std::alloc::System> = Cap::new(std::alloc::System, usize::MAX);
 
-/// A little after the nodes start.
+/// A stamp shortly after the nodes start.
 const STAMP: u64 = stamp(5);
 const DATAGRAM: usize = 1400;
-/// How often a node is told a thing.
+/// How many times each kind of datagram is sent.
 const ROUNDS: usize = 8;
 
 fn main() {
@@ -32,17 +32,20 @@ fn main() {
             "in_steady_state_nothing_is_allocated_for_encryption",
             || steady(encrypt),
         ),
-        ("one_datagram_holds_no_more_than_twice_its_length", held),
-        ("a_flood_of_members_holds_little_more_than_it_brings", flood),
+        ("one_datagram_retains_at_most_twice_its_length", held),
         (
-            "a_flood_of_the_map_holds_no_more_than_it_may_bring",
+            "a_member_flood_retains_memory_proportional_to_its_size",
+            flood,
+        ),
+        (
+            "a_map_flood_retains_memory_proportional_to_its_size",
             map_flood,
         ),
         (
-            "a_flood_of_early_runs_holds_half_a_megabyte_and_passes",
+            "out_of_order_batches_retain_half_a_megabyte_until_they_expire",
             early_flood,
         ),
-        ("an_answer_holds_no_more_than_it_can_send", answers),
+        ("a_reply_allocates_no_more_than_it_can_send", answers),
     ];
     let trials = tests.map(|(name, test)| {
         Trial::test(name, move || -> Result<(), Failed> {
@@ -53,7 +56,7 @@ fn main() {
     libtest_mimic::run(&arguments, trials.into()).exit();
 }
 
-/// A cluster in which nothing changes: ten minutes of heartbeats and agreeing exchanges.
+/// An idle cluster allocates nothing during ten minutes of heartbeats and exchanges.
 fn steady(configure: fn(&mut Config)) {
     let mut nodes = Loopback::new(12);
     for number in 0..12 {
@@ -72,11 +75,11 @@ fn encrypt(config: &mut Config) {
     config.keys = vec![gossip_core::SecretKey::new([7; 32])];
 }
 
-/// Without the feature there is nothing to encrypt with.
+/// Does nothing without the `encryption` feature.
 #[cfg(not(feature = "encryption"))]
 fn encrypt(_: &mut Config) {}
 
-/// One node that has met nobody but the liar.
+/// A node whose only peer is the sender of the forged datagrams.
 struct Victim(Loopback);
 
 impl Victim {
@@ -84,12 +87,12 @@ impl Victim {
         Self::with(1 * SECOND)
     }
 
-    /// One with rounds of this length.
+    /// Creates one with the given gossip interval.
     fn with(interval: Duration) -> Self {
         let mut alone = Loopback::new(1);
         alone.start(0, "n0", |config| config.interval = interval);
         alone.pass(10 * SECOND);
-        // Strangers are not listened to until they have echoed a token.
+        // A node ignores an unknown address until it has echoed a token.
         alone.prove();
         Self(alone)
     }
@@ -98,15 +101,14 @@ impl Victim {
         self.0.node(0)
     }
 
-    /// Bytes that the node holds more than before once it has handled a datagram, and has not yet
-    /// sent anything.
+    /// Delivers a datagram, and returns how much the heap has grown before the node sends anything.
     fn holds_more_after(&mut self, body: &Body) -> usize {
         let datagram = self.0.framed(body);
         assert!(datagram.len() <= DATAGRAM);
         let dropped = self.node().metrics().dropped;
         let before = ALLOCATOR.allocated();
         self.0.deliver(0, LIAR_ADDRESS.into(), &datagram);
-        // What the application is to be told waits in a queue with a bound of its own.
+        // Drain the events, because the event queue has its own limit.
         while self
             .0
             .give(0, |node, _| node.poll_event())
@@ -114,11 +116,15 @@ impl Victim {
             .is_some()
         {}
         let after = ALLOCATOR.allocated();
-        assert_eq!(self.node().metrics().dropped, dropped, "it is well-formed");
+        assert_eq!(
+            self.node().metrics().dropped,
+            dropped,
+            "the datagram was dropped"
+        );
         after.saturating_sub(before)
     }
 
-    /// Sends, tells, and lets some time pass.
+    /// Sends the node's output, drains its events and advances time a little.
     fn rest(&mut self) {
         self.0.settle();
         self.0.pass(20 * MILLI);
@@ -142,7 +148,7 @@ fn leg(number: u8) -> Body {
     Body::from(LIAR, STAMP).exchange(number, 7)
 }
 
-/// As many items as fit, each with an id of its own.
+/// Appends as many items as fit a datagram, each with a distinct id.
 fn filled(mut body: Body, ids: &mut u64, item: impl Fn(Body, u64) -> Body) -> Body {
     let room = DATAGRAM - forge::HEADER - forge::TRAILER;
     loop {
@@ -155,13 +161,14 @@ fn filled(mut body: Body, ids: &mut u64, item: impl Fn(Body, u64) -> Body) -> Bo
     }
 }
 
-/// What a datagram allows. A run of the map is kept once more for a while, for peers that miss it; the
-/// table of these runs grows by leaps.
+/// The heap growth that one datagram may cause. A pushed write batch is also cached for peers that
+/// missed it, and that cache grows in steps.
 fn limit(body: &Body) -> usize {
     let len = body.0.len() + forge::HEADER + forge::TRAILER;
     let is_push = body.0.get(forge::SENDER) == Some(&forge::message::PUSH);
     let kept = if is_push { len + 1536 } else { 0 };
-    // A node that may encrypt keeps 32 bytes more for each member, against replays. Its log takes twice as many.
+    // With encryption, each member has a 32-byte replay window. Its log takes twice that in a
+    // datagram.
     let windows = if cfg!(feature = "encryption") {
         len / 2
     } else {
@@ -170,8 +177,8 @@ fn limit(body: &Body) -> usize {
     2 * len + 1024 + kept + windows
 }
 
-/// Whether a node takes all of a datagram.
-fn is_taken(body: &Body) -> bool {
+/// Whether a new node accepts everything in a datagram.
+fn is_accepted(body: &Body) -> bool {
     let fits = body.0.len() <= DATAGRAM - forge::HEADER - forge::TRAILER;
     let mut victim = Victim::new();
     fits && {
@@ -180,10 +187,10 @@ fn is_taken(body: &Body) -> bool {
     }
 }
 
-/// The longest of such datagrams that is taken whole.
-fn most(item: impl Fn(usize) -> Body) -> Body {
-    let taken = (1..).map(item).take_while(is_taken).last();
-    taken.expect("one of anything is taken")
+/// The datagram with the most items that a node accepts in full.
+fn largest_accepted(item: impl Fn(usize) -> Body) -> Body {
+    let taken = (1..).map(item).take_while(is_accepted).last();
+    taken.expect("a single item is accepted")
 }
 
 fn held() {
@@ -209,9 +216,9 @@ fn held() {
         let votes = (0..32).fold(Body::default(), ballot);
         Body::default().entry(1, 0, &[4], Some(&votes.0)).0
     };
-    let taker = Known::of(victim.node(), 0);
+    let receiver = Known::of(victim.node(), 0);
     let from = || Body::from(LIAR, STAMP);
-    // What comes once, and again when there is room for it already.
+    // Each kind is sent repeatedly, so later rounds reuse the capacity of earlier ones.
     let mut sums: Vec<(&str, usize, usize, usize, usize)> = Vec::new();
     for round in 0..u64::try_from(ROUNDS).unwrap() {
         let one = |number: u64| number << 50 | round;
@@ -221,7 +228,7 @@ fn held() {
         let writes = |kind: u64, value| {
             move |n: usize| {
                 let writes = 1..=u64::try_from(n).unwrap();
-                let delta = writes.fold(from().map_delta(taker), |b, version| {
+                let delta = writes.fold(from().map_delta(receiver), |b, version| {
                     let whose = known(one(12 + kind), version);
                     let key = key_of(8 * kind + round, version);
                     let write = Body::default().write(whose, &key, value).0;
@@ -245,19 +252,22 @@ fn held() {
             ),
             ("keys", leg(2).delta(known(one(8), 150), 0, 150, 0, &keys.0)),
             ("value", leg(2).delta(known(one(9), 1), 0, 1, 0, &value.0)),
-            // Of a stranger it would be dropped.
+            // From a known member, because a heartbeat from an unknown one is dropped.
             ("heartbeat", Body::from(one(9), STAMP).heartbeat(round)),
             (
                 "votes",
                 leg(2).delta(known(one(10), 1), 0, 1, 0, &votes(round)),
             ),
             (
-                "votes of two",
+                "votes of two members",
                 (21..23).fold(leg(2), |b, author| {
                     b.delta(known(one(author), 1), 0, 1, 0, &votes(author + round))
                 }),
             ),
-            ("a part", leg(2).delta(known(one(11), 9), 0, 1, 0, &value.0)),
+            (
+                "a partial log",
+                leg(2).delta(known(one(11), 9), 0, 1, 0, &value.0),
+            ),
             (
                 "gaps",
                 filled(leg(2), ids, |b, id| b.delta(known(id, 30), 10, 30, 0, &[])),
@@ -269,25 +279,25 @@ fn held() {
                     b.run(known(one(12), version + 1), version, b"key")
                 }),
             ),
-            ("a run of writes", most(run(1, Some(&[])))),
-            ("a run of tombstones", most(run(2, None))),
+            ("a batch of writes", largest_accepted(run(1, Some(&[])))),
+            ("a batch of tombstones", largest_accepted(run(2, None))),
             (
                 "writes of unknown origins",
                 filled(pushed(), ids, |b, id| {
                     b.run(known(id, 1), 0, &id.to_be_bytes().map(|b| b & 31 | 64))
                 }),
             ),
-            ("a delta of writes", most(writes(3, Some(&[])))),
-            ("a delta of tombstones", most(writes(4, None))),
+            ("a delta of writes", largest_accepted(writes(3, Some(&[])))),
+            ("a delta of tombstones", largest_accepted(writes(4, None))),
             (
                 "a delta of frontiers",
-                most(each(from().map_delta(taker), Body::frontier)),
+                largest_accepted(each(from().map_delta(receiver), Body::frontier)),
             ),
             (
-                "a delta of graves",
-                most(each(from().map_delta(taker), Body::gone)),
+                "a delta of pruned origins",
+                largest_accepted(each(from().map_delta(receiver), Body::gone)),
             ),
-            ("a request of the map", from().map_pull()),
+            ("a map request", from().map_pull()),
             (
                 "removals",
                 filled(leg(2), ids, |b, _| b.removed(STAMP + round)),
@@ -296,10 +306,10 @@ fn held() {
         for (at, (what, body)) in cases.into_iter().enumerate() {
             let holds = victim.holds_more_after(&body);
             sums.resize(sums.len().max(at + 1), (what, body.0.len(), 0, 0, 0));
-            let (_, _, most, sum, allowed) = &mut sums[at];
-            // In the first round the queue of events grows to its size.
+            let (_, _, max, sum, allowed) = &mut sums[at];
+            // Skip the first round, in which the event queue grows to its full size.
             if round > 0 {
-                *most = holds.max(*most);
+                *max = holds.max(*max);
                 *sum += holds;
                 *allowed += limit(&body);
             }
@@ -308,9 +318,9 @@ fn held() {
     }
     let lists = |n: usize| {
         let ids = (1..=u64::try_from(n).unwrap()).map(|id| id << 40);
-        ids.fold(from().map_chunk(taker), |b, id| b.listed(known(id, 1)))
+        ids.fold(from().map_chunk(receiver), |b, id| b.listed(known(id, 1)))
     };
-    let lists = most(lists);
+    let lists = largest_accepted(lists);
     let holds = Victim::new().holds_more_after(&lists);
     sums.push((
         "a delta of lists",
@@ -319,23 +329,23 @@ fn held() {
         holds,
         limit(&lists),
     ));
-    for (what, sent, most, sum, allowed) in sums {
+    for (what, sent, max, sum, allowed) in sums {
         let rounds = if what == "a delta of lists" {
             1
         } else {
             ROUNDS - 1
         };
         let (mean, allowed) = (sum / rounds, allowed / rounds);
-        println!("{what}: sent {sent}, holds {mean}, at most {most}, of {allowed}");
-        // A table that has no room left grows by an eighth at once, a hash table twofold: what is
-        // promised is what datagrams come to together, as the floods check after each. Here tables are
-        // small, and no leap large.
+        println!("{what}: sent {sent}, holds {mean}, at most {max}, of {allowed}");
+        // A full table grows by an eighth, and a hash table doubles, so the bound is amortised over
+        // datagrams. The flood tests check the running total. Here the tables are small, so no
+        // single step may be large either.
         assert!(mean <= allowed, "{what}: {mean} bytes of {allowed}");
-        assert!(most <= 2 * allowed, "{what}: {most} bytes of {allowed}");
+        assert!(max <= 2 * allowed, "{what}: {max} bytes of {allowed}");
     }
 }
 
-/// A push of the first `n` writes of an origin, each of another key, or deletion of one.
+/// A push of an origin's first `n` writes or deletes, each for a different key.
 fn run_of(round: u64, whose: Known, n: usize, value: Option<&[u8]>) -> Body {
     let n = u64::try_from(n).unwrap();
     let of = |frontier| Known { frontier, ..whose };
@@ -349,22 +359,23 @@ fn run_of(round: u64, whose: Known, n: usize, value: Option<&[u8]>) -> Body {
     pushed().runs(of(n), 0, &writes.0)
 }
 
-/// A short key, another for each number below 90 of each round.
+/// A two-byte key that is unique for each round and each number below 90.
 fn key_of(round: u64, number: u64) -> [u8; 2] {
     [round, number].map(|n| b' ' + u8::try_from(n).unwrap())
 }
 
-/// What queues of a fixed size take the first time that something is put into them.
+/// The memory that fixed-size queues allocate on first use.
 const QUEUES: usize = 12 * 1024;
 
-/// What datagrams together allow a node to hold, and what it holds.
+/// Compares a node's heap growth with the total allowance of the datagrams that it received.
 struct Budget {
     before: usize,
     holds: usize,
     allowed: usize,
     datagrams: usize,
-    /// The most that one datagram took, and what its own length allows: a table grew.
-    most: usize,
+    /// The largest growth from one datagram, which occurs when a table grows. `alone` is that
+    /// datagram's own allowance.
+    max: usize,
     alone: usize,
 }
 
@@ -375,13 +386,13 @@ impl Budget {
             holds: 0,
             allowed: 0,
             datagrams: 0,
-            most: 0,
+            max: 0,
             alone: 0,
         }
     }
 
-    /// One more datagram, which made the node hold so much more at once. At no time is more held than
-    /// all that came allow together, but for what queues take, once.
+    /// Records a datagram that grew the heap by `took` bytes. Asserts that the total growth is
+    /// within the total allowance, apart from the initial allocation of queues.
     fn spend(&mut self, what: &str, body: &Body, took: usize) {
         self.datagrams += 1;
         self.allowed += limit(body);
@@ -393,8 +404,8 @@ impl Budget {
             "{what}: {holds} bytes held of {allowed} after {}",
             self.datagrams
         );
-        if took > self.most {
-            (self.most, self.alone) = (took, limit(body));
+        if took > self.max {
+            (self.max, self.alone) = (took, limit(body));
         }
     }
 }
@@ -404,18 +415,19 @@ impl core::fmt::Display for Budget {
         let Self {
             holds,
             allowed,
-            most,
+            max,
             alone,
             ..
         } = self;
         write!(
             f,
-            "{holds} bytes held of {allowed}, at most {most} for one that alone may take {alone}"
+            "{holds} bytes held of {allowed}; largest step {max}, for a datagram with an \
+             allowance of {alone}"
         )
     }
 }
 
-/// Tables grow by leaps; over a flood, what they hold is what they were brought.
+/// Tables grow in steps, but over a flood of members, memory stays proportional to the input.
 fn flood() {
     let address_of = |id: u64| {
         let [a, b, c, d, ..] = id.to_le_bytes();
@@ -425,7 +437,7 @@ fn flood() {
     let member: Make = |b, id, log| b.delta(known(id, 3), 0, 3, 0, log);
     let removed: Make = |b, id, _| b.delta(known(id, 3), 0, 3, 0, &[]);
     let parts: Make = |b, id, log| b.delta(known(id, 9), 0, 3, 0, log);
-    // Each in a datacenter of its own.
+    // Each member is in a datacenter of its own.
     let places: Make = |b, id, log| {
         let place = Body::default().entry(4, 0, &[3], Some(&id.to_le_bytes()));
         let log = [log, &place.0].concat();
@@ -458,7 +470,7 @@ fn flood() {
     }
 }
 
-/// The same of what the shared map holds: as much in each datagram as is taken.
+/// The same bound holds for the shared map, with each datagram as full as a node accepts.
 fn map_flood() {
     type Make = fn(Known, u64, usize) -> Body;
     let cases: [(&str, Make); 5] = [
@@ -470,22 +482,24 @@ fn map_flood() {
                 b.run(whose, 0, &flooding_key(id, n))
             })
         }),
-        ("frontiers", |taker, id, n| {
-            let head = Body::from(LIAR, STAMP).map_delta(taker);
+        ("frontiers", |receiver, id, n| {
+            let head = Body::from(LIAR, STAMP).map_delta(receiver);
             (0..n).fold(head, |b, n| b.frontier(known(spread(id, n), 1)))
         }),
-        ("graves", |taker, id, n| {
-            let head = Body::from(LIAR, STAMP).map_delta(taker);
+        ("graves", |receiver, id, n| {
+            let head = Body::from(LIAR, STAMP).map_delta(receiver);
             (0..n).fold(head, |b, n| b.gone(known(spread(id, n), 1)))
         }),
     ];
     for (what, make) in cases {
         let mut victim = Victim::new();
-        let taker = Known::of(victim.node(), 0);
-        let n = (1..).take_while(|n| is_taken(&make(taker, 1, *n))).last();
+        let receiver = Known::of(victim.node(), 0);
+        let n = (1..)
+            .take_while(|n| is_accepted(&make(receiver, 1, *n)))
+            .last();
         let mut budget = Budget::new();
         for id in 1..=200 {
-            let body = make(taker, id, n.unwrap());
+            let body = make(receiver, id, n.unwrap());
             let holds = victim.holds_more_after(&body);
             budget.spend(what, &body, holds);
         }
@@ -496,15 +510,20 @@ fn map_flood() {
             map.logs(),
             map.writes()
         );
-        assert_eq!(victim.node().metrics().refused_state, 0, "all is taken");
+        assert_eq!(
+            victim.node().metrics().refused_state,
+            0,
+            "part of the flood was refused"
+        );
     }
 }
 
-/// Runs of the map that can never be applied. Short ones take the most beside their bytes.
+/// Floods a node with write batches that follow a gap and can never be applied. Short batches have
+/// the highest overhead per byte.
 fn early_flood() {
     for (length, datagrams) in [(1000, 800), (0, 4000)] {
         let mut victim = Victim::with(200 * MILLI);
-        // Queues get their size.
+        // The first batch makes the queues allocate.
         let run = |id, length| {
             let write = Body::default().write(known(id, 8), b"k", Some(&vec![7; length]));
             pushed().runs(known(id, 8), 7, &Body::default().bytes(&write.0).0)
@@ -512,19 +531,19 @@ fn early_flood() {
         victim.holds_more_after(&run(1, length));
         victim.0.pass(5 * SECOND);
         let before = ALLOCATOR.allocated();
-        let mut most = 0;
+        let mut max = 0;
         for id in 2..=datagrams {
             victim.holds_more_after(&run(id, length));
-            most = most.max(ALLOCATOR.allocated().saturating_sub(before));
+            max = max.max(ALLOCATOR.allocated().saturating_sub(before));
             if id % 100 == 0 {
                 victim.rest();
             }
         }
         victim.0.pass(5 * SECOND);
         let left = ALLOCATOR.allocated().saturating_sub(before);
-        println!("early runs of {length}: at most {most} bytes held, {left} in the end");
-        // 512 KB, and what a table takes that has just grown.
-        assert!((400_000..600_000).contains(&most), "{most} bytes held");
+        println!("early runs of {length}: at most {max} bytes held, {left} in the end");
+        // The limit of 512 KB, plus the spare capacity of a table that has just grown.
+        assert!((400_000..600_000).contains(&max), "{max} bytes held");
         assert!(left < QUEUES, "{left} bytes held in the end");
     }
 }
@@ -552,8 +571,8 @@ fn flooding_run(id: u64, n: usize, value: Option<&[u8]>) -> Body {
     pushed().runs(of(u64::try_from(n).unwrap()), 0, &writes.0)
 }
 
-/// A peer that says it knows nobody, over and over in one datagram, is given no more at a time than
-/// one leg can carry.
+/// A datagram that repeatedly requests all member logs allocates no more than one exchange step can
+/// send.
 fn answers() {
     let mut victim = Victim::new();
     let ids = &mut 1;

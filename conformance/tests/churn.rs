@@ -1,4 +1,5 @@
-//! What one node holds while members come and go, counted to the byte, over a day of its time.
+//! Measures the exact heap usage of one node while members join and leave, over up to a day of
+//! virtual time.
 #![expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,
@@ -17,7 +18,7 @@ static ALLOCATOR: Cap<std::alloc::System> = Cap::new(std::alloc::System, usize::
 
 fn main() {
     let mut arguments = Arguments::from_args();
-    // The counter tells no threads apart.
+    // The allocation counter is process-wide.
     arguments.test_threads = Some(1);
     let day = Churn {
         staying: 20,
@@ -40,34 +41,34 @@ fn main() {
         })
     };
     let trials = vec![
-        trial("a_node_holds_no_more_after_hours_of_churn", hours),
+        trial("memory_does_not_grow_over_hours_of_churn", hours),
         // On demand, with `--release`.
-        trial("a_node_holds_no_more_after_a_day_of_churn", day).with_ignored_flag(true),
+        trial("memory_does_not_grow_over_a_day_of_churn", day).with_ignored_flag(true),
     ];
     libtest_mimic::run(&arguments, trials).exit();
 }
 
-/// Members that stay, and places for others that come and go.
+/// A cluster of permanent members, and of guests that are continually replaced.
 struct Churn {
-    /// The first of them is the one that is measured.
+    /// The number of permanent members. The first is the one that is measured.
     staying: usize,
     guests: usize,
-    /// A guest goes, and another comes in its place, or the same one anew, so often.
+    /// The time between two replacements of a guest.
     each: Duration,
     samples: usize,
     sample: Duration,
 }
 
-/// Starts a node of some name, with an attribute, in some place.
-fn start(cluster: &mut Loopback, place: usize, name: &str) {
-    cluster.start(place, name, |config: &mut Config| {
-        // So that what is left of guests comes and goes several times in a day.
+/// Starts a node with one attribute in the given slot.
+fn start(cluster: &mut Loopback, slot: usize, name: &str) {
+    cluster.start(slot, name, |config: &mut Config| {
+        // Short retention, so that departed guests are removed and forgotten many times in a day.
         config.remove_after = 10 * MINUTE;
         config.gc_grace = 10 * MINUTE;
         config.forget_after = 30 * MINUTE;
     });
-    // The command is made where it is counted.
-    let set = cluster.give(place, |node, now| {
+    // Build the command inside the closure, so that its allocations are counted.
+    let set = cluster.give(slot, |node, now| {
         let (key, value) = (key("role"), value(format!("what {name} does")));
         node.handle_command(now, Command::Set { key, value })
     });
@@ -76,16 +77,16 @@ fn start(cluster: &mut Loopback, place: usize, name: &str) {
 
 impl Churn {
     fn play(&self) {
-        let places = self.staying + self.guests;
-        let mut cluster = Loopback::new(places);
+        let slots = self.staying + self.guests;
+        let mut cluster = Loopback::new(slots);
         cluster.gauge(0, || ALLOCATOR.allocated());
         start(&mut cluster, 0, "first");
-        for place in 1..places {
-            start(&mut cluster, place, &format!("n{place}"));
+        for slot in 1..slots {
+            start(&mut cluster, slot, &format!("n{slot}"));
         }
         cluster.pass(MINUTE);
         let live = cluster.node(0).metrics().live;
-        assert_eq!(usize::try_from(live).unwrap(), places);
+        assert_eq!(usize::try_from(live).unwrap(), slots);
 
         let mut held = Vec::new();
         let mut turn = 0;
@@ -106,37 +107,41 @@ impl Churn {
             );
             held.push(cluster.held());
         }
-        // The first third is for tables to grow to their size.
+        // Ignore the first third of the run, in which tables grow to their working size.
         let (early, late) = held[self.samples / 3..].split_at(self.samples / 3);
-        let most = |held: &[usize]| held.iter().copied().max().unwrap();
+        let peak = |held: &[usize]| held.iter().copied().max().unwrap();
         assert!(
-            most(late) <= most(early) + most(early) / 10,
+            peak(late) <= peak(early) + peak(early) / 10,
             "{} bytes, and {} later",
-            most(early),
-            most(late)
+            peak(early),
+            peak(late)
         );
 
         let before = ALLOCATOR.allocated();
         cluster.stop(0);
         let freed = before - ALLOCATOR.allocated();
-        assert_eq!(freed, cluster.held(), "all that it held was counted");
+        assert_eq!(
+            freed,
+            cluster.held(),
+            "the measurement missed some of the node's memory"
+        );
     }
 
-    /// A guest goes, with a word or without. In its place comes another, or itself anew.
+    /// A guest leaves or crashes, and then restarts or is replaced by a new member.
     fn change(&self, cluster: &mut Loopback, turn: usize) {
-        let place = self.staying + turn % self.guests;
+        let slot = self.staying + turn % self.guests;
         if turn.is_multiple_of(2) {
-            cluster.command(place, Command::Leave);
+            cluster.command(slot, Command::Leave);
             cluster.pass(3 * SECOND);
         }
-        cluster.stop(place);
+        cluster.stop(slot);
         cluster.pass(self.each / 2);
         let name = if turn.is_multiple_of(3) {
             format!("guest{turn}")
         } else {
-            format!("n{place}")
+            format!("n{slot}")
         };
-        start(cluster, place, &name);
+        start(cluster, slot, &name);
         cluster.pass(self.each / 2);
     }
 }

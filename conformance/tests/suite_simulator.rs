@@ -1,5 +1,5 @@
-//! What every adapter must do, asked of the simulator: that it drives nodes as adapters do, in its
-//! own time.
+//! Runs the adapter suite against the simulator, to check that it drives nodes as a real adapter
+//! does.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -11,12 +11,12 @@ use conformance::sim::{Action, HostId, Time, World};
 use conformance::suite::{self, Ability, Adapter, NoEvent, Spec, StartError};
 use gossip_core::{Command, CommandError, Event, Node, Standing};
 
-/// A world of its own for each case.
+/// The adapter. Each case has its own world.
 #[derive(Clone)]
-struct Simulated(Arc<Mutex<Told>>);
+struct Simulated(Arc<Mutex<State>>);
 
-/// A world, and what its nodes have told and nobody has taken.
-struct Told {
+/// A world, and the events of its nodes that have not been consumed yet.
+struct State {
     world: World,
     events: BTreeMap<HostId, VecDeque<Event>>,
     addresses: BTreeMap<SocketAddr, HostId>,
@@ -28,7 +28,7 @@ impl Default for Simulated {
         let mut world = World::new(1, delay);
         // The cases answer queries themselves.
         world.set_answers(None);
-        Self(Arc::new(Mutex::new(Told {
+        Self(Arc::new(Mutex::new(State {
             world,
             events: BTreeMap::new(),
             addresses: BTreeMap::new(),
@@ -36,7 +36,7 @@ impl Default for Simulated {
     }
 }
 
-impl Told {
+impl State {
     fn perform(&mut self, action: Action) {
         if let Some(step) = self.world.perform(action) {
             self.collect(step.host);
@@ -62,7 +62,7 @@ impl Told {
 }
 
 impl Simulated {
-    fn lock(&self) -> MutexGuard<'_, Told> {
+    fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -72,12 +72,12 @@ impl Adapter for Simulated {
     type Events = Events;
 
     fn start(&self, spec: Spec) -> Result<(Handle, Events), StartError> {
-        let mut told = self.lock();
-        let host = told.world.add(&spec.name, spec.config)?;
-        told.perform(Action::Start(host));
+        let mut state = self.lock();
+        let host = state.world.add(&spec.name, spec.config)?;
+        state.perform(Action::Start(host));
         let own = |node: &Node| node.member(node.id()).map(|member| member.address());
-        let address = told.node(host).and_then(own).ok_or("it did not start")?;
-        told.addresses.insert(address, host);
+        let address = state.node(host).and_then(own).ok_or("it did not start")?;
+        state.addresses.insert(address, host);
         let handle = Handle {
             world: self.clone(),
             host,
@@ -97,11 +97,11 @@ impl Adapter for Simulated {
     }
 
     fn hold_up(&self, handle: &Handle, time: Duration) {
-        let mut told = self.lock();
-        told.perform(Action::Pause(handle.host));
-        let until = told.world.now() + time;
-        told.advance(until);
-        told.perform(Action::Resume(handle.host));
+        let mut state = self.lock();
+        state.perform(Action::Pause(handle.host));
+        let until = state.world.now() + time;
+        state.advance(until);
+        state.perform(Action::Resume(handle.host));
     }
 
     fn now(&self) -> Duration {
@@ -109,30 +109,30 @@ impl Adapter for Simulated {
     }
 
     fn pass(&self, time: Duration) {
-        let mut told = self.lock();
-        let until = told.world.now() + time;
-        told.advance(until);
+        let mut state = self.lock();
+        let until = state.world.now() + time;
+        state.advance(until);
     }
 
     fn throw(&self, to: SocketAddr, datagrams: &[Vec<u8>]) -> std::io::Result<()> {
-        let mut told = self.lock();
-        if let Some(host) = told.addresses.get(&to).copied() {
+        let mut state = self.lock();
+        if let Some(host) = state.addresses.get(&to).copied() {
             for datagram in datagrams {
-                told.perform(Action::Forge(host, datagram.clone()));
+                state.perform(Action::Forge(host, datagram.clone()));
             }
         }
         Ok(())
     }
 
     fn closed_address(&self) -> std::io::Result<SocketAddr> {
-        // In the simulated network, far from the first hosts.
+        // An unused address of the simulated network.
         Ok(([10, 200, 0, 1], 7946).into())
     }
 
     fn is_taken(&self, address: SocketAddr) -> bool {
-        let told = self.lock();
-        let host = told.addresses.get(&address);
-        host.is_some_and(|host| told.node(*host).is_some())
+        let state = self.lock();
+        let host = state.addresses.get(&address);
+        host.is_some_and(|host| state.node(*host).is_some())
     }
 }
 
@@ -145,18 +145,18 @@ struct Handle {
 
 impl suite::Handle for Handle {
     fn command(&self, command: Command) -> Result<(), CommandError> {
-        let mut told = self.world.lock();
-        if told.node(self.host).is_none() {
+        let mut state = self.world.lock();
+        if state.node(self.host).is_none() {
             return Err(CommandError::Stopped);
         }
-        let done = told.world.ask(self.host, command);
-        told.collect(self.host);
+        let done = state.world.ask(self.host, command);
+        state.collect(self.host);
         done.unwrap_or(Err(CommandError::Stopped))
     }
 
     fn read<R: Send + 'static>(&self, view: impl FnOnce(&Node) -> R + Send + 'static) -> R {
-        let told = self.world.lock();
-        view(told.world.host(self.host).node().expect("the node runs"))
+        let state = self.world.lock();
+        view(state.world.host(self.host).node().expect("the node runs"))
     }
 
     fn local_addr(&self) -> SocketAddr {
@@ -173,19 +173,19 @@ struct Events(Handle);
 impl suite::Events for Events {
     fn next(&mut self, timeout: Duration) -> Result<Event, NoEvent> {
         let Handle { world, host, .. } = &self.0;
-        let mut told = world.lock();
-        let until = told.world.now() + timeout;
+        let mut state = world.lock();
+        let until = state.world.now() + timeout;
         loop {
-            if let Some(event) = told.events.entry(*host).or_default().pop_front() {
+            if let Some(event) = state.events.entry(*host).or_default().pop_front() {
                 return Ok(event);
             }
-            if told.node(*host).is_none() {
+            if state.node(*host).is_none() {
                 return Err(NoEvent::Ended);
             }
-            let Some(step) = told.world.step(until) else {
+            let Some(step) = state.world.step(until) else {
                 return Err(NoEvent::Yet);
             };
-            told.collect(step.host);
+            state.collect(step.host);
         }
     }
 }

@@ -1,5 +1,5 @@
-//! What every adapter must do, asked of the tokio example of `gossip-core`: the proof that anybody
-//! can write an adapter, and check it.
+//! Runs the adapter suite against the tokio example of `gossip-core`, to show that a third-party
+//! adapter can pass it.
 
 #[path = "../../gossip-core/examples/tokio_udp.rs"]
 #[expect(dead_code, reason = "its main is not called here")]
@@ -17,8 +17,7 @@ use tokio::task::AbortHandle;
 use tokio::time::timeout;
 use tokio_udp::{Ask, Ends};
 
-static RUNTIME: LazyLock<Runtime> =
-    LazyLock::new(|| Runtime::new().expect("this machine has threads to spare"));
+static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().expect("the runtime starts"));
 
 struct Tokio;
 
@@ -40,11 +39,11 @@ impl Adapter for Tokio {
         let (node, socket, started) = RUNTIME.block_on(bound)?;
         let local = socket.local_addr()?;
         let (ask, asks) = mpsc::unbounded_channel();
-        let (events, told) = mpsc::channel(1);
+        let (events, receiver) = mpsc::channel(1);
         let run = tokio_udp::run(node, socket, started, Ends { asks, events });
         let task = RUNTIME.spawn(run);
         let task = task.abort_handle();
-        Ok((Handle { ask, task, local }, Events(told)))
+        Ok((Handle { ask, task, local }, Events(receiver)))
     }
 }
 
@@ -54,7 +53,7 @@ impl suite::Handle for Handle {
         let ask = move |node: &mut Node, now| {
             let _ = reply.send(node.handle_command(now, command));
         };
-        // Where there is no task that asks could reach, there is no answer.
+        // If the task has ended, the reply channel closes without a value.
         let _ = self.ask.send(Box::new(ask));
         answer.recv().unwrap_or(Err(CommandError::Stopped))
     }

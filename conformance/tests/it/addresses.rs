@@ -1,5 +1,4 @@
-//! Peers that say they are somewhere else: nobody gets more bytes than it sends until it has shown where
-//! it is.
+//! Address spoofing: an address receives no more bytes than it has sent until it is validated.
 
 use conformance::attack::reflection::{self, Liar, Victim};
 use conformance::forge::{self, Body, Known};
@@ -7,7 +6,7 @@ use conformance::invariant::View;
 use conformance::testkit::{Loopback, MINUTE, SECOND, address, echo, liar, stamp};
 
 #[test]
-fn a_stranger_gets_no_more_bytes_than_it_sends_until_it_echoes_a_token() {
+fn an_unknown_address_gets_no_more_bytes_than_it_sends_until_it_echoes_a_token() {
     let mut cluster = Loopback::formed(3, |_| {});
     let known = |origin| Known {
         origin,
@@ -19,13 +18,13 @@ fn a_stranger_gets_no_more_bytes_than_it_sends_until_it_echoes_a_token() {
         ..known(origin)
     };
     let own = cluster.node(0).id().as_u64();
-    // A map that changed lately, so that there is much to say of it.
+    // Recent map writes give the node a lot that it could send.
     for number in 0..3 {
         cluster.put(number, "key", "value");
     }
     cluster.pass(1 * SECOND);
     assert_eq!(cluster.node(0).map().logs(), 3);
-    let taker = Known::of(cluster.node(0), 0);
+    let receiver = Known::of(cluster.node(0), 0);
     let entry = Body::default().entry(1, 0, b"k", None);
     let gaps = (20..60).fold(liar().push(), |body, origin| {
         body.delta(ahead(origin), 5, 9, 0, &[])
@@ -34,44 +33,44 @@ fn a_stranger_gets_no_more_bytes_than_it_sends_until_it_echoes_a_token() {
     let member = Known::of(cluster.node(1), 0);
     let syn = Body::from(member.origin, member.generation);
     let syn = syn.exchange(1, cluster.node(0).table_hash());
-    let lies = [
+    let forgeries = [
         ("a SYN", liar().exchange(1, 7)),
         (
-            "a SYN that names nobody",
+            "a SYN that lists no members",
             liar().exchange(1, 7).complete(0, 0),
         ),
+        ("an unsolicited reply", liar().exchange(2, 7).complete(0, 0)),
         (
-            "an answer that was not asked for",
-            liar().exchange(2, 7).complete(0, 0),
+            "a step of an unknown exchange",
+            liar().exchange(7, 7).complete(0, 0),
         ),
-        ("a leg of no exchange", liar().exchange(7, 7).complete(0, 0)),
         ("a gap", liar().exchange(2, 7).delta(ahead(9), 5, 9, 0, &[])),
         ("a ping", liar().ping(u32::MAX)),
         ("a heartbeat", liar().heartbeat(1)),
         ("a push", liar().push().delta(known(8), 0, 1, 0, &entry.0)),
         ("a push with a gap", gaps),
-        ("a run of the map", liar().push().run(known(6), 0, b"k")),
+        ("a map write batch", liar().push().run(known(6), 0, b"k")),
         (
-            "a run of the map with a gap",
+            "a map write batch with a gap",
             liar().push().run(ahead(6), 5, b"k"),
         ),
-        ("a request of the map", liar().map_pull()),
-        ("a request of missing writes", liar().map_want(known(6))),
+        ("a map request", liar().map_pull()),
+        ("a request for missing writes", liar().map_want(known(6))),
         (
-            "missing writes that were not asked for",
+            "unsolicited missing writes",
             liar().map_runs().run(ahead(6), 5, b"k"),
         ),
-        ("a chunk of the map", liar().map_chunk(taker)),
-        ("a question", liar().ask([1; 6], "who")),
+        ("a chunk of the map", liar().map_chunk(receiver)),
+        ("a query", liar().ask([1; 6], "who")),
         (
-            "a question of a member from elsewhere",
+            "a member's query from another address",
             Body::from(member.origin, member.generation).ask([1; 6], "who"),
         ),
         (
-            "an answer to no question",
+            "an answer to an unknown query",
             liar().answer([1; 6]).bytes(&[7; 100]),
         ),
-        ("a short answer to none", Body(vec![1; 6])),
+        ("a short answer to an unknown query", Body(vec![1; 6])),
         ("a request for broadcasts", liar().broadcast_request(member)),
         (
             "a member's request for broadcasts from elsewhere",
@@ -97,13 +96,16 @@ fn a_stranger_gets_no_more_bytes_than_it_sends_until_it_echoes_a_token() {
         ("its own name", namesake().heartbeat(1)),
         ("its own name in a SYN", namesake().exchange(1, 7)),
         ("a claim", namesake().claim(u64::MAX)),
-        ("a member's SYN that agrees on members alone", syn),
+        (
+            "a member's SYN that matches the member table but not the map",
+            syn,
+        ),
     ];
-    for (what, lie) in &lies {
+    for (what, forgery) in &forgeries {
         for _ in 0..50 {
-            let received = lie.0.len() + forge::HEADER + forge::TRAILER;
+            let received = forgery.0.len() + forge::HEADER + forge::TRAILER;
             let malformed = cluster.node(0).metrics().dropped.malformed;
-            let sent = cluster.forge_unproven(lie);
+            let sent = cluster.forge_unproven(forgery);
             assert_eq!(
                 cluster.node(0).metrics().dropped.malformed,
                 malformed,
@@ -120,7 +122,7 @@ fn a_stranger_gets_no_more_bytes_than_it_sends_until_it_echoes_a_token() {
 }
 
 #[test]
-fn a_stranger_that_echoes_its_token_gets_the_whole_table() {
+fn an_address_that_echoes_its_token_gets_the_whole_member_table() {
     let mut cluster = Loopback::formed(3, |_| {});
     let syn = liar().exchange(1, 7).complete(0, 0);
     let sent = cluster.forge_unproven(&syn);
@@ -133,9 +135,9 @@ fn a_stranger_that_echoes_its_token_gets_the_whole_table() {
 }
 
 #[test]
-fn the_syn_of_a_member_from_elsewhere_is_not_answered_where_tables_agree() {
-    // It need not prove its address, for nothing goes there. Whether the address is its own, or it is
-    // replayed or forged by somebody else, it tells this node no more than that they agree.
+fn a_matching_syn_from_an_unvalidated_address_gets_no_reply() {
+    // The address needs no validation, because nothing is sent to it. Whether genuine, replayed or
+    // forged, the SYN only says that the member tables match.
     let mut cluster = Loopback::formed(3, |_| {});
     let member = Known::of(cluster.node(1), 0);
     let before = View::of(cluster.node(0));
@@ -148,7 +150,7 @@ fn the_syn_of_a_member_from_elsewhere_is_not_answered_where_tables_agree() {
     assert_eq!(View::of(cluster.node(0)), before);
     let agrees = cluster.node(0).metrics().exchanges_in_agreement - agreed;
     assert_eq!(agrees, 20);
-    // Where they do not, it has to prove where it is, as every stranger.
+    // If the tables differ, the address is challenged like any unknown one.
     let challenges = cluster.node(0).metrics().challenges;
     let sent = cluster.forge_unproven(&syn(hash ^ 1));
     assert_eq!(sent.len(), 1);
@@ -159,9 +161,9 @@ fn the_syn_of_a_member_from_elsewhere_is_not_answered_where_tables_agree() {
     assert!(cluster.is_well());
 }
 
-/// A node cannot tell a ping that asks whether it lives from one that asks it to prove its address.
+/// A node cannot distinguish a liveness probe from an address challenge, because both are pings.
 #[test]
-fn a_member_that_takes_a_ping_for_a_challenge_is_answered_once() {
+fn a_syn_resent_after_mistaking_a_ping_for_a_challenge_is_not_answered_twice() {
     let mut cluster = Loopback::formed(3, |_| {});
     let member = Known::of(cluster.node(1), 0);
     let hash = cluster.node(0).table_hash() ^ 1;
@@ -177,18 +179,18 @@ fn a_member_that_takes_a_ping_for_a_challenge_is_answered_once() {
     let again = [10, 5];
     assert!(sends(&mut cluster, member.generation, &[]));
     assert!(!sends(&mut cluster, member.generation, &again));
-    // After a restart it is a stranger.
+    // With a new generation, the sender is unknown again.
     assert!(sends(&mut cluster, member.generation + 1, &again));
 }
 
 #[test]
-fn the_syn_of_a_member_from_elsewhere_is_not_answered_with_the_map_either() {
+fn a_syn_from_an_unvalidated_address_is_not_answered_with_the_map() {
     let mut cluster = Loopback::formed(3, |_| {});
     cluster.put(2, "key", [7; 1000]);
     cluster.pass(2 * SECOND);
     let member = Known::of(cluster.node(1), 0);
     let hash = cluster.node(0).table_hash();
-    // It says nothing of its map, as who has none.
+    // The SYN has no map digest, as if its sender's map were empty.
     let syn = Body::from(member.origin, member.generation).exchange(1, hash);
     let sent = cluster.forge_unproven(&syn);
     let bytes: usize = sent.iter().map(|(_, bytes)| bytes.len()).sum();
@@ -200,32 +202,35 @@ fn the_syn_of_a_member_from_elsewhere_is_not_answered_with_the_map_either() {
 
 #[test]
 #[ignore = "long"]
-fn nobody_is_answered_with_more_than_was_sent_in_its_name() {
+fn replies_to_a_spoofed_address_never_exceed_the_requests() {
     for seed in 0..60 {
         for victim in [Victim::Stranger, Victim::Member] {
             let beyond = reflection::answered(victim, seed);
-            assert_eq!(beyond, 0, "seed {seed}, {victim:?}: so many bytes more");
+            assert_eq!(beyond, 0, "seed {seed}, {victim:?}: excess bytes");
         }
     }
 }
 
 #[test]
 #[ignore = "long"]
-fn nobody_makes_a_member_of_an_address_at_which_it_cannot_hear() {
+fn a_spoofed_push_cannot_add_a_member_at_the_victims_address() {
     for nodes in [2, 5, 20] {
         let tally = reflection::advertised(Liar::Blind, nodes, 60 * MINUTE);
-        assert_eq!(tally.datagrams, 1, "{tally:?}: the demand for a proof");
+        assert_eq!(tally.datagrams, 1, "{tally:?}: only the challenge is sent");
         assert!(tally.reflected < tally.forged, "{tally:?}");
     }
 }
 
 #[test]
 #[ignore = "long"]
-fn a_member_that_never_answers_is_sent_less_and_less() {
+fn traffic_to_a_member_that_never_answers_backs_off() {
     let [first, later] =
         [10, 60].map(|minutes| reflection::advertised(Liar::Proven, 5, minutes * MINUTE));
-    assert!(first.datagrams > 10, "{first:?}: it is looked for");
+    assert!(
+        first.datagrams > 10,
+        "{first:?}: the member is contacted at first"
+    );
     let further = later.datagrams - first.datagrams;
-    // Some node would ask for it in each of 3000 intervals.
+    // Without backoff, some node would contact it in each of the 3,000 intervals.
     assert!(further <= 100, "{first:?}, {later:?}");
 }

@@ -1,4 +1,5 @@
-//! Whom nodes admit: what comes from others is dropped before anything is made of it, and nobody learns of them.
+//! Admission rules: datagrams from other nodes are dropped before they are processed, and those
+//! nodes never become members.
 
 use std::net::SocketAddr;
 
@@ -15,8 +16,8 @@ fn allow(config: &mut Config, numbers: impl IntoIterator<Item = usize>) {
     }
 }
 
-/// What a stranger says from an address to nodes of such a configuration goes unheard.
-fn goes_unheard(from: SocketAddr, change: impl Fn(&mut Config)) {
+/// Asserts that nodes with this configuration drop every datagram from `from`.
+fn assert_dropped(from: SocketAddr, change: impl Fn(&mut Config)) {
     let mut cluster = Loopback::formed(3, change);
     let before = View::of(cluster.node(0));
     let known = Known {
@@ -24,14 +25,14 @@ fn goes_unheard(from: SocketAddr, change: impl Fn(&mut Config)) {
         generation: stamp(1),
         frontier: 1,
     };
-    let lies = [
+    let forgeries = [
         liar().exchange(1, 7),
         liar().ping(4),
         liar().map_pull(),
         liar().push().delta(known, 0, 1, 0, &[]),
     ];
-    for lie in &lies {
-        let datagram = cluster.framed(lie);
+    for forgery in &forgeries {
+        let datagram = cluster.framed(forgery);
         cluster.deliver(0, from, &datagram);
         assert_eq!(cluster.settle(), [], "{from}");
     }
@@ -40,16 +41,16 @@ fn goes_unheard(from: SocketAddr, change: impl Fn(&mut Config)) {
 }
 
 #[test]
-fn who_is_not_admitted_is_neither_answered_nor_remembered() {
-    goes_unheard(LIAR_ADDRESS.into(), |config| allow(config, 0..3));
-    goes_unheard("192.0.2.1:7946".parse().unwrap(), |config| {
+fn a_node_that_is_not_admitted_is_neither_answered_nor_remembered() {
+    assert_dropped(LIAR_ADDRESS.into(), |config| allow(config, 0..3));
+    assert_dropped("192.0.2.1:7946".parse().unwrap(), |config| {
         config.admit.allow_range("127.0.0.1".parse().unwrap());
     });
 }
 
-/// A node asks where a log of its own name says that another node of this name is.
+/// A node normally contacts the address in a log that claims its own name, to detect a duplicate.
 #[test]
-fn a_forged_log_sends_nothing_outside_of_the_ranges() {
+fn a_forged_log_causes_no_traffic_outside_the_admitted_ranges() {
     let mut cluster = Loopback::formed(3, |config| {
         config.admit.allow_range("127.0.0.0/8".parse().unwrap());
     });
@@ -70,13 +71,13 @@ fn a_forged_log_sends_nothing_outside_of_the_ranges() {
     assert_eq!(cluster.node(0).metrics().refused_members, 2);
 }
 
-/// The log of a member that is not admitted comes from one that is.
+/// The member's log is relayed by a node that is admitted.
 #[test]
-fn nobody_vouches_for_who_is_not_admitted() {
+fn a_member_that_is_not_admitted_is_refused_when_relayed() {
     for by_name in [true, false] {
         let options = Cluster::of(5).each(|number, config| {
             if number > 2 {
-                // So these two meet, and the others hear of the last node from the other.
+                // Nodes 3 and 4 know each other, so node 3 relays the log of node 4 to the others.
                 config.seeds.push("10.0.0.4:7946".parse().unwrap());
             } else if by_name {
                 allow(config, 0..4);

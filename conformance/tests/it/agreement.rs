@@ -1,4 +1,5 @@
-//! Whether all live members show the same: in simulated clusters, and whatever happens to them.
+//! Agreement on an attribute: whether all live members have the same value, with and without
+//! faults.
 
 use core::time::Duration;
 
@@ -11,7 +12,7 @@ fn v5() -> Value {
     value("v5")
 }
 
-/// Nodes that know one another and watch the schema.
+/// A formed cluster in which every node watches the `schema` attribute.
 fn formed(seed: u64, nodes: usize, dissemination: Dissemination) -> Cluster {
     let change = |config: &mut Config| config.dissemination = dissemination;
     let mut cluster = Cluster::of(nodes).seed(seed).config(change).form();
@@ -21,8 +22,12 @@ fn formed(seed: u64, nodes: usize, dissemination: Dissemination) -> Cluster {
             key: key("schema"),
             value: None,
         };
-        let told = cluster.take_told().into_iter().map(|told| told.event);
-        assert_eq!(told.collect::<Vec<_>>(), [reached], "nobody has one yet");
+        let emitted = cluster.take_told().into_iter().map(|emitted| emitted.event);
+        assert_eq!(
+            emitted.collect::<Vec<_>>(),
+            [reached],
+            "no node has a schema yet"
+        );
     }
     cluster
 }
@@ -31,7 +36,7 @@ fn migrate(cluster: &mut Cluster, number: usize) {
     cluster.set(number, "schema", "v5");
 }
 
-/// The schema as applications do it: each takes over what the first node shows.
+/// A schema migration in which each node adopts the value of the first node.
 struct Migration {
     cluster: Cluster,
     nodes: usize,
@@ -57,7 +62,7 @@ impl Migration {
         migration
     }
 
-    /// Looks at what nodes have told in the last millisecond.
+    /// Handles the events of the last millisecond.
     fn look(&mut self, begins: Duration) {
         let first = self.cluster.id(0);
         for Told { by, event, .. } in self.cluster.take_told() {
@@ -66,7 +71,8 @@ impl Migration {
                 Event::AttributeChanged { id, value, .. } if id == first => {
                     assert_eq!(value, Some(v5()));
                     self.known[by] = Some(passed);
-                    // Which may be the last that was missing, and is told at once then.
+                    // If this node was the last to migrate, it emits `AgreementReached`
+                    // immediately.
                     migrate(&mut self.cluster, by);
                 }
                 Event::AgreementReached { value, .. } => {
@@ -78,7 +84,7 @@ impl Migration {
         }
     }
 
-    /// When all knew the schema, and when all knew that all show it.
+    /// The times until all nodes knew the schema, and until all had reported agreement.
     fn took(&self) -> (Duration, Duration) {
         let last = |times: &[Option<Duration>]| {
             let times: Option<Vec<Duration>> = times.iter().copied().collect();
@@ -115,7 +121,7 @@ fn five_nodes_follow_a_schema_at_once_with_eager_push() {
 }
 
 #[test]
-fn a_node_that_differs_is_named_and_a_down_node_does_not_count() {
+fn a_differing_node_is_listed_and_a_down_node_is_ignored() {
     let mut cluster = formed(1, 5, Dissemination::Eager);
     (0..4).for_each(|number| migrate(&mut cluster, number));
     cluster.pass(SECOND);
@@ -140,7 +146,7 @@ fn a_node_that_differs_is_named_and_a_down_node_does_not_count() {
     let is_reached = |event: &Event| matches!(event, Event::AgreementReached { .. });
     assert_eq!(cluster.count_told(is_reached), 4);
 
-    // It comes back without a schema, and is told apart again.
+    // It restarts without a schema, which breaks the agreement again.
     cluster.take_told();
     cluster.start(4);
     cluster.pass(5 * SECOND);
@@ -152,37 +158,41 @@ fn position(host: HostId) -> usize {
     usize::try_from(host.number()).unwrap()
 }
 
-/// What a node tells of agreement: on which value, if there is one.
+/// A node's agreement event, with the agreed value if there is one.
 #[derive(Clone, Debug, PartialEq)]
-enum Word {
+enum Report {
     Reached(Option<Value>),
     Lost,
 }
 
-/// What the nodes of one world were told last of the attribute `a`, where that is known.
+/// Tracks the last agreement event of each node for the attribute `a`, if it is known.
 struct Watched {
-    told: Vec<Option<Word>>,
+    last: Vec<Option<Report>>,
     checks: u32,
-    turns: u32,
+    changes: u32,
 }
 
 impl Watched {
     fn look(&mut self, world: &World, step: Step) {
-        let told = &mut self.told[position(step.host)];
+        let emitted = &mut self.last[position(step.host)];
         for event in world.events() {
             let now = match event {
-                Event::AgreementReached { value, .. } => Some(Word::Reached(value.clone())),
-                Event::AgreementLost { .. } => Some(Word::Lost),
-                // Nobody knows what was told.
+                Event::AgreementReached { value, .. } => Some(Report::Reached(value.clone())),
+                Event::AgreementLost { .. } => Some(Report::Lost),
+                // Events were dropped, so the last one is unknown.
                 Event::Lagged => {
-                    *told = None;
+                    *emitted = None;
                     continue;
                 }
                 _ => continue,
             };
-            assert_ne!(*told, now, "{} at {}: told twice", step.host, step.at);
-            *told = now;
-            self.turns += 1;
+            assert_ne!(
+                *emitted, now,
+                "{} at {}: duplicate event",
+                step.host, step.at
+            );
+            *emitted = now;
+            self.changes += 1;
         }
         let Some(node) = world.host(step.host).node() else {
             return;
@@ -191,10 +201,16 @@ impl Watched {
         let reached = agreement.is_reached();
         let counted = node.has_agreement(&key("a"));
         assert_eq!(counted, reached, "{} at {}", step.host, step.at);
-        // A node that leaves is no longer one of those that agree, and tells nothing more.
+        // A leaving node takes no part in the agreement, and emits no more events about it.
         if matches!(node.standing(), Standing::Joining | Standing::Up) {
-            let known = told.as_ref().map_or(reached, |told| *told != Word::Lost);
-            assert_eq!(known, reached, "{} at {}: not told", step.host, step.at);
+            let known = emitted
+                .as_ref()
+                .map_or(reached, |emitted| *emitted != Report::Lost);
+            assert_eq!(
+                known, reached,
+                "{} at {}: missing event",
+                step.host, step.at
+            );
         }
         self.checks += 1;
     }
@@ -204,9 +220,9 @@ impl Watched {
         for number in 0..plan.hosts {
             let name = host(number).name();
             let added = world.add(name.as_str(), plan.config.clone());
-            added.expect("plans draw what works");
+            added.expect("a drawn configuration is valid");
         }
-        self.told = vec![None; plan.hosts];
+        self.last = vec![None; plan.hosts];
         for (at, action) in plan.script() {
             while let Some(step) = world.step(at) {
                 self.look(&world, step);
@@ -216,7 +232,7 @@ impl Watched {
                 _ => None,
             };
             if let Some(host) = starts {
-                self.told[position(host)] = None;
+                self.last[position(host)] = None;
             }
             let watch = Command::Watch { key: key("a") };
             let watch = starts.map(|host| Action::Command(host, watch));
@@ -229,15 +245,15 @@ impl Watched {
     }
 }
 
-/// A watched attribute is counted as it changes. Whatever happens, that must say what a look at all
-/// members says, and be told in turns.
+/// Agreement on a watched attribute is tracked incrementally. Under any faults, it must match a
+/// scan of all members, and each change must be reported exactly once.
 #[test]
 #[ignore = "long"]
-fn an_agreement_counts_what_members_show_whatever_happens() {
+fn incremental_agreement_matches_a_full_scan_under_random_faults() {
     let mut watched = Watched {
-        told: Vec::new(),
+        last: Vec::new(),
         checks: 0,
-        turns: 0,
+        changes: 0,
     };
     for seed in 1..=12 {
         let plan = Plan::draw(seed);
@@ -245,10 +261,11 @@ fn an_agreement_counts_what_members_show_whatever_happens() {
         watched.play(&plan);
     }
     assert!(watched.checks > 10_000, "{} checks", watched.checks);
-    assert!(watched.turns > 50, "{} turns", watched.turns);
+    assert!(watched.changes > 50, "{} turns", watched.changes);
 }
 
-/// A node that has not joined does not know what the others show, and one that leaves is no longer one of them.
+/// A joining node does not know the values of the others yet, and a leaving node no longer takes
+/// part.
 #[test]
 fn nothing_is_agreed_before_joining_or_while_leaving() {
     for seed in 1..=9 {
@@ -271,27 +288,30 @@ fn nothing_is_agreed_before_joining_or_while_leaving() {
         assert!(!cluster.node(5).agreement(&key("schema")).is_reached());
         cluster.pass(10 * SECOND);
         let reached = |event: &Event| matches!(event, Event::AgreementReached { .. });
-        assert!(!cluster.tells(4, reached), "it leaves, seed {seed}");
-        assert!(!cluster.tells(5, reached), "it shows nothing, seed {seed}");
+        assert!(!cluster.tells(4, reached), "node 4 is leaving, seed {seed}");
+        assert!(
+            !cluster.tells(5, reached),
+            "node 5 has no schema, seed {seed}"
+        );
         cluster.set(5, "schema", "v5");
         cluster.pass(SECOND);
         assert!(cluster.tells(5, reached), "seed {seed}");
     }
 }
 
-/// Where all go from one value to another at once, nobody ever shows another value than the others. A node that is alone
-/// always does so.
+/// If all members change the value at the same time, the agreement is never lost. This is always
+/// the case for a single node.
 #[test]
-fn a_value_that_takes_the_place_of_another_is_told_as_agreed() {
+fn a_direct_change_of_the_agreed_value_is_reported() {
     let mut cluster = Cluster::of(1).form();
     cluster.command(0, Command::Watch { key: key("schema") });
     for version in ["v4", "v5", "v5"] {
         cluster.set(0, "schema", version);
     }
     cluster.pass(SECOND);
-    let told = cluster.take_told().into_iter();
-    let agreed: Vec<_> = told
-        .filter_map(|told| match told.event {
+    let emitted = cluster.take_told().into_iter();
+    let agreed: Vec<_> = emitted
+        .filter_map(|emitted| match emitted.event {
             Event::AgreementReached { value, .. } => Some(value),
             _ => None,
         })

@@ -1,4 +1,5 @@
-//! What applications build on a node's view: age, advice for splits, and a ring on which all agree.
+//! Application helpers built on a node's view: the oldest member, split-brain advice and an agreed
+//! hash ring.
 
 use core::time::Duration;
 
@@ -13,9 +14,9 @@ fn oldest_for_all(cluster: &Cluster) -> Vec<Option<NodeId>> {
     cluster.numbers().map(view).collect()
 }
 
-/// A newcomer whose clock is half a minute slow began earlier than all others by its own clock.
+/// A restarted node whose clock is 30 s behind appears, by that clock, to have started first.
 #[test]
-fn all_agree_on_the_oldest_whatever_clocks_show() {
+fn all_agree_on_the_oldest_member_despite_clock_skew() {
     let mut cluster = Cluster::of(6).form();
     cluster.crash(5);
     cluster.pass(10 * SECOND);
@@ -26,12 +27,12 @@ fn all_agree_on_the_oldest_whatever_clocks_show() {
     cluster.pass(5 * SECOND);
     let first = oldest_for_all(&cluster);
     assert!(first.iter().all(|id| id.is_some() && *id == first[0]));
-    assert_ne!(first[0], Some(cluster.id(5)), "it has come last");
+    assert_ne!(first[0], Some(cluster.id(5)), "it started last");
 }
 
-/// A node that others have removed returns in the same life.
+/// A node that the others have removed returns with the same generation.
 #[test]
-fn who_was_cut_off_and_removed_is_as_old_as_before() {
+fn a_member_keeps_its_age_after_isolation_and_removal() {
     let mut cluster = Cluster::of(6)
         .config(|config| config.remove_after = MINUTE)
         .form();
@@ -50,7 +51,7 @@ fn who_was_cut_off_and_removed_is_as_old_as_before() {
 }
 
 #[test]
-fn one_side_of_a_split_is_told_to_stop() {
+fn the_minority_side_of_a_partition_is_advised_to_stop() {
     let mut cluster = Cluster::of(5).form();
     cluster.pass(5 * SECOND);
     let split = Split::new(Strategy::KeepMajority, 10 * SECOND);
@@ -74,7 +75,10 @@ fn one_side_of_a_split_is_told_to_stop() {
         waited += Duration::from_secs(next.contains(&Advice::Wait).into());
         advice = next;
     }
-    assert!(waited >= 9 * SECOND, "views have to last first: {waited:?}");
+    assert!(
+        waited >= 9 * SECOND,
+        "the view must be stable first: {waited:?}"
+    );
     let (stop, go_on) = (Advice::Stop, Advice::GoOn);
     assert_eq!(advice, [stop, stop, go_on, go_on, go_on]);
     cluster.mend();
@@ -82,9 +86,10 @@ fn one_side_of_a_split_is_told_to_stop() {
     assert_eq!(review(&cluster), [Advice::GoOn; 5]);
 }
 
-/// Members start one after the other, and one crashes. Whoever takes another ring sees that all others show the same one.
+/// Members start one after another, and one crashes. Whenever a node adopts a new ring, all members
+/// in its view advertise that ring.
 #[test]
-fn members_act_by_a_ring_once_all_show_it() {
+fn a_ring_is_adopted_only_when_all_members_advertise_it() {
     let ring = key("ring");
     let mut cluster = Cluster::of(6).start();
     let mut agreed: Vec<AgreedRing> = vec![AgreedRing::new(ring.clone()); 6];
@@ -95,8 +100,8 @@ fn members_act_by_a_ring_once_all_show_it() {
         }
         for _ in 0..100 {
             cluster.pass(10 * MILLI);
-            for told in cluster.take_told() {
-                let (node, agreed) = (cluster.node(told.by), &mut agreed[told.by]);
+            for emitted in cluster.take_told() {
+                let (node, agreed) = (cluster.node(emitted.by), &mut agreed[emitted.by]);
                 if agreed.settle(node).is_some() {
                     settled += 1;
                     let digest = agreed.ring().digest().to_le_bytes();
@@ -105,21 +110,21 @@ fn members_act_by_a_ring_once_all_show_it() {
                         .filter(|member| member.status() == Status::Up);
                     assert!(up.all(|member| member.attribute(&ring) == Some(&digest[..])));
                 }
-                let commands = match told.event {
+                let commands = match emitted.event {
                     Event::Joined { .. } | Event::MemberUp { .. } | Event::MemberDown { .. } => {
                         agreed.show(Ring::of(node))
                     }
                     _ => Vec::new(),
                 };
                 for command in commands {
-                    cluster.command(told.by, command);
+                    cluster.command(emitted.by, command);
                 }
             }
         }
     }
     assert!(
         settled >= 11,
-        "six members, and five of them again: {settled}"
+        "six members settle, and five settle again: {settled}"
     );
     assert!(agreed[..5].iter().all(|agreed| agreed.ring().len() == 5));
 }

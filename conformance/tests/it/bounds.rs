@@ -1,15 +1,15 @@
-//! What has bounds (lists of votes, places in the table) does not end what it bounds.
+//! The cluster keeps working when vote lists or the member table reach their limits.
 
 use super::receive;
 use conformance::testkit::{Cluster, MINUTE, SECOND};
 use gossip_core::{Config, Event};
 
-/// A vote against each of them would stand for a day, and a list takes 32.
+/// A vote against each crashed member would be kept for a day, but a vote list holds only 32.
 #[test]
 #[ignore = "long"]
-fn a_crash_is_seen_however_many_have_crashed_before() {
+fn a_crash_is_detected_however_many_members_crashed_before() {
     for (stay, guests) in [(5, 36), (9, 50)] {
-        println!("{stay} stay");
+        println!("{stay} permanent members");
         let mut cluster = Cluster::of(stay).seeds([0, 1]).form();
         receive(&mut cluster, guests, Cluster::crash);
         cluster.crash(stay - 1);
@@ -18,7 +18,7 @@ fn a_crash_is_seen_however_many_have_crashed_before() {
     }
 }
 
-/// What is left of those who went takes places, but not all.
+/// Departed members occupy slots in the member table, but must not fill it.
 #[test]
 #[ignore = "long"]
 fn members_that_left_make_room_for_newcomers() {
@@ -37,11 +37,11 @@ fn members_that_left_make_room_for_newcomers() {
     }
 }
 
-/// A list of votes is one entry, and takes as many as fit a datagram: nobody could learn what its author
-/// writes after it otherwise.
+/// A vote list is a single log entry, so it must fit a datagram. Otherwise its author's later
+/// writes could never be replicated.
 #[test]
 #[ignore = "long"]
-fn writes_are_learned_however_many_members_die_at_once() {
+fn writes_replicate_however_many_members_crash_at_once() {
     let many = |config: &mut Config| {
         config.max_datagram = 512;
         config.neighbours = 16;
@@ -63,25 +63,28 @@ fn writes_are_learned_however_many_members_die_at_once() {
     cluster.assert_at_rest();
 }
 
-/// An author had no place for all the votes that it was to mark, and others took their end for a change of mind.
+/// If a voter's list has no room to mark all its votes as removals, peers must not treat the
+/// dropped votes as withdrawn.
 #[test]
 #[ignore = "long"]
-fn the_dead_stay_down_when_more_are_removed_than_a_list_holds() {
+fn crashed_members_stay_down_when_removals_exceed_the_vote_list() {
     let few = |config: &mut Config| config.max_datagram = 512;
     let mut cluster = Cluster::of(40).seeds([0, 1]).seed(2).config(few).form();
     (15..40).for_each(|number| cluster.crash(number));
     cluster.pass(MINUTE);
     cluster.take_told();
     cluster.pass(11 * MINUTE);
-    let told_up = cluster.count_told(|event| matches!(event, Event::MemberUp { .. }));
-    assert_eq!(told_up, 0);
+    let ups = cluster.count_told(|event| matches!(event, Event::MemberUp { .. }));
+    assert_eq!(ups, 0);
     cluster.assert_at_rest();
 }
 
-/// Votes against so many have to fit what a datagram holds, and to outlive their authors.
+/// The votes against many members must fit a datagram, and must remain valid after their authors
+/// crash.
 #[test]
-#[ignore = "half an hour: cargo test --release -p gossip-conformance --test it after_masses -- --ignored"]
-fn after_masses_of_deaths_nobody_is_shown_up_for_good() {
+#[ignore = "half an hour: cargo test --release -p gossip-conformance --test it after_mass_crashes -- \
+ --ignored"]
+fn after_mass_crashes_no_crashed_member_stays_up() {
     let histories: [(usize, u8, &[usize]); 3] = [
         (40, 16, &[10, 10, 10]),
         (40, 8, &[25]),

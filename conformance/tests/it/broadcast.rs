@@ -1,5 +1,5 @@
-//! Broadcasts: to all, once, in order, and not for ever. That each is told once and in order is checked
-//! in every simulated world; here is when, to whom, and what is left.
+//! Broadcast latency, recipients and expiry. Every simulated world checks order and deduplication
+//! itself.
 
 use core::time::Duration;
 
@@ -8,7 +8,7 @@ use conformance::testkit::{Cluster, MILLI, Options, SECOND, host, key, value};
 use gossip_core::{Command, CommandError, Config, Dissemination, Event, Generation, Status};
 
 /// A cluster whose broadcasts expire after half a minute.
-fn few(nodes: usize) -> Options {
+fn short_ttl(nodes: usize) -> Options {
     Cluster::of(nodes).config(|config| config.broadcast_ttl = 30 * SECOND)
 }
 
@@ -34,41 +34,47 @@ impl Path {
     }
 }
 
-/// One more node joins.
+/// Starts one more node.
 fn join(cluster: &mut Cluster) {
     let number = cluster.add("newcomer");
     cluster.start(number);
 }
 
-/// What was told while time passed: when, to whom, in which life of the writer, and what.
-type Told = Vec<(Duration, usize, Generation, String)>;
+/// Broadcast deliveries: the elapsed time, the receiver, the start of the sender's incarnation, and
+/// the payload.
+type Deliveries = Vec<(Duration, usize, Generation, String)>;
 
-fn run(cluster: &mut Cluster, time: Duration) -> Told {
+fn run(cluster: &mut Cluster, time: Duration) -> Deliveries {
     let begins = cluster.world.now();
     cluster.take_told();
     cluster.pass(time);
-    let told = cluster.take_told().into_iter();
-    let told = told.filter_map(|told| match told.event {
+    let delivered = cluster.take_told().into_iter();
+    let delivered = delivered.filter_map(|delivered| match delivered.event {
         Event::Broadcast {
-            incarnation_start: life,
+            incarnation_start: incarnation,
             payload,
             ..
         } => {
             let payload = String::from_utf8_lossy(payload.as_bytes()).into_owned();
-            Some((told.at.since(begins), told.by, life, payload))
+            Some((
+                delivered.at.since(begins),
+                delivered.by,
+                incarnation,
+                payload,
+            ))
         }
         _ => None,
     });
-    told.collect()
+    delivered.collect()
 }
 
-fn ask(cluster: &mut Cluster, payload: &str) -> Result<(), CommandError> {
+fn try_broadcast(cluster: &mut Cluster, payload: &str) -> Result<(), CommandError> {
     let (name, payload) = (key("n"), value(payload));
     cluster.ask(0, Command::Broadcast { name, payload })
 }
 
-fn readers(told: &Told) -> Vec<usize> {
-    let mut readers: Vec<usize> = told.iter().map(|(_, reader, ..)| *reader).collect();
+fn readers(delivered: &Deliveries) -> Vec<usize> {
+    let mut readers: Vec<usize> = delivered.iter().map(|(_, reader, ..)| *reader).collect();
     readers.sort_unstable();
     readers
 }
@@ -82,70 +88,76 @@ fn a_broadcast_reaches_all_others_at_once_or_within_a_few_rounds() {
             (Dissemination::Periodic, 5 * SECOND),
         ] {
             let pushes = |config: &mut Config| config.dissemination = dissemination;
-            let mut cluster = path.form(few(30).config(pushes));
+            let mut cluster = path.form(short_ttl(30).config(pushes));
             cluster.broadcast(7, "news", "hello");
-            let told = run(&mut cluster, 10 * SECOND);
+            let delivered = run(&mut cluster, 10 * SECOND);
             let expected: Vec<usize> = (0..30).filter(|number| *number != 7).collect();
-            assert_eq!(readers(&told), expected);
-            assert!(told.iter().all(|(after, ..)| *after <= limit), "{told:?}");
+            assert_eq!(readers(&delivered), expected);
+            assert!(
+                delivered.iter().all(|(after, ..)| *after <= limit),
+                "{delivered:?}"
+            );
         }
     }
 }
 
 #[test]
-fn a_node_that_was_cut_off_is_told_later_unless_the_broadcast_has_expired() {
+fn a_partitioned_node_gets_a_broadcast_later_unless_it_has_expired() {
     for path in PATHS {
         for (seconds, expected) in [(20, vec!["one", "two"]), (50, vec![])] {
-            let mut cluster = path.form(few(5));
+            let mut cluster = path.form(short_ttl(5));
             cluster.cut_off([4]);
             cluster.broadcast(0, "news", "one");
             cluster.broadcast(0, "news", "two");
-            let told = run(&mut cluster, seconds * SECOND);
-            assert_eq!(readers(&told), [1, 1, 2, 2, 3, 3]);
+            let delivered = run(&mut cluster, seconds * SECOND);
+            assert_eq!(readers(&delivered), [1, 1, 2, 2, 3, 3]);
             cluster.mend();
-            let told = run(&mut cluster, 30 * SECOND);
-            let payloads: Vec<&str> = told.iter().map(|(.., payload)| payload.as_str()).collect();
+            let delivered = run(&mut cluster, 30 * SECOND);
+            let payloads: Vec<&str> = delivered
+                .iter()
+                .map(|(.., payload)| payload.as_str())
+                .collect();
             assert_eq!(payloads, expected, "after {seconds} s");
         }
     }
 }
 
 #[test]
-fn a_newcomer_is_told_what_has_not_expired() {
+fn a_new_member_gets_only_unexpired_broadcasts() {
     for path in PATHS {
-        let mut cluster = path.form(few(3));
+        let mut cluster = path.form(short_ttl(3));
         cluster.broadcast(0, "news", "early");
         run(&mut cluster, 25 * SECOND);
         cluster.broadcast(0, "news", "late");
         run(&mut cluster, 10 * SECOND);
         join(&mut cluster);
-        let told = run(&mut cluster, 10 * SECOND);
-        assert_eq!(readers(&told), [3]);
-        assert!(told.iter().all(|(.., payload)| payload == "late"));
+        let delivered = run(&mut cluster, 10 * SECOND);
+        assert_eq!(readers(&delivered), [3]);
+        assert!(delivered.iter().all(|(.., payload)| payload == "late"));
     }
 }
 
-/// Nobody ends the broadcasts of a dead writer, so a newcomer goes by its own clock.
+/// A crashed sender cannot expire its broadcasts, so a new member uses its own clock.
 #[test]
-fn a_newcomer_is_told_nothing_old_of_a_dead_writer() {
+fn a_new_member_gets_no_expired_broadcast_of_a_crashed_sender() {
     for path in PATHS {
         for (seconds, expected) in [(10, vec![3]), (120, vec![])] {
-            let mut cluster = path.form(few(3));
+            let mut cluster = path.form(short_ttl(3));
             cluster.broadcast(2, "news", "last words");
             run(&mut cluster, SECOND);
             cluster.crash(2);
             run(&mut cluster, seconds * SECOND);
             join(&mut cluster);
-            let told = run(&mut cluster, 10 * SECOND);
-            assert_eq!(readers(&told), expected, "after {seconds} s");
+            let delivered = run(&mut cluster, 10 * SECOND);
+            assert_eq!(readers(&delivered), expected, "after {seconds} s");
         }
     }
 }
 
 #[test]
-fn nothing_is_left_of_broadcasts_that_have_expired() {
+fn expired_broadcasts_leave_no_state() {
     for path in PATHS {
-        let mut cluster = path.form(few(5));
+        let mut cluster = path.form(short_ttl(5));
         let state = |cluster: &Cluster| {
             let metrics = cluster.node(3).metrics();
             metrics.state_bytes + metrics.broadcast_bytes
@@ -171,12 +183,12 @@ fn nothing_is_left_of_broadcasts_that_have_expired() {
     }
 }
 
-/// A process that starts with its clock behind must raise its generation above that of its earlier
-/// life, and writes anew what it has written. Nobody is told anything twice.
+/// A node that restarts with a slow clock must raise its generation above the previous one, and
+/// rewrites its log. That must not deliver a broadcast twice.
 #[test]
-fn a_raised_generation_tells_nothing_again() {
+fn raising_the_generation_does_not_repeat_broadcasts() {
     for path in PATHS {
-        let mut cluster = path.form(few(5));
+        let mut cluster = path.form(short_ttl(5));
         let remembered = cluster.node(4).generation();
         cluster.cut_off([4]);
         cluster.crash(4);
@@ -187,49 +199,57 @@ fn a_raised_generation_tells_nothing_again() {
         cluster.broadcast(4, "news", "early");
         run(&mut cluster, 5 * SECOND);
         cluster.mend();
-        let told = run(&mut cluster, 15 * SECOND);
+        let delivered = run(&mut cluster, 15 * SECOND);
         assert!(cluster.node(4).generation() > remembered);
-        assert_eq!(readers(&told), [0, 1, 2, 3]);
+        assert_eq!(readers(&delivered), [0, 1, 2, 3]);
         for payload in ["after", "and again"] {
             cluster.broadcast(4, "news", payload);
-            let told = run(&mut cluster, 5 * SECOND);
-            assert_eq!(readers(&told), [0, 1, 2, 3]);
-            assert!(told.iter().all(|(_, _, life, _)| *life == born));
+            let delivered = run(&mut cluster, 5 * SECOND);
+            assert_eq!(readers(&delivered), [0, 1, 2, 3]);
+            assert!(
+                delivered
+                    .iter()
+                    .all(|(_, _, incarnation, _)| *incarnation == born)
+            );
         }
         cluster.assert_at_rest();
     }
 }
 
-/// What is remembered of broadcasts ends with a process. Its application can tell them by their
-/// names for ever.
+/// Deduplication state is lost on restart. The application can still recognise a duplicate by its
+/// sender, incarnation and number.
 #[test]
-fn a_reader_that_restarts_is_told_again_what_has_not_expired() {
+fn a_restarted_receiver_gets_unexpired_broadcasts_again() {
     for path in PATHS {
-        let mut cluster = path.form(few(3));
+        let mut cluster = path.form(short_ttl(3));
         cluster.broadcast(0, "news", "hello");
         let first = run(&mut cluster, 5 * SECOND);
         cluster.restart(1);
         let again = run(&mut cluster, 5 * SECOND);
         assert_eq!((readers(&first), readers(&again)), (vec![1, 2], vec![1]));
-        assert_eq!(first[0].2, again[0].2, "the same life of the writer");
+        assert_eq!(
+            first[0].2, again[0].2,
+            "the sender's incarnation is unchanged"
+        );
     }
 }
 
 #[test]
-fn a_writer_whose_clock_is_an_hour_behind_is_heard_by_all_who_know_it() {
+fn a_broadcast_arrives_although_the_senders_clock_is_an_hour_behind() {
     for path in PATHS {
-        let mut cluster = path.form(few(4));
+        let mut cluster = path.form(short_ttl(4));
         cluster.set_clock(2, -3_600_000);
         cluster.broadcast(2, "news", "hello");
         assert_eq!(readers(&run(&mut cluster, 5 * SECOND)), [0, 1, 3]);
     }
 }
 
-/// Who held the writer down judges by what the broadcast says of its end, and the writer knows how wrong its clock is.
+/// A node that had marked the sender down relies on the broadcast's expiry time, which the sender
+/// corrects for its own clock error.
 #[test]
-fn a_writer_whose_clock_is_an_hour_behind_is_heard_by_those_who_held_it_down() {
+fn a_broadcast_from_a_slow_clock_reaches_nodes_that_marked_the_sender_down() {
     for path in PATHS {
-        let mut cluster = path.form(few(4));
+        let mut cluster = path.form(short_ttl(4));
         cluster.pass(60 * SECOND);
         cluster.set_clock(2, -3_600_000);
         cluster.isolate([2]);
@@ -243,36 +263,36 @@ fn a_writer_whose_clock_is_an_hour_behind_is_heard_by_those_who_held_it_down() {
 
 #[test]
 #[ignore = "long"]
-fn a_writer_without_room_is_refused_until_some_have_expired() {
+fn a_full_log_refuses_broadcasts_until_some_expire() {
     let roomy = |config: &mut Config| {
         config.broadcast_ttl = 30 * SECOND;
         config.max_state = 64 << 10;
     };
     let mut cluster = Path::Log.form(Cluster::of(2).config(roomy));
     let mut accepted = 0;
-    while ask(&mut cluster, "x") == Ok(()) {
+    while try_broadcast(&mut cluster, "x") == Ok(()) {
         accepted += 1;
     }
     assert_eq!(accepted, gossip_core::MAX_BROADCASTS);
     assert_eq!(run(&mut cluster, 5 * SECOND).len(), accepted);
     run(&mut cluster, 30 * SECOND);
-    assert_eq!(ask(&mut cluster, "x"), Ok(()));
+    assert_eq!(try_broadcast(&mut cluster, "x"), Ok(()));
     assert_eq!(run(&mut cluster, 5 * SECOND).len(), 1);
 }
 
 #[test]
 fn both_paths_have_the_same_size_limit() {
     for path in PATHS {
-        let mut cluster = path.form(few(2));
+        let mut cluster = path.form(short_ttl(2));
         let (long, legal) = ("x".repeat(1024), "x".repeat(900));
-        let refused = ask(&mut cluster, &long).unwrap_err();
+        let refused = try_broadcast(&mut cluster, &long).unwrap_err();
         assert!(refused.to_string().contains("shorten"), "{refused}");
-        assert_eq!(ask(&mut cluster, &legal), Ok(()));
+        assert_eq!(try_broadcast(&mut cluster, &legal), Ok(()));
         assert_eq!(run(&mut cluster, 5 * SECOND).len(), 1);
     }
 }
 
-/// As when a write makes every cache forget what it has read.
+/// A cache invalidation workload, with one broadcast per write.
 #[test]
 #[ignore = "long"]
 fn hundreds_of_broadcasts_a_second_reach_all_within_a_second() {

@@ -30,8 +30,12 @@ fn send_many(cluster: &mut Cluster, sender: usize, count: u64) {
 /// The numbers that a node has delivered, and the ranges that it has reported as missed.
 fn received(cluster: &Cluster, receiver: usize) -> (Vec<u64>, Vec<(u64, u64)>) {
     let (mut numbers, mut missed) = (Vec::new(), Vec::new());
-    for told in cluster.told().iter().filter(|told| told.by == receiver) {
-        match told.event {
+    for emitted in cluster
+        .told()
+        .iter()
+        .filter(|emitted| emitted.by == receiver)
+    {
+        match emitted.event {
             Event::Broadcast { number, .. } => numbers.push(number),
             Event::BroadcastsMissed { first, last, .. } => missed.push((first, last)),
             _ => {}
@@ -91,7 +95,7 @@ fn a_thousand_broadcasts_a_second_are_accepted_and_delivered() {
 }
 
 #[test]
-fn broadcasts_leave_the_state_to_attributes() {
+fn channel_broadcasts_do_not_count_towards_max_state() {
     let mut cluster = Cluster::of(3).form();
     send_many(&mut cluster, 0, 1200);
     for name in ["a", "b", "c", "d", "e", "f", "g", "h", "i"] {
@@ -104,7 +108,7 @@ fn broadcasts_leave_the_state_to_attributes() {
 }
 
 #[test]
-fn a_sender_beyond_its_rate_is_told_when_to_retry() {
+fn a_sender_over_its_rate_limit_gets_a_retry_delay() {
     let mut cluster = Cluster::of(2).config(small_buffer).form();
     // 16 KiB a second, at 217 bytes each.
     send_many(&mut cluster, 0, 75);
@@ -120,7 +124,7 @@ fn a_sender_beyond_its_rate_is_told_when_to_retry() {
 }
 
 #[test]
-fn a_node_is_told_that_it_missed_the_last_broadcasts() {
+fn missing_the_last_broadcasts_of_a_stream_is_reported() {
     let brief = |config: &mut Config| config.broadcast_ttl = 5 * SECOND;
     let mut cluster = Cluster::of(3).config(brief).form();
     send_many(&mut cluster, 0, 1);
@@ -150,7 +154,7 @@ fn crash_after_a_gap(cluster: &mut Cluster) {
 }
 
 #[test]
-fn removing_a_sender_releases_what_waits_behind_a_gap() {
+fn removing_a_sender_delivers_the_broadcasts_behind_a_gap() {
     let mut cluster = Cluster::of(3).form();
     crash_after_a_gap(&mut cluster);
     cluster.pass(15 * SECOND);
@@ -252,7 +256,7 @@ fn random_faults_and_changes_of_path_keep_order_and_lose_nothing_unexpired() {
 }
 
 #[test]
-fn a_gap_that_died_with_its_sender_is_reported_and_later_broadcasts_follow() {
+fn a_gap_left_by_a_crashed_sender_is_reported_and_later_broadcasts_follow() {
     for restarts in [false, true] {
         let brief = |config: &mut Config| config.broadcast_ttl = 10 * SECOND;
         let mut cluster = Cluster::of(3).config(brief).form();

@@ -1,7 +1,8 @@
-//! Builds understand one another while their frames have the same version.
+//! Builds with the same frame version understand each other's datagrams.
 //!
-//! All other vectors follow the code. `cluster.txt` does not: it holds what the nodes of a small cluster were sent by an
-//! earlier build, and nodes of this one hear it in their places. It is recorded anew only when the frame has another version.
+//! The other test vectors are regenerated from the code, but `cluster.txt` is not. It holds the
+//! datagrams that an earlier build sent in a small cluster, and they are replayed to nodes of this
+//! build. It is recorded again only when the frame version changes.
 
 use core::fmt::Write as _;
 use core::net::SocketAddr;
@@ -18,14 +19,14 @@ const FILE: &str = concat!(
     "/../gossip-core/vectors/cluster.txt"
 );
 
-/// The nodes by their numbers, and in which millisecond each of them starts. The first is the seed of the others.
+/// The name and start time of each node, in milliseconds. The first is the seed.
 const NODES: [(&str, u64); 4] = [("a", 0), ("b", 500), ("c", 1000), ("d", 1500)];
-/// `d` dies without a word. The others vote against it before `b` leaves.
-const DIES: u64 = 7000;
+/// When `d` crashes. The others vote it down before `b` leaves.
+const CRASHES: u64 = 7000;
 const LEAVES: u64 = 13_000;
 const END: u64 = 15_000;
 
-/// Those whose places nodes of this build take in turn: `b` and `c`.
+/// The nodes that this build replaces, one at a time: `b` and `c`.
 const LISTENERS: [usize; 2] = [1, 2];
 
 fn at(millis: u64) -> Instant {
@@ -42,7 +43,7 @@ fn start(number: usize) -> Node {
     Node::new(config, identity, seed, at(starts), wall).unwrap()
 }
 
-/// What the application of a node asks for in this millisecond.
+/// The command that a node receives in this millisecond, if any.
 fn command(now: u64, number: usize) -> Option<Command> {
     match (now, number) {
         (4000, 0) => Some(Command::Set {
@@ -55,7 +56,7 @@ fn command(now: u64, number: usize) -> Option<Command> {
     }
 }
 
-/// A datagram on its way to the node of this number.
+/// A datagram in flight to node `to`.
 struct Sent {
     now: u64,
     from: SocketAddr,
@@ -63,7 +64,7 @@ struct Sent {
     bytes: Vec<u8>,
 }
 
-/// Does what is due at a node in this millisecond, and returns what it sends.
+/// Runs a node's command and timers for this millisecond, and returns what it sends.
 fn step(node: &mut Node, number: usize, now: u64) -> Vec<Sent> {
     if let Some(command) = command(now, number) {
         node.handle_command(at(now), command).unwrap();
@@ -85,7 +86,8 @@ fn step(node: &mut Node, number: usize, now: u64) -> Vec<Sent> {
     sent
 }
 
-/// What the listeners are sent: a line for each datagram, with the millisecond, sender, receiver and bytes.
+/// Records the datagrams sent to the listeners, one per line: the time in milliseconds, the sender,
+/// the receiver and the bytes.
 fn record() -> String {
     let mut nodes: [Option<Node>; NODES.len()] = [const { None }; NODES.len()];
     let mut lines = String::new();
@@ -99,10 +101,10 @@ fn record() -> String {
                 under_way.extend(step(node, number, now));
             }
         }
-        if now == DIES {
+        if now == CRASHES {
             nodes[3] = None;
         }
-        // They arrive at once, and what they lead to is sent in the next millisecond.
+        // Datagrams arrive immediately, and replies are sent in the next millisecond.
         for Sent {
             from, to, bytes, ..
         } in under_way
@@ -139,13 +141,13 @@ fn read(recording: &str) -> Vec<Sent> {
     sent.collect()
 }
 
-/// The version of the frames, which is their first byte.
+/// The frame version, which is the first byte of a datagram.
 fn version(sent: &[Sent]) -> Option<u8> {
     sent.first()?.bytes.first().copied()
 }
 
-/// A node hears what the one in its place was sent. Returns it, and what it has told its application.
-fn hear(listener: usize, sent: &[Sent]) -> (Node, Vec<Event>) {
+/// Replays to a new node the datagrams recorded for its position. Returns the node and its events.
+fn replay(listener: usize, sent: &[Sent]) -> (Node, Vec<Event>) {
     let mut node = start(listener);
     let mut events = Vec::new();
     for now in NODES[listener].1..END {
@@ -173,21 +175,21 @@ fn a_cluster_of_an_earlier_build_is_understood() {
     assert_eq!(
         version(&sent),
         ours,
-        "the frame has another version than in {FILE}. Record a cluster of this version: \
+        "the frame version differs from that in {FILE}. Record a cluster of this version: \
          GOSSIP_WRITE=1 cargo test -p gossip-conformance --test it -- builds"
     );
     for listener in LISTENERS {
-        let (node, events) = hear(listener, &sent);
-        let tells = |what: &str, is_told: &dyn Fn(&Event) -> bool| {
+        let (node, events) = replay(listener, &sent);
+        let assert_reported = |what: &str, is_expected: &dyn Fn(&Event) -> bool| {
             assert!(
-                events.iter().any(is_told),
-                "{} is not told {what}. If this build encodes something in another way than earlier ones, raise the \
-                 version of the frame, or read both. It was told {events:#?}",
+                events.iter().any(is_expected),
+                "{} did not report {what}. If this build changes an encoding, raise the \
+                 frame version or accept both encodings. The events were {events:#?}",
                 NODES[listener].0
             );
         };
         let is = |id: &NodeId, name| *id == NodeId::of(&Name::new(name).unwrap());
-        tells("that it knows the members", &|event| {
+        assert_reported("that it knows the members", &|event| {
             matches!(
                 event,
                 Event::Joined {
@@ -196,15 +198,15 @@ fn a_cluster_of_an_earlier_build_is_understood() {
                 }
             )
         });
-        tells("an attribute", &|event| {
-            let told = (key("role"), Some(value("db")));
-            matches!(event, Event::AttributeChanged { key, value, .. } if (key, value) == (&told.0, &told.1))
+        assert_reported("an attribute", &|event| {
+            let expected = (key("role"), Some(value("db")));
+            matches!(event, Event::AttributeChanged { key, value, .. } if (key, value) == (&expected.0, &expected.1))
         });
-        tells(
-            "of a death by the votes of others",
+        assert_reported(
+            "a member that others voted down",
             &|event| matches!(event, Event::MemberDown { id, votes: 2.., reason: DownReason::Votes, .. } if is(id, "d")),
         );
-        tells("of a departure", &|event| match event {
+        assert_reported("a departure", &|event| match event {
             Event::LeaveCompleted => listener == 1,
             Event::MemberLeft { id, .. } => is(id, "b"),
             _ => false,

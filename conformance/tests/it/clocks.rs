@@ -1,4 +1,5 @@
-//! Wall clocks that are wrong: told on their own node and named on the others, and forgiven once they are right.
+//! Wrong wall clocks. A skewed node emits `OwnClockDeviates`, its peers emit `ClockSkew`, and it
+//! recovers once its clock is corrected.
 
 use std::time::Duration;
 
@@ -9,22 +10,22 @@ use gossip_core::{ClockDeviation, Command, CommandError, Config, Event, Policy, 
 
 const HOUR: i64 = 3_600_000;
 
-fn put(name: &str, says: &str) -> Command {
+fn put(name: &str, text: &str) -> Command {
     Command::Put {
         key: key(name),
-        value: value(says),
+        value: value(text),
         policy: Policy::LastWriteWins,
         lifetime: None,
     }
 }
 
-/// Whether every node reads this under a key.
-fn all_read(cluster: &Cluster, name: &str, says: &str) -> bool {
+/// Whether every node reads this value for a key.
+fn all_read(cluster: &Cluster, name: &str, text: &str) -> bool {
     let numbers: Vec<usize> = cluster.numbers().collect();
-    numbers.iter().all(|n| cluster.read(*n, name) == [says])
+    numbers.iter().all(|n| cluster.read(*n, name) == [text])
 }
 
-/// Whether every node finds every other one up.
+/// Whether every node sees every other node as up.
 fn is_whole(cluster: &Cluster) -> bool {
     let numbers: Vec<usize> = cluster.numbers().collect();
     cluster.show(|_, _| Status::Up).is_ok() && cluster.is_whole(&numbers)
@@ -38,10 +39,10 @@ fn is_skew(event: &Event) -> bool {
     matches!(event, Event::ClockSkew { .. })
 }
 
-/// A clock steps ahead for a while, during which its node writes, and back. Afterwards the writes of the node come
-/// through, without a restart.
+/// A clock steps ahead while its node tries to write, and then back. Later writes replicate without
+/// a restart.
 #[test]
-fn a_node_whose_clock_stepped_ahead_and_back_is_heard_again() {
+fn writes_replicate_again_after_a_clock_steps_ahead_and_back() {
     for ahead in [2 * HOUR, 90_000] {
         let mut cluster = Cluster::of(6).form();
         cluster.pass(30 * SECOND);
@@ -78,10 +79,10 @@ fn a_node_whose_clock_stepped_ahead_and_back_is_heard_again() {
     }
 }
 
-/// A node that is cut off for so long that it knows no clock writes under stamps from the future.
+/// A node that has been isolated long enough to forget its peers' clocks writes with future stamps.
 #[test]
 #[ignore = "long"]
-fn what_was_written_ahead_of_time_is_read_by_all_and_can_be_replaced() {
+fn writes_with_future_stamps_replicate_and_can_be_replaced() {
     for foreign in [false, true] {
         let mut cluster = Cluster::of(6).form();
         cluster.put(0, "k", "old");
@@ -93,7 +94,7 @@ fn what_was_written_ahead_of_time_is_read_by_all_and_can_be_replaced() {
         for n in &apart {
             cluster.set_clock(*n, 2 * HOUR);
         }
-        // Until each has heard that the other's clock shows the same.
+        // Wait until the isolated nodes have learned that their clocks agree.
         cluster.pass(60 * SECOND);
         for round in 0..20 {
             cluster.put(0, "k", format!("new {round}"));
@@ -128,7 +129,7 @@ fn what_was_written_ahead_of_time_is_read_by_all_and_can_be_replaced() {
 
 #[test]
 #[ignore = "long"]
-fn a_write_that_replaces_more_from_the_future_than_a_datagram_names_reaches_all() {
+fn a_write_replaces_more_future_writes_than_one_datagram_can_list() {
     const NODES: usize = 90;
     let mut cluster = Cluster::of(NODES).form();
     (0..NODES).for_each(|n| cluster.set_clock(n, HOUR));
@@ -141,10 +142,10 @@ fn a_write_that_replaces_more_from_the_future_than_a_datagram_names_reaches_all(
     cluster.until(10 * SECOND, |cluster| all_read(cluster, "k", "now"));
 }
 
-/// A node starts with a clock that is ahead: it is told so, the others name it and where it is. Once its clock is right
-/// it is welcome, without a restart.
+/// A node starts with a fast clock. It emits `OwnClockDeviates`, and its peers report its id and
+/// address. It joins without a restart once its clock is corrected.
 #[test]
-fn a_node_that_starts_ahead_is_told_so_and_welcome_once_its_clock_is_right() {
+fn a_node_that_starts_with_a_fast_clock_reports_it_and_joins_once_corrected() {
     for (late, together) in [(vec![5], false), (vec![4, 5], false), (vec![4, 5], true)] {
         let mut cluster = Cluster::of(6).form();
         cluster.put(0, "k", "0");
@@ -160,12 +161,15 @@ fn a_node_that_starts_ahead_is_told_so_and_welcome_once_its_clock_is_right() {
         }
         cluster.pass(10 * SECOND);
         for n in &late {
-            let own = cluster.told().iter().find_map(|told| match told.event {
-                Event::OwnClockDeviates { by } if told.by == *n => Some(by),
-                _ => None,
-            });
+            let own = cluster
+                .told()
+                .iter()
+                .find_map(|emitted| match emitted.event {
+                    Event::OwnClockDeviates { by } if emitted.by == *n => Some(by),
+                    _ => None,
+                });
             let Some(ClockDeviation::Ahead(by)) = own else {
-                panic!("{n} is told {own:?}");
+                panic!("{n} reported {own:?}");
             };
             assert!(
                 by.abs_diff(Duration::from_secs(3600)) < 3 * SECOND,
@@ -200,9 +204,10 @@ fn a_node_that_starts_ahead_is_told_so_and_welcome_once_its_clock_is_right() {
     }
 }
 
-/// A node starts with a clock that is behind. It refuses the others, and is told why. They are named once a minute each.
+/// A node starts with a slow clock. It refuses its peers and reports why, at most once a minute for
+/// each peer.
 #[test]
-fn a_node_that_starts_behind_is_told_so_and_joins_once_its_clock_is_right() {
+fn a_node_that_starts_with_a_slow_clock_reports_it_and_joins_once_corrected() {
     let mut cluster = Cluster::of(8).spare(1).form();
     cluster.put(0, "k", "0");
     cluster.set_clock(8, -HOUR);
@@ -214,11 +219,14 @@ fn a_node_that_starts_behind_is_told_so_and_joins_once_its_clock_is_right() {
     };
     assert!(cluster.tells(8, behind));
     let skews = cluster.told().iter();
-    let skews = skews.filter(|told| told.by == 8 && is_skew(&told.event));
+    let skews = skews.filter(|emitted| emitted.by == 8 && is_skew(&emitted.event));
     assert!(skews.count() <= 16, "once a minute for each member");
     let late = cluster.id(8);
     let names = |event: &Event| matches!(event, Event::ClockSkew { id, by: ClockDeviation::Behind(_), .. } if *id == late);
-    assert!((0..8).any(|n| cluster.tells(n, names)), "others name it");
+    assert!(
+        (0..8).any(|n| cluster.tells(n, names)),
+        "its peers report it"
+    );
     cluster.set_clock(8, 0);
     cluster.until(10 * SECOND, is_whole);
     cluster.until(5 * SECOND, |cluster| all_read(cluster, "k", "0"));
@@ -226,9 +234,9 @@ fn a_node_that_starts_behind_is_told_so_and_joins_once_its_clock_is_right() {
     cluster.until(5 * SECOND, |cluster| all_read(cluster, "k", "1"));
 }
 
-/// A right clock that is set back wrongly is no reason to begin anew.
+/// A correct clock that is wrongly set back must not cause a new generation.
 #[test]
-fn a_clock_that_is_set_back_wrongly_moves_nothing() {
+fn a_wrong_backward_clock_step_changes_no_generation() {
     let mut cluster = Cluster::of(5).form();
     cluster.put(0, "k", "0");
     cluster.pass(30 * SECOND);
@@ -242,10 +250,7 @@ fn a_clock_that_is_set_back_wrongly_moves_nothing() {
     cluster.put(0, "k", "1");
     cluster.pass(10 * SECOND);
     assert!(cluster.tells(0, deviates));
-    assert!(
-        all_read(&cluster, "k", "1"),
-        "its stamps go on from where they were"
-    );
+    assert!(all_read(&cluster, "k", "1"), "its stamps keep increasing");
     cluster.set_clock(0, 0);
     cluster.pass(10 * SECOND);
     assert_eq!(generations(&cluster), before);
@@ -254,9 +259,9 @@ fn a_clock_that_is_set_back_wrongly_moves_nothing() {
     assert_eq!(cluster.downs().len(), 0);
 }
 
-/// A few wrong clocks do not make a right one look wrong.
+/// A few wrong clocks do not make a correct one appear wrong.
 #[test]
-fn a_minority_of_wrong_clocks_does_not_move_the_others() {
+fn a_minority_of_wrong_clocks_does_not_affect_the_others() {
     let mut cluster = Cluster::of(7).form();
     for n in [0, 1, 2] {
         cluster.set_clock(n, 2 * HOUR);
@@ -270,14 +275,14 @@ fn a_minority_of_wrong_clocks_does_not_move_the_others() {
     }
 }
 
-/// Small steps in both directions, as a time service makes them, are not worth a word.
+/// Small steps in both directions, such as NTP makes, are not reported.
 #[test]
-fn a_clock_that_drifts_and_is_corrected_in_small_steps_is_no_event() {
+fn clock_drift_and_small_corrections_emit_no_event() {
     let mut cluster = Cluster::of(4)
         .config(|config: &mut Config| config.max_clock_skew = 60 * SECOND)
         .form();
     for step in 0..60 {
-        // It gains one in a hundred, and is set right once in a while.
+        // The clock gains 1 %, and is corrected periodically.
         cluster.set_clock(0, (step % 20) * 100);
         cluster.put(0, "k", step.to_string());
         cluster.pass(10 * SECOND);
@@ -289,9 +294,9 @@ fn a_clock_that_drifts_and_is_corrected_in_small_steps_is_no_event() {
     );
 }
 
-/// Whoever is not where it says to be has no clock. Neither has a length that is none.
+/// Clock readings from unvalidated senders are ignored, and one of the wrong length is malformed.
 #[test]
-fn a_clock_of_nobody_is_not_believed() {
+fn forged_clock_readings_are_ignored() {
     let mut cluster = Loopback::formed(3, |_| {});
     let later = stamp(2 * 3_600_000) >> 16;
     let known = Known::of(cluster.node(1), 0);
@@ -308,15 +313,16 @@ fn a_clock_of_nobody_is_not_believed() {
     assert!(cluster.is_well());
 }
 
-/// In a small datacenter a node that is no bridge hears of few clocks, however large the cluster is.
+/// In a small datacenter, a node that is not a bridge samples few clocks, however large the cluster
+/// is.
 #[test]
 #[ignore = "long"]
-fn a_node_that_meets_few_peers_learns_from_these_that_its_clock_is_wrong() {
+fn a_node_with_few_peers_still_detects_that_its_clock_is_wrong() {
     for is_bridge in [false, true] {
         let options = Cluster::of(24).datacenters(&[4, 4, 4, 4, 4, 4]);
-        // It meets its seeds, too.
+        // A node also exchanges with its seeds, so use only one.
         let mut cluster = options.seeds([0]).form();
-        // What clocks it has heard of while it joined is forgotten by then.
+        // Wait until the clock samples from joining have expired.
         cluster.pass(900 * SECOND);
         let first: Vec<usize> = (0..4).collect();
         let seen = |n: &usize| {
@@ -334,13 +340,13 @@ fn a_node_that_meets_few_peers_learns_from_these_that_its_clock_is_wrong() {
     }
 }
 
-/// A value lives for as long as most clocks say, and not for as long as one of them does.
+/// A TTL follows the majority of clocks, not a single one.
 #[test]
-fn a_clock_that_is_ahead_for_a_while_ends_no_value() {
+fn a_temporarily_fast_clock_expires_no_value() {
     let day = 24 * 3600 * SECOND;
-    let put = |says: &str, policy, lifetime| Command::Put {
+    let put = |text: &str, policy, lifetime| Command::Put {
         key: key("k"),
-        value: value(says),
+        value: value(text),
         policy,
         lifetime,
     };
@@ -367,9 +373,9 @@ fn a_clock_that_is_ahead_for_a_while_ends_no_value() {
     cluster.assert_maps_agree();
 }
 
-/// The writer's clock was a year ahead, or the clocks of all readers are a year behind.
+/// Either the writer's clock was a year ahead, or all clocks are now a year behind.
 #[test]
-fn a_value_from_the_future_lives_for_its_lifetime() {
+fn a_value_with_a_future_stamp_expires_after_its_ttl() {
     let year = 365 * 24 * HOUR;
     for (then, now) in [(year, 0), (0, -year)] {
         let mut cluster = Cluster::of(3).form();
@@ -395,9 +401,10 @@ fn a_value_from_the_future_lives_for_its_lifetime() {
     }
 }
 
-/// After a power cut all machines start with clocks that are far behind. One of them had missed a delete.
+/// After a power cut, all hosts start with clocks that are far behind. One of them had missed a
+/// delete.
 #[test]
-fn a_start_of_all_with_clocks_behind_brings_no_deleted_key_back() {
+fn a_full_restart_with_slow_clocks_resurrects_no_deleted_key() {
     let mut cluster = Cluster::of(4)
         .disks(Durability::Synced)
         .config(|config| config.gc_grace = 60 * SECOND)
@@ -413,21 +420,22 @@ fn a_start_of_all_with_clocks_behind_brings_no_deleted_key_back() {
         cluster.set_clock(n, -24 * HOUR);
         cluster.start(n);
     }
-    for says in ["behind", "right"] {
+    for text in ["behind", "right"] {
         cluster.pass(60 * SECOND);
-        cluster.put(1, "new", says);
+        cluster.put(1, "new", text);
         cluster.pass(5 * SECOND);
         cluster.assert_all_read("deleted", &[]);
         cluster.assert_all_read("kept", &["v"]);
-        cluster.assert_all_read("new", &[says]);
+        cluster.assert_all_read("new", &[text]);
         cluster.assert_maps_agree();
         (0..4).for_each(|n| cluster.set_clock(n, 0));
     }
 }
 
-/// The only node with a right clock refuses the others, so it votes against none of them and seems to vouch for the dead.
+/// The only node with a correct clock refuses the others, so it casts no votes against them and
+/// appears to vouch for the crashed ones.
 #[test]
-fn a_clock_comes_right_though_the_others_that_were_as_wrong_have_died() {
+fn a_corrected_node_rejoins_after_its_equally_skewed_peers_have_crashed() {
     let mut cluster = Cluster::of(5).seeds([0, 1]).start();
     for n in 1..5 {
         cluster.set_clock(n, HOUR);

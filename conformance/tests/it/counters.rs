@@ -1,4 +1,4 @@
-//! Counters and sets in the shared map: what several nodes write at once is put together.
+//! Counters and sets in the shared map, which merge concurrent writes.
 
 use conformance::sim::network::{Effect, Scope};
 use conformance::testkit::{Cluster, MILLI, SECOND, key, value};
@@ -21,7 +21,7 @@ fn assert_all_count(cluster: &Cluster, sum: i64) {
     }
 }
 
-/// Puts an element into a set, or takes it out.
+/// Adds an element to a set, or removes it.
 fn keep(cluster: &mut Cluster, number: usize, element: &str, is_in: bool) {
     let key = key(&format!("set/{element}"));
     cluster.command(
@@ -44,12 +44,12 @@ fn elements(cluster: &Cluster, number: usize) -> Vec<String> {
     entries.map(|(key, _)| key.to_owned()).collect()
 }
 
-/// What happens to a cluster of four.
+/// An operation or a fault in a cluster of four nodes.
 #[derive(Clone, Debug)]
 enum Step {
     Add(usize, i64),
     CutOff(usize),
-    Mend,
+    Heal,
     Restart(usize),
 }
 
@@ -57,7 +57,7 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         8 => (0..4_usize, -1000..1000_i64).prop_map(|(by, much)| Step::Add(by, much)),
         1 => (1..4_usize).prop_map(Step::CutOff),
-        1 => Just(Step::Mend),
+        1 => Just(Step::Heal),
         1 => (1..4_usize).prop_map(Step::Restart),
     ]
 }
@@ -67,7 +67,7 @@ proptest! {
 
     #[test]
     #[ignore = "long"]
-    fn whatever_happens_all_read_the_sum_of_what_was_added(steps in prop::collection::vec(step(), 1..40)) {
+    fn a_counter_converges_to_the_sum_of_all_additions_under_random_faults(steps in prop::collection::vec(step(), 1..40)) {
         let mut cluster = Cluster::of(4).form();
         cluster.disturb(Scope::Everywhere, Effect::Loss(0.1));
         let (mut sum, mut is_whole) = (0, true);
@@ -82,11 +82,11 @@ proptest! {
                     cluster.isolate([number]);
                 }
                 Step::CutOff(_) => {}
-                Step::Mend => {
+                Step::Heal => {
                     is_whole = true;
                     cluster.mend();
                 }
-                // What a node has written while nobody hears it dies with it.
+                // Restart only without a partition, because a crash loses unreplicated writes.
                 Step::Restart(number) if is_whole => {
                     cluster.pass(5 * SECOND);
                     cluster.crash(number);
@@ -106,7 +106,7 @@ proptest! {
 
 #[test]
 #[ignore = "long"]
-fn a_counter_takes_sixty_bytes_for_each_that_adds() {
+fn a_counter_takes_at_most_sixty_bytes_per_writer() {
     let mut cluster = Cluster::of(20).form();
     for number in 0..20 {
         for _ in 0..50 {
@@ -119,11 +119,11 @@ fn a_counter_takes_sixty_bytes_for_each_that_adds() {
     assert!(bytes <= 20 * 60, "{bytes}");
 }
 
-/// Two nodes are apart, and their clocks are ahead. All count what they add meanwhile, before and after the clocks
-/// come right: both at once, or one after the other.
+/// Two partitioned nodes with fast clocks add to a counter. Each addition counts once, before and
+/// after their clocks are corrected, together or one at a time.
 #[test]
 #[ignore = "long"]
-fn what_was_added_ahead_of_time_counts_once() {
+fn additions_with_future_stamps_count_once() {
     let hour = 3_600_000;
     for (together, apart) in [(true, false), (false, false), (true, true)] {
         let mut cluster = Cluster::of(6).form();
@@ -168,7 +168,7 @@ fn what_was_added_ahead_of_time_counts_once() {
 }
 
 #[test]
-fn a_counter_begins_anew_after_a_delete() {
+fn a_counter_restarts_from_zero_after_a_delete() {
     let mut cluster = Cluster::of(3).form();
     for number in 0..3 {
         add(&mut cluster, number, 10);
@@ -190,8 +190,8 @@ fn changes(cluster: &Cluster, number: usize) -> Vec<String> {
         Some(value) => String::from_utf8_lossy(value.as_bytes()).into_owned(),
         None => String::new(),
     };
-    let events = cluster.told().iter().filter(|told| told.by == number);
-    let changes = events.filter_map(|told| match &told.event {
+    let events = cluster.told().iter().filter(|emitted| emitted.by == number);
+    let changes = events.filter_map(|emitted| match &emitted.event {
         Event::MapChanged { old, new, .. } => Some(format!("{}>{}", text(old), text(new))),
         _ => None,
     });
@@ -248,7 +248,7 @@ fn the_expiry_of_an_older_subtotal_changes_the_counter_total() {
 }
 
 #[test]
-fn nothing_is_added_to_what_is_no_counter() {
+fn adding_to_a_value_that_is_not_a_counter_is_refused() {
     let mut cluster = Cluster::of(2).form();
     cluster.put(0, "hits", "7");
     let refused = cluster.ask(
@@ -266,7 +266,7 @@ fn nothing_is_added_to_what_is_no_counter() {
 }
 
 #[test]
-fn who_adds_to_a_set_wins_over_who_removes_at_the_same_time() {
+fn a_set_element_survives_a_concurrent_remove() {
     let mut cluster = Cluster::of(4).form();
     keep(&mut cluster, 0, "a", true);
     keep(&mut cluster, 1, "b", true);
@@ -284,7 +284,7 @@ fn who_adds_to_a_set_wins_over_who_removes_at_the_same_time() {
     for number in 0..4 {
         assert_eq!(elements(&cluster, number), ["set/a", "set/c"]);
     }
-    // Both have added it, and one removal is enough.
+    // Two nodes have added it, and one removal that has seen both is enough.
     keep(&mut cluster, 3, "c", false);
     cluster.pass(SECOND);
     assert_eq!(elements(&cluster, 0), ["set/a"]);

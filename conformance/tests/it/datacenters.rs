@@ -1,7 +1,7 @@
-//! Several datacenters: what crosses between them, and what they know of one another.
+//! Several datacenters: the traffic between them, and their views of each other.
 //!
-//! Node `n` is in datacenter `n` modulo their number, as long as that is not full. The first datacenter
-//! has no name.
+//! Nodes are assigned to datacenters round-robin until each is full. The first datacenter has no
+//! name.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -19,14 +19,14 @@ struct Trial {
 }
 
 impl Trial {
-    /// So many nodes in each datacenter, which have known one another for a while.
+    /// Forms a cluster with these datacenter sizes, and lets it settle.
     fn new(sizes: &[usize], change: impl Fn(&mut Config)) -> Self {
         let nodes = sizes.iter().sum();
         let options = Cluster::of(nodes).config(change).datacenters(sizes);
         let trial = Self {
             cluster: options.warm_up(25 * SECOND).form(),
         };
-        trial.all_show(|_, _| Status::Up);
+        trial.assert_statuses(|_, _| Status::Up);
         trial
     }
 
@@ -35,24 +35,26 @@ impl Trial {
     }
 
     #[track_caller]
-    fn all_show(&self, expected: impl Fn(usize, usize) -> Status) {
+    fn assert_statuses(&self, expected: impl Fn(usize, usize) -> Status) {
         assert_eq!(self.cluster.show(expected), Ok(()));
     }
 
-    fn place(&self, number: usize) -> usize {
+    fn datacenter(&self, number: usize) -> usize {
         let site = self.cluster.world.host(host(number)).site();
         usize::try_from(site).unwrap()
     }
 
     /// The nodes of a datacenter.
-    fn side(&self, place: usize) -> Vec<usize> {
+    fn side(&self, datacenter: usize) -> Vec<usize> {
         let numbers = self.cluster.numbers();
-        numbers.filter(|n| self.place(*n) == place).collect()
+        numbers
+            .filter(|n| self.datacenter(*n) == datacenter)
+            .collect()
     }
 
     /// The bridges of a datacenter, as a node sees them.
-    fn bridges(&self, by: usize, place: usize) -> Vec<usize> {
-        let mut side = self.side(place);
+    fn bridges(&self, by: usize, datacenter: usize) -> Vec<usize> {
+        let mut side = self.side(datacenter);
         side.retain(|number| {
             let member = self.cluster.node(by).member(self.cluster.id(*number));
             member.is_some_and(|member| member.is_bridge())
@@ -60,15 +62,15 @@ impl Trial {
         side
     }
 
-    /// Cuts a datacenter off.
-    fn cut(&mut self, place: usize) {
-        self.cluster.cut_off(self.side(place));
+    /// Partitions a datacenter from the others.
+    fn cut(&mut self, datacenter: usize) {
+        self.cluster.cut_off(self.side(datacenter));
     }
 
-    /// Each side shows the other down.
+    /// The expected statuses during a partition: members of other datacenters are down.
     fn apart(&self) -> impl Fn(usize, usize) -> Status + use<> {
-        let places: Vec<usize> = self.cluster.numbers().map(|n| self.place(n)).collect();
-        move |one, other| match places[one] == places[other] {
+        let datacenters: Vec<usize> = self.cluster.numbers().map(|n| self.datacenter(n)).collect();
+        move |one, other| match datacenters[one] == datacenters[other] {
             true => Status::Up,
             false => Status::Down,
         }
@@ -77,7 +79,7 @@ impl Trial {
 
 #[test]
 #[ignore = "long"]
-fn a_tenth_crosses_of_what_would_cross_in_one_datacenter() {
+fn datacenters_reduce_cross_traffic_to_a_tenth() {
     let scenario = Scenario::Datacenters(Datacenters {
         datacenters: 2,
         warm_up: Duration::from_secs(20),
@@ -93,7 +95,7 @@ fn a_tenth_crosses_of_what_would_cross_in_one_datacenter() {
     let figure = |key| figure(&outcome, key);
     assert!(figure("rest_ratio") >= 10.0, "{}", figure("rest_ratio"));
     assert!(figure("write_ratio") >= 10.0, "{}", figure("write_ratio"));
-    // One hop more than at home, of at most 10 ms.
+    // One more hop than within the datacenter, which takes at most 10 ms.
     assert!(figure("abroad_max_s") <= figure("here_max_s") + 0.012);
     assert_eq!(figure("unfinished"), 0.0);
     assert!(figure("crash_seen_abroad_s") <= figure("crash_seen_here_s") + 0.1);
@@ -105,16 +107,16 @@ fn a_tenth_crosses_of_what_would_cross_in_one_datacenter() {
 }
 
 #[test]
-fn all_know_the_same_bridges_and_three_of_each() {
+fn all_nodes_agree_on_up_to_three_bridges_per_datacenter() {
     let trial = Trial::new(&[12, 7, 2], |_| {});
-    for place in 0..3 {
-        let bridges = trial.bridges(0, place);
-        assert_eq!(bridges.len(), [3, 3, 2][place]);
+    for datacenter in 0..3 {
+        let bridges = trial.bridges(0, datacenter);
+        assert_eq!(bridges.len(), [3, 3, 2][datacenter]);
         assert!(
             trial
                 .cluster
                 .numbers()
-                .all(|by| trial.bridges(by, place) == bridges)
+                .all(|by| trial.bridges(by, datacenter) == bridges)
         );
     }
 }
@@ -136,32 +138,32 @@ fn datacenters_of_one_two_and_three_members_settle_when_cut_off_and_heal() {
 
 #[test]
 #[ignore = "long"]
-fn a_datacenter_cut_off_for_longer_than_members_are_remembered_comes_back_by_itself() {
+fn a_datacenter_rejoins_after_a_partition_longer_than_remove_after() {
     let mut trial = Trial::new(&[8, 8], |config| config.remove_after = config.interval * 12);
     trial.cut(1);
     trial.pass(90 * SECOND);
-    trial.all_show(trial.apart());
+    trial.assert_statuses(trial.apart());
     trial.cluster.mend();
     trial.pass(30 * SECOND);
-    trial.all_show(|_, _| Status::Up);
+    trial.assert_statuses(|_, _| Status::Up);
 }
 
 #[test]
-fn a_node_cut_off_for_longer_than_members_are_remembered_comes_back_by_itself() {
+fn a_node_rejoins_after_an_isolation_longer_than_remove_after() {
     let mut trial = Trial::new(&[6, 6], |config| config.remove_after = config.interval * 12);
     trial.cluster.isolate([5]);
     trial.pass(90 * SECOND);
     trial.cluster.mend();
     trial.pass(60 * SECOND);
-    trial.all_show(|_, _| Status::Up);
+    trial.assert_statuses(|_, _| Status::Up);
 }
 
 #[test]
-fn a_crash_abroad_is_seen_by_all_and_removed_by_all() {
+fn a_crashed_member_is_marked_down_and_removed_in_every_datacenter() {
     let mut trial = Trial::new(&[6, 6], |config| config.remove_after = config.interval * 12);
     trial.cluster.crash(9);
     trial.pass(6 * SECOND);
-    trial.all_show(|_, other| if other == 9 { Status::Down } else { Status::Up });
+    trial.assert_statuses(|_, other| if other == 9 { Status::Down } else { Status::Up });
     trial.pass(30 * SECOND);
     let mut others = trial.cluster.numbers().filter(|n| *n != 9);
     assert!(others.all(|n| trial.cluster.status(n, 9).is_none()));
@@ -170,25 +172,25 @@ fn a_crash_abroad_is_seen_by_all_and_removed_by_all() {
 #[test]
 fn when_all_bridges_crash_at_once_others_take_over() {
     let mut trial = Trial::new(&[8, 8], |_| {});
-    let fallen = trial.bridges(0, 1);
-    for bridge in &fallen {
+    let crashed = trial.bridges(0, 1);
+    for bridge in &crashed {
         trial.cluster.crash(*bridge);
     }
     trial.pass(10 * SECOND);
-    trial.all_show(|_, other| match fallen.contains(&other) {
+    trial.assert_statuses(|_, other| match crashed.contains(&other) {
         true => Status::Down,
         false => Status::Up,
     });
     assert_eq!(trial.bridges(0, 1).len(), 3);
     trial.pass(30 * SECOND);
-    trial.all_show(|_, other| match fallen.contains(&other) {
+    trial.assert_statuses(|_, other| match crashed.contains(&other) {
         true => Status::Down,
         false => Status::Up,
     });
 }
 
 #[test]
-fn one_broken_link_between_bridges_takes_nobody_down() {
+fn one_broken_link_between_bridges_marks_no_member_down() {
     for sizes in [[8, 8], [8, 1]] {
         let mut trial = Trial::new(&sizes, |_| {});
         let (here, there) = (trial.bridges(0, 0)[0], trial.bridges(0, 1)[0]);
@@ -200,7 +202,7 @@ fn one_broken_link_between_bridges_takes_nobody_down() {
 }
 
 #[test]
-fn a_link_between_two_datacenters_breaks_and_a_third_stands_in() {
+fn a_third_datacenter_relays_writes_across_a_broken_link() {
     let mut trial = Trial::new(&[5, 5, 5], |_| {});
     let link = Scope::Between(hosts(trial.side(0)), hosts(trial.side(1)));
     trial.cluster.disturb(link, Effect::Cut);
@@ -215,13 +217,13 @@ fn a_link_between_two_datacenters_breaks_and_a_third_stands_in() {
 
 #[test]
 #[ignore = "long"]
-fn rounds_alone_carry_a_write_across_within_a_few_more() {
+fn anti_entropy_alone_carries_a_write_across_datacenters_in_nine_rounds() {
     let mut trial = Trial::new(&[25, 25], |config| {
         config.dissemination = Dissemination::Periodic;
     });
     for number in 0..5 {
         trial.cluster.set(number, "k", "v");
-        // Alone, a datacenter of 25 takes 3 to 4 rounds, and so does the other one.
+        // Each datacenter of 25 nodes takes 3 to 4 rounds.
         trial.pass(9 * SECOND);
         let mut all = trial.cluster.numbers();
         let knows = |by| trial.cluster.attribute(by, number, "k").is_some();
@@ -236,13 +238,13 @@ fn a_member_may_move_to_another_datacenter() {
     trial.cluster.set_datacenter(0, 1);
     trial.cluster.start(0);
     trial.pass(20 * SECOND);
-    trial.all_show(|_, _| Status::Up);
+    trial.assert_statuses(|_, _| Status::Up);
     trial.cut(1);
     trial.pass(20 * SECOND);
-    trial.all_show(trial.apart());
+    trial.assert_statuses(trial.apart());
     trial.cluster.mend();
     trial.pass(20 * SECOND);
-    trial.all_show(|_, _| Status::Up);
+    trial.assert_statuses(|_, _| Status::Up);
 }
 
 #[test]
@@ -255,16 +257,16 @@ fn a_newcomer_learns_that_a_datacenter_is_cut_off() {
     trial.cluster.start(10);
     trial.pass(20 * SECOND);
     let apart = trial.apart();
-    trial.all_show(apart);
+    trial.assert_statuses(apart);
     trial.cluster.mend();
     trial.pass(20 * SECOND);
-    trial.all_show(|_, _| Status::Up);
+    trial.assert_statuses(|_, _| Status::Up);
 }
 
-/// It had lost its own network, and refuted the votes against it over the other one. Then it died, and nobody at home is a
-/// witness.
+/// The gateway loses the links within its datacenter, and refutes the resulting votes through the
+/// other one. When it then crashes, no local node can observe that.
 #[test]
-fn a_gateway_that_dies_after_it_has_lost_its_own_network_is_down_everywhere() {
+fn a_gateway_that_crashes_after_losing_its_local_links_is_down_everywhere() {
     let gateways = |number: usize, config: &mut Config| config.bridge = number < 4;
     let mut cluster = Cluster::of(10).datacenters(&[4, 6]).each(gateways).form();
     for other in [2, 4, 6] {

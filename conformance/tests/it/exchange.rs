@@ -1,12 +1,12 @@
-//! How often nodes meet, and peers that lie in an exchange about what they know.
+//! Anti-entropy exchanges: how often they run, and peers that misreport what they hold.
 
 use conformance::forge::{self, Body, Known};
 use conformance::testkit::{Cluster, Loopback, MILLI, MINUTE, SECOND, liar, stamp};
 
 #[test]
-fn a_peer_that_acknowledges_what_it_does_not_hold_gets_it_anyway() {
-    // "I know all of this", under the table hash of those who do: then the others are right about
-    // everything but that peer, and whoever asks them gets everything.
+fn a_peer_that_falsely_claims_to_be_up_to_date_does_not_disturb_replication() {
+    // The forged SYNs carry the correct table hash, although their sender holds nothing. The real
+    // nodes must still replicate among themselves.
     let mut cluster = Loopback::formed(3, |_| {});
     let hash = cluster.node(0).table_hash();
     for _ in 0..20 {
@@ -18,8 +18,8 @@ fn a_peer_that_acknowledges_what_it_does_not_hold_gets_it_anyway() {
 }
 
 #[test]
-fn a_peer_that_claims_to_know_more_than_there_is_is_asked_in_vain() {
-    // Of a member, of a writer of the map, and of somebody whom nobody knows.
+fn a_peer_that_claims_versions_that_do_not_exist_causes_bounded_traffic() {
+    // It claims versions of a member log, of a map writer and of an unknown node.
     let mut cluster = Loopback::formed(3, |_| {});
     cluster.put(1, "key", "value");
     cluster.pass(2 * SECOND);
@@ -58,7 +58,7 @@ fn a_peer_that_claims_to_know_more_than_there_is_is_asked_in_vain() {
 }
 
 #[test]
-fn many_deltas_of_one_origin_are_passed_on_as_one() {
+fn many_deltas_of_one_origin_are_forwarded_as_one() {
     let mut cluster = Loopback::formed(4, |_| {});
     let mut pushed = |first: u64, count: u64| {
         let body = (first..first + count).fold(liar().push(), |body, version| {
@@ -70,7 +70,7 @@ fn many_deltas_of_one_origin_are_passed_on_as_one() {
             };
             body.delta(known, version - 1, version, 0, &log.0)
         });
-        // What comes at once after other news waits for more.
+        // Wait, because a push that closely follows another is delayed for batching.
         cluster.pass(1 * SECOND);
         let before = cluster.node(0).metrics().datagrams_out;
         cluster.forge_unproven(&body);
@@ -82,7 +82,7 @@ fn many_deltas_of_one_origin_are_passed_on_as_one() {
 }
 
 #[test]
-fn a_node_without_news_begins_one_exchange_in_a_round() {
+fn an_idle_node_starts_one_exchange_per_round() {
     let mut cluster = Cluster::of(20).seeds([0]).form();
     let begun = |cluster: &mut Cluster, intervals: u32| {
         let exchanges = |cluster: &Cluster| -> u64 {
@@ -94,8 +94,8 @@ fn a_node_without_news_begins_one_exchange_in_a_round() {
         exchanges(cluster) - before
     };
     cluster.pass(MINUTE);
-    let at_rest = begun(&mut cluster, 10);
-    assert!((200..240).contains(&at_rest), "{at_rest} in 200 rounds");
+    let idle = begun(&mut cluster, 10);
+    assert!((200..240).contains(&idle), "{idle} in 200 rounds");
     cluster.set(3, "key", "value");
     assert_two_full_rounds(&mut cluster);
     cluster.pass(10 * SECOND);
@@ -129,14 +129,14 @@ fn assert_two_full_rounds(cluster: &mut Cluster) {
     assert!(full_rounds.iter().all(|n| *n >= 2), "{full_rounds:?}");
 }
 
-/// Those in the middle of a segment that has missed a push agree with all of their neighbours.
+/// Nodes in the middle of a ring segment that missed a push agree with all their neighbours.
 #[test]
 #[ignore = "long"]
-fn at_rest_neighbours_find_what_some_nodes_have_missed() {
+fn an_idle_cluster_repairs_a_push_that_a_ring_segment_missed() {
     let mut cluster = Cluster::of(40).seeds([0]).form();
     cluster.pass(MINUTE);
     let (writer, ring) = (cluster.ring()[30], cluster.ring());
-    // Long enough to lose the push, and too short to lose a heartbeat of most nodes.
+    // Long enough to lose the push, but too short for most nodes to lose a heartbeat.
     cluster.cut_off(ring[..12].iter().copied());
     cluster.set(writer, "key", "value");
     cluster.pass(40 * MILLI);
@@ -146,24 +146,26 @@ fn at_rest_neighbours_find_what_some_nodes_have_missed() {
 }
 
 #[test]
-fn a_syn_that_stands_for_a_heartbeat_is_counted_as_one() {
+fn a_syn_that_replaces_a_heartbeat_counts_as_one() {
     let mut cluster = Cluster::of(20).seeds([0]).form();
     cluster.pass(MINUTE);
     let before = cluster.traffic();
     cluster.pass(MINUTE);
-    // A neighbour that missed it would ping, and meet three peers in each round for the loss.
+    // A neighbour that missed the heartbeat would send a ping, and would then contact three peers
+    // per round because of the apparent loss.
     let sent = cluster.traffic().since(before).datagrams_out;
     assert!(sent.abs_diff(20 * 60 * 8) <= 24, "{sent}");
 }
 
-/// The first node of a cluster often has no seeds. After a restart it knows nobody, and heartbeats tell it nothing.
+/// The first node of a cluster often has no seeds. After a restart it knows no members, and cannot
+/// identify the senders of heartbeats.
 #[test]
 #[ignore = "long"]
-fn at_rest_a_node_that_restarts_without_seeds_is_found_before_it_goes_down() {
+fn a_node_that_restarts_without_seeds_is_found_before_it_is_marked_down() {
     for first in 0..8 {
         let mut cluster = Cluster::of(12).seeds([first]).form();
         let all: Vec<usize> = cluster.numbers().collect();
-        // Its neighbours are at another point of their turns each time.
+        // Each restart meets its neighbours at a different point of their peer rotation.
         for _ in 0..8 {
             let next = cluster.now() + 17 * SECOND;
             cluster.restart(first);

@@ -80,10 +80,13 @@ fn an_isolated_node_with_a_fast_clock_reports_the_value_gone_and_then_back() {
     cluster.pass(10 * SECOND);
     cluster.set_clock(4, 0);
     cluster.pass(10 * SECOND);
-    let changes = cluster.told().iter().filter_map(|told| match &told.event {
-        Event::MapChanged { old, new, .. } => Some((told.by, old.is_some(), new.is_some())),
-        _ => None,
-    });
+    let changes = cluster
+        .told()
+        .iter()
+        .filter_map(|emitted| match &emitted.event {
+            Event::MapChanged { old, new, .. } => Some((emitted.by, old.is_some(), new.is_some())),
+            _ => None,
+        });
     let changes: Vec<_> = changes.collect();
     assert_eq!(changes, [(4, true, false), (4, false, true)]);
     cluster.assert_all_read("k", &["v"]);

@@ -1,10 +1,10 @@
-//! Nodes that start, and what they know of the shared map when they say that they have all of it.
+//! The initial sync: how much of the shared map a new node holds when it reports that it is synced.
 
 use conformance::sim::network::{Delay, Effect, Scope};
 use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND};
 use gossip_core::{Event, JoinCause, Standing};
 
-/// Three nodes that hold so many keys, and as many that have yet to start.
+/// Three nodes that hold `keys` keys, and `newcomers` nodes that have not started.
 fn holding(keys: usize, newcomers: usize) -> Cluster {
     let options = Cluster::of(3).spare(newcomers).seeds([0, 1, 2]);
     let mut cluster = options.warm_up(10 * SECOND).form();
@@ -18,7 +18,8 @@ fn holding(keys: usize, newcomers: usize) -> Cluster {
     cluster
 }
 
-/// How many keys each of the newcomers has at the moment at which it says that it is synced.
+/// Starts the new nodes, and returns how many keys each holds when it first reports that it is
+/// synced.
 fn keys_when_synced(cluster: &mut Cluster, newcomers: usize) -> Vec<usize> {
     for number in 3..3 + newcomers {
         cluster.start(number);
@@ -42,8 +43,13 @@ fn keys_when_synced(cluster: &mut Cluster, newcomers: usize) -> Vec<usize> {
 fn a_newcomer_is_synced_once_it_has_the_whole_map() {
     let mut cluster = holding(2000, 1);
     assert_eq!(keys_when_synced(&mut cluster, 1), [2000]);
-    let told: Vec<_> = cluster.told().iter().filter(|told| told.by == 3).collect();
-    let place = |wanted: fn(&Event) -> bool| told.iter().position(|told| wanted(&told.event));
+    let emitted: Vec<_> = cluster
+        .told()
+        .iter()
+        .filter(|emitted| emitted.by == 3)
+        .collect();
+    let place =
+        |wanted: fn(&Event) -> bool| emitted.iter().position(|emitted| wanted(&emitted.event));
     let joined = place(|event| matches!(event, Event::Joined { .. }));
     let synced = place(|event| matches!(event, Event::MapSynced));
     assert!(
@@ -54,7 +60,7 @@ fn a_newcomer_is_synced_once_it_has_the_whole_map() {
 
 #[test]
 #[ignore = "long"]
-fn newcomers_do_not_take_one_another_for_synced() {
+fn new_nodes_do_not_count_as_synced_by_syncing_with_each_other() {
     for loss in [0.0, 0.3] {
         let mut cluster = holding(1000, 12);
         cluster.disturb(Scope::Everywhere, Effect::Loss(loss));
@@ -73,7 +79,7 @@ fn a_newcomer_is_synced_while_others_write() {
         }
         written += 1;
         cluster.pass(5 * MILLI);
-        assert!(written < 1000, "five seconds");
+        assert!(written < 1000, "not synced after five seconds");
     }
     assert!(cluster.node(3).map().keys() >= 100);
 }
@@ -89,8 +95,8 @@ fn nodes_that_start_together_are_soon_synced() {
         };
         cluster.until(15 * SECOND, all);
         cluster.pass(MINUTE);
-        let told = cluster.count_told(|event| matches!(event, Event::MapSynced));
-        assert_eq!(told, nodes, "once by each");
+        let emitted = cluster.count_told(|event| matches!(event, Event::MapSynced));
+        assert_eq!(emitted, nodes, "each node emits MapSynced once");
     }
 }
 
@@ -110,7 +116,7 @@ fn a_node_announces_itself_once_it_knows_as_many_as_it_expects() {
     assert_eq!(cluster.count_told(others), 3);
 }
 
-/// From one continent to another, three megabytes are there within half a minute.
+/// Three megabytes cross an intercontinental link within half a minute.
 #[test]
 #[ignore = "long"]
 fn a_newcomer_gets_a_large_map_over_a_long_link() {

@@ -5,7 +5,7 @@ use conformance::testkit::{LIAR, LIAR_ADDRESS, Loopback, SECOND, WALL, liar, sta
 use gossip_core::{Event, Node, Status, Vote};
 
 #[test]
-fn a_flood_of_members_fills_the_table_to_its_bound_and_no_further() {
+fn a_member_flood_does_not_exceed_max_members() {
     let mut cluster = Loopback::formed(3, |config| config.max_members = 100);
     let mut id = LIAR;
     for _ in 0..200 {
@@ -32,12 +32,12 @@ fn a_flood_of_members_fills_the_table_to_its_bound_and_no_further() {
     cluster.pass(10 * SECOND);
     for id in own {
         let status = cluster.node(0).member(id).map(|member| member.status());
-        assert_eq!(status, Some(Status::Up), "who was there first stays");
+        assert_eq!(status, Some(Status::Up), "the original members stay up");
     }
 }
 
 #[test]
-fn a_flood_of_keys_fills_a_log_to_its_bound_and_no_further() {
+fn a_key_flood_does_not_exceed_the_log_limit() {
     let mut cluster = Loopback::formed(3, |config| config.max_state = 1024);
     let mut version = 0_u64;
     for _ in 0..200 {
@@ -61,16 +61,17 @@ fn a_flood_of_keys_fills_a_log_to_its_bound_and_no_further() {
     cluster.pass(5 * SECOND);
     let own: u64 = 3 * 200;
     for node in cluster.nodes() {
-        // Twice what a member may write, and what the protocol itself writes: a log and the next.
+        // The current log and the one being received, each with `max_state` plus the protocol's own
+        // entries.
         assert!(node.metrics().state_bytes < 2 * (1024 + 2048) + own);
     }
     assert!(cluster.node(0).metrics().refused_state > 0);
 }
 
 #[test]
-fn ids_that_begin_alike_do_no_harm() {
-    // Summaries name only the upper half of an id, and regions are divided by its first bits. (That
-    // nobody can pick ids which collide in the hash table: `membership::table`.)
+fn ids_with_a_common_prefix_still_converge() {
+    // Digests contain only the upper half of an id, and regions are split by its leading bits.
+    // Collisions in the hash table are tested with the member table.
     let mut cluster = Loopback::formed(3, |_| {});
     let address = [10, 0, 0, 1, 0, 9];
     let log = Body::default().entry(1, 0, &[0], Some(&address));
@@ -90,7 +91,7 @@ fn ids_that_begin_alike_do_no_harm() {
     };
     cluster.pass(60 * SECOND);
     for node in cluster.nodes() {
-        assert_eq!(node.metrics().members, 203, "all learn of all of them");
+        assert_eq!(node.metrics().members, 203, "every node learns all members");
     }
     let crowded = |node: &Node| node.metrics().regions_crowded;
     assert!(cluster.nodes().map(crowded).sum::<u64>() > 0);
@@ -101,14 +102,13 @@ fn ids_that_begin_alike_do_no_harm() {
     let rest = exchanges(&cluster) - before;
     assert!(
         rest < 60 * 3 * 1000,
-        "and are at rest: {rest} bytes in a minute"
+        "the cluster is not idle: {rest} bytes in a minute"
     );
 }
 
 #[test]
-fn a_flood_of_votes_is_bounded_and_passes() {
-    // Invented members vote against all who live, and against many whom nobody has heard of; others
-    // each time.
+fn a_vote_flood_is_bounded_and_refuted() {
+    // Fake members vote against all real ones, and against different unknown ids in each round.
     let mut cluster = Loopback::formed(5, |config| config.max_members = 60);
     let own: Vec<_> = cluster.nodes().map(Node::id).collect();
     for round in 1..20_u64 {
@@ -124,7 +124,8 @@ fn a_flood_of_votes_is_bounded_and_passes() {
                 generation: stamp(1),
                 frontier: 1,
             });
-            // Of every second author, those that count stand behind the first 32, which are heard.
+            // Only the first 32 votes of a list are read. Every second author puts its votes
+            // against real members after those.
             let mut ballots: Vec<Known> = against.chain(invented).collect();
             if author % 2 == 1 {
                 ballots.reverse();
@@ -149,12 +150,12 @@ fn a_flood_of_votes_is_bounded_and_passes() {
     let against = |id| node.votes(id).count();
     assert!(own.iter().all(|id| against(*id) <= 10));
     let heard: usize = own.iter().map(|id| against(*id)).sum();
-    assert!(heard > 5, "they are heard: {heard}");
+    assert!(heard > 5, "too few votes were accepted: {heard}");
     let is_odd = |vote: Vote| (vote.observer.as_u64() - LIAR) >> 30 & 1 == 1;
     assert!(!own.iter().any(|id| node.votes(*id).any(is_odd)));
     cluster.pass(240 * SECOND);
     let refutations: u64 = cluster.nodes().map(|n| n.metrics().refutations).sum();
-    assert!(refutations >= 5, "whoever lives says so: {refutations}");
+    assert!(refutations >= 5, "every real member refutes: {refutations}");
     for node in cluster.nodes() {
         for id in &own {
             let status = node.member(*id).map(|member| member.status());
@@ -164,7 +165,7 @@ fn a_flood_of_votes_is_bounded_and_passes() {
 }
 
 #[test]
-fn a_datagram_full_of_votes_is_taken_in_part_and_counted() {
+fn a_datagram_full_of_votes_is_partly_accepted_and_the_rest_counted() {
     let mut cluster = Loopback::formed(3, |_| {});
     let votes = |author: u64| {
         let ballot = |votes: Body, n: u64| {
@@ -193,7 +194,11 @@ fn a_datagram_full_of_votes_is_taken_in_part_and_counted() {
     let metrics = cluster.node(0).metrics();
     assert_eq!((metrics.members, metrics.refused_members), (4, 1));
     cluster.forge(&body);
-    assert_eq!(cluster.node(0).metrics().members, 5, "the rest comes again");
+    assert_eq!(
+        cluster.node(0).metrics().members,
+        5,
+        "the rest is accepted when it is resent"
+    );
 }
 
 #[test]
@@ -203,7 +208,7 @@ fn a_flood_of_broadcasts_is_bounded_and_counted() {
         config.event_queue = 16;
     });
     let mut version = 0_u64;
-    let (mut told, mut lagged) = (0, 0);
+    let (mut emitted, mut lagged) = (0, 0);
     cluster.forge(&liar().heartbeat(1));
     let next = |cluster: &mut Loopback| cluster.give(0, |node, _| node.poll_event()).flatten();
     for datagrams in 0..200 {
@@ -213,9 +218,9 @@ fn a_flood_of_broadcasts_is_bounded_and_counted() {
             version += 1;
             let mut key = vec![5];
             key.extend_from_slice(&version.to_be_bytes());
-            let life = Body::default().fixed(stamp(2)).varint(WALL + 60_000_000);
-            let said = life.bytes(b"name").bytes(b"payload");
-            log = log.entry(version, 0, &key, Some(&said.0));
+            let header = Body::default().fixed(stamp(2)).varint(WALL + 60_000_000);
+            let content = header.bytes(b"name").bytes(b"payload");
+            log = log.entry(version, 0, &key, Some(&content.0));
         }
         let known = Known {
             origin: LIAR,
@@ -225,21 +230,24 @@ fn a_flood_of_broadcasts_is_bounded_and_counted() {
         let body = liar()
             .exchange(2, 7)
             .delta(known, first, version, 0, &log.0);
-        // Not `forge`, which takes all events at once.
+        // `forge` would drain the events immediately.
         let datagram = cluster.framed(&body);
         cluster.deliver(0, LIAR_ADDRESS.into(), &datagram);
         if datagrams % 4 == 3 {
             let mut waiting = 0;
             while let Some(event) = next(&mut cluster) {
                 waiting += 1;
-                told += usize::from(matches!(event, Event::Broadcast { .. }));
+                emitted += usize::from(matches!(event, Event::Broadcast { .. }));
                 lagged += usize::from(event == Event::Lagged);
             }
             assert!(waiting <= 16);
         }
     }
     let metrics = cluster.node(0).metrics();
-    assert!(told < 200, "as many as a log may hold: {told}");
+    assert!(
+        emitted < 200,
+        "more broadcasts than a log may hold: {emitted}"
+    );
     assert!(lagged > 0 && metrics.events_lost > 0);
     assert!(metrics.refused_state > 0);
     assert!(metrics.state_bytes < 2 * (1024 + 2048) + 3 * 200);
@@ -248,9 +256,9 @@ fn a_flood_of_broadcasts_is_bounded_and_counted() {
 }
 
 #[test]
-fn a_flood_of_the_map_fills_it_to_its_bound_and_no_further() {
+fn a_map_flood_does_not_exceed_the_map_limit() {
     let mut cluster = Loopback::formed(3, |config| config.max_map = 64 * 1024);
-    let taker = Known::of(cluster.node(0), 0);
+    let receiver = Known::of(cluster.node(0), 0);
     for n in 1..500_u64 {
         let whose = Known {
             origin: n.wrapping_mul(0x9e37_79b9_7f4a_7c15),
@@ -272,14 +280,14 @@ fn a_flood_of_the_map_fills_it_to_its_bound_and_no_further() {
         let len = u32::try_from(part.len()).unwrap();
         cluster.forge(
             &liar()
-                .map_delta(taker)
+                .map_delta(receiver)
                 .part(log, len, 0, &part)
                 .frontier(log),
         );
     }
     let node = cluster.node(0);
     let bytes = node.map().bytes();
-    // Of others as much again as of its own; and a delta has room beside what it may replace.
+    // Remote writes may fill twice `max_map`, and a delta is staged beside what it replaces.
     assert!(bytes <= 4 * 64 * 1024, "{bytes} bytes");
     assert!(node.metrics().refused_state > 100);
     cluster.pass(10 * SECOND);
@@ -288,14 +296,14 @@ fn a_flood_of_the_map_fills_it_to_its_bound_and_no_further() {
 
 #[test]
 #[ignore = "long"]
-fn a_flood_of_empty_logs_of_the_map_is_forgotten_to_a_bound() {
+fn a_flood_of_empty_map_logs_is_pruned_to_a_bound() {
     let mut cluster = Loopback::formed(3, |config| config.max_tombstones = 64);
-    let taker = Known::of(cluster.node(0), 0);
+    let receiver = Known::of(cluster.node(0), 0);
     let mut id = 0_u64;
-    let mut most = 0;
+    let mut peak = 0;
     for _ in 0..60 {
         for _ in 0..20 {
-            let mut body = liar().map_delta(taker);
+            let mut body = liar().map_delta(receiver);
             for _ in 0..10 {
                 id = id.wrapping_add(0x9e37_79b9_7f4a_7c15);
                 body = body.frontier(Known {
@@ -308,13 +316,13 @@ fn a_flood_of_empty_logs_of_the_map_is_forgotten_to_a_bound() {
         }
         cluster.pass(1 * SECOND);
         let map = cluster.node(0).map();
-        most = most.max(map.logs() + map.pruned_origins().count());
+        peak = peak.max(map.logs() + map.pruned_origins().count());
     }
     cluster.pass(120 * SECOND);
     assert!(cluster.node(0).metrics().map_logs_forgotten > 100);
     let map = cluster.node(0).map();
     println!(
-        "at most {most}; {} logs and {} graves in the end",
+        "at most {peak}; {} logs and {} pruned origins in the end",
         map.logs(),
         map.pruned_origins().count()
     );
@@ -324,12 +332,12 @@ fn a_flood_of_empty_logs_of_the_map_is_forgotten_to_a_bound() {
 
 #[test]
 #[ignore = "long"]
-fn a_conflict_tells_no_more_than_a_few_of_many_siblings() {
+fn a_conflict_event_lists_a_bounded_number_of_siblings() {
     let mut cluster = Loopback::formed(1, |_| {});
     let mut versions = [0; 2];
-    let mut told = 0;
+    let mut emitted = 0;
     for round in 0..40 {
-        // Values that are kept and replace nothing but what is in their context, as tombstones may.
+        // `KeepSiblings` writes with an empty causal context, so none replaces another.
         let log = usize::from(round == 39);
         let mut writes = Body::default();
         let after = versions[log];
@@ -351,19 +359,19 @@ fn a_conflict_tells_no_more_than_a_few_of_many_siblings() {
             Event::Conflict { standing, lost, .. } => standing.len() + lost.len(),
             _ => 0,
         };
-        told = cluster.events.iter().map(count).sum();
+        emitted = cluster.events.iter().map(count).sum();
     }
     assert_eq!(cluster.node(0).map().writes(), 40 * 24);
-    assert_eq!(told, 24 * 16, "sixteen of each conflict");
+    assert_eq!(emitted, 24 * 16, "each conflict lists sixteen versions");
 }
 
 #[test]
-fn the_table_of_the_map_is_told_once_however_often_it_is_asked_for() {
+fn repeated_requests_for_the_maps_version_vector_get_one_reply() {
     let mut cluster = Loopback::formed(1, |config| config.max_tombstones = 10_000);
-    let taker = Known::of(cluster.node(0), 0);
+    let receiver = Known::of(cluster.node(0), 0);
     let mut id = 0_u64;
     for _ in 0..100 {
-        let body = (0..10).fold(liar().map_delta(taker), |body, _| {
+        let body = (0..10).fold(liar().map_delta(receiver), |body, _| {
             id = id.wrapping_add(0x9e37_79b9_7f4a_7c15);
             body.frontier(Known {
                 origin: id,

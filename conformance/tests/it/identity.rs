@@ -1,4 +1,5 @@
-//! Names, addresses, generations and clusters: who a node is, whatever others say and its clock shows.
+//! Node identity: names, addresses, generations and cluster names, under forged datagrams and wrong
+//! clocks.
 
 use core::net::SocketAddr;
 use std::collections::BTreeSet;
@@ -10,7 +11,7 @@ use conformance::testkit::{Cluster, Loopback, SECOND, host, key, liar, stamp};
 use gossip_core::{Config, Event, Generation, MAX_NAME, Name, UpCause};
 
 #[test]
-fn a_generation_from_the_far_future_is_refused_counted_and_told() {
+fn a_forged_generation_from_the_far_future_is_refused_counted_and_reported() {
     let mut cluster = Loopback::formed(3, |_| {});
     let target = cluster.node(1).id().as_u64();
     let log = Body::default().entry(1, 0, &[2], Some(&[3]));
@@ -30,7 +31,7 @@ fn a_generation_from_the_far_future_is_refused_counted_and_told() {
 }
 
 #[test]
-fn a_removal_or_claim_from_the_far_future_moves_no_clock() {
+fn a_removal_or_claim_from_the_far_future_changes_no_generation() {
     let mut cluster = Loopback::formed(3, |_| {});
     let generation = cluster.node(0).generation();
     cluster.forge(&liar().exchange(2, 7).removed(u64::MAX));
@@ -41,7 +42,7 @@ fn a_removal_or_claim_from_the_far_future_moves_no_clock() {
 }
 
 #[test]
-fn a_writer_outlives_a_claim_to_more_of_its_log_than_it_has_written() {
+fn a_node_recovers_from_a_forged_version_beyond_its_own_log() {
     let mut cluster = Loopback::formed(3, |_| {});
     let log = Body::default().entry(u64::MAX, 0, b"role", Some(b"forged"));
     let known = Known::of(cluster.node(1), u64::MAX);
@@ -55,11 +56,11 @@ fn a_writer_outlives_a_claim_to_more_of_its_log_than_it_has_written() {
 }
 
 #[test]
-fn a_node_begins_one_life_however_many_a_datagram_remembers() {
+fn a_datagram_with_many_higher_generations_raises_the_generation_once() {
     let mut cluster = Loopback::formed(3, |_| {});
     let outlived = |cluster: &Loopback| cluster.node(0).metrics().outlived;
     let own = Known::of(cluster.node(0), 1);
-    // Stamps that are ahead of the clock follow one another without gaps, so they can be foretold.
+    // Stamps ahead of the wall clock are consecutive, so a forger can predict them.
     let ahead = stamp(60_000);
     let mut logs = liar().push();
     for n in 0..30 {
@@ -77,14 +78,14 @@ fn a_node_begins_one_life_however_many_a_datagram_remembers() {
 }
 
 #[test]
-fn a_node_asks_one_address_at_a_time_about_its_name() {
+fn a_node_probes_one_address_at_a_time_for_a_duplicate_name() {
     let mut cluster = Loopback::formed(3, |_| {});
     let own = Known::of(cluster.node(0), 1);
     let at = |n: u8| SocketAddr::from(([203, 0, 113, n], 53));
-    let later = |n: u8, lives: u64| {
+    let later = |n: u8, raise: u64| {
         let log = Body::default().entry(1, 0, &[0], Some(&[203, 0, 113, n, 0, 53]));
         let known = Known {
-            generation: own.generation + lives,
+            generation: own.generation + raise,
             ..own
         };
         (known, log.0)
@@ -100,10 +101,13 @@ fn a_node_asks_one_address_at_a_time_about_its_name() {
     let sent = cluster.forge(&body);
     let asked: Vec<_> = sent.iter().map(|(to, _)| *to).collect();
     assert_eq!(asked, [at(0)]);
-    // One that is remembered still when that one has had its time is asked then.
+    // Another address is probed only after the first probe has timed out.
     cluster.pass(5 * SECOND);
     let generation = cluster.node(0).generation().stamp().to_bits();
-    assert!(generation > own.generation + 10, "the first is outlived");
+    assert!(
+        generation > own.generation + 10,
+        "the generation was raised above the first claim"
+    );
     let (known, log) = later(7, 0);
     let known = Known {
         generation: generation + 1,
@@ -117,28 +121,31 @@ fn a_node_asks_one_address_at_a_time_about_its_name() {
 }
 
 #[test]
-fn a_restart_after_a_verdict_is_told_once_and_as_a_restart() {
+fn a_restart_of_a_down_member_is_reported_once_as_restarted() {
     let mut cluster = Cluster::of(20).form();
     cluster.crash(6);
     cluster.pass(20 * SECOND);
     cluster.take_told();
     cluster.start(6);
     cluster.pass(20 * SECOND);
-    let ups = cluster.told().iter().filter_map(|told| match told.event {
-        Event::MemberUp { id, cause, .. } if id == cluster.id(6) => Some(cause),
-        _ => None,
-    });
+    let ups = cluster
+        .told()
+        .iter()
+        .filter_map(|emitted| match emitted.event {
+            Event::MemberUp { id, cause, .. } if id == cluster.id(6) => Some(cause),
+            _ => None,
+        });
     assert_eq!(ups.collect::<Vec<_>>(), [UpCause::Restarted; 19]);
     assert_eq!(cluster.downs(), BTreeSet::new());
     let mut numbers = cluster.numbers();
     assert!(numbers.all(|number| cluster.node(number).metrics().flaps == 0));
 }
 
-/// What was found of the earlier life says nothing of the next, also where this node alone, or those that are left,
-/// found it (reports of serf, scylladb and swift-distributed-actors).
+/// A verdict on one incarnation must not apply to the next, even if it came from a single node or
+/// from the few survivors. Serf, ScyllaDB and swift-distributed-actors have had this bug.
 #[test]
 #[ignore = "long"]
-fn after_a_restart_of_half_and_more_nobody_goes_down_again() {
+fn restarting_half_or_more_of_the_cluster_marks_no_member_down_again() {
     for (nodes, dead) in [(2, 1), (3, 1), (4, 2), (5, 4), (8, 4), (20, 10), (20, 15)] {
         for seed in 0..4 {
             let mut cluster = Cluster::of(nodes).seed(seed).form();
@@ -155,10 +162,10 @@ fn after_a_restart_of_half_and_more_nobody_goes_down_again() {
             );
             for number in gone {
                 let id = cluster.id(number);
-                let told = cluster.told().iter();
-                let ups = told.filter(|told| {
-                    told.by < nodes - dead
-                        && matches!(told.event, Event::MemberUp { id: up, .. } if up == id)
+                let emitted = cluster.told().iter();
+                let ups = emitted.filter(|emitted| {
+                    emitted.by < nodes - dead
+                        && matches!(emitted.event, Event::MemberUp { id: up, .. } if up == id)
                 });
                 let ups: Vec<_> = ups.collect();
                 assert_eq!(
@@ -172,7 +179,7 @@ fn after_a_restart_of_half_and_more_nobody_goes_down_again() {
 }
 
 #[test]
-fn a_new_address_is_followed_at_once() {
+fn a_restart_at_a_new_address_is_noticed_promptly() {
     let mut cluster = Cluster::of(12).form();
     let address = |cluster: &Cluster, viewer: usize| {
         let viewer = cluster.node(viewer);
@@ -191,9 +198,9 @@ fn a_new_address_is_followed_at_once() {
     assert_eq!(cluster.downs(), BTreeSet::new());
 }
 
-/// Names count in the whole cluster. With the datacenter in front, hosts of one name are two members.
+/// Names are unique across the cluster, so hosts with the same name need a datacenter prefix.
 #[test]
-fn hosts_that_are_named_alike_in_two_datacenters_live_side_by_side() {
+fn equal_host_names_coexist_with_a_datacenter_prefix() {
     let mut cluster = Cluster::of(4).datacenters(&[2, 2]).form();
     for datacenter in ["eu", "us"] {
         let mut config = cluster.config().clone();
@@ -212,9 +219,9 @@ fn hosts_that_are_named_alike_in_two_datacenters_live_side_by_side() {
     assert_eq!(cluster.count_told(contested), 0);
 }
 
-/// A name, a datacenter and an address of the greatest length take more than one such datagram.
+/// The longest name, datacenter and address together exceed one 512-byte datagram.
 #[test]
-fn names_as_long_as_any_in_dns_cross_the_narrowest_paths() {
+fn maximum_length_names_replicate_with_the_smallest_datagrams() {
     let long = |end: &str| format!("{}{end}", "x".repeat(MAX_NAME - end.len()));
     let narrow = |config: &mut Config| {
         (config.max_datagram, config.safe_datagram) = (512, 512);
@@ -244,12 +251,12 @@ fn clusters_of_different_names_stay_apart() {
         assert!(cluster.is_whole(&own));
     }
     let dropped = (cluster.numbers()).map(|number| cluster.node(number).metrics().dropped.cluster);
-    assert!(dropped.sum::<u64>() > 0, "they have met");
+    assert!(dropped.sum::<u64>() > 0, "the clusters exchanged datagrams");
 }
 
-/// Its log begins with a lower generation than the one that others remember.
+/// It restarts with a lower generation than the one that its peers remember.
 #[test]
-fn a_node_whose_clock_went_back_returns_above_its_earlier_life() {
+fn a_node_whose_clock_went_back_raises_its_generation_above_the_previous_one() {
     let mut cluster = Cluster::of(8).form();
     let generation = |cluster: &Cluster| {
         let viewer = cluster.node(1);
@@ -258,7 +265,7 @@ fn a_node_whose_clock_went_back_returns_above_its_earlier_life() {
     };
     let before = generation(&cluster);
     cluster.crash(6);
-    // Within `max_clock_skew`; one that lies further back refuses everybody, and says so.
+    // Within `max_clock_skew`. With a larger step, the node refuses all peers and reports that.
     cluster.set_clock(6, -40_000);
     cluster.start(6);
     let all: Vec<usize> = cluster.numbers().collect();
@@ -270,9 +277,10 @@ fn a_node_whose_clock_went_back_returns_above_its_earlier_life() {
     assert_eq!(cluster.downs(), BTreeSet::new());
 }
 
-/// It cannot outlive what it wrote in the future, and must say why nobody hears it.
+/// It cannot raise its generation that far ahead of its clock, so it must report why its peers
+/// ignore it.
 #[test]
-fn a_restart_whose_clock_went_far_back_is_told() {
+fn a_restart_with_a_clock_far_behind_emits_clock_skew() {
     let mut cluster = Cluster::of(5).seeds([0, 1]).form();
     cluster.crash(4);
     cluster.set_clock(4, -180_000);
@@ -285,7 +293,7 @@ fn a_restart_whose_clock_went_far_back_is_told() {
 }
 
 #[test]
-fn a_generation_far_in_the_future_is_refused_and_told() {
+fn a_restart_with_a_clock_far_ahead_is_refused_and_reported() {
     let mut cluster = Cluster::of(5).form();
     let generation = |cluster: &Cluster| -> Generation {
         let viewer = cluster.node(1);
@@ -298,7 +306,7 @@ fn a_generation_far_in_the_future_is_refused_and_told() {
     cluster.pass(20 * SECOND);
     assert_eq!(generation(&cluster), before, "refused");
     assert!(cluster.tells(1, |event| matches!(event, Event::ClockSkew { .. })));
-    // With its clock set right it is welcome again.
+    // It is accepted again after a restart with the correct time.
     cluster.crash(4);
     cluster.set_clock(4, 0);
     cluster.start(4);
@@ -306,8 +314,8 @@ fn a_generation_far_in_the_future_is_refused_and_told() {
     cluster.until(5 * SECOND, |cluster| cluster.is_whole(&all));
 }
 
-/// The machine of a node gets another address while the node runs, once and again. Nobody holds the node down, and no
-/// application is told anything but that it is elsewhere.
+/// A running node's host changes its address several times. No peer marks it down or emits an
+/// event.
 #[test]
 fn a_running_node_that_gets_another_address_stays_up() {
     for loss in [0.0, 0.3] {
@@ -331,7 +339,7 @@ fn a_running_node_that_gets_another_address_stays_up() {
             assert!(took < 3 * SECOND, "{loss}, {mover}: {took:?}");
             cluster.pass(20 * SECOND);
         }
-        // Where much is lost, a neighbour may be suspected for a moment.
+        // Under heavy loss, a neighbour may be suspected briefly.
         let is_passing = |event: &&Event| {
             let passes = matches!(
                 event,
@@ -339,14 +347,18 @@ fn a_running_node_that_gets_another_address_stays_up() {
             );
             passes && loss > 0.0
         };
-        let told: Vec<_> = cluster.told().iter().map(|told| &told.event).collect();
-        assert!(told.iter().all(is_passing), "{loss}: {told:?}");
+        let emitted: Vec<_> = cluster
+            .told()
+            .iter()
+            .map(|emitted| &emitted.event)
+            .collect();
+        assert!(emitted.iter().all(is_passing), "{loss}: {emitted:?}");
     }
 }
 
-/// The second one knows the first by its address alone.
+/// The second node knows the first only by its address.
 #[test]
-fn two_nodes_of_one_name_notice_each_other_with_keys_and_without() {
+fn two_nodes_with_the_same_name_detect_each_other_with_and_without_encryption() {
     for sealed in [false, true] {
         let mut cluster = Loopback::new(2).keeping();
         let configure = |config: &mut Config| {

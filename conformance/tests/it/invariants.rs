@@ -1,7 +1,7 @@
-//! The checks of a whole world, each seen to fail where something is broken and nobody is told.
+//! Shows that each world-level check fails when the cluster is in a state that violates it.
 //!
-//! Violations in forged views are shown next to the invariants themselves; here real nodes are
-//! brought into states that would be wrong if the network were whole.
+//! The invariants' own unit tests use handmade views. Here, real nodes are put into states that
+//! would be wrong on a healthy network.
 
 use core::time::Duration;
 
@@ -19,7 +19,7 @@ fn found(cluster: &Cluster, wanted: fn(&Violation) -> bool) -> bool {
 }
 
 #[test]
-fn members_that_hold_each_other_down_are_caught() {
+fn running_members_that_are_marked_down_are_caught() {
     let mut cluster = Cluster::of(5).form();
     cluster.cut_off([4]);
     cluster.pass(20 * SECOND);
@@ -34,7 +34,7 @@ fn members_that_hold_each_other_down_are_caught() {
 }
 
 #[test]
-fn a_write_that_does_not_get_through_is_caught() {
+fn an_unreplicated_write_is_caught() {
     let mut cluster = Cluster::of(5).form();
     cluster.cut_off([4]);
     cluster.set(0, "k", "new");
@@ -49,7 +49,7 @@ fn a_write_that_does_not_get_through_is_caught() {
 }
 
 #[test]
-fn a_delete_that_does_not_get_through_is_caught() {
+fn an_unreplicated_delete_is_caught() {
     let mut cluster = Cluster::of(5).form();
     cluster.set(0, "k", "old");
     cluster.pass(5 * SECOND);
@@ -64,7 +64,7 @@ fn a_delete_that_does_not_get_through_is_caught() {
 }
 
 #[test]
-fn a_death_that_nobody_has_noticed_is_caught() {
+fn an_undetected_crash_is_caught() {
     let mut cluster = Cluster::of(5).form();
     cluster.crash(4);
     assert!(found(&cluster, |v| matches!(
@@ -76,7 +76,7 @@ fn a_death_that_nobody_has_noticed_is_caught() {
 }
 
 #[test]
-fn a_new_life_that_nobody_has_heard_of_is_caught() {
+fn an_unnoticed_restart_is_caught() {
     let mut cluster = Cluster::of(5).form();
     cluster.crash(4);
     cluster.pass(20 * SECOND);
@@ -87,7 +87,7 @@ fn a_new_life_that_nobody_has_heard_of_is_caught() {
 }
 
 #[test]
-fn a_farewell_that_nobody_has_heard_is_caught() {
+fn an_unnoticed_leave_is_caught() {
     let mut cluster = Cluster::of(5).form();
     cluster.cut_off([4]);
     cluster.leave(4);
@@ -99,7 +99,7 @@ fn a_farewell_that_nobody_has_heard_is_caught() {
 }
 
 #[test]
-fn nothing_is_wrong_with_an_empty_world() {
+fn an_empty_world_has_no_violations() {
     let mut world = World::new(1, Delay::constant(Duration::ZERO));
     world.run_until(Time::from_secs(1));
     assert_eq!(world.check_quiescence(), []);

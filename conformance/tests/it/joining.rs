@@ -1,4 +1,4 @@
-//! Nodes that join a cluster: what they tell, how soon they know all, and who bears it.
+//! Joining a cluster: the new node's events, how fast it catches up, and the load on its peers.
 
 use core::time::Duration;
 
@@ -7,22 +7,23 @@ use conformance::sim::{Action, World};
 use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND, host, hosts, key, value};
 use gossip_core::{Command, Event, JoinCause, Mode, NodeId, Standing, Status};
 
-/// How a newcomer came to have what the others have.
+/// Measurements of a new node fetching all member state.
 #[derive(Clone, Copy)]
-struct Caught {
-    /// After how many milliseconds it had all of it.
+struct CatchUp {
+    /// The milliseconds until it had all state.
     up: u64,
-    /// Bytes that it was sent.
+    /// The bytes that it received.
     taken: u64,
-    /// The most that one peer sent meanwhile, what it sends anyway included; and within one second.
-    most: u64,
+    /// The most bytes that one peer sent, including idle traffic. `rate` is the most within a
+    /// second.
+    max_per_peer: u64,
     rate: u64,
 }
 
-/// `nodes` that hold so many KB each, and one that joins.
-fn join(nodes: usize, kilobytes: usize) -> Caught {
+/// Measures one node joining `nodes` members that each have `kilobytes` of attributes.
+fn join(nodes: usize, kilobytes: usize) -> CatchUp {
     let mut cluster = Cluster::of(nodes).spare(1).start();
-    // From here on, nobody keeps what nodes tell: it would be more than they hold.
+    // Use the world directly, because recording all events would take more memory than the nodes.
     let world = &mut cluster.world;
     let begun = world.now() + 20 * SECOND;
     world.run_until(begun);
@@ -45,7 +46,7 @@ fn join(nodes: usize, kilobytes: usize) -> Caught {
         let hosts = world.hosts().iter().take(nodes);
         hosts.map(|host| host.traffic().bytes_out).collect()
     };
-    let most = |now: &[u64], before: &[u64]| {
+    let max_increase = |now: &[u64], before: &[u64]| {
         let grown = now.iter().zip(before).map(|(now, before)| now - before);
         grown.max().unwrap_or(0)
     };
@@ -63,49 +64,53 @@ fn join(nodes: usize, kilobytes: usize) -> Caught {
         world.run_until(rested);
         if up % 1000 == 0 {
             let now = sent(world);
-            rate = rate.max(most(&now, &second));
+            rate = rate.max(max_increase(&now, &second));
             second = now;
         }
     }
     let now = sent(world);
-    Caught {
+    CatchUp {
         up,
         taken: world.host(host(nodes)).traffic().bytes_in,
-        most: most(&now, &before),
-        rate: rate.max(most(&now, &second)),
+        max_per_peer: max_increase(&now, &before),
+        rate: rate.max(max_increase(&now, &second)),
     }
 }
 
-fn catches_up(nodes: usize, kilobytes: usize) -> Caught {
+fn catches_up(nodes: usize, kilobytes: usize) -> CatchUp {
     let caught = join(nodes, kilobytes);
-    let Caught {
+    let CatchUp {
         up,
         taken,
-        most,
+        max_per_peer,
         rate,
     } = caught;
     println!(
-        "{nodes} nodes of {kilobytes} KB: {up} ms, {taken} bytes taken, at most {most} bytes from one \
+        "{nodes} nodes of {kilobytes} KB: {up} ms, {taken} bytes taken, at most {max_per_peer} bytes from one \
          peer and {rate} within a second"
     );
     assert!(up < 60_000, "{nodes}");
-    // Twelve datagrams in a leg, and no peer is asked again and again.
+    // An exchange step is at most twelve datagrams, and no peer is asked continuously.
     assert!(rate < 200_000, "{nodes}");
     caught
 }
 
 #[test]
 #[ignore = "minutes: cargo test --release -p gossip-conformance --test it -- --ignored --nocapture catches_up_and"]
-fn a_newcomer_catches_up_and_no_peer_bears_it_all() {
+fn a_newcomer_catches_up_and_spreads_the_load_over_its_peers() {
     for nodes in [100, 1000] {
         let caught = catches_up(nodes, 1);
-        assert!(caught.up <= 3_000 && caught.most <= 100_000, "{nodes}");
+        assert!(
+            caught.up <= 3_000 && caught.max_per_peer <= 100_000,
+            "{nodes}"
+        );
     }
 }
 
 #[test]
-#[ignore = "minutes: cargo test --release -p gossip-conformance --test it -- --ignored --nocapture --exact a_newcomer_catches_up_with_ten_kilobytes_of_each"]
-fn a_newcomer_catches_up_with_ten_kilobytes_of_each() {
+#[ignore = "minutes: cargo test --release -p gossip-conformance --test it -- --ignored --nocapture \
+ kilobytes_per_member"]
+fn a_newcomer_catches_up_with_ten_kilobytes_per_member() {
     for nodes in [100, 300] {
         catches_up(nodes, 10);
     }
@@ -113,14 +118,14 @@ fn a_newcomer_catches_up_with_ten_kilobytes_of_each() {
 
 #[test]
 #[ignore = "11 GB, half an hour: cargo test --release -p gossip-conformance --test it -- --ignored --nocapture of_a_thousand"]
-fn a_newcomer_catches_up_with_ten_kilobytes_of_each_of_a_thousand() {
+fn a_newcomer_catches_up_with_ten_kilobytes_from_each_of_a_thousand_members() {
     catches_up(1000, 10);
 }
 
-/// A leg is twelve datagrams, and each log here is longer.
+/// An exchange step is at most twelve datagrams, and each log here is longer.
 #[test]
 #[ignore = "long"]
-fn a_newcomer_learns_logs_that_are_longer_than_a_leg() {
+fn a_newcomer_learns_logs_that_exceed_one_exchange_step() {
     for (mode, datagram, filled) in [
         (Mode::PushPull, 512, 9_500),
         (Mode::Pull, 512, 9_500),
@@ -145,12 +150,12 @@ fn a_newcomer_learns_logs_that_are_longer_than_a_leg() {
     }
 }
 
-/// The members that a node has told to be up, in this order, and those that it has told to be down.
-fn told_by(cluster: &mut Cluster, number: usize) -> (Vec<NodeId>, Vec<NodeId>) {
+/// The members that a node has reported as up, sorted, and those that it has reported as down.
+fn reported_by(cluster: &mut Cluster, number: usize) -> (Vec<NodeId>, Vec<NodeId>) {
     let (mut up, mut down) = (Vec::new(), Vec::new());
-    let told = cluster.take_told().into_iter();
-    for told in told.filter(|told| told.by == number) {
-        match told.event {
+    let emitted = cluster.take_told().into_iter();
+    for emitted in emitted.filter(|emitted| emitted.by == number) {
+        match emitted.event {
             Event::MemberUp { id, .. } => up.push(id),
             Event::MemberDown { id, .. } => down.push(id),
             _ => {}
@@ -162,7 +167,7 @@ fn told_by(cluster: &mut Cluster, number: usize) -> (Vec<NodeId>, Vec<NodeId>) {
 
 #[test]
 #[ignore = "long"]
-fn a_newcomer_tells_nobody_up_whom_all_have_held_down_for_long() {
+fn a_newcomer_does_not_report_long_dead_members_as_up() {
     for seed in 1..=9 {
         let options = Cluster::of(12).seed(seed).seeds([0, 1, 2]).spare(1);
         let mut cluster = options.form();
@@ -172,7 +177,7 @@ fn a_newcomer_tells_nobody_up_whom_all_have_held_down_for_long() {
         cluster.take_told();
         cluster.start(12);
         cluster.pass(20 * SECOND);
-        let (up, down) = told_by(&mut cluster, 12);
+        let (up, down) = reported_by(&mut cluster, 12);
         let live = (0..12).filter(|number| !dead.contains(number));
         let mut live: Vec<NodeId> = live.map(|number| cluster.id(number)).collect();
         live.sort_unstable();
@@ -184,10 +189,11 @@ fn a_newcomer_tells_nobody_up_whom_all_have_held_down_for_long() {
     }
 }
 
-/// The last one votes against a few of the dead. For each of the others, dead observers seem to vouch.
+/// The only survivor votes against a few of the crashed members. The others appear to be vouched
+/// for by their crashed observers.
 #[test]
 #[ignore = "long"]
-fn a_newcomer_tells_nobody_up_where_more_have_died_than_survivors_vote_against() {
+fn a_newcomer_reports_no_crashed_member_as_up_even_without_votes_against_it() {
     for (nodes, datagram) in [(24, 512), (60, 1400)] {
         let options = Cluster::of(nodes).seeds([0]).spare(1);
         let mut cluster = options
@@ -198,15 +204,15 @@ fn a_newcomer_tells_nobody_up_where_more_have_died_than_survivors_vote_against()
         cluster.take_told();
         cluster.start(nodes);
         cluster.pass(2 * MINUTE);
-        let (up, _) = told_by(&mut cluster, nodes);
+        let (up, _) = reported_by(&mut cluster, nodes);
         assert_eq!(up, [cluster.id(0)], "{nodes} nodes");
     }
 }
 
-/// The path drops what is long, and with it all that tells of the death.
+/// The path drops large datagrams, including all those that carry the votes against the member.
 #[test]
 #[ignore = "long"]
-fn a_newcomer_that_learns_nothing_of_a_dead_member_asks_that_one() {
+fn a_newcomer_that_misses_the_votes_probes_the_crashed_member_itself() {
     for seed in 1..=20 {
         let mut cluster = Cluster::of(3).seed(seed).seeds([0]).form();
         for n in 0..3 {
@@ -219,15 +225,15 @@ fn a_newcomer_that_learns_nothing_of_a_dead_member_asks_that_one() {
         cluster.restart(1);
         cluster.take_told();
         cluster.pass(MINUTE);
-        let (up, _) = told_by(&mut cluster, 1);
+        let (up, _) = reported_by(&mut cluster, 1);
         assert_eq!(up, [cluster.id(0)], "seed {seed}");
     }
 }
 
-/// All members are told at once when a newcomer has joined, and none of that is lost.
+/// A node reports all members at once when it has joined, and must not drop any of those events.
 #[test]
 #[ignore = "long"]
-fn a_newcomer_is_told_of_more_members_than_its_queue_of_events_holds() {
+fn a_newcomer_reports_more_members_than_its_event_queue_holds() {
     let nodes = 60;
     let options = Cluster::of(nodes).spare(1);
     let mut cluster = options.config(|config| config.event_queue = 32).form();
@@ -236,24 +242,24 @@ fn a_newcomer_is_told_of_more_members_than_its_queue_of_events_holds() {
     cluster.pass(10 * SECOND);
     assert_eq!(joined(&cluster, nodes), (nodes, JoinCause::Learned));
     assert!(!cluster.tells(nodes, |event| *event == Event::Lagged));
-    let (up, _) = told_by(&mut cluster, nodes);
+    let (up, _) = reported_by(&mut cluster, nodes);
     assert_eq!(up.len(), nodes);
 }
 
-/// How a node has joined: how many others it knew, and why it announced itself.
+/// The member count and the cause from a node's `Joined` event.
 fn joined(cluster: &Cluster, number: usize) -> (usize, JoinCause) {
-    let mut told = cluster.told().iter().filter(|told| told.by == number);
-    let joined = told.find_map(|told| match told.event {
+    let mut emitted = cluster.told().iter().filter(|emitted| emitted.by == number);
+    let joined = emitted.find_map(|emitted| match emitted.event {
         Event::Joined { members, cause } => Some((members, cause)),
         _ => None,
     });
     joined.expect("it has joined")
 }
 
-/// A dead member is not told up by those either that were away while it lived or died.
+/// This includes a member that both joined and crashed during the partition.
 #[test]
 #[ignore = "long"]
-fn a_node_that_was_cut_off_tells_nobody_up_whom_all_have_held_down_for_long() {
+fn a_partitioned_node_does_not_report_long_dead_members_as_up() {
     for seed in 1..=9 {
         let options = Cluster::of(9).seed(seed).seeds([0, 1, 2]).spare(1);
         let mut cluster = options.form();
@@ -269,7 +275,7 @@ fn a_node_that_was_cut_off_tells_nobody_up_whom_all_have_held_down_for_long() {
         cluster.take_told();
         cluster.mend();
         cluster.pass(MINUTE);
-        let (up, down) = told_by(&mut cluster, 8);
+        let (up, down) = reported_by(&mut cluster, 8);
         let dead = dead.map(|number| cluster.id(number));
         assert!(
             up.iter().all(|id| !dead.contains(id)),
@@ -281,7 +287,7 @@ fn a_node_that_was_cut_off_tells_nobody_up_whom_all_have_held_down_for_long() {
 
 #[test]
 #[ignore = "long"]
-fn a_node_that_was_restarted_tells_nobody_up_whom_all_have_held_down_for_long() {
+fn a_restarted_node_does_not_report_long_dead_members_as_up() {
     for seed in 1..=9 {
         let mut cluster = Cluster::of(7).seed(seed).seeds([0, 1, 2]).form();
         cluster.crash(5);
@@ -289,7 +295,7 @@ fn a_node_that_was_restarted_tells_nobody_up_whom_all_have_held_down_for_long() 
         cluster.take_told();
         cluster.restart(6);
         cluster.pass(20 * SECOND);
-        let (up, down) = told_by(&mut cluster, 6);
+        let (up, down) = reported_by(&mut cluster, 6);
         let dead = cluster.id(5);
         assert!(!up.contains(&dead), "seed {seed}");
         assert_eq!((up.len(), down), (5, Vec::new()), "seed {seed}");
@@ -298,7 +304,7 @@ fn a_node_that_was_restarted_tells_nobody_up_whom_all_have_held_down_for_long() 
 
 #[test]
 #[ignore = "long"]
-fn a_newcomer_tells_nobody_up_of_a_datacenter_that_has_been_down_for_long() {
+fn a_newcomer_does_not_report_members_of_a_dead_datacenter_as_up() {
     for seed in 1..=3 {
         let options = Cluster::of(24).seed(seed).datacenters(&[12, 12]).spare(1);
         let mut cluster = options.seeds([0, 2, 4]).form();
@@ -308,18 +314,18 @@ fn a_newcomer_tells_nobody_up_of_a_datacenter_that_has_been_down_for_long() {
         cluster.take_told();
         cluster.start(24);
         cluster.pass(MINUTE);
-        let (up, down) = told_by(&mut cluster, 24);
+        let (up, down) = reported_by(&mut cluster, 24);
         assert_eq!((up.len(), down), (12, Vec::new()), "seed {seed}");
     }
 }
 
 #[test]
-fn a_node_whose_seed_does_not_answer_says_so() {
+fn a_node_whose_seed_does_not_answer_joins_with_no_answer_as_the_cause() {
     for (seed, what) in [(0, "itself"), (1, "a machine that is off")] {
         let mut cluster = Cluster::of(1).seeds([seed]).spare(1).start();
         cluster.pass(5 * SECOND);
         assert_eq!(joined(&cluster, 0), (0, JoinCause::NoAnswer), "{what}");
-        // A later answer is told as a member that is up.
+        // A seed that answers later is reported with `MemberUp`.
         cluster.start(1);
         cluster.until(10 * SECOND, |cluster| {
             cluster.tells(0, |event| matches!(event, Event::MemberUp { .. }))
@@ -332,7 +338,7 @@ fn a_node_whose_seed_does_not_answer_says_so() {
 
 #[test]
 #[ignore = "long"]
-fn a_node_that_has_joined_knows_the_table_or_says_that_it_does_not() {
+fn the_join_cause_shows_whether_the_whole_member_table_was_learned() {
     for (seed, loss) in [(1, 0.1), (2, 0.3), (3, 0.3), (4, 0.5), (5, 0.5)] {
         let nodes = 40;
         let options = Cluster::of(nodes).seed(seed).seeds([0, 1]).spare(1);
@@ -354,7 +360,7 @@ fn a_node_that_has_joined_knows_the_table_or_says_that_it_does_not() {
     }
 }
 
-/// Each of them learns of others all the time, so no two tables are the same.
+/// Every node keeps learning of new members, so no two member tables match.
 #[test]
 #[ignore = "long"]
 fn hundreds_of_nodes_that_start_together_are_soon_up() {
@@ -365,10 +371,10 @@ fn hundreds_of_nodes_that_start_together_are_soon_up() {
     assert!(up >= 290, "{up}");
 }
 
-/// The answer takes several datagrams, which overtake each other.
+/// The reply spans several datagrams, which are reordered.
 #[test]
 #[ignore = "long"]
-fn a_newcomer_that_has_taken_the_table_in_parts_is_up_at_once() {
+fn a_newcomer_that_receives_the_table_in_parts_is_up_promptly() {
     let nodes = 20;
     for seed in 1..=9 {
         let mut cluster = Cluster::of(nodes).seed(seed).spare(1).form();
@@ -385,7 +391,7 @@ fn a_newcomer_that_has_taken_the_table_in_parts_is_up_at_once() {
 }
 
 #[test]
-fn a_node_tells_nobody_up_before_it_has_joined() {
+fn a_node_reports_no_member_as_up_before_it_has_joined() {
     for seed in 1..=5 {
         let mut cluster = Cluster::of(0).seed(seed).spare(12).start();
         (0..12).for_each(|number| cluster.start(number));
@@ -393,8 +399,9 @@ fn a_node_tells_nobody_up_before_it_has_joined() {
             cluster.pass(MILLI);
             for number in cluster.numbers() {
                 let is_joining = cluster.node(number).standing() == Standing::Joining;
-                let tells = cluster.tells(number, |event| matches!(event, Event::MemberUp { .. }));
-                assert!(!(is_joining && tells), "seed {seed}: n{number}");
+                let has_reported =
+                    cluster.tells(number, |event| matches!(event, Event::MemberUp { .. }));
+                assert!(!(is_joining && has_reported), "seed {seed}: n{number}");
             }
         }
         assert_eq!(joined(&cluster, 11).1, JoinCause::Learned);
@@ -404,7 +411,7 @@ fn a_node_tells_nobody_up_before_it_has_joined() {
 /// What a node learned before a pause is no evidence that those members are still up.
 #[test]
 #[ignore = "long"]
-fn a_node_that_hears_nobody_tells_nobody_up() {
+fn an_isolated_node_reports_no_member_as_up_after_a_pause() {
     for seed in 1..=9 {
         let mut cluster = Cluster::of(5).seed(seed).form();
         cluster.pass(MINUTE);
@@ -418,11 +425,12 @@ fn a_node_that_hears_nobody_tells_nobody_up() {
         cluster.take_told();
         cluster.resume(0);
         cluster.pass(20 * SECOND);
-        assert_eq!(told_by(&mut cluster, 0).0, [], "seed {seed}");
+        assert_eq!(reported_by(&mut cluster, 0).0, [], "seed {seed}");
     }
 }
 
-/// For how long the slowest node goes on joining although it knows all others, and when the last one is up.
+/// The longest time that a node stays joining after it knows all members, and the time at which the
+/// last node is up.
 fn lingers(nodes: usize) -> (Duration, Duration) {
     let mut cluster = Cluster::of(0).spare(nodes).start();
     let mut known = vec![None; nodes];
@@ -459,7 +467,7 @@ fn lingers(nodes: usize) -> (Duration, Duration) {
 
 #[test]
 #[ignore = "long"]
-fn a_newcomer_that_knows_all_is_up() {
+fn a_newcomer_is_up_soon_after_it_knows_all_members() {
     for nodes in [20, 100] {
         let (lingers, last) = lingers(nodes);
         println!("{nodes} nodes: {lingers:?}, the last after {last:?}");
@@ -471,12 +479,12 @@ fn a_newcomer_that_knows_all_is_up() {
 
 #[test]
 #[ignore = "long"]
-fn every_write_is_known_soon_whatever_passes_through_its_writer() {
+fn a_write_spreads_promptly_while_its_writer_forwards_other_updates() {
     let nodes = 12;
     let mut cluster = Cluster::of(nodes).form();
     let mut late = Vec::new();
     for write in 0..220 {
-        // Within a moment all write, so that much passes through each.
+        // Writes follow each other closely, so every node is busy forwarding.
         let writer = write % nodes;
         let text = write.to_string();
         cluster.set(writer, "latest", &text);
@@ -492,10 +500,10 @@ fn every_write_is_known_soon_whatever_passes_through_its_writer() {
     assert_eq!(late, [0_usize; 0], "not known after 0.1 s");
 }
 
-/// What waits in the socket of a paused process was said long ago.
+/// The datagrams queued in the socket of a paused process are stale.
 #[test]
 #[ignore = "long"]
-fn a_node_that_was_paused_tells_nobody_up_who_has_died_meanwhile() {
+fn a_resumed_node_does_not_report_members_that_crashed_meanwhile_as_up() {
     for seed in 1..=9 {
         let mut cluster = Cluster::of(5).seed(seed).spare(1).form();
         cluster.pause(3);
@@ -507,7 +515,7 @@ fn a_node_that_was_paused_tells_nobody_up_who_has_died_meanwhile() {
         cluster.take_told();
         cluster.resume(3);
         cluster.pass(20 * SECOND);
-        let (up, down) = told_by(&mut cluster, 3);
+        let (up, down) = reported_by(&mut cluster, 3);
         let [restarted, new] = [4, 5].map(|number| cluster.id(number));
         assert!(
             !up.contains(&new) && !up.contains(&restarted),
@@ -520,10 +528,10 @@ fn a_node_that_was_paused_tells_nobody_up_who_has_died_meanwhile() {
     }
 }
 
-/// Two nodes refute the votes of a side that cannot hear them, and one of them dies before the network heals.
+/// Two partitioned nodes refute the votes against them, and one crashes before the partition heals.
 #[test]
 #[ignore = "long"]
-fn a_refutation_of_a_member_that_has_died_since_does_not_make_it_up() {
+fn a_stale_refutation_does_not_bring_a_crashed_member_up() {
     for seed in 1..=9 {
         let mut cluster = Cluster::of(5).seed(seed).form();
         cluster.cut_off([3, 4]);
@@ -534,9 +542,9 @@ fn a_refutation_of_a_member_that_has_died_since_does_not_make_it_up() {
         cluster.mend();
         cluster.pass(30 * SECOND);
         let dead = cluster.id(4);
-        let told = cluster.told().iter();
-        let wrong =
-            told.filter(|told| matches!(told.event, Event::MemberUp { id, .. } if id == dead));
+        let emitted = cluster.told().iter();
+        let wrong = emitted
+            .filter(|emitted| matches!(emitted.event, Event::MemberUp { id, .. } if id == dead));
         assert_eq!(wrong.count(), 0, "seed {seed}");
     }
 }

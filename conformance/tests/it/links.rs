@@ -1,4 +1,4 @@
-//! Links that are missing for good: every node comes to one steady view.
+//! Permanently broken links: every node reaches a stable view.
 
 use conformance::scenario::{MissingLinks, Scenario, Setup};
 use conformance::sim::network::{Effect, PATTERNS, Scope};
@@ -7,11 +7,11 @@ use gossip_core::{Event, Status};
 
 use super::{figure, play};
 
-/// Which members are reached follows from the links alone. Found with most patterns: votes and their
-/// refutations, or what a deaf node sends and does not answer, took turns for ever.
+/// The links alone determine which members are reachable. Views must not oscillate, as they would
+/// if votes and refutations alternated, or with a node that can send but not receive.
 #[test]
 #[ignore = "long"]
-fn whichever_links_are_missing_views_come_to_rest() {
+fn views_stabilise_for_every_pattern_of_broken_links() {
     for (number, links) in (1..).zip(PATTERNS) {
         for nodes in [3, 5, 8, 16] {
             let setup = Setup {
@@ -35,7 +35,7 @@ fn whichever_links_are_missing_views_come_to_rest() {
 
 #[test]
 #[ignore = "long"]
-fn who_hears_nobody_is_down_for_all_others_until_it_hears_again() {
+fn a_node_that_cannot_receive_is_down_until_it_can_again() {
     for nodes in [3, 12, 30] {
         let mut cluster = Cluster::of(nodes).form();
         cluster.disturb(Scope::To(hosts([1])), Effect::Cut);
@@ -55,11 +55,11 @@ fn who_hears_nobody_is_down_for_all_others_until_it_hears_again() {
     }
 }
 
-/// Those that do not hear it cannot vouch for it. So its death is told by those that did, or by itself: it
-/// answers nobody.
+/// Observers that never heard the member cannot vouch for it, so they must not prevent the others
+/// from detecting its crash.
 #[test]
 #[ignore = "long"]
-fn a_death_is_seen_by_all_though_most_of_its_observers_did_not_hear_the_member() {
+fn a_crash_is_detected_although_most_observers_never_heard_the_member() {
     for unheard_by in [4, 6, 8] {
         let mut cluster = Cluster::of(20).form();
         let ring = cluster.ring();
@@ -84,7 +84,8 @@ fn a_death_is_seen_by_all_though_most_of_its_observers_did_not_hear_the_member()
     }
 }
 
-/// Two datacenters, and two gateways in each that alone reach the other one and say so.
+/// Two datacenters, each with two gateways that are configured as bridges. Only the gateways reach
+/// the other datacenter.
 fn with_gateways(nodes: usize) -> Cluster {
     let sizes = [nodes / 2, nodes / 2];
     let options = Cluster::of(nodes).datacenters(&sizes);
@@ -92,23 +93,23 @@ fn with_gateways(nodes: usize) -> Cluster {
         .each(|number, config| config.bridge = number < 4)
         .form();
     for from in 4..nodes {
-        let abroad = (0..nodes).filter(|to| to % 2 != from % 2);
-        let abroad = hosts(abroad);
-        cluster.disturb(Scope::Between(hosts([from]), abroad.clone()), Effect::Cut);
-        cluster.disturb(Scope::Between(abroad, hosts([from])), Effect::Cut);
+        let remote = (0..nodes).filter(|to| to % 2 != from % 2);
+        let remote = hosts(remote);
+        cluster.disturb(Scope::Between(hosts([from]), remote.clone()), Effect::Cut);
+        cluster.disturb(Scope::Between(remote, hosts([from])), Effect::Cut);
     }
     cluster
 }
 
 #[test]
-fn gateways_that_say_that_they_are_bridges_hold_datacenters_together() {
+fn gateways_configured_as_bridges_connect_the_datacenters() {
     let mut cluster = with_gateways(16);
     cluster.take_told();
     cluster.pass(120 * SECOND);
     let all: Vec<usize> = cluster.numbers().collect();
     assert!(cluster.is_whole(&all));
     assert_eq!(cluster.take_told(), []);
-    // Who does not cross has the bridges hand on what it writes.
+    // The bridges forward the writes of nodes that cannot reach the other datacenter.
     for writer in [9, 12] {
         cluster.set(writer, "key", writer.to_string());
         cluster.put(writer, &writer.to_string(), "value");
@@ -126,11 +127,11 @@ fn gateways_that_say_that_they_are_bridges_hold_datacenters_together() {
     cluster.until(6 * SECOND, |cluster| cluster.is_whole(&rest));
 }
 
-/// They cannot ask, so they take the word of their bridges, and wait until no vote is left. Votes of members that have
-/// ceased to observe stand for twelve intervals (F47).
+/// Other nodes cannot probe remote members, so they rely on their bridges and wait until no vote is
+/// left. The votes of former observers last for twelve intervals (F47).
 #[test]
 #[ignore = "long"]
-fn who_does_not_cross_learns_from_bridges_that_a_datacenter_is_cut_off_and_back() {
+fn nodes_behind_bridges_learn_that_a_datacenter_is_down_and_up_again() {
     let mut cluster = with_gateways(16);
     let here: Vec<usize> = cluster.numbers().filter(|n| n % 2 == 0).collect();
     let there: Vec<usize> = cluster.numbers().filter(|n| n % 2 == 1).collect();
@@ -141,7 +142,7 @@ fn who_does_not_cross_learns_from_bridges_that_a_datacenter_is_cut_off_and_back(
     cluster.take_told();
     cluster.pass(100 * SECOND);
     assert_eq!(cluster.take_told(), [], "steady");
-    // Other links than those of the gateways are whole then, too, and nobody uses them.
+    // This also restores the links between the other nodes, which do not use them.
     cluster.mend();
     let all: Vec<usize> = cluster.numbers().collect();
     cluster.until(14 * SECOND, |cluster| cluster.is_whole(&all));

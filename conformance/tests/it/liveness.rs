@@ -1,4 +1,4 @@
-//! What a cluster makes of members that fall silent, and of those that others call silent.
+//! Failure detection: crashed, paused and lossy members, and false votes against healthy ones.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ use super::{figure, play};
 
 #[test]
 #[ignore = "long"]
-fn a_sick_node_takes_nobody_else_down() {
+fn a_lossy_node_gets_no_other_member_marked_down() {
     let mut cluster = Cluster::of(20).form();
     cluster.disturb(Scope::Around(hosts([5])), Effect::Loss(0.8));
     cluster.pass(180 * SECOND);
@@ -30,7 +30,7 @@ fn a_sick_node_takes_nobody_else_down() {
 /// rate. Neither may make it mark healthy members down.
 #[test]
 #[ignore = "long"]
-fn a_sick_node_does_not_take_its_own_loss_for_the_silence_of_others() {
+fn a_lossy_node_does_not_mistake_its_own_loss_for_crashes() {
     for seed in [7, 36, 51, 62, 63] {
         let loss = Loss {
             warm_up: 70 * SECOND,
@@ -54,7 +54,7 @@ fn a_sick_node_does_not_take_its_own_loss_for_the_silence_of_others() {
 
 #[test]
 #[ignore = "long"]
-fn a_deaf_node_takes_nobody_down_but_in_its_own_eyes() {
+fn a_node_that_cannot_receive_marks_others_down_only_in_its_own_view() {
     let mut cluster = Cluster::of(20).form();
     cluster.disturb(Scope::To(hosts([5])), Effect::Cut);
     cluster.pass(60 * SECOND);
@@ -71,7 +71,7 @@ fn a_deaf_node_takes_nobody_down_but_in_its_own_eyes() {
 }
 
 #[test]
-fn a_mute_node_is_down_for_all_and_takes_nobody_down_but_in_its_own_eyes() {
+fn a_node_that_cannot_send_is_the_only_one_that_the_others_mark_down() {
     let mut cluster = Cluster::of(20).form();
     cluster.disturb(Scope::From(hosts([5])), Effect::Cut);
     cluster.pass(60 * SECOND);
@@ -97,9 +97,10 @@ fn half_of_the_cluster_may_crash_at_once() {
     assert!(!cluster.downs().iter().any(wrong));
 }
 
-/// Two that cannot hear each other stay up, because the third one vouches for both. So no verdict ends the suspicion.
+/// Two nodes with a broken link stay up, because the third vouches for both. So the suspicion never
+/// becomes a verdict.
 #[test]
-fn a_suspicion_that_becomes_no_verdict_ends_with_a_word() {
+fn a_suspicion_without_a_verdict_ends_with_suspicion_cleared() {
     let mut cluster = Cluster::of(3).form();
     cluster.disturb(Scope::Between(hosts([0]), hosts([1])), Effect::Cut);
     cluster.disturb(Scope::Between(hosts([1]), hosts([0])), Effect::Cut);
@@ -109,27 +110,31 @@ fn a_suspicion_that_becomes_no_verdict_ends_with_a_word() {
     assert_eq!(cluster.downs(), BTreeSet::new());
     for (by, about) in [(0, 1), (1, 0)] {
         let about = cluster.id(about);
-        let told = cluster.told().iter().filter(|told| told.by == by);
-        let words: Vec<bool> = told
-            .filter_map(|told| match told.event {
+        let emitted = cluster.told().iter().filter(|emitted| emitted.by == by);
+        let transitions: Vec<bool> = emitted
+            .filter_map(|emitted| match emitted.event {
                 Event::MemberSuspected { id, .. } if id == about => Some(true),
                 Event::SuspicionCleared { id, .. } if id == about => Some(false),
                 _ => None,
             })
             .collect();
-        let begins = words.iter().filter(|begins| **begins).count();
-        assert!(begins > 0 && words.len() == 2 * begins, "{words:?}");
+        let begins = transitions.iter().filter(|begins| **begins).count();
         assert!(
-            words.chunks(2).all(|pair| pair == [true, false]),
-            "{words:?}"
+            begins > 0 && transitions.len() == 2 * begins,
+            "{transitions:?}"
+        );
+        assert!(
+            transitions.chunks(2).all(|pair| pair == [true, false]),
+            "{transitions:?}"
         );
     }
 }
 
-/// The lists of votes of those that are left are full, and who has no place for a vote does not vouch.
+/// The survivors' vote lists are full. An observer without space for a vote must not count as
+/// vouching.
 #[test]
 #[ignore = "long"]
-fn after_the_death_of_most_a_further_death_is_told_in_time() {
+fn a_crash_is_detected_in_time_after_most_of_the_cluster_has_crashed() {
     for (nodes, left) in [(100, 5), (100, 6), (40, 3), (60, 8)] {
         let mut cluster = Cluster::of(nodes)
             .seed(u64::try_from(nodes + left).unwrap())
@@ -144,7 +149,7 @@ fn after_the_death_of_most_a_further_death_is_told_in_time() {
 
 #[test]
 #[ignore = "long"]
-fn a_member_may_die_with_all_its_observers() {
+fn a_crash_is_detected_when_all_its_observers_crash_too() {
     let mut cluster = Cluster::of(40).form();
     let dead: BTreeSet<usize> = cluster.ring()[10..19].iter().copied().collect();
     for dead in &dead {
@@ -161,7 +166,7 @@ fn a_member_may_die_with_all_its_observers() {
 }
 
 #[test]
-fn a_node_that_stood_still_takes_nobody_down_when_it_goes_on() {
+fn a_paused_node_marks_no_member_down_when_it_resumes() {
     let mut cluster = Cluster::of(12).form();
     cluster.pause(3);
     cluster.pass(30 * SECOND);
@@ -174,21 +179,21 @@ fn a_node_that_stood_still_takes_nobody_down_when_it_goes_on() {
 }
 
 #[test]
-fn wall_clocks_may_jump() {
+fn wall_clock_jumps_do_not_affect_failure_detection() {
     let mut cluster = Cluster::of(8).form();
     for (host, ahead_ms) in [(1, 86_400_000), (2, -86_400_000), (3, 3_600_000)] {
         cluster.set_clock(host, ahead_ms);
         cluster.pass(20 * SECOND);
     }
     assert_eq!(cluster.downs(), BTreeSet::new());
-    // Nor does that keep anybody from seeing a crash.
+    // A crash is still detected.
     cluster.crash(5);
     let rest = [0, 1, 2, 3, 4, 6, 7];
     cluster.until(6 * SECOND, |cluster| cluster.is_whole(&rest));
 }
 
 #[test]
-fn a_node_that_does_everything_three_seconds_late_takes_nobody_else_down() {
+fn a_node_that_lags_by_three_seconds_gets_no_other_member_marked_down() {
     let mut cluster = Cluster::of(20).form();
     cluster.act(Action::Slow(host(6), 3 * SECOND));
     cluster.pass(120 * SECOND);
@@ -196,9 +201,9 @@ fn a_node_that_does_everything_three_seconds_late_takes_nobody_else_down() {
 }
 
 #[test]
-fn a_node_under_a_flood_takes_nobody_down() {
+fn a_flooded_node_marks_no_member_down() {
     let mut cluster = Cluster::of(12).form();
-    // What its full socket buffer drops, and what it wades through.
+    // The loss models a full socket buffer. The node also has to process the garbage.
     cluster.disturb(Scope::To(hosts([2])), Effect::Loss(0.6));
     for _ in 0..300 {
         for n in 0..100_u8 {
@@ -210,10 +215,10 @@ fn a_node_under_a_flood_takes_nobody_down() {
     assert_eq!(cluster.downs(), BTreeSet::new());
 }
 
-/// So applications need no rate limit of their own.
+/// Applications therefore need no rate limit of their own.
 #[test]
 #[ignore = "long"]
-fn a_member_that_comes_and_goes_all_the_time_is_told_down_a_few_times_a_minute() {
+fn a_flapping_member_is_reported_down_at_most_four_times_a_minute() {
     for (away, back) in [(3, 1), (5, 1), (8, 2), (10, 1), (12, 1), (15, 1)] {
         let mut cluster = Cluster::of(8).form();
         let mut downs = 0;
@@ -222,19 +227,19 @@ fn a_member_that_comes_and_goes_all_the_time_is_told_down_a_few_times_a_minute()
             cluster.pass(away * SECOND);
             cluster.resume(6);
             cluster.pass(back * SECOND);
-            let is_down = |told: &&Told| matches!(told.event, Event::MemberDown { .. });
-            let told = cluster.told().iter().filter(is_down);
-            downs += told.filter(|told| told.by == 1).count();
+            let is_down = |emitted: &&Told| matches!(emitted.event, Event::MemberDown { .. });
+            let emitted = cluster.told().iter().filter(is_down);
+            downs += emitted.filter(|emitted| emitted.by == 1).count();
             cluster.take_told();
         }
-        let rhythm = format!("away for {away} s, back for {back} s");
-        assert!(downs <= 40, "{downs} in ten minutes: {rhythm}");
+        let pattern = format!("paused for {away} s, running for {back} s");
+        assert!(downs <= 40, "{downs} in ten minutes: {pattern}");
     }
 }
 
 #[test]
 #[ignore = "long"]
-fn a_flapping_member_is_convicted_more_slowly_and_counted() {
+fn a_flapping_member_is_marked_down_more_slowly_and_its_flaps_are_counted() {
     let mut cluster = Cluster::of(8).form();
     let pauses = |cluster: &mut Cluster, times| {
         cluster.take_told();
@@ -244,22 +249,22 @@ fn a_flapping_member_is_convicted_more_slowly_and_counted() {
             cluster.resume(6);
             cluster.pass(15 * SECOND);
         }
-        let is_down = |told: &&Told| matches!(told.event, Event::MemberDown { .. });
-        let told = cluster.told().iter().filter(is_down);
-        told.filter(|told| told.by == 1).count()
+        let is_down = |emitted: &&Told| matches!(emitted.event, Event::MemberDown { .. });
+        let emitted = cluster.told().iter().filter(is_down);
+        emitted.filter(|emitted| emitted.by == 1).count()
     };
     assert_eq!(pauses(&mut cluster, 2), 2);
-    assert_eq!(pauses(&mut cluster, 3), 0, "it gets more time now");
+    assert_eq!(pauses(&mut cluster, 3), 0, "its timeout has grown");
     let viewer = cluster.node(1);
     let member = viewer.member(cluster.id(6)).unwrap();
     assert_eq!(member.flaps(), 2);
     assert_eq!(viewer.metrics().flaps, 2);
-    // A crash is still seen, if later; the back-off is bounded.
+    // A crash is still detected, because the backoff is bounded.
     cluster.crash(6);
     cluster.until(15 * SECOND, |cluster| {
         cluster.is_whole(&[0, 1, 2, 3, 4, 5, 7])
     });
-    // After a long calm all is forgiven.
+    // The backoff is reset after a long stable period.
     cluster.start(6);
     cluster.pass(320 * SECOND);
     cluster.crash(6);
@@ -269,22 +274,25 @@ fn a_flapping_member_is_convicted_more_slowly_and_counted() {
 }
 
 #[test]
-fn suspicions_and_verdicts_say_why() {
+fn suspicion_and_down_events_carry_their_reason() {
     let mut cluster = Cluster::of(20).form();
     cluster.crash(6);
     cluster.pass(10 * SECOND);
     let id = cluster.id(6);
-    let suspected = cluster.told().iter().filter_map(|told| match told.event {
-        Event::MemberSuspected {
-            id: about,
-            phi,
-            reason,
-            ..
-        } if about == id => Some((told.by, phi, reason)),
-        _ => None,
-    });
+    let suspected = cluster
+        .told()
+        .iter()
+        .filter_map(|emitted| match emitted.event {
+            Event::MemberSuspected {
+                id: about,
+                phi,
+                reason,
+                ..
+            } if about == id => Some((emitted.by, phi, reason)),
+            _ => None,
+        });
     let suspected: Vec<_> = suspected.collect();
-    // Each of its eight observers, but for those that heard of the verdict first.
+    // All eight observers suspect it, except those that received the verdict first.
     assert!((5..=8).contains(&suspected.len()));
     for (by, phi, reason) in suspected {
         let reached = phi >= 5.99;
@@ -297,20 +305,21 @@ fn suspicions_and_verdicts_say_why() {
         })
     };
     assert_eq!(down(&cluster, DownReason::Votes), 19);
-    // Who is cut off alone has nobody's word but its own.
+    // An isolated node receives no votes, so its verdicts rest on silence alone.
     cluster.take_told();
     cluster.isolate([4]);
     cluster.pass(15 * SECOND);
-    let by_itself = cluster.told().iter().filter(|told| {
+    let by_itself = cluster.told().iter().filter(|emitted| {
         let silence = DownReason::Silence;
-        told.by == 4 && matches!(told.event, Event::MemberDown { reason, .. } if reason == silence)
+        emitted.by == 4
+            && matches!(emitted.event, Event::MemberDown { reason, .. } if reason == silence)
     });
     assert_eq!(by_itself.count(), 18);
     cluster.mend();
     cluster.pass(5 * SECOND);
-    assert!(cluster.told().iter().any(|told| {
-        told.by != 4
-            && matches!(told.event, Event::MemberUp { cause: UpCause::Recovered, phi, .. }
+    assert!(cluster.told().iter().any(|emitted| {
+        emitted.by != 4
+            && matches!(emitted.event, Event::MemberUp { cause: UpCause::Recovered, phi, .. }
             if phi.is_some_and(|phi| phi < 1.0))
     }));
 }
@@ -319,7 +328,7 @@ fn suspicions_and_verdicts_say_why() {
 /// observers must not mistake the combined silence for a crash.
 #[test]
 #[ignore = "long"]
-fn a_pause_right_after_lost_heartbeats_is_no_death() {
+fn a_pause_right_after_lost_heartbeats_is_not_mistaken_for_a_crash() {
     for (seed, seconds) in [(1034, 130), (2228, 200), (2242, 200)] {
         let soak = Soak {
             warm_up: 20 * SECOND,
@@ -339,7 +348,7 @@ fn a_pause_right_after_lost_heartbeats_is_no_death() {
 }
 
 #[test]
-fn the_votes_against_a_member_are_seen_with_their_authors() {
+fn the_votes_against_a_member_list_its_observers() {
     let mut cluster = Cluster::of(20).form();
     cluster.crash(6);
     cluster.pass(10 * SECOND);
@@ -358,7 +367,7 @@ fn the_votes_against_a_member_are_seen_with_their_authors() {
 }
 
 #[test]
-fn a_heartbeat_counter_near_its_maximum_takes_nobody_down() {
+fn a_forged_maximum_heartbeat_counter_marks_no_member_down() {
     let mut cluster = Loopback::formed(3, |_| {});
     let sender = Known::of(cluster.node(1), 0);
     for counter in [u64::MAX, u64::MAX - 1, 0, u64::MAX] {
@@ -372,9 +381,9 @@ fn a_heartbeat_counter_near_its_maximum_takes_nobody_down() {
 
 #[test]
 #[ignore = "long"]
-fn a_dead_member_is_found_after_a_heartbeat_counter_near_its_maximum() {
-    // If the true counts that follow were taken for repetitions, all of them would be missing for ever:
-    // so much would seem to be lost that no silence is evidence any more.
+fn a_crash_is_detected_after_a_forged_maximum_heartbeat_counter() {
+    // If the genuine counters that follow were treated as duplicates, every later heartbeat would
+    // count as lost. The loss estimate would then be too high for any silence to indicate a crash.
     let mut cluster = Loopback::formed(60, |_| {});
     let phi_of = |cluster: &Loopback, n: usize| cluster.node(0).phi(cluster.node(n).id());
     let observed: Vec<_> = (1..60).filter(|n| phi_of(&cluster, *n).is_some()).collect();
@@ -384,7 +393,7 @@ fn a_dead_member_is_found_after_a_heartbeat_counter_near_its_maximum() {
     }
     cluster.pass(60 * SECOND);
     assert!(cluster.is_well());
-    // Few are left: who dies takes its observers along, and each has to be asked.
+    // Few nodes survive. The crashed members' observers crash too, so each must be probed.
     let dead: Vec<_> = (1..60).filter(|n| !observed.contains(n)).collect();
     let ids: Vec<_> = dead.iter().map(|n| cluster.node(*n).id()).collect();
     for n in dead {
@@ -398,7 +407,7 @@ fn a_dead_member_is_found_after_a_heartbeat_counter_near_its_maximum() {
 }
 
 #[test]
-fn forged_votes_of_one_member_take_nobody_down() {
+fn forged_votes_of_one_member_mark_no_member_down() {
     let mut cluster = Loopback::formed(5, |_| {});
     let frontier = |node: &Node, id| node.member(id).unwrap().frontier();
     for round in 0..10 {

@@ -1,6 +1,7 @@
-//! What nodes and clusters do, in virtual time: one module for each behaviour.
+//! Tests of nodes and clusters in virtual time, with one module per topic.
 //!
-//! `cargo test -p gossip-conformance --test it liveness` runs one module, and the name of a test runs that test.
+//! `cargo test -p gossip-conformance --test it liveness` runs one module. A test name runs that
+//! test.
 #![expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,
@@ -59,7 +60,7 @@ mod swarm;
 use conformance::scenario::{Clock, Figure, Gauges, Outcome, Scenario, Setup};
 use conformance::testkit::{Cluster, SECOND};
 
-/// Guests under names of their own come one after the other, and go in this way.
+/// Adds temporary members with unique names one at a time, and stops each with `go`.
 fn receive(cluster: &mut Cluster, guests: u32, go: impl Fn(&mut Cluster, usize)) {
     for guest in 0..guests {
         let number = cluster.add(&format!("guest{guest}"));
@@ -70,7 +71,7 @@ fn receive(cluster: &mut Cluster, guests: u32, go: impl Fn(&mut Cluster, usize))
     }
 }
 
-/// Plays a scenario, in which no invariant is broken.
+/// Runs a scenario, and asserts that it violates no invariant.
 fn play(scenario: Scenario, setup: &Setup) -> Outcome {
     let outcome = scenario
         .play(setup, &Clock::default(), Gauges::default())
@@ -79,7 +80,7 @@ fn play(scenario: Scenario, setup: &Setup) -> Outcome {
     outcome
 }
 
-/// A figure as a number; panics where it is missing.
+/// A measurement as a number. Panics if it is missing.
 fn figure(outcome: &Outcome, key: &str) -> f64 {
     match outcome.report.figure(key) {
         Some(Figure::Real(real)) => *real,

@@ -1,5 +1,4 @@
-//! Datagrams that are damaged, or that no node would write: each is dropped as malformed, or read
-//! without harm.
+//! Corrupted and invalid datagrams are either dropped as malformed or handled harmlessly.
 
 use std::collections::BTreeSet;
 
@@ -8,16 +7,17 @@ use conformance::invariant::View;
 use conformance::testkit::{LIAR, Loopback, SECOND, address, liar, stamp};
 use gossip_core::{Command, Dissection, Dissemination, Key, MessageId, Node, Status, Value};
 
-/// A cluster that has written its shared map, and a real datagram of each kind and length: pushed, and of a
-/// cluster that exchanges only, so that of the map there are requests and deltas, too. Lengths count as
-/// the same that are so when divided by `grain`.
-fn talkative(number: usize, grain: usize) -> (Loopback, Vec<Vec<u8>>) {
+/// Returns a cluster with a shared map, and one real datagram of each kind and length. Some come
+/// from a second cluster without pushes, which adds map requests and deltas. Lengths are bucketed
+/// by dividing by `grain`.
+fn sample_datagrams(number: usize, grain: usize) -> (Loopback, Vec<Vec<u8>>) {
     let written = |dissemination| {
         let mut cluster = Loopback::formed(number, |config| config.dissemination = dissemination);
         for n in 0..number {
             cluster.put(n, &format!("key/{n}"), "value");
         }
-        // Whom a node has just asked something gets its question again, twice, before it gets a pong.
+        // A node that has just sent a request resends it twice in reply to pings, and only then
+        // sends a pong.
         for _ in 0..3 {
             cluster.forge(&liar().ping(7));
         }
@@ -39,8 +39,8 @@ fn talkative(number: usize, grain: usize) -> (Loopback, Vec<Vec<u8>>) {
     kinds.sort_by_key(kind);
     kinds.dedup_by_key(|bytes| kind(bytes));
     let mut seen: BTreeSet<u8> = kinds.iter().map(|bytes| kind(bytes).0).collect();
-    // All but the claim of a name that somebody else holds. Nothing is lost here, so writes of the map are
-    // asked for only where one overtakes another, and nobody answers with what has come meanwhile.
+    // A name claim is absent, because there is no duplicate name. Without loss, a repair is
+    // requested only after reordering and is never answered, so ignore that kind.
     seen.remove(&message::MAP_WANT);
     let expected = [
         message::HEARTBEAT,
@@ -58,7 +58,7 @@ fn talkative(number: usize, grain: usize) -> (Loopback, Vec<Vec<u8>>) {
 
 #[test]
 fn every_bit_flip_and_every_truncation_of_real_datagrams_is_refused() {
-    let (mut cluster, kinds) = talkative(4, 1);
+    let (mut cluster, kinds) = sample_datagrams(4, 1);
     assert!(kinds.len() > 10, "{} kinds", kinds.len());
     let before = View::of(cluster.node(0));
     let dropped = cluster.node(0).metrics().dropped.total();
@@ -76,15 +76,16 @@ fn every_bit_flip_and_every_truncation_of_real_datagrams_is_refused() {
         }
     }
     let refused = cluster.node(0).metrics().dropped.total() - dropped;
-    assert_eq!(refused, given, "each is counted");
-    assert_eq!(View::of(cluster.node(0)), before, "and changes nothing");
+    assert_eq!(refused, given, "each datagram is counted");
+    assert_eq!(View::of(cluster.node(0)), before, "the view is unchanged");
     assert!(cluster.settle().is_empty());
 }
 
 #[test]
-fn every_bit_flip_under_a_right_checksum_ends_well() {
-    // Here a flip is a lie. Whatever it says, nobody panics, and those who live find together again.
-    let (mut cluster, kinds) = talkative(3, 32);
+fn the_cluster_survives_every_bit_flip_with_a_valid_checksum() {
+    // With a valid checksum, each flip is a forgery. No node may panic, and the real nodes must
+    // converge again.
+    let (mut cluster, kinds) = sample_datagrams(3, 32);
     for datagram in kinds {
         for bit in 0..forge::body(&datagram).len() * 8 {
             let mut body = forge::body(&datagram).to_vec();
@@ -106,9 +107,9 @@ fn every_bit_flip_under_a_right_checksum_ends_well() {
 }
 
 #[test]
-fn a_number_in_a_longer_form_is_malformed() {
-    // Two encodings of one thing would be two things that claim to be the same.
-    let (mut cluster, kinds) = talkative(3, 1);
+fn a_non_canonical_varint_is_malformed() {
+    // Every message must have exactly one encoding.
+    let (mut cluster, kinds) = sample_datagrams(3, 1);
     let (mut given, mut read) = (0, 0);
     for datagram in &kinds {
         let body = forge::body(datagram);
@@ -119,7 +120,8 @@ fn a_number_in_a_longer_form_is_malformed() {
             let longer = Body(longer);
             let framed = cluster.framed(&longer);
             given += 1;
-            // Here and there it is a number of bytes that was changed, and something else was meant.
+            // Some changes hit raw bytes instead of a varint, and produce a different valid
+            // message.
             if let Ok(other) = Dissection::of(&framed) {
                 assert_eq!(other.write(), framed, "byte {at} of {other}");
                 read += 1;
@@ -127,8 +129,8 @@ fn a_number_in_a_longer_form_is_malformed() {
             cluster.forge(&longer);
         }
     }
-    println!("{given} given, {read} can be read");
-    assert!(read < given / 2, "{read} of {given} can be read");
+    println!("{given} sent, {read} decoded");
+    assert!(read < given / 2, "{read} of {given} decoded");
     cluster.pass(120 * SECOND);
     assert!(cluster.is_well());
 }
@@ -143,7 +145,7 @@ fn forged_lengths_senders_and_regions_are_malformed_or_harmless() {
         frontier: 9,
     };
     let bad = [
-        // More bytes announced than there are.
+        // A length that exceeds the datagram.
         liar()
             .exchange(2, 7)
             .byte(item::DELTA)
@@ -154,16 +156,16 @@ fn forged_lengths_senders_and_regions_are_malformed_or_harmless() {
             .varint(1)
             .varint(0)
             .varint(u64::MAX),
-        // Versions the wrong way round, above the frontier, or a floor above it.
+        // An inverted version range, a range above the frontier, and a GC watermark above it.
         liar().exchange(2, 7).delta(known, 5, 4, 0, &[]),
         liar().exchange(2, 7).delta(known, 0, 10, 0, &[]),
         liar().exchange(2, 7).delta(known, 0, 9, 10, &[]),
         // Regions of more than 64 bits, or with bits below their prefix.
         liar().exchange(2, 7).complete(0, 65),
         liar().exchange(2, 7).complete(1, 1),
-        // A heartbeat with something behind it.
+        // A heartbeat with trailing bytes.
         liar().heartbeat(1).byte(0),
-        // A query refusal and a `Busy` with something behind them, and an unknown direct step.
+        // A query refusal and a `Busy` with trailing bytes, and an unknown direct message step.
         liar().byte(message::QUERY_REFUSAL).fixed(1),
         liar()
             .byte(message::DIRECT)
@@ -172,7 +174,7 @@ fn forged_lengths_senders_and_regions_are_malformed_or_harmless() {
             .varint(1)
             .byte(0),
         liar().byte(message::DIRECT).byte(6).fixed(1),
-        // Entries without a key, out of order, above their delta.
+        // Entries with an empty key, out of order, and above the delta's range.
         liar()
             .exchange(2, 7)
             .delta(known, 0, 9, 0, &Body::default().entry(1, 0, b"", None).0),
@@ -198,7 +200,7 @@ fn forged_lengths_senders_and_regions_are_malformed_or_harmless() {
         cluster.node(0).metrics().dropped.malformed - malformed,
         number
     );
-    // Under its own name, or nobody's.
+    // Senders with the node's own id, and with extreme ids.
     let own = Known::of(cluster.node(0), 0);
     cluster.forge(&Body::from(own.origin, own.generation).exchange(1, 7));
     cluster.forge(&Body::from(0, 0).exchange(1, 7));
@@ -208,7 +210,7 @@ fn forged_lengths_senders_and_regions_are_malformed_or_harmless() {
 }
 
 #[test]
-fn an_item_of_a_later_version_is_skipped_and_the_rest_of_its_datagram_is_used() {
+fn an_unknown_item_is_skipped_and_the_rest_of_its_datagram_is_used() {
     let mut cluster = Loopback::formed(3, |_| {});
     let known = Known {
         origin: LIAR,

@@ -105,7 +105,7 @@ fn replicas_read_the_same_after_one_of_them_collects_a_tombstone_early() {
         }
         cluster.put(0, &format!("fill/{n}"), "x".repeat(200));
     }
-    // The writer of the tombstone is gone by the time that the others hear from it again.
+    // Restart the tombstone's writer, so that its old incarnation is gone when the partition heals.
     cluster.restart(0);
     cluster.mend();
     cluster.pass(30 * SECOND);
@@ -139,7 +139,7 @@ fn few_nodes_replace_a_tombstone_that_hides_a_value() {
     }
 }
 
-/// Five nodes fill their maps while apart, so that together they exceed four times `max_map`.
+/// Five isolated nodes fill their maps, so that together they exceed four times `max_map`.
 fn overfull() -> (Cluster, usize) {
     let mut cluster = small(5);
     cluster.isolate(0..5);

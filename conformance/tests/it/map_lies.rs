@@ -1,16 +1,20 @@
-//! Peers that lie about the shared map.
+//! Forged messages about the shared map.
 
 use conformance::forge::{self, Body, Known};
 use conformance::testkit::{LIAR, Loopback, MILLI, SECOND, key, liar, stamp};
 use gossip_core::{Dissemination, Node};
 
 #[test]
-fn a_writer_of_the_map_outlives_a_claim_to_more_than_it_has_written() {
+fn a_map_writer_recovers_from_a_forged_version_beyond_its_log() {
     let mut cluster = Loopback::formed(3, |_| {});
-    let taker = Known::of(cluster.node(0), 0);
+    let receiver = Known::of(cluster.node(0), 0);
     let forged = Known::of(cluster.node(1), u64::MAX);
-    cluster.forge(&liar().map_delta(taker).frontier(forged));
-    assert_eq!(cluster.node(0).map().logs(), 1, "it is taken");
+    cluster.forge(&liar().map_delta(receiver).frontier(forged));
+    assert_eq!(
+        cluster.node(0).map().logs(),
+        1,
+        "the forged frontier is accepted"
+    );
     cluster.put(1, "key", "value");
     cluster.pass(30 * SECOND);
     for node in cluster.nodes() {
@@ -20,26 +24,27 @@ fn a_writer_of_the_map_outlives_a_claim_to_more_than_it_has_written() {
     assert_eq!(cluster.node(2).metrics().outlived, 0);
 }
 
-/// Which nodes read something under a key.
+/// For each node, whether it has a value for the key.
 fn readers(cluster: &Loopback, text: &str) -> Vec<bool> {
     let reads = |node: &Node| node.get(&key(text)).is_some();
     cluster.nodes().map(reads).collect()
 }
 
 #[test]
-fn a_writer_of_the_map_outlives_a_forged_grave_of_its_log() {
-    // Told to the writer itself; also that nothing lives of what it has written.
+fn a_map_writer_recovers_from_a_forged_pruning_of_its_log() {
+    // The forgery goes to the writer itself. The second one claims that none of its writes is
+    // current.
     let writer = 0;
-    for lie in [Body::gone, Body::listed] {
+    for forgery in [Body::gone, Body::listed] {
         let mut cluster = Loopback::formed(3, |_| {});
         cluster.put(writer, "a", "value");
         cluster.put(2, "b", "value");
         cluster.pass(5 * SECOND);
-        let taker = Known::of(cluster.node(0), 0);
+        let receiver = Known::of(cluster.node(0), 0);
         let forged = Known::of(cluster.node(writer), u64::MAX);
-        cluster.forge(&lie(liar().map_delta(taker), forged));
+        cluster.forge(&forgery(liar().map_delta(receiver), forged));
         cluster.pass(120 * SECOND);
-        assert_eq!(readers(&cluster, "a"), [true; 3], "written anew");
+        assert_eq!(readers(&cluster, "a"), [true; 3], "the value is rewritten");
         for key in ["c", "d"] {
             cluster.put(writer, key, "value");
             cluster.pass(5 * SECOND);
@@ -50,55 +55,55 @@ fn a_writer_of_the_map_outlives_a_forged_grave_of_its_log() {
     }
 }
 
-/// The lie is told to somebody else than in the test above, at many moments: it has to find its way to the writer.
+/// The forgery goes to another node, at various times, and has to propagate to the writer.
 #[test]
 #[ignore = "long"]
-fn a_writer_of_the_map_outlives_a_forged_grave_whenever_it_is_told() {
+fn a_map_writer_recovers_from_a_forged_pruning_sent_to_another_node() {
     for delay in 0..27 {
         let mut cluster = Loopback::formed(3, |_| {});
         cluster.pass(delay * 37 * MILLI);
         cluster.put(1, "a", "value");
         cluster.put(2, "b", "value");
         cluster.pass(5 * SECOND);
-        let taker = Known::of(cluster.node(0), 0);
+        let receiver = Known::of(cluster.node(0), 0);
         let forged = Known::of(cluster.node(1), u64::MAX);
-        cluster.forge(&liar().map_delta(taker).gone(forged));
+        cluster.forge(&liar().map_delta(receiver).gone(forged));
         cluster.pass(120 * SECOND);
-        assert_eq!(readers(&cluster, "a"), [true; 3], "told after {delay}");
+        assert_eq!(readers(&cluster, "a"), [true; 3], "forged after {delay}");
     }
 }
 
 /// A writer that has departed cannot rewrite its values, as the threat model states.
 #[test]
-fn one_short_datagram_wipes_what_a_departed_writer_has_left() {
+fn one_forged_datagram_erases_the_values_of_a_departed_writer() {
     let mut cluster = Loopback::formed(3, |_| {});
     cluster.put(2, "a", "value");
     cluster.put(1, "b", "value");
     cluster.pass(5 * SECOND);
-    let taker = Known::of(cluster.node(0), 0);
+    let receiver = Known::of(cluster.node(0), 0);
     let departed = Known::of(cluster.node(2), u64::MAX);
     cluster.stop(2);
     cluster.pass(20 * SECOND);
     assert_eq!(readers(&cluster, "a"), [true; 2]);
-    let lie = liar().map_delta(taker).gone(departed);
-    let length = lie.0.len() + forge::HEADER + forge::TRAILER;
+    let forgery = liar().map_delta(receiver).gone(departed);
+    let length = forgery.0.len() + forge::HEADER + forge::TRAILER;
     assert!(length <= 130, "{length}");
-    cluster.forge(&lie);
+    cluster.forge(&forgery);
     cluster.pass(60 * SECOND);
     assert_eq!(readers(&cluster, "a"), [false; 2]);
     assert_eq!(readers(&cluster, "b"), [true; 2]);
 }
 
 #[test]
-fn graves_from_the_far_future_refuse_nobody_and_stay_bounded() {
+fn forged_future_prune_records_stay_bounded_and_block_no_writer() {
     let mut cluster = Loopback::formed(3, |config| config.max_tombstones = 64);
     cluster.put(1, "a", "value");
     cluster.pass(5 * SECOND);
-    let taker = Known::of(cluster.node(0), 0);
+    let receiver = Known::of(cluster.node(0), 0);
     let mut id = 0_u64;
     for generation in [u64::MAX, stamp(59_000), stamp(59_000)] {
         for _ in 0..20 {
-            let mut body = liar().map_delta(taker);
+            let mut body = liar().map_delta(receiver);
             for _ in 0..15 {
                 id = id.wrapping_add(0x9e37_79b9_7f4a_7c15);
                 body = body.gone(Known {
@@ -110,13 +115,13 @@ fn graves_from_the_far_future_refuse_nobody_and_stay_bounded() {
             cluster.forge(&body);
         }
         cluster.pass(5 * SECOND);
-        let graves = cluster.node(0).map().pruned_origins().count();
-        assert!(graves <= 72, "{graves} graves");
+        let pruned = cluster.node(0).map().pruned_origins().count();
+        assert!(pruned <= 72, "{pruned} pruned origins");
     }
     cluster.pass(60 * SECOND);
     let prune_stamp = cluster.node(0).map().summary().prune_stamp;
     assert!(prune_stamp.stamp().to_bits() <= stamp(59_000));
-    // Logs begin later than what is forgotten.
+    // New logs start after the prune stamp, so their writes are accepted.
     for n in [2, 0] {
         let key = format!("of {n}");
         cluster.put(n, &key, "value");
@@ -126,7 +131,7 @@ fn graves_from_the_far_future_refuse_nobody_and_stay_bounded() {
 }
 
 #[test]
-fn a_request_from_the_end_of_time_is_answered_as_any() {
+fn a_map_request_with_the_maximum_cursor_is_answered() {
     let mut cluster = Loopback::formed(1, |_| {});
     cluster.put(0, "a", "value");
     let here = Body::default().entry(1, 0, &[0], Some(&[127, 0, 0, 1, 0, 91]));
@@ -150,14 +155,14 @@ fn a_request_from_the_end_of_time_is_answered_as_any() {
 }
 
 #[test]
-fn a_delta_of_the_map_that_never_gets_on_keeps_nobody_else_from_telling() {
+fn a_map_transfer_that_never_progresses_does_not_block_other_senders() {
     let mut cluster = Loopback::formed(2, |config| {
         config.dissemination = Dissemination::Periodic;
     });
     for n in 0..100 {
         cluster.put(1, &format!("key/{n}"), "value");
     }
-    let taker = Known::of(cluster.node(0), 0);
+    let receiver = Known::of(cluster.node(0), 0);
     let chunk = |session: u8| {
         let body = liar()
             .byte(forge::message::MAP_CHUNK)
@@ -165,7 +170,7 @@ fn a_delta_of_the_map_that_never_gets_on_keeps_nobody_else_from_telling() {
             .byte(0)
             .byte(0)
             .byte(0);
-        let body = body.fixed(taker.origin).fixed(taker.generation);
+        let body = body.fixed(receiver.origin).fixed(receiver.generation);
         let mut body = body.fixed(0).fixed(0).fixed(0).fixed(0);
         body.0.extend_from_slice(&[0; 8]);
         body.varint(1).fixed(0).byte(0)
@@ -179,24 +184,25 @@ fn a_delta_of_the_map_that_never_gets_on_keeps_nobody_else_from_telling() {
 }
 
 #[test]
-fn a_stranger_gives_no_delta_of_the_map() {
+fn a_map_delta_from_an_unvalidated_address_is_ignored() {
     let mut cluster = Loopback::formed(3, |_| {});
-    let taker = Known::of(cluster.node(0), 0);
+    let receiver = Known::of(cluster.node(0), 0);
     let log = Known::of(cluster.node(1), 9);
-    cluster.forge_unproven(&liar().map_delta(taker).frontier(log));
+    cluster.forge_unproven(&liar().map_delta(receiver).frontier(log));
     assert_eq!(cluster.node(0).map().logs(), 0);
-    cluster.forge(&liar().map_delta(taker).frontier(log));
+    cluster.forge(&liar().map_delta(receiver).frontier(log));
     assert_eq!(cluster.node(0).map().logs(), 1);
 }
 
-/// A delta leaves out what its taker had of a log, and the node has given its log up since.
+/// A delta omits what its receiver already had of a log, and the receiver has since abandoned that
+/// log.
 #[test]
-fn a_delta_that_has_contested_the_own_log_is_not_taken_a_second_time() {
+fn a_delta_that_contested_the_local_log_is_not_applied_twice() {
     let mut cluster = Loopback::formed(3, |_| {});
     let contested = cluster.node(0).map().own();
-    let taker = Known::of(cluster.node(0), 0);
+    let receiver = Known::of(cluster.node(0), 0);
     let delta = liar()
-        .map_delta(taker)
+        .map_delta(receiver)
         .frontier(Known::of(cluster.node(0), 8));
     cluster.forge(&delta);
     assert_eq!(cluster.node(0).metrics().outlived, 1);

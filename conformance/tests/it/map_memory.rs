@@ -1,4 +1,4 @@
-//! What a cluster remembers of a shared map through which many members and keys have passed.
+//! The metadata that a shared map retains after many members and keys have come and gone.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -9,29 +9,30 @@ use gossip_core::{Command, Key};
 
 const GRACE: Duration = MINUTE;
 
-/// Guests that pass through a cluster.
+/// A workload of short-lived members, called guests.
 struct Churn {
-    /// Nodes that stay.
+    /// The number of permanent nodes.
     nodes: usize,
     guests: usize,
-    /// Keys that each guest writes, and another node deletes while it is there.
+    /// The number of keys that each guest writes. Another node deletes them while the guest is
+    /// running.
     keys: u32,
-    /// Time between two guests. Each stays for four seconds.
+    /// The time between two guests. Each runs for four seconds.
     every: Duration,
-    /// Ghosts, and graves, that are kept.
+    /// The limit on empty logs, and on records of pruned origins.
     max_tombstones: u32,
 }
 
-/// The most that any node of those that stay holds.
+/// The maximum of each figure over the permanent nodes.
 #[derive(Clone, Copy, Debug, Default)]
 struct Held {
     members: usize,
     logs: usize,
-    ghosts: usize,
-    graves: usize,
+    empty_logs: usize,
+    pruned: usize,
     writes: usize,
     bytes: usize,
-    /// Logs of which something is held.
+    /// The number of logs that hold at least one write.
     filled: usize,
 }
 
@@ -47,7 +48,8 @@ impl Churn {
         options.form()
     }
 
-    /// A guest comes, writes, sees its keys deleted by another node, and goes, with a word or without.
+    /// Schedules a guest to start and write, another node to delete its keys, and the guest to
+    /// leave or crash.
     fn invite(&self, cluster: &mut Cluster, guest: usize) {
         let number = cluster.add(&format!("g{guest}"));
         let (guest_host, other) = (host(number), host(guest % self.nodes));
@@ -71,42 +73,46 @@ impl Churn {
     }
 
     fn held(&self, cluster: &Cluster) -> Held {
-        let mut most = Held::default();
+        let mut max = Held::default();
         for n in 0..self.nodes {
             let node = cluster.node(n);
             let map = node.map();
             let filled: BTreeSet<_> = map.held().map(|(origin, _)| origin).collect();
-            most = Held {
-                members: most.members.max(node.members().count()),
-                logs: most.logs.max(map.logs()),
-                ghosts: most.ghosts.max(map.empty_logs()),
-                graves: most.graves.max(map.pruned_origins().count()),
-                writes: most.writes.max(map.writes()),
-                bytes: most.bytes.max(map.bytes()),
-                filled: most.filled.max(filled.len()),
+            max = Held {
+                members: max.members.max(node.members().count()),
+                logs: max.logs.max(map.logs()),
+                empty_logs: max.empty_logs.max(map.empty_logs()),
+                pruned: max.pruned.max(map.pruned_origins().count()),
+                writes: max.writes.max(map.writes()),
+                bytes: max.bytes.max(map.bytes()),
+                filled: max.filled.max(filled.len()),
             };
         }
-        most
+        max
     }
 
-    /// What the node that holds most may hold: what was written lately, who is there, and ghosts and
-    /// graves up to their bound, with those that come before somebody has put them away.
+    /// Checks that a node holds only recent writes, current members, and empty logs and pruned
+    /// origins up to their limit, with slack for those that await collection.
     fn check(&self, held: &Held) {
         let within = |time: Duration| usize::try_from(time.as_millis() / self.every.as_millis());
         let keys = usize::try_from(self.keys).unwrap();
-        let ghosts = usize::try_from(self.max_tombstones).unwrap() + within(40 * SECOND).unwrap();
+        let empty_logs =
+            usize::try_from(self.max_tombstones).unwrap() + within(40 * SECOND).unwrap();
         let writes = keys * within(GRACE + 30 * SECOND).unwrap();
         assert!(held.writes <= writes, "at most {writes}: {held:?}");
         assert!(held.bytes <= writes * 64, "{held:?}");
-        assert!(held.ghosts <= ghosts, "at most {ghosts}: {held:?}");
-        assert!(held.graves <= ghosts, "at most {ghosts}: {held:?}");
-        // A pass over all logs, which finds those of guests that were removed, takes sixteen rounds at most.
+        assert!(
+            held.empty_logs <= empty_logs,
+            "at most {empty_logs}: {held:?}"
+        );
+        assert!(held.pruned <= empty_logs, "at most {empty_logs}: {held:?}");
+        // The scan that finds the logs of removed guests takes at most sixteen rounds.
         let unseen = within(16 * SECOND).unwrap();
-        let logs = held.members + held.filled + held.ghosts + unseen;
+        let logs = held.members + held.filled + held.empty_logs + unseen;
         assert!(held.logs <= logs, "at most {logs}: {held:?}");
     }
 
-    /// Lets the time between two guests pass, with no more ado than there are members.
+    /// Runs until the next guest is due, and asserts that there is no message storm.
     fn pass(&self, world: &mut World) {
         let until = world.now() + self.every;
         let before = world.steps();
@@ -116,13 +122,13 @@ impl Churn {
         }
     }
 
-    /// Lets them pass through, and looks every so many guests at what is held.
-    fn pour(&self, each: usize) -> Cluster {
+    /// Runs all guests, and checks the retained state after every `each` of them.
+    fn run_guests(&self, each: usize) -> Cluster {
         let mut cluster = self.formed();
         let mut before = cluster.traffic();
         for guest in 1..=self.guests {
             self.invite(&mut cluster, guest);
-            // Nobody keeps what nodes tell.
+            // Use the world directly, so that no events are recorded.
             self.pass(&mut cluster.world);
             if guest % each == 0 {
                 let held = self.held(&cluster);
@@ -140,10 +146,10 @@ impl Churn {
         cluster
     }
 
-    /// The same, and what is held when the last one has gone and all keys are deleted.
+    /// Runs all guests, deletes the remaining keys, and checks that almost nothing is retained.
     fn play(&self, each: usize) {
-        let mut cluster = self.pour(each);
-        // Some keys were not known yet where they were to be deleted.
+        let mut cluster = self.run_guests(each);
+        // Some keys had not reached the deleting node in time.
         cluster.pass(10 * SECOND);
         let node = cluster.node(0);
         let left: Vec<Key> = (node.entries("").map(|(key, _)| Key::new(key).unwrap())).collect();
@@ -152,11 +158,11 @@ impl Churn {
         }
         cluster.pass(5 * GRACE);
         let held = self.held(&cluster);
-        println!("{} s, at rest: {held:?}", cluster.world.now());
-        let (nodes, graves) = (self.nodes, self.max_tombstones + self.max_tombstones / 8);
-        assert_eq!((held.writes, held.bytes, held.ghosts), (0, 0, 0));
+        println!("{} s, idle: {held:?}", cluster.world.now());
+        let (nodes, pruned) = (self.nodes, self.max_tombstones + self.max_tombstones / 8);
+        assert_eq!((held.writes, held.bytes, held.empty_logs), (0, 0, 0));
         assert!(held.logs <= nodes, "{held:?}");
-        assert!(held.graves <= usize::try_from(graves).unwrap(), "{held:?}");
+        assert!(held.pruned <= usize::try_from(pruned).unwrap(), "{held:?}");
         let first = cluster.node(0).map().summary();
         for n in 0..nodes {
             assert_eq!(cluster.node(n).map().summary(), first, "n{n}");
@@ -166,7 +172,7 @@ impl Churn {
 
 #[test]
 #[ignore = "long"]
-fn metadata_follows_what_lives_in_a_cluster() {
+fn map_metadata_is_proportional_to_live_data() {
     let churn = Churn {
         nodes: 6,
         guests: 150,
@@ -180,7 +186,7 @@ fn metadata_follows_what_lives_in_a_cluster() {
 /// On demand, with `--release`: 10,000 members, 100,000 keys.
 #[test]
 #[ignore = "half an hour: cargo test --release -p gossip-conformance --test it map_memory -- --ignored --nocapture"]
-fn metadata_follows_what_lives_with_ten_thousand_members_in_a_cluster_of_fifty() {
+fn map_metadata_stays_bounded_after_ten_thousand_departed_writers() {
     let churn = Churn {
         nodes: 50,
         guests: 10_000,

@@ -1,5 +1,5 @@
-//! A few random schedules over replicas of the shared map on every test run; the binary `map` plays
-//! as many as there is time for. Without one of the rules, the same schedules must fail.
+//! A fixed sample of random schedules over shared map replicas. The `map` binary runs any number.
+//! With any one rule disabled, some schedule must fail.
 
 use conformance::map::{
     BATCHES, Budget, EXPIRY, Missing, REPAIR, ROOM, STEPS, STORE, Score, explore, play,
@@ -9,7 +9,7 @@ const SCHEDULES: u64 = 1_500;
 
 #[test]
 #[ignore = "long"]
-fn nothing_comes_back_nothing_is_lost_and_all_agree() {
+fn replicas_converge_without_losing_or_resurrecting_writes() {
     for seed in [1, REPAIR, ROOM, STORE, EXPIRY, STEPS, BATCHES] {
         let tally = Score::of(seed, SCHEDULES, Missing::Nothing, true);
         assert!(
@@ -25,7 +25,7 @@ fn schedules_that_once_failed_pass() {
     for seed in [
         // Fragments of different writes are not combined.
         23_466,
-        // What a forgotten log had replaced stays dead everywhere.
+        // Writes that a forgotten log had replaced stay deleted everywhere.
         116_598,
         145_937,
         290_403,
@@ -62,10 +62,9 @@ fn schedules_that_once_failed_pass() {
     }
 }
 
-/// Seeds that show what each rule is for; each passes with all rules in place. At least one of a
-/// rule's must fail without it.
+/// Each rule has seeds that pass with all rules enabled. At least one must fail without that rule.
 #[test]
-fn without_any_of_the_rules_schedules_fail() {
+fn disabling_any_rule_makes_a_schedule_fail() {
     for (missing, seeds) in SEEDS {
         let fails = seeds.iter().any(|seed| play(*seed, missing).is_some());
         assert!(fails, "without {} nothing failed", missing.name());
@@ -90,11 +89,11 @@ const SEEDS: [(Missing, &[u64]); 12] = [
     (Missing::Batches, &[BATCHES, BATCHES + 1, BATCHES + 15]),
 ];
 
-/// All states that three replicas come to by a write, a delete, a collection and a crash, with any
-/// deltas in between; more of each by `map --explore`.
+/// Explores every state that three replicas reach with one write, delete, collection and crash, and
+/// any deltas in between. `map --explore` takes larger budgets.
 #[test]
 #[ignore = "long"]
-fn every_state_that_few_acts_lead_to_is_sound() {
+fn every_state_reachable_with_a_small_budget_is_correct() {
     let budget = Budget {
         writes: 1,
         deletes: 1,

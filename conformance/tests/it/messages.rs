@@ -22,10 +22,13 @@ fn confirmed(cluster: &Cluster) -> usize {
 }
 
 fn failures(cluster: &Cluster) -> Vec<SendFailure> {
-    let reasons = cluster.told().iter().filter_map(|told| match told.event {
-        Event::MessageFailed { reason, .. } => Some(reason),
-        _ => None,
-    });
+    let reasons = cluster
+        .told()
+        .iter()
+        .filter_map(|emitted| match emitted.event {
+            Event::MessageFailed { reason, .. } => Some(reason),
+            _ => None,
+        });
     reasons.collect()
 }
 
@@ -47,7 +50,7 @@ fn ten_thousand_messages_are_each_delivered_once_despite_loss_duplication_and_re
     }
     cluster.pass(MINUTE + SECOND);
     let mut receipts = cluster.told().iter();
-    let last = receipts.rfind(|told| matches!(told.event, Event::MessageDelivered { .. }));
+    let last = receipts.rfind(|emitted| matches!(emitted.event, Event::MessageDelivered { .. }));
     let took = last.unwrap().at.since(start);
     let retransmitted = cluster.node(0).metrics().messages_retransmitted;
     let figures = (

@@ -1,4 +1,4 @@
-//! Networks that are cut in two, or cut some nodes off, and heal again.
+//! Network partitions, isolated nodes and recovery.
 
 use std::collections::BTreeSet;
 
@@ -11,10 +11,10 @@ use super::{figure, play};
 
 #[test]
 #[ignore = "long"]
-fn one_broken_link_takes_nobody_down_while_another_observer_vouches() {
+fn one_broken_link_marks_no_member_down_while_another_observer_vouches() {
     for nodes in [3, 5, 100] {
         let mut cluster = Cluster::of(nodes).form();
-        // Two nodes that stand side by side on the ring observe each other.
+        // Adjacent nodes on the ring observe each other.
         let ring = cluster.ring();
         cluster.break_link(ring[0], ring[1]);
         cluster.pass(60 * SECOND);
@@ -22,23 +22,23 @@ fn one_broken_link_takes_nobody_down_while_another_observer_vouches() {
     }
 }
 
-/// Each side holds all of the other side down and none of its own within 15 s; all is well within
-/// 1 s after healing, or 3 s where one side is small, and nobody is taken down on the way. Healing costs a node little: a mean over three
-/// seeds, since it differs by a fifth from one to the next.
-fn a_split_settles_and_heals(nodes: u32, smaller: u32) -> f64 {
-    // A large cluster takes long.
-    let (seeds, most) = if nodes > 100 {
+/// Within 15 s, each side marks exactly the other side down. The views recover within 1 s of
+/// healing, or 3 s if one side is small, with no false verdicts. Returns the bytes that healing
+/// costs a node, averaged over three seeds because they vary by a fifth.
+fn assert_settles_and_heals(nodes: u32, smaller: u32) -> f64 {
+    // A large cluster is slow to simulate, so it runs one seed.
+    let (seeds, max) = if nodes > 100 {
         (1, 150_000.0)
     } else {
         (3, 40_000.0)
     };
     let sent = (1..=seeds).map(|seed| bytes_of_healing(nodes, smaller, seed));
     let sent = sent.sum::<f64>() / f64::from(seeds);
-    assert!(sent <= most, "{sent} bytes a node");
+    assert!(sent <= max, "{sent} bytes a node");
     sent
 }
 
-/// What a node sends in the ten seconds after a split has healed.
+/// The bytes that a node sends in the ten seconds after a partition heals.
 fn bytes_of_healing(nodes: u32, smaller: u32, seed: u32) -> f64 {
     let partition = Partition {
         warm_up: 25 * SECOND,
@@ -54,68 +54,68 @@ fn bytes_of_healing(nodes: u32, smaller: u32, seed: u32) -> f64 {
     let outcome = play(Scenario::Partition(partition), &setup);
     let figure = |key| figure(&outcome, key);
     assert!(figure("settled_s") <= 15.0);
-    // Where one side is small, chance decides who meets whom first.
-    let most = if smaller >= 30 { 1.0 } else { 3.0 };
-    assert!(figure("heal_s") <= most);
+    // With a small side, the first contact across the partition depends on chance.
+    let max = if smaller >= 30 { 1.0 } else { 3.0 };
+    assert!(figure("heal_s") <= max);
     assert_eq!(figure("wrong_down_during"), 0.0);
     assert_eq!(figure("wrong_down_after_heal"), 0.0);
     figure("bytes_per_node_in_10s")
 }
 
 #[test]
-fn a_split_of_one_against_four_settles_and_heals() {
-    a_split_settles_and_heals(5, 1);
+fn a_partition_of_one_against_four_settles_and_heals() {
+    assert_settles_and_heals(5, 1);
 }
 
 #[test]
-fn a_split_of_two_against_three_settles_and_heals() {
-    a_split_settles_and_heals(5, 2);
-}
-
-#[test]
-#[ignore = "long"]
-fn a_split_of_one_against_ninety_nine_settles_and_heals() {
-    a_split_settles_and_heals(100, 1);
+fn a_partition_of_two_against_three_settles_and_heals() {
+    assert_settles_and_heals(5, 2);
 }
 
 #[test]
 #[ignore = "long"]
-fn a_split_of_two_against_ninety_eight_settles_and_heals() {
-    a_split_settles_and_heals(100, 2);
+fn a_partition_of_one_against_ninety_nine_settles_and_heals() {
+    assert_settles_and_heals(100, 1);
 }
 
 #[test]
 #[ignore = "long"]
-fn a_split_of_twenty_against_eighty_settles_and_heals() {
-    a_split_settles_and_heals(100, 20);
+fn a_partition_of_two_against_ninety_eight_settles_and_heals() {
+    assert_settles_and_heals(100, 2);
 }
 
-/// With the votes of the other side it would be 34 kB.
 #[test]
 #[ignore = "long"]
-fn a_split_of_fifty_against_fifty_settles_and_heals() {
-    let sent = a_split_settles_and_heals(100, 50);
+fn a_partition_of_twenty_against_eighty_settles_and_heals() {
+    assert_settles_and_heals(100, 20);
+}
+
+/// If the other side's votes were transferred too, healing would cost 34 kB.
+#[test]
+#[ignore = "long"]
+fn a_partition_of_fifty_against_fifty_settles_and_heals() {
+    let sent = assert_settles_and_heals(100, 50);
     assert!(sent <= 25_000.0, "{sent} bytes a node");
 }
 
-/// What takes most of a minute in a debug build: `.ci/run` runs it, in the profile `checked`.
+/// Tests that take about a minute in a debug build.
 mod long {
-    /// Each of the thirty observes more members that have fallen than a list of votes takes.
+    /// Each of the thirty observes more down members than fit its vote list.
     #[test]
     #[ignore = "long"]
-    fn a_split_of_thirty_against_two_hundred_and_seventy_settles_and_heals() {
-        super::a_split_settles_and_heals(300, 30);
+    fn a_partition_of_thirty_against_two_hundred_and_seventy_settles_and_heals() {
+        super::assert_settles_and_heals(300, 30);
     }
 }
 
 #[test]
 #[ignore = "minutes: cargo test --release -p gossip-conformance --test it partition -- --ignored"]
-fn a_split_of_five_hundred_against_five_hundred_settles_and_heals() {
-    a_split_settles_and_heals(1000, 500);
+fn a_partition_of_five_hundred_against_five_hundred_settles_and_heals() {
+    assert_settles_and_heals(1000, 500);
 }
 
 #[test]
-fn a_node_that_is_cut_off_says_so_and_says_when_it_is_back() {
+fn a_node_that_is_cut_off_emits_isolated_and_then_rejoined() {
     let mut cluster = Cluster::of(10).form();
     cluster.isolate([4]);
     cluster.pass(15 * SECOND);
@@ -134,9 +134,9 @@ fn a_node_that_is_cut_off_says_so_and_says_when_it_is_back() {
     assert_eq!(is_isolated(&cluster), [0_usize; 0]);
 }
 
-/// Every other member is down or gone, in whichever order that has come.
+/// One peer crashes and the other leaves, in either order.
 #[test]
-fn who_is_the_last_one_is_isolated_unless_all_have_left() {
+fn the_last_node_is_isolated_if_any_peer_crashed() {
     for leaves_first in [true, false] {
         let mut cluster = Cluster::of(3).form();
         for step in [leaves_first, !leaves_first] {
@@ -153,7 +153,7 @@ fn who_is_the_last_one_is_isolated_unless_all_have_left() {
     }
 }
 
-/// What a write says of its key is all that matters of it, so what went before it need not be asked for.
+/// A write replaces all earlier writes of its key, so those need no repair.
 #[test]
 fn a_lost_push_does_not_matter_once_its_key_is_written_again() {
     let mut cluster = Cluster::of(3).delay(Delay::uniform(MILLI, MILLI)).form();
@@ -162,7 +162,7 @@ fn a_lost_push_does_not_matter_once_its_key_is_written_again() {
     cluster.pass(20 * MILLI);
     cluster.mend();
     cluster.set(0, "key", "again");
-    // A request would take 15 ms, and two ways more.
+    // A repair would take 15 ms plus a round trip.
     cluster.pass(10 * MILLI);
     for viewer in [1, 2] {
         let shown = cluster.attribute(viewer, 0, "key");
@@ -186,9 +186,9 @@ fn a_one_way_partition_heals() {
 }
 
 #[test]
-fn islands_merge_when_one_node_is_given_a_seed_on_the_other() {
+fn separate_clusters_merge_when_one_node_is_given_a_seed_in_the_other() {
     let seeds = Cluster::of(12).start().config().seeds.clone();
-    // Two islands: the even nodes know the first seed, the odd ones the second.
+    // Two clusters: the even nodes know the first seed, and the odd ones the second.
     let apart = |number: usize, config: &mut Config| {
         config.seeds = vec![seeds[number % 2]];
     };
@@ -208,10 +208,10 @@ fn islands_merge_when_one_node_is_given_a_seed_on_the_other() {
     assert_eq!(cluster.downs(), BTreeSet::new());
 }
 
-/// A split that outlasts `remove_after`, with no seed on the other side: neither has the other in its
-/// table any more.
+/// The partition outlasts `remove_after`, and no node has a seed on the other side, so each side
+/// has removed the other.
 #[test]
-fn sides_that_have_removed_each_other_find_together_without_a_seed() {
+fn sides_that_have_removed_each_other_reconnect_without_a_seed() {
     let remembers = |config: &mut Config| config.remove_after = MINUTE;
     let mut cluster = Cluster::of(12).config(remembers).form();
     let all: Vec<usize> = cluster.numbers().collect();
@@ -237,7 +237,7 @@ fn sides_that_have_removed_each_other_find_together_without_a_seed() {
 }
 
 #[test]
-fn a_node_that_reaches_only_one_other_learns_all_through_it_and_harms_nobody() {
+fn a_node_with_one_working_link_gets_no_other_member_marked_down() {
     let mut cluster = Cluster::of(12).form();
     let others = (0..12).filter(|n| ![4, 5].contains(n));
     let (others, one) = (hosts(others), hosts([4]));

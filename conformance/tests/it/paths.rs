@@ -1,17 +1,18 @@
-//! Paths that drop long datagrams: everything arrives nevertheless, what cannot is told, and nothing is sent for ever.
+//! Paths with a low MTU: data still replicates, entries that cannot pass are reported, and retries
+//! are bounded.
 
 use conformance::sim::network::{Effect, Scope};
 use conformance::testkit::{Cluster, SECOND, Told, hosts};
 use gossip_core::Event;
 
-/// Node 0 is behind a tunnel that carries so many bytes of payload.
+/// Node 0 is behind a tunnel that drops datagrams with more than `carries` bytes of payload.
 fn behind_a_tunnel(nodes: usize, carries: u64) -> Cluster {
     let mut cluster = Cluster::of(nodes).start();
     cluster.disturb(Scope::Around(hosts([0])), Effect::Longer(carries));
     cluster
 }
 
-/// Each node has 20 attributes, and has written 10 values of the map: more than a datagram takes.
+/// Writes 20 attributes and 11 map values on each node, which exceed one datagram.
 fn write(cluster: &mut Cluster) {
     for by in cluster.numbers() {
         for n in 0..20 {
@@ -40,7 +41,7 @@ fn narrowed(event: &Event) -> bool {
     matches!(event, Event::PathNarrowed { .. })
 }
 
-/// What a node sends in a second, over half a minute.
+/// The bytes that a node sends per second, averaged over 30 s.
 fn bytes_a_second(cluster: &mut Cluster) -> u64 {
     let before = cluster.traffic().bytes_out;
     cluster.pass(30 * SECOND);
@@ -50,7 +51,7 @@ fn bytes_a_second(cluster: &mut Cluster) -> u64 {
 
 #[test]
 #[ignore = "long"]
-fn over_a_path_that_drops_long_datagrams_everything_arrives() {
+fn everything_replicates_over_a_path_with_a_low_mtu() {
     for carries in [1300, 1210, 1000, 700, 520] {
         for nodes in [2, 5, 20] {
             let mut cluster = behind_a_tunnel(nodes, carries);
@@ -59,7 +60,7 @@ fn over_a_path_that_drops_long_datagrams_everything_arrives() {
             let is_safe = carries >= 1200;
             let within = if is_safe { SECOND } else { 60 * SECOND };
             cluster.until(within, all_is_read);
-            // Later writes of everybody arrive, too.
+            // Later writes of every node replicate too.
             for by in cluster.numbers() {
                 cluster.set(by, "later", by.to_string());
                 cluster.put(by, &by.to_string(), "later");
@@ -76,16 +77,16 @@ fn over_a_path_that_drops_long_datagrams_everything_arrives() {
             cluster.pass(30 * SECOND);
             let rate = bytes_a_second(&mut cluster);
             assert!(rate < 700, "{carries} bytes, {nodes} nodes: {rate} B/s");
-            let is_told = cluster.count_told(narrowed) > 0;
-            assert_ne!(is_told, is_safe, "{carries}, {nodes}");
+            let is_reported = cluster.count_told(narrowed) > 0;
+            assert_ne!(is_reported, is_safe, "{carries}, {nodes}");
         }
     }
 }
 
-/// An attribute is sent whole. So one that is longer than the path carries stays out there until the path is whole again:
-/// that is told, and costs little.
+/// An attribute is never fragmented, so one that exceeds the path MTU cannot arrive until the path
+/// recovers. That is reported, and causes little traffic.
 #[test]
-fn what_is_too_long_for_a_path_is_told_and_arrives_once_the_path_is_whole() {
+fn an_attribute_above_the_path_mtu_is_reported_and_arrives_after_recovery() {
     let mut cluster = behind_a_tunnel(12, 900);
     cluster.pass(10 * SECOND);
     cluster.set(3, "long", [b'a'; 1020]);
@@ -104,8 +105,8 @@ fn what_is_too_long_for_a_path_is_told_and_arrives_once_the_path_is_whole() {
     assert!(cluster.count_told(widened) > 0);
 }
 
-fn longest(told: &Told) -> Option<usize> {
-    match told.event {
+fn longest(emitted: &Told) -> Option<usize> {
+    match emitted.event {
         Event::PathNarrowed { longest, .. } => Some(longest),
         _ => None,
     }
@@ -113,7 +114,7 @@ fn longest(told: &Told) -> Option<usize> {
 
 #[test]
 #[ignore = "long"]
-fn lossy_paths_are_not_taken_for_narrow_ones() {
+fn packet_loss_is_not_mistaken_for_a_low_mtu() {
     for loss in [0.1, 0.3] {
         let mut cluster = Cluster::of(12).loss(loss).form();
         for round in 0..20 {
@@ -126,9 +127,10 @@ fn lossy_paths_are_not_taken_for_narrow_ones() {
     }
 }
 
-/// The first answer to a newcomer echoes its token. An entry that needs a long datagram has to get past that echo.
+/// The first reply to a new node echoes its token. That echo must not displace an entry that needs
+/// a large datagram.
 #[test]
-fn a_newcomer_learns_at_once_an_attribute_that_is_longer_than_datagrams_are_filled() {
+fn a_newcomer_promptly_learns_an_attribute_larger_than_safe_datagram() {
     for nodes in [1, 5] {
         let options = Cluster::of(nodes).config(|config| config.safe_datagram = 512);
         let mut cluster = options.form();

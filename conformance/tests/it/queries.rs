@@ -1,5 +1,5 @@
-//! Queries: all answer, or are missing. That each member answers once and each query ends once and in time is checked in
-//! every simulated world; here is when.
+//! Query latency and missing members. Every simulated world checks that each member answers at most
+//! once, and that each query completes once and in time.
 
 use core::time::Duration;
 
@@ -11,7 +11,7 @@ use gossip_core::{Command, Event, NodeId, QueryId, Targets, Value};
 
 use crate::{figure, play};
 
-/// What became of a query: how long it took, how many have answered, and who is missing.
+/// The outcome of a query: its duration, the number of answers, and the missing members.
 #[derive(Debug, PartialEq, Eq)]
 struct Done {
     took: Duration,
@@ -31,17 +31,17 @@ fn ask(cluster: &mut Cluster, by: usize, targets: Targets, timeout: Duration) {
     cluster.command(by, query);
 }
 
-/// Lets time pass until the query that began just now is done.
+/// Runs until the query that has just started completes.
 fn done(cluster: &mut Cluster, within: Duration) -> Done {
     let began = cluster.world.now();
     let is_done = |event: &Event| matches!(event, Event::QueryDone { .. });
     cluster.until(within, |cluster| cluster.count_told(is_done) > 0);
-    let told = cluster.told().iter();
-    let mut done = told.filter_map(|told| match &told.event {
+    let emitted = cluster.told().iter();
+    let mut done = emitted.filter_map(|emitted| match &emitted.event {
         Event::QueryDone {
             answered, missing, ..
         } => Some(Done {
-            took: told.at.since(began),
+            took: emitted.at.since(began),
             answered: *answered,
             missing: missing.iter().map(|id| cluster.number(*id)).collect(),
         }),
@@ -57,25 +57,28 @@ fn answers(after: Duration, length: usize) -> Option<Answers> {
 
 #[test]
 #[ignore = "long"]
-fn all_answer_a_query_at_once_and_it_is_over() {
+fn a_query_completes_in_one_round_trip_when_all_answer() {
     let mut cluster = Cluster::of(100).form();
     ask(&mut cluster, 7, Targets::All, 60 * SECOND);
-    let over = done(&mut cluster, SECOND);
-    assert_eq!((over.answered, over.missing.len()), (99, 0));
-    assert!(over.took <= 25 * MILLI, "a round trip and 5 ms: {over:?}");
-    let questions = cluster.count_told(|event| matches!(event, Event::Query { .. }));
-    assert_eq!(questions, 99);
+    let outcome = done(&mut cluster, SECOND);
+    assert_eq!((outcome.answered, outcome.missing.len()), (99, 0));
+    assert!(
+        outcome.took <= 25 * MILLI,
+        "a round trip and 5 ms: {outcome:?}"
+    );
+    let queries = cluster.count_told(|event| matches!(event, Event::Query { .. }));
+    assert_eq!(queries, 99);
     let sent = cluster.node(7).metrics().datagrams_out;
     cluster.pass(100 * MILLI);
     assert!(
         cluster.node(7).metrics().datagrams_out - sent < 20,
-        "nobody is asked again"
+        "the query is not retransmitted"
     );
 }
 
 #[test]
 #[ignore = "long"]
-fn all_answer_within_two_seconds_where_a_tenth_is_lost_or_comes_twice() {
+fn all_answer_within_two_seconds_despite_loss_duplication_or_reordering() {
     for (seed, effect) in [
         (1, Effect::Loss(0.1)),
         (2, Effect::Loss(0.1)),
@@ -91,19 +94,20 @@ fn all_answer_within_two_seconds_where_a_tenth_is_lost_or_comes_twice() {
         let mut cluster = Cluster::of(100).seed(seed).form();
         cluster.disturb(Scope::Everywhere, effect);
         ask(&mut cluster, 0, Targets::All, 2 * SECOND);
-        let over = done(&mut cluster, 3 * SECOND);
+        let outcome = done(&mut cluster, 3 * SECOND);
         assert_eq!(
-            (over.answered, &over.missing[..]),
+            (outcome.answered, &outcome.missing[..]),
             (99, &[][..]),
             "seed {seed}"
         );
     }
 }
 
-/// Most members have never spoken to each other. So an asker has to prove its address before it gets long answers.
+/// Most members have never exchanged datagrams, so the querying node must validate its address
+/// before it gets long answers.
 #[test]
 #[ignore = "long"]
-fn long_answers_come_after_a_proof_and_short_ones_without() {
+fn long_answers_need_address_validation_and_short_ones_do_not() {
     let mut cluster = Cluster::of(60)
         .delay(Delay::uniform(10 * MILLI, 10 * MILLI))
         .form();
@@ -113,23 +117,23 @@ fn long_answers_come_after_a_proof_and_short_ones_without() {
     };
     let before = challenges(&cluster);
     ask(&mut cluster, 30, Targets::All, 2 * SECOND);
-    let over = done(&mut cluster, SECOND);
-    assert_eq!((over.answered, over.took), (59, 22 * MILLI));
+    let outcome = done(&mut cluster, SECOND);
+    assert_eq!((outcome.answered, outcome.took), (59, 22 * MILLI));
     assert_eq!(challenges(&cluster), before);
     cluster.world.set_answers(answers(Duration::ZERO, 1000));
     ask(&mut cluster, 30, Targets::All, 2 * SECOND);
-    let over = done(&mut cluster, SECOND);
-    assert_eq!((over.answered, over.took), (59, 42 * MILLI));
+    let outcome = done(&mut cluster, SECOND);
+    assert_eq!((outcome.answered, outcome.took), (59, 42 * MILLI));
     assert!(challenges(&cluster) > before);
     let longest = |event: &Event| matches!(event, Event::Answer { payload, .. } if payload.as_bytes().len() == 1000);
     assert_eq!(cluster.count_told(longest), 59);
-    // From now on they know.
+    // The address is now validated.
     ask(&mut cluster, 30, Targets::All, 2 * SECOND);
     assert_eq!(done(&mut cluster, SECOND).took, 22 * MILLI);
 }
 
 #[test]
-fn who_shows_an_attribute_or_is_named_is_asked_and_nobody_else() {
+fn a_query_reaches_only_the_named_members_or_those_with_the_attribute() {
     let mut cluster = Cluster::of(8).form();
     for number in [0, 2, 5] {
         cluster.set(number, "role", "db");
@@ -140,15 +144,15 @@ fn who_shows_an_attribute_or_is_named_is_asked_and_nobody_else() {
         value: value("db"),
     };
     let asked = |cluster: &Cluster| -> Vec<usize> {
-        let told = cluster.told().iter();
-        let asked = told.filter(|told| matches!(told.event, Event::Query { .. }));
-        let mut asked: Vec<usize> = asked.map(|told| told.by).collect();
+        let emitted = cluster.told().iter();
+        let asked = emitted.filter(|emitted| matches!(emitted.event, Event::Query { .. }));
+        let mut asked: Vec<usize> = asked.map(|emitted| emitted.by).collect();
         asked.sort_unstable();
         asked
     };
     ask(&mut cluster, 0, db, 2 * SECOND);
     assert_eq!(done(&mut cluster, SECOND).answered, 2);
-    assert_eq!(asked(&cluster), [2, 5], "the asker does not ask itself");
+    assert_eq!(asked(&cluster), [2, 5], "a node does not query itself");
     let named: Vec<NodeId> = [1, 6].map(|number| cluster.id(number)).into();
     ask(&mut cluster, 0, Targets::Members(named), 2 * SECOND);
     assert_eq!(done(&mut cluster, SECOND).answered, 2);
@@ -156,53 +160,53 @@ fn who_shows_an_attribute_or_is_named_is_asked_and_nobody_else() {
 }
 
 #[test]
-fn who_dies_or_leaves_meanwhile_is_missing_at_once() {
+fn a_query_stops_waiting_for_a_member_that_crashes_or_leaves() {
     let mut cluster = Cluster::of(8).form();
     cluster.crash(3);
     ask(&mut cluster, 0, Targets::All, 60 * SECOND);
-    let over = done(&mut cluster, 20 * SECOND);
-    assert_eq!((over.answered, &over.missing[..]), (6, &[3][..]));
-    let told = cluster.told().iter();
-    let mut down =
-        told.filter(|told| told.by == 0 && matches!(told.event, Event::MemberDown { .. }));
-    let down = down.next().expect("it is told");
-    let told = cluster.told().iter();
-    let mut end = told.filter(|told| matches!(told.event, Event::QueryDone { .. }));
+    let outcome = done(&mut cluster, 20 * SECOND);
+    assert_eq!((outcome.answered, &outcome.missing[..]), (6, &[3][..]));
+    let emitted = cluster.told().iter();
+    let mut down = emitted
+        .filter(|emitted| emitted.by == 0 && matches!(emitted.event, Event::MemberDown { .. }));
+    let down = down.next().expect("the crash is reported");
+    let emitted = cluster.told().iter();
+    let mut end = emitted.filter(|emitted| matches!(emitted.event, Event::QueryDone { .. }));
     assert_eq!(end.next().map(|end| end.at), Some(down.at));
-    // Of these, one leaves before it answers.
+    // One of the remaining members leaves before it answers.
     cluster.world.set_answers(answers(SECOND, 0));
     ask(&mut cluster, 0, Targets::All, 60 * SECOND);
     cluster.pass(100 * MILLI);
     cluster.leave(5);
-    let over = done(&mut cluster, 5 * SECOND);
-    assert_eq!((over.answered, &over.missing[..]), (5, &[5][..]));
-    assert!(over.took < SECOND, "{over:?}");
+    let outcome = done(&mut cluster, 5 * SECOND);
+    assert_eq!((outcome.answered, &outcome.missing[..]), (5, &[5][..]));
+    assert!(outcome.took < SECOND, "{outcome:?}");
 }
 
-/// A node that was built without queries drops questions, as one does whose application is silent.
+/// A node built without queries drops them, which looks like an application that never answers.
 #[test]
-fn who_never_answers_is_missing_when_the_time_is_over() {
+fn a_member_that_never_answers_is_missing_at_the_timeout() {
     let mut cluster = Cluster::of(5).form();
     cluster.world.set_answers(None);
     ask(&mut cluster, 0, Targets::All, 3 * SECOND);
-    let over = done(&mut cluster, 4 * SECOND);
+    let outcome = done(&mut cluster, 4 * SECOND);
     assert_eq!(
-        (over.answered, over.missing.len(), over.took),
+        (outcome.answered, outcome.missing.len(), outcome.took),
         (0, 4, 3 * SECOND)
     );
-    let questions = cluster.count_told(|event| matches!(event, Event::Query { .. }));
-    assert_eq!(questions, 4, "each application is asked once");
+    let queries = cluster.count_told(|event| matches!(event, Event::Query { .. }));
+    assert_eq!(queries, 4, "each application is asked once");
 }
 
 #[test]
-fn a_target_that_starts_again_is_asked_again_and_an_asker_that_does_forgets() {
+fn a_restarted_target_is_queried_again_and_a_restarted_sender_forgets_its_query() {
     let mut cluster = Cluster::of(6).form();
     cluster.world.set_answers(answers(SECOND, 0));
     ask(&mut cluster, 0, Targets::All, 10 * SECOND);
     cluster.pass(500 * MILLI);
     cluster.restart(4);
-    let over = done(&mut cluster, 10 * SECOND);
-    assert_eq!((over.answered, &over.missing[..]), (5, &[][..]));
+    let outcome = done(&mut cluster, 10 * SECOND);
+    assert_eq!((outcome.answered, &outcome.missing[..]), (5, &[][..]));
     cluster.pass(10 * SECOND);
     ask(&mut cluster, 0, Targets::All, 10 * SECOND);
     cluster.pass(500 * MILLI);
@@ -214,9 +218,9 @@ fn a_target_that_starts_again_is_asked_again_and_an_asker_that_does_forgets() {
     assert_eq!(done(&mut cluster, 3 * SECOND).answered, 5);
 }
 
-/// Questions wait in the socket of a process that stands still.
+/// Retransmissions queue up in the socket of a paused process.
 #[test]
-fn a_process_that_stood_still_is_told_each_question_once() {
+fn a_paused_node_emits_each_query_once() {
     let mut cluster = Cluster::of(4).form();
     cluster.world.set_answers(None);
     ask(&mut cluster, 0, Targets::All, 2 * SECOND);
@@ -226,7 +230,8 @@ fn a_process_that_stood_still_is_told_each_question_once() {
     cluster.resume(2);
     cluster.pass(SECOND);
     let asked = cluster.told().iter();
-    let asked = asked.filter(|told| told.by == 2 && matches!(told.event, Event::Query { .. }));
+    let asked =
+        asked.filter(|emitted| emitted.by == 2 && matches!(emitted.event, Event::Query { .. }));
     assert_eq!(asked.count(), 1);
 }
 
@@ -236,9 +241,9 @@ fn a_node_that_leaves_ends_its_queries() {
     cluster.world.set_answers(None);
     ask(&mut cluster, 0, Targets::All, 60 * SECOND);
     cluster.leave(0);
-    let over = done(&mut cluster, SECOND);
+    let outcome = done(&mut cluster, SECOND);
     assert_eq!(
-        (over.answered, over.missing.len(), over.took),
+        (outcome.answered, outcome.missing.len(), outcome.took),
         (0, 3, Duration::ZERO)
     );
 }
@@ -246,7 +251,7 @@ fn a_node_that_leaves_ends_its_queries() {
 #[cfg(feature = "encryption")]
 #[test]
 #[ignore = "long"]
-fn queries_are_answered_under_a_key() {
+fn queries_are_answered_with_encryption() {
     let mut cluster = Cluster::of(30)
         .config(|config| config.keys = vec![gossip_core::SecretKey::new([7; 32])])
         .form();
@@ -259,7 +264,7 @@ fn queries_are_answered_under_a_key() {
 
 #[test]
 #[ignore = "long"]
-fn an_answer_without_a_payload_costs_the_asker_sixty_bytes_at_most() {
+fn an_empty_answer_costs_the_querying_node_at_most_sixty_bytes() {
     let query = Scenario::Query(Query {
         warm_up: 20 * SECOND,
         queries: 3,

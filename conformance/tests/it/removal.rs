@@ -1,4 +1,4 @@
-//! Members that leave, are removed and are forgotten, and what is left of them.
+//! Members that leave, are removed and are forgotten, and the records that remain of them.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -8,7 +8,7 @@ use conformance::sim::Action;
 use conformance::testkit::{Cluster, MINUTE, SECOND, host};
 use gossip_core::{Command, Config, Mode, Status};
 
-/// Nodes at rest that remove a member once it has been down for 20 s.
+/// An idle cluster that removes a member once it has been down for 20 s.
 fn formed(nodes: usize, max_tombstones: u32, mode: Mode) -> Cluster {
     let options = Cluster::of(nodes).seeds([0, 3]).config(|config| {
         config.remove_after = 20 * SECOND;
@@ -18,10 +18,11 @@ fn formed(nodes: usize, max_tombstones: u32, mode: Mode) -> Cluster {
     options.form()
 }
 
-/// Forty nodes come and go, each under a name of its own. All forget them together, but for a few.
+/// Forty nodes with unique names join and depart. All nodes forget them, except for
+/// `max_tombstones` records.
 #[test]
 #[ignore = "long"]
-fn a_few_traces_are_kept_of_members_that_came_and_went() {
+fn records_of_departed_members_are_bounded_by_max_tombstones() {
     let mut cluster = formed(5, 8, Mode::PushPull);
     for guest in 0_u32..40 {
         let number = cluster.add(&format!("guest{guest}"));
@@ -35,89 +36,92 @@ fn a_few_traces_are_kept_of_members_that_came_and_went() {
     }
     let held = |cluster: &Cluster, number| cluster.node(number).metrics().members;
     cluster.at(160 * SECOND);
-    assert!(held(&cluster, 0) > 5 + 8, "young ghosts linger");
+    assert!(
+        held(&cluster, 0) > 5 + 8,
+        "recent records are kept for a while"
+    );
     cluster.at(300 * SECOND);
     for number in 0..5 {
         let held = held(&cluster, number);
         assert!(held <= 5 + 8, "n{number}: {held}");
     }
     cluster.assert_at_rest();
-    // A node that begins now is told of no more than that.
+    // A restarted node learns no more records than that.
     cluster.restart(4);
     cluster.at(310 * SECOND);
     assert!(held(&cluster, 4) <= 5 + 8);
     cluster.assert_at_rest();
 }
 
-/// One of eighteen is suspended, another dies for good, and by the time the first goes on all others have
-/// removed both, and their votes have ended. It shows the dead one neither up nor for ever, and revives
-/// nobody.
-fn sleeper_meets_the_removal_of(dies: u32, sleeps: u32, wakes: u32) {
+/// Of eighteen nodes, one is paused and another crashes. When the first resumes, the others have
+/// removed both and withdrawn their votes. It must remove the crashed member too, without reviving
+/// it anywhere.
+fn pause_during_removal(crashes_at: u32, pauses_at: u32, resumes_at: u32) {
     let pairs = [(4, 5), (5, 4), (2, 9), (9, 2), (1, 17), (17, 1)];
     let modes = [Mode::PushPull, Mode::Pull, Mode::Push];
-    for ((sleeper, dead), mode) in pairs
+    for ((paused, dead), mode) in pairs
         .iter()
         .flat_map(|pair| modes.map(|mode| (*pair, mode)))
     {
-        println!("{sleeper} slept, {dead} died, {mode:?}");
+        println!("{paused} was paused, {dead} crashed, {mode:?}");
         let mut cluster = formed(18, 1024, mode);
         let mut script = [
-            (dies, Action::Crash(host(dead))),
-            (sleeps, Action::Pause(host(sleeper))),
-            // So that they look at their votes again.
-            (wakes - 10, Action::Crash(host(11))),
-            (wakes, Action::Resume(host(sleeper))),
+            (crashes_at, Action::Crash(host(dead))),
+            (pauses_at, Action::Pause(host(paused))),
+            // Another crash makes the nodes review their votes.
+            (resumes_at - 10, Action::Crash(host(11))),
+            (resumes_at, Action::Resume(host(paused))),
         ];
         script.sort_by_key(|(at, _)| *at);
         for (at, action) in script {
             cluster.at(at * SECOND);
             cluster.act(action);
         }
-        cluster.at((wakes + 60) * SECOND);
+        cluster.at((resumes_at + 60) * SECOND);
         cluster.assert_at_rest();
-        assert_eq!(cluster.node(sleeper).metrics().flaps, 0);
+        assert_eq!(cluster.node(paused).metrics().flaps, 0);
     }
 }
 
 #[test]
 #[ignore = "long"]
-fn a_node_that_sleeps_through_the_end_of_votes_revives_nobody() {
-    sleeper_meets_the_removal_of(25, 40, 90);
+fn a_node_paused_until_the_votes_expire_revives_no_member() {
+    pause_during_removal(25, 40, 90);
 }
 
 #[test]
 #[ignore = "long"]
-fn a_node_that_sleeps_through_a_whole_death_learns_of_it() {
-    sleeper_meets_the_removal_of(45, 40, 120);
+fn a_node_paused_from_before_a_crash_until_its_removal_learns_of_it() {
+    pause_during_removal(45, 40, 120);
 }
 
-/// Of a member that died meanwhile others still keep a trace, but no longer of the one that slept.
+/// The others still have a record of the member that crashed meanwhile, but none of the paused one.
 #[test]
 #[ignore = "long"]
-fn a_node_that_slept_until_it_was_forgotten_learns_of_the_dead() {
+fn a_node_paused_until_it_was_forgotten_learns_of_crashed_members() {
     let forgets = |config: &mut Config| {
         config.remove_after = MINUTE;
         config.max_tombstones = 8;
     };
-    for (sleeper, dead) in [(4, 5), (5, 4), (1, 17)] {
-        println!("{sleeper} slept, {dead} died");
+    for (paused, dead) in [(4, 5), (5, 4), (1, 17)] {
+        println!("{paused} was paused, {dead} crashed");
         let mut cluster = Cluster::of(19).seeds([0, 1]).config(forgets).form();
         cluster.leave(18);
         cluster.pass(80 * SECOND);
-        cluster.pause(sleeper);
+        cluster.pause(paused);
         cluster.pass(50 * SECOND);
         cluster.crash(dead);
         cluster.pass(80 * SECOND);
         receive(&mut cluster, 6, Cluster::leave);
         cluster.pass(100 * SECOND);
-        cluster.resume(sleeper);
+        cluster.resume(paused);
         cluster.pass(200 * SECOND);
         cluster.assert_at_rest();
     }
 }
 
-/// So many of twenty are suspended for twice as long as others keep them. They return, and nobody else is held down or has
-/// to begin another generation.
+/// Suspends `suspended` of twenty nodes for twice `remove_after`. They must rejoin without any
+/// other node being marked down or raising its generation.
 fn suspended_for_long_return(suspended: usize, seeds: Range<u64>) {
     const NODES: usize = 20;
     let remembers = |config: &mut Config| config.remove_after = MINUTE;
@@ -148,7 +152,7 @@ fn suspended_for_long_return(suspended: usize, seeds: Range<u64>) {
             .find(|(_, gone)| awake.contains(gone));
         assert_eq!(
             fell, None,
-            "seed {seed}: who found whom down that was awake"
+            "seed {seed}: a running node was marked down (observer, member)"
         );
         for number in awake {
             let outlived = cluster.node(number).metrics().outlived;
@@ -162,7 +166,7 @@ fn suspended_for_long_return(suspended: usize, seeds: Range<u64>) {
 
 #[test]
 #[ignore = "long"]
-fn whoever_was_suspended_for_long_returns_and_troubles_nobody() {
+fn nodes_rejoin_after_a_long_suspension_without_disrupting_others() {
     for suspended in [1, 5, 10] {
         suspended_for_long_return(suspended, 0..1);
     }
@@ -170,26 +174,27 @@ fn whoever_was_suspended_for_long_returns_and_troubles_nobody() {
 
 #[test]
 #[ignore = "minutes: cargo test --release -p gossip-conformance --test it suspended_for_long -- --ignored"]
-fn one_that_was_suspended_for_long_returns_and_troubles_nobody() {
+fn one_node_suspended_for_long_rejoins_without_disrupting_others() {
     suspended_for_long_return(1, 1..100);
 }
 
 #[test]
 #[ignore = "minutes: cargo test --release -p gossip-conformance --test it suspended_for_long -- --ignored"]
-fn a_quarter_that_was_suspended_for_long_returns_and_troubles_nobody() {
+fn a_quarter_of_the_nodes_suspended_for_long_rejoin_without_disrupting_others() {
     suspended_for_long_return(5, 1..100);
 }
 
 #[test]
 #[ignore = "minutes: cargo test --release -p gossip-conformance --test it suspended_for_long -- --ignored"]
-fn a_half_that_was_suspended_for_long_returns_and_troubles_nobody() {
+fn half_of_the_nodes_suspended_for_long_rejoin_without_disrupting_others() {
     suspended_for_long_return(10, 1..100);
 }
 
-/// It was cut off for so long that it has removed all others. They live, and go on to hold one another up.
+/// It was isolated for so long that it removed all other members. They must keep seeing each other
+/// as up.
 #[test]
 #[ignore = "long"]
-fn who_has_removed_all_others_returns_and_troubles_nobody() {
+fn a_node_that_removed_all_others_rejoins_without_disrupting_them() {
     let remembers = |config: &mut Config| config.remove_after = MINUTE;
     let mut cluster = Cluster::of(12).config(remembers).form();
     let all: Vec<usize> = cluster.numbers().collect();
@@ -215,7 +220,7 @@ fn who_has_removed_all_others_returns_and_troubles_nobody() {
 }
 
 #[test]
-fn leaving_forgetting_and_removal_are_told_apart_from_failure() {
+fn leaving_forgetting_and_removal_are_distinguished_from_failure() {
     let remembers = |config: &mut Config| config.remove_after = MINUTE;
     let mut cluster = Cluster::of(6).config(remembers).form();
     cluster.leave(4);
@@ -231,13 +236,17 @@ fn leaving_forgetting_and_removal_are_told_apart_from_failure() {
     assert_eq!(
         cluster.status(2, 5),
         Some(Status::Down),
-        "by this one alone"
+        "only on that node at first"
     );
     cluster.pass(10 * SECOND);
     let knows = cluster
         .numbers()
         .filter(|n| *n < 4 && cluster.status(*n, 5).is_some());
-    assert_eq!(knows.collect::<Vec<_>>(), [0_usize; 0], "soon by all");
+    assert_eq!(
+        knows.collect::<Vec<_>>(),
+        [0_usize; 0],
+        "soon forgotten on all nodes"
+    );
     cluster.pass(80 * SECOND);
     for (viewer, gone) in [(1, 4), (2, 4), (2, 5), (0, 5)] {
         assert_eq!(cluster.status(viewer, gone), None);
@@ -248,9 +257,9 @@ fn leaving_forgetting_and_removal_are_told_apart_from_failure() {
     assert_eq!(cluster.status(1, 5), Some(Status::Up));
 }
 
-/// Others had removed it, and hear so late that it lives and leaves.
+/// The others have removed it, and learn at the same time that it is alive and leaving.
 #[test]
-fn a_node_that_leaves_as_it_returns_is_told_to_have_left() {
+fn a_node_that_leaves_as_it_rejoins_is_not_reported_down() {
     let remembers = |config: &mut Config| config.remove_after = 20 * SECOND;
     let mut cluster = Cluster::of(6).config(remembers).form();
     cluster.cut_off([5]);
@@ -264,10 +273,11 @@ fn a_node_that_leaves_as_it_returns_is_told_to_have_left() {
     assert!(downs.iter().all(|(_, gone)| *gone != 5), "{downs:?}");
 }
 
-/// A vote that stands has all nodes meet random peers, and takes a place in its list.
+/// A remaining vote makes all nodes exchange with random peers, and occupies a slot in its vote
+/// list.
 #[test]
 #[ignore = "long"]
-fn the_votes_against_a_removed_member_end_though_nothing_else_happens() {
+fn votes_against_a_removed_member_expire_in_an_idle_cluster() {
     let mut cluster = formed(12, 8, Mode::PushPull);
     let datagrams_in_a_minute = |cluster: &mut Cluster| {
         cluster.pass(3 * MINUTE);
@@ -278,6 +288,6 @@ fn the_votes_against_a_removed_member_end_though_nothing_else_happens() {
     let of_twelve = datagrams_in_a_minute(&mut cluster);
     cluster.crash(5);
     let of_eleven = datagrams_in_a_minute(&mut cluster);
-    // Beside the heartbeats, one SYN an interval looks for the member that was removed.
+    // Apart from heartbeats, one SYN per interval tries to reach the removed member.
     assert!(of_eleven < of_twelve, "{of_eleven} against {of_twelve}");
 }

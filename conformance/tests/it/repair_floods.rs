@@ -1,4 +1,5 @@
-//! Floods and lies that concern the repair of the shared map: early runs, requests, and frontiers that are told.
+//! Floods and forgeries that target map repair: out-of-order write batches, repair requests and
+//! advertised frontiers.
 
 use std::net::SocketAddr;
 
@@ -8,23 +9,24 @@ use conformance::testkit::{
 };
 use gossip_core::{Event, Node};
 
-/// Nodes that are honest.
+/// The number of honest nodes.
 const HONEST: usize = 4;
-/// And the liar.
+/// The honest nodes and the forger.
 const MEMBERS: u64 = 5;
-/// An origin that nobody has heard of.
-const NOBODY: u64 = 77 << 40;
-/// Bytes of writes with which a node answers one request at most.
-const ANSWERED: usize = 16 * 1400;
+/// The first of a range of origin ids that no node knows.
+const UNKNOWN_ORIGIN: u64 = 77 << 40;
+/// The maximum bytes of writes in the reply to one request.
+const MAX_REPLY: usize = 16 * 1400;
 
-/// Honest nodes that have written the map, with the liar among their members. What is pushed takes one step, so
-/// it does not matter that the liar passes nothing on. Rounds are short, so that early runs are dropped soon.
+/// Honest nodes that have written to the map, with the forger as a member. A push takes one hop
+/// here, so it does not matter that the forger forwards nothing. The interval is short, so that
+/// out-of-order batches expire quickly.
 fn formed() -> Loopback {
     let mut cluster = Loopback::formed(HONEST, |config| config.interval = 250 * MILLI);
     let here = Body::default().entry(1, 0, &[0], Some(&[127, 0, 0, 1, 0, 91]));
     let member = Known {
         origin: LIAR,
-        ..nobody(0, 1)
+        ..unknown_origin(0, 1)
     };
     cluster.forge(&liar().exchange(2, 7).delta(member, 0, 1, 0, &here.0));
     for number in 0..HONEST {
@@ -33,21 +35,21 @@ fn formed() -> Loopback {
     cluster.pass(5 * SECOND);
     for node in cluster.nodes() {
         assert_eq!(node.map().logs(), HONEST);
-        assert_eq!(node.metrics().members, MEMBERS, "the liar is one of them");
+        assert_eq!(node.metrics().members, MEMBERS, "the forger is a member");
     }
     cluster.events.clear();
     cluster
 }
 
-fn nobody(number: u64, frontier: u64) -> Known {
+fn unknown_origin(number: u64, frontier: u64) -> Known {
     Known {
-        origin: NOBODY + number,
+        origin: UNKNOWN_ORIGIN + number,
         generation: stamp(1),
         frontier,
     }
 }
 
-/// A run of one write.
+/// Appends a batch of one write.
 fn run(body: Body, whose: Known, after: u64, bytes: usize, context: &[Known]) -> Body {
     let write = Body::default().write_after(whose, b"forged", Some(&vec![7; bytes]), context);
     body.runs(whose, after, &Body::default().bytes(&write.0).0)
@@ -59,14 +61,15 @@ fn asked(cluster: &Loopback) -> u64 {
     cluster.nodes().map(asked).sum()
 }
 
-/// Lies ten times a second, while honest nodes write. Each write is read by all nodes at once, as without lies.
-fn lie_for(cluster: &mut Loopback, seconds: usize, mut lie: impl FnMut(&mut Loopback)) {
+/// Calls `forge` ten times a second while honest nodes write. Asserts that each write still
+/// replicates immediately.
+fn forge_for(cluster: &mut Loopback, seconds: usize, mut forge: impl FnMut(&mut Loopback)) {
     for (turn, beat) in (0..10 * seconds).zip(1..) {
         let heartbeat = cluster.framed(&liar().heartbeat(beat));
         for number in (0..HONEST).filter(|_| turn % 2 == 0) {
             cluster.deliver(number, LIAR_ADDRESS.into(), &heartbeat);
         }
-        lie(cluster);
+        forge(cluster);
         let name = format!("honest {turn}");
         cluster.put(turn % HONEST, &name, "value");
         cluster.pass(5 * MILLI);
@@ -81,14 +84,14 @@ fn lie_for(cluster: &mut Loopback, seconds: usize, mut lie: impl FnMut(&mut Loop
     }
 }
 
-/// Nothing that was forged is held, nobody honest was suspected, and all agree.
-fn assert_well(cluster: &Loopback) {
+/// Asserts that no forged write was applied, no honest node was suspected, and all maps agree.
+fn assert_unaffected(cluster: &Loopback) {
     let honest: Vec<_> = cluster.nodes().map(Node::id).collect();
     let doubts = cluster.count_told(|event| match event {
         Event::MemberSuspected { id, .. } | Event::MemberDown { id, .. } => honest.contains(id),
         _ => false,
     });
-    assert_eq!(doubts, 0, "nobody honest is suspected");
+    assert_eq!(doubts, 0, "an honest node was suspected");
     assert!(cluster.is_well());
     let hashes: Vec<_> = cluster.nodes().map(|node| node.map().summary()).collect();
     assert!(hashes.iter().all(|hash| *hash == hashes[0]), "maps agree");
@@ -98,8 +101,7 @@ fn assert_well(cluster: &Loopback) {
     }
 }
 
-/// What nodes send beside pings: one that asks a sender to prove its address, and one that asks the liar, which has fallen
-/// silent, whether it hears.
+/// Removes up to two pings: an address challenge, and a liveness probe of the silent forger.
 fn without_pings(mut sent: Vec<(SocketAddr, Vec<u8>)>) -> Vec<(SocketAddr, Vec<u8>)> {
     let before = sent.len();
     sent.retain(|(_, bytes)| forge::kind(bytes) != Some(message::PING));
@@ -107,41 +109,41 @@ fn without_pings(mut sent: Vec<(SocketAddr, Vec<u8>)>) -> Vec<(SocketAddr, Vec<u
     sent
 }
 
-/// Early runs wait for 16 rounds. 64 requests for what was told take 256 intervals, and a quarter more by chance.
-/// After that nobody asks.
-fn assert_requests_die_away(cluster: &mut Loopback) {
+/// Asserts that repair requests stop. Out-of-order batches are kept for 16 rounds. The 64 requests
+/// for an advertised frontier take 256 intervals, plus up to a quarter of jitter.
+fn assert_requests_stop(cluster: &mut Loopback) {
     cluster.pass(80 * SECOND);
     let before = asked(cluster);
     cluster.pass(20 * SECOND);
-    assert_eq!(asked(cluster), before, "everybody is silent");
+    assert_eq!(asked(cluster), before, "requests have stopped");
 }
 
 #[test]
 #[ignore = "long"]
-fn a_flood_of_early_runs_delays_no_honest_write() {
+fn a_flood_of_out_of_order_batches_delays_no_honest_write() {
     let mut cluster = formed();
     let mut number = 0;
-    lie_for(&mut cluster, 2, |cluster| {
-        // A megabyte in all, of which a node keeps a half.
+    forge_for(&mut cluster, 2, |cluster| {
+        // One megabyte in total, of which a node keeps half.
         for _ in 0..50 {
             number += 1;
-            cluster.forge(&run(liar().push(), nobody(number, 8), 7, 1000, &[]));
+            cluster.forge(&run(liar().push(), unknown_origin(number, 8), 7, 1000, &[]));
         }
     });
     let requests = asked(&cluster);
-    println!("{requests} requests for {number} runs");
-    // The pauses double after every eighth request, so that 37 take two seconds at the quickest.
+    println!("{requests} requests for {number} batches");
+    // The backoff doubles after every eighth request, so at most 37 fit in two seconds.
     assert!(requests > 0 && requests <= 4 * 37 * number);
-    assert_requests_die_away(&mut cluster);
-    assert_well(&cluster);
+    assert_requests_stop(&mut cluster);
+    assert_unaffected(&cluster);
 }
 
 #[test]
 #[ignore = "long"]
-fn a_repair_request_brings_a_bounded_answer_however_often_it_is_repeated() {
+fn the_reply_to_a_repair_request_is_bounded_however_often_it_is_repeated() {
     let mut cluster = formed();
     let writer = Known::of(cluster.node(0), u64::MAX);
-    // Short writes, of which an answer holds many; and so many that one answer cannot hold all.
+    // Small writes, so that a reply holds many of them, but more than one reply can hold.
     for n in 0..2000 {
         cluster.put(0, &format!("key {n}"), "");
         cluster.pass(MILLI / 2);
@@ -150,7 +152,7 @@ fn a_repair_request_brings_a_bounded_answer_however_often_it_is_repeated() {
         let head = liar().byte(message::MAP_WANT);
         (0..ranges).fold(head, |body, after| body.range(writer, after))
     };
-    let mut most = 0;
+    let mut largest = 0;
     for count in [1, 40] {
         for _ in 0..200 {
             let answer = without_pings(cluster.forge(&ranges(count)));
@@ -158,18 +160,18 @@ fn a_repair_request_brings_a_bounded_answer_however_often_it_is_repeated() {
             assert!(kinds.eq(answer.iter().map(|_| Some(message::MAP_RUNS))));
             let bytes: usize = answer.iter().map(|(_, bytes)| bytes.len()).sum();
             assert!(bytes > 0, "a member is answered");
-            most = bytes.max(most);
+            largest = bytes.max(largest);
         }
     }
-    println!("at most {most} bytes");
-    // And what datagrams take beside the runs in them.
-    assert!(most <= ANSWERED + 1400, "{most} bytes");
+    println!("at most {largest} bytes");
+    // Allow for the overhead of the datagrams.
+    assert!(largest <= MAX_REPLY + 1400, "{largest} bytes");
     cluster.pass(10 * SECOND);
-    assert_well(&cluster);
+    assert_unaffected(&cluster);
 }
 
 #[test]
-fn a_repair_request_of_a_stranger_or_from_elsewhere_is_not_answered() {
+fn a_repair_request_from_a_non_member_or_a_wrong_address_is_not_answered() {
     let mut cluster = formed();
     cluster.put(0, "key", [7; 1000]);
     cluster.pass(10 * MILLI);
@@ -178,7 +180,8 @@ fn a_repair_request_of_a_stranger_or_from_elsewhere_is_not_answered() {
     let want = |id, generation| Body::from(id, generation).map_want(writer);
     let elsewhere: SocketAddr = ([127, 0, 0, 1], 92).into();
     let asks = [
-        // A stranger that has shown where it is, one that has not, and a member at somebody else's address.
+        // Non-members with and without a validated address, and members at addresses that are not
+        // theirs.
         (want(LIAR + 1, stamp(1)), LIAR_ADDRESS.into()),
         (want(LIAR + 1, stamp(1)), elsewhere),
         (want(member.origin, member.generation), elsewhere),
@@ -194,82 +197,92 @@ fn a_repair_request_of_a_stranger_or_from_elsewhere_is_not_answered() {
         }
     }
     assert_eq!(cluster.node(0).metrics().map_repairs_answered, answered);
-    // The same request of a member at its address.
+    // The same request is answered for a member at its own address.
     assert!(!without_pings(cluster.forge(&want(LIAR, stamp(1)))).is_empty());
 }
 
 #[test]
 #[ignore = "long"]
-fn requests_for_what_a_forged_frontier_tells_of_die_away() {
-    let lies: [fn(Known) -> Body; 2] = [
-        |told| liar().push().map_told(told),
-        |told| {
+fn repair_requests_for_a_forged_frontier_stop() {
+    let forgeries: [fn(Known) -> Body; 2] = [
+        |advertised| liar().push().map_told(advertised),
+        |advertised| {
             let mut syn = liar().exchange(1, 7).byte(forge::item::MAP_SUMMARY);
             syn.0.extend_from_slice(&[200; 16]);
-            syn.fixed(0).map_told(told)
+            syn.fixed(0).map_told(advertised)
         },
     ];
-    for lie in lies {
+    for forgery in forgeries {
         let mut cluster = formed();
         let before = asked(&cluster);
         let writer = Known::of(cluster.node(1), u64::MAX);
-        cluster.forge(&lie(writer));
-        cluster.forge(&lie(nobody(1, u64::MAX)));
-        cluster.forge(&lie(Known::of(cluster.node(0), u64::MAX)));
-        lie_for(&mut cluster, 5, |_| {});
-        assert_requests_die_away(&mut cluster);
+        cluster.forge(&forgery(writer));
+        cluster.forge(&forgery(unknown_origin(1, u64::MAX)));
+        cluster.forge(&forgery(Known::of(cluster.node(0), u64::MAX)));
+        forge_for(&mut cluster, 5, |_| {});
+        assert_requests_stop(&mut cluster);
         // 64 requests for each of two origins. The third is the node's own.
         let requests = asked(&cluster) - before;
         assert!((64..=2 * 64).contains(&requests), "{requests} requests");
-        assert_well(&cluster);
+        assert_unaffected(&cluster);
     }
 }
 
 #[test]
 #[ignore = "long"]
-fn forged_frontiers_without_end_bring_few_requests() {
+fn a_stream_of_forged_frontiers_causes_a_bounded_number_of_requests() {
     let mut cluster = formed();
     let before = asked(&cluster);
     let mut number = 0;
     let writer = Known::of(cluster.node(1), u64::MAX);
-    lie_for(&mut cluster, 20, |cluster| {
+    forge_for(&mut cluster, 20, |cluster| {
         for _ in 0..2 {
-            let told = liar().push().map_told(writer);
-            let told = (0..40).fold(told, |body, _| {
+            let advertised = liar().push().map_told(writer);
+            let advertised = (0..40).fold(advertised, |body, _| {
                 number += 1;
-                body.map_told(nobody(number, u64::MAX))
+                body.map_told(unknown_origin(number, u64::MAX))
             });
-            cluster.forge(&told);
+            cluster.forge(&advertised);
         }
     });
     let requests = asked(&cluster) - before;
     println!("{requests} requests");
-    // At most 256 origins are told of, and each is asked for 64 times, which takes eight seconds at least.
+    // At most 256 origins are tracked, and each is requested 64 times, which takes at least eight
+    // seconds.
     assert!(requests <= 3 * 256 * 64, "{requests} requests");
-    assert_requests_die_away(&mut cluster);
-    assert_well(&cluster);
+    assert_requests_stop(&mut cluster);
+    assert_unaffected(&cluster);
 }
 
 #[test]
 #[ignore = "long"]
-fn runs_that_build_on_what_never_comes_are_dropped_and_delay_no_honest_write() {
+fn batches_with_unsatisfiable_dependencies_expire_and_delay_no_honest_write() {
     let mut cluster = formed();
     let mut number = 0;
-    lie_for(&mut cluster, 5, |cluster| {
+    forge_for(&mut cluster, 5, |cluster| {
         for _ in 0..2 {
             number += 1;
-            let never = [nobody(0, u64::MAX), Known::of(cluster.node(2), u64::MAX)];
-            cluster.forge(&run(liar().push(), nobody(number, 1), 0, 100, &never));
-            let last = nobody(number, u64::MAX);
+            let never = [
+                unknown_origin(0, u64::MAX),
+                Known::of(cluster.node(2), u64::MAX),
+            ];
+            cluster.forge(&run(
+                liar().push(),
+                unknown_origin(number, 1),
+                0,
+                100,
+                &never,
+            ));
+            let last = unknown_origin(number, u64::MAX);
             cluster.forge(&run(liar().map_runs(), last, u64::MAX - 1, 100, &never));
         }
     });
-    assert_requests_die_away(&mut cluster);
-    assert_well(&cluster);
+    assert_requests_stop(&mut cluster);
+    assert_unaffected(&cluster);
 }
 
 #[test]
-fn a_writer_outlives_an_early_run_in_its_name() {
+fn a_writer_recovers_from_an_out_of_order_batch_forged_in_its_name() {
     let mut cluster = formed();
     let after = u64::MAX - 1;
     for to in [0, 1, 2] {
@@ -277,7 +290,7 @@ fn a_writer_outlives_an_early_run_in_its_name() {
             frontier: u64::MAX,
             ..Known::of(cluster.node(1), 0)
         };
-        // The first node passes it on to its writer, too.
+        // The first node also forwards it to the writer.
         cluster.forge(&run(liar().push(), writer, after, 100, &[]));
         cluster.put(1, &format!("later {to}"), "value");
         cluster.pass(1 * SECOND);
@@ -287,22 +300,22 @@ fn a_writer_outlives_an_early_run_in_its_name() {
         }
     }
     assert!(cluster.node(1).metrics().outlived > 0);
-    assert_requests_die_away(&mut cluster);
+    assert_requests_stop(&mut cluster);
 }
 
 #[test]
-fn an_answer_that_comes_long_after_a_request_slows_no_request_down() {
+fn a_very_late_reply_does_not_slow_later_repair_requests() {
     let mut cluster = formed();
-    lie_for(&mut cluster, 1, |_| {});
-    // The liar is asked for what it tells of, and pushes it.
-    cluster.forge(&liar().push().map_told(nobody(1, 1)));
+    forge_for(&mut cluster, 1, |_| {});
+    // The node requests what the forger advertises, and the forger pushes it.
+    cluster.forge(&liar().push().map_told(unknown_origin(1, 1)));
     cluster.pass(16 * MILLI);
     assert_eq!(asked(&cluster), 1);
-    cluster.forge(&run(liar().push(), nobody(1, 1), 0, 1, &[]));
+    cluster.forge(&run(liar().push(), unknown_origin(1, 1), 0, 1, &[]));
     cluster.pass(60 * SECOND);
     cluster.forge(&liar().map_runs());
-    // At the pace of a round trip, 500 ms are enough for more than eight requests.
-    cluster.forge(&liar().push().map_told(nobody(2, 1)));
+    // With a correct RTT estimate, 500 ms are enough for more than eight requests.
+    cluster.forge(&liar().push().map_told(unknown_origin(2, 1)));
     cluster.pass(500 * MILLI);
     let requests = asked(&cluster) - 1;
     assert!((9..=64).contains(&requests), "{requests} requests");

@@ -1,4 +1,5 @@
-//! Whoever lives has room before whoever is gone: in the table, in a node's state and in the map.
+//! Live data has priority over departed members and tombstones, in the member table, a node's
+//! attributes and the shared map.
 
 use core::ops::Range;
 use std::net::SocketAddr;
@@ -7,7 +8,7 @@ use conformance::forge::{self, Body, Known};
 use conformance::testkit::{Cluster, LIAR, Loopback, MINUTE, SECOND, key, liar, stamp, value};
 use gossip_core::{Command, CommandError, Config, Event, Policy, Status};
 
-/// A table of twenty places, in which all who have left are kept for a day.
+/// A cluster with `max_members` of 20, which retains departed members for a day.
 fn small() -> Cluster {
     let few = |config: &mut Config| config.max_members = 20;
     Cluster::of(3).seeds([0, 1]).config(few).form()
@@ -15,7 +16,7 @@ fn small() -> Cluster {
 
 #[test]
 #[ignore = "long"]
-fn the_eighteenth_guest_is_seen_by_all_however_many_have_left() {
+fn a_new_member_is_accepted_however_many_have_left() {
     let mut cluster = small();
     for guest in 1..=40 {
         let number = cluster.add(&format!("guest{guest}"));
@@ -29,19 +30,23 @@ fn the_eighteenth_guest_is_seen_by_all_however_many_have_left() {
     cluster.pass(5 * MINUTE);
     cluster.assert_at_rest();
     let held = cluster.node(0).metrics().members;
-    assert!(held <= 3 + 20, "what is left of them is bounded: {held}");
+    assert!(
+        held <= 3 + 20,
+        "records of departed members are bounded: {held}"
+    );
 }
 
-/// Where a node is reached.
+/// A node's advertised address.
 fn address_of(cluster: &Cluster, number: usize) -> SocketAddr {
     let node = cluster.node(number);
     node.member(node.id()).unwrap().address()
 }
 
-/// All nodes are replaced one after the other by others of new names, twice within a day, politely or not.
+/// All nodes are replaced one by one with nodes of new names, four times within a day. The old
+/// nodes either leave or crash.
 #[test]
 #[ignore = "long"]
-fn after_two_redeployments_under_new_names_all_know_all() {
+fn rolling_replacements_under_new_names_keep_the_cluster_connected() {
     for go in [Cluster::leave, Cluster::crash] {
         let few = |config: &mut Config| config.max_members = 20;
         let mut cluster = Cluster::of(9).seeds([0, 1, 2]).config(few).form();
@@ -73,9 +78,10 @@ fn after_two_redeployments_under_new_names_all_know_all() {
 
 #[test]
 #[ignore = "long"]
-fn who_is_refused_is_told_so_and_so_is_who_refuses() {
+fn a_full_member_table_is_reported_on_both_sides() {
     let few = |config: &mut Config| config.max_members = 4;
-    // The fifth has no place for all of them either. It asks each, since all are its seeds.
+    // The fifth node's table is too small as well. It contacts every node, because all are its
+    // seeds.
     let mut cluster = Cluster::of(4).seeds(0..4).config(few).form();
     let number = cluster.add("fifth");
     cluster.start(number);
@@ -85,24 +91,25 @@ fn who_is_refused_is_told_so_and_so_is_who_refuses() {
     assert!(cluster.tells(number, |event| matches!(event, Event::Refused { .. })));
     let id = cluster.id(number);
     for member in 0..4 {
-        let tells = |event: &Event| matches!(event, Event::TableFull { id: who, .. } if *who == id);
-        let told = cluster
+        let is_report =
+            |event: &Event| matches!(event, Event::TableFull { id: who, .. } if *who == id);
+        let emitted = cluster
             .told()
             .iter()
-            .filter(|told| told.by == member && tells(&told.event));
-        let told = told.count();
+            .filter(|emitted| emitted.by == member && is_report(&emitted.event));
+        let emitted = emitted.count();
         assert!(
-            (1..=11).contains(&told),
-            "once a minute: {told} at n{member}"
+            (1..=11).contains(&emitted),
+            "once a minute: {emitted} at n{member}"
         );
         assert!(cluster.node(member).metrics().refused_members > 0);
     }
-    // Once somebody goes, there is a place.
+    // A slot becomes free when a member leaves.
     cluster.leave(3);
     cluster.until(10 * SECOND, |c| c.is_whole(&[0, 1, 2, number]));
 }
 
-/// Sets an attribute and deletes it, under one new name after the other.
+/// Sets and deletes attributes with unique names.
 fn set_and_unset(cluster: &mut Cluster, number: usize, names: Range<usize>) {
     for n in names {
         let name = format!("job/{n}");
@@ -113,9 +120,9 @@ fn set_and_unset(cluster: &mut Cluster, number: usize, names: Range<usize>) {
 
 #[test]
 #[ignore = "long"]
-fn attributes_come_and_go_under_ever_new_names() {
+fn attribute_churn_with_unique_names_keeps_state_bounded() {
     let mut cluster = Cluster::of(5).seeds([0, 1]).form();
-    let room = u64::from(cluster.config().max_state);
+    let capacity = u64::from(cluster.config().max_state);
     for round in 0..40 {
         set_and_unset(&mut cluster, 0, round * 100..(round + 1) * 100);
         let name = format!("kept/{round}");
@@ -125,14 +132,14 @@ fn attributes_come_and_go_under_ever_new_names() {
         });
         for viewer in 0..5 {
             let metrics = cluster.node(viewer).metrics();
-            assert!(metrics.state_bytes <= room + 5 * 200);
+            assert!(metrics.state_bytes <= capacity + 5 * 200);
             assert_eq!(metrics.refused_state, 0);
             assert_eq!(cluster.attribute(viewer, 0, "job/0"), None);
         }
     }
     cluster.pass(10 * SECOND);
     cluster.assert_at_rest();
-    // Nobody is behind, so nobody is sent the whole state again.
+    // No node is behind the GC watermark, so none is sent the whole state again.
     let before = cluster.traffic();
     set_and_unset(&mut cluster, 0, 4000..4010);
     cluster.pass(10 * SECOND);
@@ -141,9 +148,10 @@ fn attributes_come_and_go_under_ever_new_names() {
     assert!(sent < 5 * 10 * 1000, "{sent} bytes");
 }
 
-/// The latest tombstones stay beside a state that is full. Others take all of that, however much room there is.
+/// The newest tombstones are kept in addition to a full state. Peers must accept both, whatever
+/// `max_state` is.
 #[test]
-fn a_state_that_is_full_has_room_for_tombstones_everywhere() {
+fn peers_accept_tombstones_in_addition_to_a_full_state() {
     let roomy = |config: &mut Config| config.max_state = 64 * 1024;
     let mut cluster = Cluster::of(3).config(roomy).form();
     for n in 0..57 {
@@ -168,10 +176,10 @@ fn a_state_that_is_full_has_room_for_tombstones_everywhere() {
     cluster.assert_at_rest();
 }
 
-/// A node that was away while its tombstones were collected learns what is gone.
+/// A node that was partitioned while the tombstones were collected still learns of the deletes.
 #[test]
 #[ignore = "long"]
-fn what_was_deleted_under_pressure_stays_deleted() {
+fn deleted_attributes_stay_deleted_after_early_tombstone_collection() {
     let mut cluster = Cluster::of(5).seeds([0, 1]).form();
     for n in 0..20 {
         cluster.set(0, &format!("old/{n}"), "v");
@@ -197,7 +205,7 @@ fn fill(cluster: &mut Cluster, number: usize) -> usize {
     fill_with(cluster, number, "key")
 }
 
-/// The same under keys that begin like this.
+/// Like [`fill`], with this key prefix.
 fn fill_with(cluster: &mut Cluster, number: usize, prefix: &str) -> usize {
     for n in 0.. {
         let put = Command::put(key(&format!("{prefix}/{n}")), value("v"));
@@ -206,13 +214,13 @@ fn fill_with(cluster: &mut Cluster, number: usize, prefix: &str) -> usize {
             return n;
         }
     }
-    unreachable!("the map is full some time")
+    unreachable!("the map eventually fills")
 }
 
 #[test]
 #[ignore = "long"]
-fn a_full_map_that_is_emptied_has_room_again_at_every_node() {
-    let room = 64 * 1024;
+fn a_full_map_that_is_emptied_has_capacity_again_on_every_node() {
+    let capacity = 64 * 1024;
     let small = |config: &mut Config| config.max_map = 64 * 1024;
     let mut cluster = Cluster::of(4).seeds([0, 1]).config(small).form();
     for (writer, deleter) in [(0, 0), (1, 2), (2, 3)] {
@@ -220,11 +228,11 @@ fn a_full_map_that_is_emptied_has_room_again_at_every_node() {
         let map = cluster.node(writer).map();
         let living = map.bytes() - map.dead_bytes();
         println!("{n} keys fit, {living} bytes");
-        assert!(living > room - 200, "values have all the room");
+        assert!(living > capacity - 200, "values can use the whole capacity");
         cluster.until(30 * SECOND, |c| {
             (0..4).all(|m| c.node(m).entries("").count() == n)
         });
-        // The map is full, and one of them was away.
+        // The map is full. One node is partitioned while it is emptied.
         let refused = cluster.ask(3, Command::put(key("more"), value([7; 100])));
         assert!(matches!(refused, Err(CommandError::MapFull { .. })));
         cluster.cut_off([1]);
@@ -238,7 +246,10 @@ fn a_full_map_that_is_emptied_has_room_again_at_every_node() {
         });
         for member in 0..4 {
             let bytes = cluster.node(member).map().bytes();
-            assert!(bytes <= room + room / 16, "{bytes} bytes at n{member}");
+            assert!(
+                bytes <= capacity + capacity / 16,
+                "{bytes} bytes at n{member}"
+            );
         }
         cluster.put(3, "more", [7; 100]);
         cluster.delete(3, "more");
@@ -247,9 +258,9 @@ fn a_full_map_that_is_emptied_has_room_again_at_every_node() {
     cluster.assert_maps_agree();
 }
 
-/// A liar tells of ever new members that have left. Those who live are known all the same.
+/// A forger keeps advertising new members that have left. Live members must still be accepted.
 #[test]
-fn a_flood_of_members_that_left_keeps_out_nobody_who_lives() {
+fn a_flood_of_departed_members_does_not_block_live_ones() {
     let mut cluster = Loopback::formed(4, |config| config.max_members = 20);
     cluster.stop(3);
     let mut id = LIAR;
@@ -257,7 +268,7 @@ fn a_flood_of_members_that_left_keeps_out_nobody_who_lives() {
         let mut body = liar().exchange(2, 7);
         for n in 0..20_u64 {
             id = id.wrapping_add(0x9e37_79b9_7f4a_7c15);
-            // Some say that they left long ago, some only now, and some that they will.
+            // They claim to have left at various times, up to 76 s ago.
             let log = Body::default().entry(1, n * 4000, &[2], Some(&[3]));
             let known = Known {
                 origin: id,
@@ -284,16 +295,20 @@ fn a_flood_of_members_that_left_keeps_out_nobody_who_lives() {
         assert_eq!(member.map(|member| member.status()), Some(Status::Up));
     }
     let full = |event: &Event| matches!(event, Event::TableFull { .. });
-    assert_eq!(cluster.count_told(full), 0, "only who lives is missed");
+    assert_eq!(
+        cluster.count_told(full),
+        0,
+        "TableFull is emitted only for live members"
+    );
     cluster.pass(5 * MINUTE);
     let held = cluster.nodes().map(|node| node.metrics().members);
     assert!(held.max() <= Some(4 + 1 + 1 + 10), "most are forgotten");
     assert!(cluster.is_well());
 }
 
-/// A SYN that says "no place for you" is no answer to anything.
+/// A "table full" notice counts only in a reply, not in a SYN.
 #[test]
-fn who_is_told_without_end_that_it_has_no_place_tells_it_once_a_minute() {
+fn repeated_table_full_notices_are_reported_once_a_minute() {
     let mut cluster = Loopback::formed(2, |_| {});
     for _ in 0..60 {
         for leg in [1, 2] {
@@ -308,9 +323,10 @@ fn who_is_told_without_end_that_it_has_no_place_tells_it_once_a_minute() {
     assert_eq!(cluster.count_told(refused), 0);
 }
 
-/// One node takes less of a member than the others. Once the member has deleted what is too much, that node follows again.
+/// One node has a lower `max_state` than the others. It resumes replicating a member once that
+/// member's state fits.
 #[test]
-fn a_member_that_showed_too_much_is_followed_again_once_it_shows_less() {
+fn a_member_whose_state_was_too_large_replicates_again_once_it_shrinks() {
     let less = |number: usize, config: &mut Config| {
         if number == 2 {
             config.max_state = 1024;
@@ -330,10 +346,11 @@ fn a_member_that_showed_too_much_is_followed_again_once_it_shows_less() {
     assert_eq!(cluster.attribute(2, 0, "large/0"), None);
 }
 
-/// The sides of a split fill their maps apart. Afterwards all hold both, and so does whoever starts again.
+/// Both sides of a partition fill their maps. Afterwards every node holds both sets of keys, even
+/// after a restart.
 #[test]
 #[ignore = "long"]
-fn what_all_hold_after_a_split_outlives_a_rolling_restart() {
+fn a_map_overfilled_by_a_partition_survives_a_rolling_restart() {
     let small = |config: &mut Config| config.max_map = 64 * 1024;
     let mut cluster = Cluster::of(4).config(small).form();
     cluster.cut_off([0, 1]);
@@ -357,9 +374,10 @@ fn what_all_hold_after_a_split_outlives_a_rolling_restart() {
     }
 }
 
-/// A value that has expired on its way takes no room. A clock may be ahead by less than others refuse.
+/// A value that expires in transit uses no space. That happens if the receiver's clock is ahead by
+/// less than `max_clock_skew`.
 #[test]
-fn values_that_have_expired_before_they_come_take_no_room() {
+fn values_that_arrive_expired_use_no_capacity() {
     let small = |config: &mut Config| config.max_map = 64 * 1024;
     let mut cluster = Cluster::of(3).config(small).form();
     cluster.set_clock(2, 20_000);

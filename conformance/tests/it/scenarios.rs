@@ -1,4 +1,4 @@
-//! Small runs of the scenarios: the figures that a reader relies on.
+//! Small runs of the scenarios, which check the figures that the documentation cites.
 
 use conformance::scenario::{
     Crash, Histories, Join, Load, Newcomer, Partition, Place, Restart, Scenario, Setup, Spread,
@@ -28,7 +28,7 @@ fn twenty_nodes_join_within_five_seconds_and_no_datagram_is_too_long() {
 
 #[test]
 #[ignore = "a minute: cargo test --release -p gossip-conformance --test it a_thousand_join -- --ignored"]
-fn a_thousand_join_soon_and_at_little_cost() {
+fn a_thousand_join_quickly_and_with_little_traffic() {
     let join = Scenario::Join(Join { limit: 60 * SECOND });
     for seed in 1..=6 {
         let outcome = play(
@@ -38,19 +38,19 @@ fn a_thousand_join_soon_and_at_little_cost() {
                 ..nodes(1000)
             },
         );
-        for (key, most) in [
+        for (key, max) in [
             ("converged_s", 2.5),
             ("bytes_per_node", 150_000.0),
             ("datagrams_of_a_seed", 5000.0),
         ] {
-            assert!(figure(&outcome, key) <= most, "seed {seed}: {key}");
+            assert!(figure(&outcome, key) <= max, "seed {seed}: {key}");
         }
     }
 }
 
 #[test]
 #[ignore = "long"]
-fn a_hundred_join_soon_over_a_slow_network() {
+fn a_hundred_nodes_join_quickly_over_a_slow_network() {
     let join = Scenario::Join(Join { limit: 60 * SECOND });
     // With two rounds an interval, seed 19 takes 4.03 s.
     for seed in [1, 2, 3, 4, 5, 19] {
@@ -62,7 +62,7 @@ fn a_hundred_join_soon_over_a_slow_network() {
 }
 
 #[test]
-fn a_node_at_rest_is_woken_for_its_heartbeats_and_its_round_alone() {
+fn an_idle_node_sets_timers_only_for_heartbeats_and_rounds() {
     let steady = Scenario::Steady(Steady {
         warm_up: 20 * SECOND,
         lasts: 20 * SECOND,
@@ -75,7 +75,7 @@ fn a_node_at_rest_is_woken_for_its_heartbeats_and_its_round_alone() {
 
 #[test]
 #[ignore = "long"]
-fn a_newcomer_soon_knows_ten_kilobytes_of_each() {
+fn a_newcomer_quickly_fetches_ten_kilobytes_from_every_member() {
     let newcomer = Scenario::Newcomer(Newcomer {
         warm_up: 10 * SECOND,
         state: 10_000,
@@ -91,10 +91,11 @@ fn a_newcomer_soon_knows_ten_kilobytes_of_each() {
     }
 }
 
-/// With one write at a time and no loss, any way of spreading writes looks good.
+/// Any dissemination scheme does well with one write at a time and no loss, so this test has both
+/// load and loss.
 #[test]
 #[ignore = "long"]
-fn sustained_writes_with_loss_are_read_soon_and_by_all() {
+fn sustained_map_writes_replicate_quickly_under_loss() {
     for (loss, keys, p99) in [
         (0.0, 200, 0.05),
         (0.1, 200, 0.6),
@@ -119,10 +120,11 @@ fn sustained_writes_with_loss_are_read_soon_and_by_all() {
     }
 }
 
-/// One tree of three levels brings each write to each node, once. Nobody waits for what comes after it.
+/// One push tree of three levels delivers each write to each node once, without waiting for later
+/// writes.
 #[test]
 #[ignore = "long"]
-fn without_loss_one_tree_brings_each_write_to_all() {
+fn without_loss_one_push_tree_delivers_each_write_to_all() {
     let load = Scenario::Load(Load {
         warm_up: 20 * SECOND,
         rate: 40.0,
@@ -141,11 +143,11 @@ fn without_loss_one_tree_brings_each_write_to_all() {
     assert!(bytes <= 4.0, "{bytes} bytes for each");
 }
 
-/// A write is pushed whatever passes through its writer, and what is missed is asked for.
+/// A write is pushed even while its writer forwards other updates, and lost pushes are repaired.
 #[test]
 #[ignore = "long"]
-fn sustained_writes_of_attributes_are_read_soon_and_by_all() {
-    for (size, rate, loss, p50, most) in [
+fn sustained_attribute_writes_replicate_quickly() {
+    for (size, rate, loss, p50, max) in [
         (12, 100.0, 0.0, 0.02, 0.1),
         (20, 40.0, 0.1, 0.1, 1.0),
         (20, 40.0, 0.3, 0.3, 2.0),
@@ -166,18 +168,18 @@ fn sustained_writes_of_attributes_are_read_soon_and_by_all() {
         let outcome = play(load, &setup);
         assert_eq!(figure(&outcome, "never"), 0.0, "{loss}");
         assert_eq!(figure(&outcome, "wrong_down"), 0.0, "{loss}");
-        for (name, bound) in [("late_p50_s", p50), ("late_max_s", most)] {
+        for (name, bound) in [("late_p50_s", p50), ("late_max_s", max)] {
             let late = figure(&outcome, name);
             assert!(late <= bound, "{name} {late} s at a loss of {loss}");
         }
     }
 }
 
-/// Who has just joined has heard too few heartbeats to know how many are lost, and its neighbours may
-/// not know it yet.
+/// A node that has just joined has too few heartbeat samples to estimate loss, and its neighbours
+/// may not know it yet.
 #[test]
 #[ignore = "long"]
-fn nobody_is_held_down_while_a_cluster_forms_and_half_of_all_is_lost() {
+fn no_member_is_marked_down_while_a_cluster_forms_at_fifty_percent_loss() {
     let join = Scenario::Join(Join {
         limit: 120 * SECOND,
     });
@@ -204,7 +206,7 @@ fn steady_traffic_is_flat_and_small_at_any_size() {
     for size in [5, 50] {
         let outcome = play(steady, &nodes(size));
         assert!(figure(&outcome, "bytes_per_node_per_s") <= 200.0);
-        // The jitter of intervals puts a round more or less into so short a time.
+        // Jitter can add or remove a round in such a short measurement.
         let datagrams = figure(&outcome, "datagrams_per_node_per_s");
         assert!(
             datagrams <= f64::from(size - 1).min(8.0) + 0.02,
@@ -215,7 +217,7 @@ fn steady_traffic_is_flat_and_small_at_any_size() {
 }
 
 #[test]
-fn a_write_spreads_within_a_few_rounds_with_rounds_alone() {
+fn a_write_spreads_within_a_few_rounds_without_pushes() {
     let spread = Scenario::Spread(Spread {
         to: Place::Attribute,
         warm_up: 10 * SECOND,
@@ -228,11 +230,11 @@ fn a_write_spreads_within_a_few_rounds_with_rounds_alone() {
     };
     let outcome = play(spread, &setup);
     assert_eq!(figure(&outcome, "unfinished"), 0.0);
-    // The limit of synchronous rounds is 3 at the 99th percentile; see `--help` for what a round is.
+    // Synchronous rounds would take 3 at p99. `simulate spread --help` defines a round.
     assert!(figure(&outcome, "rounds_p99") <= 4.0);
     assert!(
         figure(&outcome, "payloads_per_node") >= 0.9,
-        "everybody gets it once"
+        "every node receives the write"
     );
 }
 
@@ -249,10 +251,10 @@ fn a_crash_is_seen_by_all_within_seconds() {
     assert_eq!(figure(&outcome, "wrong_down"), 0.0);
 }
 
-/// In these seeds several of the dead stand side by side on the ring, and it took 4.0 and 6.1 s.
+/// With these seeds, several crashed nodes are adjacent on the ring, which slows detection.
 #[test]
 #[ignore = "long"]
-fn a_tenth_and_a_half_that_crash_at_once_are_seen_by_all_in_time() {
+fn simultaneous_crashes_of_a_tenth_or_half_of_the_nodes_are_detected_in_time() {
     for (victims, seed, within) in [(10, 152, 4.0), (50, 104, 6.0)] {
         let crash = Scenario::Crash(Crash {
             warm_up: 70 * SECOND,
@@ -269,7 +271,7 @@ fn a_tenth_and_a_half_that_crash_at_once_are_seen_by_all_in_time() {
 /// The seeds select histories with partitions, which must not delay the detection of a later crash.
 #[test]
 #[ignore = "long"]
-fn a_death_is_told_in_time_whatever_came_before() {
+fn a_crash_is_detected_in_time_after_any_fault_history() {
     let histories = Scenario::Histories(Histories {
         warm_up: 20 * SECOND,
         limit: 60 * SECOND,
@@ -284,20 +286,24 @@ fn a_death_is_told_in_time_whatever_came_before() {
                 seed,
                 ..nodes(size)
             };
-            // Each flap after the first doubles the patience, twice at most; a death that takes longer is a violation.
+            // Each flap after the first doubles the time limit, at most twice. Slower detection is
+            // a violation.
             let outcome = play(histories, &setup);
             assert_eq!(figure(&outcome, "never"), 0.0, "{size}, {seed}");
             let flaps = figure(&outcome, "flaps");
-            let told = figure(&outcome, "told_last_s");
-            assert!(flaps > 1.0 || told <= 6.0, "{told} s: {size}, {seed}");
+            let detected = figure(&outcome, "told_last_s");
+            assert!(
+                flaps > 1.0 || detected <= 6.0,
+                "{detected} s: {size}, {seed}"
+            );
         }
     }
 }
 
-/// Nearly all of 300 have died, and no votes stand against most of them.
+/// Nearly all of 300 nodes have crashed, and there are no votes against most of them.
 #[test]
 #[ignore = "long"]
-fn a_death_is_told_in_time_though_a_newcomer_takes_the_dead_for_its_neighbours() {
+fn a_crash_is_detected_in_time_although_a_newcomer_has_crashed_neighbours() {
     let histories = Scenario::Histories(Histories {
         warm_up: 20 * SECOND,
         limit: 60 * SECOND,
@@ -310,7 +316,7 @@ fn a_death_is_told_in_time_though_a_newcomer_takes_the_dead_for_its_neighbours()
 }
 
 #[test]
-fn a_healed_partition_is_forgotten_and_both_writes_are_everywhere() {
+fn a_partition_heals_and_the_writes_of_both_sides_replicate() {
     let partition = Scenario::Partition(Partition {
         warm_up: 30 * SECOND,
         smaller: 3,
@@ -330,8 +336,9 @@ fn a_restarted_node_is_recognised_at_once() {
         away: 10 * MILLI,
         limit: 60 * SECOND,
     });
-    // Of 100, the table comes in several datagrams, and the last may come first. Of ten, one brings
-    // more members than are taken from it at once. Of three, a node is told of its own earlier life.
+    // With 100 nodes, the table arrives in several datagrams, possibly out of order. With ten, one
+    // datagram holds more members than are accepted at once. With three, the node receives its own
+    // previous incarnation.
     for (size, seeds) in [(3, 1..=4), (10, 1..=4), (100, 8..=10)] {
         for seed in seeds {
             let setup = Setup {

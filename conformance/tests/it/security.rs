@@ -11,7 +11,7 @@ fn page() -> String {
 }
 
 #[track_caller]
-fn says(row: &Row) {
+fn assert_documented(row: &Row) {
     let (page, measured) = (page(), row.to_string());
     assert!(
         page.lines().any(|line| line == measured),
@@ -21,9 +21,9 @@ fn says(row: &Row) {
 
 #[test]
 #[ignore = "long"]
-fn the_security_page_says_what_is_measured_within_an_hour() {
+fn the_security_page_matches_the_one_hour_measurements() {
     let quick = ROWS.iter().filter(|row| row.hours == 1 && row.nodes < 30);
-    quick.for_each(says);
+    quick.for_each(assert_documented);
 }
 
 mod long {
@@ -31,7 +31,7 @@ mod long {
 
     #[test]
     #[ignore = "long: a day of virtual time"]
-    fn the_security_page_says_what_is_measured() {
+    fn the_security_page_matches_all_measurements() {
         let [begins, ends] = figures::MARKS;
         let page = page();
         let (_, rest) = page.split_once(begins).unwrap();

@@ -1,13 +1,13 @@
-//! Nodes that are configured differently: told, and slower, but not blind.
+//! Clusters with mixed settings: the difference is reported, and failure detection still works.
 
 use std::time::Duration;
 
 use conformance::testkit::{Cluster, SECOND};
 use gossip_core::{Config, Event, Status};
 
-/// Runs a cluster of which each second node is configured otherwise, lets one die, and tells how long it takes until all
-/// others find it down.
-fn death_in_a_mix(nodes: usize, dies: usize, change: impl Fn(&mut Config)) -> Duration {
+/// Applies `change` to every second node, crashes one node, and returns the time until all others
+/// mark it down.
+fn detection_time(nodes: usize, victim: usize, change: impl Fn(&mut Config)) -> Duration {
     let options = Cluster::of(nodes).each(|number, config| {
         if number % 2 == 1 {
             change(config);
@@ -15,9 +15,12 @@ fn death_in_a_mix(nodes: usize, dies: usize, change: impl Fn(&mut Config)) -> Du
     });
     let mut cluster = options.start();
     cluster.pass(60 * SECOND);
-    let told = |event: &Event| matches!(event, Event::SettingsDiffer { .. });
+    let is_difference = |event: &Event| matches!(event, Event::SettingsDiffer { .. });
     for n in 0..nodes {
-        assert!(cluster.tells(n, told), "n{n} has met others");
+        assert!(
+            cluster.tells(n, is_difference),
+            "n{n} reports the difference"
+        );
         let others = cluster.node(n).metrics().settings_differed;
         let expected = if n % 2 == 0 {
             nodes / 2
@@ -27,46 +30,50 @@ fn death_in_a_mix(nodes: usize, dies: usize, change: impl Fn(&mut Config)) -> Du
         assert_eq!(usize::try_from(others).unwrap(), expected, "n{n}");
     }
     assert_eq!(cluster.downs().len(), 0);
-    cluster.crash(dies);
+    cluster.crash(victim);
     let took = cluster.until(120 * SECOND, |cluster| {
-        let others = (0..nodes).filter(|n| *n != dies);
+        let others = (0..nodes).filter(|n| *n != victim);
         others
             .into_iter()
-            .all(|n| cluster.status(n, dies) == Some(Status::Down))
+            .all(|n| cluster.status(n, victim) == Some(Status::Down))
     });
     cluster.pass(60 * SECOND);
-    for n in (0..nodes).filter(|n| *n != dies) {
-        assert_eq!(cluster.status(n, dies), Some(Status::Down), "n{n}");
+    for n in (0..nodes).filter(|n| *n != victim) {
+        assert_eq!(cluster.status(n, victim), Some(Status::Down), "n{n}");
     }
-    assert_eq!(cluster.downs().len(), nodes - 1, "nobody else");
+    assert_eq!(
+        cluster.downs().len(),
+        nodes - 1,
+        "no other member is marked down"
+    );
     took
 }
 
 #[test]
 #[ignore = "long"]
-fn while_neighbours_are_changed_node_by_node_deaths_are_told() {
-    for dies in [3, 8, 20] {
-        let took = death_in_a_mix(30, dies, |config| config.neighbours = 4);
+fn crashes_are_detected_with_mixed_neighbour_counts() {
+    for victim in [3, 8, 20] {
+        let took = detection_time(30, victim, |config| config.neighbours = 4);
         assert!(took < 6 * SECOND, "{took:?}");
     }
 }
 
 #[test]
 #[ignore = "long"]
-fn while_the_interval_is_changed_node_by_node_deaths_are_told() {
-    for dies in [3, 8] {
-        let took = death_in_a_mix(30, dies, |config| config.interval = 2 * SECOND);
+fn crashes_are_detected_with_mixed_intervals() {
+    for victim in [3, 8] {
+        let took = detection_time(30, victim, |config| config.interval = 2 * SECOND);
         assert!(took < 15 * SECOND, "{took:?}");
     }
 }
 
 #[test]
-fn nodes_that_are_configured_alike_say_nothing() {
+fn equal_settings_are_not_reported_as_different() {
     let mut cluster = Cluster::of(5).form();
     cluster.restart(3);
     cluster.pass(20 * SECOND);
-    let told = |event: &Event| matches!(event, Event::SettingsDiffer { .. });
-    assert_eq!(cluster.count_told(told), 0);
+    let is_difference = |event: &Event| matches!(event, Event::SettingsDiffer { .. });
+    assert_eq!(cluster.count_told(is_difference), 0);
     let settings: std::collections::BTreeSet<_> = cluster
         .node(0)
         .members()

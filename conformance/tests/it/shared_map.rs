@@ -1,4 +1,4 @@
-//! The shared map in simulated clusters: partitions, deletes, newcomers, clocks and lifetimes.
+//! The shared map in simulated clusters: partitions, deletes, new nodes, clocks and TTLs.
 
 use core::time::Duration;
 
@@ -6,24 +6,24 @@ use conformance::sim::network::{Effect, Scope};
 use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND, key, value};
 use gossip_core::{Command, CommandError, Config, Dissemination, Event, Mode, Policy};
 
-/// Nodes that have known one another for ten seconds.
+/// A cluster that formed ten seconds ago.
 fn formed(nodes: usize, change: impl Fn(&mut Config)) -> Cluster {
     let options = Cluster::of(nodes).seeds([0]).config(change);
     options.warm_up(10 * SECOND).form()
 }
 
-/// A write that replaces nothing that its writer does not know.
-fn keep(name: &str, says: &str) -> Command {
+/// A write that keeps concurrent writes as siblings.
+fn keep(name: &str, content: &str) -> Command {
     Command::Put {
         key: key(name),
-        value: value(says),
+        value: value(content),
         policy: Policy::KeepSiblings,
         lifetime: None,
     }
 }
 
 #[test]
-fn a_write_is_everywhere_at_once() {
+fn a_write_reaches_fifty_nodes_within_100_ms() {
     let mut cluster = formed(50, |_| {});
     cluster.put(6, "X", "10");
     cluster.pass(100 * MILLI);
@@ -73,20 +73,20 @@ fn both_sides_of_a_partition_merge_however_long_it_lasted() {
     );
     cluster.mend();
     for (number, seed) in [(0, "10.0.0.3:7946"), (2, "10.0.0.1:7946")] {
-        // Somebody has to tell them of one another: they have forgotten.
+        // The sides have forgotten each other, so they need new seeds.
         let seeds = vec![seed.parse().unwrap()];
         cluster.command(number, Command::SetSeeds { seeds });
     }
     cluster.at(4_200 * SECOND);
-    for (text, says) in [("before", "v"), ("left", "1"), ("right", "2")] {
-        cluster.assert_all_read(text, &[says]);
+    for (text, content) in [("before", "v"), ("left", "1"), ("right", "2")] {
+        cluster.assert_all_read(text, &[content]);
     }
     cluster.assert_all_read("gone", &[]);
     cluster.assert_maps_agree();
 }
 
 #[test]
-fn concurrent_writes_are_told_as_a_conflict_and_kept_where_so_asked() {
+fn concurrent_writes_emit_a_conflict_and_are_kept_as_siblings() {
     let mut cluster = formed(5, |_| {});
     cluster.at(90 * SECOND);
     cluster.cut_off([0, 1]);
@@ -96,8 +96,8 @@ fn concurrent_writes_are_told_as_a_conflict_and_kept_where_so_asked() {
     cluster.command(2, keep("X", "20"));
     cluster.mend();
     cluster.at(150 * SECOND);
-    let told = cluster.count_told(|event| matches!(event, Event::Conflict { .. }));
-    assert_eq!(told, 5, "once to each");
+    let emitted = cluster.count_told(|event| matches!(event, Event::Conflict { .. }));
+    assert_eq!(emitted, 5, "once per node");
     cluster.assert_all_read("X", &["20", "10"]);
     let refused = cluster.ask(4, keep("X", "30"));
     assert_eq!(refused, Err(CommandError::Unresolved { siblings: 2 }));
@@ -139,7 +139,7 @@ fn a_delete_stays_when_a_node_returns_with_the_old_value() {
 }
 
 #[test]
-fn a_tombstone_beats_what_is_earlier_and_yields_to_what_is_later() {
+fn a_tombstone_wins_over_earlier_writes_and_loses_to_later_ones() {
     for (written, expected) in [(50, &[][..]), (150, &["data"][..])] {
         let mut cluster = formed(5, |_| {});
         cluster.put(0, "k", "first");
@@ -184,7 +184,7 @@ fn a_newcomer_learns_a_large_map_through_loss() {
 }
 
 #[test]
-fn a_newcomer_is_sent_a_large_map_once_though_datagrams_overtake_one_another() {
+fn a_newcomer_is_sent_a_large_map_only_once_despite_reordering() {
     let mut cluster = formed(3, |_| {});
     for n in 0..3_000_usize {
         cluster.put(n % 3, &format!("key/{n}"), [b'v'; 100]);
@@ -203,8 +203,9 @@ fn a_newcomer_is_sent_a_large_map_once_though_datagrams_overtake_one_another() {
 }
 
 #[test]
-fn two_nodes_that_cannot_take_each_others_writes_do_not_ask_without_end() {
-    // Ten fill their maps apart. Then two gather as much of that as they may hold.
+fn two_nodes_with_full_maps_do_not_request_each_others_writes_forever() {
+    // Ten isolated nodes fill their maps. Then two of them each collect as much of that as they can
+    // hold.
     let mut cluster = formed(10, |config| config.max_map = 4096);
     for n in 0..10 {
         cluster.cut_off([n]);
@@ -230,7 +231,7 @@ fn two_nodes_that_cannot_take_each_others_writes_do_not_ask_without_end() {
 }
 
 #[test]
-fn a_node_whose_clock_went_back_never_writes_behind_its_own_past() {
+fn a_node_whose_clock_went_back_still_writes_with_increasing_stamps() {
     let mut cluster = formed(3, |_| {});
     cluster.put(0, "X", "1");
     cluster.at(12 * SECOND);
@@ -242,7 +243,7 @@ fn a_node_whose_clock_went_back_never_writes_behind_its_own_past() {
     cluster.at(14 * SECOND);
     assert!(cluster.node(2).get(&key("X")).unwrap().stamp > before);
     cluster.assert_all_read("X", &["3"]);
-    // Nor does its next life, which begins with the clock behind and nothing in memory.
+    // This also holds after a restart with the slow clock and no stored state.
     cluster.restart(0);
     cluster.at(20 * SECOND);
     cluster.put(0, "X", "4");
@@ -252,10 +253,10 @@ fn a_node_whose_clock_went_back_never_writes_behind_its_own_past() {
 }
 
 #[test]
-fn a_write_from_too_far_ahead_is_told_and_moves_no_clock() {
+fn a_write_from_too_far_ahead_is_reported_and_advances_no_clock() {
     let mut cluster = formed(3, |config| config.max_clock_skew = 10 * SECOND);
     cluster.set_clock(2, 60_000);
-    // Otherwise it knows the clocks of others, and refuses the write itself.
+    // Without a restart, it would know its peers' clocks and refuse the write itself.
     cluster.restart(2);
     cluster.put(2, "X", "from the future");
     cluster.at(50 * SECOND);
@@ -272,7 +273,7 @@ fn a_write_from_too_far_ahead_is_told_and_moves_no_clock() {
 }
 
 #[test]
-fn a_value_dies_everywhere_when_its_lifetime_ends() {
+fn a_value_expires_on_every_node_when_its_ttl_ends() {
     let mut cluster = formed(5, |_| {});
     let put = Command::Put {
         key: key("session"),
@@ -306,7 +307,7 @@ fn every_node_remembers_for_the_grace_time_that_a_key_was_deleted() {
     cluster.pass(SECOND);
     cluster.delete(1, "deleted");
     cluster.pass(10 * SECOND);
-    // It comes back with nothing, and has never read these values.
+    // It restarts empty, and has never seen these values.
     cluster.crash(2);
     cluster.start(2);
     cluster.pass(10 * SECOND);
@@ -322,7 +323,7 @@ fn every_node_remembers_for_the_grace_time_that_a_key_was_deleted() {
 
 #[test]
 #[ignore = "long"]
-fn the_periodic_exchange_alone_brings_a_write_everywhere() {
+fn anti_entropy_alone_replicates_a_write_to_all_nodes() {
     for mode in [Mode::PushPull, Mode::Push, Mode::Pull] {
         let mut cluster = formed(20, |config| {
             config.mode = mode;
@@ -339,24 +340,24 @@ fn the_periodic_exchange_alone_brings_a_write_everywhere() {
     }
 }
 
-/// Each life leaves an empty log, and a delta tells of all of them.
+/// Each incarnation leaves an empty log, and a delta lists all of them.
 #[test]
 #[ignore = "long"]
 fn a_small_map_that_hundreds_have_written_reaches_a_newcomer() {
     let mut cluster = formed(3, |config| config.max_map = 4096);
-    for life in 0..700 {
-        cluster.put(1, "X", life.to_string());
+    for incarnation in 0..700 {
+        cluster.put(1, "X", incarnation.to_string());
         cluster.pass(SECOND / 2);
         cluster.restart(1);
         cluster.pass(SECOND / 2);
-        cluster.assert_all_read("X", &[&life.to_string()]);
+        cluster.assert_all_read("X", &[&incarnation.to_string()]);
     }
 }
 
-/// A request names up to 24 frontiers, and a short datagram with a seal has no room for so many.
+/// A request lists up to 24 frontiers, which do not fit a small encrypted datagram.
 #[test]
 #[ignore = "long"]
-fn a_node_that_only_pulls_catches_up_however_many_frontiers_it_has_to_tell() {
+fn a_pull_only_node_catches_up_however_many_frontiers_it_must_list() {
     for writers in 20..=25 {
         let mut cluster = formed(26, |config| {
             config.mode = Mode::Pull;

@@ -1,4 +1,4 @@
-//! Clusters whose nodes store what is to outlive them.
+//! Clusters whose nodes persist their state.
 
 use conformance::sim::Durability;
 use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND};
@@ -10,7 +10,7 @@ fn formed(nodes: usize) -> Cluster {
 }
 
 #[test]
-fn a_cluster_whose_nodes_all_crash_has_its_map_again_and_no_deleted_key() {
+fn a_full_cluster_crash_restores_the_map_without_deleted_keys() {
     let mut cluster = formed(5);
     for key in 0..50 {
         cluster.put(key % 5, &format!("key {key}"), "first");
@@ -24,7 +24,7 @@ fn a_cluster_whose_nodes_all_crash_has_its_map_again_and_no_deleted_key() {
         }
     }
     cluster.set(3, "role", "database");
-    // What was written last has reached nobody else.
+    // The last write has not reached any other node.
     cluster.put(4, "last", "word");
     for node in 0..5 {
         cluster.crash(node);
@@ -49,9 +49,10 @@ fn a_cluster_whose_nodes_all_crash_has_its_map_again_and_no_deleted_key() {
     cluster.assert_maps_agree();
 }
 
-/// A delete covers what its writer knows. So adapters tell whether there was anything.
+/// A delete covers only the writes that its node knows, which is why adapters report whether the
+/// key existed.
 #[test]
-fn a_node_that_has_lost_its_store_deletes_no_key_that_it_has_not_heard_of_again() {
+fn a_node_that_lost_its_state_cannot_delete_a_key_that_it_has_not_resynced() {
     let mut cluster = Cluster::of(2).seeds([0]).form();
     cluster.put(0, "key", "value");
     cluster.pass(SECOND);
@@ -64,7 +65,7 @@ fn a_node_that_has_lost_its_store_deletes_no_key_that_it_has_not_heard_of_again(
 }
 
 #[test]
-fn nodes_find_one_another_again_though_their_only_seed_is_gone() {
+fn stored_peers_let_nodes_reconnect_without_their_only_seed() {
     let mut cluster = formed(5);
     for node in 0..5 {
         cluster.crash(node);
@@ -77,21 +78,21 @@ fn nodes_find_one_another_again_though_their_only_seed_is_gone() {
     assert!(cluster.is_whole(&[1, 2, 3, 4]));
 }
 
-/// It has no seed and no disk, and is the last to start: the others have asked it in vain.
+/// The node has no seeds and no store, and starts last, so the first attempts to contact it fail.
 #[test]
 #[ignore = "long"]
-fn after_a_crash_of_all_who_remembers_nobody_is_found_within_three_rounds() {
+fn after_a_full_outage_a_node_without_seeds_or_store_is_found_within_three_rounds() {
     for seed in 0..200 {
         let mut cluster = Cluster::of(4)
             .seed(seed)
             .seeds([0])
             .disks(Durability::Synced)
             .form();
-        let forgetful = cluster.add_with("forgetful", Config::default());
-        cluster.start(forgetful);
+        let storeless = cluster.add_with("forgetful", Config::default());
+        cluster.start(storeless);
         let address = cluster
-            .node(forgetful)
-            .member(cluster.id(forgetful))
+            .node(storeless)
+            .member(cluster.id(storeless))
             .unwrap()
             .address();
         cluster.command(
@@ -100,7 +101,7 @@ fn after_a_crash_of_all_who_remembers_nobody_is_found_within_three_rounds() {
                 seeds: vec![address],
             },
         );
-        let all = [0, 1, 2, 3, forgetful];
+        let all = [0, 1, 2, 3, storeless];
         cluster.until(MINUTE, |cluster| cluster.is_whole(&all));
         cluster.pass(MINUTE);
         for node in all {

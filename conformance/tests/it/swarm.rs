@@ -128,7 +128,7 @@ fn assert_all_pass<T: Into<Trial>>(trials: impl IntoIterator<Item = T>) {
 /// Replay one with `simulate swarm --base --seeds 1 --seed N`.
 #[test]
 #[ignore = "long"]
-fn random_clusters_under_random_faults_come_to_rest_and_agree() {
+fn random_clusters_converge_under_random_faults() {
     assert_all_pass((1..=SEEDS).chain(seeds(&BASE)).map(Plan::draw));
     assert_all_pass(seeds(&MILD).into_iter().map(Plan::draw_milder));
     let plans = seeds(&MILD_WITHOUT_STREAMS)
@@ -148,7 +148,7 @@ fn invariants_hold_with_extreme_settings_full_maps_and_wrong_clocks() {
 #[cfg(feature = "encryption")]
 #[test]
 #[ignore = "long"]
-fn random_clusters_that_encrypt_come_to_rest_and_agree() {
+fn random_encrypted_clusters_converge() {
     let regressions = seeds(&[
         (
             "a datagram for an earlier generation is no answer",
@@ -164,12 +164,12 @@ fn random_clusters_that_encrypt_come_to_rest_and_agree() {
             .map(Plan::encrypted),
     );
     assert_all_pass((21..=25).map(Trial::draw).map(Trial::encrypted));
-    // A node that does not cross datacenters follows its bridge when that withdraws or loses a vote.
+    // A node that is not a bridge follows its bridge when the bridge withdraws or loses a vote.
     assert_all_pass([Trial::draw(1964).encrypted()]);
 }
 
 #[test]
-fn a_plan_plays_the_same_every_time_recorded_or_not() {
+fn a_plan_is_deterministic_with_and_without_recording() {
     for seed in [3, 7] {
         let plan = Plan::draw(seed);
         let once = run(&plan, Recording::Off);
@@ -180,7 +180,7 @@ fn a_plan_plays_the_same_every_time_recorded_or_not() {
     }
 }
 
-/// Of the plans with a stream that pushes have to keep up with.
+/// The plans with a sustained write load that has a push latency bound.
 fn plans_with_pushed_streams() -> impl Iterator<Item = Plan> {
     let plans = (1..).map(Plan::draw);
     plans.filter(|plan| plan.sustained.as_ref().is_some_and(|s| s.soon.is_some()))
@@ -199,7 +199,7 @@ fn random_clusters_keep_up_with_streams_of_writes() {
 
 #[test]
 #[ignore = "long"]
-fn a_death_that_is_told_late_is_found() {
+fn a_late_crash_detection_is_caught() {
     let mut plan = Plan::draw(1);
     plan.last_death.as_mut().expect("all have one").bound = Duration::from_secs(1);
     let failure = run(&plan, Recording::Off).failure;
@@ -209,7 +209,7 @@ fn a_death_that_is_told_late_is_found() {
 
 #[test]
 #[ignore = "long"]
-fn writes_that_are_read_late_are_found() {
+fn late_writes_are_caught() {
     let mut plan = plans_with_pushed_streams()
         .next()
         .expect("some plan has one");
@@ -219,18 +219,19 @@ fn writes_that_are_read_late_are_found() {
             .map(|failure| failure.describe(plan))
             .unwrap_or_default()
     };
-    let sustained = plan.sustained.as_mut().expect("it was looked for");
+    let sustained = plan.sustained.as_mut().expect("the plan has a write load");
     sustained.soon = Some(Duration::ZERO);
     assert!(fails(&plan).contains("one in ten writes"));
-    let sustained = plan.sustained.as_mut().expect("it was looked for");
+    let sustained = plan.sustained.as_mut().expect("the plan has a write load");
     sustained.bound = Duration::ZERO;
     assert!(fails(&plan).contains("has not read a write"));
 }
 
-/// Three of five nodes are killed, and one of the two others leaves and comes back. It learns from the last one that a dead
-/// member is up: the only vote against that member was its own, of its earlier life.
+/// Three of five nodes crash, and one survivor leaves and rejoins. The other survivor lists a
+/// crashed member as up, because the only vote against it came from the rejoined node's previous
+/// incarnation.
 #[test]
-fn a_dead_member_is_not_told_up_by_who_alone_had_voted_against_it() {
+fn a_crashed_member_is_not_reported_up_by_its_only_voter_after_a_rejoin() {
     let plan = Plan::draw_milder(1529).only(&[13, 4]);
     assert_eq!(run(&plan, Recording::Off).failure, None);
 }

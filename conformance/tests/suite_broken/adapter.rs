@@ -1,5 +1,5 @@
-//! The simplest adapter that does everything, over a blocking `std::net::UdpSocket`; and what is
-//! left of it when it does one thing wrong.
+//! A minimal complete adapter over a blocking `std::net::UdpSocket`, with optional injected
+//! defects.
 
 use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,17 +17,17 @@ use gossip_core::{Command, CommandError, Event, Identity, Instant, Node, Policy,
 use crate::defect::Defect;
 use crate::turns;
 
-/// The adapter.
+/// The adapter, with at most one defect.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Blocking {
     pub(crate) defect: Option<Defect>,
 }
 
-/// What the loop shares with the application.
+/// The state shared between the event loop and the application.
 pub(crate) struct Shared {
     pub(crate) defect: Option<Defect>,
     state: Mutex<State>,
-    told: Condvar,
+    changed: Condvar,
     origin: Clock,
     local: SocketAddr,
     /// An empty datagram from here wakes the loop.
@@ -67,11 +67,11 @@ impl Shared {
         self.waker.local_addr().unwrap() == from
     }
 
-    pub(crate) fn tell(&self) {
-        self.told.notify_all();
+    pub(crate) fn notify(&self) {
+        self.changed.notify_all();
     }
 
-    /// Wakes the task that waits for an event, if there is something for it.
+    /// Wakes the waiting task if there is an event, or if the node has ended.
     pub(crate) fn wake_task(&self) {
         let mut state = self.lock();
         let is_ready = state.node.has_event() || state.phase == Phase::Ended;
@@ -84,7 +84,7 @@ impl Shared {
     }
 
     fn wake(&self) {
-        // A full buffer keeps the loop awake by itself.
+        // If the send fails because the buffer is full, the loop is awake anyway.
         let _ = self.waker.send_to(&[], self.local);
     }
 
@@ -125,7 +125,7 @@ impl Adapter for Blocking {
                 phase: Phase::Running,
                 task: None,
             }),
-            told: Condvar::new(),
+            changed: Condvar::new(),
             origin,
             local,
             waker: UdpSocket::bind("127.0.0.1:0")?,
@@ -148,7 +148,7 @@ impl Adapter for Blocking {
                 turns::run(&shared, &socket, pipe.as_ref());
                 drop(socket);
                 shared.lock().phase = Phase::Ended;
-                shared.tell();
+                shared.notify();
                 shared.wake_task();
             }
         });
@@ -178,7 +178,7 @@ impl Adapter for Blocking {
     }
 }
 
-/// Stops the node when nothing holds it any more.
+/// Stops the node when its last handle or event stream is dropped.
 struct Owner(Arc<Shared>);
 
 impl Drop for Owner {
@@ -268,7 +268,7 @@ impl suite::Handle for Handle {
 
 pub(crate) struct Events {
     owner: Arc<Owner>,
-    /// Where events come from in the faulty adapters that send them on.
+    /// The event channel of the defective adapters that forward events through one.
     piped: Option<Receiver<Event>>,
     held_back: Option<Event>,
 }
@@ -309,7 +309,7 @@ impl Events {
             if left.is_zero() {
                 return Err(NoEvent::Yet);
             }
-            state = shared.told.wait_timeout(state, left).unwrap().0;
+            state = shared.changed.wait_timeout(state, left).unwrap().0;
         }
     }
 }

@@ -1,73 +1,73 @@
-//! What adapters do wrong.
+//! The defects that can be injected into the adapter.
 
-/// One thing that an adapter does wrong.
+/// One deliberate bug in an adapter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Defect {
-    /// Never tells the node that time has passed.
+    /// Never calls `handle_timeout`.
     DropsTimeouts,
-    /// Tells the node that time has passed only when no datagram has come for a while.
+    /// Calls `handle_timeout` only when no datagram has arrived for a while.
     StarvesTimers,
-    /// Looks at the clock once a second.
+    /// Checks its timers only once a second.
     TicksOnceASecond,
-    /// Looks every millisecond whether there is something to do.
+    /// Polls for work every millisecond.
     TicksEveryMillisecond,
-    /// Sends one datagram after each input, whatever else is ready.
+    /// Sends only one datagram per input, even if more are ready.
     SendsOneAtATime,
-    /// Has the node accept a command, and looks at what follows when something else happens.
+    /// Does not wake the event loop after a command.
     SleepsThroughCommands,
-    /// Accepts commands and does not carry out some of them.
+    /// Accepts commands but drops some of them.
     LosesCommands,
-    /// Carries out commands twice.
+    /// Applies every command twice.
     RepeatsCommands,
-    /// Accepts deletes of the shared map and does not carry them out.
+    /// Accepts map deletes but drops them.
     LosesDeletes,
-    /// Lets the last write win where both are to be kept.
+    /// Replaces every conflict policy with last-write-wins.
     DecidesConflicts,
-    /// Does not tell of conflicts.
+    /// Drops `Conflict` events.
     HidesConflicts,
-    /// Has the node's time begin some time after the wall clock that it was told.
+    /// Starts the monotonic clock some time after reading the wall clock.
     StartsItsClockLate,
-    /// Says that every command was accepted.
+    /// Returns `Ok` for rejected commands.
     SwallowsRefusals,
     /// Holds the lock on the node while it waits for a datagram.
     LocksWhileItWaits,
-    /// Tells a later event before an earlier one.
+    /// Swaps consecutive events.
     ReordersEvents,
-    /// Tells every event twice.
+    /// Emits every event twice.
     RepeatsEvents,
-    /// Does not tell that events were lost.
+    /// Drops `Lagged` events.
     ForgetsLagged,
-    /// Hands events over to the consumer, and waits until it takes them.
+    /// Blocks the event loop until the consumer takes its events.
     BlocksOnItsConsumer,
-    /// Takes all events out of the node and keeps them until the consumer comes.
+    /// Moves all events from the node into a huge buffer of its own.
     HoardsEvents,
-    /// Does not tell a waiting consumer of an event.
+    /// Does not wake a blocked consumer for an event.
     LeavesItsConsumerWaiting,
-    /// Does not tell a consumer of the end.
+    /// Never ends the event stream.
     NeverEndsItsEvents,
-    /// Takes a socket that is full for a datagram that is lost.
+    /// Drops a datagram when sending would block.
     DropsWhatWouldBlock,
-    /// Does nothing else while its socket is full.
+    /// Blocks the event loop while its socket is full.
     StallsWhileItsSocketIsFull,
-    /// Reads into a buffer of the node's limit, so that longer datagrams are cut.
+    /// Reads into a buffer of `max_datagram` bytes, which truncates longer datagrams.
     CutsOversize,
-    /// Takes an empty datagram for the end of the stream.
+    /// Treats an empty datagram as end of file.
     EndsAtAnEmptyDatagram,
-    /// Stops when the system refuses to send a datagram.
+    /// Stops when a send fails.
     DiesOfAFailedSend,
-    /// Keeps what it received.
+    /// Leaks every received datagram.
     KeepsDatagrams,
-    /// Handles datagrams until there are none left, and does nothing else meanwhile.
+    /// Spins on a non-blocking socket instead of sleeping.
     PollsBusily,
-    /// Binds another address where the one asked for is in use.
+    /// Binds another port if the requested one is in use.
     SwallowsTheBindError,
-    /// Takes the silence of its own pause for that of the others, by hiding it from the node.
+    /// Hides its own pauses from the node, which then blames its peers for the silence.
     HidesItsPauses,
-    /// Leaves in good order where it should stop without a word.
+    /// Leaves gracefully on `shutdown`, instead of stopping silently.
     SaysGoodbyeInACrash,
-    /// Goes on when it is shut down.
+    /// Keeps running after `shutdown`.
     IgnoresShutdown,
-    /// Goes on after it has left.
+    /// Keeps running after it has left.
     StaysAfterLeaving,
     /// Clears the seeds while it resolves the names that replace them.
     ClearsSeedsWhileResolving,
@@ -77,6 +77,6 @@ pub(crate) enum Defect {
     WakesUnderItsLock,
     /// Drops a replaced waker while it holds the node's lock.
     DropsWakersUnderItsLock,
-    /// Goes on when nobody holds it any more.
+    /// Keeps running after its last owner is dropped.
     RunsForEver,
 }

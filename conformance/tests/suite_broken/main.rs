@@ -1,5 +1,5 @@
-//! The suite itself. A blocking adapter passes all of it; each adapter that does one thing wrong fails
-//! the case that is named here, and for the reason that is named here.
+//! Tests the adapter suite itself. A correct blocking adapter passes every case, and each injected
+//! defect fails the listed case with the listed message.
 #![expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,
@@ -17,7 +17,7 @@ use conformance::suite::{self, Outcome};
 use defect::Defect;
 use libtest_mimic::{Arguments, Failed, Trial};
 
-/// What a broken adapter fails, and a part of what is then said.
+/// Each defect, the case that must catch it, and a substring of the failure message.
 const CAUGHT: &[(Defect, &str, &str)] = &[
     (Defect::DropsTimeouts, "nodes_find_each_other", "is up"),
     (
@@ -218,8 +218,8 @@ const CAUGHT: &[(Defect, &str, &str)] = &[
     ),
 ];
 
-/// Less than what an adapter of good health gets, because most of the time nothing happens here.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// Shorter than the default, because most of these cases fail by timing out.
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 fn main() {
     let sound = suite::cases().into_iter().map(|case| {
@@ -238,7 +238,7 @@ fn main() {
         Trial::test(name, move || is_caught(defect, case, reason))
     });
     let mut arguments = Arguments::from_args();
-    // They wait, most of the time.
+    // The cases mostly wait, so run more of them than there are cores.
     arguments.test_threads.get_or_insert(8);
     libtest_mimic::run(&arguments, sound.chain(broken).collect()).exit()
 }
@@ -247,9 +247,9 @@ fn is_caught(defect: Defect, case: &str, reason: &str) -> Result<(), Failed> {
     let broken = Blocking {
         defect: Some(defect),
     };
-    match suite::run_case(case, broken, PATIENCE) {
+    match suite::run_case(case, broken, TIMEOUT) {
         None => Err(format!("there is no case {case}").into()),
         Some(Outcome::Failed(failure)) if failure.to_string().contains(reason) => Ok(()),
-        Some(other) => Err(format!("{case} came to {other:?}").into()),
+        Some(other) => Err(format!("unexpected outcome of {case}: {other:?}").into()),
     }
 }

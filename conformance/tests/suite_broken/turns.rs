@@ -1,4 +1,4 @@
-//! The loop: wait, give the node one input, take what it has to say.
+//! The event loop: wait, pass one input to the node, and send its output.
 
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
@@ -12,10 +12,10 @@ use gossip_core::{Event, Instant, Standing};
 use crate::adapter::{Phase, Shared, State};
 use crate::defect::Defect;
 
-/// A datagram that met a full socket.
+/// A datagram that is waiting for the socket to become writable.
 type Parked = Option<(SocketAddr, Vec<u8>)>;
 
-/// Runs until the node has left or is to stop.
+/// Runs until the node has left or is shut down.
 pub(crate) fn run(shared: &Shared, socket: &UdpSocket, pipe: Option<&SyncSender<Event>>) {
     let mut inbox = match shared.has(Defect::CutsOversize) {
         true => vec![0; shared.lock().node.max_datagram()],
@@ -33,7 +33,7 @@ pub(crate) fn run(shared: &Shared, socket: &UdpSocket, pipe: Option<&SyncSender<
         }
         let mut now = shared.now();
         if shared.has(Defect::HidesItsPauses) {
-            // Time goes on evenly, whatever happens: the pause is given out in small pieces.
+            // Replay the elapsed time in small steps, so that the node never sees a pause.
             let mut hidden = now.saturating_since(last);
             now = last;
             while hidden > Duration::from_millis(40) {
@@ -65,7 +65,7 @@ pub(crate) fn run(shared: &Shared, socket: &UdpSocket, pipe: Option<&SyncSender<
                 state = shared.lock();
             }
         } else if !shared.has(Defect::LeavesItsConsumerWaiting) {
-            shared.tell();
+            shared.notify();
         }
         let left = state.node.standing() == Standing::Left && parked.is_none();
         if left && !shared.has(Defect::StaysAfterLeaving) {
@@ -100,13 +100,13 @@ pub(crate) fn run(shared: &Shared, socket: &UdpSocket, pipe: Option<&SyncSender<
                 };
                 state.node.handle_datagram(now, from, &inbox[..length]);
             }
-            // A timeout, or the news of a closed port (ICMP) where the system tells it.
+            // A read timeout, or an ICMP error from a closed port.
             Err(_) => {}
         }
     }
 }
 
-/// Sets how long the socket waits.
+/// Sets the socket's read timeout.
 fn wait(
     shared: &Shared,
     socket: &UdpSocket,
@@ -134,7 +134,7 @@ fn wait(
     }
 }
 
-/// Sends what there is to send. An error is that of a datagram which the system refused.
+/// Sends the node's pending datagrams. Returns the error of a failed send, if there was one.
 fn transmit(
     shared: &Shared,
     socket: &UdpSocket,

@@ -32,7 +32,7 @@ pub(super) struct Link {
     pub(super) latency: Duration,
 }
 
-/// What a host learns from the network. The numbers are sockets.
+/// An input from the network to a host. The numbers identify sockets.
 pub(super) enum Input {
     Udp(SocketAddr, Vec<u8>),
     Accepted(usize, SocketAddr),
@@ -138,7 +138,7 @@ impl Network {
         socket
     }
 
-    /// Returns how many bytes the socket has taken.
+    /// Returns the number of bytes that the socket accepted.
     pub(super) fn write(&mut self, socket: usize, bytes: &[u8]) -> usize {
         let own = &self.sockets[socket];
         let Some(other) = own.other.filter(|_| own.is_connected) else {

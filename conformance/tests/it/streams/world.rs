@@ -57,7 +57,7 @@ pub(super) struct World {
     pub(super) network: Network,
     pub(super) hosts: Vec<Host>,
     connections: BTreeMap<usize, ConnectionId>,
-    /// What sockets without a pool write once they are connected.
+    /// The bytes that each raw socket writes once it is connected.
     scripts: BTreeMap<usize, Vec<u8>>,
 }
 
@@ -91,7 +91,7 @@ impl World {
             let config = self.hosts[host].config.get_or_insert_with(Config::lan);
             config.seeds = vec![address(0)];
             self.start(host);
-            // Nodes do not run their rounds in step.
+            // Stagger the starts, so that the nodes' rounds are not synchronised.
             let pause = u32::try_from(self.network.below(2000 / self.hosts.len())).unwrap();
             self.pass(pause * MILLISECOND);
         }
@@ -334,7 +334,7 @@ impl World {
         }
     }
 
-    /// Carries out everything that the node and the pool of a host want to do.
+    /// Processes all pending output of a host's node and pool.
     fn settle(&mut self, index: usize) {
         let now = self.now();
         if let Some(mut node) = self.hosts[index].node.take() {
