@@ -33,7 +33,7 @@ const TTL: Duration = Duration::from_secs(600);
 const STORE_PACE: Duration = Duration::from_secs(5);
 
 /// The virtual time after which a phase counts as stuck.
-const PATIENCE: Duration = Duration::from_secs(3 * 3600);
+const PHASE_TIMEOUT: Duration = Duration::from_secs(3 * 3600);
 
 /// The longest call of one node in the current phase.
 #[derive(Clone, Copy, Default)]
@@ -181,7 +181,7 @@ impl Pair {
 
     /// Runs until the nodes hold this many writes and the stores have taken them, then prints the phase.
     fn finish(&mut self, phase: &str, writes: &[u32]) {
-        let limit = self.now.saturating_add(PATIENCE);
+        let limit = self.now.saturating_add(PHASE_TIMEOUT);
         let held = |node: &Node| u32::try_from(node.map().writes()).unwrap();
         while !self.nodes.iter().map(held).eq(writes.iter().copied())
             || self.nodes.iter().any(|node| node.map().has_work())

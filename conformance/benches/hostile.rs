@@ -1,13 +1,13 @@
-//! What one datagram of the worst kind costs a node that knows ten thousand members, and a shared map of
-//! as many writers: its work must follow from the length of the datagram, not from the cluster's.
+//! The CPU time that a worst-case datagram costs a node with 10,000 members and as many map
+//! writers. The cost must depend on the size of the datagram, not on that of the cluster.
 //!
-//! `cargo bench -p gossip-conformance --bench hostile`. What a datagram makes a node hold is the business of the
-//! test `allocation`, who lies about what of the tests `floods`, `exchange` and `map_lies`.
+//! Run with `cargo bench -p gossip-conformance --bench hostile`. The `allocation` test covers
+//! memory, and the tests `floods`, `exchange` and `map_lies` cover the effects of forged content.
 
 #![allow(
     clippy::unwrap_used,
     missing_docs,
-    reason = "a benchmark may panic, and is no interface"
+    reason = "a benchmark may panic, and has no public API"
 )]
 
 use core::net::SocketAddr;
@@ -18,15 +18,15 @@ use conformance::forge::{self, Body, Known, framed, item, message, told};
 use gossip_core::{Command, Config, Identity, Instant, Key, Node, UnixTime, Value};
 
 const WALL: UnixTime = UnixTime::from_millis(1_767_225_600_000);
-/// A little after [`WALL`], as a stamp.
+/// A stamp shortly after [`WALL`].
 const STAMP: u64 = (1_767_225_600_000 + 5) << 16;
 const DATAGRAM: usize = 1400;
 const ROOM: usize = DATAGRAM - forge::HEADER - forge::TRAILER;
-/// Where forged datagrams come from.
+/// The source address of forged datagrams.
 const LIAR: ([u8; 4], u16) = ([127, 0, 0, 1], 41);
-/// Whose they are.
+/// The sender id in forged datagrams.
 const LIAR_ID: u64 = 5 << 50;
-/// How often each is timed; what is printed is the median.
+/// How many times each datagram is timed. The median is printed.
 const ROUNDS: u64 = 21;
 
 struct Victim {
@@ -36,7 +36,7 @@ struct Victim {
 }
 
 impl Victim {
-    /// A node that knows so many members, and as many writers of the map.
+    /// A node that knows `members` members and as many map writers.
     fn new(members: u64) -> Self {
         let node = |number: u16| {
             let mut config = Config::lan();
@@ -58,7 +58,7 @@ impl Victim {
             now,
             real,
         };
-        // Strangers are not listened to until they have echoed a token.
+        // A node ignores an unknown address until it has echoed a token.
         victim.give(&leg(1));
         let challenge = victim.node.poll_transmit(now, &mut buffer).unwrap();
         let mut echo = from().pong();
@@ -66,13 +66,13 @@ impl Victim {
             .extend_from_slice(forge::body(challenge.payload).get(17..).unwrap());
         victim.give(&echo);
         victim.rest();
-        // Only members are given deltas of the map.
+        // Only members are sent map deltas, so make the forger a member.
         let ([a, b, c, d], port) = LIAR;
         let [e, f] = port.to_be_bytes();
         let log = Body::default().entry(1, 0, &[0], Some(&[a, b, c, d, e, f]));
         let log = log.entry(2, 0, &[2], Some(&[1]));
         victim.give(&leg(2).delta(known(LIAR_ID, 2), 0, 2, 0, &log.0));
-        let taker = victim.taker();
+        let receiver = victim.receiver();
         for first in (1..=members).step_by(10) {
             let ids = first..(first + 10).min(members + 1);
             victim.give(&ids.clone().fold(leg(2), |b, id| {
@@ -82,7 +82,7 @@ impl Victim {
                     .entry(2, 0, &[2], Some(&[1]));
                 b.delta(known(origin(id), 2), 0, 2, 0, &log.0)
             }));
-            victim.give(&ids.fold(from().map_delta(taker), |b, id| {
+            victim.give(&ids.fold(from().map_delta(receiver), |b, id| {
                 b.frontier(known(origin(id), 1))
             }));
             victim.rest();
@@ -103,7 +103,7 @@ impl Victim {
         victim
     }
 
-    fn taker(&self) -> Known {
+    fn receiver(&self) -> Known {
         Known {
             generation: self.node.generation().stamp().to_bits(),
             ..known(self.node.id().as_u64(), 0)
@@ -116,7 +116,8 @@ impl Victim {
         self.node.handle_datagram(self.now, LIAR.into(), &datagram);
     }
 
-    /// So many newcomers vote against 32 that they have removed, as this node has.
+    /// Adds `authors` new members that vote against 32 members which they and this node have
+    /// removed.
     fn accuse(&mut self, authors: u64) {
         for author in 1..=authors {
             self.give(&vote(author, 1, &votes(9, 32)));
@@ -133,7 +134,7 @@ impl Victim {
         }
     }
 
-    /// Sends, and lets a little time pass. Returns how many bytes were sent.
+    /// Drains the node's output and advances time a little. Returns the bytes sent.
     fn rest(&mut self) -> usize {
         let sent = self.drain();
         self.now = self.now.saturating_add(Duration::from_millis(1));
@@ -150,7 +151,8 @@ impl Victim {
         sent
     }
 
-    /// The median time that such a datagram takes, its answers included, and how long those are.
+    /// The median time to handle such a datagram and produce the replies, and the size of the
+    /// replies.
     fn time(&mut self, make: &dyn Fn(u64) -> Body) -> (Duration, usize) {
         let mut took = Vec::new();
         let mut sent = 0;
@@ -164,7 +166,7 @@ impl Victim {
             assert_eq!(
                 self.node.metrics().dropped.total(),
                 malformed,
-                "it is well-formed"
+                "the datagram was dropped"
             );
             self.now = self.now.saturating_add(Duration::from_millis(1));
         }
@@ -189,12 +191,12 @@ fn known(origin: u64, frontier: u64) -> Known {
     }
 }
 
-/// Ids spread evenly, as those of real names are.
+/// Evenly distributed ids, like the hashes of real names.
 fn origin(member: u64) -> u64 {
     member.wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
-/// As many items as fit.
+/// Appends as many items as fit a datagram.
 fn filled(mut body: Body, item: impl Fn(Body, u64) -> Body) -> Body {
     for n in 0.. {
         let longer = item(body.clone(), n);
@@ -206,13 +208,13 @@ fn filled(mut body: Body, item: impl Fn(Body, u64) -> Body) -> Body {
     body
 }
 
-/// Whose log is about as large as logs may be, and how many keys it has.
+/// The origin of a log of nearly the maximum size. `KEYS` is its number of keys.
 const LARGE: u64 = 99 << 32;
 const KEYS: u64 = 1400;
-/// How many short deltas of it a datagram takes.
+/// The number of small deltas of that log that fit a datagram.
 const PIECES: u64 = 36;
 
-/// So many versions of it.
+/// A push of `count` versions of the large log, starting at `first`.
 fn large_log(first: u64, count: u64) -> Body {
     let log = (first..first + count).fold(Body::default(), |mut b, version| {
         b.0.extend(write(version).0);
@@ -224,7 +226,8 @@ fn large_log(first: u64, count: u64) -> Body {
         .delta(known(LARGE, last), first - 1, last, 0, &log.0)
 }
 
-/// A short write of it: first that it is up; once all keys are there, to one of those that were written last.
+/// One entry of the large log. Version 1 marks the member as up, and versions beyond `KEYS`
+/// overwrite the most recent keys.
 fn write(version: u64) -> Body {
     if version == 1 {
         return Body::default().entry(1, 0, &[2], Some(&[1]));
@@ -236,7 +239,7 @@ fn write(version: u64) -> Body {
     Body::default().entry(version, 0, &[a, b], Some(&[]))
 }
 
-/// A log that goes on with votes.
+/// A push that appends a vote list to a member's log.
 fn vote(author: u64, version: u64, votes: &Body) -> Body {
     let log = Body::default().entry(version, 0, &[4], Some(&votes.0));
     from().push().delta(
@@ -257,7 +260,7 @@ fn votes(frontier: u64, against: u64) -> Body {
 
 type Make = Box<dyn Fn(u64) -> Body>;
 
-fn kinds(taker: Known) -> Vec<(&'static str, Make)> {
+fn kinds(receiver: Known) -> Vec<(&'static str, Make)> {
     let summary = |kind: u8, b: Body, id: u64| {
         let mut b = b.byte(kind);
         b.0.extend_from_slice(&(origin(id) >> 32).to_le_bytes()[..4]);
@@ -293,11 +296,11 @@ fn kinds(taker: Known) -> Vec<(&'static str, Make)> {
             Box::new(move |_| filled(leg(1), |b, n| split(b, n << 60, 4))),
         ),
         (
-            "'that is all', of all",
+            "complete, all regions",
             Box::new(move |_| filled(leg(1), |b, _| b.complete(0, 0))),
         ),
         (
-            "'that is all', of parts",
+            "complete, some regions",
             Box::new(move |_| filled(leg(1), |b, n| b.complete((n & 0xff) << 56, 8))),
         ),
         (
@@ -309,7 +312,7 @@ fn kinds(taker: Known) -> Vec<(&'static str, Make)> {
             Box::new(move |_| leg(1).filter(0, 0, &[0x55; 1000])),
         ),
         (
-            "'that is all', who takes not",
+            "complete, push-only sender",
             Box::new(move |_| {
                 let push = from()
                     .byte(message::EXCHANGE)
@@ -321,13 +324,13 @@ fn kinds(taker: Known) -> Vec<(&'static str, Make)> {
             }),
         ),
         (
-            "lives that the victim outlives",
+            "own higher generations",
             Box::new(move |r| {
                 filled(from().push(), |b, n| {
                     let later = Known {
                         generation: STAMP + ((40_000 + r * 100 + n) << 16),
                         frontier: 1,
-                        ..taker
+                        ..receiver
                     };
                     b.delta(later, 0, 1, 0, &Body::default().entry(1, 0, b"k", None).0)
                 })
@@ -348,7 +351,7 @@ fn kinds(taker: Known) -> Vec<(&'static str, Make)> {
             Box::new(move |r| large_log(KEYS + 1 + ROUNDS * PIECES + r * 150, 150)),
         ),
         (
-            "whole claims",
+            "complete deltas",
             Box::new(move |r| {
                 filled(leg(2), |b, n| {
                     b.delta(known(origin(each(n, r)), 3 + r), 2, 3 + r, 0, &[])
@@ -360,7 +363,7 @@ fn kinds(taker: Known) -> Vec<(&'static str, Make)> {
             Box::new(move |r| filled(leg(2), |b, _| b.removed(STAMP + r))),
         ),
         (
-            "news that is pushed",
+            "pushed updates",
             Box::new(move |r| {
                 filled(from().push(), |b, n| {
                     let log = Body::default().entry(100 + r, 0, b"k", Some(b"v"));
@@ -369,7 +372,7 @@ fn kinds(taker: Known) -> Vec<(&'static str, Make)> {
             }),
         ),
         (
-            "runs of the map",
+            "map write batches",
             Box::new(move |r| {
                 filled(from().push(), |b, n| {
                     let key = format!("{r}/{n}");
@@ -377,9 +380,9 @@ fn kinds(taker: Known) -> Vec<(&'static str, Make)> {
                 })
             }),
         ),
-        ("a request of the map", Box::new(move |_| from().map_pull())),
+        ("a map request", Box::new(move |_| from().map_pull())),
         (
-            "a request, frontiers told",
+            "a map request with frontiers",
             Box::new(move |r| {
                 filled(from().map_pull(), |b, n| {
                     let mut b = b.byte(told::FRONTIER);
@@ -389,7 +392,7 @@ fn kinds(taker: Known) -> Vec<(&'static str, Make)> {
             }),
         ),
         (
-            "'and nobody else', often",
+            "repeated end-of-list markers",
             Box::new(move |_| {
                 filled(from().map_pull(), |b, _| {
                     b.byte(told::COMPLETE).byte(0).byte(0)
@@ -399,15 +402,15 @@ fn kinds(taker: Known) -> Vec<(&'static str, Make)> {
         (
             "a delta of frontiers",
             Box::new(move |r| {
-                (0..10).fold(from().map_delta(taker), |b, n| {
+                (0..10).fold(from().map_delta(receiver), |b, n| {
                     b.frontier(known(origin(each(n, r)), 200 + r))
                 })
             }),
         ),
         (
-            "a delta of graves",
+            "a delta of pruned origins",
             Box::new(move |r| {
-                (0..20).fold(from().map_delta(taker), |b, n| {
+                (0..20).fold(from().map_delta(receiver), |b, n| {
                     b.gone(known(n << 30 | r, 1))
                 })
             }),
@@ -423,8 +426,8 @@ fn main() {
     );
     let mut small = Victim::new(1_000);
     let mut large = Victim::new(10_000);
-    let of_large = kinds(large.taker());
-    for ((what, make), (_, make_large)) in kinds(small.taker()).into_iter().zip(of_large) {
+    let of_large = kinds(large.receiver());
+    for ((what, make), (_, make_large)) in kinds(small.receiver()).into_iter().zip(of_large) {
         compare(what, (&mut small, &make), (&mut large, &make_large));
     }
     small.accuse(100);
@@ -437,7 +440,7 @@ fn main() {
     );
 }
 
-/// Prints what a kind of datagram takes at two nodes.
+/// Prints the cost of one kind of datagram at a small and a large node.
 fn compare(what: &str, small: (&mut Victim, &Make), large: (&mut Victim, &Make)) {
     let bytes = small.1(0).0.len() + forge::HEADER + forge::TRAILER;
     let (one, _) = small.0.time(small.1);

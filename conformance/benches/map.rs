@@ -1,15 +1,16 @@
-//! How fast a replica of the shared map writes, serves and merges with 100,000 keys, and what a key
-//! takes of memory:
+//! The write, serve and merge throughput of a shared map replica with 100,000 keys, and its memory
+//! per key:
 //!
 //! ```sh
 //! cargo bench -p gossip-conformance --bench map
 //! ```
 //!
-//! CPU time, so that a busy machine disturbs little. Every figure is taken for keys that differ at once, and for keys with a long common beginning.
+//! It measures CPU time, so a busy host has little effect. Each figure is measured for keys without
+//! a common prefix and for keys with a long one.
 
 #![expect(
     clippy::unwrap_used,
-    reason = "a figure that cannot be had is no figure"
+    reason = "a benchmark that cannot run has no result"
 )]
 
 use core::hint::black_box;
@@ -33,7 +34,7 @@ static ALLOCATOR: Cap<std::alloc::System> = Cap::new(std::alloc::System, usize::
 
 const KEYS: u64 = 100_000;
 
-/// The beginning of the keys, their length, and that of the values.
+/// The key prefix, the key length and the value length.
 const SHAPES: [(&str, usize, usize); 2] = [("", 16, 32), ("a/common/beginning/", 34, 100)];
 
 fn origin(id: u64) -> Origin {
@@ -114,7 +115,7 @@ fn merged(chunks: &[Vec<u8>]) -> Map {
     map
 }
 
-/// A node that holds these keys, and knows nobody.
+/// A node without peers that holds these keys.
 fn node(keys: &[Key], value: &Value) -> Node {
     let identity = Identity::new("n", "10.0.0.1:7946".parse().unwrap()).unwrap();
     let wall = UnixTime::from_millis(1_700_000_000_000);
@@ -131,7 +132,7 @@ fn put_all(node: &mut Node, keys: &[Key], value: &Value) {
     }
 }
 
-/// The time for which this process has run.
+/// The CPU time of this process, as a criterion measurement.
 struct CpuTime;
 
 impl Measurement for CpuTime {

@@ -1,13 +1,13 @@
-//! What one input costs a node that knows a thousand members.
+//! The cost of handling one input at a node with a thousand members.
 //!
-//! `cargo bench -p gossip-conformance --bench node`. Whole clusters, and what they allocate, are measured by
-//! `simulate steady` and the test `allocation`.
+//! Run with `cargo bench -p gossip-conformance --bench node`. `simulate steady` measures whole
+//! clusters, and the `allocation` test measures memory.
 
 #![allow(
     clippy::unwrap_used,
     clippy::indexing_slicing,
     missing_docs,
-    reason = "a benchmark may panic, and is no interface"
+    reason = "a benchmark may panic, and has no public API"
 )]
 
 use core::hint::black_box;
@@ -20,7 +20,7 @@ use criterion::{Criterion, criterion_group, criterion_main};
 use gossip_core::{Config, Identity, Instant, Node, NodeId, UnixTime};
 
 const WALL: UnixTime = UnixTime::from_millis(1_767_225_600_000);
-/// A little after [`WALL`], as a stamp.
+/// A stamp shortly after [`WALL`].
 const STAMP: u64 = (1_767_225_600_000 + 5) << 16;
 const MEMBERS: u64 = 1000;
 const SECOND: Duration = Duration::from_secs(1);
@@ -30,13 +30,13 @@ fn address(port: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], port))
 }
 
-/// Two real nodes that know one another, and 998 members that exist in their tables alone.
+/// Two real nodes that know each other, and 998 members that exist only in their tables.
 struct Pair {
     nodes: [Node; 2],
     now: Instant,
-    /// A datagram of the cluster, for its header.
+    /// A real datagram, from which the frame header is copied.
     real: Vec<u8>,
-    /// How far the members are known.
+    /// The log version up to which the fake members are known.
     frontier: u64,
 }
 
@@ -59,7 +59,7 @@ impl Pair {
         for _ in 0..10 {
             pair.pass();
         }
-        // A datagram may bring so many unknown members and no more.
+        // A node accepts only a limited number of new members per datagram, so repeat.
         for _ in 0..3 {
             pair.teach(0..MEMBERS - 2, &[0, 1]);
         }
@@ -70,7 +70,7 @@ impl Pair {
         pair
     }
 
-    /// One more second.
+    /// Advances time by one second.
     fn pass(&mut self) {
         self.now = self.now.saturating_add(SECOND);
         for node in &mut self.nodes {
@@ -79,7 +79,7 @@ impl Pair {
         self.carry();
     }
 
-    /// Hands each node what the other has for it, until both are silent.
+    /// Delivers datagrams between the two nodes until neither has any left.
     fn carry(&mut self) {
         let mut buffer = [0; 1400];
         let mut quiet = 0;
@@ -104,14 +104,14 @@ impl Pair {
         }
     }
 
-    /// The head of a datagram that one node sends the other.
+    /// The start of a datagram body that `node` sends.
     fn from(&self, node: usize) -> Body {
         let node = &self.nodes[node];
         Body::from(node.id().as_u64(), node.generation().stamp().to_bits())
     }
 
-    /// Datagrams that tell of members, up to one entry more than was known.
-    fn news(&self, members: impl Iterator<Item = u64>, node: usize) -> Vec<Vec<u8>> {
+    /// Datagrams with the logs of these members, each extended by one entry.
+    fn updates(&self, members: impl Iterator<Item = u64>, node: usize) -> Vec<Vec<u8>> {
         let frontier = self.frontier + 3;
         let empty = self.from(node).exchange(2, 0);
         let mut datagrams = vec![empty.clone()];
@@ -139,12 +139,12 @@ impl Pair {
         datagrams.iter().map(framed).collect()
     }
 
-    /// Some of the nodes learn one more entry of each of these members.
+    /// Gives `nodes` one more log entry of each of these members.
     fn teach(&mut self, members: core::ops::Range<u64>, nodes: &[usize]) {
         let mut buffer = [0; 1400];
         for node in nodes {
             let at = address(0x8001 - u16::try_from(*node).unwrap());
-            for datagram in self.news(members.clone(), 1 - node) {
+            for datagram in self.updates(members.clone(), 1 - node) {
                 self.nodes[*node].handle_datagram(self.now, at, &datagram);
             }
             while self.nodes[*node]
@@ -156,21 +156,21 @@ impl Pair {
         self.frontier += 1;
     }
 
-    /// The SYN of the second node while both agree and nothing is news: between two votes against
-    /// members that exist in tables alone, and are found silent one after the other.
-    fn syn_at_rest(&mut self) -> Vec<u8> {
+    /// The second node's SYN when both tables match and there are no recent updates. That holds
+    /// only between votes, because the fake members are detected as silent one after another.
+    fn idle_syn(&mut self) -> Vec<u8> {
         for _ in 0..1000 {
             self.pass();
             let syn = self.syn();
             let [a, b] = &self.nodes;
-            if syn.len() == LEAST_SYN && a.table_hash() == b.table_hash() {
+            if syn.len() == MIN_SYN && a.table_hash() == b.table_hash() {
                 return syn;
             }
         }
-        panic!("the two never come to rest");
+        panic!("the two nodes never become idle");
     }
 
-    /// What the second node begins its exchanges with.
+    /// Runs the second node until it starts an exchange, and returns its SYN.
     fn syn(&mut self) -> Vec<u8> {
         let mut buffer = [0; 1400];
         loop {
@@ -191,14 +191,14 @@ impl Pair {
     }
 }
 
-/// The length of a SYN that tells nothing but the hash.
-const LEAST_SYN: usize = 47;
+/// The length of a SYN that carries only the table hash.
+const MIN_SYN: usize = 47;
 
 /// Each exchange advances time. The silent members would eventually be removed, which adds
 /// differences of its own, so the pair is rebuilt before that.
 const EXCHANGES_PER_PAIR: u64 = 100;
 
-/// Ids spread evenly, as those of real names are.
+/// Evenly distributed ids, like the hashes of real names.
 fn origin(member: u64) -> u64 {
     (member + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
@@ -217,7 +217,7 @@ fn heartbeat(c: &mut Criterion) {
             let mut took = Duration::ZERO;
             let mut left = iterations;
             while left > 0 {
-                // One interval: all neighbours but one are heard, and what else is due is not timed.
+                // One interval. Only the handling of heartbeats is timed, not the timers.
                 counter += 1;
                 let heartbeats: Vec<_> = (observed.iter().take(usize::try_from(left).unwrap_or(8)))
                     .map(|id| framed(&pair.real, &Body::from(*id, STAMP).heartbeat(counter).0))
@@ -245,7 +245,7 @@ fn heartbeat(c: &mut Criterion) {
 
 fn exchange(c: &mut Criterion) {
     let mut pair = Pair::new();
-    let syn = pair.syn_at_rest();
+    let syn = pair.idle_syn();
     let at = address(0x8001);
     c.bench_function("a SYN that agrees", |b| {
         let agreements = pair.nodes[0].metrics().exchanges_in_agreement;
@@ -254,7 +254,7 @@ fn exchange(c: &mut Criterion) {
     });
     c.bench_function("a full datagram that brings nothing new", |b| {
         pair.frontier -= 1;
-        let old = pair.news(0..40, 1);
+        let old = pair.updates(0..40, 1);
         pair.frontier += 1;
         b.iter(|| pair.nodes[0].handle_datagram(pair.now, at, black_box(&old[0])));
     });
@@ -266,7 +266,7 @@ fn exchange(c: &mut Criterion) {
                 exchanges += 1;
                 if exchanges.is_multiple_of(EXCHANGES_PER_PAIR) {
                     pair = Pair::new();
-                    pair.syn_at_rest();
+                    pair.idle_syn();
                 }
                 pair.teach(0..10, &[1]);
                 let syn = pair.syn();

@@ -1,4 +1,4 @@
-//! What placing keys costs, beside two crates that do the same, and how evenly each spreads them:
+//! The cost and balance of key placement, compared with two other crates:
 //!
 //! ```sh
 //! cargo bench -p gossip-conformance --bench placement
@@ -6,7 +6,7 @@
 
 #![expect(
     clippy::unwrap_used,
-    reason = "a figure that cannot be had is no figure"
+    reason = "a benchmark that cannot run has no result"
 )]
 
 use core::hint::black_box;
@@ -18,8 +18,8 @@ use gossip_core::{Name, NodeId};
 use hashring::HashRing;
 use rendezvous_hash::{IdNode, RendezvousNodes};
 
-/// Places of each member on the ring of the crate `hashring`, which has one place for each entry.
-const PLACES: u64 = 100;
+/// The virtual nodes per member for the `hashring` crate, which has one position per entry.
+const VIRTUAL_NODES: u64 = 100;
 
 fn ids(members: u64) -> impl Iterator<Item = u64> {
     (0..members).map(|n| n.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15))
@@ -31,7 +31,7 @@ fn ring(members: u64) -> Ring {
 
 fn hashring(members: u64) -> HashRing<(u64, u64)> {
     let mut ring = HashRing::new();
-    let places = |id| (0..PLACES).map(move |place| (id, place));
+    let places = |id| (0..VIRTUAL_NODES).map(move |place| (id, place));
     ring.batch_add(ids(members).flat_map(places).collect());
     ring
 }
@@ -72,13 +72,14 @@ fn place(criterion: &mut Criterion) {
     spread();
 }
 
-/// Members over which keys are spread.
+/// The number of members in the balance measurement.
 const MEMBERS: u64 = 1000;
 
 /// Prints how evenly a million keys spread, and how even the ring itself is.
 ///
-/// Where chance alone decides, some of a thousand members get 10 % more keys than others already, and some 10 % less. With
-/// thirty times as many keys chance makes a difference of 2 %, and what is beyond that is the ring's.
+/// With a million keys and a thousand members, random variation alone gives some members 10 % more
+/// or fewer keys. With thirty times as many keys it is 2 %, and any further imbalance comes from
+/// the ring.
 fn spread() {
     const KEYS: u64 = 1_000_000;
     let (ring, other) = (ring(MEMBERS), hashring(MEMBERS));
@@ -91,7 +92,7 @@ fn spread() {
     moves(&ring, KEYS);
 }
 
-/// Prints how many keys get another owner when a member goes, beside those that have to.
+/// Prints how many keys change owner when a member is removed, and how many had to.
 fn moves(ring: &Ring, keys: u64) {
     let fewer = Ring::new(
         ids(MEMBERS)
@@ -108,18 +109,18 @@ fn moves(ring: &Ring, keys: u64) {
     println!("one of {MEMBERS} members goes: {moved} of {keys} keys move, and it owned {owned}");
 }
 
-/// Prints what the members with the fewest and with the most keys own.
+/// Prints the smallest and the largest share of keys that a member owns.
 fn count(by: &str, keys: u64, owner: impl Fn(u64) -> u64) {
     let mut owned: HashMap<u64, u64> = HashMap::new();
     (0..keys).for_each(|key| *owned.entry(owner(key)).or_default() += 1);
     let of_fair =
         |owned: &u64| f64::from(u32::try_from(owned * MEMBERS * 1000 / keys).unwrap()) / 10.0;
-    let least = of_fair(owned.values().min().unwrap());
-    let most = of_fair(owned.values().max().unwrap());
+    let min = of_fair(owned.values().min().unwrap());
+    let max = of_fair(owned.values().max().unwrap());
     let squares = owned.values().map(|owned| (of_fair(owned) - 100.0).powi(2));
     let deviation = (squares.sum::<f64>() / f64::from(u32::try_from(owned.len()).unwrap())).sqrt();
     println!(
-        "{keys} keys over {MEMBERS} members, {by}: {least} to {most} % of a fair share, standard deviation {deviation:.1} %"
+        "{keys} keys over {MEMBERS} members, {by}: {min} to {max} % of a fair share, standard deviation {deviation:.1} %"
     );
 }
 

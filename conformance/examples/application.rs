@@ -19,7 +19,7 @@ use gossip_core::{Command, Config, Event, Key, KeyError, Node};
 
 const MEMBERS: usize = 7;
 
-/// The application: who runs which job.
+/// The application, which decides which member runs each job.
 struct Scheduler {
     /// Jobs are assigned by the last ring on which all members agreed.
     agreed: AgreedRing,
@@ -161,7 +161,7 @@ fn each_job_is_run_once_after_all_faults() {
 
 #[test]
 #[ignore = "long"]
-fn each_job_is_run_once_whoever_stands_still() {
+fn each_job_is_run_once_despite_process_pauses() {
     for number in 1..=20_u8 {
         let script: Vec<u8> = (1..=20)
             .map(|step| number.wrapping_mul(step).wrapping_mul(29))

@@ -1,11 +1,11 @@
-//! An application on top of gossip, in a world in which processes stand still: which ones, and when, the fuzzer says.
+//! The example scheduler under process pauses that the fuzzer chooses.
 #![no_main]
 
 #[path = "../../conformance/examples/application.rs"]
-#[allow(dead_code, reason = "its own program plays seeds")]
+#[allow(dead_code, reason = "the example's main is not called here")]
 mod application;
 
 libfuzzer_sys::fuzz_target!(|script: &[u8]| {
-    let wrong = application::play(1, script).expect("the application gives legal commands");
+    let wrong = application::play(1, script).expect("the application's commands are valid");
     assert_eq!(wrong, [], "jobs that are not run by exactly one member");
 });

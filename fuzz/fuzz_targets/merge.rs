@@ -1,4 +1,4 @@
-//! An origin's datagrams, in any order, at replicas that must agree in the end.
+//! Log updates that are delayed, duplicated or lost: the replicas must converge.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| conformance::fuzz::merge(bytes));

@@ -1,4 +1,4 @@
-//! Heartbeats at any times: phi is finite and never falls in silence.
+//! Arbitrary heartbeat times: phi is finite and never falls during silence.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| conformance::fuzz::phi(bytes));

@@ -171,7 +171,7 @@ async fn split(mut members: Vec<Member>) -> Outcome<Advice> {
 
 #[test]
 #[ignore = "long"]
-fn the_singleton_moves_and_the_smaller_side_of_a_split_stops() {
+fn the_singleton_moves_and_the_smaller_side_of_a_partition_stops() {
     task::block_on(async {
         let mut members = start_all().await.unwrap();
         assert_eq!(play(&mut members).await.unwrap(), ["b", "c"]);

@@ -53,7 +53,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             Ok((length, from)) => {
                 node.handle_datagram(now(), from, input.get(..length).unwrap_or_default());
             }
-            Err(error) if is_loss_of_the_socket(error.kind()) => return Err(error.into()),
+            Err(error) if is_fatal(error.kind()) => return Err(error.into()),
             Err(_) => {}
         }
         node.handle_timeout(now());
@@ -61,7 +61,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 /// Timeouts and ICMP errors about earlier datagrams are not fatal.
-fn is_loss_of_the_socket(kind: ErrorKind) -> bool {
+fn is_fatal(kind: ErrorKind) -> bool {
     !matches!(
         kind,
         ErrorKind::WouldBlock

@@ -45,14 +45,14 @@ pub(crate) async fn run(mut node: Node, socket: UdpSocket, started: Clock, mut e
     // The datagram being sent. While the socket is full, later ones wait in the node.
     let mut parked = None;
     let mut event = None;
-    let mut wall_told = Instant::ORIGIN;
+    let mut wall_set_at = Instant::ORIGIN;
     loop {
         // The wall clock can be stepped, and keeps running while the machine is suspended.
-        if now().saturating_since(wall_told) >= Duration::from_secs(1) {
-            wall_told = now();
+        if now().saturating_since(wall_set_at) >= Duration::from_secs(1) {
+            wall_set_at = now();
             let wall = SystemTime::now().into();
             // Fails only if the node is leaving, when it needs no clock.
-            let _ = node.handle_command(wall_told, Command::SetWallClock { wall });
+            let _ = node.handle_command(wall_set_at, Command::SetWallClock { wall });
         }
         node.handle_timeout(now());
         if parked.is_none() {
@@ -78,8 +78,8 @@ pub(crate) async fn run(mut node: Node, socket: UdpSocket, started: Clock, mut e
                 Some(ask) => ask(&mut node, now()),
                 None => return,
             },
-            Ok(room) = ends.events.reserve(), if event.is_some() => if let Some(event) = event.take() {
-                room.send(event);
+            Ok(permit) = ends.events.reserve(), if event.is_some() => if let Some(event) = event.take() {
+                permit.send(event);
             },
             () = tokio::time::sleep(wait) => {}
         }
@@ -108,11 +108,11 @@ async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
         .collect::<Result<_, _>>()?;
     let (node, socket, started) = bind(&name, address.parse()?, config).await?;
     let (ask, asks) = mpsc::unbounded_channel::<Ask>();
-    let (events, mut told) = mpsc::channel(1);
+    let (events, mut receiver) = mpsc::channel(1);
     tokio::spawn(run(node, socket, started, Ends { asks, events }));
     loop {
         tokio::select! {
-            event = told.recv() => match event {
+            event = receiver.recv() => match event {
                 Some(event) => println!("{event:?}"),
                 None => return Ok(()),
             },

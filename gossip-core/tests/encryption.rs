@@ -1,5 +1,5 @@
-//! A cluster that encrypts: what outsiders, eavesdroppers and members with the wrong key achieve, and
-//! how keys and levels change while it runs.
+//! Encrypted clusters: outsiders, replay attacks, wrong keys, and changes of keys and levels at run
+//! time.
 #![expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,
@@ -42,7 +42,7 @@ fn node(number: usize, config: Config, now: Instant) -> Node {
     Node::new(config, identity, seed, now, wall).unwrap()
 }
 
-/// Nodes that hand one another every datagram at once.
+/// Nodes on a network without delay or loss.
 struct Cluster {
     nodes: Vec<Option<Node>>,
     now: Instant,
@@ -95,12 +95,12 @@ impl Cluster {
                 receiver.handle_datagram(self.now, address(from), &bytes);
             }
             self.heard.push((from, to, bytes));
-            // What follows from it may be anybody's turn.
+            // The receiver may now have output, so revisit it.
             from = from.min(to);
         }
     }
 
-    fn tell(&mut self, command: &Command) {
+    fn command_all(&mut self, command: &Command) {
         for node in self.nodes.iter_mut().flatten() {
             node.handle_command(self.now, command.clone()).unwrap();
         }
@@ -111,7 +111,7 @@ impl Cluster {
         self.nodes[number].as_mut().unwrap()
     }
 
-    /// How many members each node holds up, itself included.
+    /// The number of members that each node sees as up, including itself.
     fn up(&self) -> Vec<usize> {
         let up = |node: &Node| node.members().filter(|m| m.status() == Status::Up).count();
         self.nodes.iter().flatten().map(up).collect()
@@ -123,15 +123,15 @@ impl Cluster {
     }
 
     fn mismatches(&self) -> Vec<usize> {
-        let told = self.events.iter().filter_map(|(who, event)| {
+        let reported = self.events.iter().filter_map(|(who, event)| {
             matches!(event, Event::EncryptionMismatch { .. }).then_some(*who)
         });
-        told.collect()
+        reported.collect()
     }
 }
 
 #[test]
-fn a_cluster_under_one_key_forms_and_nothing_of_it_is_readable() {
+fn an_encrypted_cluster_forms_and_sends_no_plaintext() {
     let mut cluster = Cluster::of((0..3).map(|_| config("c", &[1])));
     let set = Command::Set {
         key: Key::new("passphrase").unwrap(),
@@ -152,7 +152,7 @@ fn a_cluster_under_one_key_forms_and_nothing_of_it_is_readable() {
 }
 
 #[test]
-fn a_wrong_or_missing_key_is_counted_told_once_and_never_fatal() {
+fn a_wrong_or_missing_key_is_counted_and_reported_once_but_is_not_fatal() {
     let mut cluster = Cluster::of([config("c", &[1]), config("c", &[2]), config("c", &[])]);
     cluster.pass(Duration::from_secs(20));
     assert_eq!(cluster.up(), [1, 1, 1], "each is alone");
@@ -163,9 +163,9 @@ fn a_wrong_or_missing_key_is_counted_told_once_and_never_fatal() {
     assert_eq!(
         cluster.mismatches(),
         [0],
-        "the seed has heard both, and tells once"
+        "the seed received from both, and reports once"
     );
-    // Set right while they run, they find each other.
+    // They join once their keys are corrected at run time.
     let add = Command::AddKey { key: key(1) };
     for n in [1, 2] {
         let now = cluster.now;
@@ -180,7 +180,7 @@ fn a_wrong_or_missing_key_is_counted_told_once_and_never_fatal() {
 
 /// One forged datagram must not hide the next newcomer with a wrong key.
 #[test]
-fn a_mismatch_is_told_again_of_another_host_after_a_minute() {
+fn a_mismatch_is_reported_again_for_another_host_after_a_minute() {
     let mut cluster = Cluster::of([config("c", &[1]), config("c", &[2])]);
     cluster.pass(Duration::from_secs(1));
     let (_, _, sealed) = cluster
@@ -192,25 +192,33 @@ fn a_mismatch_is_told_again_of_another_host_after_a_minute() {
     cluster.nodes.truncate(1);
     cluster.events.clear();
     let other = |host: u8| SocketAddr::from(([10, 0, 0, host], 7946));
-    let mut told_after = |seconds, from| {
+    let mut reported_after = |seconds, from| {
         cluster.pass(Duration::from_secs(seconds));
         let now = cluster.now;
         cluster.node(0).handle_datagram(now, from, &sealed);
         cluster.settle();
-        let told = cluster
+        let reported = cluster
             .events
             .drain(..)
             .filter_map(|(_, event)| match event {
                 Event::EncryptionMismatch { address } => Some(address),
                 _ => None,
             });
-        told.collect::<Vec<_>>()
+        reported.collect::<Vec<_>>()
     };
-    assert_eq!(told_after(1, other(1)), [], "one was told a moment ago");
-    assert_eq!(told_after(61, address(5)), [], "of the same host");
-    assert_eq!(told_after(1, other(1)), [other(1)]);
-    assert_eq!(told_after(1, other(2)), []);
-    assert_eq!(told_after(61, other(2)), [other(2)]);
+    assert_eq!(
+        reported_after(1, other(1)),
+        [],
+        "the last report was too recent"
+    );
+    assert_eq!(
+        reported_after(61, address(5)),
+        [],
+        "the same host is not reported again"
+    );
+    assert_eq!(reported_after(1, other(1)), [other(1)]);
+    assert_eq!(reported_after(1, other(2)), []);
+    assert_eq!(reported_after(61, other(2)), [other(2)]);
 }
 
 #[test]
@@ -223,7 +231,7 @@ fn keys_are_rotated_without_losing_a_node() {
         Command::RemoveKey { key: key(1) },
     ];
     for command in steps {
-        // One node after the other, as people do it.
+        // One node at a time, as an operator would do it.
         for n in 0..4 {
             let now = cluster.now;
             cluster
@@ -235,7 +243,7 @@ fn keys_are_rotated_without_losing_a_node() {
     }
     assert_eq!((cluster.up(), cluster.downs()), (vec![4; 4], 0));
     assert_eq!(cluster.mismatches(), [0_usize; 0]);
-    // The old key opens nothing any more.
+    // The old key is no longer accepted.
     let mut late = config("c", &[1]);
     late.seeds = vec![address(0)];
     let now = cluster.now;
@@ -254,7 +262,7 @@ fn a_plaintext_cluster_moves_to_encryption_step_by_step() {
     cluster.pass(Duration::from_secs(5));
     let level = |encryption| Command::SetEncryption { encryption };
     let steps = [
-        // Keys first used for nothing but reading.
+        // At first, the key is used only to decrypt.
         level(Encryption::Accept),
         Command::AddKey { key: key(1) },
         level(Encryption::Prefer),
@@ -278,7 +286,7 @@ fn a_plaintext_cluster_moves_to_encryption_step_by_step() {
 }
 
 #[test]
-fn the_same_key_in_another_cluster_opens_nothing() {
+fn the_same_key_does_not_decrypt_another_clusters_datagrams() {
     let mut one = Cluster::of((0..2).map(|_| config("one", &[1])));
     one.pass(Duration::from_secs(5));
     let mut other = node(1, config("other", &[1]), Instant::ORIGIN);
@@ -298,7 +306,7 @@ fn the_same_key_in_another_cluster_opens_nothing() {
 }
 
 #[test]
-fn replayed_datagrams_change_nothing_and_keep_nobody_alive() {
+fn replayed_datagrams_change_nothing_and_keep_no_crashed_member_up() {
     let mut cluster = Cluster::of((0..5).map(|_| config("c", &[1])));
     for value in ["old", "new"] {
         let key = Key::new("k").unwrap();
@@ -309,7 +317,7 @@ fn replayed_datagrams_change_nothing_and_keep_nobody_alive() {
         cluster.node(4).handle_command(now, set).unwrap();
     }
     cluster.pass(Duration::from_secs(5));
-    // The last one dies, and an eavesdropper plays everything that was ever sent, again and again.
+    // The last node crashes, and an attacker repeatedly replays all recorded datagrams.
     cluster.nodes[4] = None;
     let recorded = cluster.heard.clone();
     let hash = cluster.node(0).table_hash();
@@ -331,7 +339,7 @@ fn replayed_datagrams_change_nothing_and_keep_nobody_alive() {
         [4; 4],
         "the dead one is down, the others are up"
     );
-    assert_eq!(cluster.downs(), 4, "each has told it once");
+    assert_eq!(cluster.downs(), 4, "each node reports it once");
     let replayed = cluster.node(0).metrics().dropped.replayed;
     assert!(replayed > 100, "{replayed}");
 }
@@ -345,7 +353,7 @@ fn recorded(nodes: usize) -> (Cluster, Vec<(usize, usize, Vec<u8>)>) {
 }
 
 #[test]
-fn what_was_sent_to_others_keeps_nobody_alive() {
+fn datagrams_replayed_to_other_recipients_keep_no_crashed_member_up() {
     let (mut cluster, recorded) = recorded(5);
     cluster.nodes[4] = None;
     for _ in 0..100 {
@@ -364,9 +372,9 @@ fn what_was_sent_to_others_keeps_nobody_alive() {
     assert!(dropped.misdirected > 100, "{dropped:?}");
 }
 
-/// An attacker has a node answer recorded questions, and hands the answers on once the node is dead.
+/// An attacker replays requests to a node, and delivers its replies after that node has crashed.
 #[test]
-fn what_answers_a_recorded_datagram_keeps_nobody_alive() {
+fn replies_to_replayed_datagrams_keep_no_crashed_member_up() {
     let (mut cluster, recorded) = recorded(5);
     let now = cluster.now;
     let mut buffer = [0; 1400];
@@ -391,9 +399,9 @@ fn what_answers_a_recorded_datagram_keeps_nobody_alive() {
     }
 }
 
-/// Once a dead member is forgotten, so is what has arrived of it.
+/// A forgotten member's replay window is forgotten with it.
 #[test]
-fn a_recorded_member_that_was_forgotten_is_not_kept_up() {
+fn replays_of_a_forgotten_member_do_not_keep_it_up() {
     let mut cluster = Cluster::of((0..3).map(|_| {
         let mut config = config("c", &[1]);
         config.remove_after = Duration::from_secs(10);
@@ -421,9 +429,9 @@ fn a_recorded_member_that_was_forgotten_is_not_kept_up() {
     assert!(shown <= 12, "shown up after {shown} of {times} datagrams");
 }
 
-/// Its address has been proved by the life that has ended. Whoever repeats its words from there has proved nothing.
+/// Only the previous incarnation validated its address. A replay from that address proves nothing.
 #[test]
-fn what_an_earlier_life_has_said_is_not_answered_at_length() {
+fn replays_of_a_previous_incarnation_are_not_amplified() {
     let (mut cluster, recorded) = recorded(3);
     let now = cluster.now;
     cluster.nodes[2] = Some(node(2, config("c", &[1]), now));
@@ -450,21 +458,21 @@ fn what_an_earlier_life_has_said_is_not_answered_at_length() {
     }
 }
 
-/// An elder process of a name silences a younger one. A record of an elder one does not.
+/// An older process with the same name stops a newer one, but a recording of an older one must not.
 #[test]
-fn a_recorded_life_of_a_name_silences_no_later_one() {
+fn replays_of_a_previous_incarnation_cause_no_identity_conflict() {
     let (mut cluster, mut recorded) = recorded(3);
-    for life in 0..4 {
+    for incarnation in 0..4 {
         let now = cluster.now;
         cluster.nodes[2] = Some(node(2, config("c", &[1]), now));
         for (_, _, datagram) in &recorded {
             let now = cluster.now;
-            // It comes from a new address, as from another machine.
+            // The replay comes from a new address, as if from another host.
             cluster.node(2).handle_datagram(now, address(7), datagram);
             cluster.settle();
         }
         cluster.pass(Duration::from_secs(5));
-        assert_eq!(cluster.up(), [3; 3], "life {life}");
+        assert_eq!(cluster.up(), [3; 3], "incarnation {incarnation}");
         recorded = cluster.heard.clone();
     }
     let contested = |(_, event): &(usize, Event)| {
@@ -481,7 +489,7 @@ fn a_recorded_life_of_a_name_silences_no_later_one() {
 }
 
 #[test]
-fn after_a_restart_of_all_nothing_that_was_recorded_comes_back() {
+fn replays_restore_nothing_after_a_full_restart() {
     let mut cluster = Cluster::of((0..3).map(|_| config("c", &[1])));
     cluster.pass(Duration::from_secs(3));
     let secret = Key::new("secret").unwrap();
@@ -491,7 +499,7 @@ fn after_a_restart_of_all_nothing_that_was_recorded_comes_back() {
     cluster.pass(Duration::from_secs(3));
     assert!(cluster.node(0).get(&secret).is_some());
     let recorded = cluster.heard.clone();
-    // The third one does not come back.
+    // The third node does not restart.
     for number in 0..3 {
         let again = (number < 2).then(|| node(number, config("c", &[1]), cluster.now));
         cluster.nodes[number] = again;
@@ -514,14 +522,14 @@ fn after_a_restart_of_all_nothing_that_was_recorded_comes_back() {
     }
 }
 
-/// A node that has sent a great many datagrams is not taken for one whose numbers somebody has forged.
+/// A high sequence number must not be mistaken for a forged one.
 #[test]
 #[ignore = "long"]
-fn a_newcomer_hears_a_member_that_has_sent_a_great_many_datagrams() {
+fn a_newcomer_accepts_a_member_with_a_high_sequence_number() {
     let mut cluster = Cluster::of((0..2).map(|_| config("c", &[1])));
     cluster.pass(Duration::from_secs(2));
-    // The first words of the second node, which knew the seed by its address alone, are answered with a challenge
-    // whenever they come.
+    // The second node's first datagram names no recipient, so every replay of it gets a challenge.
+    // That raises the seed's sequence number.
     let first = cluster.heard.iter().find(|(from, ..)| *from == 1);
     let (_, _, first) = first.cloned().unwrap();
     let mut buffer = [0; 1400];
@@ -564,11 +572,11 @@ fn every_bit_flip_and_every_truncation_of_real_datagrams_is_refused() {
 }
 
 #[test]
-fn keys_are_never_shown() {
+fn keys_are_redacted_in_debug_output() {
     let config = config("c", &[1]);
     assert_eq!(format!("{:?}", config.keys), "[SecretKey(…)]");
-    let tell = Command::UseKey { key: key(1) };
-    assert!(!format!("{tell:?}").contains("1, 1, 1"));
+    let use_key = Command::UseKey { key: key(1) };
+    assert!(!format!("{use_key:?}").contains("1, 1, 1"));
     let mut cluster = Cluster::of([config]);
-    cluster.tell(&tell);
+    cluster.command_all(&use_key);
 }

@@ -21,7 +21,7 @@ type Outcome<T> = Result<T, Box<dyn Error>>;
 const NODES: [(&str, &str); 5] = [("a", "1"), ("b", "1"), ("c", "2"), ("d", "2"), ("e", "3")];
 
 /// The timeout of a schema change.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn main() -> Outcome<()> {
     let nodes = start_all()?;
@@ -92,7 +92,7 @@ fn alter(coordinator: &Handle, schema: &str) -> Outcome<Option<Value>> {
     coordinator.map().put("schema", schema)?;
     // Apply it locally first, so that agreement on the old schema does not end the wait.
     apply_schema(coordinator)?;
-    Ok(coordinator.wait_agreement(&Key::new("schema")?, PATIENCE)?)
+    Ok(coordinator.wait_agreement(&Key::new("schema")?, TIMEOUT)?)
 }
 
 /// The three replicas of a key, on different racks where possible.
@@ -123,7 +123,7 @@ fn stop(nodes: &[Handle]) -> Outcome<()> {
 
 #[test]
 #[ignore = "long"]
-fn all_agree_on_a_schema_and_replicas_stand_on_three_racks() {
+fn all_agree_on_a_schema_and_replicas_are_on_three_racks() {
     let nodes = start_all().unwrap();
     let agreed = alter(&nodes[4], "v1").unwrap();
     assert_eq!(agreed, Some(Value::new("v1").unwrap()));

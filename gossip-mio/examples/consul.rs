@@ -26,7 +26,7 @@ const AGENTS: [(&str, &str, &str); 3] = [
 ];
 
 /// The timeout of a cluster-wide change.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 type Agent = (Handle, Events);
 
@@ -102,7 +102,7 @@ fn loads(agents: &[Agent]) -> Outcome<Vec<Value>> {
                 .try_for_each(|it| agent.answer(it.token, "0.7"))
         });
     }
-    let answers = first.query(Targets::All, "load", "", PATIENCE)?;
+    let answers = first.query(Targets::All, "load", "", TIMEOUT)?;
     Ok(answers.map(|answer| answer.payload).collect())
 }
 
@@ -122,7 +122,7 @@ fn rotate(agents: &[Agent], old: &SecretKey, new: &SecretKey) -> Outcome<()> {
             agent.set(&progress, number.to_string())?;
         }
         for (agent, _) in agents {
-            agent.wait_agreement(&progress, PATIENCE)?;
+            agent.wait_agreement(&progress, TIMEOUT)?;
         }
     }
     Ok(())
@@ -147,7 +147,7 @@ fn main() -> Outcome<()> {
         .map(|(agent, _)| agent.local_addr().to_string())
         .collect();
     let (late, _) = start(("web-3", "service/web", "8082"), &new, &seeds)?;
-    late.wait_ready(PATIENCE)?;
+    late.wait_ready(TIMEOUT)?;
     println!(
         "an agent with only the new key finds web on {}",
         instances(&late, "service/web").join(", ")

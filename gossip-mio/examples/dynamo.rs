@@ -58,7 +58,7 @@ impl Store {
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 if !running.is_running() {
-                    return; // A crashed process answers nobody.
+                    return; // A crashed process does not respond.
                 }
                 if let Err(error) = keep(&stream, &kept) {
                     eprintln!("invalid write: {error}");
@@ -181,7 +181,7 @@ fn main() -> Outcome<()> {
     Ok(())
 }
 
-/// An owner of a key crashes, misses a write, and comes back. Returns what it has on its disk then.
+/// An owner of a key crashes, misses a write and restarts. Returns its disk contents afterwards.
 fn play(key: &str, value: &str) -> Outcome<BTreeMap<String, String>> {
     let mut coordinator = Store::start("a", &Disk::default(), &[])?;
     let seeds = [coordinator.handle.local_addr().to_string()];
@@ -219,7 +219,7 @@ fn play(key: &str, value: &str) -> Outcome<BTreeMap<String, String>> {
 }
 
 #[test]
-fn an_owner_that_was_down_gets_what_it_has_missed() {
+fn an_owner_that_was_down_receives_the_writes_that_it_missed() {
     let disk = play("cart/7", "a book").unwrap();
     assert_eq!(disk.get("cart/7").map(String::as_str), Some("a book"));
 }

@@ -16,7 +16,7 @@ use gossip_mio::{Config, Handle, spawn};
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
-/// Redis has 16,384.
+/// The number of slots. Redis has 16,384.
 const SLOTS: u16 = 64;
 
 /// The maximum number of redirections per request. A moving slot has no server for the few
@@ -93,7 +93,7 @@ fn look_up(servers: &[Server], slot: u16) -> Outcome<usize> {
             .find(|server| server.name == name)
             .ok_or("unknown server")?;
         if redirections > 1 {
-            thread::sleep(Duration::from_millis(1)); // The slot moves just now.
+            thread::sleep(Duration::from_millis(1)); // The slot is being moved.
         }
     }
     Err(format!("too many redirections for slot {slot}").into())
@@ -121,8 +121,8 @@ fn start_all() -> Outcome<[Server; 3]> {
     Ok(servers)
 }
 
-/// Moves two thirds of the slots while a client asks for all of them, again and again. Returns how often it asked, and how
-/// many redirections there were.
+/// Moves two thirds of the slots while a client repeatedly looks up all of them. Returns the
+/// numbers of requests and of redirections.
 fn reshard(servers: &[Server]) -> Outcome<(usize, usize)> {
     let [a, others @ ..] = servers else {
         return Err("no servers".into());

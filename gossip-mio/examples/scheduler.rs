@@ -219,7 +219,7 @@ fn main() -> Outcome<()> {
 
 #[test]
 #[ignore = "long"]
-fn another_leader_goes_on_and_the_first_is_refused() {
+fn a_new_leader_takes_over_and_the_old_lease_is_refused() {
     let store = play().unwrap();
     let mut store = lock(&store);
     assert!(store.number > 1, "a new leader must hold the lease");

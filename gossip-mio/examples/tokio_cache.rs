@@ -94,7 +94,7 @@ impl Cache {
                 if last.unwrap_or(0) + 1 == *number {
                     lock(&self.kept).remove(&*String::from_utf8_lossy(payload.as_bytes()));
                 } else {
-                    // Some were missed.
+                    // Some broadcasts were missed, so any entry may be stale.
                     lock(&self.kept).clear();
                 }
             }
@@ -247,7 +247,7 @@ async fn play() -> Outcome<[usize; 3]> {
 
 #[test]
 #[ignore = "long"]
-fn only_what_moves_is_loaded_again() {
+fn only_keys_that_change_owner_are_reloaded() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let [first, grown, shrunk] = runtime.block_on(play()).unwrap();
     assert_eq!(first, 400, "each key is loaded by one member");

@@ -1,4 +1,4 @@
-//! What every adapter must do, asked of the nonblocking interface under three runtimes.
+//! Runs the adapter suite against the non-blocking interface, under three async runtimes.
 
 use std::net::SocketAddr;
 use std::sync::LazyLock;
@@ -10,7 +10,7 @@ use gossip_mio::gossip_core::{self, Command, CommandError, Event, Node};
 use gossip_mio::nonblocking;
 
 static TOKIO: LazyLock<tokio::runtime::Runtime> =
-    LazyLock::new(|| tokio::runtime::Runtime::new().expect("this machine has threads to spare"));
+    LazyLock::new(|| tokio::runtime::Runtime::new().expect("the runtime starts"));
 
 #[derive(Clone, Copy)]
 enum Runtime {

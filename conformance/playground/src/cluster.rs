@@ -1,4 +1,4 @@
-//! A simulated cluster whose nodes share one value, and what a page draws of it.
+//! A simulated cluster whose nodes share one value, and the data that the page draws.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -10,24 +10,24 @@ use gossip_core::{Command, Config, Dissemination, Key, Mode, Name, Node, NodeId,
 /// The key of the shared map that all nodes read and write.
 const KEY: &str = "the colour";
 
-/// The nodes that a newcomer asks for the cluster.
+/// The number of seed nodes.
 const SEEDS: usize = 3;
 
-/// How long a datagram travels: longer than in most networks, so that one can see it fly. A ping and its answer still take
-/// less than the 150 ms after which a node asks again.
+/// The range of network delays. They are long enough to see a datagram move, but a ping's round
+/// trip stays below the retry timeout of 150 ms.
 const DELAY: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(60)];
 
 const SPLIT: FaultId = FaultId::new(0);
 const LOSS: FaultId = FaultId::new(1);
 const DEAFNESS: FaultId = FaultId::new(2);
 
-/// How news travels.
+/// The dissemination mode.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Way {
     Push,
     Pull,
     PushPull,
-    /// Push-pull, and each write is pushed on at once.
+    /// Push-pull, with an eager push of each write.
     Eager,
 }
 
@@ -35,15 +35,15 @@ pub(crate) enum Way {
 pub(crate) struct Cluster {
     world: World,
     key: Key,
-    /// A row for each datagram since the page asked last.
+    /// One row per datagram sent since the page last fetched them.
     sent: Vec<f64>,
 }
 
 impl Cluster {
     /// Starts all nodes. Hosts are numbered in the order of their ids, which is that of the ring.
     pub(crate) fn new(seed: u32, nodes: u32, way: Way) -> Self {
-        let [least, most] = DELAY;
-        let mut world = World::new(seed.into(), Delay::uniform(least, most));
+        let [min, max] = DELAY;
+        let mut world = World::new(seed.into(), Delay::uniform(min, max));
         world.mark(KEY.as_bytes());
         let mut config = Config::lan();
         config.mode = match way {
@@ -74,7 +74,7 @@ impl Cluster {
         }
     }
 
-    /// Lets time pass.
+    /// Advances virtual time.
     pub(crate) fn run(&mut self, until: Time) {
         while self.world.step(until).is_some() {
             self.note_sent();
@@ -104,7 +104,7 @@ impl Cluster {
         self.world.hosts().get(usize::try_from(number).ok()?)
     }
 
-    /// Starts a process, or has it go on.
+    /// Starts a process, or resumes a paused one.
     pub(crate) fn start(&mut self, host: u32) {
         if let Some(host) = self.host(host) {
             let (id, is_paused) = (host.id(), host.node().is_some());
@@ -144,7 +144,8 @@ impl Cluster {
         self.act(Action::Set(id, Fault { scope, effect }));
     }
 
-    /// Cuts the ring in two: `count` hosts from `first` on, and the others. 0 hosts make it whole.
+    /// Partitions the `count` hosts starting at `first` from the others. A count of 0 heals the
+    /// partition.
     pub(crate) fn split(&mut self, first: u32, count: u32) {
         let hosts = u32::try_from(self.world.hosts().len()).unwrap_or(u32::MAX);
         let part = (0..count.min(hosts)).map(|next| HostId::new(first.wrapping_add(next) % hosts));
@@ -156,7 +157,7 @@ impl Cluster {
         self.set(LOSS, Scope::Everywhere, Effect::Loss(share));
     }
 
-    /// One host hears nothing from now on. What it sends arrives. A number of no host ends that.
+    /// Drops all datagrams to one host, but none from it. An invalid host number removes the fault.
     pub(crate) fn deafen(&mut self, host: u32) {
         let deaf: HostSet = self.host(host).map(Host::id).into_iter().collect();
         self.set(DEAFNESS, Scope::To(deaf), Effect::Cut);
@@ -170,10 +171,10 @@ impl Cluster {
 
     /// For each host:
     ///
-    /// 1. its process: 0 is off, 1 runs, 2 is paused;
+    /// 1. its process: 0 is off, 1 is running, 2 is paused;
     /// 2. the value that it reads, or 0;
     /// 3. how many other nodes suspect it;
-    /// 4. how many other nodes hold it down;
+    /// 4. how many other nodes have marked it down;
     /// 5. the bytes that it has sent.
     pub(crate) fn hosts(&self) -> Vec<f64> {
         let hosts = self.world.hosts();
@@ -199,7 +200,8 @@ impl Cluster {
         hosts.iter().flat_map(row).collect()
     }
 
-    /// What each host thinks of one of them: its phi (-1 if it does not observe it), and whether it votes against it.
+    /// Each host's view of one host: its phi (-1 if it is not an observer), and whether it votes
+    /// against it.
     pub(crate) fn opinions(&self, about: u32) -> Vec<f64> {
         let Some(about) = self.host(about).map(Host::node_id) else {
             return Vec::new();

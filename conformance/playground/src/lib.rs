@@ -1,8 +1,8 @@
-//! What the page of the playground calls. Each instance of the module is one cluster.
+//! The WebAssembly exports that the playground page calls. Each module instance is one cluster.
 //!
-//! Only numbers cross the border. A function that answers with a table gives the place of its first number in memory.
-//! [`length`] says how many there are. They stay until the next call.
-#![expect(unsafe_code, reason = "a page finds functions by their names")]
+//! Only numbers cross the boundary. A function that returns a table returns a pointer to its first
+//! number, and [`length`] returns their count. The table is valid until the next call.
+#![expect(unsafe_code, reason = "exported functions need unmangled names")]
 
 mod cluster;
 
@@ -32,14 +32,14 @@ fn answer(read: impl FnOnce(&mut Cluster) -> Vec<f64>) -> *const f64 {
     })
 }
 
-/// How many numbers the latest table has.
+/// The count of numbers in the last returned table.
 #[unsafe(no_mangle)]
 pub extern "C" fn length() -> usize {
     PAGE.with_borrow(|page| page.table.len())
 }
 
-/// Starts a cluster in place of an earlier one. News travels by push (0), pull (1), push-pull (2), or push-pull with eager
-/// push (3).
+/// Starts a new cluster, replacing any earlier one. `way` selects push (0), pull (1), push-pull
+/// (2), or push-pull with eager push (3).
 #[unsafe(no_mangle)]
 pub extern "C" fn begin(seed: u32, nodes: u32, way: u32) {
     let way = match way {
@@ -51,39 +51,40 @@ pub extern "C" fn begin(seed: u32, nodes: u32, way: u32) {
     PAGE.with_borrow_mut(|page| page.cluster = Some(Cluster::new(seed, nodes, way)));
 }
 
-/// Lets time pass until so many milliseconds after the beginning.
+/// Advances virtual time to `until_ms` milliseconds after the start.
 #[unsafe(no_mangle)]
 pub extern "C" fn run(until_ms: u32) {
     let until = Time::from_nanos(u64::from(until_ms) * 1_000_000);
     change(|cluster| cluster.run(until));
 }
 
-/// Starts a process, or has a paused one go on.
+/// Starts a process, or resumes a paused one.
 #[unsafe(no_mangle)]
 pub extern "C" fn start(host: u32) {
     change(|cluster| cluster.start(host));
 }
 
-/// Stops a process for a while.
+/// Pauses a process.
 #[unsafe(no_mangle)]
 pub extern "C" fn pause(host: u32) {
     change(|cluster| cluster.pause(host));
 }
 
-/// Ends a process without a word.
+/// Crashes a process.
 #[unsafe(no_mangle)]
 pub extern "C" fn kill(host: u32) {
     change(|cluster| cluster.kill(host));
 }
 
-/// A node writes a value from 1 to 255. 0 deletes what was written.
+/// Writes a value from 1 to 255 on a node. 0 deletes the value.
 #[unsafe(no_mangle)]
 pub extern "C" fn write(host: u32, value: u32) {
     let value = u8::try_from(value).ok().filter(|value| *value > 0);
     change(|cluster| cluster.write(host, value));
 }
 
-/// Cuts `count` hosts from `first` on off from the others. 0 hosts end the split.
+/// Partitions the `count` hosts starting at `first` from the others. A count of 0 heals the
+/// partition.
 #[unsafe(no_mangle)]
 pub extern "C" fn split(first: u32, count: u32) {
     change(|cluster| cluster.split(first, count));
@@ -95,7 +96,7 @@ pub extern "C" fn lose(share: f64) {
     change(|cluster| cluster.lose(share));
 }
 
-/// One host hears nothing. A number of no host ends that.
+/// Drops all datagrams to one host. An invalid host number removes the fault.
 #[unsafe(no_mangle)]
 pub extern "C" fn deafen(host: u32) {
     change(|cluster| cluster.deafen(host));
@@ -113,7 +114,7 @@ pub extern "C" fn hosts() -> *const f64 {
     answer(|cluster| cluster.hosts())
 }
 
-/// What each host thinks of one of them: see [`Cluster::opinions`].
+/// Each host's view of one host: see [`Cluster::opinions`].
 #[unsafe(no_mangle)]
 pub extern "C" fn opinions(about: u32) -> *const f64 {
     answer(|cluster| cluster.opinions(about))

@@ -1,4 +1,4 @@
-//! Agents for the tests: real processes that print JSON.
+//! Test agents: real `gossip agent` processes with JSON output.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
@@ -12,8 +12,8 @@ use serde_json::Value;
 
 pub(crate) const LIMIT: Duration = Duration::from_secs(40);
 
-/// The program, with a control socket and a cluster of its own: tests run at the same time, and their agents have the same
-/// names.
+/// The `gossip` command with a unique control socket and cluster name, because concurrent tests use
+/// the same agent names.
 pub(crate) fn gossip(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_gossip"));
     command.args(arguments);
@@ -22,8 +22,9 @@ pub(crate) fn gossip(arguments: &[&str]) -> Command {
     command
 }
 
-/// The name of the cluster of this test. The system may give an agent the port of one that another test has killed, and
-/// whose members still look for it. In one cluster they would meet, and of two agents with one name, one would stop.
+/// A cluster name unique to this test. The OS may give an agent the port of another test's killed
+/// agent, whose peers still send to it. In a shared cluster they would meet, and one of two agents
+/// with the same name would stop.
 pub(crate) fn cluster() -> String {
     format!("{:?} of {}", thread::current().id(), std::process::id())
 }
@@ -63,7 +64,7 @@ impl Agent {
         Self::run(command, name, &more)
     }
 
-    /// An agent that is told where to receive.
+    /// Starts an agent with no default `--bind` or `--interval`.
     pub(crate) fn run(mut command: Command, name: &str, more: &[&str]) -> Self {
         let socket = new_socket();
         let mut child = command
@@ -75,7 +76,7 @@ impl Agent {
             .stderr(Stdio::piped())
             .spawn()
             .unwrap();
-        // A test that fails shows why its agent has stopped.
+        // Forward standard error, so that a failed test shows why its agent stopped.
         let (stderr, who) = (child.stderr.take().unwrap(), name.to_owned());
         thread::spawn(move || {
             for line in BufReader::new(stderr).split(b'\n').map_while(Result::ok) {
@@ -103,7 +104,7 @@ impl Agent {
         agent
     }
 
-    /// Reads lines until one is this event and wanted.
+    /// Reads output lines until one is an event of this kind that satisfies `wanted`.
     pub(crate) fn wait_for(&self, event: &str, wanted: impl Fn(&Value) -> bool) -> Value {
         let deadline = Instant::now() + LIMIT;
         loop {
@@ -123,7 +124,7 @@ impl Agent {
         writeln!(self.input, "{line}").unwrap();
     }
 
-    /// What a command says that asks this agent.
+    /// Runs a command against this agent, and returns its output.
     #[cfg(unix)]
     pub(crate) fn asked(&self, arguments: &[&str]) -> Output {
         let mut command = gossip(arguments);

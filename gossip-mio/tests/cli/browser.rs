@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 
 use crate::agent::LIMIT;
 
-/// What a page tells when something is wrong with it.
-const TOLD: [&str; 3] = [
+/// The DevTools events that report console output and errors.
+const CONSOLE_EVENTS: [&str; 3] = [
     "Runtime.consoleAPICalled",
     "Runtime.exceptionThrown",
     "Log.entryAdded",
@@ -22,14 +22,15 @@ const TOLD: [&str; 3] = [
 
 static OPENED: AtomicU32 = AtomicU32::new(0);
 
-/// A browser that shows one page. It is spoken to in the DevTools protocol, over its file descriptors 3 and 4.
+/// A browser with one page, controlled through the DevTools protocol on its file descriptors 3 and
+/// 4.
 ///
-/// Its methods panic where the browser does not do what it is told.
+/// Its methods panic if the browser fails or does not respond.
 pub(crate) struct Browser {
     process: Child,
     folder: PathBuf,
     orders: File,
-    told: Receiver<Value>,
+    replies: Receiver<Value>,
     session: Value,
     count: u64,
     console: Vec<Value>,
@@ -46,11 +47,11 @@ impl Browser {
         let folder = format!("gossip-browser-{}-{number}", std::process::id());
         let folder = std::env::temp_dir().join(folder);
         fs::create_dir_all(&folder).expect("a folder for the browser");
-        let pipes = [folder.join("orders"), folder.join("told")];
+        let pipes = [folder.join("orders"), folder.join("replies")];
         let made = Command::new("mkfifo").args(&pipes).status();
         assert!(made.expect("mkfifo runs").success());
         let process = Command::new("sh")
-            .args(["-c", "exec \"$@\" 3<\"$0/orders\" 4>\"$0/told\""])
+            .args(["-c", "exec \"$@\" 3<\"$0/orders\" 4>\"$0/replies\""])
             .args([folder.as_os_str(), program.as_ref()])
             .args([
                 "--headless",
@@ -75,12 +76,12 @@ impl Browser {
             .stderr(Stdio::null())
             .spawn()
             .expect("the browser starts");
-        let [orders, told] = pipes;
-        // Each waits for the other side, so the order is that of the shell.
+        let [orders, replies] = pipes;
+        // Opening a FIFO blocks until its other end is opened, so use the same order as the shell.
         let orders = File::options().write(true).open(orders);
-        let told = File::open(told).expect("the browser answers");
-        let messages = BufReader::new(told).split(0);
-        let (sender, told) = mpsc::channel();
+        let replies = File::open(replies).expect("the browser answers");
+        let messages = BufReader::new(replies).split(0);
+        let (sender, replies) = mpsc::channel();
         thread::spawn(move || {
             for message in messages.map_while(Result::ok) {
                 let _ = sender.send(serde_json::from_slice(&message).expect("JSON"));
@@ -90,7 +91,7 @@ impl Browser {
             process,
             folder,
             orders: orders.expect("the browser listens"),
-            told,
+            replies,
             session: Value::Null,
             count: 0,
             console: Vec::new(),
@@ -118,23 +119,26 @@ impl Browser {
             .write_all(format!("{order}\0").as_bytes())
             .expect("the browser listens");
         loop {
-            let mut told = self.told.recv_timeout(LIMIT).expect(method);
-            if told["id"] == self.count {
-                return told["result"].take();
+            let mut message = self.replies.recv_timeout(LIMIT).expect(method);
+            if message["id"] == self.count {
+                return message["result"].take();
             }
-            if TOLD.iter().any(|method| told["method"] == *method) {
-                self.console.push(told);
+            if CONSOLE_EVENTS
+                .iter()
+                .any(|method| message["method"] == *method)
+            {
+                self.console.push(message);
             }
         }
     }
 
-    /// The value of an expression on the page. An object has none: ask for its parts.
+    /// Evaluates an expression on the page. Only primitive values are returned, not objects.
     pub(crate) fn evaluate(&mut self, expression: &str) -> Value {
         self.order("Runtime.evaluate", json!({ "expression": expression }))["result"]["value"]
             .take()
     }
 
-    /// Waits until an expression holds on the page, and says how long that took.
+    /// Waits until an expression is true on the page, and returns the elapsed time.
     pub(crate) fn wait_for(&mut self, expression: &str) -> Duration {
         let begun = Instant::now();
         loop {
@@ -151,7 +155,7 @@ impl Browser {
         }
     }
 
-    /// The processor time that the page has taken so far, in its scripts and to lay out and paint.
+    /// The CPU time that the page has used for scripts, layout and painting.
     pub(crate) fn processor_time(&mut self) -> Duration {
         let metrics = self.order("Performance.getMetrics", json!({}))["metrics"].take();
         let mut metrics = metrics.as_array().into_iter().flatten();
@@ -160,7 +164,7 @@ impl Browser {
         Duration::from_secs_f64(seconds.expect("the browser measures it"))
     }
 
-    /// Errors, and what the page has written to the console.
+    /// The page's errors and console output.
     pub(crate) fn console(&self) -> &[Value] {
         &self.console
     }

@@ -1,4 +1,4 @@
-//! Commands that look at the cluster as a whole.
+//! Commands that inspect or change the whole cluster.
 
 use std::collections::HashMap;
 use std::fs;
@@ -12,7 +12,7 @@ use crate::agent::{Agent, LIMIT, gossip};
 use crate::control::{done, pair, stderr, stdout};
 
 #[test]
-fn members_that_differ_in_an_attribute_are_told_apart() {
+fn agree_groups_members_by_attribute_value() {
     let (a, b) = pair();
     let apart = a.asked(&["agree", "role"]);
     assert_eq!(apart.status.code(), Some(4), "{}", stderr(&apart));
@@ -46,7 +46,7 @@ fn unpacked(path: &Path) -> HashMap<String, String> {
 }
 
 #[test]
-fn what_an_agent_tells_is_written_into_an_archive_without_secrets() {
+fn debug_writes_a_support_bundle_without_secrets() {
     let folder = std::env::temp_dir().join(format!("gossip-debug-{}", std::process::id()));
     fs::create_dir(&folder).unwrap();
     let [keys, settings, first, second] =
@@ -71,7 +71,11 @@ fn what_an_agent_tells_is_written_into_an_archive_without_secrets() {
     for (name, text) in &files {
         assert!(!text.contains("SECRET") && !text.contains("5e5e"), "{name}");
     }
-    assert_eq!(a.asked(&out).status.code(), Some(2), "the file is there");
+    assert_eq!(
+        a.asked(&out).status.code(),
+        Some(2),
+        "the file already exists"
+    );
 
     let mut command = gossip(&["debug", "--for", "1h", "--out", second.to_str().unwrap()]);
     let mut child = command.env("GOSSIP_SOCKET", &a.socket).spawn().unwrap();
@@ -88,7 +92,7 @@ fn what_an_agent_tells_is_written_into_an_archive_without_secrets() {
 }
 
 #[test]
-fn members_that_do_not_reach_one_another_are_found() {
+fn reach_reports_an_unresponsive_member() {
     let (a, b) = pair();
     let well = a.json(&["reach"]);
     let other = &well["members"][0];
@@ -98,12 +102,12 @@ fn members_that_do_not_reach_one_another_are_found() {
     );
     assert!(other["rtt_ms"]["min"].as_f64() <= other["rtt_ms"]["max"].as_f64());
     assert_eq!(other["knows"], 1);
-    let told = done(&a, &["reach", "-c", "1"]);
+    let printed = done(&a, &["reach", "-c", "1"]);
     assert!(
-        told.contains("1/1") && told.contains("all 2 members reach one another"),
-        "{told}"
+        printed.contains("1/1") && printed.contains("all 2 members reach one another"),
+        "{printed}"
     );
-    // It is no news for those who follow what happens.
+    // The queries of `reach` do not appear as events.
     done(&a, &["broadcast", "end=1"]);
     let kinds = ["--kind", "query,broadcast", "--since", "1h", "--count", "1"];
     let first = b.json(&[&["events"], &kinds[..]].concat());
@@ -113,36 +117,42 @@ fn members_that_do_not_reach_one_another_are_found() {
     let hangs = a.asked(&["reach", "-c", "1"]);
     b.signal("-CONT");
     assert_eq!(hangs.status.code(), Some(4), "{}", stderr(&hangs));
-    let told = stdout(&hangs);
-    assert!(told.contains("0/1") && told.contains(&b.address), "{told}");
+    let printed = stdout(&hangs);
+    assert!(
+        printed.contains("0/1") && printed.contains(&b.address),
+        "{printed}"
+    );
 }
 
 /// A member that does not admit another one has the same effect as a firewall between the two.
 #[test]
-fn a_link_between_two_others_is_found_cut() {
+fn reach_reports_a_broken_link_between_two_other_members() {
     let a = Agent::start("a", &[]);
     let b = Agent::start("b", &["--seed", &a.address]);
     let c = Agent::start("c", &["--seed", &a.address, "--admit-name", "a"]);
     done(&a, &["wait", "--up", "b", "--up", "c", "--timeout", "40s"]);
-    // It takes a moment until b has heard of c.
+    // Retry until b has learned of c.
     let deadline = Instant::now() + LIMIT;
-    let told = loop {
+    let printed = loop {
         let found = a.asked(&["reach", "-c", "1"]);
-        let told = stdout(&found);
-        assert_eq!(found.status.code(), Some(4), "{told}{}", stderr(&found));
-        if told.contains("cannot reach each other") {
-            break told;
+        let printed = stdout(&found);
+        assert_eq!(found.status.code(), Some(4), "{printed}{}", stderr(&found));
+        if printed.contains("cannot reach each other") {
+            break printed;
         }
-        assert!(Instant::now() < deadline, "{told}");
+        assert!(Instant::now() < deadline, "{printed}");
     };
     assert!(
-        told.contains(&b.address) && told.contains(&c.address),
-        "{told}"
+        printed.contains(&b.address) && printed.contains(&c.address),
+        "{printed}"
     );
-    assert!(told.contains("c knows 1 of 2 other members"), "{told}");
+    assert!(
+        printed.contains("c knows 1 of 2 other members"),
+        "{printed}"
+    );
 }
 
-/// Files with keys, in a folder that goes with them.
+/// A temporary directory for key files, which is removed on drop.
 struct Files(PathBuf);
 
 impl Files {
@@ -152,7 +162,7 @@ impl Files {
         Self(folder)
     }
 
-    /// A file with a key that consists of this byte.
+    /// Writes a key file whose key repeats this byte.
     fn with(&self, name: &str, byte: &str) -> String {
         let path = self.0.join(name);
         fs::write(&path, byte.repeat(32)).unwrap();
@@ -168,7 +178,7 @@ impl Drop for Files {
 }
 
 #[test]
-fn a_key_is_changed_by_steps_none_of_which_cuts_a_member_off() {
+fn key_change_steps_that_would_cut_off_a_member_are_refused() {
     let files = Files::new("key-steps");
     let (held, other) = (files.with("a", "0a"), files.with("b", "0a"));
     let new = files.with("new", "0b");
@@ -184,17 +194,17 @@ fn a_key_is_changed_by_steps_none_of_which_cuts_a_member_off() {
 
     let added = a.json(&["keys", "add", "--key-file", &new]);
     let new_one = added["keys"][1].as_str().unwrap().to_owned();
-    // It would cut b off if a used it now.
+    // Using the new key on a would now cut off b.
     let listed = a.asked(&["keys", "list"]);
     assert_eq!(listed.status.code(), Some(4));
-    let told = format!("b may lack {new_one}, which no member uses");
-    assert!(stderr(&listed).contains(&told), "{}", stderr(&listed));
+    let expected = format!("b may lack {new_one}, which no member uses");
+    assert!(stderr(&listed).contains(&expected), "{}", stderr(&listed));
     let table = stdout(&listed);
     let lines: Vec<_> = table.lines().collect();
     assert_eq!(lines[0], "FINGERPRINT  USE  MEMBERS  MISSING");
     assert_eq!(lines[1], format!("{old}     2    2        -"));
     assert_eq!(lines[2], format!("{new_one}     0    1        b"));
-    // The file has it, too.
+    // The key file has the new key too.
     assert!(
         fs::read_to_string(&held)
             .unwrap()
@@ -220,7 +230,7 @@ fn a_key_is_changed_by_steps_none_of_which_cuts_a_member_off() {
         fs::read_to_string(&other).unwrap(),
         format!("{}\n", "0b".repeat(32))
     );
-    // Never the keys themselves.
+    // The output never contains a key.
     assert!(!listed.to_string().contains("0b0b0b"));
 }
 
@@ -257,25 +267,25 @@ fn all_members_rotate_together() {
     }
 }
 
-/// Whoever may write to the file could have put a key there.
+/// Anyone who can write to the file could have planted a key in it.
 #[test]
-fn a_key_file_that_everybody_may_write_to_is_not_changed() {
+fn a_world_writable_key_file_is_not_updated() {
     let files = Files::new("open");
     let (held, new) = (files.with("a", "0a"), files.with("new", "0b"));
     let a = Agent::start("a", &["--key-file", &held]);
     fs::set_permissions(&held, fs::Permissions::from_mode(0o666)).unwrap();
     let refused = a.asked(&["keys", "add", "--key-file", &new]);
     assert_eq!(refused.status.code(), Some(1));
-    let told = stderr(&refused);
+    let printed = stderr(&refused);
     assert!(
-        told.contains("chmod 600") && !told.contains(&held),
-        "{told}"
+        printed.contains("chmod 600") && !printed.contains(&held),
+        "{printed}"
     );
     assert_eq!(fs::read_to_string(&held).unwrap(), "0a".repeat(32));
 }
 
 #[test]
-fn an_agent_without_a_key_file_takes_no_key() {
+fn an_agent_without_a_key_file_refuses_to_add_a_key() {
     let files = Files::new("none");
     let new = files.with("new", "0b");
     let a = Agent::start("a", &[]);
@@ -286,11 +296,11 @@ fn an_agent_without_a_key_file_takes_no_key() {
 }
 
 #[test]
-fn a_cluster_is_judged_by_what_it_is() {
+fn doctor_reports_each_check_and_fails_on_warnings_only_when_strict() {
     let (a, b) = pair();
-    let judged = a.json(&["doctor"]);
+    let findings = a.json(&["doctor"]);
     let verdict = |what: &str| {
-        let mut all = judged.as_array().unwrap().iter();
+        let mut all = findings.as_array().unwrap().iter();
         let one = all
             .find(|one| one["check"] == what)
             .unwrap_or_else(|| panic!("no {what}"));
@@ -304,25 +314,25 @@ fn a_cluster_is_judged_by_what_it_is() {
         "convergence",
         "clocks",
     ] {
-        assert_eq!(verdict(what), "ok", "{what}: {judged}");
+        assert_eq!(verdict(what), "ok", "{what}: {findings}");
     }
     for what in ["seeds", "interval", "encryption"] {
-        assert_eq!(verdict(what), "warn", "{what}: {judged}");
+        assert_eq!(verdict(what), "warn", "{what}: {findings}");
     }
     b.signal("-KILL");
     a.wait_for("member_down", |_| true);
     let strict = a.asked(&["doctor", "--strict"]);
     assert_eq!(strict.status.code(), Some(4), "{}", stderr(&strict));
-    let told = stdout(&strict);
+    let printed = stdout(&strict);
     assert!(
-        told.contains("warn  members      1 up, unreachable: b (recommended: all up): "),
-        "{told}"
+        printed.contains("warn  members      1 up, unreachable: b (recommended: all up): "),
+        "{printed}"
     );
     done(&a, &["doctor"]);
 }
 
 #[test]
-fn an_agent_learns_since_when_members_are_down_that_it_has_never_seen_alive() {
+fn a_new_agent_learns_when_an_already_down_member_went_down() {
     let a = Agent::start("a", &[]);
     let b = Agent::start("b", &["--seed", &a.address]);
     a.wait_for("member_up", |line| line["name"] == "b");
@@ -333,18 +343,18 @@ fn an_agent_learns_since_when_members_are_down_that_it_has_never_seen_alive() {
     let late = Agent::start("late", &["--seed", &a.address]);
     late.wait_for("joined", |_| true);
     let deadline = Instant::now() + LIMIT;
-    let told = loop {
-        if let Some(told) = since(&late) {
-            break told;
+    let learned = loop {
+        if let Some(learned) = since(&late) {
+            break learned;
         }
-        assert!(Instant::now() < deadline, "nobody tells it");
+        assert!(Instant::now() < deadline, "the time never arrives");
         thread::sleep(Duration::from_millis(50));
     };
-    // It is told how many seconds ago that was.
-    assert!((seen..seen + 2000).contains(&told), "{seen} {told}");
+    // The peer reports the age in whole seconds.
+    assert!((seen..seen + 2000).contains(&learned), "{seen} {learned}");
 }
 
-/// Otherwise those that still list it would tell of it again.
+/// Otherwise an agent that still lists the member would advertise it again.
 #[test]
 fn a_dead_member_is_forgotten_by_all_agents() {
     let a = Agent::start("a", &[]);
@@ -369,10 +379,10 @@ fn a_bootstrap_agent_whose_seeds_are_silent_gets_a_warning() {
     let seed = silent.local_addr().unwrap().to_string();
     let a = Agent::start("a", &["--bootstrap", "--seed", &seed]);
     a.wait_for("ready", |_| true);
-    let told = done(&a, &["check"]);
+    let printed = done(&a, &["check"]);
     assert!(
-        told.starts_with("WARN") && told.contains("no seed answers"),
-        "{told}"
+        printed.starts_with("WARN") && printed.contains("no seed answers"),
+        "{printed}"
     );
 }
 

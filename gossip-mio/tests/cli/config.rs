@@ -1,4 +1,4 @@
-//! The settings in a file: what an agent makes of them, and what is said of wrong ones.
+//! The config file: how an agent applies it, and the errors for invalid settings.
 
 use std::fs;
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use std::time::Instant;
 use crate::agent::{Agent, LIMIT};
 use crate::agent::{gossip, output};
 
-/// A file that is gone after the test.
+/// A temporary file that is removed on drop.
 pub(crate) struct File(PathBuf);
 
 impl File {
@@ -35,7 +35,7 @@ impl Drop for File {
     }
 }
 
-/// An agent whose file names its cluster.
+/// Starts an agent without `GOSSIP_CLUSTER`, so that its config file sets the cluster name.
 #[cfg(unix)]
 fn without_a_cluster(more: &[&str]) -> Agent {
     let mut command = gossip(&[]);
@@ -45,7 +45,7 @@ fn without_a_cluster(more: &[&str]) -> Agent {
 
 #[cfg(unix)]
 #[test]
-fn an_agent_does_what_its_file_says_unless_an_option_says_otherwise() {
+fn flags_override_the_config_file() {
     let file = File::new(
         "settings",
         "name = 'ignored'\ncluster = 'orders'\nexpect = 1\n[attributes]\nrole = 'db'\nzone = 'x'\n",
@@ -67,7 +67,7 @@ fn an_agent_does_what_its_file_says_unless_an_option_says_otherwise() {
 
 #[cfg(unix)]
 #[test]
-fn a_variable_says_more_than_the_file_and_less_than_an_option() {
+fn variables_override_the_file_and_flags_override_variables() {
     let file = File::new(
         "variables",
         "cluster = 'file'\nexpect = 1\n[attributes]\nrole = 'web'\n[http]\npublic = true\n",
@@ -79,10 +79,10 @@ fn a_variable_says_more_than_the_file_and_less_than_an_option() {
         .env("GOSSIP_SET", "role=db, zone=x")
         .env("GOSSIP_SEED", "127.0.0.1:1, 127.0.0.1:2")
         .env("GOSSIP_HTTP_PUBLIC", "no")
-        // Options say these two, and nobody looks at the variables.
+        // Flags override these two, so their values are not even parsed.
         .env("GOSSIP_NAME", "ignored")
         .env("GOSSIP_INTERVAL", "soon")
-        // Set to nothing is not set.
+        // An empty variable counts as unset.
         .env("GOSSIP_DATACENTER", "");
     let a = Agent::spawn(command, "100ms", "a", &[]);
     let status = a.json(&["status"]);
@@ -99,7 +99,7 @@ fn a_variable_says_more_than_the_file_and_less_than_an_option() {
 }
 
 #[test]
-fn a_wrong_value_is_told_with_the_variable_that_has_it() {
+fn an_invalid_value_is_reported_with_its_variable() {
     for (variable, value, remedy) in [
         (
             "GOSSIP_KEY_FILE",
@@ -127,7 +127,7 @@ fn a_wrong_value_is_told_with_the_variable_that_has_it() {
 }
 
 #[test]
-fn wrong_settings_are_refused_with_their_place_and_a_remedy() {
+fn invalid_settings_are_refused_with_their_line_and_a_remedy() {
     let file = File::new("wrong", "");
     for (text, remedy) in [
         ("name = 'a'\n\n[protocol]\nfanuot = 3", "line 4 of"),
@@ -166,7 +166,7 @@ fn wrong_settings_are_refused_with_their_place_and_a_remedy() {
 }
 
 #[test]
-fn what_is_printed_can_be_used_as_a_file() {
+fn the_printed_configuration_is_a_valid_config_file() {
     let file = File::new("print", "name = 'a'\npreset = 'wan'\n");
     let print = |file: &[&str]| {
         let output = output(&[&["config", "print"], file].concat());
@@ -182,7 +182,7 @@ fn what_is_printed_can_be_used_as_a_file() {
 
 #[cfg(unix)]
 #[test]
-fn a_running_agent_takes_over_seeds_attributes_and_keys() {
+fn a_reload_applies_new_seeds_attributes_and_keys() {
     let [old, new] = ["0a", "0b"].map(|byte| byte.repeat(32));
     let (first, second) = (File::new("first", &old), File::new("second", &new));
     let keys = |file: &File| format!("[encryption]\nkey_file = '{}'\n", file.path());
@@ -191,9 +191,9 @@ fn a_running_agent_takes_over_seeds_attributes_and_keys() {
     let file = File::new("reload", &format!("{own}{attributes}{}", keys(&first)));
     let a = without_a_cluster(&["--config", file.path()]);
     let b = Agent::start("b", &["--key-file", second.path()]);
-    assert!(told(&a, &["reload"]).contains("no changes"));
+    assert!(succeeds(&a, &["reload"]).contains("no changes"));
 
-    // Through a name, which has to be looked up.
+    // Use a host name, so that the reload has to resolve it.
     let port = b.address.split(':').nth(1).unwrap();
     let seeds = format!("seeds = ['localhost:{port}']\n");
     let changed = format!("{seeds}[attributes]\nrole = 'web'\n{}", keys(&second));
@@ -206,7 +206,7 @@ fn a_running_agent_takes_over_seeds_attributes_and_keys() {
 
     let changed = own + &changed;
     file.write(&changed);
-    let done = told(&a, &["reload"]);
+    let done = succeeds(&a, &["reload"]);
     for field in [
         "seeds",
         "attributes.role",
@@ -230,7 +230,7 @@ fn a_running_agent_takes_over_seeds_attributes_and_keys() {
 
 #[cfg(unix)]
 #[test]
-fn a_file_opens_the_control_socket_to_a_group() {
+fn control_group_gives_a_group_access_to_the_socket() {
     use std::os::unix::fs::MetadataExt;
 
     let file = File::new("group", "");
@@ -251,40 +251,40 @@ fn a_file_opens_the_control_socket_to_a_group() {
 
 #[cfg(unix)]
 #[test]
-fn a_file_says_how_many_members_make_an_agent_ready() {
+fn ready_members_sets_the_member_count_needed_for_readiness() {
     let file = File::new("ready", "[ready]\nmembers = 2\nnot_isolated = true\n");
     let a = Agent::start("a", &["--config", file.path()]);
     a.wait_for("joined", |_| true);
     let check = || {
         let output = a.asked(&["check", "--ready"]);
-        let says = String::from_utf8(output.stdout).unwrap();
-        (output.status.code(), says)
+        let printed = String::from_utf8(output.stdout).unwrap();
+        (output.status.code(), printed)
     };
-    let (code, says) = check();
-    assert_eq!(code, Some(4), "{says}");
-    assert!(says.contains("1 of 2 members up"), "{says}");
+    let (code, printed) = check();
+    assert_eq!(code, Some(4), "{printed}");
+    assert!(printed.contains("1 of 2 members up"), "{printed}");
     let _b = Agent::start("b", &["--seed", &a.address]);
     a.wait_for("member_up", |_| true);
-    let (code, says) = check();
-    assert_eq!(code, Some(0), "{says}");
-    assert!(says.contains("a is not isolated"), "{says}");
+    let (code, printed) = check();
+    assert_eq!(code, Some(0), "{printed}");
+    assert!(printed.contains("a is not isolated"), "{printed}");
     file.write("[ready]\nmembers = 3\nnot_isolated = true\n");
-    assert!(told(&a, &["reload"]).contains("ready.members"));
+    assert!(succeeds(&a, &["reload"]).contains("ready.members"));
     assert_eq!(check().0, Some(4));
 }
 
 #[cfg(unix)]
-fn told(agent: &Agent, arguments: &[&str]) -> String {
+fn succeeds(agent: &Agent, arguments: &[&str]) -> String {
     let output = agent.asked(arguments);
     let error = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(0), "{error}");
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// As systemd asks it to, with `Type=notify`.
+/// This is the protocol of systemd's `Type=notify`.
 #[cfg(unix)]
 #[test]
-fn an_agent_tells_its_service_manager_that_it_is_up() {
+fn an_agent_notifies_its_service_manager() {
     let path = File::new("notify", "");
     fs::remove_file(path.path()).unwrap();
     let manager = std::os::unix::net::UnixDatagram::bind(path.path()).unwrap();
@@ -293,16 +293,16 @@ fn an_agent_tells_its_service_manager_that_it_is_up() {
     command.env("NOTIFY_SOCKET", path.path());
     command.env("WATCHDOG_USEC", "300000");
     let _a = Agent::spawn(command, "100ms", "a", &[]);
-    let hear = || {
-        let mut told = [0; 64];
-        let length = manager.recv(&mut told).unwrap();
-        String::from_utf8(told[..length].to_vec()).unwrap()
+    let receive = || {
+        let mut buffer = [0; 64];
+        let length = manager.recv(&mut buffer).unwrap();
+        String::from_utf8(buffer[..length].to_vec()).unwrap()
     };
-    assert!(hear().starts_with("READY=1"));
+    assert!(receive().starts_with("READY=1"));
     for expected in ["STATUS=ready; members: 1 live, 0 down", "WATCHDOG=1"] {
         let deadline = Instant::now() + LIMIT;
-        while !hear().starts_with(expected) {
-            assert!(Instant::now() < deadline, "it does not tell {expected}");
+        while !receive().starts_with(expected) {
+            assert!(Instant::now() < deadline, "no {expected} notification");
         }
     }
 }

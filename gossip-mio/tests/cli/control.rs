@@ -1,4 +1,4 @@
-//! What a running agent is asked: by the commands of the program, and by any other client of HTTP.
+//! The control socket of a running agent, through the CLI and through raw HTTP.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -28,11 +28,11 @@ pub(crate) fn pair() -> (Agent, Agent) {
     (a, b)
 }
 
-/// What an agent answers to these bytes.
+/// Sends a raw request to an agent's control socket, and returns the response.
 pub(crate) fn raw(agent: &Agent, request: &str) -> String {
     let mut stream = UnixStream::connect(&agent.socket).unwrap();
     stream.set_read_timeout(Some(LIMIT)).unwrap();
-    // It may answer before all has been sent.
+    // The agent may respond and close before the whole request is sent.
     let _ = stream.write_all(request.as_bytes());
     let mut answer = Vec::new();
     let _ = stream.read_to_end(&mut answer);
@@ -40,7 +40,7 @@ pub(crate) fn raw(agent: &Agent, request: &str) -> String {
 }
 
 #[test]
-fn an_agent_tells_who_is_in_its_cluster() {
+fn members_member_and_status_describe_the_cluster() {
     let (a, b) = pair();
     let members = a.json(&["members"]);
     let seen: Vec<_> = members.as_array().unwrap().iter().collect();
@@ -97,10 +97,10 @@ fn an_agent_tells_who_is_in_its_cluster() {
         (&1.into(), &1.into())
     );
     assert_eq!(status["unreachable"][0]["name"], "b");
-    let told = stdout(&a.asked(&["status"]));
+    let printed = stdout(&a.asked(&["status"]));
     assert!(
-        told.contains("1 up, 1 down") && told.contains("down        b for "),
-        "{told}"
+        printed.contains("1 up, 1 down") && printed.contains("down        b for "),
+        "{printed}"
     );
 
     let member = a.json(&["member", "b"]);
@@ -117,7 +117,7 @@ fn an_agent_tells_who_is_in_its_cluster() {
 }
 
 #[test]
-fn who_follows_an_agent_misses_nothing_when_it_starts_again() {
+fn an_event_cursor_misses_nothing_after_an_agent_restart() {
     let first_event = |agent: &Agent, target: &str| -> Value {
         let mut stream = UnixStream::connect(&agent.socket).unwrap();
         stream.set_read_timeout(Some(LIMIT)).unwrap();
@@ -132,7 +132,7 @@ fn who_follows_an_agent_misses_nothing_when_it_starts_again() {
     assert_eq!(heard["event"], "started");
     drop(first);
     let again = Agent::start("a", &[]);
-    // By now it has told more events than were heard of the first one.
+    // By now it has emitted more events than were read from the first agent.
     again.wait_for("joined", |_| true);
     let next = first_event(&again, &format!("/v1/events?after={}", heard["seq"]));
     assert_eq!(next["event"], "started");
@@ -140,20 +140,20 @@ fn who_follows_an_agent_misses_nothing_when_it_starts_again() {
 }
 
 #[test]
-fn output_has_the_form_and_the_colours_that_are_asked_for() {
+fn the_output_and_color_flags_select_the_format() {
     let a = Agent::start("a", &[]);
-    let told = |arguments: &[&str]| stdout(&a.asked(arguments));
+    let printed = |arguments: &[&str]| stdout(&a.asked(arguments));
     let is_json = |text: &str| serde_json::from_str::<Value>(text).is_ok();
-    assert!(is_json(&told(&["members", "-o", "json"])));
-    assert!(!is_json(&told(&["members", "-o", "text"])));
+    assert!(is_json(&printed(&["members", "-o", "json"])));
+    assert!(!is_json(&printed(&["members", "-o", "text"])));
     let wrong = a.asked(&["members", "-o", "xml"]);
     assert_eq!(wrong.status.code(), Some(2));
     assert!(stderr(&wrong).contains("expected text or json"));
-    // Nobody looks at a pipe.
-    assert!(!told(&["status"]).contains('\x1b'));
-    assert!(told(&["status", "--color", "always"]).contains('\x1b'));
-    assert!(told(&["--color=always", "status"]).contains('\x1b'));
-    assert!(!told(&["status", "--color", "never"]).contains('\x1b'));
+    // Output to a pipe has no colour by default.
+    assert!(!printed(&["status"]).contains('\x1b'));
+    assert!(printed(&["status", "--color", "always"]).contains('\x1b'));
+    assert!(printed(&["--color=always", "status"]).contains('\x1b'));
+    assert!(!printed(&["status", "--color", "never"]).contains('\x1b'));
 }
 
 #[test]
@@ -172,7 +172,7 @@ fn a_neighbour_is_listed_with_its_phi() {
 }
 
 #[test]
-fn events_are_told_from_the_past_and_as_they_come() {
+fn events_shows_past_events_and_follows_new_ones() {
     let (a, b) = pair();
     let past = a.json(&[
         "events",
@@ -211,7 +211,7 @@ fn events_are_told_from_the_past_and_as_they_come() {
 }
 
 #[test]
-fn any_client_of_http_is_answered_and_a_bad_one_told_why() {
+fn raw_http_requests_are_served_and_invalid_ones_get_a_reason() {
     let a = Agent::start("a", &[]);
     let answer = raw(
         &a,
@@ -260,7 +260,7 @@ fn a_silent_connection_times_out() {
 
 #[test]
 #[ignore = "long"]
-fn a_command_is_refused_while_all_connections_are_working() {
+fn a_command_is_refused_while_all_connections_are_busy() {
     // With this interval, the stopped member is not marked down during the test.
     let a = Agent::start_at("20s", "a", &[]);
     let b = Agent::start_at("20s", "b", &["--seed", &a.address]);
@@ -279,7 +279,7 @@ fn a_command_is_refused_while_all_connections_are_working() {
         stream
     };
     let _queries: Vec<_> = (0..32).map(query).collect();
-    // A command is told why, and does not take the agent for dead.
+    // The command reports the reason, and does not treat the agent as unreachable.
     let refused = a.asked(&["put", "k=v", "--timeout", "40s"]);
     assert_eq!(refused.status.code(), Some(1));
     let reason = stderr(&refused);
@@ -287,7 +287,7 @@ fn a_command_is_refused_while_all_connections_are_working() {
 }
 
 #[test]
-fn a_socket_belongs_to_one_agent_and_goes_with_it() {
+fn a_control_socket_is_exclusive_and_is_removed_on_exit() {
     let a = Agent::start("a", &[]);
     let mode = fs::metadata(&a.socket).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
@@ -311,19 +311,19 @@ fn a_socket_belongs_to_one_agent_and_goes_with_it() {
     assert_eq!(
         a.json(&["status"])["name"],
         "a",
-        "the first one is still there"
+        "the first agent is unaffected"
     );
 
-    // One that was killed leaves its socket behind. The next one takes its place.
+    // A killed agent leaves its socket behind, and the next agent replaces it.
     a.signal("-KILL");
     let mut a = a;
     a.child.wait().unwrap();
     let nobody = a.asked(&["status"]);
     assert_eq!(nobody.status.code(), Some(3));
-    let told = stderr(&nobody);
+    let printed = stderr(&nobody);
     assert!(
-        told.contains(&path) && told.contains("gossip agent --name"),
-        "{told}"
+        printed.contains(&path) && printed.contains("gossip agent --name"),
+        "{printed}"
     );
     let next = Agent::start("a", &["--socket", &path]);
     assert_eq!(a.json(&["status"])["name"], "a");
@@ -333,7 +333,7 @@ fn a_socket_belongs_to_one_agent_and_goes_with_it() {
     assert_eq!(next.child.wait().unwrap().code(), Some(0));
     assert!(!a.socket.exists());
 
-    // What is no socket is nobody's to remove.
+    // A file that is not a socket is never removed.
     fs::write(&a.socket, "precious").unwrap();
     let refused = output(&again);
     assert_eq!(refused.status.code(), Some(1));
@@ -382,7 +382,7 @@ fn an_agent_without_control_has_no_socket() {
 }
 
 #[test]
-fn an_agent_that_hangs_is_no_agent_that_answers() {
+fn a_command_times_out_when_the_agent_hangs() {
     let a = Agent::start("a", &[]);
     a.signal("-STOP");
     let asked = a.asked(&["status", "--timeout", "100ms"]);
@@ -394,7 +394,7 @@ fn an_agent_that_hangs_is_no_agent_that_answers() {
     );
 }
 
-/// Has an agent do something, and expects that it does.
+/// Runs a command that must succeed, and returns its standard output.
 pub(crate) fn done(agent: &Agent, arguments: &[&str]) -> String {
     let output = agent.asked(arguments);
     assert_eq!(
@@ -407,7 +407,7 @@ pub(crate) fn done(agent: &Agent, arguments: &[&str]) -> String {
 }
 
 #[test]
-fn an_agent_changes_what_it_says_of_itself_and_writes_the_map_on_request() {
+fn commands_change_attributes_write_the_map_and_broadcast() {
     let (a, b) = pair();
     done(&b, &["set", "role=web", "zone=1"]);
     a.wait_for("attribute_changed", |line| line["value"] == "web");
@@ -451,18 +451,18 @@ fn an_agent_changes_what_it_says_of_itself_and_writes_the_map_on_request() {
 }
 
 #[test]
-fn changes_of_the_map_are_told_and_both_of_two_values_are_kept() {
+fn watch_reports_map_changes_and_keep_and_resolve_write_values() {
     let a = Agent::start("a", &[]);
     for pair in ["jobs/1=a", "other=b", "jobs/2=c"] {
         done(&a, &["put", pair]);
     }
     let watched = ["watch", "jobs/", "--since", "1h", "--count", "2"];
-    let told = done(&a, &watched);
-    let told: Vec<_> = told.lines().collect();
-    assert!(told[0].ends_with("jobs/1 = a"), "{told:?}");
+    let printed = done(&a, &watched);
+    let printed: Vec<_> = printed.lines().collect();
+    assert!(printed[0].ends_with("jobs/1 = a"), "{printed:?}");
     assert!(
-        told[1].ends_with("jobs/2 = c") && told.len() == 2,
-        "{told:?}"
+        printed[1].ends_with("jobs/2 = c") && printed.len() == 2,
+        "{printed:?}"
     );
     done(&a, &["keep", "jobs/1=b"]);
     assert_eq!(done(&a, &["get", "jobs/1"]), "b\n");
@@ -471,7 +471,7 @@ fn changes_of_the_map_are_told_and_both_of_two_values_are_kept() {
 }
 
 #[test]
-fn a_map_of_many_pages_is_listed_whole() {
+fn ls_lists_every_page_of_a_large_map() {
     let mut a = Agent::start("a", &["--stdin"]);
     for number in 0..1100 {
         a.told(&format!("put k{number:04}=v"));
@@ -514,7 +514,7 @@ fn members_answer_a_query_or_are_named_as_missing() {
 }
 
 #[test]
-fn a_script_waits_for_what_it_needs() {
+fn wait_blocks_until_its_conditions_hold() {
     let a = Agent::start("a", &["--set", "schema=1"]);
     done(
         &a,
@@ -542,10 +542,10 @@ fn a_script_waits_for_what_it_needs() {
         .env("GOSSIP_SOCKET", &a.socket)
         .spawn()
         .unwrap();
-    // An agent that finds its cluster later.
+    // This agent starts alone and joins later.
     let b = Agent::start("b", &["--set", "schema=1"]);
-    let told = done(&b, &["join", &a.address]);
-    assert!(told.contains(&a.address), "{told}");
+    let printed = done(&b, &["join", &a.address]);
+    assert!(printed.contains(&a.address), "{printed}");
     assert_eq!(waiting.wait_with_output().unwrap().status.code(), Some(0));
     done(&b, &["set", "schema=2"]);
     a.wait_for("attribute_changed", |line| line["value"] == "2");
@@ -556,7 +556,11 @@ fn a_script_waits_for_what_it_needs() {
         "{}",
         stderr(&apart)
     );
-    assert_eq!(a.asked(&["wait"]).status.code(), Some(2), "for what?");
+    assert_eq!(
+        a.asked(&["wait"]).status.code(),
+        Some(2),
+        "a condition is required"
+    );
 }
 
 #[test]
@@ -565,8 +569,8 @@ fn an_agent_that_expects_others_waits_for_them() {
     let early = a.asked(&["wait", "--synced", "--timeout", "1ms"]);
     assert_eq!(early.status.code(), Some(4), "{}", stderr(&early));
     assert_eq!(a.json(&["status"])["standing"], "joining");
-    let told = done(&a, &["status"]);
-    assert!(told.contains("2 expected"), "{told}");
+    let printed = done(&a, &["status"]);
+    assert!(printed.contains("2 expected"), "{printed}");
     let _b = Agent::start("b", &["--expect", "2", "--seed", &a.address]);
     done(
         &a,
@@ -575,7 +579,7 @@ fn an_agent_that_expects_others_waits_for_them() {
 }
 
 #[test]
-fn a_check_counts_others_on_request_and_a_dead_member_can_be_forgotten() {
+fn check_applies_max_down_and_forget_removes_only_down_members() {
     let (a, b) = pair();
     assert!(done(&a, &["check"]).starts_with("OK a is up, 2 members up, 0 down"));
     let alive = a.asked(&["forget", "b"]);
@@ -591,7 +595,7 @@ fn a_check_counts_others_on_request_and_a_dead_member_can_be_forgotten() {
 }
 
 #[test]
-fn a_member_that_lives_is_removed_once_it_was_asked_to_leave() {
+fn expel_makes_a_live_member_leave_and_removes_it() {
     let (a, mut b) = pair();
     let own = a.asked(&["forget", "a", "--expel"]);
     assert_eq!(own.status.code(), Some(1), "{}", stderr(&own));
@@ -601,7 +605,7 @@ fn a_member_that_lives_is_removed_once_it_was_asked_to_leave() {
 }
 
 #[test]
-fn an_agent_that_is_told_to_leave_has_gone_when_the_command_ends() {
+fn leave_returns_only_after_the_agent_has_stopped() {
     let (a, mut b) = pair();
     let mut listener = UnixStream::connect(&b.socket).unwrap();
     listener.set_read_timeout(Some(LIMIT)).unwrap();
@@ -619,22 +623,22 @@ fn an_agent_that_is_told_to_leave_has_gone_when_the_command_ends() {
 
 #[test]
 #[ignore = "long"]
-fn who_reads_events_too_slowly_is_told_and_holds_up_nobody() {
+fn a_slow_event_reader_gets_lagged_and_does_not_block_the_agent() {
     let mut a = Agent::start("a", &["--stdin"]);
     let mut slow = UnixStream::connect(&a.socket).unwrap();
     slow.set_read_timeout(Some(LIMIT)).unwrap();
     let request = b"GET /v1/events?after=1 HTTP/1.1\r\n\r\n";
     slow.write_all(request).unwrap();
     let mut lines = BufReader::new(slow).lines().map(Result::unwrap);
-    // From here on it is heard of everything.
+    // The subscription is active from here on.
     assert!(lines.any(|line| line.contains("\"joined\"")));
-    // More than the connection and the agent's memory of events hold.
+    // More data than the socket buffer and the agent's event journal hold.
     let value = "v".repeat(1000);
     for batch in 1..=20 {
         for number in 1..=100 {
             a.told(&format!("put k={batch}/{number}{value}"));
         }
-        // The agent itself takes its events in time.
+        // Pace the writes, so that the agent's own event queue does not overflow.
         let last = format!("{batch}/100v");
         a.wait_for("map_changed", |line| {
             line["new"].as_str().unwrap().starts_with(&last)
@@ -644,12 +648,15 @@ fn who_reads_events_too_slowly_is_told_and_holds_up_nobody() {
     let lagged = lines.find(|line| line.contains("\"lagged\"")).unwrap();
     let lagged: Value = serde_json::from_str(&lagged).unwrap();
     assert!(lagged["lost"].as_u64() > Some(0), "{lagged}");
-    assert!(lines.any(|line| line.contains(":\"20/100v")), "it goes on");
+    assert!(
+        lines.any(|line| line.contains(":\"20/100v")),
+        "the stream continues"
+    );
 }
 
-/// The answer to the question why a node does not join.
+/// This is how an operator finds out why a node does not join.
 #[test]
-fn an_agent_that_is_alone_says_which_seeds_do_not_answer() {
+fn an_agent_without_peers_lists_the_seeds_that_do_not_answer() {
     let a = Agent::start("a", &["--cluster", "this"]);
     let b = Agent::start("b", &["--cluster", "that", "--seed", &a.address]);
     b.wait_for("seed_silent", |_| true);
@@ -661,14 +668,14 @@ fn an_agent_that_is_alone_says_which_seeds_do_not_answer() {
     assert!(status.contains("compare --cluster"), "{status}");
 }
 
-/// The address that an agent is bound to by default reaches no other machine.
+/// The default bind address cannot reach other hosts.
 #[test]
-fn an_agent_that_cannot_send_says_so() {
+fn an_agent_that_cannot_send_reports_the_cause() {
     let a = Agent::start("a", &["--seed", "10.255.255.1:7946"]);
     let silent = a.wait_for("seed_silent", |_| true);
     let remedy = silent["remedy"].as_str().unwrap();
     assert!(remedy.contains("change --bind"), "{remedy}");
-    // Other systems send it, and it is lost.
+    // Other systems accept the datagram and drop it.
     if cfg!(target_os = "linux") {
         done(
             &a,

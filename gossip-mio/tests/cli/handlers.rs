@@ -1,4 +1,4 @@
-//! Programs that an agent starts when something happens.
+//! Event and query handlers: programs that the agent runs.
 
 use std::fs;
 use std::io::Write;
@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::agent::{Agent, LIMIT, gossip, output};
 use crate::config::File;
 
-/// Waits until a program has written this file, and reads it.
+/// Waits until a handler has finished writing this file, and returns its contents.
 fn written(file: &File) -> String {
     let deadline = Instant::now() + LIMIT;
     loop {
@@ -23,7 +23,7 @@ fn written(file: &File) -> String {
     }
 }
 
-/// A section that has a program write what it is told into a file.
+/// A rule whose handler writes its input and environment to a file.
 fn writes(event: &str, filter: &str, file: &File) -> String {
     let script = r#"{ cat; echo "$GOSSIP_EVENT of $GOSSIP_KEY, $0"; env | grep -c ^GOSSIP_CLUSTER; echo end; }"#;
     format!(
@@ -33,19 +33,19 @@ fn writes(event: &str, filter: &str, file: &File) -> String {
 }
 
 #[test]
-fn an_agent_starts_the_programs_that_its_file_names_for_an_event() {
+fn a_configured_handler_runs_for_matching_events() {
     let [first, second] = ["first", "second"].map(|name| File::new(name, ""));
     let settings = File::new("on", &writes("map_changed", "key = 'deploy/*'", &first));
     let mut a = Agent::start("a", &["--config", settings.path(), "--stdin"]);
     a.told("put other=1\nput deploy/web=2");
-    let told = written(&first);
-    let mut lines = told.lines();
+    let printed = written(&first);
+    let mut lines = printed.lines();
     let event: Value = serde_json::from_str(lines.next().unwrap()).unwrap();
     assert_eq!(
         (&event["event"], &event["new"]),
         (&"map_changed".into(), &"2".into())
     );
-    // No shell has read the arguments.
+    // The arguments were not expanded by a shell.
     assert_eq!(lines.next(), Some("map_changed of deploy/web, $HOME;x"));
     assert_eq!(lines.next(), Some("0"));
 
@@ -146,7 +146,7 @@ fn a_rule_that_falls_behind_ends_with_the_latest_value_of_every_key() {
 }
 
 #[test]
-fn programs_that_hang_flood_or_fail_do_not_hold_up_an_agent() {
+fn handlers_that_hang_flood_or_fail_do_not_block_the_agent() {
     let keys = "event = 'map_changed'\ntimeout = '200ms'";
     let missing = "[[on]]\nevent = 'started'\nrun = ['/nowhere']";
     let settings = File::new(
@@ -215,7 +215,7 @@ fn rules_that_can_never_run_are_warnings_and_fail_a_strict_check() {
     assert_eq!(strict.status.code(), Some(2));
 }
 
-/// An agent that asks, and one with these rules that answers.
+/// Starts an agent to send queries, and one that answers with these rules.
 fn query_pair(settings: &File) -> (Agent, Agent) {
     let a = Agent::start("a", &[]);
     let config = ["--config", settings.path(), "--set", "role=db"];

@@ -1,4 +1,4 @@
-//! What an agent tells over TCP: to monitors, probes and other programs that only read.
+//! The read-only HTTP listener, as monitoring systems and health probes use it.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::agent::{Agent, LIMIT, output};
 
-/// An agent that can be read over TCP, and where.
+/// Starts an agent with an HTTP listener, and returns the listener's address.
 pub(crate) fn readable(name: &str, more: &[&str]) -> (Agent, SocketAddr) {
     readable_at("100ms", name, more)
 }
@@ -23,7 +23,7 @@ pub(crate) fn readable_at(interval: &str, name: &str, more: &[&str]) -> (Agent, 
     (agent, address)
 }
 
-/// The head and the body of the answer to a request with these headers, each of which ends its line.
+/// Sends a request, and returns the head and body of the response. Each header must end in CRLF.
 pub(crate) fn ask(address: SocketAddr, request: &str, headers: &str) -> (String, String) {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(LIMIT)).unwrap();
@@ -36,14 +36,14 @@ pub(crate) fn ask(address: SocketAddr, request: &str, headers: &str) -> (String,
     (head.to_owned(), body.to_owned())
 }
 
-/// The status of that answer.
+/// Like [`ask`], but returns the status code.
 fn status(address: SocketAddr, request: &str, headers: &str) -> u16 {
     let (head, _) = ask(address, request, headers);
     head.split(' ').nth(1).unwrap().parse().unwrap()
 }
 
 #[test]
-fn an_agent_is_read_over_tcp_and_not_changed() {
+fn the_tcp_listener_is_read_only() {
     let (a, address) = readable("a", &[]);
     let (_, body) = ask(address, "GET /v1/members", "");
     let members: Value = serde_json::from_str(&body).unwrap();
@@ -51,7 +51,7 @@ fn an_agent_is_read_over_tcp_and_not_changed() {
     let (head, _) = ask(address, "POST /v1/leave", "");
     assert!(head.starts_with("HTTP/1.1 405 "), "{head}");
     assert!(head.contains("\r\nAllow: \r\n"), "{head}");
-    // A page of another site, which a browser on this machine shows.
+    // A request that a local browser sends for a page of another site.
     let foreign = "Host: evil.example\r\n";
     assert_eq!(status(address, "GET /v1/members", foreign), 403);
     assert_eq!(a.json(&["status"])["standing"], "up");
@@ -63,9 +63,9 @@ fn an_agent_is_read_over_tcp_and_not_changed() {
     assert_eq!(a.json(&["status"])["name"], "a");
 }
 
-/// Else whoever restarts agents that fail their probes would restart one that many follow.
+/// Otherwise a supervisor would restart an agent just because it has many event subscribers.
 #[test]
-fn a_probe_is_answered_however_many_follow_events() {
+fn a_probe_is_answered_however_many_event_streams_are_open() {
     let (a, address) = readable("a", &[]);
     let follow = || {
         let mut stream = TcpStream::connect(address).unwrap();
@@ -81,26 +81,28 @@ fn a_probe_is_answered_however_many_follow_events() {
     assert_eq!(status(address, "GET /v1/status", ""), 200);
     let heard = followers.iter().filter(|(is_heard, _)| *is_heard);
     assert_eq!(heard.count(), 24);
-    // The control socket has places of its own.
+    // The control socket has its own connection limit.
     assert_eq!(a.json(&["status"])["name"], "a");
 }
 
-/// A machine that loses its power says nothing. The system tells when it will ask whether somebody is still there.
+/// A client that loses power never closes its connection. `/proc/net/tcp` shows when the keepalive
+/// probe is due.
 #[cfg(target_os = "linux")]
 #[test]
-fn who_vanishes_without_a_word_is_looked_for_within_a_minute() {
+fn tcp_keepalive_probes_a_silent_client_within_a_minute() {
     const KEEPALIVE: &str = "02";
     let (_a, address) = readable("a", &[]);
     let client = TcpStream::connect(address).unwrap();
     let ports = [address, client.local_addr().unwrap()].map(|at| format!("{:04X}", at.port()));
     let deadline = Instant::now() + LIMIT;
     let hundredths = loop {
-        assert!(Instant::now() < deadline, "nobody looks for it");
+        assert!(Instant::now() < deadline, "no keepalive timer is set");
         let table = fs::read_to_string("/proc/net/tcp").unwrap();
         let mut rows = table
             .lines()
             .map(|row| row.split([' ', ':']).filter(|word| !word.is_empty()));
-        // Number, two addresses with their ports, state, two queues, the kind of timer and when it ends.
+        // The columns are the index, two addresses with ports, the state, two queues, the timer's
+        // kind and its expiry.
         let row = rows.find_map(|row| {
             let row: Vec<_> = row.collect();
             (row[2] == ports[0] && row[4] == ports[1]).then_some(row)
@@ -113,7 +115,7 @@ fn who_vanishes_without_a_word_is_looked_for_within_a_minute() {
 }
 
 #[test]
-fn an_agent_that_has_a_token_asks_for_it() {
+fn a_configured_token_is_required() {
     let path = std::env::temp_dir().join(format!("gossip-token-{}", std::process::id()));
     fs::write(&path, "secret\n").unwrap();
     let file = path.to_str().unwrap();
@@ -127,7 +129,7 @@ fn an_agent_that_has_a_token_asks_for_it() {
     assert!(empty.contains("is empty"), "{empty}");
 }
 
-/// What an agent says that does not start because its command line is wrong.
+/// The error output of an agent that refuses to start because of its arguments.
 fn refused(more: &[&str]) -> String {
     let output = output(&[&["agent", "--name", "a", "--bind", "127.0.0.1:0"], more].concat());
     assert_eq!(output.status.code(), Some(2), "{more:?}");
@@ -135,10 +137,10 @@ fn refused(more: &[&str]) -> String {
 }
 
 #[test]
-fn other_machines_read_an_agent_only_if_that_is_allowed() {
+fn a_non_loopback_listener_needs_http_public() {
     for address in ["0.0.0.0:0", "[::]:0", "10.0.0.1:7980"] {
-        let told = refused(&["--http", address]);
-        assert!(told.contains("allow it with --http-public"), "{told}");
+        let printed = refused(&["--http", address]);
+        assert!(printed.contains("allow it with --http-public"), "{printed}");
     }
     assert!(refused(&["--http-public"]).contains("--http <IP:PORT> is missing"));
     let public = Agent::start("a", &["--http", "0.0.0.0:0", "--http-public"]);
@@ -147,7 +149,7 @@ fn other_machines_read_an_agent_only_if_that_is_allowed() {
 }
 
 #[test]
-fn a_monitor_reads_the_metrics_of_an_agent() {
+fn metrics_are_served_in_the_prometheus_format() {
     let more = ["--cluster", "a \"b\"", "--expect", "1"];
     let (a, address) = readable("a", &more);
     a.wait_for("joined", |_| true);
@@ -166,7 +168,7 @@ fn a_monitor_reads_the_metrics_of_an_agent() {
     ] {
         assert!(body.lines().any(|one| one == line), "{line} in {body}");
     }
-    // Each bucket of a histogram counts what is in those before it, too.
+    // Histogram buckets are cumulative.
     let series = |name: &str| {
         let mut lines = body.lines().filter_map(|line| line.strip_prefix(name));
         lines.next().unwrap().trim().parse::<f64>().unwrap()
@@ -176,18 +178,18 @@ fn a_monitor_reads_the_metrics_of_an_agent() {
         buckets.map(|limit| series(&format!("gossip_loop_lag_seconds_bucket{{le=\"{limit}\"}}")));
     assert!(buckets.is_sorted(), "{buckets:?}");
     assert_eq!(series("gossip_loop_lag_seconds_count"), buckets[2]);
-    // The command shows the same.
-    let told = |arguments: &[&str]| String::from_utf8(a.asked(arguments).stdout).unwrap();
-    let exposed = told(&["metrics", "--prometheus"]);
+    // `gossip metrics` shows the same data.
+    let printed = |arguments: &[&str]| String::from_utf8(a.asked(arguments).stdout).unwrap();
+    let exposed = printed(&["metrics", "--prometheus"]);
     assert_eq!(exposed.lines().count(), body.lines().count());
-    let table = told(&["metrics"]);
+    let table = printed(&["metrics"]);
     let live = table
         .lines()
         .find(|line| line.contains("\"live\""))
         .unwrap();
     let words: Vec<_> = live.split_whitespace().collect();
     assert_eq!(words, ["gossip_members{status=\"live\"}", "1"]);
-    // A hash loses nothing on its way, either.
+    // The table prints a hash without losing precision.
     let hash = |text: &str| {
         let line = text
             .lines()
@@ -210,7 +212,7 @@ pub(crate) fn metric(address: SocketAddr, name: &str) -> f64 {
 }
 
 #[test]
-fn a_monitor_reads_how_fast_news_reach_all() {
+fn metrics_record_propagation_and_convergence_times() {
     let (a, address) = readable("a", &[]);
     let b = Agent::start("b", &["--seed", &a.address]);
     b.wait_for("map_synced", |_| true);
@@ -222,12 +224,12 @@ fn a_monitor_reads_how_fast_news_reach_all() {
         assert!(written.status.success());
         a.wait_for("map_changed", |line| line["key"] == name);
     }
-    // Its own write took no way.
+    // Only the remote write counts as propagated.
     assert_eq!(metric(address, writes), 1.0);
     let deadline = Instant::now() + LIMIT;
     let until = |count: f64| {
         while metric(address, spread) < count {
-            assert!(Instant::now() < deadline, "nobody knows the same");
+            assert!(Instant::now() < deadline, "no convergence was recorded");
             thread::sleep(Duration::from_millis(50));
         }
     };
@@ -239,7 +241,7 @@ fn a_monitor_reads_how_fast_news_reach_all() {
 }
 
 #[test]
-fn a_probe_and_the_command_are_told_the_same() {
+fn http_probes_and_the_check_command_agree() {
     let (a, address) = readable("a", &[]);
     let b = Agent::start("b", &["--seed", &a.address]);
     a.wait_for("member_up", |line| line["name"] == "b");
@@ -260,25 +262,25 @@ fn a_probe_and_the_command_are_told_the_same() {
         ),
     ] {
         let (_, body) = ask(address, target, "");
-        let told: Value = serde_json::from_str(&body).unwrap();
-        let verdict = told["verdict"].as_str().unwrap();
+        let probe: Value = serde_json::from_str(&body).unwrap();
+        let verdict = probe["verdict"].as_str().unwrap();
         assert_eq!((status(address, target, ""), verdict), expected, "{target}");
-        assert!(told["checks"].is_null());
+        assert!(probe["checks"].is_null());
         let output = a.asked(arguments);
-        let line = format!("{verdict} {}\n", told["text"].as_str().unwrap());
+        let line = format!("{verdict} {}\n", probe["text"].as_str().unwrap());
         assert_eq!(String::from_utf8(output.stdout).unwrap(), line);
         let code = if expected.0 == 200 { 0 } else { 4 };
         assert_eq!(output.status.code(), Some(code), "{arguments:?}");
     }
     let (_, body) = ask(address, "GET /readyz?verbose", "");
-    let told: Value = serde_json::from_str(&body).unwrap();
-    let checks = told["checks"].as_array().unwrap().iter();
+    let probe: Value = serde_json::from_str(&body).unwrap();
+    let checks = probe["checks"].as_array().unwrap().iter();
     let checks: Vec<_> = checks.map(|one| (&one["check"], &one["verdict"])).collect();
     let expected = [("standing", "OK"), ("members", "WARN"), ("map", "OK")];
     let expected = expected.map(|(check, verdict)| (check.into(), verdict.into()));
     assert!(
         checks.into_iter().eq(expected.iter().map(|(a, b)| (a, b))),
-        "{told}"
+        "{probe}"
     );
     assert_eq!(status(address, "GET /readyz?max_down=few", ""), 400);
 }
@@ -288,7 +290,7 @@ fn an_agent_is_ready_from_when_it_joins_until_it_leaves() {
     let (_waits, address) = readable("a", &["--expect", "2"]);
     assert_eq!(status(address, "GET /readyz", ""), 503);
     assert_eq!(status(address, "GET /livez", ""), 200);
-    // Leaving takes a share of the interval.
+    // Leaving takes a fraction of the interval, so a long interval leaves time to observe it.
     let (a, address) = readable_at("60s", "a", &[]);
     a.wait_for("joined", |_| true);
     assert_eq!(status(address, "GET /readyz", ""), 200);
@@ -301,7 +303,7 @@ fn an_agent_is_ready_from_when_it_joins_until_it_leaves() {
 }
 
 #[test]
-fn a_monitor_reads_how_long_nobody_else_has_known_the_same() {
+fn a_metric_and_check_report_how_long_the_views_have_differed() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("a.toml");
     fs::write(&file, "[protocol]\nmax_state = 1024\n").unwrap();
@@ -316,7 +318,7 @@ fn a_monitor_reads_how_long_nobody_else_has_known_the_same() {
         }
     };
     until(0);
-    // This is more than the other one takes.
+    // This exceeds the `max_state` of the other agent.
     for key in 0..9 {
         let long = format!("k{key}={}", "v".repeat(1000));
         assert!(b.asked(&["set", &long]).status.success());
@@ -328,9 +330,9 @@ fn a_monitor_reads_how_long_nobody_else_has_known_the_same() {
     assert!(status["unsettled_s"].as_u64() >= Some(1), "{status}");
 }
 
-/// What an alert or a panel asks for has to be there, or it stays silent for ever.
+/// An alert or a panel with an unknown metric would never show anything.
 #[test]
-fn alerts_and_the_dashboard_ask_for_metrics_that_there_are() {
+fn alerts_and_the_dashboard_use_only_existing_metrics() {
     let (_a, address) = readable("a", &[]);
     let (_, body) = ask(address, "GET /metrics", "");
     let described = body.lines().filter_map(|line| line.strip_prefix("# TYPE "));
@@ -346,7 +348,7 @@ fn alerts_and_the_dashboard_ask_for_metrics_that_there_are() {
         let asked: Vec<_> = words.filter(|word| word.starts_with("gossip_")).collect();
         assert!(asked.len() > 10, "{asked:?}");
         for name in asked {
-            // One of the series of a histogram.
+            // A histogram's buckets have a suffix.
             let name = name.strip_suffix("_bucket").unwrap_or(name);
             assert!(exposed.contains(&name), "{name} is not exposed");
         }

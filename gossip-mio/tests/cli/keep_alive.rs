@@ -125,7 +125,7 @@ fn pipelined_requests_are_answered_in_order_on_both_listeners() {
 }
 
 #[test]
-fn keys_and_parameters_mean_what_the_url_says() {
+fn keys_and_parameters_follow_url_decoding_rules() {
     let a = Agent::start("a", &[]);
     let mut client = unix(&a);
     for (key, value) in [
@@ -281,7 +281,7 @@ fn http_10_gets_no_chunks_and_keep_alive_only_on_request() {
 }
 
 #[test]
-fn the_longest_idle_connection_makes_room_for_a_probe() {
+fn the_longest_idle_connection_is_evicted_for_a_probe() {
     let (_a, address) = readable("a", &[]);
     let connect = |_| {
         let mut client = tcp(address);

@@ -1,4 +1,4 @@
-//! Those who ask an agent must not hold up its node, however many they are and whatever they send.
+//! API clients must not delay the agent's node, however many there are and whatever they send.
 
 use std::fs;
 use std::io::{self, Read, Write};
@@ -12,31 +12,33 @@ use std::time::{Duration, Instant};
 use crate::agent::{Agent, LIMIT};
 use crate::http::{metric, readable_at};
 
-/// As many as an agent hears at the same time.
+/// The agent's connection limit.
 const CLIENTS: usize = 32;
 
-/// Kibibytes that an agent may grow by while it is asked. Threads that ask at the same time leave some behind.
+/// The maximum memory growth under load, in KiB. Concurrent request threads leave some memory
+/// behind.
 const GROWTH: u64 = 8 * 1024;
 
 const INTERVAL: &str = "500ms";
 
-/// Half of it, in seconds: a node that is later than that looks dead to its peers now and then.
+/// Half the interval, in seconds. Peers occasionally suspect a node that lags more than this.
 const LATE: &str = "0.25";
 
 #[test]
 #[ignore = "long"]
-fn a_node_is_on_time_while_many_ask_its_agent() {
+fn the_event_loop_keeps_up_under_api_load() {
     ask_and_attack(320);
 }
 
-/// `cargo test -p gossip-mio --all-features --test cli -- --ignored --nocapture ten_thousand` prints what it has measured.
+/// `cargo test -p gossip-mio --all-features --test cli -- --ignored --nocapture ten_thousand`
+/// prints the measurements.
 #[test]
 #[ignore = "minutes: cargo test -p gossip-mio --all-features --test cli ten_thousand -- --ignored"]
-fn a_node_is_on_time_while_ten_thousand_ask_its_agent() {
+fn the_event_loop_keeps_up_under_ten_thousand_requests() {
     ask_and_attack(10_000);
 }
 
-/// Asks an agent at its control socket, while others do their worst over TCP.
+/// Sends requests to the control socket while other clients abuse the TCP listener.
 fn ask_and_attack(requests: usize) {
     let (a, address) = readable_at(INTERVAL, "a", &[]);
     let b = Agent::start_at(INTERVAL, "b", &["--seed", &a.address]);
@@ -48,7 +50,7 @@ fn ask_and_attack(requests: usize) {
         let put = answer(&a.socket, &put).unwrap();
         assert!(put.starts_with("HTTP/1.1 200"), "{put}");
     }
-    // What the first threads take of memory is kept for the next ones.
+    // Warm up, because later threads reuse the memory that the first ones allocate.
     ask(&a.socket, 5 * CLIENTS);
     let turns = || {
         let on_time = format!("gossip_loop_lag_seconds_bucket{{le=\"{LATE}\"}}");
@@ -59,7 +61,7 @@ fn ask_and_attack(requests: usize) {
     let ends = AtomicBool::new(false);
     thread::scope(|scope| {
         let attacks = [dribble, flood, claim].into_iter().cycle();
-        // Places are left for whoever reads the metrics.
+        // Leave two connections free for reading the metrics.
         for attack in attacks.take(CLIENTS - 2) {
             let ends = &ends;
             scope.spawn(move || {
@@ -70,7 +72,7 @@ fn ask_and_attack(requests: usize) {
         }
         let socket = &a.socket;
         let asked = scope.spawn(move || ask(socket, requests)).join();
-        // The others end also if this has failed.
+        // Stop the other clients even if the requests have failed.
         ends.store(true, Ordering::Relaxed);
         asked.unwrap();
     });
@@ -78,12 +80,12 @@ fn ask_and_attack(requests: usize) {
     let grown = resident(&a).saturating_sub(memory);
     let (all, late) = (after.0 - before.0, after.1 - before.1);
     println!("{requests} requests in {took:.1?}: {late} of {all} turns late, {grown} KiB more");
-    // Of few turns, one that is late is more than a hundredth.
+    // Allow one extra late iteration, which in a short run is more than 1 %.
     assert!(late <= 1.0 + all / 100.0, "{late} of {all} turns were late");
     assert!(grown < GROWTH, "{grown} KiB more");
 }
 
-/// Asks for what costs the agent most, as many at a time as it hears.
+/// Sends the most expensive requests, over as many connections as the agent accepts.
 fn ask(socket: &Path, requests: usize) {
     thread::scope(|scope| {
         for _ in 0..CLIENTS {
@@ -117,10 +119,10 @@ fn dribble(address: SocketAddr, ends: &AtomicBool) {
         }
         thread::sleep(Duration::from_secs(1));
     }
-    panic!("it was heard to the end");
+    panic!("the slow request was never cut off");
 }
 
-/// Sends headers without end.
+/// Sends an endless header section.
 fn flood(address: SocketAddr, _: &AtomicBool) {
     let mut stream = TcpStream::connect(address).unwrap();
     let mut sent = stream.write_all(b"GET / HTTP/1.1\r\n");
@@ -129,7 +131,7 @@ fn flood(address: SocketAddr, _: &AtomicBool) {
     }
 }
 
-/// Announces a gigabyte and sends it.
+/// Declares a body of one gigabyte, and sends it.
 fn claim(address: SocketAddr, _: &AtomicBool) {
     let mut stream = TcpStream::connect(address).unwrap();
     let mut sent = stream.write_all(b"GET / HTTP/1.1\r\nContent-Length: 1073741824\r\n\r\n");
@@ -138,7 +140,7 @@ fn claim(address: SocketAddr, _: &AtomicBool) {
     }
 }
 
-/// How many kibibytes of memory an agent takes.
+/// The agent's resident memory, in KiB.
 fn resident(agent: &Agent) -> u64 {
     let status = format!("/proc/{}/status", agent.child.id());
     let status = fs::read_to_string(status).unwrap();

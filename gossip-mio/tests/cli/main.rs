@@ -1,4 +1,4 @@
-//! The `gossip` program from outside: exit codes, and what it prints.
+//! End-to-end tests of the `gossip` binary: its exit codes and its output.
 #![cfg(feature = "cli")]
 #![expect(
     clippy::unwrap_used,
@@ -80,7 +80,7 @@ use gossip_mio::gossip_core::Event;
 use serde_json::Value;
 
 #[test]
-fn a_wrong_command_line_gets_one_sentence_and_exit_code_2() {
+fn an_invalid_command_line_gets_one_error_line_and_exit_code_2() {
     let long_key = format!("{}=v", "k".repeat(65));
     let long_value = format!("k={}", "v".repeat(1025));
     let many: Vec<String> = (0..20)
@@ -125,7 +125,7 @@ fn a_wrong_command_line_gets_one_sentence_and_exit_code_2() {
 }
 
 #[test]
-fn help_and_version_are_no_errors() {
+fn help_and_version_exit_successfully() {
     for arguments in [
         &["--help"][..],
         &["--version"],
@@ -140,7 +140,7 @@ fn help_and_version_are_no_errors() {
 }
 
 #[test]
-fn what_an_agent_sends_is_told() {
+fn dissect_decodes_the_datagrams_of_an_agent() {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     socket.set_read_timeout(Some(LIMIT)).unwrap();
     let seed = socket.local_addr().unwrap().to_string();
@@ -148,16 +148,19 @@ fn what_an_agent_sends_is_told() {
     let mut buffer = [0; 1400];
     let (length, _) = socket.recv_from(&mut buffer).unwrap();
     let digits: Vec<String> = (buffer[..length].iter().map(|byte| format!("{byte:02x}"))).collect();
-    let told = output(&["dissect", &digits.concat()]);
-    assert_eq!(told.status.code(), Some(0));
-    let told = String::from_utf8(told.stdout).unwrap();
-    assert!(told.starts_with("exchange, step 1 (SYN)"), "{told}");
+    let dissected = output(&["dissect", &digits.concat()]);
+    assert_eq!(dissected.status.code(), Some(0));
+    let dissected = String::from_utf8(dissected.stdout).unwrap();
+    assert!(
+        dissected.starts_with("exchange, step 1 (SYN)"),
+        "{dissected}"
+    );
     #[cfg(unix)]
     {
         let named = agent.asked(&["dissect", "--names", &digits.concat()]);
         let named = String::from_utf8(named.stdout).unwrap();
-        assert_eq!(named, told.replace("96c20860cd93a249", "a"));
-        assert_ne!(named, told);
+        assert_eq!(named, dissected.replace("96c20860cd93a249", "a"));
+        assert_ne!(named, dissected);
     }
     #[cfg(not(unix))]
     drop(agent);
@@ -176,13 +179,16 @@ fn what_an_agent_sends_is_told() {
     drop(input);
     let piped = piped.wait_with_output().unwrap();
     assert_eq!(piped.status.code(), Some(1));
-    assert_eq!(String::from_utf8(piped.stdout).unwrap(), told.repeat(2));
+    assert_eq!(
+        String::from_utf8(piped.stdout).unwrap(),
+        dissected.repeat(2)
+    );
     let stderr = String::from_utf8(piped.stderr).unwrap();
     assert!(stderr.contains("line 3: protocol version 0"), "{stderr}");
     assert!(stderr.contains("line 4: not hexadecimal"), "{stderr}");
     assert!(stderr.contains("line 5: not valid UTF-8"), "{stderr}");
 
-    // As tcpdump -x prints it, with a header of IP and one of UDP.
+    // The format of `tcpdump -x`, with IP and UDP headers.
     let total = u16::try_from(20 + 8 + length).unwrap().to_be_bytes();
     let header = [&[0x45, 0][..], &total, &[0, 0, 0, 0, 64, 17], &[0; 18]].concat();
     let packet = [&header, &buffer[..length]].concat();
@@ -202,12 +208,12 @@ fn what_an_agent_sends_is_told() {
     drop(input);
     let piped = piped.wait_with_output().unwrap();
     assert_eq!(piped.status.code(), Some(0));
-    let expected = format!("{head}{told}");
+    let expected = format!("{head}{dissected}");
     assert_eq!(String::from_utf8(piped.stdout).unwrap(), expected.repeat(2));
 }
 
 #[test]
-fn a_taken_address_is_exit_code_1() {
+fn an_address_in_use_gives_exit_code_1() {
     let holder = UdpSocket::bind("127.0.0.1:0").unwrap();
     let address = holder.local_addr().unwrap().to_string();
     let output = output(&["agent", "--name", "a", "--bind", &address]);
@@ -218,7 +224,7 @@ fn a_taken_address_is_exit_code_1() {
 
 #[cfg(unix)]
 #[test]
-fn agents_meet_tell_of_themselves_and_leave_on_a_signal() {
+fn agents_join_share_attributes_and_leave_on_a_signal() {
     let a = Agent::start("a", &[]);
     let mut b = Agent::start("b", &["--seed", &a.address, "--set", "role=db"]);
     let up = a.wait_for("member_up", |line| line["name"] == "b");
@@ -237,10 +243,10 @@ fn agents_meet_tell_of_themselves_and_leave_on_a_signal() {
     b.wait_for("leave_completed", |_| true);
 }
 
-/// Neither side is told that the other is the first of a cluster, or that nothing is wrong.
+/// Both sides must report the mismatch, instead of appearing to be healthy one-node clusters.
 #[cfg(unix)]
 #[test]
-fn an_agent_whose_seed_is_of_another_cluster_says_that_it_does_not_answer() {
+fn a_seed_in_another_cluster_is_reported_as_silent() {
     let a = Agent::start("a", &["--cluster", "one"]);
     let first = a.wait_for("joined", |_| true);
     assert_eq!(first["cause"], "no_seeds");
@@ -255,7 +261,7 @@ fn an_agent_whose_seed_is_of_another_cluster_says_that_it_does_not_answer() {
 }
 
 #[test]
-fn an_agent_hears_only_those_that_it_admits_and_says_so() {
+fn an_agent_refuses_and_reports_peers_that_it_does_not_admit() {
     let names = ["--admit-name", "a", "--admit-name", "b"];
     let a = Agent::start("a", &[&names[..], &["--admit", "127.0.0.0/8"]].concat());
     let c = Agent::start("c", &["--seed", &a.address]);
@@ -270,7 +276,7 @@ fn an_agent_hears_only_those_that_it_admits_and_says_so() {
 
 #[cfg(unix)]
 #[test]
-fn a_killed_agent_is_down_by_name() {
+fn a_killed_agent_is_reported_down_by_name() {
     let a = Agent::start("a", &[]);
     let b = Agent::start("b", &["--seed", &a.address]);
     a.wait_for("member_up", |line| line["name"] == "b");
@@ -283,10 +289,10 @@ fn a_killed_agent_is_down_by_name() {
 #[cfg(unix)]
 #[test]
 fn a_second_signal_ends_an_agent_at_once() {
-    // Leaving takes a share of the interval; this one leaves time for a second thought.
+    // Leaving takes a fraction of the interval, so a long interval leaves time for a second signal.
     let mut a = Agent::start_at("60s", "a", &[]);
     a.signal("-INT");
-    // As `timeout` does; it must not count.
+    // An immediate duplicate, such as `timeout` sends, does not count as the second signal.
     a.signal("-INT");
     let deadline = Instant::now() + LIMIT;
     let status = loop {
@@ -294,16 +300,16 @@ fn a_second_signal_ends_an_agent_at_once() {
         a.signal("-TERM");
         match a.child.try_wait().unwrap() {
             Some(status) => break status,
-            None => assert!(Instant::now() < deadline, "it goes on"),
+            None => assert!(Instant::now() < deadline, "the agent keeps running"),
         }
     };
     assert_eq!(status.code(), Some(130));
 }
 
-/// It does not hold up the signal that nobody reads what is printed, nor the keys.
+/// Blocked output delays neither signal handling nor the reload of the key file.
 #[cfg(unix)]
 #[test]
-fn an_agent_whose_output_nobody_reads_changes_its_keys_and_ends() {
+fn an_agent_with_blocked_output_reloads_its_keys_and_exits_on_a_signal() {
     let folder = std::env::temp_dir().join(format!("gossip-mute-{}", std::process::id()));
     std::fs::create_dir_all(&folder).unwrap();
     let path = folder.join("keys").to_str().unwrap().to_owned();
@@ -338,7 +344,7 @@ fn an_agent_whose_output_nobody_reads_changes_its_keys_and_ends() {
     std::fs::remove_dir_all(&folder).unwrap();
 }
 
-/// The exit code of an agent that ends by itself.
+/// Waits for an agent to exit, and returns its exit code.
 #[cfg(unix)]
 fn ended(agent: &mut std::process::Child) -> Option<i32> {
     let deadline = Instant::now() + LIMIT;
@@ -346,16 +352,16 @@ fn ended(agent: &mut std::process::Child) -> Option<i32> {
         if let Some(status) = agent.try_wait().unwrap() {
             return status.code();
         }
-        assert!(Instant::now() < deadline, "it goes on");
+        assert!(Instant::now() < deadline, "the agent keeps running");
         thread::sleep(Duration::from_millis(50));
     }
 }
 
-/// As in a terminal that somebody scrolls back.
+/// This happens in a terminal whose output is paused for scrolling.
 #[cfg(unix)]
 #[test]
 #[ignore = "long"]
-fn an_agent_whose_output_nobody_reads_ends_when_it_is_told_to_leave() {
+fn an_agent_with_blocked_output_exits_on_leave() {
     let folder = tempfile::tempdir().unwrap();
     let place = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
     let (state, socket) = (place("state"), place("socket"));
@@ -376,10 +382,10 @@ fn an_agent_whose_output_nobody_reads_ends_when_it_is_told_to_leave() {
     assert_eq!(std::fs::read_dir(&state).unwrap().count(), 0);
 }
 
-/// Its reader has gone, or the disk of its log is full: others need the agent all the same.
+/// The cluster still needs the agent when its reader has exited or its log disk is full.
 #[cfg(target_os = "linux")]
 #[test]
-fn an_agent_whose_output_fails_says_so_once_and_goes_on() {
+fn an_agent_whose_output_fails_reports_it_once_and_keeps_running() {
     let a = Agent::start("a", &[]);
     let full = std::fs::File::create("/dev/full").unwrap();
     for (name, output) in [("unread", Stdio::piped()), ("full", full.into())] {
@@ -394,22 +400,22 @@ fn an_agent_whose_output_fails_says_so_once_and_goes_on() {
         let mut input = b.stdin.take().unwrap();
         writeln!(input, "put {name}=1").unwrap();
         let mut errors = BufReader::new(b.stderr.take().unwrap()).lines();
-        let mut told = || errors.any(|line| line.unwrap().contains("standard output"));
-        assert!(told(), "{name}");
+        let mut is_reported = || errors.any(|line| line.unwrap().contains("standard output"));
+        assert!(is_reported(), "{name}");
         writeln!(input, "put {name}=2").unwrap();
         a.wait_for("map_changed", |line| {
             line["key"] == name && line["new"] == "2"
         });
         writeln!(input, "leave").unwrap();
-        assert!(!told(), "{name}: once is enough");
+        assert!(!is_reported(), "{name}: the failure is reported only once");
         assert_eq!(b.wait().unwrap().code(), Some(0));
     }
 }
 
-/// As after logging out, for whoever started it with `nohup`.
+/// This is the case after logging out, for an agent started with `nohup`.
 #[cfg(unix)]
 #[test]
-fn an_agent_that_is_to_ignore_hangups_does() {
+fn an_agent_keeps_ignoring_sighup_if_it_was_started_that_way() {
     let binary = env!("CARGO_BIN_EXE_gossip");
     let mut shell = Command::new("sh");
     shell.args(["-c", "trap '' HUP; exec \"$0\" \"$@\"", binary]);
@@ -422,7 +428,7 @@ fn an_agent_that_is_to_ignore_hangups_does() {
 }
 
 #[test]
-fn the_agent_prints_columns_for_people() {
+fn the_default_log_format_is_plain_columns() {
     let mut child = gossip(&["agent", "--name", "a", "--bind", "127.0.0.1:0"])
         .stdout(Stdio::piped())
         .spawn()
@@ -439,7 +445,7 @@ fn the_agent_prints_columns_for_people() {
 }
 
 #[test]
-fn the_demo_succeeds_and_sums_up() {
+fn the_demo_completes_every_step_and_prints_a_summary() {
     let mut child = gossip(&["demo", "--nodes", "4", "--interval", "200ms", "--json"])
         .stdout(Stdio::piped())
         .spawn()
@@ -549,7 +555,7 @@ fn agents_write_and_read_the_shared_map() {
 
 #[cfg(unix)]
 #[test]
-fn agents_that_write_without_knowing_of_one_another_keep_both_values_until_resolved() {
+fn concurrent_writes_of_two_agents_are_kept_until_resolved() {
     let mut a = Agent::start("a", &["--stdin"]);
     a.told("keep k=1");
     a.wait_for("map_changed", |_| true);
@@ -574,7 +580,7 @@ fn agents_that_write_without_knowing_of_one_another_keep_both_values_until_resol
     assert_eq!((&line["name"], &line["new"]), (&"b".into(), &"3".into()));
 }
 
-/// A running agent that prints for people. Its output can be read line by line.
+/// Starts an agent with human-readable output, which can be read line by line.
 #[cfg(unix)]
 fn speaking(more: &[&str]) -> std::process::Child {
     let base = [
@@ -593,7 +599,7 @@ fn speaking(more: &[&str]) -> std::process::Child {
 
 #[cfg(unix)]
 #[test]
-fn many_conflicts_at_once_are_summed_up_for_people_and_whole_for_programs() {
+fn a_burst_of_conflicts_is_summarised_in_text_and_complete_in_json() {
     const KEYS: usize = 300;
     let keep = |value: u8| -> String {
         let lines = (0..KEYS).map(|key| format!("keep k{key}={value}\n"));
@@ -615,19 +621,19 @@ fn many_conflicts_at_once_are_summed_up_for_people_and_whole_for_programs() {
     let mut lines = lines.skip_while(|line| !line.contains(&last));
     assert!(lines.next().is_some());
     a.signal("-CONT");
-    let (mut told, mut printed) = (0, 0);
-    while told < KEYS {
+    let (mut reported, mut printed) = (0, 0);
+    while reported < KEYS {
         let line = lines.next().unwrap();
         if line.contains("  conflict  ") {
-            let (_, says) = line.split_once(" b  ").unwrap();
-            let more = says
+            let (_, rest) = line.split_once(" b  ").unwrap();
+            let more = rest
                 .trim()
                 .split_once(" more keys: list them with gossip events ");
-            told += more.map_or(1, |(count, _)| count.parse().unwrap());
+            reported += more.map_or(1, |(count, _)| count.parse().unwrap());
             printed += 1;
         }
     }
-    assert_eq!(told, KEYS);
+    assert_eq!(reported, KEYS);
     assert!(printed < KEYS / 2, "{printed} lines");
     for _ in 0..KEYS {
         a.wait_for("map_conflict", |_| true);
@@ -660,7 +666,7 @@ fn agents_share_keys_and_change_them_while_they_run() {
     let file = |name: &str, keys: &[&str]| {
         let keys: Vec<String> = keys.iter().map(|key| key.repeat(32)).collect();
         let path = folder.join(name);
-        // Written whole or not at all: the agent may look at any moment.
+        // Replace the file atomically, because the agent may read it at any time.
         let draft = folder.join("draft");
         std::fs::write(&draft, keys.join("\n")).unwrap();
         std::fs::rename(&draft, &path).unwrap();
@@ -672,7 +678,7 @@ fn agents_share_keys_and_change_them_while_they_run() {
         &["--seed", &a.address, "--key-file", &file("b", &["0b"])],
     );
     a.wait_for("encryption_mismatch", |line| line["address"] == b.address);
-    // The one that is wrong gets the right key, and comes in.
+    // The agent with the wrong key gets the right one, and joins.
     file("b", &["0a", "0b"]);
     a.wait_for("member_up", |line| line["name"] == "b");
     b.wait_for("member_up", |line| line["name"] == "a");

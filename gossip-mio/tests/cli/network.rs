@@ -1,4 +1,4 @@
-//! Agents whose network changes under them, in a network namespace of their own.
+//! Agents whose network changes while they run, in their own network namespace.
 
 use std::process::Command;
 
@@ -31,7 +31,7 @@ fn beside(agent: &Agent, program: &str) -> Command {
 
 #[test]
 #[ignore = "requires namespaces"]
-fn an_agent_whose_address_vanishes_says_so_and_is_back_with_it() {
+fn an_agent_reports_the_loss_of_its_address_and_recovers_when_it_returns() {
     let at = |address| ["--interval", "100ms", "--bind", address];
     let a = Agent::run(in_a_new_network(GOSSIP), "a", &at("192.0.2.1:0"));
     let seeded = [&at("192.0.2.2:0")[..], &["--seed", &a.address]].concat();
@@ -40,9 +40,9 @@ fn an_agent_whose_address_vanishes_says_so_and_is_back_with_it() {
         let arguments = ["address", verb, "192.0.2.2/32", "dev", "lo"];
         assert!(beside(&a, "ip").args(arguments).status().unwrap().success());
     };
-    let both_tell = |event| [&a, &b].map(|agent| agent.wait_for(event, |_| true));
+    let both_emit = |event| [&a, &b].map(|agent| agent.wait_for(event, |_| true));
 
-    both_tell("member_up");
+    both_emit("member_up");
     address("delete");
     a.wait_for("member_down", |_| true);
     b.wait_for("send_failed", |_| true);

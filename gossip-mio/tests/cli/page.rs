@@ -184,7 +184,7 @@ fn the_page_lists_members_first_and_pages_through_the_map() {
 
 #[test]
 #[ignore = "requires chromium"]
-fn the_page_claims_nothing_until_it_has_data() {
+fn the_page_shows_no_status_until_it_has_data() {
     let (_a, address) = readable("a", &[]);
     let browser = &mut Browser::open("about:blank");
     // The request for the members stays pending until the test rejects it.

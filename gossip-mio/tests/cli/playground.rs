@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::browser::Browser;
 
-/// The page, opened from its file as a reader may do.
+/// Opens the page from a `file://` URL, as a reader may do.
 fn open() -> Browser {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/playground");
     let folder = folder.canonicalize().unwrap();
@@ -16,14 +16,14 @@ fn open() -> Browser {
 
 #[test]
 #[ignore = "requires chromium, playground"]
-fn each_scene_ends_as_it_says_and_a_hundred_nodes_are_drawn() {
+fn each_scene_has_its_declared_outcome_and_a_hundred_nodes_render_smoothly() {
     let mut browser = open();
     browser.wait_for("state.clusters.length > 0");
     let scenes = browser.evaluate("SCENES.length").as_u64().unwrap();
     assert_eq!(scenes, 5);
     for scene in 0..scenes {
         browser.evaluate(&format!("at('scenes').children[{scene}].click()"));
-        // A frame shows seconds.
+        // Speed up, so that one frame covers seconds of virtual time.
         browser.evaluate("state.speed = 50");
         browser.wait_for("at('now').className !== ''");
         let said = browser.evaluate("at('now').textContent");

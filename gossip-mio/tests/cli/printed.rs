@@ -1,6 +1,7 @@
-//! What the commands print for people. `answers.json` has what an agent answers; ages in it are negative, in milliseconds.
+//! Snapshots of the commands' human-readable output. `answers.json` holds the responses of a mock
+//! agent, with timestamps as negative offsets from now, in milliseconds.
 //!
-//! After a change that is meant, `INSTA_UPDATE=always cargo test` writes the snapshot anew.
+//! After an intended change, `INSTA_UPDATE=always cargo test` updates the snapshot.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -13,7 +14,7 @@ use crate::agent::gossip;
 use crate::control::{stderr, stdout};
 use crate::schema::check;
 
-/// Turns ages into times.
+/// Converts the relative timestamps to absolute ones.
 fn date(answer: &mut Value, now: i64) {
     match answer {
         Value::Array(items) => items.iter_mut().for_each(|item| date(item, now)),
@@ -31,17 +32,17 @@ fn date(answer: &mut Value, now: i64) {
 fn answer(mut stream: UnixStream, answers: &Value) {
     let mut request = String::new();
     let mut reader = BufReader::new(stream.try_clone().unwrap());
-    // It is found out whether somebody is there.
+    // The client only checks that the socket is listening.
     if reader.read_line(&mut request).unwrap() == 0 {
         return;
     }
     let request = request.trim_end().trim_end_matches(" HTTP/1.1");
-    // Behind the last page of keys comes an empty one.
-    let says = match &answers[request]["says"] {
+    // The page after the last one is empty.
+    let body = match &answers[request]["says"] {
         Value::Null => "[]".to_owned(),
-        says => says.to_string(),
+        body => body.to_string(),
     };
-    // A body that is not read would break the connection.
+    // Read the body, because closing with unread data resets the connection.
     let mut length = 0;
     for line in reader.by_ref().lines().map(Result::unwrap) {
         match line.to_lowercase().strip_prefix("content-length:") {
@@ -51,7 +52,7 @@ fn answer(mut stream: UnixStream, answers: &Value) {
         }
     }
     reader.read_exact(&mut vec![0; length]).unwrap();
-    write!(stream, "HTTP/1.1 200 OK\r\n\r\n{says}").unwrap();
+    write!(stream, "HTTP/1.1 200 OK\r\n\r\n{body}").unwrap();
 }
 
 #[test]
@@ -60,7 +61,7 @@ fn people_read_what_they_are_used_to() {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     date(&mut answers, i64::try_from(now.as_millis()).unwrap());
     for answer in answers.as_object().unwrap().values() {
-        // An agent could say so.
+        // The mock responses must match the schema.
         check(answer["is"].as_str().unwrap(), &answer["says"]);
     }
     let folder = tempfile::tempdir().unwrap();

@@ -83,7 +83,7 @@ fn bootstrap_can_be_set_in_the_file_and_in_the_environment() {
 }
 
 #[test]
-fn systemd_gets_ready_at_once_and_the_readiness_as_status() {
+fn systemd_is_notified_at_once_and_gets_readiness_as_the_status() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("notify");
     let manager = UnixDatagram::bind(&path).unwrap();

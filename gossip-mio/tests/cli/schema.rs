@@ -1,4 +1,4 @@
-//! What an agent answers is what `ops/schema.json` says: programs rely on it.
+//! The agent's responses match `ops/schema.json`, which API clients rely on.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::agent::Agent;
 use crate::http::{ask, readable};
 
-/// Holds an answer against a definition of the schema.
+/// Validates a response against a definition in the schema.
 pub(crate) fn check(definition: &str, answer: &Value) {
     let mut schema: Value = serde_json::from_str(include_str!("../../ops/schema.json")).unwrap();
     schema["$ref"] = format!("#/$defs/{definition}").into();
@@ -21,7 +21,7 @@ pub(crate) fn check(definition: &str, answer: &Value) {
 }
 
 #[test]
-fn all_that_an_agent_answers_follows_the_schema() {
+fn every_response_matches_the_schema() {
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str, text: &str| {
         let path = folder.path().join(name);
@@ -71,7 +71,7 @@ fn all_that_an_agent_answers_follows_the_schema() {
     ] {
         check(definition, &a.json(arguments));
     }
-    // It finds c missing.
+    // This fails, because c is down.
     let reach = a.asked(&["reach", "--json"]);
     assert_eq!(reach.status.code(), Some(4));
     check("reach", &serde_json::from_slice(&reach.stdout).unwrap());
@@ -89,7 +89,7 @@ fn all_that_an_agent_answers_follows_the_schema() {
     }
     let (_, refused) = ask(address, "GET /v1/members/nobody", "");
     check("error", &serde_json::from_str(&refused).unwrap());
-    // Who is alone says more.
+    // The status of an agent without peers has additional fields.
     let alone = Agent::start("alone", &["--seed", "127.0.0.1:1"]);
     alone.wait_for("seed_silent", |_| true);
     check("status", &alone.json(&["status"]));

@@ -1,4 +1,4 @@
-//! Agents that keep their state on disk, and are killed.
+//! Agents that persist their state and are killed.
 //!
 //! ```sh
 //! GOSSIP_ROUNDS=300 cargo test -p gossip-mio --all-features --test cli killed_at_once -- --ignored
@@ -22,13 +22,14 @@ use crate::control::{stderr, stdout};
 
 const AGENTS: usize = 5;
 
-/// Keys of each writer: few, so that they are written and deleted again and again.
+/// The number of keys per writer. It is small, so that keys are repeatedly written and deleted.
 const KEYS: usize = 20;
 
-/// Longer than the second within which a write that one store has is in the others, too.
+/// Longer than the one second within which a stored write reaches the other stores.
 const QUIET: Duration = Duration::from_millis(1500);
 
-/// An address of this process alone, the same in each life of an agent. Linux gives a process all of 127.0.0.0/8.
+/// A loopback address that is unique to this process and stable across agent restarts. Linux routes
+/// all of 127.0.0.0/8 locally.
 fn address(number: usize) -> String {
     let [low, high, ..] = id().to_le_bytes();
     format!("127.{}.{low}.{}:7946", high | 1, number + 1)
@@ -41,7 +42,7 @@ fn start(folder: &Path, number: usize, seed: Option<usize>) -> Agent {
     Agent::run(gossip(&[]), &format!("n{number}"), &more)
 }
 
-/// The status of an answer and its JSON; `None` if the agent is killed meanwhile.
+/// Sends a request, and returns the status and the JSON body, or `None` if the agent was killed.
 fn ask(socket: &Path, method: &str, target: &str, body: &Value) -> Option<(u16, Value)> {
     let mut stream = UnixStream::connect(socket).ok()?;
     stream.set_read_timeout(Some(LIMIT)).ok()?;
@@ -68,10 +69,11 @@ fn read(agent: &Agent) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// What may be read under a key: what was acknowledged last, or what was under way when the agents were killed.
+/// The values that each key may have: the last acknowledged one, or one that was in flight when the
+/// agents were killed.
 type Expected = BTreeMap<String, Vec<Option<String>>>;
 
-/// Writes and deletes keys of its own until it is told to stop, or its agent is killed.
+/// Writes and deletes this writer's keys until `stops` is set or its agent is killed.
 fn write(
     socket: PathBuf,
     writer: usize,
@@ -96,25 +98,28 @@ fn write(
             ),
             None => ask(&socket, "POST", "/v1/delete", &json!({"key": key})),
         };
-        let Some((status, told)) = answer else { return };
+        let Some((status, response)) = answer else {
+            return;
+        };
         if status == 404 && value.is_none() {
-            // An agent without its store that is back first does not know the key, and says so.
+            // An agent that lost its store and restarted first does not know the key yet.
             allowed.pop();
             continue;
         }
-        assert_eq!(status, 200, "{told}");
+        assert_eq!(status, 200, "{response}");
         *allowed = vec![value];
     }
 }
 
-/// What an answer says is on the disk, and so is all that the agent knew before.
+/// Forces a commit. An acknowledged write is on disk, together with everything that the agent knew
+/// before it.
 fn flush(agent: &Agent, round: usize) {
     let form = json!({"key": "round", "value": round.to_string()});
-    let told = ask(&agent.socket, "POST", "/v1/set", &form);
-    assert_eq!(told.unwrap().0, 200);
+    let response = ask(&agent.socket, "POST", "/v1/set", &form);
+    assert_eq!(response.unwrap().0, 200);
 }
 
-/// Ends the writers, also where the test has failed.
+/// Stops the writers on drop, even if the test has failed.
 struct End<'a>(&'a AtomicBool);
 
 impl Drop for End<'_> {
@@ -125,13 +130,13 @@ impl Drop for End<'_> {
 
 #[test]
 #[ignore = "long"]
-fn agents_that_are_killed_at_once_have_all_that_was_stored_and_no_deleted_key() {
+fn agents_killed_at_once_keep_every_stored_write_and_resurrect_no_key() {
     let rounds = env::var("GOSSIP_ROUNDS").map_or(3, |rounds| rounds.parse().unwrap());
     let folder = tempfile::tempdir().unwrap();
     let mut expected = [const { Expected::new() }; AGENTS];
     let (mut slowest, mut writes) = (Duration::ZERO, 0);
     for round in 0..rounds {
-        // In another order each time. Only the first time there is a seed.
+        // Vary the start order. Only the first round has a seed.
         let order = (0..AGENTS).map(|n| (n * (round % 4 + 1) + round) % AGENTS);
         let stops = AtomicBool::new(false);
         let mut agents = BTreeMap::new();
@@ -144,7 +149,7 @@ fn agents_that_are_killed_at_once_have_all_that_was_stored_and_no_deleted_key() 
                 let seed = (round == 0).then_some(0);
                 let agent = start(folder.path(), number, seed);
                 began = Instant::now();
-                // Some write before the others are back.
+                // Some agents take writes before the others have restarted.
                 let (socket, stops) = (agent.socket.clone(), &stops);
                 if let Some(expected) = writers[number].take() {
                     scope.spawn(move || write(socket, number, round, stops, expected));
@@ -158,7 +163,7 @@ fn agents_that_are_killed_at_once_have_all_that_was_stored_and_no_deleted_key() 
             while !agents.values().all(whole) {
                 assert!(
                     began.elapsed() < LIMIT,
-                    "round {round}: they do not find one another"
+                    "round {round}: the agents did not reconnect"
                 );
             }
             slowest = slowest.max(began.elapsed());
@@ -178,7 +183,7 @@ fn agents_that_are_killed_at_once_have_all_that_was_stored_and_no_deleted_key() 
         if loses_a_store {
             fs::remove_file(folder.path().join(format!("n{}.redb", round % AGENTS))).unwrap();
         }
-        // Nobody writes now: what is read is what was kept.
+        // There are no writers now, so reads show what was persisted.
         let agents: Vec<Agent> = (0..AGENTS).map(|n| start(folder.path(), n, None)).collect();
         let began = Instant::now();
         let maps = loop {
@@ -206,24 +211,25 @@ fn agents_that_are_killed_at_once_have_all_that_was_stored_and_no_deleted_key() 
         }
     }
     println!(
-        "{rounds} rounds, {writes} keys looked at; all alike {slowest:.1?} after the last start at most"
+        "{rounds} rounds, {writes} keys checked; converged at most {slowest:.1?} after the \
+         last start"
     );
 }
 
-/// Nobody else could tell.
+/// No peer can report it, because all of them have restarted too.
 #[test]
-fn who_does_not_come_back_after_an_outage_is_named_until_it_is_forgotten() {
+fn a_member_missing_after_a_full_outage_is_listed_until_it_is_forgotten() {
     let folder = tempfile::tempdir().unwrap();
     let all: Vec<_> = [(12, None), (13, Some(12)), (14, Some(12))]
         .map(|(number, seed)| start(folder.path(), number, seed))
         .into();
-    let told = |agent: &Agent, arguments: &[&str]| {
+    let done = |agent: &Agent, arguments: &[&str]| {
         let output = agent.asked(arguments);
         assert_eq!(output.status.code(), Some(0), "{}", stderr(&output));
         stdout(&output)
     };
     for agent in &all {
-        told(agent, &["wait", "--members", "3", "--timeout", "40s"]);
+        done(agent, &["wait", "--members", "3", "--timeout", "40s"]);
     }
     let begun = Instant::now();
     let knows_both = |number: usize| {
@@ -231,14 +237,17 @@ fn who_does_not_come_back_after_an_outage_is_named_until_it_is_forgotten() {
         fs::read_to_string(file).is_ok_and(|text| text.matches("name").count() == 2)
     };
     while ![12, 13, 14].into_iter().all(knows_both) {
-        assert!(begun.elapsed() < LIMIT, "nobody writes down who is there");
+        assert!(
+            begun.elapsed() < LIMIT,
+            "the member rosters were not written"
+        );
         thread::sleep(Duration::from_millis(50));
     }
     drop(all);
 
     let a = start(folder.path(), 12, None);
     let b = start(folder.path(), 13, None);
-    told(&a, &["wait", "--members", "2", "--timeout", "40s"]);
+    done(&a, &["wait", "--members", "2", "--timeout", "40s"]);
     let missing = |agent: &Agent| {
         let status = agent.json(&["status"]);
         let missing = status["missing"].as_array().unwrap().iter();
@@ -254,23 +263,23 @@ fn who_does_not_come_back_after_an_outage_is_named_until_it_is_forgotten() {
     };
     until(&a, &["n14"]);
     until(&b, &["n14"]);
-    let status = told(&a, &["status"]);
+    let status = done(&a, &["status"]);
     let expected = "missing     n14: not seen since this agent started";
     assert!(status.contains(expected), "{status}");
-    let check = told(&a, &["check"]);
+    let check = done(&a, &["check"]);
     assert!(
         check.starts_with("WARN") && check.ends_with("; missing: n14\n"),
         "{check}"
     );
     assert_eq!(a.asked(&["check", "--max-down=0"]).status.code(), Some(4));
 
-    told(&a, &["forget", "n14"]);
+    done(&a, &["forget", "n14"]);
     assert_eq!((missing(&a), missing(&b)), (vec![], vec![]));
     assert_eq!(a.asked(&["forget", "n14"]).status.code(), Some(1));
 }
 
 #[test]
-fn a_store_is_looked_at_and_removed_while_its_agent_is_stopped() {
+fn store_commands_work_only_while_the_agent_is_stopped() {
     let folder = tempfile::tempdir().unwrap();
     let agent = start(folder.path(), 10, None);
     let put = ask(
@@ -306,7 +315,7 @@ fn a_store_is_looked_at_and_removed_while_its_agent_is_stopped() {
 }
 
 #[test]
-fn a_damaged_store_is_removed_and_no_other_file() {
+fn store_reset_removes_a_damaged_store_but_no_other_file() {
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
     drop(start(folder.path(), 15, None));
@@ -314,9 +323,9 @@ fn a_damaged_store_is_removed_and_no_other_file() {
     let store = fs::read(&damaged).unwrap();
     fs::write(&damaged, &store[..5000]).unwrap();
     let check = output(&["store", "check", &damaged]);
-    let told = stderr(&check);
-    assert_eq!(check.status.code(), Some(1), "{told}");
-    assert!(told.contains("not a sound store") && !told.contains("panicked"));
+    let printed = stderr(&check);
+    assert_eq!(check.status.code(), Some(1), "{printed}");
+    assert!(printed.contains("not a sound store") && !printed.contains("panicked"));
 
     let (letter, missing) = (file("letter"), file("missing"));
     fs::write(&letter, "not a store, but a letter").unwrap();
@@ -329,7 +338,7 @@ fn a_damaged_store_is_removed_and_no_other_file() {
 }
 
 #[test]
-fn an_agent_that_leaves_keeps_its_store_unless_it_is_to_forget() {
+fn leave_keeps_the_store_unless_forget_is_given() {
     let folder = tempfile::tempdir().unwrap();
     for (more, stays) in [(&[][..], true), (&["--forget"], false)] {
         let mut agent = start(folder.path(), 16, None);
@@ -342,7 +351,7 @@ fn an_agent_that_leaves_keeps_its_store_unless_it_is_to_forget() {
 
 #[test]
 #[ignore = "requires mount"]
-fn an_agent_whose_disk_is_full_goes_on_and_stores_all_once_there_is_room() {
+fn an_agent_survives_a_full_disk_and_stores_everything_once_there_is_space() {
     let folder = tempfile::tempdir().unwrap();
     let place = folder.path().to_str().unwrap();
     let mount = |options: &str| {
@@ -359,7 +368,7 @@ fn an_agent_whose_disk_is_full_goes_on_and_stores_all_once_there_is_room() {
         ask(&agent.socket, "POST", "/v1/put", &form).unwrap().0
     };
     let refused = (0..10_000).find(|n| put(*n) != 200);
-    let refused = refused.expect("4 MB are full by then");
+    let refused = refused.expect("the 4 MB disk fills up");
     agent.wait_for("store_failed", |line| {
         line["reason"].as_str().unwrap().contains("No space")
     });
@@ -367,8 +376,11 @@ fn an_agent_whose_disk_is_full_goes_on_and_stores_all_once_there_is_room() {
     agent.wait_for("store_recovered", |_| true);
     drop(agent);
     let check = output(&["store", "check", &format!("{place}/n11.redb")]);
-    let told = stdout(&check);
+    let printed = stdout(&check);
     let unmounted = Command::new("umount").arg(place).status();
     assert!(unmounted.unwrap().success());
-    assert!(told.contains(&format!(" {} keys", refused + 1)), "{told}");
+    assert!(
+        printed.contains(&format!(" {} keys", refused + 1)),
+        "{printed}"
+    );
 }

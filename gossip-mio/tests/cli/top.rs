@@ -1,4 +1,4 @@
-//! `gossip top` at a real terminal, of which the test holds the other end.
+//! `gossip top` on a pseudo-terminal that the test controls.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -23,7 +23,7 @@ struct Terminal {
 }
 
 impl Terminal {
-    /// A terminal that shows the cluster of an agent.
+    /// Runs `gossip top` for an agent on a new terminal.
     fn of(agent: &Agent) -> Self {
         let keyboard = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
         grantpt(&keyboard).unwrap();
@@ -90,7 +90,7 @@ impl Drop for Terminal {
 }
 
 #[test]
-fn a_dashboard_shows_members_and_gives_the_terminal_back() {
+fn top_shows_members_and_restores_the_terminal() {
     let (a, _b) = pair();
     let end: [fn(&mut Terminal); 4] = [
         |terminal| terminal.keyboard.write_all(b"q").unwrap(),
@@ -113,7 +113,7 @@ fn a_dashboard_shows_members_and_gives_the_terminal_back() {
 }
 
 #[test]
-fn a_dashboard_says_that_its_agent_has_gone_and_finds_it_again() {
+fn top_reports_a_stopped_agent_and_reconnects() {
     let a = Agent::start("a", &[]);
     let mut terminal = Terminal::of(&a);
     terminal.shows("a  up for");
@@ -123,7 +123,7 @@ fn a_dashboard_says_that_its_agent_has_gone_and_finds_it_again() {
     let socket = ["--socket", socket.to_str().unwrap()];
     let _a = Agent::start("again", &socket);
     terminal.shows("again  up for");
-    // It hears events of the new process, too.
+    // It also receives the events of the new process.
     terminal.shows("started            again");
 }
 
@@ -135,9 +135,9 @@ fn signal(signal: &str, to: &Child) {
 }
 
 #[test]
-fn without_a_terminal_there_is_no_dashboard() {
-    let told = output(&["top"]);
-    assert_eq!(told.status.code(), Some(2));
-    let told = String::from_utf8(told.stderr).unwrap();
-    assert!(told.contains("gossip members --watch"), "{told}");
+fn top_requires_a_terminal() {
+    let printed = output(&["top"]);
+    assert_eq!(printed.status.code(), Some(2));
+    let printed = String::from_utf8(printed.stderr).unwrap();
+    assert!(printed.contains("gossip members --watch"), "{printed}");
 }

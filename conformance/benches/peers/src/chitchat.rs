@@ -1,9 +1,9 @@
-//! chitchat: gossip every second, and its defaults otherwise.
+//! The adapter for chitchat, with a gossip interval of one second and its other defaults.
 //!
-//! chitchat reads the clock and its socket by itself, as a task of tokio. So each node has a runtime of its own here, whose
-//! clock is paused: [`Peer`] moves it on, and the task then runs until it waits again. What the runtime takes of processor
-//! time and memory counts as the node's. chitchat draws its random numbers from the operating system, so no two runs are
-//! the same.
+//! chitchat runs as a tokio task that reads its own clock and socket. So each node has its own
+//! runtime with a paused clock: [`Peer`] advances it, and the task runs until it blocks again. The
+//! runtime's CPU time and memory count as the node's. chitchat takes its random numbers from the
+//! OS, so runs are not reproducible.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -24,18 +24,18 @@ use crate::peer::{Peer, Transmit, number, seeds};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// A node of chitchat.
+/// A chitchat node.
 pub struct Chitchat {
     runtime: Runtime,
     handle: ChitchatHandle,
     wire: Wire,
-    /// Until when the runtime's clock has moved.
+    /// The time to which the runtime's clock has been advanced.
     now: Duration,
-    /// When the next round of gossip begins. The first one begins at once.
+    /// The start of the next gossip round. The first starts immediately.
     round: Duration,
 }
 
-/// What lies between a node and the network.
+/// The datagram queues between a node and the network.
 #[derive(Default)]
 struct Queues {
     arrived: VecDeque<RecvOutcome>,
@@ -49,7 +49,7 @@ struct Wire(Arc<Mutex<Queues>>);
 
 impl Wire {
     fn lock(&self) -> MutexGuard<'_, Queues> {
-        self.0.lock().expect("nobody panics with the lock")
+        self.0.lock().expect("the lock is not poisoned")
     }
 }
 
@@ -66,8 +66,8 @@ impl Transport for Wire {
 struct Port {
     own: SocketAddr,
     wire: Wire,
-    /// Gives back what is sent, as its receiver reads it, together with its length: chitchat encodes datagrams for its own
-    /// transports alone.
+    /// A loopback socket that returns each sent message in its received form, with its encoded
+    /// length. chitchat encodes datagrams only inside its own transports.
     mirror: Box<dyn Socket>,
 }
 
@@ -111,7 +111,7 @@ fn id(address: SocketAddr) -> ChitchatId {
 }
 
 impl Chitchat {
-    /// Moves the clock on, and lets the task run until it waits for a datagram again.
+    /// Advances the clock, and runs the task until it waits for a datagram again.
     fn run(&mut self, now: Duration) {
         if now >= self.round {
             // The runtime's timer wakes the task.

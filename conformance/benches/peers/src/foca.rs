@@ -1,4 +1,5 @@
-//! foca. An identity can be renewed, so that a node that was taken for dead comes back at once.
+//! The adapter for foca. Identities are renewable, so a node that was wrongly declared dead rejoins
+//! immediately.
 
 use std::cell::RefCell;
 use std::cmp::Reverse;
@@ -18,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::peer::{Peer, Transmit, seeds};
 
-/// A node of foca.
+/// A foca node.
 pub struct Foca {
     foca: foca::Foca<Id, PostcardCodec, ChaCha8Rng, Values>,
     runtime: AccumulatingRuntime<Id>,
@@ -64,40 +65,41 @@ struct Written {
     value: String,
 }
 
-/// Which value a broadcast tells: of whom, and its version.
-struct Told(SocketAddr, u32);
+/// The key of a broadcast: its writer and its version.
+struct BroadcastKey(SocketAddr, u32);
 
-impl Invalidates for Told {
+impl Invalidates for BroadcastKey {
     fn invalidates(&self, other: &Self) -> bool {
         self.0 == other.0 && self.1 > other.1
     }
 }
 
 impl BroadcastHandler<Id> for Values {
-    type Key = Told;
+    type Key = BroadcastKey;
     type Error = postcard::Error;
 
     fn receive_item(
         &mut self,
         data: &[u8],
         _: Option<&Id>,
-    ) -> Result<Option<Told>, postcard::Error> {
+    ) -> Result<Option<BroadcastKey>, postcard::Error> {
         let written: Written = postcard::from_bytes(data)?;
-        let told = Told(written.writer, written.version);
+        let key = BroadcastKey(written.writer, written.version);
         let mut values = self.0.borrow_mut();
         let known = values.get(&written.writer);
         if known.is_some_and(|known| known.version >= written.version) {
             return Ok(None);
         }
         values.insert(written.writer, written);
-        Ok(Some(told))
+        Ok(Some(key))
     }
 }
 
 impl Foca {
-    /// Takes what foca has asked for.
+    /// Collects the timers that foca has requested, and discards its notifications.
     fn finish(&mut self, now: Duration, result: Result<(), foca::Error>) {
-        // foca names these two as signs that it is driven wrongly. It goes on after the others, as its example does.
+        // foca documents these two errors as misuse of its API. Other errors are ignored, as in its
+        // example.
         if let Err(error @ (foca::Error::NotConnected | foca::Error::IncompleteProbeCycle)) = result
         {
             panic!("foca is driven wrongly: {error}");

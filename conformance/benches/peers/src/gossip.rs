@@ -1,4 +1,4 @@
-//! This project.
+//! The adapter for gossip-core.
 
 use std::net::SocketAddr;
 use std::time::Duration;

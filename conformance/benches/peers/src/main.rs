@@ -1,8 +1,9 @@
-//! gossip beside foca and chitchat, on one simulated network.
+//! Compares gossip with foca and chitchat on the same simulated network.
 //!
-//! `cargo run --release -- [NODES [RUNS]]` in this directory prints the table of the project's README. The default is one
-//! run of 100 nodes, which takes a minute. Each cell is the median of what was measured, with two significant digits.
-//! With `--rest` before these, clusters of gossip and foca only form and rest: that suits a thousand nodes.
+//! `cargo run --release -- [NODES [RUNS]]` in this directory prints the comparison table. The
+//! default is one run of 100 nodes, which takes a minute. Each cell is a median, with two
+//! significant digits. With `--rest` as the first argument, it only measures forming and idle
+//! clusters of gossip and foca, which is feasible for a thousand nodes.
 
 mod chitchat;
 mod foca;
@@ -19,11 +20,11 @@ use cap::Cap;
 use peer::Peer;
 use table::Table;
 
-/// Counts the memory that nodes hold.
+/// Measures the nodes' memory.
 #[global_allocator]
 static ALLOCATOR: Cap<System> = Cap::new(System, usize::MAX);
 
-const USAGE: &str = "usage: gossip-peers [--rest] [NODES [RUNS]]. NODES is a number from 5 to 65536, and RUNS one from 1 on";
+const USAGE: &str = "usage: gossip-peers [--rest] [NODES [RUNS]]. NODES is 5 to 65536, and RUNS is at least 1";
 
 fn main() -> Result<(), &'static str> {
     let mut arguments = std::env::args().skip(1).peekable();

@@ -1,4 +1,4 @@
-//! What a node of any of the libraries does.
+//! The interface that a node of each library implements.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -11,39 +11,39 @@ pub struct Transmit<D> {
     pub datagram: D,
 }
 
-/// A node without a socket or a clock. All times are counted from the start of the world.
+/// A node without a socket or a clock. All times are relative to the start of the simulation.
 pub trait Peer {
     /// The name of the library.
     const LIBRARY: &str;
 
-    /// Which version it is, how it is set up, and what its figures include that those of the others do not.
+    /// The library's version and settings, and any overhead that only its figures include.
     const SETUP: &str;
 
-    /// What a datagram carries.
+    /// The payload type of a datagram.
     type Datagram;
 
-    /// A node that begins to join a cluster of so many nodes.
+    /// Creates a node that starts joining a cluster of `nodes` nodes.
     fn start(now: Duration, own: SocketAddr, seed: [u8; 32], nodes: usize) -> Self;
 
-    /// Takes a datagram that has arrived.
+    /// Handles a received datagram.
     fn handle_datagram(&mut self, now: Duration, from: SocketAddr, datagram: Self::Datagram);
 
-    /// Does what is due.
+    /// Runs the timers that are due.
     fn handle_timeout(&mut self, now: Duration);
 
-    /// When something is due next, if ever.
+    /// The next deadline, if there is one.
     fn poll_timeout(&self) -> Option<Duration>;
 
     /// The next datagram to send. `None` means that there is none until the next input.
     fn poll_transmit(&mut self, now: Duration) -> Option<Transmit<Self::Datagram>>;
 
-    /// The members that this node takes for alive. Whether it names itself does not matter.
+    /// The members that this node considers alive. It may include itself.
     fn live(&self) -> Vec<SocketAddr>;
 
-    /// Shows a value to all members, in place of what this node has shown them before.
+    /// Publishes a value to all members, replacing this node's previous one.
     fn write(&mut self, now: Duration, value: &str);
 
-    /// What this node knows to be shown by another.
+    /// This node's view of the value that another has published.
     fn read(&self, writer: SocketAddr) -> Option<String>;
 }
 
@@ -60,11 +60,11 @@ pub fn number(address: SocketAddr) -> usize {
             let [.., high, low] = address.ip().octets();
             usize::from(u16::from_be_bytes([high, low]))
         }
-        SocketAddr::V6(_) => unreachable!("the network has IPv4 alone"),
+        SocketAddr::V6(_) => unreachable!("the network has only IPv4"),
     }
 }
 
-/// Where a node asks for others when it starts: the first three nodes, itself not among them.
+/// A node's seeds: the first three nodes, except itself.
 pub fn seeds(own: SocketAddr) -> impl Iterator<Item = SocketAddr> {
     (0..3).map(address).filter(move |&seed| seed != own)
 }

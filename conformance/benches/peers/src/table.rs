@@ -1,9 +1,9 @@
-//! The table that is printed.
+//! The result table.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// A row for each question, and a column for each library.
+/// A table with a row per measurement and a column per library.
 #[derive(Default)]
 pub struct Table {
     libraries: Vec<&'static str>,
@@ -11,25 +11,25 @@ pub struct Table {
 }
 
 struct Row {
-    question: String,
-    /// What was measured of each library.
+    label: String,
+    /// The samples of each library.
     figures: BTreeMap<&'static str, Vec<f64>>,
 }
 
 impl Table {
-    /// Adds one more figure to a cell.
-    pub fn note(&mut self, question: impl Into<String>, library: &'static str, figure: f64) {
+    /// Adds a sample to a cell.
+    pub fn note(&mut self, label: impl Into<String>, library: &'static str, figure: f64) {
         if !self.libraries.contains(&library) {
             self.libraries.push(library);
         }
-        let question = question.into();
+        let label = label.into();
         let row = self
             .rows
             .iter()
-            .position(|row| row.question == question)
+            .position(|row| row.label == label)
             .unwrap_or_else(|| {
                 self.rows.push(Row {
-                    question,
+                    label,
                     figures: BTreeMap::new(),
                 });
                 self.rows.len() - 1
@@ -46,8 +46,8 @@ impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "| | {} |", self.libraries.join(" | "))?;
         writeln!(f, "|---|{}", "---|".repeat(self.libraries.len()))?;
-        for Row { question, figures } in &self.rows {
-            write!(f, "| {question} |")?;
+        for Row { label, figures } in &self.rows {
+            write!(f, "| {label} |")?;
             for library in &self.libraries {
                 write!(f, " {} |", median(&figures[library]))?;
             }
@@ -72,7 +72,7 @@ fn median(figures: &[f64]) -> String {
     grouped(&digits)
 }
 
-/// A comma after each three digits of a whole number.
+/// Inserts thousands separators into an integer.
 fn grouped(digits: &str) -> String {
     if digits.contains('.') || digits.len() < 4 {
         return digits.into();

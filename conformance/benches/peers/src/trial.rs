@@ -1,4 +1,4 @@
-//! What a cluster goes through, and what is measured meanwhile.
+//! The experiments and their measurements.
 
 use std::time::{Duration, Instant};
 
@@ -10,20 +10,20 @@ use crate::world::World;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// How long the cluster has to come to rest, and how long it is measured then.
+/// The duration of the warm-up, and of the idle measurement.
 const REST: Duration = Duration::from_secs(30);
 
-/// How long to wait for what may never come.
+/// The timeout of each wait.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// How many nodes write, and how many crash, one after the other.
+/// The number of sequential writes. `CRASHES` is the number of sequential crashes.
 const WRITES: usize = 10;
 const CRASHES: usize = 5;
 
-/// A cluster forms and rests.
+/// Measures forming a cluster, and its idle cost.
 pub fn rest<P: Peer>(table: &mut Table, nodes: usize, seed: u64) -> World<P> {
     let mut world = World::<P>::new(nodes, seed);
-    let mut note = |question, figure| table.note(question, P::LIBRARY, figure);
+    let mut note = |label, figure| table.note(label, P::LIBRARY, figure);
 
     let joined = world.run_until(LIMIT, |world| all_see_all(world, nodes));
     note("joining: seconds until each sees all", seconds(joined));
@@ -36,7 +36,8 @@ pub fn rest<P: Peer>(table: &mut Table, nodes: usize, seed: u64) -> World<P> {
     let before = world.totals;
     let (processor, wall) = (ThreadTime::now(), Instant::now());
     world.run_unobserved(REST);
-    // Other programs may have run meanwhile. So it is the nodes' share of the time that counts.
+    // Wall time includes other processes, so apply the nodes' share of it to this thread's CPU
+    // time.
     let share = (world.totals.took - before.took).as_secs_f64() / wall.elapsed().as_secs_f64();
     let processor = processor.elapsed().as_secs_f64() * share;
     let node_seconds = nodes as f64 * REST.as_secs_f64();
@@ -57,10 +58,10 @@ pub fn rest<P: Peer>(table: &mut Table, nodes: usize, seed: u64) -> World<P> {
     world
 }
 
-/// A cluster forms and rests, some nodes write, and some crash.
+/// Measures an idle cluster, then writes and crashes, without packet loss.
 pub fn calm<P: Peer>(table: &mut Table, nodes: usize, seed: u64) {
     let mut world = rest::<P>(table, nodes, seed);
-    let mut note = |question, figure| table.note(question, P::LIBRARY, figure);
+    let mut note = |label, figure| table.note(label, P::LIBRARY, figure);
     for writer in 0..WRITES {
         let all_read = write(&mut world, writer % nodes, LIMIT);
         note(
@@ -68,7 +69,7 @@ pub fn calm<P: Peer>(table: &mut Table, nodes: usize, seed: u64) {
             seconds(all_read),
         );
     }
-    // The seeds, which are the first nodes, stay.
+    // The first three nodes are the seeds, and never crash.
     let mut freed = Vec::new();
     for victim in (3..nodes).rev().take(CRASHES) {
         freed.push(world.kill(victim));
@@ -87,7 +88,7 @@ pub fn calm<P: Peer>(table: &mut Table, nodes: usize, seed: u64) {
     }
 }
 
-/// A cluster at rest loses a share of all datagrams for a minute. Some nodes write meanwhile.
+/// Measures a cluster that loses `percent` of its datagrams for a minute, while some nodes write.
 pub fn loss<P: Peer>(table: &mut Table, nodes: usize, seed: u64, percent: u8) {
     let mut world = World::<P>::new(nodes, seed);
     world.run(REST);
@@ -101,7 +102,7 @@ pub fn loss<P: Peer>(table: &mut Table, nodes: usize, seed: u64, percent: u8) {
         world.run(began + limit - world.now());
     }
     let wrong = world.totals.wrong_downs - before;
-    let mut note = |question, figure| table.note(question, P::LIBRARY, figure);
+    let mut note = |label, figure| table.note(label, P::LIBRARY, figure);
     note(
         format!("{percent} % loss for a minute: verdicts against live nodes"),
         wrong as f64,
@@ -121,7 +122,7 @@ fn all_see_all<P: Peer>(world: &World<P>, nodes: usize) -> bool {
     world.running().count() == nodes && world.running().all(sees_all)
 }
 
-/// How long it takes until all nodes read what one of them writes.
+/// The time until all nodes have one node's write.
 fn write<P: Peer>(world: &mut World<P>, writer: usize, limit: Duration) -> Option<Duration> {
     let value = format!("written at {:?}", world.now());
     world.write(writer, &value);
@@ -133,7 +134,7 @@ fn write<P: Peer>(world: &mut World<P>, writer: usize, limit: Duration) -> Optio
     })
 }
 
-/// What never came takes for ever.
+/// Converts a duration to seconds. A timeout counts as infinite.
 fn seconds(took: Option<Duration>) -> f64 {
     took.map_or(f64::INFINITY, |took| took.as_secs_f64())
 }

@@ -9,26 +9,26 @@ use rand_chacha::ChaCha8Rng;
 
 use crate::peer::{Peer, Transmit, address, number};
 
-/// How long a datagram takes, in microseconds: at least, and at most.
+/// The minimum and maximum network delay, in microseconds.
 const DELAY: (u64, u64) = (1_000, 10_000);
 
 /// Nodes of one library, and the datagrams between them.
 pub struct World<P: Peer> {
     now: Duration,
-    /// What happens next: by its time, and by the order in which it was decided.
+    /// The scheduled events, ordered by time and then by insertion.
     queue: BTreeMap<(Duration, u64), Due<P::Datagram>>,
     order: u64,
     hosts: Vec<Host<P>>,
     rng: ChaCha8Rng,
     /// The share of datagrams that is lost.
     pub loss: f64,
-    /// Whether a node is asked after each input whom it takes for alive.
+    /// Whether a node's live members are sampled after each input.
     observes: bool,
-    /// What has happened so far.
+    /// The cumulative counters.
     pub totals: Totals,
 }
 
-/// Counts since the world began.
+/// Counters since the start of the simulation.
 #[derive(Clone, Copy, Default)]
 pub struct Totals {
     /// Datagrams that all nodes have sent.
@@ -37,9 +37,9 @@ pub struct Totals {
     pub bytes: usize,
     /// The longest of them, in bytes.
     pub longest: usize,
-    /// The time that nodes have taken.
+    /// The time spent in the nodes.
     pub took: Duration,
-    /// How often a node has ceased to take another for alive that ran.
+    /// How often a node has declared a running member dead.
     pub wrong_downs: usize,
 }
 
@@ -58,12 +58,12 @@ struct Host<P> {
     peer: Option<P>,
     /// The timer that is set for it.
     timer: Option<Duration>,
-    /// Whom it takes for alive, by their numbers.
+    /// For each node number, whether this node considers it alive.
     live: Vec<bool>,
 }
 
 impl<P: Peer> World<P> {
-    /// A seed, and nodes that start within a second after it.
+    /// Starts the first seed immediately, and the other nodes within a second.
     pub fn new(nodes: usize, seed: u64) -> Self {
         let hosts = (0..nodes).map(|_| Host {
             peer: None,
@@ -88,54 +88,53 @@ impl<P: Peer> World<P> {
         world
     }
 
-    /// The time since the world began.
+    /// The time since the start of the simulation.
     pub fn now(&self) -> Duration {
         self.now
     }
 
-    /// The nodes that run.
+    /// The running nodes.
     pub fn running(&self) -> impl Iterator<Item = usize> {
         (0..self.hosts.len()).filter(|&node| self.hosts[node].peer.is_some())
     }
 
-    /// Whether a node takes another for alive.
+    /// Whether `node` considers `other` alive.
     pub fn sees(&self, node: usize, other: usize) -> bool {
         self.hosts[node].live[other]
     }
 
-    /// What a node knows to be shown by another.
+    /// A node's view of the value that `writer` has published.
     pub fn read(&self, node: usize, writer: usize) -> Option<String> {
         self.hosts[node].peer.as_ref()?.read(address(writer))
     }
 
-    /// A node shows a value to all.
+    /// Publishes a value from a node.
     pub fn write(&mut self, node: usize, value: &str) {
         let now = self.now;
         self.give(node, |peer| peer.write(now, value));
     }
 
-    /// Ends a node without a word. The answer is the memory that it gives back, in bytes.
+    /// Crashes a node. Returns the bytes of memory that this frees.
     pub fn kill(&mut self, node: usize) -> usize {
         let before = crate::ALLOCATOR.allocated();
         self.hosts[node].peer = None;
         before - crate::ALLOCATOR.allocated()
     }
 
-    /// Lets time pass.
+    /// Advances virtual time.
     pub fn run(&mut self, lasts: Duration) {
         self.run_until(lasts, |_| false);
     }
 
-    /// Lets time pass, and does not look at the nodes meanwhile. A look walks all members of a node, and pushes out of the
-    /// caches what the next input needs. The processor time of each library would then be that of the looks.
+    /// Advances virtual time without sampling the nodes. Sampling walks all members and evicts CPU
+    /// caches, which would dominate each library's CPU time.
     pub fn run_unobserved(&mut self, lasts: Duration) {
         self.observes = false;
         self.run(lasts);
         self.observes = true;
     }
 
-    /// Lets time pass until something holds. The answer is how long that took, or `None` if it did not come to hold in
-    /// time.
+    /// Runs until a condition holds. Returns the elapsed time, or `None` on timeout.
     pub fn run_until(
         &mut self,
         limit: Duration,
@@ -171,7 +170,7 @@ impl<P: Peer> World<P> {
                 self.hosts[node].peer = Some(P::start(now, address(node), seed, self.hosts.len()));
                 self.give(node, |_| {});
             }
-            // A timer that was set anew since is of no use.
+            // Ignore a timer that has been replaced.
             Due::Timeout(node) if self.hosts[node].timer == Some(now) => {
                 self.hosts[node].timer = None;
                 self.give(node, |peer| peer.handle_timeout(now));
@@ -183,7 +182,7 @@ impl<P: Peer> World<P> {
         }
     }
 
-    /// Gives a node an input, and takes all that follows from it.
+    /// Passes an input to a node, and processes its output.
     fn give(&mut self, node: usize, input: impl FnOnce(&mut P)) {
         let now = self.now;
         let Some(peer) = self.hosts[node].peer.as_mut() else {
@@ -228,7 +227,7 @@ impl<P: Peer> World<P> {
         }
     }
 
-    /// Notes whom a node takes for alive now.
+    /// Records which members a node now considers alive.
     fn observe(&mut self, node: usize) {
         let Some(peer) = &self.hosts[node].peer else {
             return;
