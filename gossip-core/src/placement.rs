@@ -651,7 +651,7 @@ mod tests {
 
     #[test]
     #[ignore = "long"]
-    fn when_a_member_goes_only_its_keys_move() {
+    fn removing_a_member_moves_only_its_keys() {
         let all = numbered(50);
         let (gone, rest) = all.split_first().unwrap();
         let (before, after) = (Ring::new(all.clone()), Ring::new(rest.to_vec()));
@@ -683,7 +683,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_owns_the_keys_of_an_empty_ring() {
+    fn an_empty_ring_has_no_owners() {
         let mut drained = named("a");
         drained.weight = 0;
         for ring in [Ring::new([]), Ring::new([drained])] {

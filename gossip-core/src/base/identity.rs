@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_that_nobody_can_send_to_is_refused() {
+    fn an_address_that_cannot_be_a_destination_is_refused() {
         for address in ["0.0.0.0:7946", "[::]:7946", "127.0.0.1:0", "224.0.0.1:7946"] {
             let address = address.parse().unwrap();
             assert_eq!(

@@ -94,7 +94,7 @@ mod tests {
         }
         assert_eq!(window.record(2), Arrival::Replay, "sent before the first");
         assert_eq!(window.record(1000), Arrival::New);
-        assert_eq!(window.record(5), Arrival::Replay, "too old to tell");
+        assert_eq!(window.record(5), Arrival::Replay, "older than the window");
         let arrivals = [937, 936, 937].map(|sequence| window.record(sequence));
         assert_eq!(arrivals, [Arrival::Late, Arrival::Replay, Arrival::Replay]);
         let unnumbered = [(); 2].map(|()| window.record(NO_SEQUENCE));

@@ -109,7 +109,7 @@ mod tests {
         assert!(agreed.ring().is_empty());
         assert!(agreed.settle(&node).unwrap().is_empty());
         assert_eq!(agreed.ring().digest(), ring(&[2, 1]).digest());
-        assert!(agreed.settle(&node).is_none(), "it is told once");
+        assert!(agreed.settle(&node).is_none(), "it is reported once");
         assert_eq!(agreed.show(ring(&[1, 2])), vec![]);
 
         assert_eq!(agreed.show(ring(&[1])).len(), 2);

@@ -305,7 +305,7 @@ mod tests {
                     Some(value) => after.insert(key, value.as_bytes().to_vec()) != Some(value.as_bytes().to_vec()),
                     None => after.remove(&key).is_some(),
                 };
-                prop_assert!(before, "what is told differs");
+                prop_assert!(before, "each event reports a real change");
             }
             let expected: BTreeMap<Vec<u8>, Vec<u8>> =
                 shown(&log).into_iter().map(|(k, v)| (k.to_vec(), v.to_vec())).collect();

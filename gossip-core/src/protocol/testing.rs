@@ -43,7 +43,7 @@ pub(crate) struct Context {
     pub(crate) effects: Effects,
 }
 
-/// The context of a node that is up and knows nobody.
+/// The context of a node that is up and knows no other member.
 pub(crate) fn context(change: impl FnOnce(&mut Config)) -> Context {
     let mut config = Config::lan();
     change(&mut config);

@@ -46,7 +46,7 @@ fn first<'a>(rows: &'a [Vec<String>], cells: usize) -> Vec<&'a [String]> {
 }
 
 #[test]
-fn the_tables_of_the_encoding_have_the_fields_that_the_code_writes() {
+fn the_encoding_tables_match_the_code() {
     let datagrams = examples::datagrams();
     let mut parts: Vec<Part> = datagrams
         .iter()
@@ -73,7 +73,7 @@ fn the_tables_of_the_encoding_have_the_fields_that_the_code_writes() {
 }
 
 #[test]
-fn the_examples_of_the_encoding_are_what_the_code_writes() {
+fn the_encoding_examples_match_the_code() {
     let mut page = read(ENCODING);
     for (name, bytes) in examples::datagrams() {
         let text = datagram::dump(&datagram::datagram(&bytes));
@@ -83,7 +83,7 @@ fn the_examples_of_the_encoding_are_what_the_code_writes() {
 }
 
 #[test]
-fn limits_and_defaults_are_those_of_the_code() {
+fn documented_limits_and_defaults_match_the_code() {
     let tables = tables(&read(ENCODING));
     let documented = |heading: &str| -> Vec<(String, String)> {
         let rows = tables[heading].iter();
@@ -158,7 +158,7 @@ fn constant(file: &str, name: &str) -> Option<String> {
 }
 
 #[test]
-fn timers_and_counts_are_those_of_the_code() {
+fn documented_timers_and_counts_match_the_code() {
     let tables = tables(&read(ENCODING));
     for row in &tables["Timers and counts"] {
         let (file, name) = row[2].split_once(' ').unwrap();
@@ -188,7 +188,7 @@ fn behind<'a>(encoding: &str, bytes: &'a [u8]) -> Option<&'a [u8]> {
 
 /// A store test restores a node from the same example.
 #[test]
-fn stored_records_are_those_of_the_table() {
+fn stored_records_match_the_documented_table() {
     let tables = tables(&read(ENCODING));
     let example = read("vectors/store-1.txt");
     assert!(!example.is_empty());

@@ -103,7 +103,7 @@ fn datagram_decoding_matches_the_vectors() {
 }
 
 #[test]
-fn hashes_are_those_of_the_vectors() {
+fn hashes_match_the_vectors() {
     let names = ["a", "b", "c", "node-1", "rôle"];
     let ids = names.map(|name| json!({ "name": name, "id": id(name).to_string() }));
     let clusters = ["", CLUSTER, "orders"].map(|name| {

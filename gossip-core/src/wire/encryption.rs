@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sealed_opens_under_the_same_key_and_no_other() {
+    fn an_encrypted_datagram_decrypts_only_with_the_same_key() {
         let datagram = sealed(&mut ring(&[1], 1), b"hello");
         assert_eq!(
             datagram.len(),

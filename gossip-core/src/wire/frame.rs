@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sealed_body_opens_again() {
+    fn a_framed_body_round_trips() {
         let frame = sealed(b"hello");
         assert_eq!(frame.len(), FRAME_HEADER_BYTES + 5 + FRAME_TRAILER_BYTES);
         assert_eq!(open(ClusterTag::of("c"), 64, &frame), Ok(&b"hello"[..]));

@@ -524,7 +524,7 @@ mod tests {
         };
         assert!(is_fine(&all, &[1, 2, 3]) && is_fine(&all, &[1, 2, 3, 4, 5]));
         assert!(!is_fine(&all, &[1, 2]) && !is_fine(&all, &[1, 2, 3, 4, 5, 6]));
-        assert!(!is_fine(&all, &[1, 2, 3, 9]), "nobody is there");
+        assert!(!is_fine(&all, &[1, 2, 3, 9]), "no seed is a member");
         assert!(is_fine(&all[..2], &[1, 2]), "there are no more");
         let two = [member(1, Some("x")), member(2, Some("y"))];
         assert!(!is_fine(&two, &[1]) && is_fine(&two, &[1, 2]));

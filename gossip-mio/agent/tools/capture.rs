@@ -53,7 +53,7 @@ mod tests {
     fn payload_requires_a_complete_packet() {
         let mut four = [&[0x45, 0, 0, 31][..], &[0; 16], &[0; 8], b"abc"].concat();
         let mut six = [&[0x60, 0, 0, 0, 0, 11][..], &[0; 34], &[0; 8], b"abc"].concat();
-        assert_eq!(payload(&four), None, "it is no UDP");
+        assert_eq!(payload(&four), None, "it is not UDP");
         (four[9], six[6]) = (17, 17);
         for packet in [four, six] {
             assert_eq!(payload(&packet), Some(&b"abc"[..]));

@@ -164,11 +164,7 @@ mod tests {
                 .set_state(id, at(0), MemberState::Left);
         }
         context.learn(8);
-        assert_eq!(
-            context.members.table.len(),
-            9,
-            "eight places, and more for nobody"
-        );
+        assert_eq!(context.members.table.len(), 9, "both pools are full");
         assert!(!has_capacity_for(&context, None, CapacityPool::Living));
     }
 

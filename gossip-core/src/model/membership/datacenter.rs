@@ -399,7 +399,7 @@ mod tests {
         assert!(all.may_cross(DatacenterId(1), id(7)) && !all.may_cross(DatacenterId(1), id(0)));
         assert!(
             all.may_cross(DatacenterId(2), id(10)),
-            "nobody there says so"
+            "no bridge is configured there"
         );
         set_bridge(&mut all, 7, false);
         all.leave(DatacenterId(1), Liveness::Live, id(9), true);
@@ -420,7 +420,7 @@ mod tests {
         );
         assert!(
             !all.is_small(datacenter),
-            "nobody abroad observes the other two"
+            "no remote bridge observes the other two"
         );
     }
 

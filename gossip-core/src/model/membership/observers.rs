@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn in_a_small_cluster_everybody_is_a_neighbour() {
+    fn in_a_small_cluster_every_member_is_a_neighbour() {
         for n in 1..=9 {
             let table = table(0..n);
             for id in 0..n {

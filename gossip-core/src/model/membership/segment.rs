@@ -313,7 +313,7 @@ mod tests {
                         || next.segment.of(members).iter().all(|id| is_doubted(*id));
                     assert!(
                         alone || !is_doubted(next.to),
-                        "news goes by way of the dead"
+                        "a doubted member is used as a relay"
                     );
                     open.push((*next, hops + 1));
                 }
@@ -456,7 +456,7 @@ mod tests {
     proptest! {
         /// Without loss, a push reaches every member exactly once.
         #[test]
-        fn a_push_tree_reaches_everybody_once(
+        fn a_push_tree_reaches_every_member_once(
             ids in proptest::collection::btree_set(any::<u64>(), 1..200),
             fanout in 2_usize..12, doubted in 1_u64..5, seed in any::<u64>(),
         ) {

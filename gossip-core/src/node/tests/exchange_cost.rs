@@ -347,7 +347,7 @@ fn idle_syn_takes_47_bytes_and_51_after_pruning() {
         assert!(lengths.len() >= usize::from(size) * 18, "{}", lengths.len());
         assert_lengths(&lengths, 47);
         if size == 2 {
-            continue; // Nobody is left to talk to.
+            continue; // No peer would be left after the crash.
         }
         // One node crashes. Its member is removed, and later the tombstone is pruned.
         nodes.pop();

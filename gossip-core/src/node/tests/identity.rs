@@ -85,15 +85,15 @@ fn older_node_keeps_a_contested_name_and_both_report_it() {
     let mut nodes = std::vec![started("a", 1, 0), started("b", 2, 0), started("c", 3, 0)];
     play(&mut nodes, 0, 5_000);
     nodes.push(started("b", 4, 5_000));
-    let told = play(&mut nodes, 5_000, 15_000);
+    let reported = play(&mut nodes, 5_000, 15_000);
     let contested = Event::NameContested {
         address: address(4),
     };
-    assert!(told[1].contains(&contested), "{:?}", told[1]);
+    assert!(reported[1].contains(&contested), "{:?}", reported[1]);
     let lost = Event::IdentityConflict {
         address: address(2),
     };
-    assert!(told[3].contains(&lost), "{:?}", told[3]);
+    assert!(reported[3].contains(&lost), "{:?}", reported[3]);
     let standings = [nodes[1].standing(), nodes[3].standing()];
     assert_eq!(standings, [Standing::Up, Standing::Left]);
     for node in &nodes[..3] {
@@ -102,7 +102,10 @@ fn older_node_keeps_a_contested_name_and_both_report_it() {
         assert_eq!(seen, (address(2), Status::Up), "the elder is back");
     }
     let later = play(&mut nodes, 15_000, 25_000);
-    assert!(later.iter().all(Vec::is_empty), "nobody fights: {later:?}");
+    assert!(
+        later.iter().all(Vec::is_empty),
+        "the conflict does not recur: {later:?}"
+    );
 }
 
 /// A duplicate process is started repeatedly and fails each time. No node mistakes it for the
@@ -124,19 +127,19 @@ fn duplicate_node_cannot_take_over_a_live_member() {
         nodes.push(Node::new(config, identity, [seed; 32], at(millis), wall).unwrap());
         for step in 0..10 {
             let from = millis + step * 100;
-            let told = play(&mut nodes, from, from + 100);
-            let events = || told.iter().take(6).flatten();
+            let reported = play(&mut nodes, from, from + 100);
+            let events = || reported.iter().take(6).flatten();
             wrong += events()
                 .filter(|event| matches!(event, Event::MemberUp { .. }))
                 .count();
             wrong += events()
                 .filter(|event| matches!(event, Event::MemberDown { .. }))
                 .count();
-            contested += told[4]
+            contested += reported[4]
                 .iter()
                 .filter(|event| matches!(event, Event::NameContested { .. }))
                 .count();
-            lost += told[6..]
+            lost += reported[6..]
                 .iter()
                 .flatten()
                 .filter(|event| matches!(event, Event::IdentityConflict { .. }))
@@ -223,13 +226,17 @@ fn name_conflict_is_resolved_for_simultaneous_starts() {
         };
         let mut nodes = std::vec![started("a", 1), started("b", 2), started("b", 3)];
         assert_ne!(nodes[1].generation(), nodes[2].generation());
-        let told = play(&mut nodes, 0, 20_000);
+        let reported = play(&mut nodes, 0, 20_000);
         let lost = |event: &Event| matches!(event, Event::IdentityConflict { .. });
-        let told = told.iter().flatten().filter(|event| lost(event)).count();
+        let reported = reported
+            .iter()
+            .flatten()
+            .filter(|event| lost(event))
+            .count();
         let mut standings = [nodes[1].standing(), nodes[2].standing()];
         standings.sort_by_key(|standing| *standing == Standing::Left);
         assert_eq!(standings, [Standing::Up, Standing::Left], "round {round}");
-        assert_eq!(told, 1);
+        assert_eq!(reported, 1);
     }
 }
 

@@ -71,16 +71,17 @@ fn version_mismatch_is_rate_limited() {
     older[0] = 1;
     let mut emitted_at = |millis| {
         node.handle_datagram(at(millis), address(9), &older);
-        let told = events(&mut node);
-        told.into_iter()
+        let expected = events(&mut node);
+        expected
+            .into_iter()
             .filter(|event| matches!(event, Event::VersionMismatch { .. }))
             .collect::<Vec<_>>()
     };
     let (address, version) = (address(9), 1);
-    let told = [Event::VersionMismatch { address, version }];
-    assert_eq!(emitted_at(1), told);
+    let expected = [Event::VersionMismatch { address, version }];
+    assert_eq!(emitted_at(1), expected);
     assert_eq!(emitted_at(2), []);
-    assert_eq!(emitted_at(60_001), told);
+    assert_eq!(emitted_at(60_001), expected);
 }
 
 #[test]

@@ -127,7 +127,7 @@ fn stores_only_changes_and_the_stamp_once_a_minute() {
     assert!((9..=10).contains(&batches), "{batches}");
     let mut without = super::node();
     put(&mut without, "kept", "1");
-    assert_eq!(without.poll_store(), None, "nobody stores for this one");
+    assert_eq!(without.poll_store(), None, "this node has no store");
 }
 
 #[test]

@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn most_peers_have_to_agree() {
+    fn clocks_agree_only_if_most_peers_match() {
         for (known, peers, expected) in [
             (&[][..], 0, false),
             (&[], 5, false),
@@ -305,7 +305,7 @@ mod tests {
         let by = ClockDeviation::Behind(Duration::from_millis(31_000));
         assert_eq!(review(-31_000), Some(OwnClock::Deviates(by)));
         assert_eq!(review(-40_000), None);
-        assert_eq!(review(20_000), None, "it is not right yet");
+        assert_eq!(review(20_000), None, "the clock is still wrong");
         assert_eq!(review(14_000), Some(OwnClock::Agrees));
         assert_eq!(review(0), None);
     }

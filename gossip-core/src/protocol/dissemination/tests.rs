@@ -63,7 +63,7 @@ fn push_is_forwarded_once_per_tree() {
     ));
     assert!(
         !mark_forwarded(&context.env, &mut context.members, 1, &updates, false),
-        "no longer news"
+        "the update is no longer new"
     );
 }
 

@@ -564,7 +564,7 @@ mod tests {
             failure
                 .votes()
                 .has_any_against(&context.members.table, dead),
-            "no news goes by way of it"
+            "it is not used as a relay"
         );
         assert!(
             !failure

@@ -168,7 +168,7 @@ fn full_vote_list_defers_new_votes() {
         assert_eq!(full.len(), max);
         assert!(
             first.iter().all(|subject| full.contains(subject)),
-            "a vote that stands does not make room for another"
+            "a published vote is not displaced by a new one"
         );
         assert_eq!(vote_against_silent(60..70), full);
     }
@@ -414,7 +414,7 @@ fn in_a_pair_each_node_decides_alone() {
     assert_eq!(context.members.table.state(other), Some(MemberState::Down));
     let [Event::MemberDown { votes, reason, .. }, Event::Isolated] = events(&mut context)[..]
     else {
-        panic!("a verdict, and nobody is left")
+        panic!("expected MemberDown and Isolated")
     };
     assert_eq!((votes, reason), (1, DownReason::Silence));
 
@@ -652,7 +652,7 @@ fn void_votes_of_down_author_do_not_exclude_relays() {
                 .has_any_against(&context.members.table, id(number))
         })
     };
-    assert_eq!(doubted(&context), [true, true], "its author lives");
+    assert_eq!(doubted(&context), [true, true], "its author is live");
     let now = context.env.now;
     context
         .members

@@ -20,11 +20,11 @@ use crate::protocol::testing::{Context, address, at, context, generation, log_of
 const SECOND: Duration = Duration::from_secs(1);
 
 fn key(text: &str) -> Key {
-    Key::new(text).expect("a legal key")
+    Key::new(text).expect("a valid key")
 }
 
 fn value(text: &str) -> Value {
-    Value::new(text).expect("a legal value")
+    Value::new(text).expect("a valid value")
 }
 
 fn begin(
@@ -223,7 +223,7 @@ fn targets_that_are_not_up_are_missing_immediately() {
     let only = Targets::Members([one, down].to_vec());
     begin(&mut requester, &mut context, 3, &only).unwrap();
     begin(&mut requester, &mut context, 4, &showing("web")).unwrap();
-    assert_eq!(events(&mut context), ["4 done 0 []"], "nobody is asked");
+    assert_eq!(events(&mut context), ["4 done 0 []"], "no request is sent");
     context.env.now = at(2);
     requester.on_due(&context.env, &mut context.effects);
     let sent_requests: Vec<NodeId> = sent_requests(&mut context)
@@ -297,7 +297,7 @@ fn a_request_is_emitted_once_and_its_answer_cached() {
     assert_eq!(ask(&mut responder, &mut context, 1, b""), None);
     assert_eq!(ask(&mut responder, &mut context, 1, b""), None);
     let [token] = requests(&mut context)[..] else {
-        panic!("it is told once");
+        panic!("expected exactly one Query event");
     };
     let reply = responder.answer(&context.env, token, value("me")).unwrap();
     assert!(reply.is_short);

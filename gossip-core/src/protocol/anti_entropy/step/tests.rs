@@ -54,7 +54,7 @@ fn mode_decides_who_sends_and_who_requests() {
 }
 
 #[test]
-fn a_difference_is_explained_once_everything_that_differs_is_named() {
+fn a_difference_is_explained_once_every_differing_log_is_listed() {
     let mut ours = context(|_| ());
     let mut theirs = context(|_| ());
     for member in [1, 2] {

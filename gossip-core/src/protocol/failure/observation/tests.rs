@@ -120,7 +120,7 @@ fn late_pings_are_sent_together_only_to_a_down_member() {
 }
 
 #[test]
-fn an_answer_ends_the_suspicion_and_is_no_sample() {
+fn an_answer_ends_the_suspicion_and_is_not_sampled() {
     let mut observation = after(70);
     let suspected = suspicion(&observation);
     assert_eq!(observation.take_step(suspected, 5, false), Due::Ping);
@@ -134,7 +134,7 @@ fn an_answer_ends_the_suspicion_and_is_no_sample() {
 }
 
 #[test]
-fn a_repeated_or_reordered_heartbeat_is_no_sample() {
+fn a_repeated_or_reordered_heartbeat_is_not_sampled() {
     let mut observation = after(70);
     for repeated in [70, 68] {
         assert_eq!(beat(&mut observation, 72.0, repeated).1, Beat::Repeated);
@@ -143,7 +143,7 @@ fn a_repeated_or_reordered_heartbeat_is_no_sample() {
 }
 
 #[test]
-fn the_silence_of_a_member_that_comes_back_is_no_sample() {
+fn the_outage_of_a_recovered_member_is_not_sampled() {
     let mut observation = after(70);
     run(&mut observation);
     assert!(observation.is_silent());
@@ -187,7 +187,7 @@ fn long_absence_of_heartbeats_is_not_loss() {
 }
 
 #[test]
-fn a_pause_of_this_node_is_not_a_silence_of_the_neighbour() {
+fn a_local_pause_does_not_count_as_the_neighbours_silence() {
     let mut observation = after(70);
     let before = observation.thresholds.convict;
     observation.skip_sample(at(100.0), SECOND);

@@ -35,7 +35,7 @@ fn replayed_pongs_extend_a_probe_only_once() {
 }
 
 #[test]
-fn a_member_that_answers_none_of_enough_pings_is_silent() {
+fn a_member_that_answers_none_of_the_required_pings_is_silent() {
     let mut probes = Probes::default();
     let id = NodeId::from_u64(1);
     probes.start(id, at(0));
@@ -116,7 +116,7 @@ fn an_answer_ends_the_probe() {
 }
 
 #[test]
-fn a_sweep_is_paced_and_reaches_everybody() {
+fn a_sweep_is_paced_and_probes_every_member() {
     let mut probes = Probes::default();
     for n in 0..60 {
         probes.start(NodeId::from_u64(n), at(0));
@@ -234,7 +234,7 @@ fn cancelling_ends_a_probe_but_not_a_silence() {
 }
 
 #[test]
-fn silence_in_one_datacenter_says_nothing_of_another() {
+fn silence_in_one_datacenter_implies_nothing_about_another() {
     let here = |id: NodeId| id.as_u64() < 200;
     let hint = |id| {
         if here(id) {
@@ -257,7 +257,7 @@ fn silence_in_one_datacenter_says_nothing_of_another() {
 
 /// At a loss rate that requires 16 pings, a single one is weak evidence.
 #[test]
-fn under_loss_nobody_is_silent_by_chance_despite_a_sample() {
+fn under_loss_a_silent_sample_does_not_make_one_ping_sufficient() {
     let mut probes = probing(0..PROBE_SAMPLE_MEMBERS);
     let own = NodeId::from_u64(0);
     for n in 0..1000 {

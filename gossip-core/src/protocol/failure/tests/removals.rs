@@ -4,7 +4,7 @@ use super::*;
 use crate::protocol::failure::flaps::STEADY_INTERVALS;
 
 #[test]
-fn the_votes_of_a_removed_member_are_dropped_and_revive_nobody() {
+fn the_votes_of_a_removed_member_are_dropped_without_reviving_their_subjects() {
     let (mut failure, mut context) = machine(|_| {});
     context.learn(5);
     let vote = vote_against(&context, 5);
@@ -82,7 +82,7 @@ fn a_crowded_list_of_votes_shortens_how_long_a_member_is_kept() {
 }
 
 #[test]
-fn a_crowded_list_of_votes_removes_nobody_who_has_refuted_the_vote() {
+fn a_crowded_vote_list_does_not_remove_a_member_that_has_refuted_the_vote() {
     let (mut failure, mut context) = machine(|_| {});
     fall_silent(&mut failure, &mut context, 1..=24);
     context.env.now = at(1_000_000);
@@ -95,7 +95,7 @@ fn a_crowded_list_of_votes_removes_nobody_who_has_refuted_the_vote() {
         let record = context.members.table.get(id(member)).unwrap();
         failure.removal_delay(&context.env, &context.members, record)
     };
-    assert_eq!(retention(1), context.env.config.remove_after, "it lives");
+    assert_eq!(retention(1), context.env.config.remove_after, "it is live");
     assert_eq!(retention(2), context.env.intervals(STEADY_INTERVALS));
 }
 

@@ -178,11 +178,7 @@ fn a_strict_majority_of_the_observers_takes_a_member_down() {
     assert_eq!(four.verdict(20), Some(Verdict::Doubtful));
     let five = four.votes([21], 20);
     assert_eq!(five.verdict(20), Some(Verdict::Down));
-    assert_eq!(
-        five.verdict(16),
-        None,
-        "nobody says anything against a voter"
-    );
+    assert_eq!(five.verdict(16), None, "there is no vote against a voter");
 }
 
 #[test]
@@ -218,13 +214,13 @@ fn own_evidence_adds_one_witness_for_or_against() {
 }
 
 #[test]
-fn a_silent_observer_is_no_witness() {
+fn a_silent_observer_does_not_count_as_a_witness() {
     let scene = Scene::new(40).votes(16..20, 20).probes_unanswered(24);
     assert_eq!(scene.verdict(20), Some(Verdict::Down), "4 of 7");
 }
 
 #[test]
-fn a_member_that_is_down_is_no_witness() {
+fn a_down_member_does_not_count_as_a_witness() {
     let scene = Scene::new(40).votes(16..20, 20);
     let lately = scene.holds_down(24, Instant::from_nanos(501));
     assert_eq!(lately.verdict(20), Some(Verdict::Down), "4 of 7");
@@ -248,7 +244,7 @@ fn the_clearest_case_is_decided_first() {
 }
 
 #[test]
-fn one_degraded_node_takes_nobody_down() {
+fn one_degraded_node_cannot_take_a_member_down() {
     let around = [16, 17, 18, 19, 21, 22, 23, 24];
     let mut scene = Scene::new(40);
     for subject in around {
@@ -260,7 +256,7 @@ fn one_degraded_node_takes_nobody_down() {
 }
 
 #[test]
-fn without_a_witness_nobody_is_down() {
+fn no_member_is_down_without_a_witness() {
     // This node finds all observers silent, and has not probed the member yet.
     let scene = Scene::new(3).votes([1], 2).probes_unanswered(1);
     assert_eq!(
@@ -289,7 +285,7 @@ fn in_a_cluster_of_three_both_others_must_agree() {
 }
 
 #[test]
-fn with_few_members_everybody_is_a_witness() {
+fn in_a_small_cluster_every_member_is_a_witness() {
     let unheard = Scene::new(5).votes([1, 2], 4);
     assert_eq!(unheard.verdict(4), Some(Verdict::Down), "2 of 3");
     let heard = Scene::new(5).votes([1, 2], 4).hears(4);

@@ -408,7 +408,7 @@ fn a_foreign_batch_with_the_own_origin_reopens_the_log() {
     assert!(a.map.map().own().generation > before.generation);
     assert!(
         a.context.effects.stale.generation,
-        "the node goes on in another life"
+        "the node raises its generation"
     );
     a.put("k", "of a");
     a.flush();
@@ -588,7 +588,7 @@ fn the_empty_log_of_a_departed_node_is_pruned() {
     let log = b.map.map().own();
     assert_eq!(a.map.map().frontier(log), 2);
     a.maintain(None);
-    assert_eq!(a.map.map().empty_logs(), 0, "its node lives");
+    assert_eq!(a.map.map().empty_logs(), 0, "its node is live");
     // The node restarts, so its earlier log has no writer.
     a.wait(120_000);
     let later = Generation::new(

@@ -98,7 +98,7 @@ fn a_large_datacenter_is_out_of_reach_once_a_sample_is_silent() {
     assert_eq!(
         sampled.evidence().members_to_probe_behind_silent_bridges(),
         [],
-        "nobody else need be probed"
+        "no other member needs a probe"
     );
     let heard = sampled.hears(290);
     assert_eq!(heard.evidence().unreachable_members(), []);
@@ -139,7 +139,7 @@ fn remote_down_member_without_votes_is_probed_again() {
     assert_eq!(
         voted.evidence().unvoted_remote(),
         [],
-        "somebody there says so"
+        "there is a vote from its own datacenter"
     );
     let here = Scene::new(40)
         .elsewhere(20..40)
@@ -169,6 +169,6 @@ fn the_members_of_a_datacenter_out_of_reach_are_not_removed() {
     let all = (20..40).fold(scene(), down).probes_unanswered(30);
     assert!(
         !all.evidence().may_be_removed(id(30)),
-        "nobody there is heard"
+        "no member there is reachable"
     );
 }
