@@ -69,7 +69,7 @@ impl Cluster {
         }
         Self {
             world,
-            key: Key::new(KEY).expect("a legal key"),
+            key: Key::new(KEY).expect("a valid key"),
             sent: Vec::new(),
         }
     }

@@ -111,7 +111,7 @@ mod tests {
         );
         assert_eq!(window.record(10), Arrival::New);
         assert_eq!(window.record(u64::MAX), Arrival::Leap);
-        assert_eq!(window.record(11), Arrival::New, "nothing was believed");
+        assert_eq!(window.record(11), Arrival::New, "the jump is ignored");
         window.confirm(MAX_SEQUENCE_JUMP * 3);
         assert_eq!(window.record(MAX_SEQUENCE_JUMP * 3 - 1), Arrival::Replay);
         assert_eq!(window.record(MAX_SEQUENCE_JUMP * 4), Arrival::New);

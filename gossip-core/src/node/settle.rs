@@ -51,7 +51,7 @@ impl Node {
                 verdicts,
                 own_votes,
             } = take(&mut self.effects.stale);
-            debug_assert!(!generation, "no derivation tells of a greater generation");
+            debug_assert!(!generation, "no derivation raises the generation");
             let neighbours = neighbours | self.members.table.take_regrouped();
             if neighbours {
                 self.failure

@@ -346,7 +346,7 @@ fn the_form_of_every_event_and_command_is_listed() {
     }
     assert!(
         LISTING == expected,
-        "is the change meant? then listing.jsonl holds what stands above"
+        "if the change is intended, copy the output above to listing.jsonl"
     );
 }
 

@@ -34,7 +34,7 @@ pub(super) fn datagram(bytes: &[u8]) -> Part {
     parts.extend(body_of(body));
     parts.push(number(checksum).named("checksum"));
     let datagram = Part::of("datagram", parts);
-    assert_eq!(datagram.bytes, bytes, "what is read is written the same");
+    assert_eq!(datagram.bytes, bytes, "the datagram round-trips");
     datagram
 }
 

@@ -31,11 +31,11 @@ pub(crate) fn assert_holds(name: &str, text: &str) {
     let mut lines = is.lines().zip(text.lines()).zip(1..);
     if let Some(((is, should), line)) = lines.find(|((is, should), _)| is != should) {
         panic!(
-            "{name} does not say what the code does. Line {line} is\n{is}\nand should be\n{should}\n\
-             If the change is meant: GOSSIP_WRITE=1 cargo test -p gossip-core --all-features --lib -- spec_tests vectors"
+            "{name} differs from the code. Line {line} is\n{is}\nand should be\n{should}\n\
+             If the change is intended: GOSSIP_WRITE=1 cargo test -p gossip-core --all-features --lib -- spec_tests vectors"
         );
     }
-    assert_eq!(is.len(), text.len(), "{name} is as long as it should be");
+    assert_eq!(is.len(), text.len(), "{name} has the wrong length");
 }
 
 /// The rows of the first table below each heading.

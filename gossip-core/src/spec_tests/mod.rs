@@ -69,7 +69,10 @@ fn the_encoding_tables_match_the_code() {
             }
         }
     }
-    assert!(wrong.is_empty(), "{ENCODING} says something else:\n{wrong}");
+    assert!(
+        wrong.is_empty(),
+        "{ENCODING} differs from the code:\n{wrong}"
+    );
 }
 
 #[test]
@@ -106,7 +109,7 @@ fn documented_limits_and_defaults_match_the_code() {
     assert_eq!(
         documented("Limits"),
         limits,
-        "{ENCODING} says something else"
+        "{ENCODING} differs from the code"
     );
     let config = Config::lan();
     let settings = is(&[
@@ -137,7 +140,7 @@ fn documented_limits_and_defaults_match_the_code() {
     assert_eq!(
         documented("Settings"),
         settings,
-        "{ENCODING} says something else"
+        "{ENCODING} differs from the code"
     );
 }
 

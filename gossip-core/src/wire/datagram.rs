@@ -89,7 +89,7 @@ pub(crate) fn write_heartbeat(buffer: &mut [u8], sender: Origin, counter: u64) -
     let len = HINT_BYTES.saturating_add(writer.len());
     debug_assert!(
         !fits || TICKET_BYTES < len && len <= SENDER,
-        "by its length it is told from others"
+        "a heartbeat is recognised by its length"
     );
     fits.then_some(len)
 }

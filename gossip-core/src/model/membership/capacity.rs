@@ -134,7 +134,7 @@ mod tests {
         let left = Some(MemberState::Left);
         assert!(
             !has_capacity_for(&context, left, CapacityPool::Living),
-            "nor to come back"
+            "a member that left cannot return to a full pool"
         );
         assert!(has_capacity_for(
             &context,
@@ -183,7 +183,7 @@ mod tests {
         assert_eq!(
             CapacityPool::from_entries(&[], true),
             CapacityPool::Gone,
-            "it says nothing"
+            "an empty log"
         );
     }
 }

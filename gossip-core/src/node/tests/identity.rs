@@ -99,7 +99,7 @@ fn older_node_keeps_a_contested_name_and_both_report_it() {
     for node in &nodes[..3] {
         let b = node.member(nodes[1].id()).unwrap();
         let seen = (b.address(), b.status());
-        assert_eq!(seen, (address(2), Status::Up), "the elder is back");
+        assert_eq!(seen, (address(2), Status::Up), "the older node is back");
     }
     let later = play(&mut nodes, 15_000, 25_000);
     assert!(

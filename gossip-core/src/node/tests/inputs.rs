@@ -341,7 +341,7 @@ fn sequence_jump_is_confirmed_from_another_address() {
             b.handle_datagram(now, address(1), &datagram);
         }
         turns += 1;
-        assert!(turns <= 2, "the two ask and answer without end");
+        assert!(turns <= 2, "the nodes answer each other forever");
     }
-    assert_eq!(turns, 2, "the leap, and the answer that confirms it");
+    assert_eq!(turns, 2, "the sequence jump and its confirmation");
 }

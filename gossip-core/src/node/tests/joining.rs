@@ -50,8 +50,12 @@ fn setting_the_same_seeds_changes_nothing() {
         sent(&mut node, at(1)).len()
     };
     assert_eq!(contacted_after(&[1]), 0);
-    assert_eq!(contacted_after(&[3, 1]), 2, "a lonely node asks new seeds");
-    assert_eq!(contacted_after(&[1, 3, 1]), 0, "the order says nothing");
+    assert_eq!(
+        contacted_after(&[3, 1]),
+        2,
+        "a lone node contacts new seeds"
+    );
+    assert_eq!(contacted_after(&[1, 3, 1]), 0, "the order does not matter");
     assert_eq!(contacted_after(&[3]), 1);
 }
 

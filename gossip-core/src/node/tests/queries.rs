@@ -43,8 +43,8 @@ fn large_query_response_requires_a_validated_member() {
     for (port, expected) in [(5, 1), (6, 0)] {
         let mut node = node_with_a_member();
         node.handle_datagram(at(2), address(port), &framed(&question()));
-        let told = events(&mut node);
-        let tokens = told.iter().filter_map(|event| match event {
+        let emitted = events(&mut node);
+        let tokens = emitted.iter().filter_map(|event| match event {
             Event::Query { token, .. } => Some(*token),
             _ => None,
         });

@@ -140,7 +140,11 @@ fn configured_attributes_override_stored_ones() {
     assert_eq!(own(&node).attribute(&role()), Some(&b"web"[..]));
     keep(&mut records, node.poll_store());
     let node = restore("a", 1, WALL, &records, |_| ()).unwrap();
-    assert_eq!(own(&node).attribute(&role()), None, "it names it no more");
+    assert_eq!(
+        own(&node).attribute(&role()),
+        None,
+        "the attribute is no longer configured"
+    );
 }
 
 #[test]

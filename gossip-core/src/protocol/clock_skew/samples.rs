@@ -230,7 +230,7 @@ mod tests {
         assert_eq!(
             range(&clocks, Instant::ORIGIN),
             [-9000, 0].map(wall),
-            "a clock that is hardly moved is not set"
+            "a small adjustment is not a clock step"
         );
         let later = Instant::ORIGIN.saturating_add(CLOCK_SAMPLE_TTL);
         assert_eq!(range(&clocks, later), [-9000; 2].map(wall));

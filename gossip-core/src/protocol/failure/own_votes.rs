@@ -456,7 +456,11 @@ mod tests {
             &mut context.effects,
             List::from_slice(&votes),
         );
-        assert_eq!(lists(&context), before + 3, "a death does not wait");
+        assert_eq!(
+            lists(&context),
+            before + 3,
+            "a vote against a live member does not wait"
+        );
     }
 
     #[test]
@@ -544,7 +548,11 @@ mod tests {
             &mut context.effects,
             List::new(),
         );
-        assert_eq!(lists(&context), first + 3, "nor does the end of the last");
+        assert_eq!(
+            lists(&context),
+            first + 3,
+            "the last withdrawal does not wait"
+        );
         assert!(!context.effects.timers.take_due(Timer::OwnVotes, at(900)));
     }
 

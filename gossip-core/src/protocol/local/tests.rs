@@ -646,7 +646,10 @@ fn oldest_tombstones_are_collected_to_fit_attributes() {
         assert!(own.size() <= 1024 && own.floor() <= own.frontier());
     }
     let own = context.members.own_log(&context.env).unwrap();
-    assert!(own.dead_size() > 256, "no more go than need be");
+    assert!(
+        own.dead_size() > 256,
+        "no more tombstones are collected than necessary"
+    );
     attributes::set(
         &context.env,
         &mut context.members,

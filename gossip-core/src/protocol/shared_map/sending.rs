@@ -289,7 +289,7 @@ mod tests {
         let slow = sending.window(at(500), peer, Some(true));
         assert_eq!(slow, window, "a slow link is full already");
         let lossy = sending.window(at(510), peer, Some(false));
-        assert_eq!(lossy, window, "that is chance");
+        assert_eq!(lossy, window, "random loss does not change the window");
         for round in 0..20 {
             let next = sending.window(at(700 + 200 * round), peer, Some(false));
             assert!(next < window || next == MIN_WINDOW_CHUNKS);

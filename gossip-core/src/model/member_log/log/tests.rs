@@ -41,7 +41,7 @@ fn a_replica_below_the_watermark_gets_the_whole_log() {
     assert_eq!(
         replica.floor(),
         2,
-        "the replica does not complete what knows less, either"
+        "the replica adopts the GC watermark"
     );
 }
 
@@ -258,7 +258,7 @@ fn replicas_agree_on_the_member_tombstone_version() {
     tombstone.make_tombstone(0);
     assert!(
         tombstone.frontier() > log.frontier(),
-        "it can be buried again"
+        "a new tombstone supersedes the log"
     );
     let mut forged = Log::new(generation(1));
     let delta = CompleteDelta {

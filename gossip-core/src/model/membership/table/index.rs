@@ -162,7 +162,10 @@ mod tests {
             index.collisions()
         };
         let count = collisions(known);
-        assert!(count > 4000, "nearly every id met every other: {count}");
+        assert!(
+            count > 4000,
+            "too few collisions under the known key: {count}"
+        );
         let count = collisions(SipHasher13::new_with_keys(8, 9));
         assert!(count < 100, "a secret key keeps them apart: {count}");
     }

@@ -69,7 +69,7 @@ fn delta_is_complete_only_with_all_parts() {
     ));
     let Acceptance::Completed(staged) = staging.accept(None, &delta(&log, 9, 12), Sent::Alone, MAX)
     else {
-        panic!("the claim is complete")
+        panic!("expected a complete delta")
     };
     assert_eq!(staged.complete().entries, log.after(0).rest());
     assert_eq!(staging.resume(ORIGIN, None), None);
@@ -84,7 +84,7 @@ fn partial_delta_resumes_from_a_newer_replica() {
     let Acceptance::Completed(staged) =
         staging.accept(None, &delta(&newer, 6, 20), Sent::Alone, MAX)
     else {
-        panic!("the claim is complete")
+        panic!("expected a complete delta")
     };
     let mut replica = Log::default();
     replica.apply(&staged.complete());

@@ -141,7 +141,7 @@ fn hashes_show_which_regions_differ() {
         digests: &digests[1..],
     };
     short.on_split(&context.members, cut);
-    assert_eq!(short.compared, 0, "what has another length is ignored");
+    assert_eq!(short.compared, 0, "a wrong length is ignored");
 }
 
 #[test]

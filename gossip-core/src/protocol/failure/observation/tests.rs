@@ -81,7 +81,7 @@ fn counter_jump_restarts_counting() {
     assert_eq!(
         suspicion(&observation).saturating_since(at(71.0)),
         silence,
-        "the length of an interval does not follow from it"
+        "it is not an interval sample"
     );
     assert_eq!(beat(&mut observation, 500.0, 501).1, Beat::Jumped);
     // A smaller forged jump also lasts only until the next heartbeat.
@@ -222,7 +222,7 @@ fn one_way_traffic_delays_suspicion_temporarily() {
     assert_eq!(
         observation.silent_from,
         at(71.0),
-        "it was last heard to hear before"
+        "its last proof of reception is older"
     );
     observation.shows_hearing(at(73.0));
     observation.sends(at(74.0), at(70.5));

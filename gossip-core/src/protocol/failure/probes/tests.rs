@@ -96,11 +96,14 @@ fn higher_loss_estimate_reopens_a_probe() {
     probes.reopen_doubtful(Some(1));
     assert!(probes.is_silent(id));
     probes.reopen_doubtful(Some(2));
-    assert!(!probes.is_silent(id), "one ping says too little now");
+    assert!(!probes.is_silent(id), "one ping is no longer enough");
     assert_eq!(take_turn(&mut probes, at(300), Some(2)).ping[..], [id]);
     assert!(take_turn(&mut probes, at(500), Some(2)).found_silent);
     probes.reopen_doubtful(None);
-    assert!(!probes.is_silent(id), "nothing says anything");
+    assert!(
+        !probes.is_silent(id),
+        "the silence is void if loss is too high"
+    );
     assert_eq!(take_turn(&mut probes, at(600), None), Turn::default());
     assert!(probes.is_probing());
 }

@@ -34,7 +34,7 @@ fn one_way_traffic_does_not_end_a_silence() {
     assert_eq!(
         pinged(&mut context),
         [],
-        "they would ping in turn without end"
+        "the nodes would ping each other forever"
     );
     assert!(failure.observes_silence(neighbour) && failure.revivable.is_empty());
     failure.on_liveness(
@@ -90,7 +90,7 @@ fn pong_from_silent_member_is_confirmed() {
     assert_eq!(
         context.effects.drain_messages().count(),
         0,
-        "they would thank each other without end"
+        "the nodes would answer each other forever"
     );
 }
 
@@ -192,7 +192,7 @@ fn a_live_member_that_is_found_silent_gets_pings_and_no_heartbeats() {
         Outgoing::Ping { to, token } => Some((*to, token & 1)),
         _ => None,
     });
-    assert!(pings.eq([(neighbour, 1)]), "a ping in turn");
+    assert!(pings.eq([(neighbour, 1)]), "a reciprocal ping");
 }
 
 /// Otherwise a node that a neighbour does not hear would count the withheld heartbeats as lost.

@@ -258,7 +258,7 @@ fn maps_converge_in_one_exchange() {
     }
     assert_eq!(a.map.map().summary(), b.map.map().summary());
     b.receive_summary(&a, ModeTag::PushPull);
-    assert!(b.messages().is_empty(), "equal maps need no words");
+    assert!(b.messages().is_empty(), "equal maps cause no messages");
 }
 
 #[test]

@@ -34,7 +34,11 @@ fn the_observers_of_a_member_are_in_its_datacenter() {
 fn votes_of_foreign_bridges_make_a_member_doubtful_and_not_down() {
     // Regardless of remote votes, eight observers in its own datacenter vouch for the member.
     let scene = Scene::new(40).elsewhere(20..40).votes([0], 20);
-    assert_eq!(scene.verdict(20), Some(Verdict::Cleared), "one is sick");
+    assert_eq!(
+        scene.verdict(20),
+        Some(Verdict::Cleared),
+        "one degraded voter"
+    );
     let scene = Scene::new(40).elsewhere(20..40).votes([1, 2], 20);
     assert_eq!(scene.verdict(20), Some(Verdict::Doubtful));
     let scene = Scene::new(40).elsewhere(20..40).votes([1, 2], 20);
