@@ -38,11 +38,7 @@ fn a_replica_below_the_watermark_gets_the_whole_log() {
     assert_eq!(log.serve_from(replica.generation(), replica.frontier()), 0);
     replica.apply(&log.delta_after(0));
     assert_eq!(replica.get(b"a"), None, "what was deleted stays deleted");
-    assert_eq!(
-        replica.floor(),
-        2,
-        "the replica adopts the GC watermark"
-    );
+    assert_eq!(replica.floor(), 2, "the replica adopts the GC watermark");
 }
 
 #[test]
