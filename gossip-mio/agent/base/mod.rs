@@ -10,3 +10,5 @@ pub(crate) mod records;
 pub(crate) mod stream;
 pub(crate) mod text;
 pub(crate) mod variables;
+#[cfg(unix)]
+pub(crate) mod version;

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::print::{display_value, items, lasting, names, part, text, tone_of};
 use crate::base::failure::Failure;
+use crate::base::version;
 use crate::client::options::ClientOptions;
 use crate::output::report::Tone;
 use crate::output::table::{amount, span};
@@ -58,6 +59,7 @@ fn summary(status: &Value) -> Vec<(&'static str, String, Tone)> {
     if let Some(readiness) = readiness.filter(|one| !one.is_ready()) {
         line("not ready", readiness.to_string(), Tone::Bad);
     }
+    line("version", version::of(status).to_owned(), Tone::Plain);
     line("address", field("address"), Tone::Plain);
     for (label, message, tone) in transport(status) {
         line(label, message, tone);

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 use super::Control;
 use super::router::Refusal;
-use crate::base::protocol;
+use crate::base::{protocol, version};
 use crate::output::json::timed;
 use crate::output::report::UNRESOLVED_REMEDY;
 use crate::services::diagnosis::rejected;
@@ -95,7 +95,7 @@ impl Control {
             check_answers(&members, own, &replies),
             seeding(&members, &addresses),
             self.handle.read(check_same_settings),
-            versions(&replies),
+            versions(self.config.name.as_str(), &members, &replies),
             self.handle.read(check_capabilities),
             check_convergence(settled),
             check_flaps(&metrics),
@@ -326,15 +326,31 @@ fn check_same_settings(node: &Node) -> Finding {
     )
 }
 
-fn versions(replies: &[Reply]) -> Finding {
-    let reported = replies
+/// Groups the agents by version. Embedded nodes report none.
+fn versions(own: &str, members: &[MemberSnapshot], replies: &[Reply]) -> Finding {
+    let reports = replies
         .iter()
-        .filter_map(|reply| reply.body.get("version")?.as_str());
-    let mut versions: Vec<_> = reported.chain([env!("CARGO_PKG_VERSION")]).collect();
-    versions.sort_unstable();
-    versions.dedup();
-    Finding::new("versions", versions.len() == 1, versions.join(", "))
-        .advised("one version", "upgrade the older agents")
+        .filter(|one| one.body.get("version").is_some());
+    let reported: BTreeMap<_, _> = reports
+        .map(|reply| (reply.from, version::of(&reply.body)))
+        .collect();
+    let mut groups = BTreeMap::from([(env!("CARGO_PKG_VERSION"), vec![own])]);
+    for member in members.iter().filter(|one| one.name != own) {
+        if let Some(version) = reported.get(&member.id) {
+            let group = groups.entry(version).or_default();
+            group.push(member.name.as_str());
+        }
+    }
+    let is_uniform = groups.len() == 1;
+    let described = groups.into_iter().map(|(version, mut group)| {
+        group.sort_unstable();
+        match is_uniform {
+            true => version.to_owned(),
+            false => format!("{version} on {}", names(&group)),
+        }
+    });
+    let value = described.collect::<Vec<_>>().join("; ");
+    Finding::new("versions", is_uniform, value).advised("one version", "upgrade the older agents")
 }
 
 fn check_capabilities(node: &Node) -> Finding {
@@ -542,6 +558,32 @@ mod tests {
             };
             assert!(!clocks(&[], &[reply]).is_fine);
         }
+    }
+
+    #[test]
+    fn agents_are_grouped_by_their_release() {
+        let members: Vec<_> = (1..=5).map(|port| member(port, None)).collect();
+        let own = env!("CARGO_PKG_VERSION");
+        let found = |bodies: &[Value]| {
+            let reply = |(member, body): (&MemberSnapshot, &Value)| Reply {
+                from: member.id,
+                took: SECOND,
+                wall: SystemTime::now(),
+                body: body.clone(),
+            };
+            let replies: Vec<_> = members.iter().zip(bodies).map(reply).collect();
+            let finding = versions("m5", &members, &replies);
+            (finding.is_fine, finding.value)
+        };
+        let bodies = [
+            Value::Null,
+            json!({ "version": own, "transport": "udp" }),
+            json!({ "version": "0.2.0", "transport": "udp" }),
+            json!({ "version": "0.2.0" }),
+        ];
+        assert_eq!(found(&bodies[..2]), (true, own.to_owned()));
+        let mixed = format!("0.2.0 on m4; 0.3.0 on m3; {own} on m2, m5");
+        assert_eq!(found(&bodies), (false, mixed));
     }
 
     #[test]

@@ -88,6 +88,7 @@ impl Control {
             let metrics = node.metrics();
             let own = json!({
                 "name": self.config.name,
+                "version": env!("CARGO_PKG_VERSION"),
                 "id": node.id(),
                 "standing": node.standing(),
                 "address": node.member(node.id()).map(|own| own.address()),
