@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::agent::{Agent, Control, eventually};
-use crate::release::{current_agent, released_agent};
+use crate::release::{current_agent, has_capabilities, released_agent, released_version};
 
 /// Acknowledged writes that every agent has to add in each phase of an upgrade.
 const WRITES_PER_PHASE: usize = 20;
@@ -54,23 +54,28 @@ pub(crate) enum Keys {
 pub(crate) struct Cluster {
     pub(crate) dir: TempDir,
     keys: Keys,
+    /// A loopback address of its own, so that no other test takes the port of a stopped agent.
+    bind: String,
     /// Further flags for the agents that are started next.
-    flags: Vec<&'static str>,
+    pub(crate) flags: Vec<&'static str>,
 }
 
 impl Cluster {
     pub(crate) fn new(keys: Keys) -> Self {
+        static NEXT_SUBNET: AtomicUsize = AtomicUsize::new(1);
+        let subnet = NEXT_SUBNET.fetch_add(1, Ordering::Relaxed);
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("keys"), "5a".repeat(32)).unwrap();
         Self {
             dir,
             keys,
+            bind: format!("127.0.{subnet}.1:0"),
             flags: Vec::new(),
         }
     }
 
     pub(crate) fn start(&self, program: &Path, name: &str, seed: Option<&Agent>) -> Agent {
-        self.start_on("127.0.0.1:0", program, name, seed)
+        self.start_on(&self.bind, program, name, seed)
     }
 
     /// Starts an agent that has ended, with the same name, address and state, and without seeds.
@@ -97,7 +102,7 @@ impl Cluster {
     }
 }
 
-fn wait_until_all_are_up(agents: &[Agent]) {
+pub(crate) fn wait_until_all_are_up(agents: &[Agent]) {
     for observer in agents {
         for agent in agents {
             observer.wait_for_member(&agent.name, "up");
@@ -378,7 +383,7 @@ fn assert_all_have(agents: &[Agent], acknowledged: &[Acknowledged]) {
 
 #[test]
 #[ignore = "needs the agent of a release: run .ci/compat"]
-fn a_send_names_a_released_agent_and_succeeds_after_its_upgrade() {
+fn a_send_reaches_or_names_a_released_agent_and_succeeds_after_its_upgrade() {
     let cluster = Cluster::new(Keys::None);
     let mut old = cluster.start(&released_agent(), "old", None);
     let mut config = gossip_mio::Config::new("sender", "127.0.0.1:0".parse().unwrap());
@@ -387,11 +392,11 @@ fn a_send_names_a_released_agent_and_succeeds_after_its_upgrade() {
     config.seeds = vec![old.address.clone()];
     let (node, _events) = gossip_mio::spawn(config).unwrap();
     let to = NodeId::of(&Name::new("old").unwrap());
-    let send = || {
+    let send = |id| {
         let (topic, payload) = (Key::new("job").unwrap(), Payload::new("run").unwrap());
         let timeout = Duration::from_secs(30);
         node.command(Command::send_acked(
-            MessageId(1),
+            MessageId(id),
             to,
             topic,
             payload,
@@ -401,12 +406,15 @@ fn a_send_names_a_released_agent_and_succeeds_after_its_upgrade() {
     let is_up = || node.read(|node| node.member(to).is_some_and(|it| it.status() == Status::Up));
     eventually("the released agent is up", || is_up().then_some(()));
     let expected = "member old does not support direct messages: upgrade it";
-    if std::env::var("COMPAT_VERSION").unwrap() == "0.2.0" {
-        assert_eq!(send().unwrap_err().to_string(), expected);
+    if has_capabilities(&released_version()) {
+        send(1).unwrap();
+        old.wait_for_event("message", |event| event["payload"] == "run");
+    } else {
+        assert_eq!(send(1).unwrap_err().to_string(), expected);
     }
 
     old.stop();
     let new = cluster.restart(&current_agent(), &old);
-    eventually("a send is accepted", || send().ok());
+    eventually("a send is accepted", || send(2).ok());
     new.wait_for_event("message", |event| event["payload"] == "run");
 }

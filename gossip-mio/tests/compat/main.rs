@@ -18,5 +18,7 @@ mod keys;
 mod options;
 mod release;
 mod schema;
+mod since_0_3;
 mod state;
 mod transfer;
+mod version;

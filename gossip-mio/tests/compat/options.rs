@@ -143,52 +143,70 @@ fn check_commands(subject: &Subject) {
 
 fn check_variables(subject: &Subject) {
     for file in subject.recordings("variables.txt") {
-        let dir = tempfile::tempdir().unwrap();
-        let dir = dir.path();
-        fs::write(dir.join("agent.toml"), "[ready]\nmembers = 7\n").unwrap();
-        fs::write(dir.join("keys"), "5a".repeat(32)).unwrap();
-        fs::write(dir.join("token"), "t".repeat(32)).unwrap();
         let silent_seed = UdpSocket::bind("127.0.0.1:0").unwrap();
         let seed = silent_seed.local_addr().unwrap().to_string();
         let lines = lines(&file)
             .into_iter()
             .map(|line| line.replace("{seed}", &seed));
         let lines: Vec<_> = lines.collect();
-        let rows = lines.iter().map(|line| {
-            let columns: Vec<_> = line.split_whitespace().collect();
-            let expected: Value = serde_json::from_str(columns[2]).unwrap();
-            (columns[0].split_once('=').unwrap(), columns[1], expected)
-        });
-        let start = |no_control: &str| {
-            let mut agent = command(&subject.program, dir);
-            agent
-                .arg("agent")
-                .envs(rows.clone().map(|(variable, ..)| variable));
-            agent.env("GOSSIP_NO_CONTROL", no_control);
-            Agent::spawn(agent, dir.join("control.sock"))
-        };
-
-        let without_control = start("true");
-        let has_socket_when_disabled = without_control.control.0.exists();
-        drop(without_control);
-        let agent = start("false");
-        let status = agent.control.get("/v1/status");
-        let http = TcpStream::connect(status["http"].as_str().unwrap()).unwrap();
-        let observed = json!({
-            "config": agent.control.get("/v1/config"),
-            "status": status,
-            "has_socket": agent.control.0.exists(),
-            "has_socket_when_disabled": has_socket_when_disabled,
-            "has_state": dir.join("state").exists(),
-            "status_without_token": exchange(http, "GET /v1/status", "", "").unwrap().0,
-        });
-        for ((name, _), pointer, expected) in rows {
-            assert_eq!(
-                observed.pointer(pointer),
-                Some(&expected),
-                "{name}: {pointer}"
-            );
+        let groups: Vec<_> = lines.split(|line| line == "---").collect();
+        for group in &groups {
+            check_group_of_variables(&subject.program, groups[0], group);
         }
+    }
+}
+
+/// Splits a line of `variables.txt` into the variable, the pointer and the expected value.
+fn row(line: &str) -> ((&str, &str), &str, Value) {
+    let columns: Vec<_> = line.split_whitespace().collect();
+    let expected = serde_json::from_str(columns[2]).unwrap();
+    (columns[0].split_once('=').unwrap(), columns[1], expected)
+}
+
+/// Starts an agent with the variables of `checked` on top of those of `base`.
+fn check_group_of_variables(program: &Path, base: &[String], checked: &[String]) {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let tls = rcgen::generate_simple_self_signed(["gossip.test".to_owned()]).unwrap();
+    fs::create_dir(dir.join("conf.d")).unwrap();
+    for (file, text) in [
+        ("agent.toml", "[ready]\nmembers = 7\n"),
+        ("conf.d/a.toml", "[ready]\nnot_isolated = true\n"),
+        ("keys", &"5a".repeat(32)),
+        ("token", &"t".repeat(32)),
+        ("cert.pem", &tls.cert.pem()),
+        ("key.pem", &tls.signing_key.serialize_pem()),
+    ] {
+        fs::write(dir.join(file), text).unwrap();
+    }
+    let variables = base.iter().chain(checked).map(|line| row(line).0);
+    let start = |no_control: &str| {
+        let mut agent = command(program, dir);
+        agent.arg("agent").envs(variables.clone());
+        agent.env("GOSSIP_NO_CONTROL", no_control);
+        Agent::spawn(agent, dir.join("control.sock"))
+    };
+
+    let without_control = start("true");
+    let has_socket_when_disabled = without_control.control.0.exists();
+    drop(without_control);
+    let agent = start("false");
+    let status = agent.control.get("/v1/status");
+    let http = TcpStream::connect(status["http"].as_str().unwrap()).unwrap();
+    let observed = json!({
+        "config": agent.control.get("/v1/config"),
+        "status": status,
+        "has_socket": agent.control.0.exists(),
+        "has_socket_when_disabled": has_socket_when_disabled,
+        "has_state": dir.join("state").exists(),
+        "status_without_token": exchange(http, "GET /v1/status", "", "").unwrap().0,
+    });
+    for ((name, _), pointer, expected) in checked.iter().map(|line| row(line)) {
+        assert_eq!(
+            observed.pointer(pointer),
+            Some(&expected),
+            "{name}: {pointer}"
+        );
     }
 }
 

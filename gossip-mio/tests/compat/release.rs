@@ -13,9 +13,19 @@ pub(crate) fn released_agent() -> PathBuf {
     required("COMPAT_AGENT").into()
 }
 
+/// The version of the release under test.
+pub(crate) fn released_version() -> String {
+    required("COMPAT_VERSION")
+}
+
+/// Whether a release has large values, batches, direct messages and the commands for counters.
+pub(crate) fn has_capabilities(version: &str) -> bool {
+    version != "0.2.0"
+}
+
 /// The directory to save new recordings in, if `.ci/compat record` asks for them.
 pub(crate) fn record_into() -> Option<PathBuf> {
-    env::var_os("COMPAT_RECORD").map(|_| releases().join(required("COMPAT_VERSION")))
+    env::var_os("COMPAT_RECORD").map(|_| releases().join(released_version()))
 }
 
 fn required(variable: &str) -> String {
@@ -48,8 +58,13 @@ impl Subject {
     pub(crate) fn released() -> Self {
         Self {
             program: released_agent(),
-            releases: vec![releases().join(required("COMPAT_VERSION"))],
+            releases: vec![releases().join(released_version())],
         }
+    }
+
+    pub(crate) fn versions(&self) -> impl Iterator<Item = &str> {
+        let names = self.releases.iter().map(|dir| dir.file_name().unwrap());
+        names.map(|name| name.to_str().unwrap())
     }
 
     /// The recording with this file name, for each release.

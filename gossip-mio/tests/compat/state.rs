@@ -6,16 +6,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use gossip_mio::Store;
-use gossip_mio::gossip_core::{Config, Identity, Instant, Key, Node, UnixTime};
+use gossip_mio::gossip_core::{
+    Config, Identity, Instant, Key, MAX_MAP_KEY, MAX_MAP_VALUE, Node, UnixTime,
+};
 use serde_json::{Value, json};
 
 use crate::agent::{Agent, command, eventually};
-use crate::release::{Subject, current_agent, record_into, released_agent};
+use crate::release::{
+    Subject, current_agent, has_capabilities, record_into, released_agent, released_version,
+};
 
 const CLUSTER: &str = "fixture";
 
@@ -35,26 +40,41 @@ enum Shutdown {
 }
 
 impl Shutdown {
-    const fn archive(self) -> &'static str {
-        match self {
-            Self::Closed => "closed.tar.gz",
-            Self::Killed => "killed.tar.gz",
+    fn archive(self, format: u8) -> String {
+        let name = match self {
+            Self::Closed => "closed",
+            Self::Killed => "killed",
+        };
+        match format {
+            1 => format!("{name}.tar.gz"),
+            _ => format!("{name}-format-{format}.tar.gz"),
+        }
+    }
+}
+
+/// The store formats that a release writes.
+fn formats(version: &str) -> RangeInclusive<u8> {
+    1..=if has_capabilities(version) { 2 } else { 1 }
+}
+
+fn check_recordings(shutdown: Shutdown) {
+    let current = Subject::current();
+    for (index, version) in current.versions().enumerate() {
+        for format in formats(version) {
+            let archives = current.recordings(&shutdown.archive(format));
+            check(&archives[index], format);
         }
     }
 }
 
 #[test]
 fn a_cleanly_closed_state_directory_opens_with_all_its_contents() {
-    for archive in Subject::current().recordings(Shutdown::Closed.archive()) {
-        check(&archive);
-    }
+    check_recordings(Shutdown::Closed);
 }
 
 #[test]
 fn the_state_directory_of_a_killed_agent_opens_with_all_its_contents() {
-    for archive in Subject::current().recordings(Shutdown::Killed.archive()) {
-        check(&archive);
-    }
+    check_recordings(Shutdown::Killed);
 }
 
 #[test]
@@ -62,15 +82,17 @@ fn the_state_directory_of_a_killed_agent_opens_with_all_its_contents() {
 fn state_directories_that_the_release_writes_now_open() {
     let scratch = tempfile::tempdir().unwrap();
     let into = record_into().unwrap_or_else(|| scratch.path().to_owned());
-    for shutdown in [Shutdown::Closed, Shutdown::Killed] {
-        let archive = into.join(shutdown.archive());
-        write(&released_agent(), shutdown, &archive);
-        check(&archive);
+    for format in formats(&released_version()) {
+        for shutdown in [Shutdown::Closed, Shutdown::Killed] {
+            let archive = into.join(shutdown.archive(format));
+            write(&released_agent(), format, shutdown, &archive);
+            check(&archive, format);
+        }
     }
 }
 
 /// The keys with a single value and no TTL.
-fn plain_values() -> BTreeMap<String, Value> {
+fn plain_values(format: u8) -> BTreeMap<String, Value> {
     let bulk = (0..BULK_KEYS).map(|n| (format!("bulk/{n:03}"), json!(format!("{n:0100}"))));
     let special = [
         ("text", json!("blue")),
@@ -81,7 +103,20 @@ fn plain_values() -> BTreeMap<String, Value> {
         ("overwritten", json!("second")),
     ];
     let special = special.map(|(key, value)| (key.to_owned(), value));
-    bulk.chain(special).collect()
+    let mut values: BTreeMap<_, _> = bulk.chain(special).collect();
+    if format >= 2 {
+        // The blocks differ, so that a misplaced one is noticed, but they compress well.
+        let blocks = (0..MAX_MAP_VALUE / 1024).map(|n| format!("{n:01024}"));
+        values.extend([
+            (
+                "large".to_owned(),
+                json!(blocks.collect::<Vec<_>>().concat()),
+            ),
+            ("bulk/large".to_owned(), json!("y".repeat(5000))),
+            ("k".repeat(MAX_MAP_KEY), json!("long key")),
+        ]);
+    }
+    values
 }
 
 fn attributes() -> Value {
@@ -93,7 +128,7 @@ fn key(text: &str) -> Key {
 }
 
 /// Has `program` write a state directory with every kind of record, and packs it.
-fn write(program: &Path, shutdown: Shutdown, archive: &Path) {
+fn write(program: &Path, format: u8, shutdown: Shutdown, archive: &Path) {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     let mut a = Agent::start(
@@ -113,22 +148,39 @@ fn write(program: &Path, shutdown: Shutdown, archive: &Path) {
         .post("/v1/seeds", &json!({ "seeds": [a.address] }));
     a.wait_for_member("b", "up");
 
-    // The agent has no command for counters, so it receives one from a library node.
     let mut config = gossip_mio::Config::new("c", "127.0.0.1:0".parse().unwrap());
     config.node.cluster = CLUSTER.to_owned();
     config.node.interval = Duration::from_millis(200);
     config.seeds = vec![a.address.clone()];
     let (c, _events) = gossip_mio::spawn(config).unwrap();
     a.wait_for_member("c", "up");
-    c.add(key("counter"), 50).unwrap();
-    c.add(key("counter"), -8).unwrap();
+    let is_capable = has_capabilities(&released_version());
+    for (agent, by) in [(&b, 50), (&a, -8)] {
+        if is_capable {
+            let add = json!({ "key": "counter", "by": by });
+            agent.control.post("/v1/add", &add);
+        } else {
+            // The agent has no command for counters, so it receives one from the library node.
+            c.add(key("counter"), by).unwrap();
+        }
+    }
+    if is_capable {
+        for agent in [&a, &b] {
+            eventually("the agent to know its cluster", || {
+                (agent.control.get("/v1/status")["ready"] == true).then_some(())
+            });
+        }
+        let put = |key| json!({ "operation": "put", "key": key, "value": "atomic" });
+        let batch = json!({ "operations": [put("batch/1"), put("batch/2")] });
+        b.control.post("/v1/batch", &batch);
+    }
 
     for key in ["overwritten", "deleted"] {
         let put = json!({ "key": key, "value": "first" });
         a.control.post("/v1/put", &put);
     }
     a.control.post("/v1/delete", &json!({ "key": "deleted" }));
-    for (key, value) in plain_values() {
+    for (key, value) in plain_values(format) {
         let writer = if key.starts_with("bulk/") { &b } else { &a };
         let put = json!({ "key": key, "value": value });
         writer.control.post("/v1/put", &put);
@@ -145,9 +197,7 @@ fn write(program: &Path, shutdown: Shutdown, archive: &Path) {
     eventually("the replicas to converge", || {
         let hash = |agent: &Agent| agent.control.metric("gossip_map_hash");
         let counter = a.control.entries("counter");
-        let has_counter = counter
-            .first()
-            .is_some_and(|entry| entry["value"] == json!(c.get(&key("counter"))));
+        let has_counter = counter.first().is_some_and(|it| it["value"] == "42");
         (has_counter && hash(&a) == hash(&b)).then_some(())
     });
     eventually("the roster to list both peers", || {
@@ -195,7 +245,7 @@ fn tar(mode: &str, archive: &Path, dir: &Path, members: &[&str]) {
 }
 
 /// Opens a fresh copy in each of the three ways, because opening may repair or migrate the store.
-fn check(archive: &Path) {
+fn check(archive: &Path, format: u8) {
     eprintln!("checking {}", archive.display());
     for check in [check_library, check_agent, check_store_dump] {
         let dir = tempfile::tempdir().unwrap();
@@ -203,14 +253,16 @@ fn check(archive: &Path) {
         let manifest = fs::read(dir.path().join("manifest.json")).unwrap();
         let manifest = serde_json::from_slice(&manifest).unwrap();
         // The second pass reads what the first one left behind.
-        check(dir.path(), &manifest);
-        check(dir.path(), &manifest);
+        check(dir.path(), format, &manifest);
+        check(dir.path(), format, &manifest);
     }
 }
 
-fn check_library(dir: &Path, manifest: &Value) {
+fn check_library(dir: &Path, format: u8, manifest: &Value) {
     let mut store = Store::open(dir.join("state/a.redb"), Duration::ZERO).unwrap();
     let records = store.take_records();
+    let (_, header) = records.iter().find(|(key, _)| key[..] == [0]).unwrap();
+    assert_eq!(header[0], format, "the format of the store");
     let written = UnixTime::from_millis(manifest["ttl_written_ms"].as_u64().unwrap());
     let restore_after = |elapsed: Duration| {
         let mut config = Config::lan();
@@ -225,7 +277,7 @@ fn check_library(dir: &Path, manifest: &Value) {
     };
 
     let mut node = restore_after(TTL - MARGIN);
-    for (key, value) in plain_values() {
+    for (key, value) in plain_values(format) {
         assert_eq!(read(&node, &key), value, "{key}");
     }
     assert_eq!(node.count(&key("counter")), 42);
@@ -256,7 +308,7 @@ fn destinations(node: &mut Node) -> BTreeSet<String> {
     destinations
 }
 
-fn check_agent(dir: &Path, manifest: &Value) {
+fn check_agent(dir: &Path, _format: u8, manifest: &Value) {
     // Admitting only itself keeps the agent from sending to the recorded ports, which may belong
     // to another process by now.
     let args = [
@@ -284,7 +336,7 @@ fn check_agent(dir: &Path, manifest: &Value) {
     a.stop();
 }
 
-fn check_store_dump(dir: &Path, _manifest: &Value) {
+fn check_store_dump(dir: &Path, format: u8, _manifest: &Value) {
     let mut dump = command(&current_agent(), dir);
     let output = dump
         .args(["store", "dump", "state/a.redb"])
@@ -295,7 +347,7 @@ fn check_store_dump(dir: &Path, _manifest: &Value) {
     assert_eq!(dump["name"], "a");
     assert_eq!(dump["cluster"], CLUSTER);
     assert_eq!(dump["attributes"], attributes());
-    for (key, value) in plain_values() {
+    for (key, value) in plain_values(format) {
         assert_eq!(dump["map"][&key], value, "{key}");
     }
     assert_eq!(dump["map"].get("deleted"), None);
