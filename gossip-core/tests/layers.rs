@@ -1,5 +1,6 @@
 //! The architecture of `src`: imports go one way, no import cycle spans more than two files, and
-//! constants have unique names. Comments, literals and `#[cfg(test)]` items are ignored.
+//! constants have unique names. The first rule also applies to the agent. Comments, literals and
+//! `#[cfg(test)]` items are ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +14,20 @@ const LAYERS: &[&[&str]] = &[
     &["protocol"],
     &["node"],
     &["adapter", "json", "map", "placement", "serde_repr", "split"],
+];
+
+/// The same for `gossip-mio/agent`.
+const AGENT_LAYERS: &[&[&str]] = &[
+    &["base"],
+    &["output"],
+    &["storage"],
+    &["settings"],
+    &["services"],
+    &["control"],
+    &["client"],
+    &["daemon"],
+    &["tools"],
+    &["arguments", "help"],
 ];
 
 /// Two files may import each other, such as a type and a file that extends it.
@@ -201,13 +216,21 @@ impl File {
 struct Crate(BTreeMap<Path, File>);
 
 impl Crate {
-    /// Follows the `mod` declarations from `lib.rs`, so files of test modules are never read.
-    fn load(read: impl Fn(&str) -> Option<String>) -> Self {
+    /// Reads the crate in a directory, relative to this package.
+    fn read(directory: &str, root: &str) -> Self {
+        let directory = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(directory);
+        Self::load(root, |name| {
+            std::fs::read_to_string(directory.join(name)).ok()
+        })
+    }
+
+    /// Follows the `mod` declarations from the root, so files of test modules are never read.
+    fn load(root: &str, read: impl Fn(&str) -> Option<String>) -> Self {
         let mut files = BTreeMap::new();
         let mut pending = vec![Path::new()];
         while let Some(module) = pending.pop() {
             let stem = if module.is_empty() {
-                "lib".to_owned()
+                root.to_owned()
             } else {
                 module.join("/")
             };
@@ -274,12 +297,12 @@ impl Crate {
         edges
     }
 
-    fn layer_violations(&self) -> Vec<String> {
+    fn layer_violations(&self, layers: &[&[&str]]) -> Vec<String> {
         let layer = |module: &Path| match module.first() {
-            Some(top) => LAYERS
+            Some(top) => layers
                 .iter()
                 .position(|layer| layer.contains(&top.as_str())),
-            None => Some(LAYERS.len() - 1),
+            None => Some(layers.len() - 1),
         };
         let unknown = self.0.iter().filter(|(module, _)| layer(module).is_none());
         let upward = (self.edges().into_iter())
@@ -333,10 +356,7 @@ impl Crate {
 }
 
 fn check(rule: fn(&Crate) -> Vec<String>, advice: &str) {
-    let src = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let problems = rule(&Crate::load(|name| {
-        std::fs::read_to_string(src.join(name)).ok()
-    }));
+    let problems = rule(&Crate::read("src", "lib"));
     assert!(problems.is_empty(), "{advice}\n\n{}\n", problems.join("\n"));
 }
 
@@ -346,7 +366,16 @@ fn no_module_imports_from_a_higher_layer() {
         "Move what is shared to a lower layer, or pass it in as an argument. A new top-level \
          module needs an entry in LAYERS, which is, lowest first: {LAYERS:?}"
     );
-    check(Crate::layer_violations, &advice);
+    check(|core| core.layer_violations(LAYERS), &advice);
+}
+
+#[test]
+fn no_module_of_the_agent_imports_from_a_higher_layer() {
+    let problems = Crate::read("../gossip-mio/agent", "main").layer_violations(AGENT_LAYERS);
+    assert!(
+        problems.is_empty(),
+        "{problems:#?}\nLowest first: {AGENT_LAYERS:?}"
+    );
 }
 
 #[test]
@@ -381,7 +410,7 @@ fn example(code: &str) -> Crate {
             "use crate::base::a::A; const LIMIT: u8 = 1; const _: () = ();",
         ),
     ]);
-    Crate::load(|name| files.get(name).map(|text| (*text).to_owned()))
+    Crate::load("lib", |name| files.get(name).map(|text| (*text).to_owned()))
 }
 
 #[test]
@@ -399,7 +428,7 @@ fn every_spelling_of_an_upward_import_is_found() {
         "#[cfg(test)] use a::{b, c}; use crate::node::Node;",
         "struct S { #[cfg(test)] a: u8, b: crate::Alias }",
     ] {
-        assert_eq!(example(code).layer_violations().len(), 1, "{code}");
+        assert_eq!(example(code).layer_violations(LAYERS).len(), 1, "{code}");
     }
 }
 
@@ -413,7 +442,7 @@ fn comments_literals_and_test_code_are_ignored() {
         "mod inner { use super::super::node::Node; }",
         "use crate::C;",
     ] {
-        assert_eq!(example(code).layer_violations(), [""; 0], "{code}");
+        assert_eq!(example(code).layer_violations(LAYERS), [""; 0], "{code}");
     }
 }
 
@@ -421,7 +450,7 @@ fn comments_literals_and_test_code_are_ignored() {
 fn an_unknown_top_level_module_is_reported() {
     let read = |name: &str| Some(if name == "lib.rs" { "mod extra;" } else { "" }.to_owned());
     assert_eq!(
-        Crate::load(read).layer_violations(),
+        Crate::load("lib", read).layer_violations(LAYERS),
         ["extra.rs is in no layer"]
     );
 }
