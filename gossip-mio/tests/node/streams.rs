@@ -220,13 +220,11 @@ fn a_connection_flood_is_bounded_and_keeps_nobody_out() {
     }
 }
 
-#[test]
-fn a_member_that_stops_reading_delays_nobody() {
-    const MAX_QUEUE_BYTES: usize = 128 << 10;
-    let mut config = config("a", Tcp, &[]);
-    config.streams.max_queue_bytes = MAX_QUEUE_BYTES;
-    let a = Member::start(config);
-    let (b, stalled) = (a.join("b", Tcp), a.join("stalled", Tcp));
+const MAX_QUEUE_BYTES: usize = 128 << 10;
+
+/// Writes 1.6 MB on `writer` while `stalled` reads nothing, and then waits for it to catch up.
+/// `check` gets the last key of each round.
+fn write_past(writer: &Member, stalled: &Member, check: impl Fn(&str)) {
     let last = thread::scope(|scope| {
         let ((entered, has_entered), (_resume, resumed)) = (channel(), channel::<()>());
         let handle = &stalled.handle;
@@ -236,15 +234,43 @@ fn a_member_that_stops_reading_delays_nobody() {
         for round in 0..20 {
             for index in 0..100 {
                 key = format!("{round}/{index}");
-                a.put(&key, &[0; 800]);
+                writer.put(&key, &[0; 800]);
             }
-            poll_until("b receives the writes", || b.has(&key));
-            let queued = usize::try_from(a.streams().queued_bytes).unwrap();
-            assert!(queued <= 2 * MAX_QUEUE_BYTES, "{queued}");
+            check(&key);
         }
         key
     });
     poll_until("the stalled member catches up", || stalled.has(&last));
+}
+
+#[test]
+fn a_member_that_stops_reading_delays_nobody() {
+    let mut config = config("a", Tcp, &[]);
+    config.streams.max_queue_bytes = MAX_QUEUE_BYTES;
+    let a = Member::start(config);
+    let (b, stalled) = (a.join("b", Tcp), a.join("stalled", Tcp));
+    write_past(&a, &stalled, |key| {
+        poll_until("b receives the writes", || b.has(key));
+    });
+}
+
+/// The limit applies to each queue: those of the outbound and the inbound connection, and the one
+/// that waits for a replacement. The statistics sum all peers, so the stalled member is the only one.
+#[test]
+fn a_member_that_stops_reading_cannot_grow_a_queue_beyond_its_limit() {
+    let mut config = config("a", Tcp, &[]);
+    config.streams.max_queue_bytes = MAX_QUEUE_BYTES;
+    // A member that is down gets no pushes.
+    config.node.acceptable_pause = 60.0;
+    let a = Member::start(config);
+    let stalled = a.join("stalled", Tcp);
+    write_past(&a, &stalled, |_| {
+        let sent = a.handle.metrics().bytes_out;
+        poll_until("a sends", || a.handle.metrics().bytes_out > sent);
+        let queued = usize::try_from(a.streams().queued_bytes).unwrap();
+        assert!(queued <= 3 * MAX_QUEUE_BYTES, "{queued}");
+    });
+    assert!(a.streams().dropped_datagrams > 0, "no queue was full");
 }
 
 /// A host that loses power closes nothing. Its peers keep connections that lead nowhere.
