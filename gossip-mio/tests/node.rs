@@ -1,20 +1,17 @@
-//! What the conformance suite does not ask: names among the seeds, advertised addresses, and waiting
-//! with a limit. Every wait is for an event, with a limit far above what it takes.
+//! The blocking handle and its events. `nonblocking.rs` runs the tests that both adapters share.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 #[path = "node/streams.rs"]
 mod streams;
 
-use std::io;
-use std::net::{SocketAddr, UdpSocket};
-use std::task::{Context, Poll};
+use std::net::UdpSocket;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use gossip_mio::gossip_core::{
     self, Command, CommandError, Event, JoinCause, Key, MAX_WATCHED, Node, NodeId, Value,
 };
-use gossip_mio::transport::{Datagrams, MemoryNetwork, Transport};
+use gossip_mio::transport::MemoryNetwork;
 use gossip_mio::{
     Builder, Config, Events, Handle, NoAgreement, NoEvent, SpawnError, TlsFiles, TransportKind,
     spawn,
@@ -25,7 +22,7 @@ const LIMIT: Duration = Duration::from_secs(30);
 fn config(name: &str, seeds: &[String]) -> Config {
     let mut config = Config::new(name, "127.0.0.1:0".parse().unwrap());
     config.node = gossip_core::Config::local();
-    // Nodes of other tests may still look for one that had this port.
+    // Nodes of other tests may still be sending to a reused port.
     config.node.cluster = format!("{:?} of {}", thread::current().id(), std::process::id());
     config.seeds = seeds.to_vec();
     config
@@ -35,7 +32,7 @@ fn start(name: &str, seeds: &[String]) -> (Handle, Events) {
     spawn(config(name, seeds)).unwrap()
 }
 
-/// Takes events until `wanted` recognises one.
+/// Consumes events until one matches.
 fn wait_for(events: &mut Events, what: &str, wanted: impl Fn(&Event) -> bool) {
     let deadline = Instant::now() + LIMIT;
     loop {
@@ -56,24 +53,14 @@ fn wait_for_up(events: &mut Events, wanted: NodeId) {
     );
 }
 
-/// Waits for what no event tells.
+/// Polls for a condition that has no event.
 fn poll_until(what: &str, mut done: impl FnMut() -> bool) {
     let deadline = Instant::now() + LIMIT;
     while !done() {
         assert!(Instant::now() < deadline, "{what}");
-        thread::yield_now();
+        // Spinning would take the CPU and the lock from the nodes under test.
+        thread::sleep(Duration::from_millis(2));
     }
-}
-
-#[test]
-fn who_deletes_a_key_learns_whether_its_node_knew_it() {
-    let (handle, _events) = start("a", &[]);
-    let key = Key::new("key").unwrap();
-    assert_eq!(handle.delete(key.clone()), Ok(false));
-    handle.put(key.clone(), Value::default()).unwrap();
-    assert_eq!(handle.delete(key.clone()), Ok(true));
-    handle.shutdown();
-    assert_eq!(handle.delete(key), Err(CommandError::Stopped));
 }
 
 #[test]
@@ -82,56 +69,12 @@ fn a_taken_address_is_refused_with_advice() {
     let address = holder.local_addr().unwrap();
     let error = spawn(Config::new("a", address)).unwrap_err();
     assert!(matches!(&error, SpawnError::Bind { address: a, .. } if *a == address));
-    let told = error.to_string();
-    assert!(told.contains("bind another port"), "{told}");
+    let message = error.to_string();
+    assert!(message.contains("bind another port"), "{message}");
 }
 
 #[test]
-fn the_unspecified_address_must_not_be_advertised() {
-    let mut config = config("a", &[]);
-    config.bind = "0.0.0.0:0".parse().unwrap();
-    config.advertise = Some(config.bind);
-    let refused = spawn(config.clone()).unwrap_err();
-    assert!(refused.to_string().contains("advertise"), "{refused}");
-    config.advertise = Some("127.0.0.1:0".parse().unwrap());
-    let (node, _events) = spawn(config).unwrap();
-    assert!(node.local_addr().ip().is_unspecified());
-}
-
-#[test]
-fn a_malformed_seed_is_refused() {
-    let refused = spawn(config("a", &["no where".into()])).unwrap_err();
-    assert!(matches!(refused, SpawnError::Seed(_)), "{refused}");
-}
-
-#[test]
-fn a_seed_may_have_a_name() {
-    let (a, _) = start("a", &[]);
-    let seed = format!("localhost:{}", a.local_addr().port());
-    let (_b, mut events) = start("b", &[seed]);
-    // Not as the first of a cluster while the name is being looked up.
-    wait_for(&mut events, "joined", |event| {
-        let cause = JoinCause::Learned;
-        *event == Event::Joined { members: 1, cause }
-    });
-}
-
-#[test]
-fn a_seed_that_cannot_be_looked_up_is_told_and_hinders_nothing() {
-    let (a, _) = start("a", &[]);
-    let missing = "missing.invalid:7946";
-    let (b, mut events) = start("b", &[missing.into(), a.local_addr().to_string()]);
-    wait_for_up(&mut events, a.read(Node::id));
-    poll_until("the missing name is told", || {
-        b.faults()
-            .unresolved
-            .iter()
-            .any(|(seed, _)| seed == missing)
-    });
-}
-
-#[test]
-fn no_event_is_no_end() {
+fn an_empty_event_queue_differs_from_an_ended_one() {
     let (a, mut events) = start("a", &[]);
     wait_for(&mut events, "joined", |event| {
         let cause = JoinCause::NoSeeds;
@@ -152,12 +95,12 @@ fn no_event_is_no_end() {
     assert_eq!(
         a.read(Node::id),
         NodeId::of(&gossip_core::Name::new("a").unwrap()),
-        "it can still be looked at"
+        "a stopped node is still readable"
     );
 }
 
 #[test]
-fn a_wait_for_agreement_ends_when_all_show_the_same() {
+fn another_thread_ends_a_blocking_wait_for_agreement() {
     let (a, mut a_events) = start("a", &[]);
     let (b, mut b_events) = start("b", &[a.local_addr().to_string()]);
     wait_for_up(&mut a_events, b.read(Node::id));
@@ -167,7 +110,7 @@ fn a_wait_for_agreement_ends_when_all_show_the_same() {
         let (key, value) = (schema.clone(), Value::new("v5").unwrap());
         node.command(Command::Set { key, value }).unwrap();
     };
-    // More waits than attributes can be watched at a time: none of them leaves anything behind.
+    // More waits than `MAX_WATCHED`, so each must release its watch.
     for number in 0..=MAX_WATCHED {
         let key = Key::new(&format!("other {number}")).unwrap();
         assert_eq!(a.wait_agreement(&key, Duration::ZERO), Ok(None));
@@ -182,7 +125,7 @@ fn a_wait_for_agreement_ends_when_all_show_the_same() {
         other => panic!("{other:?}"),
     }
     thread::scope(|scope| {
-        // What ends the wait: nobody takes events, and nobody calls a.
+        // The wait must end although nothing reads the events or calls the handle.
         let waiting = scope.spawn(|| a.wait_agreement(&schema, LIMIT));
         set(&b);
         let agreed = waiting.join().unwrap().unwrap();
@@ -202,7 +145,7 @@ fn a_wait_for_agreement_ends_when_all_show_the_same() {
 }
 
 #[test]
-fn what_is_written_while_a_node_dies_and_returns_is_read_by_all() {
+fn writes_during_a_crash_and_restart_reach_every_node() {
     const WRITES: usize = 600;
     let mut nodes: Vec<(Handle, Events)> = Vec::new();
     let mut seeds: Vec<String> = Vec::new();
@@ -216,7 +159,7 @@ fn what_is_written_while_a_node_dies_and_returns_is_read_by_all() {
     for number in 0..WRITES {
         if number == WRITES / 3 {
             let (victim, _) = nodes.pop().unwrap();
-            // Nobody else may have its writes yet, and what only it had is lost with it.
+            // A write that has not replicated would be lost with the node.
             let summary = |handle: &Handle| handle.read(|node| node.map().summary());
             poll_until("all have what the victim has written", || {
                 nodes
@@ -237,33 +180,6 @@ fn what_is_written_while_a_node_dies_and_returns_is_read_by_all() {
             (0..WRITES).all(|number| node.get(&key(number)) == Some(value(number)))
         });
     }
-}
-
-#[test]
-fn a_thread_that_is_held_up_is_late() {
-    let (handle, _events) = start("late", &[]);
-    let limit = Duration::from_millis(100);
-    let late = || {
-        let lag = handle.lag();
-        let within = lag.within().find(|(one, _)| *one == limit).unwrap().1;
-        lag.count() - within
-    };
-    let before = late();
-    // The node waits for whoever looks at it.
-    handle.read(|_| thread::sleep(8 * limit));
-    poll_until("the thread is late", || late() > before);
-}
-
-#[test]
-fn a_node_that_is_alone_turns_again_and_again() {
-    let (handle, _events) = start("alone", &[]);
-    let (mut turns, mut before) = (0, Duration::MAX);
-    poll_until("three turns", || {
-        let last = handle.last_turn();
-        turns += u32::from(last < before);
-        before = last;
-        turns == 3
-    });
 }
 
 #[test]
@@ -308,57 +224,6 @@ fn a_large_value_spreads_to_all_nodes() {
     }
 }
 
-/// Starts a node on an endpoint of `network`.
-fn start_in(network: &MemoryNetwork, name: &str, seeds: &[String]) -> (Handle, Events) {
-    let endpoint = network.bind("10.0.0.1:0".parse().unwrap()).unwrap();
-    let builder = Builder::new(config(name, seeds));
-    builder.transport(endpoint).spawn().unwrap()
-}
-
-#[test]
-fn nodes_in_memory_detect_a_partition_and_converge_after_it() {
-    let network = MemoryNetwork::new();
-    let (a, mut events) = start_in(&network, "a", &[]);
-    let (b, _) = start_in(&network, "b", &[a.local_addr().to_string()]);
-    wait_for_up(&mut events, b.id());
-    assert_eq!(a.transport_stats().kind, None);
-
-    network.partition(&[a.local_addr()], &[b.local_addr()]);
-    b.map().put("key", "value").unwrap();
-    wait_for(&mut events, "suspicion", |event| {
-        matches!(event, Event::MemberSuspected { .. })
-    });
-    assert_eq!(a.map().get("key"), None);
-    network.heal();
-    wait_for(&mut events, "the write", |event| {
-        matches!(event, Event::MapChanged { .. })
-    });
-
-    b.leave().unwrap();
-    b.join().unwrap();
-    assert!(network.bind(b.local_addr()).is_ok());
-    wait_for(&mut events, "the departure", |event| {
-        matches!(event, Event::MemberLeft { .. })
-    });
-}
-
-#[test]
-fn a_node_runs_on_a_bound_socket_and_closes_it() {
-    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-    let address = socket.local_addr().unwrap();
-    let (b, _) = start("b", &[address.to_string()]);
-    let (a, mut events) = Builder::new(config("a", &[]))
-        .socket(socket)
-        .spawn()
-        .unwrap();
-    assert_eq!(a.local_addr(), address);
-    assert_eq!(a.transport_stats().kind, Some(TransportKind::Udp));
-    wait_for_up(&mut events, b.id());
-    a.shutdown();
-    a.join().unwrap();
-    assert!(UdpSocket::bind(address).is_ok());
-}
-
 #[test]
 fn an_endpoint_that_contradicts_the_settings_is_refused_with_advice() {
     let custom = |change: fn(&mut Config)| {
@@ -382,32 +247,5 @@ fn an_endpoint_that_contradicts_the_settings_is_refused_with_advice() {
     ] {
         let error = builder.spawn().unwrap_err().to_string();
         assert!(error.contains(advice), "{error}");
-    }
-}
-
-/// A transport whose every receive does what the function does.
-struct Broken(fn() -> io::Error);
-
-impl Transport for Broken {
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        Ok(([10, 0, 0, 1], 1).into())
-    }
-    fn poll_send(&mut self, _: &mut Context<'_>, _: &Datagrams) -> Poll<io::Result<usize>> {
-        Poll::Ready(Ok(usize::MAX))
-    }
-    fn poll_receive(&mut self, _: &mut Context<'_>, _: &mut Datagrams) -> Poll<io::Result<()>> {
-        Poll::Ready(Err(self.0()))
-    }
-}
-
-#[test]
-fn a_transport_that_fails_or_panics_ends_the_node_with_an_error() {
-    for (transport, cause) in [
-        (Broken(|| io::Error::other("unplugged")), "unplugged"),
-        (Broken(|| panic!("a bug in the transport")), "panicked"),
-    ] {
-        let builder = Builder::new(config("a", &[])).transport(transport);
-        let error = builder.spawn().unwrap().0.join().unwrap_err().to_string();
-        assert!(error.contains(cause), "{error}");
     }
 }

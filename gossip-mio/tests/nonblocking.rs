@@ -1,6 +1,8 @@
-//! What the conformance suite does not ask of the nonblocking interface: futures that are dropped, tasks that
-//! stall, waits with a limit. Nothing here needs a runtime but the executors themselves.
+//! The async API without a runtime and with a blocked one, and the tests that both adapters share.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
+
+#[path = "../../conformance/adapters/mod.rs"]
+mod shared;
 
 use std::fmt::Debug;
 use std::net::UdpSocket;
@@ -11,18 +13,17 @@ use std::time::{Duration, Instant};
 use futures_lite::future::{self, block_on};
 use futures_lite::{FutureExt, StreamExt};
 use gossip_mio::gossip_core::{
-    self, Command, CommandError, Event, JoinCause, Key, MAX_WATCHED, Node, NodeId, Status, Value,
+    self, Command, CommandError, Event, Key, MAX_WATCHED, Node, NodeId, Status, Value,
 };
-use gossip_mio::nonblocking::transport::MemoryNetwork;
-use gossip_mio::nonblocking::{Builder, Config, Events, Handle, NoAgreement, spawn};
+use gossip_mio::nonblocking::{self as adapter, Config, Events, Handle, NoAgreement, spawn};
 
-/// Far more than what is waited for takes.
+/// Only a failing test reaches this timeout.
 const LIMIT: Duration = Duration::from_secs(30);
 
 async fn start(name: &str, seeds: &[&Handle]) -> (Handle, Events) {
     let mut config = Config::new(name, "127.0.0.1:0".parse().unwrap());
     config.node = gossip_core::Config::local();
-    // Nodes of other tests may still look for one that had this port.
+    // Nodes of other tests may still be sending to a reused port.
     config.node.cluster = format!("{:?} of {}", thread::current().id(), std::process::id());
     config.seeds = seeds
         .iter()
@@ -52,7 +53,7 @@ fn waits_that_are_dropped_halfway_leave_nothing_behind() {
         let (a, mut a_events) = start("a", &[]).await;
         let (b, _b_events) = start("b", &[&a]).await;
         until_up(&mut a_events, b.read(Node::id)).await;
-        // More waits than attributes can be watched at a time.
+        // More waits than `MAX_WATCHED`, so each must release its watch.
         for number in 0..4 * MAX_WATCHED {
             let key = Key::new(&format!("key {}", number % (2 * MAX_WATCHED))).unwrap();
             set(&a, &key, &format!("{number}"));
@@ -61,27 +62,10 @@ fn waits_that_are_dropped_halfway_leave_nothing_behind() {
         }
         let key = Key::new("schema").unwrap();
         set(&a, &key, "v5");
-        // What ends the wait: nobody takes events, and nobody calls a.
+        // The wait must end although nothing reads the events or calls the handle.
         let follow = async { set(&b, &key, "v5") };
         let (agreed, ()) = future::zip(a.wait_agreement(&key, LIMIT), follow).await;
         assert_eq!(agreed, Ok(Some(Value::new("v5").unwrap())));
-    });
-}
-
-#[test]
-fn a_dropped_wait_loses_no_event() {
-    block_on(async {
-        let (a, mut events) = start("a", &[]).await;
-        let (_b, _b_events) = start("b", &[&a]).await;
-        let mut told = Vec::new();
-        while !matches!(told.last(), Some(Event::MemberUp { .. })) {
-            told.extend(give_up(events.next()).await.flatten());
-            thread::yield_now();
-        }
-        let cause = JoinCause::NoSeeds;
-        assert_eq!(told.first(), Some(&Event::Joined { members: 0, cause }));
-        assert_eq!(told.get(1), Some(&Event::MapSynced));
-        assert_eq!(told.len(), 3, "{told:?}");
     });
 }
 
@@ -93,7 +77,7 @@ fn a_wait_wakes_a_node_that_sleeps_longer() {
     config.seeds = vec![silent.local_addr().unwrap().to_string()];
     let (a, _events) = block_on(spawn(config)).unwrap();
     let (began, limit) = (Instant::now(), Duration::from_millis(30));
-    // It joins still, so it agrees with nobody.
+    // A node that is still joining has no agreement.
     let key = Key::new("schema").unwrap();
     let late = block_on(a.wait_agreement(&key, limit));
     assert!(matches!(late, Err(NoAgreement::Yet(_))), "{late:?}");
@@ -127,10 +111,9 @@ fn a_wait_ends_without_a_runtime_in_time_and_when_the_node_stops() {
     });
 }
 
-/// An application blocks the only thread of its executor for as long as its cluster takes to find a node
-/// that has crashed. Its own node lives on.
+/// The application blocks its executor's only thread for as long as it takes to detect a crash.
 #[tokio::test(flavor = "current_thread")]
-async fn a_node_whose_executor_is_blocked_is_not_taken_for_dead() {
+async fn a_node_whose_executor_is_blocked_is_not_marked_down() {
     let (a, mut events) = start("a", &[]).await;
     let (b, mut b_events) = start("b", &[&a]).await;
     let (c, _c_events) = start("c", &[&a]).await;
@@ -144,49 +127,33 @@ async fn a_node_whose_executor_is_blocked_is_not_taken_for_dead() {
     let began = Instant::now();
     while status(c_id) != Some(Status::Down) {
         assert!(began.elapsed() < LIMIT, "c has crashed, and is not down");
-        thread::yield_now();
+        thread::sleep(Duration::from_millis(2));
     }
     assert_eq!(status(a_id), Some(Status::Up));
     assert!(waiting.await.unwrap().is_some(), "a has found it, too");
     b.shutdown();
-    let told: Vec<_> = b_events.collect().await;
-    assert!(!told.iter().any(|event| is_down(event, a_id)), "{told:?}");
+    let received: Vec<_> = b_events.collect().await;
+    assert!(
+        !received.iter().any(|event| is_down(event, a_id)),
+        "{received:?}"
+    );
 }
 
 fn is_down(event: &Event, wanted: NodeId) -> bool {
     matches!(event, Event::MemberDown { id, .. } if *id == wanted)
 }
 
-/// Auto traits follow from private fields, so a change of those can break callers unnoticed.
 #[test]
-fn handles_events_and_futures_can_cross_threads() {
+fn a_blocking_handle_can_cross_threads_and_become_async() {
     fn shareable<T: Send + Sync + Unpin + UnwindSafe + RefUnwindSafe + Debug>(_: &T) {}
-    fn spawnable<T: Send + Sync>(_: T) {}
     let config = Config::new("a", "127.0.0.1:0".parse().unwrap());
-    spawnable(spawn(config.clone()));
     let blocking = gossip_mio::spawn(config).unwrap();
     shareable(&blocking);
-    let (handle, events) = (Handle::from(blocking.0), Events::from(blocking.1));
-    shareable(&(&handle, events));
-    spawnable(handle.join());
-    spawnable(handle.wait_agreement(&Key::new("schema").unwrap(), LIMIT));
-    #[cfg(feature = "store")]
-    spawnable(handle.flush(LIMIT));
-    assert!(format!("{handle:?}").starts_with("Handle("));
-}
-
-#[test]
-fn a_node_runs_on_a_custom_transport_or_a_bound_socket() {
-    block_on(async {
-        let address = "10.0.0.1:7946".parse().unwrap();
-        let builder = || Builder::new(Config::new("a", "0.0.0.0:0".parse().unwrap()));
-        let endpoint = MemoryNetwork::new().bind(address).unwrap();
-        let (node, _) = builder().transport(endpoint).spawn().await.unwrap();
-        assert_eq!(node.member(node.id()).unwrap().address, address);
-
-        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-        let address = socket.local_addr().unwrap();
-        let (node, _) = builder().socket(socket).spawn().await.unwrap();
-        assert_eq!(node.member(node.id()).unwrap().address, address);
-    });
+    let id = blocking.0.id();
+    let (handle, mut events) = (Handle::from(blocking.0), Events::from(blocking.1));
+    assert_eq!(handle.id(), id);
+    assert!(matches!(
+        block_on(events.next()),
+        Some(Event::Joined { .. })
+    ));
 }
