@@ -248,6 +248,34 @@ fn the_expiry_of_an_older_subtotal_changes_the_counter_total() {
 }
 
 #[test]
+fn concurrent_merge_puts_of_integers_are_not_summed() {
+    let mut cluster = Cluster::of(2).form();
+    cluster.cut_off([0]);
+    for number in 0..2 {
+        let put = Command::Put {
+            key: key("hits"),
+            value: value("5432"),
+            policy: Policy::Merge,
+            lifetime: None,
+        };
+        cluster.command(number, put);
+    }
+    cluster.mend();
+    cluster.pass(10 * SECOND);
+    cluster.assert_all_read("hits", &["5432", "5432"]);
+    for number in 0..2 {
+        let reading = cluster.node(number).get(&key("hits")).unwrap();
+        assert_eq!(reading.to_value(), "5432");
+        assert_eq!((reading.total, reading.expires_at), (None, None));
+        assert_eq!(cluster.count_told(is_sum), 0);
+    }
+
+    fn is_sum(event: &Event) -> bool {
+        matches!(event, Event::MapChanged { new: Some(new), .. } if *new != "5432")
+    }
+}
+
+#[test]
 fn adding_to_a_value_that_is_not_a_counter_is_refused() {
     let mut cluster = Cluster::of(2).form();
     cluster.put(0, "hits", "7");

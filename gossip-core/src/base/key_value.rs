@@ -336,8 +336,9 @@ pub enum Policy {
     KeepSiblings,
     /// All concurrent writes are kept without a conflict: no event reports one, and the next write
     /// needs no `Command::Resolve`. A delete removes only the writes that its node has seen, so
-    /// keys with a common prefix form an add-wins set. Counters use this policy (see
-    /// `Command::Add`), so a key whose values are all decimal integers reads as their sum.
+    /// keys with a common prefix form an add-wins set. Counters use this policy too (see
+    /// `Command::Add`): an integer that was put counts as the start value once a node adds to the
+    /// key.
     Merge,
 }
 

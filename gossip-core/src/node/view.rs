@@ -513,8 +513,8 @@ impl Node {
     }
 
     /// The value of a counter in the shared map: the sum of all
-    /// [`Command::Add`](crate::Command::Add) operations on the key. 0 if there were none, or if the
-    /// key is not a counter.
+    /// [`Command::Add`](crate::Command::Add) operations on the key, and of the integers that were
+    /// put with [`Policy::Merge`](crate::Policy::Merge). 0 if the key has no value, or any other.
     #[must_use]
     pub fn count(&self, key: &Key) -> i64 {
         let count = self.shared_map.map().count(key.as_str().as_bytes());

@@ -124,7 +124,14 @@ impl Control {
                 plan.expired += 1;
                 continue;
             };
-            self.handle.command(command).map_err(|error| {
+            // A total that had to be put becomes a counter with the first addition.
+            let is_total =
+                record.counter.is_some() && matches!(command, Command::Put { lifetime: None, .. });
+            let key = record.key;
+            let addition = is_total.then_some(Command::Add { key, by: 0 });
+            let mut commands = [command].into_iter().chain(addition);
+            let result = commands.try_for_each(|command| self.handle.command(command));
+            result.map_err(|error| {
                 let context = format!("the import stopped after {written} of {total} keys");
                 Refusal::from(error).at_line(line).after(&context)
             })?;
@@ -249,7 +256,9 @@ fn effect_of<'a>(
     let is_counter = current.is_some_and(|one| one.total.is_some());
     node.check_map_write(key, value)?;
     if record.counter.is_some() {
-        if current.is_some() && !is_counter {
+        // A counter with an expiry time is imported as such a value.
+        let is_start_value = matches!(&*siblings, [only] if integer_of(only).is_some());
+        if current.is_some() && !is_counter && !is_start_value {
             return Err(CommandError::NoCounter.into());
         }
         if !map::is_synced(node) {
@@ -275,15 +284,18 @@ fn effect_of<'a>(
     Ok(Effect::Write { growth })
 }
 
+/// A value as a number, if it can be part of a counter.
+fn integer_of(part: &Reading<'_>) -> Option<i64> {
+    let number = std::str::from_utf8(part.value).ok()?.parse().ok();
+    number.filter(|_| part.policy == Policy::Merge)
+}
+
 /// What to add to a counter to reach `total`. `None` if it has to be overwritten instead, because
 /// a subtotal expires or the addition might saturate.
 fn difference(node: &Node, record: &Record, total: i64) -> Option<i64> {
     let is_small = |count: i64| count.unsigned_abs() <= MAX_ADJUSTED_COUNT;
-    let is_plain = |part: &Reading<'_>| {
-        let count = std::str::from_utf8(part.value).ok();
-        let count = count.and_then(|text| text.parse().ok());
-        count.is_some_and(is_small) && expires_ms(part).is_none()
-    };
+    let is_plain =
+        |part: &Reading<'_>| integer_of(part).is_some_and(is_small) && expires_ms(part).is_none();
     let current = node.count(&record.key);
     let is_adjustable = node.siblings(&record.key).iter().all(is_plain);
     (is_adjustable && is_small(total) && is_small(current)).then(|| total - current)

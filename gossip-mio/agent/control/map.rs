@@ -148,7 +148,7 @@ pub(super) fn export_lines(
         ..RecordLine::default()
     };
     let mut first = line(newest);
-    // A set element or document such as "007" also reads as a counter, but keeps its spelling.
+    // A "007" that an earlier release has put also reads as a counter, but keeps its spelling.
     let total = newest.total;
     if total.is_some_and(|total| newest.to_value().as_bytes() == total.to_string().as_bytes()) {
         (first.counter, first.value, first.policy) = (total, None, None);

@@ -119,7 +119,12 @@ impl MapView {
             };
             let sum = values.iter().map(subtotal).sum::<Option<i128>>()?;
             let total = i64::try_from(sum.clamp(i64::MIN.into(), i64::MAX.into())).ok()?;
-            (!values.is_empty()).then_some((key, total))
+            // Only an addition writes a merged integer without a TTL.
+            let is_added = |held: &Held| {
+                let is_read = held.value.as_ref().is_some_and(|it| values.contains(it));
+                held.key == *key && held.lifetime.is_none() && is_read
+            };
+            self.held.iter().any(is_added).then_some((key, total))
         })
     }
 

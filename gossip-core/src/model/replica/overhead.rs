@@ -22,7 +22,7 @@ const EXPIRY_OVERHEAD_BYTES: usize = 48;
 /// TTL because it may turn out to be one.
 pub(super) fn of_write(write: Option<&Write<'_>>) -> usize {
     match write {
-        Some(write) if write.dies_at().is_none() => WRITE_OVERHEAD_BYTES,
+        Some(write) if write.value.is_some() && write.lifetime.is_none() => WRITE_OVERHEAD_BYTES,
         _ => WRITE_OVERHEAD_BYTES.saturating_add(EXPIRY_OVERHEAD_BYTES),
     }
 }

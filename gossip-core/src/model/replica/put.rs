@@ -8,9 +8,9 @@ use super::key_index::KeyPosition;
 use super::map::Map;
 use super::slab::WriteSlot;
 use super::unpushed::BatchStamp;
-use super::write::{CausalContext, DotList, Replaces, Write};
+use super::write::{CausalContext, DotList, ENDLESS_TTL, Replaces, Write};
 use crate::base::hlc::Stamp;
-use crate::base::key_value::{Key, Policy};
+use crate::base::key_value::{Key, Policy, parse_count};
 use crate::base::origin::Origin;
 
 /// The maximum size of a write, excluding its key, value and context.
@@ -53,6 +53,14 @@ impl<'a> Put<'a> {
             policy,
             lifetime: None,
         }
+    }
+
+    /// This write, marked as a plain value if it would otherwise read as a counter's subtotal.
+    fn plain(self) -> Self {
+        let is_ambiguous =
+            self.policy == Policy::Merge && self.value.and_then(parse_count).is_some();
+        let lifetime = self.lifetime.or(is_ambiguous.then_some(ENDLESS_TTL));
+        Self { lifetime, ..self }
     }
 }
 
@@ -108,10 +116,18 @@ impl Map {
             Ok(key_pos) => self.context_to_replace(self.key_index.first(key_pos), stamp),
             Err(_) => DotList::new(),
         };
-        self.append(stamp, (key, key_pos), put, Replaces::Own, &dots, None)
+        self.append(
+            stamp,
+            (key, key_pos),
+            put.plain(),
+            Replaces::Own,
+            &dots,
+            None,
+        )
     }
 
-    /// Like [`put`](Self::put), but replaces only this replica's own writes of the key.
+    /// Like [`put`](Self::put), but replaces only this replica's own writes of the key. An integer
+    /// with [`Policy::Merge`] and no TTL becomes this replica's subtotal of a counter.
     pub fn put_beside(&mut self, stamp: Stamp, key: &Key, put: Put<'_>) -> u64 {
         let key = key.as_str().as_bytes();
         self.move_retiring_key(key);
@@ -133,7 +149,12 @@ impl Map {
     /// no live value.
     pub(crate) fn overwrite(&self, stamp: Stamp, key: &Key, put: Put<'_>) -> Option<Overwrite> {
         let first = self.first_of(key.as_str().as_bytes())?;
-        self.measure(stamp, first, put, &self.context_to_replace(first, stamp))
+        self.measure(
+            stamp,
+            first,
+            put.plain(),
+            &self.context_to_replace(first, stamp),
+        )
     }
 
     /// Like [`overwrite`](Self::overwrite), for [`put_beside`](Self::put_beside).
@@ -152,7 +173,7 @@ impl Map {
         let key = key.as_str().as_bytes();
         let dots = (self.first_of(key)).map(|first| self.context_to_replace(first, stamp));
         let context = CausalContext::encode(&dots.unwrap_or_default());
-        encoded_size(&self.next_write(stamp, key, put, &context))
+        encoded_size(&self.next_write(stamp, key, put.plain(), &context))
     }
 
     /// Like [`put_size`](Self::put_size), for [`put_beside`](Self::put_beside).

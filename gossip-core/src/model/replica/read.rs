@@ -42,10 +42,18 @@ impl Reading<'_> {
         Value::from_map(self.value, self.total)
     }
 
-    /// The total that one writer has added to a counter, if this value is part of one.
+    /// The value as a number, if it can be part of a counter.
     pub(super) fn counter_part(&self) -> Option<i64> {
         (self.policy == Policy::Merge).then(|| parse_count(self.value))?
     }
+}
+
+/// The saturating sum of values. `None` if any of them cannot be part of a counter.
+fn sum_of<'a>(parts: impl IntoIterator<Item = Reading<'a>>) -> Option<i64> {
+    let sum = parts.into_iter().try_fold(0_i128, |sum, part| {
+        Some(sum.saturating_add(part.counter_part()?.into()))
+    })?;
+    i64::try_from(sum.clamp(i64::MIN.into(), i64::MAX.into())).ok()
 }
 
 impl Map {
@@ -113,17 +121,14 @@ impl Map {
         Some(reading)
     }
 
-    /// The saturating sum of a key's readable values, ignoring last-write-wins writes. `None` if
-    /// any of them is not a subtotal.
+    /// The total of a key that is a counter: its readable values are integers with
+    /// [`Policy::Merge`], of which at least one is a subtotal. The others were put, and are the
+    /// start value. Ignores last-write-wins writes.
     fn total_of(&self, first: WriteSlot) -> Option<i64> {
-        let sum = self
-            .writes_of(first)
-            .filter(|(_, write)| write.policy != Policy::LastWriteWins)
-            .filter_map(|(origin, write)| self.reading(origin, &write))
-            .try_fold(0_i128, |sum, part| {
-                Some(sum.saturating_add(part.counter_part()?.into()))
-            })?;
-        i64::try_from(sum.clamp(i64::MIN.into(), i64::MAX.into())).ok()
+        let writes =
+            || (self.writes_of(first)).filter(|(_, write)| write.policy != Policy::LastWriteWins);
+        writes().find(|(_, write)| write.value.is_some() && write.lifetime.is_none())?;
+        sum_of(writes().filter_map(|(origin, write)| self.reading(origin, &write)))
     }
 
     /// All readable values of a key, newest first.
@@ -133,11 +138,11 @@ impl Map {
         first.map(|first| self.read(first)).unwrap_or_default()
     }
 
-    /// The value of a counter: the saturating sum of all writers' totals. `None` if the key holds
-    /// anything other than a counter.
+    /// The saturating sum of a key's values, whether they were added or put. `None` unless all are
+    /// integers with [`Policy::Merge`].
     #[must_use]
     pub fn count(&self, key: &[u8]) -> Option<i64> {
-        self.get(key).map_or(Some(0), |reading| reading.total)
+        sum_of(self.siblings(key))
     }
 
     /// The total that the current generation of this node has added to a counter.

@@ -213,16 +213,40 @@ fn a_key_is_a_counter_only_if_all_its_values_are_subtotals() {
     ] {
         let (mut a, mut b) = (map(1), map(2));
         a.put(at(100), &key("X"), Put::value(other.as_bytes(), policy));
-        b.put(at(105), &key("X"), Put::value(b"5", Policy::Merge));
+        b.put_beside(at(105), &key("X"), Put::value(b"5", Policy::Merge));
         sync_both(&mut a, &mut b);
         assert_eq!(a.get(b"X").unwrap().total, total, "{other} {policy:?}");
     }
 }
 
 #[test]
+fn integers_that_were_put_read_as_written_until_a_replica_adds() {
+    let port = Put::value(b"5432", Policy::Merge);
+    let (mut a, mut b, mut c) = (map(1), map(2), map(3));
+    a.put(at(100), &key("X"), port);
+    b.put_all(at(101), &[(&key("X"), port), (&key("Y"), port)]);
+    let lifetime = Some(1000);
+    c.put(at(102), &key("Y"), Put { lifetime, ..port });
+    // The mark survives a rewrite of the log.
+    a.reopen(Generation::new(at(110)), OwnLog::Pruned);
+    sync_both(&mut a, &mut b);
+    sync_from(&mut a, &c);
+    for name in [b"X", b"Y"] {
+        let value = a.get(name).unwrap().to_value();
+        assert_eq!((value.as_str(), value.as_counter()), (Some("5432"), None));
+        assert_eq!(a.siblings(name).len(), 2);
+    }
+    assert_eq!(a.get(b"X").unwrap().expires_at, None);
+    assert_eq!(b.next_death(), None);
+    c.put_beside(at(120), &key("X"), Put::value(b"1", Policy::Merge));
+    sync_from(&mut a, &c);
+    assert_eq!(a.get(b"X").unwrap().total, Some(10_865));
+}
+
+#[test]
 fn replacing_a_counter_with_the_same_plain_number_is_a_change() {
     let mut a = map(1);
-    a.put(at(100), &key("X"), Put::value(b"5", Policy::Merge));
+    a.put_beside(at(100), &key("X"), Put::value(b"5", Policy::Merge));
     while a.poll_change().is_some() {}
     put(&mut a, 105, "X", "5");
     let Some(MapChange::Value(change)) = a.poll_change() else {

@@ -36,6 +36,10 @@ pub enum Replaces {
     Context,
 }
 
+/// The TTL of a value that never expires. A counter's subtotal has no TTL at all, so this marks an
+/// integer that was put with [`Policy::Merge`] as a plain value (rule M3b).
+pub(super) const ENDLESS_TTL: u64 = u64::MAX;
+
 /// One write of a key. Its `Origin` (the writer's node id and generation) and its version identify
 /// it permanently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -161,14 +165,14 @@ impl<'a> Write<'a> {
     }
 
     /// When the write expires, in Unix milliseconds. A tombstone without a TTL counts as expired
-    /// from its timestamp on. `None` for a value without a TTL.
+    /// from its timestamp on. `None` for a value that never expires.
     pub(crate) const fn dies_at(&self) -> Option<u64> {
         let written = self.stamp.time().as_millis();
         match (self.value, self.lifetime) {
+            (Some(_), None | Some(ENDLESS_TTL)) => None,
             // A tombstone with a TTL is an erased value, or supersedes a hider (rule M16).
             (_, Some(lifetime)) => Some(written.saturating_add(lifetime)),
             (None, None) => Some(written),
-            (Some(_), None) => None,
         }
     }
 }
