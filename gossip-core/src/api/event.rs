@@ -282,6 +282,7 @@ pub enum Event {
     /// `forget_after`, and its peers have pruned the writer's log.
     ///
     /// A live writer writes the value again. If the writer is gone, this event holds the last copy.
+    /// If the event queue overflows, [`Event::MapDroppedSummary`] counts the events that it loses.
     MapDropped {
         /// The key.
         key: Key,
@@ -472,6 +473,14 @@ pub enum Event {
         first: u64,
         /// The number of the last missed broadcast.
         last: u64,
+    },
+    /// Map values were dropped as in [`Event::MapDropped`], but the event queue had no room for
+    /// their events. Every dropped value has either an event of its own or is counted in one of
+    /// these, which an overflow never discards.
+    #[non_exhaustive]
+    MapDroppedSummary {
+        /// The number of values.
+        count: u64,
     },
 }
 

@@ -99,6 +99,10 @@ pub struct Metrics {
     /// Concurrent map writes reported to the application.
     #[cfg(feature = "map")]
     pub map_conflicts: u64,
+    /// Map values dropped because peers have pruned their writer. See
+    /// [`Event::MapDropped`](crate::Event::MapDropped).
+    #[cfg(feature = "map")]
+    pub map_values_dropped: u64,
     /// Incoming queries refused because the node tracks too many, or has discarded the answer.
     #[cfg(feature = "queries")]
     pub questions_refused: u64,

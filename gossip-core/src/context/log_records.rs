@@ -159,7 +159,7 @@ fn log_fault(env: &Env, logger: &mut Logger, event: &Event) {
         Event::QueryRefused { from, .. } => {
             log!(debug, logger, "message", "an overloaded member refused a query", peer = %from);
         }
-        Event::MapDropped { .. } => {
+        Event::MapDropped { .. } | Event::MapDroppedSummary { .. } => {
             log_limited!(warn, logger, now, "repair", "dropped a pruned map value");
         }
         Event::AttributesNotRestored { attributes } => {

@@ -6,6 +6,10 @@
 //!
 //! The queue is also limited in bytes, and overflows in the same way.
 //!
+//! Reading the map again cannot make up for an [`Event::MapDropped`]. A map overflow therefore
+//! keeps some of them, and one [`Event::MapDroppedSummary`] beside the queue counts those that any
+//! overflow discards.
+//!
 //! # Invariants
 //!
 //! - The queue never exceeds its capacity.
@@ -47,6 +51,8 @@ pub(crate) struct Events {
     other_bytes: usize,
     /// The limit on each of the two, which one event may exceed.
     max_bytes: usize,
+    /// The [`Event::MapDroppedSummary`] that precedes the queue.
+    drop_summary: Option<Event>,
 }
 
 impl Events {
@@ -59,6 +65,7 @@ impl Events {
             lost: 0,
             map_bytes: 0,
             other_bytes: 0,
+            drop_summary: None,
             // A change has an old and a new value.
             max_bytes: capacity
                 .saturating_mul(2 * MAX_VALUE)
@@ -82,8 +89,13 @@ impl Events {
 
     /// Queues an event.
     pub(crate) fn push(&mut self, event: Event) {
+        if let Event::MapDroppedSummary { count } = event {
+            return self.summarise_drops(count);
+        }
         if self.queue.len() >= self.capacity || self.other_bytes > self.max_bytes {
             add(&mut self.lost, self.queue.len());
+            let drops = self.queue.iter().filter(|held| is_drop(held)).count();
+            self.summarise_drops(u64::try_from(drops).unwrap_or(u64::MAX));
             self.queue.clear();
             self.map_events = 0;
             (self.map_bytes, self.other_bytes) = (0, 0);
@@ -91,11 +103,7 @@ impl Events {
         }
         if event.is_map_event() {
             if self.map_events >= self.capacity.div_euclid(2) || self.map_bytes > self.max_bytes {
-                add(&mut self.lost, self.map_events);
-                self.queue.retain(|held| !held.is_map_event());
-                self.map_events = 1;
-                self.map_bytes = 0;
-                self.queue.push_back(Event::MapLagged);
+                self.overflow_map_events();
             }
             self.map_events = self.map_events.saturating_add(1);
         }
@@ -103,6 +111,38 @@ impl Events {
         *bytes = bytes.saturating_add(payload_bytes(&event));
         self.queue.push_back(event);
         debug_assert!(self.queue.len() <= self.capacity);
+    }
+
+    /// Replaces the map events with [`Event::MapLagged`]. Reports of dropped values may keep half
+    /// of the room for map events.
+    fn overflow_map_events(&mut self) {
+        let (max_kept, max_bytes) = (self.capacity.div_euclid(4), self.max_bytes.div_euclid(2));
+        let (mut kept, mut bytes, mut discarded) = (0_usize, 0_usize, 0_u64);
+        self.queue.retain(|held| {
+            if !is_drop(held) {
+                return !held.is_map_event();
+            }
+            let total = bytes.saturating_add(payload_bytes(held));
+            let fits = kept < max_kept && total <= max_bytes;
+            if fits {
+                (kept, bytes) = (kept.saturating_add(1), total);
+            } else {
+                discarded = discarded.saturating_add(1);
+            }
+            fits
+        });
+        self.summarise_drops(discarded);
+        add(&mut self.lost, self.map_events.saturating_sub(kept));
+        (self.map_events, self.map_bytes) = (kept.saturating_add(1), bytes);
+        self.queue.push_back(Event::MapLagged);
+    }
+
+    fn summarise_drops(&mut self, more: u64) {
+        if let Some(Event::MapDroppedSummary { count }) = &mut self.drop_summary {
+            *count = count.saturating_add(more);
+        } else if more > 0 {
+            self.drop_summary = Some(Event::MapDroppedSummary { count: more });
+        }
     }
 
     const fn bytes_of_kind(&mut self, event: &Event) -> &mut usize {
@@ -114,17 +154,17 @@ impl Events {
 
     /// Whether the queue is empty.
     pub(crate) fn is_empty(&self) -> bool {
-        self.queue.is_empty()
+        self.queue.is_empty() && self.drop_summary.is_none()
     }
 
     #[cfg(feature = "messages")]
     pub(super) fn len(&self) -> usize {
-        self.queue.len()
+        (self.queue.len()).saturating_add(self.drop_summary.is_some().into())
     }
 
     #[cfg(feature = "messages")]
     pub(super) fn peek(&self) -> Option<&Event> {
-        self.queue.front()
+        self.drop_summary.as_ref().or(self.queue.front())
     }
 
     /// Releases spare capacity.
@@ -134,6 +174,9 @@ impl Events {
 
     /// Takes the next event.
     pub(crate) fn pop(&mut self) -> Option<Event> {
+        if self.drop_summary.is_some() {
+            return self.drop_summary.take();
+        }
         let event = self.queue.pop_front();
         let is_map_event = event.as_ref().is_some_and(Event::is_map_event);
         self.map_events = self.map_events.saturating_sub(usize::from(is_map_event));
@@ -147,6 +190,11 @@ impl Events {
         }
         event
     }
+}
+
+/// Always `false` without the `map` feature, so that the handling of drops is compiled out.
+const fn is_drop(event: &Event) -> bool {
+    cfg!(feature = "map") && matches!(event, Event::MapDropped { .. })
 }
 
 /// The bytes of application data in an event.
@@ -182,6 +230,37 @@ mod tests {
         assert_eq!(events.pop(), Some(Event::Rejoined));
         assert!(events.is_empty());
         assert_eq!((events.pop(), events.lost()), (None, 3));
+    }
+
+    #[test]
+    #[cfg(feature = "map")]
+    fn no_overflow_leaves_a_dropped_value_unreported() {
+        use crate::base::{hlc::Stamp, identity::NodeId, key_value::Key, origin::Version};
+        let drop = Event::MapDropped {
+            key: Key::new("key").unwrap(),
+            dropped: Version {
+                writer: NodeId::from_u64(1),
+                stamp: Stamp::ZERO,
+                value: None,
+            },
+        };
+        for capacity in 2..20 {
+            for flood in [Event::Isolated, Event::MapLagged, drop.clone()] {
+                let mut events = Events::new(capacity);
+                events.push(Event::MapDroppedSummary { count: 5 });
+                (0..30).for_each(|_| events.push(drop.clone()));
+                (0..50).for_each(|_| events.push(flood.clone()));
+                let (mut listed, mut counted) = (0, 0);
+                while let Some(event) = events.pop() {
+                    listed += u64::from(event == drop);
+                    if let Event::MapDroppedSummary { count } = event {
+                        counted += count;
+                    }
+                }
+                assert_eq!(listed + counted, if flood == drop { 85 } else { 35 });
+                assert!(listed > 0 || flood == Event::Isolated || capacity < 4);
+            }
+        }
     }
 
     #[test]

@@ -227,6 +227,7 @@ fn events() -> Vec<Event> {
             first: 4,
             last: 9,
         },
+        Event::MapDroppedSummary { count: 9000 },
     ]
 }
 

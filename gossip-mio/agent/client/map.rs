@@ -139,8 +139,14 @@ impl Ls {
 
 impl Watch {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let kinds = ["map_changed", "map_conflict", "map_dropped", "map_lagged"];
-        // An event without a key is `map_lagged`, which applies to every prefix.
+        let kinds = [
+            "map_changed",
+            "map_conflict",
+            "map_dropped",
+            "map_dropped_summary",
+            "map_lagged",
+        ];
+        // An event without a key applies to every prefix.
         let wants = |event: &Value| {
             let key = part(event, "key").as_str();
             key.is_none_or(|key| key.starts_with(&self.prefix))

@@ -140,6 +140,12 @@ fn describe(event: &Event, f: &mut Escaping<'_, '_>) -> fmt::Result {
                 "a value of map key {key} was dropped: peers have pruned its writer {writer}"
             )
         }
+        Event::MapDroppedSummary { count } => {
+            write!(
+                f,
+                "{count} unlisted map values were dropped: peers have pruned their writers"
+            )
+        }
         Event::Isolated => f.write_str("all other members are down: this node may be partitioned"),
         Event::Rejoined => f.write_str("other members are reachable again"),
         Event::IdentityConflict { address } => {

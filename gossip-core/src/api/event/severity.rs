@@ -96,6 +96,7 @@ impl Event {
             | Self::IdentityConflict { .. }
             | Self::Refused { .. }
             | Self::MapDropped { .. }
+            | Self::MapDroppedSummary { .. }
             | Self::AttributesNotRestored { .. }
             | Self::MapOverflow { .. } => Severity::Error,
         }

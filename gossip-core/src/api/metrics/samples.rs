@@ -138,6 +138,8 @@ impl Metrics {
             map_tombstones_collected,
             #[cfg(feature = "map")]
             map_conflicts,
+            #[cfg(feature = "map")]
+            map_values_dropped,
             #[cfg(feature = "queries")]
             questions_refused,
             #[cfg(feature = "messages")]
@@ -229,6 +231,8 @@ impl Metrics {
             counter("gossip_map_tombstones_collected_total", "Map tombstones garbage collected.", map_tombstones_collected),
             #[cfg(feature = "map")]
             counter("gossip_map_conflicts_total", "Concurrent map writes detected.", map_conflicts),
+            #[cfg(feature = "map")]
+            counter("gossip_map_values_dropped_total", "Map values dropped because peers have pruned their writer.", map_values_dropped),
             #[cfg(feature = "queries")]
             counter("gossip_questions_refused_total", "Incoming queries dropped because too many were being tracked.", questions_refused),
             #[cfg(feature = "messages")]

@@ -34,6 +34,8 @@ pub enum MapChange {
     Dropped(Box<DroppedValue>),
     /// The queue overflowed and changes were lost.
     Lagged,
+    /// This many further values were dropped, for which the queue had no room.
+    DroppedSummary(u64),
 }
 
 impl MapChange {
@@ -46,7 +48,7 @@ impl MapChange {
                 .map(|version| size(&version.value))
                 .fold(0, usize::saturating_add),
             Self::Dropped(value) => size(&value.dropped.value),
-            Self::Lagged => 0,
+            Self::Lagged | Self::DroppedSummary(_) => 0,
         }
     }
 }
@@ -91,10 +93,49 @@ pub struct DroppedValue {
     pub dropped: Version,
 }
 
+/// Reports of dropped values. Those beyond the limits are counted, so none goes unreported.
+#[derive(Clone, Debug, Default)]
+pub(super) struct DropReports {
+    listed: VecDeque<Box<DroppedValue>>,
+    /// The total size of the large values in `listed`.
+    large_bytes: usize,
+    unlisted: u64,
+}
+
+impl DropReports {
+    /// Records a dropped value. `report` is called only if fewer than `capacity` are listed.
+    pub(super) fn record(
+        &mut self,
+        capacity: usize,
+        report: impl FnOnce() -> Option<Box<DroppedValue>>,
+    ) {
+        let has_room = self.listed.len() < capacity && self.large_bytes < MAX_LARGE_CHANGE_BYTES;
+        let Some(report) = has_room.then(report).flatten() else {
+            self.unlisted = self.unlisted.saturating_add(1);
+            return;
+        };
+        let bytes = (report.dropped.value.as_ref()).map_or(0, |it| large_bytes(it.as_bytes()));
+        self.large_bytes = self.large_bytes.saturating_add(bytes);
+        self.listed.push_back(report);
+    }
+
+    fn pop(&mut self) -> Option<MapChange> {
+        let Some(report) = self.listed.pop_front() else {
+            let unlisted = core::mem::take(self).unlisted;
+            return (unlisted > 0).then_some(MapChange::DroppedSummary(unlisted));
+        };
+        let change = MapChange::Dropped(report);
+        self.large_bytes = self.large_bytes.saturating_sub(change.large_bytes());
+        Some(change)
+    }
+}
+
 /// A bounded queue of changes.
 ///
 /// On overflow, [`MapChange::Lagged`] replaces its contents. The queue then counts as full until
 /// the application has polled that marker, so that no events are built only to be discarded.
+/// Reports of dropped values are kept apart and follow the other changes, because reading the map
+/// again cannot make up for them.
 #[derive(Clone, Debug)]
 pub(super) struct ChangeQueue {
     queue: VecDeque<MapChange>,
@@ -103,15 +144,17 @@ pub(super) struct ChangeQueue {
     large_bytes: usize,
     /// The key prefixes whose changes are queued. Empty means all keys.
     prefixes: Vec<Key>,
+    dropped: DropReports,
 }
 
 impl ChangeQueue {
-    pub(super) const fn new(capacity: usize) -> Self {
+    pub(super) fn new(capacity: usize) -> Self {
         Self {
             queue: VecDeque::new(),
             capacity,
             large_bytes: 0,
             prefixes: Vec::new(),
+            dropped: DropReports::default(),
         }
     }
 
@@ -139,12 +182,20 @@ impl ChangeQueue {
         !self.is_filtered() || self.prefixes.iter().any(is_prefix)
     }
 
-    /// Queues a change if its key passes the filter. Data loss and lag always do.
+    /// Queues reports of dropped values, whatever the filter.
+    pub(super) fn push_dropped(&mut self, reports: DropReports) {
+        self.dropped.unlisted = self.dropped.unlisted.saturating_add(reports.unlisted);
+        for report in reports.listed {
+            self.dropped.record(self.capacity, || Some(report));
+        }
+    }
+
+    /// Queues a change if its key passes the filter. Lag always does.
     pub(super) fn push(&mut self, change: MapChange) {
         let key = match &change {
             MapChange::Value(changed) => Some(&changed.key),
             MapChange::Conflict(conflict) => Some(&conflict.key),
-            MapChange::Dropped(_) | MapChange::Lagged => None,
+            MapChange::Dropped(_) | MapChange::DroppedSummary(_) | MapChange::Lagged => None,
         };
         if key.is_some_and(|key| !self.covers(key.as_str().as_bytes())) {
             return;
@@ -168,7 +219,7 @@ impl ChangeQueue {
             self.large_bytes = 0;
             self.queue.clear();
         }
-        change
+        change.or_else(|| self.dropped.pop())
     }
 }
 

@@ -70,22 +70,24 @@ impl Map {
         origin: Origin,
         write: &Write<'_>,
     ) {
-        if write.value.is_some()
-            && let Ok(key) = Key::new(write.key_text())
-            && changes.has_capacity(self.changes.capacity(), write.value.map_or(0, large_bytes))
-        {
+        let Some(value) = write.value else {
+            return;
+        };
+        changes.dropped.record(self.changes.capacity(), || {
+            let key = Key::new(write.key_text()).ok()?;
             let dropped = Version {
                 writer: origin.id,
                 stamp: write.stamp,
-                value: write.value.and_then(|value| Value::new(value).ok()),
+                value: Value::new(value).ok(),
             };
-            let value = Box::new(DroppedValue { key, dropped });
-            changes.dropped.push(MapChange::Dropped(value));
-        }
+            Some(Box::new(DroppedValue { key, dropped }))
+        });
     }
 
     /// Makes the delta's insertions and removals visible, and queues the resulting change events.
-    pub(super) fn commit_slab(&mut self, changes: DeltaChanges) {
+    pub(super) fn commit_slab(&mut self, mut changes: DeltaChanges) {
+        self.changes
+            .push_dropped(core::mem::take(&mut changes.dropped));
         let staged = self.watches.take_staged();
         let watched = self.before_changes(&staged);
         self.commit_with_events(changes);
@@ -118,9 +120,6 @@ impl Map {
                 let new = self.first_value(key_pos);
                 self.queue_value_change(key.as_str().as_bytes(), old, new, origin, stamp);
             }
-        }
-        for change in changes.dropped {
-            self.changes.push(change);
         }
     }
 }

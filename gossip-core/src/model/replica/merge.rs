@@ -2,10 +2,9 @@
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
-use alloc::vec::Vec;
 
 use super::budget::{Budget, free_cost};
-use super::change_queue::{MAX_LARGE_CHANGE_BYTES, MapChange};
+use super::change_queue::{DropReports, MAX_LARGE_CHANGE_BYTES};
 use super::chunk::ChunkEnd;
 use super::live_set::{LiveSet, LiveSetPart};
 use super::logs::LogSlot;
@@ -138,7 +137,7 @@ type Cause = (Effect, Stamp, Origin);
 pub(super) struct DeltaChanges {
     /// Each key, with its rank in the order of the delta and the write that causes its change.
     pub(super) keys: BTreeMap<Key, (usize, Cause)>,
-    pub(super) dropped: Vec<MapChange>,
+    pub(super) dropped: DropReports,
     /// The size of the large values that the events will copy.
     large_bytes: usize,
     pub(super) has_overflowed: bool,
@@ -149,9 +148,7 @@ impl DeltaChanges {
     /// otherwise.
     pub(super) fn has_capacity(&mut self, capacity: usize, large_bytes: usize) -> bool {
         self.large_bytes = self.large_bytes.saturating_add(large_bytes);
-        if self.keys.len().saturating_add(self.dropped.len()) >= capacity
-            || self.large_bytes > MAX_LARGE_CHANGE_BYTES
-        {
+        if self.keys.len() >= capacity || self.large_bytes > MAX_LARGE_CHANGE_BYTES {
             self.has_overflowed = true;
         }
         !self.has_overflowed

@@ -3,6 +3,8 @@
 
 mod atomic;
 mod contexts;
+#[cfg(feature = "store")]
+mod drops;
 mod expiry;
 mod failures;
 mod large_writes;

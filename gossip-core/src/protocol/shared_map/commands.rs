@@ -406,7 +406,13 @@ impl SharedMap {
                 }
                 MapChange::Dropped(value) => {
                     let DroppedValue { key, dropped } = *value;
+                    count(&mut effects.metrics.map_values_dropped);
                     Event::MapDropped { key, dropped }
+                }
+                MapChange::DroppedSummary(count) => {
+                    let total = &mut effects.metrics.map_values_dropped;
+                    *total = total.saturating_add(count);
+                    Event::MapDroppedSummary { count }
                 }
                 MapChange::Lagged => Event::MapLagged,
             };

@@ -134,6 +134,8 @@ impl Line {
             Event::MapDropped { key, dropped } => {
                 line("map_dropped", "dropped", Tone::Bad).with_details(describe_drop(key, dropped))
             }
+            Event::MapDroppedSummary { count, .. } => line("map_dropped_summary", "dropped", Tone::Bad)
+                .with_details(format!("{count} unlisted map values: peers have pruned their writers")),
             Event::Isolated => line("isolated", "isolated", Tone::Bad)
                 .with_details("all other members are down: this node is probably partitioned"),
             Event::Rejoined => {
