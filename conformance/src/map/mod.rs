@@ -16,6 +16,7 @@
 mod batches;
 mod expiry;
 mod explore;
+mod reclaim;
 mod replica;
 mod script;
 mod tamper;
@@ -96,6 +97,8 @@ struct Replicas {
     tick_ms: u64,
     /// Whether long operations run in steps so small that other actions come in between.
     has_small_steps: bool,
+    /// Whether replicas free losing values, and stop early collection at a random size.
+    reclaims: bool,
     /// How many dots a context may have and yet name more than what is replaced.
     max_context: usize,
     /// What replicas heard that are no more.
@@ -136,6 +139,10 @@ pub const STEPS: u64 = 1 << 44;
 /// The first seed whose schedules also have atomic batches, long keys and values of up to 6 kB.
 pub const BATCHES: u64 = 1 << 45;
 
+/// The first seed whose schedules also free the values that have lost a conflict, and stop early
+/// tombstone collection at a random size.
+pub const RECLAIM: u64 = 1 << 46;
+
 /// Runs the schedule of a seed, with the rule `missing` disabled. Returns the failure, if any.
 #[must_use]
 pub fn play(seed: u64, missing: Missing) -> Option<Flaw> {
@@ -157,6 +164,7 @@ impl Replicas {
         let count = rng.random_range(2..=6);
         let policy = match rng.random_range(0..3) {
             0 => Policy::LastWriteWins,
+            1 if seed >= RECLAIM => Policy::LastWriteWins,
             _ => Policy::KeepSiblings,
         };
         let repairs = seed >= REPAIR;
@@ -183,6 +191,7 @@ impl Replicas {
             erased_early: false,
             tick_ms,
             has_small_steps: seed >= STEPS,
+            reclaims: seed >= RECLAIM,
             max_context: match seed.rem_euclid(3) {
                 0 if repairs => 0,
                 1 if repairs => 2,
@@ -275,6 +284,9 @@ impl Replicas {
         if let Some(flaw) = self.check_reads() {
             return Some(flaw);
         }
+        if let Some(flaw) = self.check_losers_are_freed() {
+            return Some(flaw);
+        }
         for _ in 0..2 {
             self.time += 20 * self.tick_ms;
             for replica in &mut self.replicas {
@@ -348,6 +360,9 @@ impl Replicas {
         }
         let key = if self.rng.random_bool(0.5) { "a" } else { "b" };
         let Ok(mut key) = Key::new(key) else { return };
+        if self.reclaims && self.rng.random_bool(0.15) {
+            return self.reclaim_step(at);
+        }
         if self.truth.checks_batches {
             if self.rng.random_bool(0.25) {
                 return self.batch_step(at);

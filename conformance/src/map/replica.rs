@@ -1,8 +1,8 @@
 //! One replica, with its own clock, delta sender and delta receiver.
 
+mod reclaiming;
 mod writing;
 
-use core::time::Duration;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -186,6 +186,9 @@ impl Replica {
             }
         }
         self.check(&self.map, truth);
+        if truth.knows_cover_without_winner(&self.known) {
+            truth.flaw = truth.flaw.or(Some(super::Flaw::Lost));
+        }
     }
 
     fn stamp(&mut self, time: u64) -> Stamp {
@@ -200,36 +203,6 @@ impl Replica {
             .saturating_add(self.skew)
             .saturating_add(self.clock_error);
         self.map.tick(UnixTime::from_millis(wall));
-    }
-
-    /// Collects tombstones that are `grace` milliseconds old.
-    pub(super) fn collect(&mut self, time: u64, grace: u64, truth: &mut Ledger) {
-        self.retire(time, truth, |map| {
-            map.collect(Duration::from_millis(grace));
-        });
-    }
-
-    /// Collects tombstones before their time, all that it can.
-    pub(super) fn relieve(&mut self, time: u64, truth: &mut Ledger) {
-        self.retire(time, truth, |map| {
-            map.relieve(0, 0);
-        });
-    }
-
-    /// Supersedes the tombstones and expired values that hide values.
-    pub(super) fn supersede(&mut self, time: u64, truth: &mut Ledger) {
-        self.retire(time, truth, Map::supersede_hiders);
-    }
-
-    /// Runs an operation that may supersede tombstones, and records what it replaces.
-    fn retire(&mut self, time: u64, truth: &mut Ledger, operation: impl FnOnce(&mut Map)) {
-        self.reopen_if(OwnLog::Sound, time, truth);
-        let held = Ledger::of_all(&self.map);
-        let before = self.map.frontier(self.id());
-        self.tick(time);
-        operation(&mut self.map);
-        truth.superseded(&self.map, before, &held);
-        self.note(truth);
     }
 
     /// Closes the logs of others, rightly or not, and forgets ghosts.
@@ -300,7 +273,7 @@ impl Replica {
         self.note(truth);
     }
 
-    fn finish_work(&mut self, time: u64, truth: &mut Ledger) {
+    pub(super) fn finish_work(&mut self, time: u64, truth: &mut Ledger) {
         while self.is_waiting() || self.map.has_work() {
             self.work(time, truth);
         }

@@ -42,6 +42,8 @@ pub(super) struct Ledger {
     /// For each value, its writer's next write of the key. That write replaces the value (rule M2),
     /// even if the writer had already dropped it for a write that other replicas do not know yet.
     next_own: BTreeMap<Value, Dot>,
+    /// Each tombstone that covers the losers of a readable value, with that value's write.
+    covers: BTreeMap<Dot, Dot>,
     /// The first failure of that check.
     pub(super) flaw: Option<Flaw>,
 }
@@ -221,7 +223,13 @@ impl Ledger {
                 .iter()
                 .filter(|old| old.key == *key && old.is_last_write_wins);
             let deletes = hiders.filter_map(|old| self.deleted.get(&old.dot));
-            let deleted = deletes.max().copied();
+            let winner = (map.siblings(key.as_bytes()).iter())
+                .find(|reading| reading.policy == Policy::LastWriteWins)
+                .map(|reading| (reading.stamp, reading.writer));
+            let is_winner = |old: &&Kept| old.key == *key && Some((old.stamp, old.dot.0)) == winner;
+            let deleted = deletes.max().copied().max(winner);
+            self.covers
+                .extend(held.iter().find(is_winner).map(|won| (*dot, won.dot)));
             for old in &replaced {
                 if old.value.is_none() || Some((old.stamp, old.dot.0)) < deleted {
                     self.replace(*dot, old);
@@ -231,6 +239,14 @@ impl Ledger {
                 self.deleted.insert(*dot, deleted);
             }
         }
+    }
+
+    /// Whether a replica knows a tombstone that covers losers, but not the value that they lost to.
+    /// It would read the key as deleted.
+    pub(super) fn knows_cover_without_winner(&self, known: &Knowledge) -> bool {
+        self.covers.iter().any(|(cover, winner)| {
+            self.knows(&known.current, *cover) && !self.knows(&known.some, *winner)
+        })
     }
 
     /// A replica has written its own log anew, of which it held `before`: the same writes under other

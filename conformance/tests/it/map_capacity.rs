@@ -210,3 +210,37 @@ fn an_overfull_cluster_converges_once_one_node_deletes_keys() {
         }
     }
 }
+
+#[test]
+fn values_that_lost_a_conflict_do_not_fill_the_map() {
+    let mut cluster = small(4);
+    // 6 kB per node, so 24 kB with the losers.
+    for (node, n) in (0..4).flat_map(|node| (0..20).map(move |n| (node, n))) {
+        cluster.put(node, &format!("file/{n}"), format!("{node:0300}"));
+    }
+    cluster.pass(10 * SECOND);
+    cluster.assert_maps_agree();
+    let winner = cluster.read(0, "file/0");
+    assert_eq!(winner.len(), 1);
+    cluster.assert_all_read("file/0", &[&winner[0]]);
+    for node in cluster.numbers() {
+        let metrics = cluster.node(node).metrics();
+        assert_eq!(metrics.map_loser_bytes, 0);
+        assert!((6000..7000).contains(&metrics.map_bytes), "{metrics:?}");
+        assert!(metrics.map_conflicts >= 20);
+    }
+    assert!(fill(&mut cluster, 0, "more", 300) > 20);
+}
+
+#[test]
+fn a_few_losers_stay_but_do_not_count_against_the_limit() {
+    let fitting = |writers: usize| {
+        let mut cluster = small(2);
+        (0..writers).for_each(|node| cluster.put(node, "k", "x".repeat(800)));
+        cluster.pass(10 * SECOND);
+        let has_loser = cluster.node(0).metrics().map_loser_bytes > 800;
+        assert_eq!(has_loser, writers > 1);
+        fill(&mut cluster, 0, "more", 100)
+    };
+    assert_eq!(fitting(2), fitting(1));
+}

@@ -2,7 +2,7 @@
 //! With any one rule disabled, some schedule must fail.
 
 use conformance::map::{
-    BATCHES, Budget, EXPIRY, Missing, REPAIR, ROOM, STEPS, STORE, Score, explore, play,
+    BATCHES, Budget, EXPIRY, Missing, RECLAIM, REPAIR, ROOM, STEPS, STORE, Score, explore, play,
 };
 
 const SCHEDULES: u64 = 1_500;
@@ -10,13 +10,19 @@ const SCHEDULES: u64 = 1_500;
 #[test]
 #[ignore = "long"]
 fn replicas_converge_without_losing_or_resurrecting_writes() {
-    for seed in [1, REPAIR, ROOM, STORE, EXPIRY, STEPS, BATCHES] {
+    for seed in [1, REPAIR, ROOM, STORE, EXPIRY, STEPS, BATCHES, RECLAIM] {
         let tally = Score::of(seed, SCHEDULES, Missing::Nothing, true);
         assert!(
             tally.failures.is_empty(),
             "{tally}\ncargo run --release -p gossip-conformance --bin map -- --seed {seed} --schedules {SCHEDULES}"
         );
     }
+}
+
+#[test]
+fn freeing_losers_and_collecting_part_of_the_tombstones_is_safe() {
+    let score = Score::of(RECLAIM, 15, Missing::Nothing, true);
+    assert!(score.failures.is_empty(), "{score}");
 }
 
 /// Rare schedules, grouped by the rule that they exercise.

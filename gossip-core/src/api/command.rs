@@ -374,8 +374,10 @@ pub enum CommandError {
         ahead: Duration,
     },
     /// The live keys and values of the shared map would exceed `max_map`. Tombstones do not count.
+    /// Values that have expired or lost a conflict count only beyond half of `max_map`, until they
+    /// are freed.
     #[error(
-        "the shared map would grow to {size} bytes, over the limit of {limit}: delete keys, or raise max_map on every node"
+        "the shared map would grow to {size} bytes, over the limit of {limit}: delete keys, or raise max_map on every node; if many values have just expired or lost a conflict, retry once they are freed"
     )]
     MapFull {
         /// Its size after the write, in bytes.

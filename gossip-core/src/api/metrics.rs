@@ -89,6 +89,10 @@ pub struct Metrics {
     /// Gauge: bytes of the shared map's tombstones and expired values, collected after `gc_grace`.
     #[cfg(feature = "map")]
     pub map_dead_bytes: u64,
+    /// Gauge: the part of `map_bytes` in values that have lost to a concurrent write. They are
+    /// freed within a few rounds once they exceed a sixteenth of `max_map`, or the map is full.
+    #[cfg(feature = "map")]
+    pub map_loser_bytes: u64,
     /// Gauge: peers whose writes do not fit into this node's map, up to 16. See
     /// [`Event::MapOverflow`](crate::Event::MapOverflow).
     #[cfg(feature = "map")]

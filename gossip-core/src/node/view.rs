@@ -410,6 +410,8 @@ impl Node {
             #[cfg(feature = "map")]
             map_dead_bytes: gauge(self.shared_map.dead_bytes()),
             #[cfg(feature = "map")]
+            map_loser_bytes: gauge(self.shared_map.map().loser_bytes()),
+            #[cfg(feature = "map")]
             map_overflow_peers: gauge(self.shared_map.overflow_peers()),
             #[cfg(feature = "map")]
             map_tombstones_collected: self.shared_map.map().collected(),

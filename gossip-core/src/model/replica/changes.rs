@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use super::change_queue::{Conflict, MapChange, ValueChange};
 use super::map::Map;
 use super::slab::WriteSlot;
-use super::write::Write;
+use super::write::{Replaces, Write};
 use crate::base::hlc::Stamp;
 use crate::base::key_value::{Key, Policy, Value};
 use crate::base::origin::{MAX_CONFLICT_VERSIONS, Origin, Version};
@@ -18,7 +18,7 @@ impl Map {
     }
 
     /// Queues the events for a new write. `first` heads the list of its key's writes, `old` is the
-    /// previous value, and `concurrent` is whether the key also has writes from other writers.
+    /// previous value, and `concurrent` is whether the key may have writes from other writers.
     pub(super) fn queue_write_events(
         &mut self,
         key: Key,
@@ -27,7 +27,13 @@ impl Map {
         (origin, stamp): (Origin, Stamp),
         concurrent: bool,
     ) {
-        if concurrent && let Some(conflict) = self.conflict(&key, first) {
+        let is_covering = |(by, write): (Origin, Write<'_>)| {
+            (by, write.stamp) == (origin, stamp) && write.replaces == Replaces::Context
+        };
+        if concurrent
+            && !self.writes_of(first).any(is_covering)
+            && let Some(conflict) = self.conflict(&key, first)
+        {
             self.changes.push(MapChange::Conflict(Box::new(conflict)));
         }
         let new = self.latest_of(first).map(|reading| reading.to_value());
@@ -70,14 +76,38 @@ impl Map {
         })));
     }
 
+    /// The writes of a key that applications have made. While a delta commits, these include the
+    /// losers that its covering tombstones drop: they may never have met the winner here.
+    fn contenders(&self, first: WriteSlot) -> impl Iterator<Item = (Origin, Write<'_>)> {
+        self.slab.linked(first).filter_map(move |(slot, held)| {
+            let (origin, write) = (self.origin_of(held)?, held.write());
+            let covers = |(by, cover): (Origin, Write<'_>)| {
+                cover.replaces == Replaces::Context && cover.replaces(by, origin, write.version)
+            };
+            let is_contender = !self.slab.is_hidden(slot)
+                || self.has_lost(first, (write.stamp, origin)) && self.writes_of(first).any(covers);
+            (is_contender && write.replaces == Replaces::Own).then_some((origin, write))
+        })
+    }
+
+    /// Whether an application's last-write-wins write of the key is later than `at`.
+    fn has_lost(&self, first: WriteSlot, at: (Stamp, Origin)) -> bool {
+        self.writes_of(first).any(|(origin, write)| {
+            let competes = write.policy == Policy::LastWriteWins && write.replaces == Replaces::Own;
+            competes && (write.stamp, origin) > at
+        })
+    }
+
     /// Builds a key's conflict event from its newest winners and losers. `None` if the key's
-    /// concurrent writes are all tombstones or all use `Policy::Merge`.
+    /// writes are all by one writer, all tombstones, or all use `Policy::Merge`.
     fn conflict(&self, key: &Key, first: WriteSlot) -> Option<Conflict> {
+        let (one, _) = self.contenders(first).next()?;
+        self.contenders(first).find(|(other, _)| *other != one)?;
         let mut standing = NewestSiblings::default();
         let mut lost = NewestSiblings::default();
         let mut winner: Option<Sibling<'_>> = None;
         let (mut has_value, mut is_conflict) = (false, false);
-        for (origin, mut write) in self.writes_of(first) {
+        for (origin, mut write) in self.contenders(first) {
             if self.is_dead(&write) {
                 write.value = None;
             }

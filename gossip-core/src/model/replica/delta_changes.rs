@@ -114,7 +114,7 @@ impl Map {
         for (_, key, key_pos, old, (effect, stamp, origin)) in keys {
             if effect == Effect::Inserts {
                 let first = self.key_index.first(key_pos);
-                let concurrent = self.writes_of(first).any(|(other, _)| other != origin);
+                let concurrent = self.slab.linked(first).nth(1).is_some();
                 self.queue_write_events(key, first, old, (origin, stamp), concurrent);
             } else {
                 let new = self.first_value(key_pos);

@@ -226,9 +226,11 @@ impl Map {
         let (bytes, erased) = (held.bytes.len(), write.encode_expired());
         let old = self.first_value(key_pos);
         self.expiries.remove(position, bytes);
-        self.tombstones.insert(position);
         let watched = self.before_change(&key);
         self.slab.rewrite(slot, erased);
+        if let Some(held) = self.slab.get(slot) {
+            self.tombstones.insert(slot, held);
+        }
         self.after_change(watched);
         self.mark_unstored(slot);
         self.record_hider(slot);

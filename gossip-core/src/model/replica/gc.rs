@@ -1,21 +1,44 @@
-//! Garbage collection of tombstones.
+//! Garbage collection of tombstones and of values that have lost a conflict.
 //!
 //! Replicas collect tombstones independently, without changing their hash. A tombstone must
 //! therefore not remain the only thing that hides a concurrent value: a replica that collected it
 //! before the value arrived would read the value. Such a tombstone is *superseded*: a replica
 //! writes another one that covers the value. That is an ordinary write, so it reaches every
-//! replica.
+//! replica. A covering tombstone also frees the values that have lost to a concurrent value.
+//!
+//! The deletes of an atomic batch are collected together, and superseded together. A concurrent
+//! batch that arrives later then loses on all of their keys or on none.
 
-use alloc::vec::Vec;
 use core::time::Duration;
+
+use smallvec::SmallVec;
 
 use super::map::Map;
 use super::put::Put;
 use super::slab::{Held, WriteSlot};
+use super::tombstones::{Deletes, Tombstone};
 use super::write::{Replaces, Write};
 use crate::base::key_value::Policy;
 use crate::base::origin::Origin;
 use crate::base::time::millis;
+
+type Slots = SmallVec<[WriteSlot; 4]>;
+
+/// The last-write-wins writes of one key.
+struct Contest {
+    winner: WriteSlot,
+    /// Whether the winner is a tombstone or has expired.
+    is_dead: bool,
+    /// The other writes that have a value.
+    losers: Slots,
+}
+
+impl Contest {
+    /// The winner, if collecting it would expose a value.
+    fn hider(&self) -> Option<WriteSlot> {
+        (self.is_dead && !self.losers.is_empty()).then_some(self.winner)
+    }
+}
 
 impl Map {
     /// Collects tombstones that are older than `grace`. Returns whether work is left.
@@ -24,10 +47,10 @@ impl Map {
             return false;
         };
         let mut retired = 0_usize;
-        for tombstone in self.oldest_tombstones(due) {
-            retired = retired.saturating_add(self.retire(tombstone).into());
+        for batch in self.tombstones.oldest_batches(due, self.writes_per_step()) {
+            retired = retired.saturating_add(self.retire(batch));
         }
-        retired > 0 && self.tombstones.first().is_some_and(|(at, _)| *at <= due)
+        retired > 0 && self.tombstones.has_due(due)
     }
 
     /// Collects the oldest tombstones early, until the map has at most `bytes`, or its tombstones
@@ -35,35 +58,29 @@ impl Map {
     /// had to delete a concurrent value.
     pub fn relieve(&mut self, bytes: usize, kept: usize) -> usize {
         let mut retired = 0_usize;
-        for tombstone in self.oldest_tombstones(u64::MAX) {
+        for batch in (self.tombstones).oldest_batches(u64::MAX, self.writes_per_step()) {
             if self.bytes() <= bytes || self.dead_bytes() <= kept {
                 break;
             }
-            retired = retired.saturating_add(self.retire(tombstone).into());
+            retired = retired.saturating_add(self.retire(batch));
         }
         retired
     }
 
-    /// The oldest tombstones that date from `due` (Unix milliseconds) or earlier, as many as one
-    /// step may collect.
-    fn oldest_tombstones(&self, due: u64) -> Vec<(u64, WriteSlot)> {
-        let oldest = self.tombstones.range(..=(due, WriteSlot::MAX));
-        oldest.take(self.writes_per_step()).copied().collect()
-    }
-
-    /// Collects a tombstone or, if it wins over a concurrent value, deletes that value instead so
-    /// that it cannot reappear. Returns whether it did either.
-    fn retire(&mut self, (at, slot): (u64, WriteSlot)) -> bool {
-        // Superseding an earlier tombstone of the batch may have replaced this one.
-        if !self.tombstones.contains(&(at, slot)) {
-            return false;
+    /// Collects the tombstones of an atomic batch, or a single one. If any of them wins over a
+    /// concurrent value, deletes those values instead, so that they cannot reappear. Returns the
+    /// number of tombstones that it has handled.
+    fn retire(&mut self, batch: Deletes) -> usize {
+        let slots: Slots = self.tombstones.slots(batch).collect();
+        let hiders = self.hiders_among(&slots);
+        if !hiders.is_empty() {
+            return self.supersede_together(&hiders);
         }
-        if self.find_hider(slot) == Some(slot) {
-            return self.supersede(slot);
+        for &slot in &slots {
+            self.drop_collected(slot);
+            self.collected = self.collected.saturating_add(1);
         }
-        self.drop_collected(slot);
-        self.collected = self.collected.saturating_add(1);
-        true
+        slots.len()
     }
 
     /// Whether a tombstone or an expired value may be hiding a concurrent value.
@@ -72,46 +89,93 @@ impl Map {
         !self.hiders.is_empty()
     }
 
+    /// The total size of the unexpired values that have lost to a concurrent write.
+    #[must_use]
+    pub const fn loser_bytes(&self) -> usize {
+        self.losers.bytes()
+    }
+
     /// Deletes the values that have lost to a concurrent tombstone or expired value, so that they
     /// cannot reappear when the winner is collected. Does nothing while this replica's own log [is
     /// outdated](Self::is_outdated).
     pub fn supersede_hiders(&mut self) {
-        for _ in 0..self.writes_per_step() {
-            if self.is_outdated() {
-                return;
-            }
-            let Some(slot) = self.hiders.pop_first() else {
-                return;
-            };
-            if self.find_hider(slot) == Some(slot) {
-                self.supersede(slot);
-            }
+        let mut left = self.writes_per_step();
+        while left > 0
+            && !self.is_outdated()
+            && let Some(slot) = self.hiders.pop_first()
+        {
+            left = left.saturating_sub(self.supersede_batch_of(slot).max(1));
         }
     }
 
-    /// Adds to `hiders` the tombstone or expired value, if any, that wins over a concurrent value
-    /// of the key of the write in `slot`. Call this after the key's writes have changed.
+    /// Frees one step's worth of the values that have lost to a concurrent write (rule M15a). Reads
+    /// do not change. Does nothing while this replica's own log [is outdated](Self::is_outdated).
+    pub fn supersede_losers(&mut self) {
+        let mut left = self.writes_per_step();
+        while left > 0
+            && !self.is_outdated()
+            && let Some(slot) = self.losers.pop()
+        {
+            let mut handled = 1;
+            match self.contest_of(slot) {
+                Some(contest) if contest.is_dead => {
+                    handled = self.supersede_batch_of(contest.winner).max(1);
+                }
+                // A push could deliver the tombstone before the winner, which would delete the key.
+                Some(contest) if self.supersede(contest.winner) => self.unpushed.withhold_last(),
+                _ => {}
+            }
+            left = left.saturating_sub(handled);
+        }
+    }
+
+    /// Updates `hiders` and `losers` for the key of the write in `slot`. Call this after the key's
+    /// writes have changed.
     pub(super) fn record_hider(&mut self, slot: WriteSlot) {
-        self.hiders.extend(self.find_hider(slot));
+        let Some(contest) = self.contest_of(slot) else {
+            return;
+        };
+        self.losers.remove(slot);
+        self.losers.remove(contest.winner);
+        self.record_contest(&contest);
     }
 
     /// Like [`record_hider`](Self::record_hider), for the writes that a key will have after the
     /// running merge commits. `first` heads their list.
     pub(super) fn record_next_hider(&mut self, first: WriteSlot) {
-        let hider = self.hider_among(|| self.slab.next_siblings(first));
-        self.hiders.extend(hider);
+        if let Some(contest) = self.contest_among(|| self.slab.next_siblings(first)) {
+            self.record_contest(&contest);
+        }
     }
 
-    /// The tombstone or expired value, if any, that wins over a concurrent value of the key of the
-    /// write in `slot`.
-    fn find_hider(&self, slot: WriteSlot) -> Option<WriteSlot> {
+    fn record_contest(&mut self, contest: &Contest) {
+        self.hiders.extend(contest.hider());
+        for &slot in &contest.losers {
+            if let Some(held) = self.slab.get(slot)
+                && !self.is_dead(&held.write())
+            {
+                self.losers.insert(slot, held.bytes.len());
+            }
+        }
+    }
+
+    /// Those of the writes in `slots` that are tombstones or have expired, and win over a value.
+    fn hiders_among(&self, slots: &[WriteSlot]) -> Slots {
+        let hider_of = |slot| self.contest_of(slot)?.hider();
+        let slots = slots.iter().copied();
+        slots
+            .filter(|slot| hider_of(*slot) == Some(*slot))
+            .collect()
+    }
+
+    /// The contest for the key of the write in `slot`.
+    fn contest_of(&self, slot: WriteSlot) -> Option<Contest> {
         let first = self.first_of(self.slab.get(slot)?.key())?;
-        self.hider_among(|| self.slab.siblings(first))
+        self.contest_among(|| self.slab.siblings(first))
     }
 
-    /// The last-write-wins winner among a key's concurrent writes, if it is a tombstone or has
-    /// expired while a loser still has a value.
-    fn hider_among<'a, I>(&self, siblings: impl Fn() -> I) -> Option<WriteSlot>
+    /// The contest among a key's concurrent writes. `None` if none is last-write-wins.
+    fn contest_among<'a, I>(&self, siblings: impl Fn() -> I) -> Option<Contest>
     where
         I: Iterator<Item = (WriteSlot, &'a Held)>,
     {
@@ -120,13 +184,48 @@ impl Map {
             writes.filter(|(.., write)| write.policy == Policy::LastWriteWins)
         };
         let (winner, _, write) = candidates().max_by_key(|(_, by, write)| (write.stamp, *by))?;
-        let mut losers = candidates().filter(|(slot, ..)| *slot != winner);
-        let hides = self.is_dead(&write) && losers.any(|(.., loser)| loser.value.is_some());
-        hides.then_some(winner)
+        let losers = candidates().filter(|(slot, _, it)| *slot != winner && it.value.is_some());
+        Some(Contest {
+            winner,
+            is_dead: self.is_dead(&write),
+            losers: losers.map(|(slot, ..)| slot).collect(),
+        })
     }
 
-    /// Deletes the values that have lost to the tombstone or expired value in `slot`, by writing a
-    /// new tombstone. Returns whether it succeeded.
+    /// Supersedes the write in `slot` and the other deletes of its atomic batch, as far as they hide
+    /// values. Returns the number of writes that it has examined.
+    fn supersede_batch_of(&mut self, slot: WriteSlot) -> usize {
+        if self.hiders_among(&[slot]).is_empty() {
+            return 1;
+        }
+        let slots = match (self.slab.get(slot)).and_then(|held| Tombstone::of(slot, held)) {
+            Some(entry) => self
+                .tombstones
+                .slots(self.tombstones.batch_of(entry))
+                .collect(),
+            None => Slots::from_slice(&[slot]),
+        };
+        self.supersede_together(&self.hiders_among(&slots));
+        slots.len()
+    }
+
+    /// Supersedes hiders so that every replica applies all of the new tombstones or none: several
+    /// are left to deltas, because a push delivers them one by one. Returns their number.
+    fn supersede_together(&mut self, hiders: &[WriteSlot]) -> usize {
+        let mut written = 0_usize;
+        for &slot in hiders {
+            if self.supersede(slot) {
+                written = written.saturating_add(1);
+                if hiders.len() > 1 {
+                    self.unpushed.withhold_last();
+                }
+            }
+        }
+        written
+    }
+
+    /// Deletes the values that have lost to the write in `slot`, by writing a new tombstone.
+    /// Returns whether it has written one.
     ///
     /// The new tombstone removes only those losers. It leaves the winner, which may be a value that
     /// expired by a wrong clock. It is stamped before all of the losers, so it wins over no write

@@ -162,7 +162,7 @@ impl Map {
             if has_value {
                 self.expiries.insert((at, slot), size);
             } else {
-                self.tombstones.insert((at, slot));
+                self.tombstones.insert(slot, self.slab.get(slot)?);
             }
         }
         Some(slot)
@@ -241,13 +241,11 @@ impl Map {
         self.apply_order.vacate(held.position);
         self.logs.release(held.log);
         self.hiders.remove(&slot);
+        self.losers.remove(slot);
         let write = held.write();
         match (write.dies_at(), write.value) {
             (Some(at), Some(_)) => self.expiries.remove((at, slot), held.bytes.len()),
-            (Some(at), None) => {
-                let was_listed = self.tombstones.remove(&(at, slot));
-                debug_assert!(was_listed, "every tombstone is listed");
-            }
+            (Some(_), None) => self.tombstones.remove(slot, &held),
             (None, _) => {}
         }
     }

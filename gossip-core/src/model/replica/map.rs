@@ -10,10 +10,12 @@ use super::died::RecentDeaths;
 use super::expiry_index::Expiries;
 use super::key_index::KeyIndex;
 use super::logs::{Frontier, LogSlot, Logs, OriginLog};
+use super::losers::Losers;
 use super::merge::Merge;
 use super::own_log::RetiringLog;
 use super::pruned_origins::PrunedOrigins;
 use super::slab::{Held, Slab, WriteSlot};
+use super::tombstones::Tombstones;
 use super::unpushed::Unpushed;
 use super::unstored::Unstored;
 use super::watch_set::KeyWatches;
@@ -38,12 +40,12 @@ pub struct Map {
     pub(super) slab: Slab,
     pub(super) key_index: KeyIndex,
     pub(super) apply_order: ApplyOrder,
-    /// Deletes and erased values, by the Unix millisecond at which their grace period starts.
-    pub(super) tombstones: BTreeSet<(u64, WriteSlot)>,
+    pub(super) tombstones: Tombstones,
     pub(super) expiries: Expiries,
     /// Tombstones and expired values that won over a concurrent value when their key last changed:
     /// see [`gc`](super::gc).
     pub(super) hiders: BTreeSet<WriteSlot>,
+    pub(super) losers: Losers,
     pub(super) pruned_origins: PrunedOrigins,
     /// Whether the replica has removed a log, or adopted the effects of one that it does not keep,
     /// and has yet to announce that with an empty version in its own log: see
@@ -101,9 +103,10 @@ impl Map {
             slab: Slab::new(),
             key_index: KeyIndex::default(),
             apply_order: ApplyOrder::new(),
-            tombstones: BTreeSet::new(),
+            tombstones: Tombstones::default(),
             expiries: Expiries::default(),
             hiders: BTreeSet::new(),
+            losers: Losers::default(),
             pruned_origins: PrunedOrigins::default(),
             owes_marker: false,
             epoch: 0,
@@ -303,7 +306,7 @@ impl Map {
         self.slab.check();
         self.key_index.check(&self.slab);
         let mut held = alloc::collections::BTreeMap::<LogSlot, u32>::new();
-        let mut tombstones = BTreeSet::new();
+        let mut tombstones = Tombstones::default();
         for (slot, write) in self.slab.all_slots() {
             let log = self.logs.at(write.log).unwrap();
             if !self.slab.is_hidden(slot) {
@@ -317,9 +320,7 @@ impl Map {
             let siblings = self.slab.linked(self.key_index.first(key_pos));
             assert_eq!(siblings.filter(|(other, _)| *other == slot).count(), 1);
             *held.entry(write.log).or_default() += 1;
-            if write.write().value.is_none() {
-                tombstones.extend(write.write().dies_at().map(|at| (at, slot)));
-            }
+            tombstones.insert(slot, write);
         }
         assert_eq!(tombstones, self.tombstones);
         self.check_expiries();

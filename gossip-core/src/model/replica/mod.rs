@@ -42,7 +42,8 @@
 //! # Reads
 //!
 //! Among [`LastWriteWins`] siblings, a read returns the one with the greatest stamp; the origin
-//! breaks ties. The losers are kept until a write that has seen them replaces them. A read returns
+//! breaks ties. The losers are kept until a write that has seen them replaces them, or until a
+//! replica needs their space and covers them with a tombstone. A read returns
 //! all [`KeepSiblings`] siblings. The siblings depend only on the known writes, so replicas that
 //! know the same writes read the same values. A tombstone that hides losing siblings is not
 //! collected, because they would reappear. A replica first writes another tombstone that covers
@@ -79,6 +80,7 @@ mod key_watch;
 mod live_set;
 mod live_set_builder;
 mod logs;
+mod losers;
 mod map;
 mod marks;
 mod merge;
@@ -97,6 +99,7 @@ mod slab;
 mod store_tracking;
 #[cfg(feature = "store")]
 mod stored;
+mod tombstones;
 mod unpushed;
 mod unstored;
 mod version_vector;

@@ -69,7 +69,7 @@ impl<'a> Put<'a> {
 pub(crate) struct Overwrite {
     /// The encoded size of the new write.
     pub(crate) added: usize,
-    /// The encoded size of the writes that the new write replaces.
+    /// The encoded size of the readable writes that the new write replaces.
     pub(crate) freed: usize,
     /// The bytes of the replaced values alone, which are part of `freed`.
     pub(crate) freed_value_bytes: usize,
@@ -219,9 +219,10 @@ impl Map {
         let context = CausalContext::encode(dots);
         let write = self.next_write(stamp, self.slab.get(first)?.key(), put, &context);
         let (mut freed, mut freed_value_bytes) = (0_usize, 0_usize);
-        for (_, held) in self.slab.siblings(first) {
+        for (slot, held) in self.slab.siblings(first) {
             let old = held.write();
-            if !self.is_dead(&old) && write.replaces(self.own, self.origin_of(held)?, old.version) {
+            let is_exempt = self.is_dead(&old) || self.losers.contains(slot);
+            if !is_exempt && write.replaces(self.own, self.origin_of(held)?, old.version) {
                 freed = freed.saturating_add(held.bytes.len());
                 freed_value_bytes = freed_value_bytes.saturating_add(old.value?.len());
             }

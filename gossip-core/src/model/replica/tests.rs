@@ -9,6 +9,7 @@ mod expiry;
 mod failures;
 mod large_writes;
 mod laws;
+mod losers;
 mod memory;
 mod recent_batches;
 #[cfg(feature = "store")]

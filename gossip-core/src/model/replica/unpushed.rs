@@ -58,7 +58,8 @@ pub(super) enum UnpushedWrite {
     Held(WriteSlot),
     /// The encoding of a write that the map has dropped since it was queued.
     Dead(Box<[u8]>),
-    /// A dropped write that did not fit the limits on copies. Its unit cannot be pushed.
+    /// A dropped write that did not fit the limits on copies, or one that must travel in a delta.
+    /// Its unit cannot be pushed.
     Lost,
 }
 
@@ -88,6 +89,13 @@ impl Unpushed {
             write: UnpushedWrite::Held(slot),
             continues,
         });
+    }
+
+    /// Leaves the last queued write to deltas.
+    pub(super) fn withhold_last(&mut self) {
+        if let Some(last) = self.writes.back_mut() {
+            last.write = UnpushedWrite::Lost;
+        }
     }
 
     /// The index after the last write of the unit that starts at `start`.
@@ -126,7 +134,9 @@ impl Unpushed {
         let first = self.writes.front().map_or(u64::MAX, |first| first.version);
         let index = version.checked_sub(first);
         let index = index.and_then(|index| usize::try_from(index).ok());
-        if let Some(Queued { write, .. }) = index.and_then(|index| self.writes.get_mut(index)) {
+        if let Some(Queued { write, .. }) = index.and_then(|index| self.writes.get_mut(index))
+            && *write != UnpushedWrite::Lost
+        {
             debug_assert!(matches!(write, UnpushedWrite::Held(_)), "a write dies once");
             let total = self.copied_bytes.saturating_add(bytes.len());
             *write = if bytes.len() <= MAX_COPIED_BYTES && total <= MAX_TOTAL_COPIED_BYTES {

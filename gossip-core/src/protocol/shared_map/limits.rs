@@ -33,11 +33,12 @@ pub(super) fn max_bytes_with_pushes(env: &Env) -> usize {
     max_map(env).saturating_mul(2)
 }
 
-/// The bytes that count against `max_map` for a local write. Expired values that cannot be erased
-/// yet are exempt up to half of `max_map`, so that a full store does not block writes after a long
-/// outage.
+/// The bytes that count against `max_map` for a local write. Values that have expired or lost a
+/// conflict take some rounds to free. They are exempt up to half of `max_map`, so that they do not
+/// block writes meanwhile.
 pub(super) fn used_bytes(env: &Env, map: &Map) -> usize {
-    let exempt = map.expired_bytes().min(max_map(env).div_euclid(2));
+    let unreadable = map.expired_bytes().saturating_add(map.loser_bytes());
+    let exempt = unreadable.min(max_map(env).div_euclid(2));
     let values = map.bytes().saturating_sub(map.dead_bytes());
     values.saturating_sub(exempt)
 }

@@ -19,8 +19,12 @@ const TOMBSTONE_RESERVE_DIVISOR: usize = 16;
 /// A full map frees `max_map` divided by this beyond what it must, to collect in batches.
 const MARGIN_DIVISOR: usize = 64;
 
+/// Values that have lost a conflict are freed once they take more than `max_map` divided by this.
+/// Below that they wait for the next write of their key, which costs no traffic.
+const LOSER_SHARE_DIVISOR: usize = 16;
+
 /// The factor by which a node's chance grows, with each round, of being the one that deletes values
-/// that have lost to a concurrent tombstone.
+/// that have lost to a concurrent write.
 const SUPERSEDE_GROWTH: usize = 4;
 
 /// Schedules expiry and garbage collection of the replica.
@@ -36,10 +40,11 @@ pub(super) struct Reclaim {
     needs_clocks: bool,
     /// The map size below which early collection is not tried again in this round.
     retry_at_bytes: usize,
-    /// The number of rounds for which values that have lost to a concurrent tombstone or expired
-    /// value have been waiting to be deleted.
+    /// The number of rounds for which values that have lost to a concurrent write have been waiting
+    /// to be deleted.
     hidden_rounds: u32,
     is_superseding: bool,
+    is_freeing_losers: bool,
     has_work: bool,
 }
 
@@ -70,7 +75,7 @@ impl Reclaim {
         } else {
             self.quorum = ClockQuorum::default();
         }
-        self.draw_superseding(members, effects, map);
+        self.draw_superseding(env, members, effects, map);
         self.step(env, effects, map);
         self.needs_clocks = map.expired_bytes() > 0 && map.bytes() > max_map(env);
     }
@@ -82,11 +87,15 @@ impl Reclaim {
     }
 
     /// Decides at random whether this node deletes the values that have lost to a concurrent
-    /// tombstone, which would reappear once it is collected. One node is enough, and its write
-    /// reaches the others within a round, so the probability starts at one in the number of members
-    /// and grows until it is certain (rule M15).
-    fn draw_superseding(&mut self, members: &Members, effects: &mut Effects, map: &Map) {
-        if !map.has_hidden_values() {
+    /// write: because they would reappear once a tombstone is collected (rule M15), or because
+    /// their space is needed (rule M15a). One node is enough, and its write reaches the others
+    /// within a round, so the probability starts at one in the number of members and grows until it
+    /// is certain.
+    fn draw_superseding(&mut self, env: &Env, members: &Members, effects: &mut Effects, map: &Map) {
+        let max = max_map(env);
+        let has_excess_losers = map.loser_bytes() > max.div_euclid(LOSER_SHARE_DIVISOR)
+            || map.loser_bytes() > 0 && map.bytes() > max;
+        if !map.has_hidden_values() && !has_excess_losers {
             self.hidden_rounds = 0;
             return;
         }
@@ -94,6 +103,7 @@ impl Reclaim {
         self.hidden_rounds = self.hidden_rounds.saturating_add(1);
         if rng::chance(&mut effects.rng, odds, members.table.live_len().max(1)) {
             (self.hidden_rounds, self.is_superseding) = (0, true);
+            self.is_freeing_losers |= has_excess_losers;
         }
     }
 
@@ -114,9 +124,15 @@ impl Reclaim {
             map.supersede_hiders();
             self.is_superseding = map.has_hidden_values() && !map.is_outdated();
         }
+        if self.is_freeing_losers {
+            keep_own_log_open(env, effects, map, OwnLog::Sound);
+            map.supersede_losers();
+            self.is_freeing_losers = map.loser_bytes() > 0 && !map.is_outdated();
+        }
         let is_sweeping = map.sweep(uptime);
         let is_collecting = map.collect(env.config.gc_grace);
-        self.has_work = self.is_superseding || is_sweeping || is_collecting;
+        self.has_work =
+            self.is_superseding || self.is_freeing_losers || is_sweeping || is_collecting;
         self.enforce_limit(env, map);
     }
 

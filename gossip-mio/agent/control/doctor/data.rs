@@ -82,14 +82,25 @@ pub(super) fn check_state_size(members: &[MemberSnapshot], limit: u32) -> Findin
 /// space. Both are needed, because only nodes that talk to a holder of the excess keys refuse them.
 pub(super) fn map_capacity(metrics: &Metrics, limit: u32) -> Finding {
     let (bytes, overflows) = (metrics.map_bytes, metrics.map_overflow_peers > 0);
-    let value = match overflows {
-        true => format!("{bytes} of {limit} bytes, and keys of other members do not fit"),
-        false => format!("{bytes} of {limit} bytes"),
+    let (losers, dead) = (metrics.map_loser_bytes, metrics.map_dead_bytes);
+    let mut value = format!("{bytes} of {limit} bytes");
+    if losers > 0 {
+        value += &format!(", of which {losers} are values that lost a conflict");
+    }
+    if dead > 0 {
+        value += &format!(", plus {dead} in tombstones and expired values");
+    }
+    if overflows {
+        value += ", and keys of other members do not fit";
+    }
+    let remedy = match !overflows && bytes.saturating_sub(losers) <= limit.into() {
+        true => "wait a few rounds: values that lost a conflict are freed automatically",
+        false => {
+            "delete keys, or raise max_map on every node; the nodes then converge by themselves"
+        }
     };
-    Finding::new("map", !overflows && bytes <= limit.into(), value).advised(
-        "within max_map",
-        "delete keys, or raise max_map on every node; the nodes then converge by themselves",
-    )
+    Finding::new("map", !overflows && bytes <= limit.into(), value)
+        .advised("within max_map", remedy)
 }
 
 #[cfg(test)]
@@ -103,6 +114,17 @@ mod tests {
             (metrics.map_bytes, metrics.map_overflow_peers) = (bytes, peers);
             assert_eq!(map_capacity(&metrics, 100).is_fine, is_fine);
         }
+    }
+
+    #[test]
+    fn the_map_check_names_the_bytes_that_no_read_returns() {
+        let mut metrics = Metrics::default();
+        (metrics.map_bytes, metrics.map_loser_bytes) = (120, 90);
+        metrics.map_dead_bytes = 7;
+        assert_eq!(
+            map_capacity(&metrics, 100).value,
+            "120 of 100 bytes, of which 90 are values that lost a conflict, plus 7 in tombstones and expired values"
+        );
     }
 
     #[test]

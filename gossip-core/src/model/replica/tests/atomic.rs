@@ -116,3 +116,52 @@ fn rewriting_the_own_log_moves_an_atomic_batch_in_one_step() {
     assert_eq!(moved, [0, 3, 6]);
     a.check();
 }
+
+/// Two replicas, of which the first has deleted 40 keys in a batch that wins over the second's.
+fn deletes_and_puts() -> (Map, Map) {
+    let names: Vec<String> = (0..40).map(|n| format!("k/{n}")).collect();
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    let (mut a, mut b) = (map(1), map(2));
+    put_all(&mut b, 1, &names, "v");
+    let keys: Vec<Key> = names.iter().map(|name| key(name)).collect();
+    let tombstone = Put::delete(Policy::LastWriteWins);
+    let deletes: Vec<_> = keys.iter().map(|key| (key, tombstone)).collect();
+    a.put_all(at(5), &deletes);
+    a.drop_unpushed();
+    a.limit_steps(1);
+    (a, b)
+}
+
+#[test]
+fn collection_never_stops_inside_an_atomic_batch() {
+    let early = |map: &mut Map| assert_eq!(map.relieve(map.bytes() - 1, 0), 40);
+    let in_time = |map: &mut Map| collect(map, 10);
+    for collect in [early, in_time] {
+        let (mut a, mut b) = deletes_and_puts();
+        collect(&mut a);
+        sync_both(&mut a, &mut b);
+        assert_eq!(a.prefix(b"k/").count(), 40);
+    }
+}
+
+#[test]
+fn a_delete_that_hides_a_value_keeps_its_whole_batch() {
+    let (mut a, mut b) = deletes_and_puts();
+    let mut c = map(3);
+    put(&mut c, 2, "k/7", "v");
+    sync_from(&mut a, &c);
+    a.relieve(0, 0);
+    sync_both(&mut a, &mut b);
+    assert_eq!(a.prefix(b"k/").count(), 0);
+}
+
+#[test]
+fn the_values_that_a_batch_of_deletes_hides_are_removed_together() {
+    let (mut a, mut b) = deletes_and_puts();
+    sync_from(&mut a, &b);
+    a.supersede_hiders();
+    assert!(a.held().all(|(_, write)| write.value.is_none()));
+    assert_eq!(pushed(&mut a, 100, 100), []);
+    sync_from(&mut b, &a);
+    assert_eq!(b.prefix(b"k/").count(), 0);
+}

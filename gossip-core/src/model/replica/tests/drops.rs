@@ -38,6 +38,7 @@ fn a_dropped_value_is_listed_although_other_changes_overflow_the_queue() {
     put(&mut departed, 2, "only copy", "v");
     let mut returning = Map::new(origin(4, 10), "", 8);
     sync_from(&mut returning, &departed);
+    assert_eq!(reported(&mut returning), (0, 0));
     (0..20).for_each(|n| put(&mut peer, 30 + n, &format!("new/{n}"), "v"));
     sync_from(&mut returning, &peer);
     assert_eq!(get(&returning, "only copy"), None);
