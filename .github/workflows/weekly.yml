@@ -1,0 +1,28 @@
+# The checks that take too long for every push.
+name: weekly
+on:
+  schedule:
+    - cron: "17 3 * * 1"
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  mutations:
+    runs-on: ubuntu-latest
+    timeout-minutes: 300
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      # Each run draws another sample. The same seed replays it.
+      - run: cargo run --locked -p gossip-conformance --bin faults -- --sample 40 --seed ${{ github.run_number }}
+  api:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+          fetch-depth: 0
+      - run: cargo install --locked cargo-semver-checks
+      - run: .ci/compat api
