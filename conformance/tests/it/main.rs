@@ -33,6 +33,7 @@ mod links;
 mod liveness;
 mod malformed;
 mod map_capacity;
+mod map_holders;
 mod map_lies;
 mod map_memory;
 mod map_schedules;

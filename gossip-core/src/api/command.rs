@@ -285,6 +285,11 @@ pub enum Command {
         #[cfg_attr(feature = "serde", serde(rename = "wall_ms"))]
         wall: UnixTime,
     },
+    /// Declares this node's map synced, and so the node ready once it has joined, without the data
+    /// that it is waiting for. Use it after
+    /// [`Event::MapSyncStalled`](crate::Event::MapSyncStalled), if the holder will not return. If
+    /// the holder does return, its data is merged as usual.
+    MarkSynced,
 }
 
 impl From<AtomicBatch> for Command {

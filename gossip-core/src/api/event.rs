@@ -408,9 +408,8 @@ pub enum Event {
     /// The departure requested by [`Command::Leave`](crate::Command::Leave) is complete. The node
     /// sends nothing more and can be dropped.
     LeaveCompleted,
-    /// This node has joined and received its first full copy of the shared map from a synced peer.
-    /// The oldest member counts as synced with its own copy.
-    /// [`Node::is_map_synced`](crate::Node::is_map_synced) returns the same status at any time.
+    /// This node has joined and has the map of the members that it knows. Emitted once;
+    /// [`Node::is_map_synced`](crate::Node::is_map_synced) returns the current status.
     ///
     /// A node whose seeds do not answer emits this too; see
     /// [`Node::readiness`](crate::Node::readiness).
@@ -481,6 +480,16 @@ pub enum Event {
     MapDroppedSummary {
         /// The number of values.
         count: u64,
+    },
+    /// This node cannot finish its initial sync, because a member that may hold map data is down,
+    /// has left or has restarted without it. Bring the member back, or give the data up with
+    /// [`Command::MarkSynced`](crate::Command::MarkSynced).
+    ///
+    /// `Node::missing_map_holders` lists all such members.
+    #[non_exhaustive]
+    MapSyncStalled {
+        /// The member.
+        id: NodeId,
     },
 }
 

@@ -151,6 +151,10 @@ fn log_fault(env: &Env, logger: &mut Logger, event: &Event) {
             log_limited!(warn, logger, now, "repair", "missed broadcasts",
                 peer = %from, first = *first, last = *last);
         }
+        Event::MapSyncStalled { id } => {
+            log!(warn, logger, "join", "the map cannot sync without an unavailable member",
+                peer = %id);
+        }
         Event::MapOverflow { id } => {
             log_limited!(warn, logger, now, "repair", "a peer's map does not fit; raise max_map",
                 peer = %id);

@@ -121,8 +121,14 @@ impl Node {
             }
             #[cfg(feature = "map")]
             Command::WatchMap { prefixes } => self.shared_map.watch(prefixes),
+            #[cfg(feature = "map")]
+            Command::MarkSynced => {
+                self.shared_map.mark_synced();
+                Ok(())
+            }
             #[cfg(not(feature = "map"))]
             Command::Put { .. }
+            | Command::MarkSynced
             | Command::Add { .. }
             | Command::Delete { .. }
             | Command::Resolve { .. }

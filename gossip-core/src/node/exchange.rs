@@ -278,6 +278,8 @@ impl Node {
         self.queries
             .requester
             .review(env, members, effects, Some(id));
+        #[cfg(feature = "map")]
+        self.shared_map.on_member_changed(members, id);
         #[cfg(feature = "messages")]
         self.direct.sender.review_one(members, effects, id);
         let record = members.table.get(id);

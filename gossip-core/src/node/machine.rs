@@ -296,8 +296,7 @@ impl Node {
         }
         #[cfg(feature = "map")]
         if !self.local.has_left() {
-            self.shared_map
-                .work(&self.env, &self.members, &mut self.effects);
+            self.shared_map.work(&self.env, &mut self.effects);
         }
         self.settle();
         self.apply_effects();

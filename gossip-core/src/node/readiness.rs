@@ -17,8 +17,11 @@ impl Node {
     /// - [`Config::bootstrap`](crate::Config::bootstrap) is set.
     ///
     /// The same applies to a node that was restored from a store. Any other node becomes ready once
-    /// it has found a member and caught up with the map. It then stays ready until it leaves, even
-    /// while it [is isolated](Self::is_isolated).
+    /// it has found a member and caught up with the map.
+    ///
+    /// A ready node stays ready until it leaves, even while it [is isolated](Self::is_isolated).
+    /// The exception is a node that became ready before it found its cluster: it is
+    /// [`Syncing`](Readiness::Syncing) again until it has that cluster's map.
     ///
     /// The view can change without an event, so read it after each input.
     ///
@@ -80,6 +83,6 @@ impl Node {
     #[cfg(not(feature = "map"))]
     #[expect(clippy::unused_self, reason = "the same signature as with a map")]
     const fn map_sync(&self) -> MapSync {
-        MapSync::Confirmed
+        MapSync::Synced
     }
 }

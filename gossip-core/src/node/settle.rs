@@ -92,9 +92,11 @@ impl Node {
         let is_reported = deferred.is_none() && reports_at.is_none();
         if is_reported && self.local.emit_joined(&self.members, &mut self.effects) {
             #[cfg(feature = "map")]
-            self.shared_map
-                .on_joined(&self.env, &self.members, &mut self.effects);
+            self.shared_map.on_joined();
         }
+        #[cfg(feature = "map")]
+        self.shared_map
+            .review_sync(&self.env, &self.members, &mut self.effects);
         let vote_counts_at = self.failure.next_effective_vote(now);
         let next = deferred.into_iter().chain(vote_counts_at);
         let reports_at = reports_at.filter(|at| *at > now);

@@ -453,11 +453,23 @@ impl Node {
         self.shared_map.limit_steps(units);
     }
 
-    /// Whether this node has completed its initial sync of the shared map. See
-    /// [`Event::MapSynced`](crate::Event::MapSynced).
+    /// Whether this node has the map of the members that it knows.
+    ///
+    /// It becomes true with [`Event::MapSynced`](crate::Event::MapSynced). If that happened before
+    /// the node found its cluster, it is false again until the node has that cluster's map. It is
+    /// true for a node whose seeds do not answer, so [`readiness`](Self::readiness) is the better
+    /// check before serving.
     #[must_use]
     pub const fn is_map_synced(&self) -> bool {
         self.shared_map.is_synced()
+    }
+
+    /// The members whose map data this node lacks, and which are down, have left or have restarted
+    /// without it. The node is not [synced](Self::is_map_synced) until the data arrives, or until
+    /// [`Command::MarkSynced`](crate::Command::MarkSynced) gives it up.
+    #[must_use]
+    pub fn missing_map_holders(&self) -> &[NodeId] {
+        self.shared_map.missing_holders()
     }
 
     /// The 128-bit hash of the shared map. Nodes with equal maps have equal hashes.

@@ -216,6 +216,7 @@ fn events() -> Vec<Event> {
             attributes: [(Key::new("role").unwrap(), text("db"))].into(),
         },
         Event::MapOverflow { id },
+        Event::MapSyncStalled { id },
         Event::MemberOutdated {
             id,
             name: Name::new("a").unwrap(),
@@ -295,6 +296,7 @@ fn commands() -> Vec<Command> {
             prefixes: vec![key.clone()],
         },
         Command::Resolve { key, value: None },
+        Command::MarkSynced,
         Command::Leave,
         Command::Forget { id: id() },
         Command::SetAddress {

@@ -72,6 +72,17 @@ pub(crate) struct Reload {
     client: ClientOptions,
 }
 
+/// Make the agent ready without the map data that it waits for
+///
+/// An agent is not synced while a member that holds keys which it lacks is unavailable; gossip
+/// status names that member. Use this command if the member will not return. It also makes an agent
+/// ready whose seeds do not answer. If the member does return, its keys are merged as usual.
+#[derive(Args, Debug)]
+pub(crate) struct MarkSynced {
+    #[command(flatten)]
+    client: ClientOptions,
+}
+
 /// Leave the cluster gracefully and stop the agent
 #[derive(Args, Debug)]
 pub(crate) struct Leave {
@@ -143,6 +154,12 @@ impl Broadcast {
         };
         self.client
             .command(&gossip_core::Command::Broadcast { name, payload })
+    }
+}
+
+impl MarkSynced {
+    pub(super) fn run(self) -> Result<(), Failure> {
+        self.client.command(&gossip_core::Command::MarkSynced)
     }
 }
 

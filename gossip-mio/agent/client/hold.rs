@@ -38,7 +38,7 @@ pub(crate) struct Wait {
     #[arg(long, value_name = "KEY", value_parser = Key::new, group = "what")]
     agree: Vec<Key>,
 
-    /// The agent has joined or started a cluster and has synced the shared map
+    /// The agent has joined or started a cluster, and has the map of the members that it knows
     #[arg(long, group = "what")]
     synced: bool,
 
@@ -117,6 +117,9 @@ impl Wait {
             return Ok(Some(format!("{up} of {wanted} members are up")));
         }
         if self.synced && part(&status, "map_synced") != true {
+            if let Some(stall) = super::print::stall(&status) {
+                return Ok(Some(format!("the shared map is not synced ({stall})")));
+            }
             let reason = serde_json::from_value::<Readiness>(part(&status, "readiness").clone());
             return Ok(Some(match reason {
                 Ok(Readiness::Syncing) | Err(_) => "the shared map is not synced yet".to_owned(),

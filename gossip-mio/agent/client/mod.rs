@@ -83,6 +83,7 @@ pub(crate) enum Ask {
     Reload(change::Reload),
     Leave(change::Leave),
     Forget(change::Forget),
+    MarkSynced(change::MarkSynced),
     Wait(hold::Wait),
     Check(hold::Check),
 }
@@ -128,6 +129,7 @@ pub(crate) fn run(ask: Ask) -> Result<ExitCode, Failure> {
         Ask::Reload(options) => options.run(),
         Ask::Leave(options) => options.run(),
         Ask::Forget(options) => options.run(),
+        Ask::MarkSynced(options) => options.run(),
         Ask::Wait(options) => options.run(),
         Ask::Check(options) => options.run(),
     }?;

@@ -129,3 +129,9 @@ pub(super) fn show(
         thread::sleep(WATCH_INTERVAL);
     }
 }
+
+/// Why the sync of the shared map has stalled, according to an agent's status.
+pub(crate) fn stall(status: &Value) -> Option<String> {
+    let holders = items(part(status, "missing_map_holders")).iter();
+    crate::output::map::describe_stall(&holders.map(display_value).collect::<Vec<_>>())
+}

@@ -7,7 +7,7 @@ use gossip_mio::gossip_core::Readiness;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::print::{display_value, items, lasting, names, part, text, tone_of};
+use super::print::{display_value, items, lasting, names, part, stall, text, tone_of};
 use crate::base::failure::Failure;
 use crate::base::version;
 use crate::client::options::ClientOptions;
@@ -60,6 +60,9 @@ fn summary(status: &Value) -> Vec<(&'static str, String, Tone)> {
         line("not ready", readiness.to_string(), Tone::Bad);
     }
     line("version", version::of(status).to_owned(), Tone::Plain);
+    if let Some(message) = stall(status) {
+        line("sync", message, Tone::Bad);
+    }
     line("address", field("address"), Tone::Plain);
     for (label, message, tone) in transport(status) {
         line(label, message, tone);

@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::input;
 use super::link::{Link, Stream, encoded, next, refused};
 use super::options::{AgentSelector, ClientOptions};
+use super::print::items;
 use super::print::{count, part, text};
 use super::progress::Progress;
 use crate::base::failure::Failure;
@@ -21,12 +22,17 @@ use crate::output::report::print_diagnostic;
 /// Each line is one key, with its policy and expiry time, or a counter's total. Older siblings
 /// follow on lines of their own. The export is not a snapshot: it may include writes that are made
 /// while it runs. If the agent stops answering, the export fails and ends with a line that gossip
-/// import rejects. A killed export lacks that line, so check its exit status.
+/// import rejects. A killed export lacks that line, so check its exit status. The export also
+/// fails if the agent has not synced the map.
 #[derive(Args, Debug)]
 pub(crate) struct Export {
     /// Only keys with this prefix
     #[arg(default_value = "")]
     prefix: String,
+
+    /// Export what the agent has, even if it has not synced the map
+    #[arg(long)]
+    allow_unsynced: bool,
 
     #[command(flatten)]
     selector: AgentSelector,
@@ -60,13 +66,28 @@ impl Export {
         copied
     }
 
-    fn copy(&self, out: &mut impl Write) -> Result<(), Failure> {
-        let link = self.selector.link()?;
-        if part(&link.get("/v1/status")?, "map_synced") == false {
-            let sentence = "this agent has not synced the map, so the export may lack keys: gossip wait --synced waits for it";
+    /// Refuses or warns about an export that may lack keys. An agent of release 0.3.0 does not.
+    fn check_completeness(&self, status: &Value) -> Result<(), Failure> {
+        if part(status, "map_synced") == false {
+            let risk = "this agent has not synced the map, so the export may lack keys";
+            if !self.allow_unsynced {
+                let remedy = "retry after gossip wait --synced, or use --allow-unsynced";
+                return Err(Failure::Unmet(format!("{risk}: {remedy}")));
+            }
+            print_diagnostic("warning", risk);
+        } else if !items(part(status, "silent_seeds")).is_empty() {
+            let sentence = "no seed answers this agent, so the export may lack the cluster's keys: check gossip status";
             print_diagnostic("warning", sentence);
         }
-        let mut body = link.download(&format!("/v1/export?prefix={}", encoded(&self.prefix)))?;
+        Ok(())
+    }
+
+    fn copy(&self, out: &mut impl Write) -> Result<(), Failure> {
+        let link = self.selector.link()?;
+        self.check_completeness(&link.get("/v1/status")?)?;
+        let (prefix, allowed) = (encoded(&self.prefix), self.allow_unsynced);
+        let path = format!("/v1/export?prefix={prefix}&allow_unsynced={allowed}");
+        let mut body = link.download(&path)?;
         let mut progress = Progress::beside_output();
         let mut lines = 0;
         loop {

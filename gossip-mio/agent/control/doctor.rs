@@ -109,6 +109,11 @@ impl Control {
         findings.extend(self.settings_warnings().into_iter().map(|warning| {
             Finding::new("config", false, "likely mistake").advised("no warnings", warning)
         }));
+        let holders = self.handle.read(crate::output::map::missing_holders);
+        findings.extend(crate::output::map::describe_stall(&holders).map(|remedy| {
+            let value = format!("waiting for {}", holders.join(", "));
+            Finding::new("sync", false, value).advised("synced", remedy)
+        }));
         findings.extend(self.check_tls());
         findings.extend(self.check_transport(&members, &replies));
         let transport = self.config.transport;

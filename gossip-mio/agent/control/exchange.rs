@@ -12,6 +12,7 @@ use super::body::Body;
 use super::connection::Connection;
 use super::head::{Framing, Head};
 use super::http::{BodyLimit, HTTP_TIMEOUT, MAX_BODY_BYTES, Persistence, Request};
+use super::map::ExportPlan;
 use super::response::{Delimiter, Response, json_line};
 use super::router::{Answer, Refusal, body_limit};
 use super::slots::Phase;
@@ -152,9 +153,9 @@ impl Service {
             Answer::Raw(value) => Response::new(200, RAW_VALUE_HEADERS, value.into_bytes()),
             Answer::Page => page::response()?,
             Answer::Import => return self.import(connection, head, deadline),
-            Answer::Export(prefix) => {
+            Answer::Export(plan) => {
                 drop(turn);
-                return self.export(connection, head, &prefix);
+                return self.export(connection, head, &plan);
             }
             Answer::Events(wanted) => {
                 drop(turn);
@@ -225,7 +226,7 @@ impl Service {
     }
 
     /// Only a complete export ends with the final chunk, so clients can detect truncation.
-    fn export(&self, connection: &Connection, head: &Head, prefix: &str) -> io::Result<Reply> {
+    fn export(&self, connection: &Connection, head: &Head, plan: &ExportPlan) -> io::Result<Reply> {
         let _slot = match self.stream_slot() {
             Ok(slot) => slot,
             Err(refusal) => return Ok(Reply::Whole(refusal.into())),
@@ -241,7 +242,7 @@ impl Service {
         }
         // A client such as a pager may stop reading for a long time.
         connection.slot.socket().set_write_timeout(None)?;
-        self.control.export(prefix, |page| {
+        self.control.export(plan, |page| {
             if head.is_http_10 {
                 return connection.write(page);
             }

@@ -236,6 +236,13 @@ impl Control {
         });
         let ready = self.reload.as_ref().map(|reload| reload.ready());
         let mut checks = seen.checks(&self.config.name, ready.unwrap_or_default(), wanted);
+        if let Some(message) = map::describe_stall(&self.handle.read(map::missing_holders)) {
+            checks.push(CheckResult {
+                name: "map_holders",
+                verdict: Verdict::Crit,
+                message,
+            });
+        }
         if let Some(reason) = self.handle.faults().store {
             checks.push(CheckResult {
                 name: "store",

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::Control;
 use super::http::Request;
-use super::router::Refusal;
+use super::router::{Refusal, wrong};
 use crate::base::records::RecordLine;
 use crate::output::json::timed;
 use crate::output::map;
@@ -22,7 +22,31 @@ const MAX_PAGE_KEYS: usize = 1000;
 /// A page ends with the value that takes it to this size, in bytes.
 const MAX_PAGE_BYTES: usize = 2 << 20;
 
+/// A checked request for an export.
+#[derive(Debug)]
+pub(crate) struct ExportPlan {
+    prefix: String,
+    allows_unsynced: bool,
+}
+
 impl Control {
+    /// Checks a request for an export. An incomplete map must not pass for a backup.
+    pub(super) fn plan_export(&self, request: &Request) -> Result<ExportPlan, Refusal> {
+        let allows_unsynced = match request.parameter("allow_unsynced") {
+            None | Some("false") => false,
+            Some("" | "true") => true,
+            Some(_) => return Err(wrong("allow_unsynced is invalid: use true or false")),
+        };
+        if !allows_unsynced && !self.handle.read(map::is_synced) {
+            let sentence = "this agent has not synced the map, so the export could lack keys: retry after gossip wait --synced, or use --allow-unsynced";
+            return Err(Refusal::new(503, sentence));
+        }
+        Ok(ExportPlan {
+            prefix: request.parameter("prefix").unwrap_or_default().to_owned(),
+            allows_unsynced,
+        })
+    }
+
     /// A page of the shared map.
     pub(super) fn map(&self, request: &Request) -> Result<Value, Refusal> {
         let limit = match request.parameter("limit").map(str::parse) {
@@ -86,7 +110,7 @@ impl Control {
     /// empty.
     pub(super) fn export(
         &self,
-        prefix: &str,
+        plan: &ExportPlan,
         mut write: impl FnMut(&[u8]) -> io::Result<()>,
     ) -> io::Result<()> {
         let size = |lines: &Vec<RecordLine>| {
@@ -96,7 +120,11 @@ impl Control {
         let mut after = String::new();
         loop {
             let turn = self.gate.enter();
-            let page = self.page((prefix, &after), MAX_PAGE_KEYS, export_lines, size);
+            let page = self.page((&plan.prefix, &after), MAX_PAGE_KEYS, export_lines, size);
+            if !plan.allows_unsynced && !self.handle.read(map::is_synced) {
+                // The response ends without its last chunk, so the client sees a failure.
+                return Err(io::Error::other("the agent is no longer synced"));
+            }
             let mut chunk = Vec::new();
             for line in page.iter().flatten() {
                 serde_json::to_writer(&mut chunk, line)?;

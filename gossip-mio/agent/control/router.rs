@@ -14,6 +14,7 @@ use gossip_mio::gossip_core::{
 use serde_json::{Map, Value, json};
 
 use super::http::{BodyLimit, MAX_BODY_BYTES, Request};
+use super::map::ExportPlan;
 use super::{Control, metrics, routes};
 use crate::base::parse;
 use crate::base::records::MAX_IMPORT_BYTES;
@@ -23,7 +24,7 @@ use crate::services::diagnosis::Outcome;
 use crate::services::journal::EventFilter;
 
 /// The commands that are passed to the node as they are.
-pub(super) const ACCEPTED_COMMANDS: [&str; 8] = [
+pub(super) const ACCEPTED_COMMANDS: [&str; 9] = [
     "set",
     "unset",
     "set_many",
@@ -32,6 +33,7 @@ pub(super) const ACCEPTED_COMMANDS: [&str; 8] = [
     "add",
     "batch",
     "broadcast",
+    "mark_synced",
 ];
 
 /// How long a response waits for the change to reach the disk.
@@ -67,7 +69,7 @@ pub(crate) enum Answer {
     /// The exact bytes of a map value.
     Raw(gossip_core::Value),
     /// The map keys with this prefix, as JSON Lines.
-    Export(String),
+    Export(ExportPlan),
     /// An import, whose body has not been read yet.
     Import,
     /// An event stream.
@@ -197,10 +199,7 @@ impl Control {
             ("GET", ["v1", "raw", key @ ..]) => {
                 return self.raw_value(&key_of(&key.join("/"))?).map(Answer::Raw);
             }
-            ("GET", ["v1", "export"]) => {
-                let prefix = request.parameter("prefix").unwrap_or_default();
-                return Ok(Answer::Export(prefix.to_owned()));
-            }
+            ("GET", ["v1", "export"]) => return self.plan_export(request).map(Answer::Export),
             ("GET", ["v1", "agreement", key @ ..]) => self.agreement(&key_of(&key.join("/"))?),
             ("GET", ["v1", "config"]) => self.settings()?,
             ("GET", ["v1", "metrics"]) => metrics::list(&self.metrics()),

@@ -97,6 +97,7 @@ impl Control {
                 "readiness": node.readiness(),
                 "ready": node.readiness().is_ready(),
                 "map_synced": map::is_synced(node),
+                "missing_map_holders": map::missing_holders(node),
                 "state_bytes": node.member(node.id()).map(|own| own.state_bytes()),
                 "map_bytes": metrics.map_bytes,
                 "seeds": node.seeds(),

@@ -59,6 +59,33 @@ pub(crate) fn is_synced(node: &Node) -> bool {
     }
 }
 
+/// The maximum number of missing holders that are named.
+const MAX_NAMED_HOLDERS: usize = 16;
+
+/// The names of the unavailable members that the sync waits for, or their ids once they are removed.
+pub(crate) fn missing_holders(node: &Node) -> Vec<String> {
+    let name = |id: &NodeId| match node.member(*id) {
+        Some(member) => member.name().to_string(),
+        None => id.to_string(),
+    };
+    let ids = node.missing_map_holders().iter();
+    ids.take(MAX_NAMED_HOLDERS).map(name).collect()
+}
+
+/// Explains a sync that waits for these unavailable members. `None` if there are none.
+pub(crate) fn describe_stall(holders: &[String]) -> Option<String> {
+    let (is, it) = match holders {
+        [] => return None,
+        [_] => ("is", "it"),
+        _ => ("are", "them"),
+    };
+    Some(format!(
+        "{} may hold keys that this agent lacks, and {is} unavailable or restarted without them: \
+         bring {it} back, or give those keys up with gossip mark-synced",
+        holders.join(", ")
+    ))
+}
+
 /// The error for deleting a key that the node does not know, with its remedy.
 pub(crate) fn unknown_key(node: &Node) -> &'static str {
     if is_synced(node) {

@@ -70,6 +70,45 @@ fn an_agent_that_finds_its_cluster_late_becomes_ready_with_the_map() {
 }
 
 #[test]
+fn an_agent_waits_for_a_dead_holder_until_the_operator_overrides_it() {
+    let a = Agent::start("a", &[]);
+    let value = "x".repeat(100_000);
+    done(&a, &["put", "large", &value]);
+    // The map does not fit, so the transfer is still unfinished when the holder dies.
+    let small = File::new("readiness-small", "[protocol]\nmax_map = 16384");
+    let (b, http) = readable("b", &["--seed", &a.address, "--config", small.path()]);
+    b.wait_for("map_overflow", |_| true);
+    a.signal("-KILL");
+    assert_eq!(b.wait_for("map_sync_stalled", |_| true)["name"], "a");
+
+    assert_eq!(b.json(&["status"])["missing_map_holders"][0], "a");
+    assert!(ask(http, "GET /readyz", "").0.starts_with("HTTP/1.1 503"));
+    assert!(
+        ask(http, "GET /v1/export", "")
+            .0
+            .starts_with("HTTP/1.1 503")
+    );
+    for command in [
+        &["status"][..],
+        &["check"],
+        &["doctor"],
+        &["wait", "--synced", "--timeout", "1ms"],
+    ] {
+        let output = b.asked(command);
+        let text = stdout(&output) + &stderr(&output);
+        assert!(text.contains("gossip mark-synced"), "{command:?}: {text}");
+    }
+    assert_eq!(b.asked(&["export"]).status.code(), Some(4));
+    done(&b, &["export", "--allow-unsynced"]);
+    let counter = b.piped(&["import", "-"], br#"{"key":"n","counter":1}"#);
+    assert!(stderr(&counter).contains("not synced"), "{counter:?}");
+
+    done(&b, &["mark-synced"]);
+    done(&b, &["wait", "--ready", "--synced"]);
+    done(&b, &["export"]);
+}
+
+#[test]
 fn bootstrap_can_be_set_in_the_file_and_in_the_environment() {
     let (_socket, silent) = silent_seed();
     let file = File::new("readiness-config", "bootstrap = true");

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use gossip_core::adapter::stream::{Frame, Preamble};
+use gossip_core::{Command, Key, Value};
 
 use super::world::{AUTO, MILLISECOND, SECOND, TCP, UDP, World, address};
 
@@ -189,6 +190,12 @@ fn reconnecting_causes_no_address_validation() {
     let write_everywhere = |world: &mut World, round| {
         (0..5).for_each(|host| world.replicate(host, &format!("{round}-{host}"), 3 * SECOND));
     };
+    // A pair validates its addresses when their digests first differ, which takes constant writes.
+    for step in 0..1000 {
+        let (key, value) = (Key::new("busy").unwrap(), Value::default());
+        world.command(step % 5, Command::put(key, value));
+        world.pass(10 * MILLISECOND);
+    }
     write_everywhere(&mut world, 0);
     let before = challenges(&world);
     for round in 1..5 {

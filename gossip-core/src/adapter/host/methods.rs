@@ -95,8 +95,7 @@ macro_rules! handle_methods {
         /// [`map().delete`](crate::MapView::delete) takes the key as a string.
         ///
         /// If it held none, nothing is deleted and the key may still arrive from a peer. A node
-        /// that has just started can lack keys even after
-        /// [`Event::MapSynced`](gossip_core::Event::MapSynced).
+        /// that has just started can lack keys until it is [ready](gossip_core::Node::readiness).
         ///
         /// # Errors
         /// As [`Handle::command`].

@@ -226,6 +226,12 @@ fn describe(event: &Event, f: &mut Escaping<'_, '_>) -> fmt::Result {
         } => {
             write!(f, "missed broadcasts {first} to {last} from {from}")
         }
+        Event::MapSyncStalled { id } => {
+            write!(
+                f,
+                "the map cannot sync without member {id}: bring it back, or mark the map as synced"
+            )
+        }
         Event::MapOverflow { id } => {
             write!(
                 f,

@@ -98,6 +98,7 @@ impl Event {
             | Self::MapDropped { .. }
             | Self::MapDroppedSummary { .. }
             | Self::AttributesNotRestored { .. }
+            | Self::MapSyncStalled { .. }
             | Self::MapOverflow { .. } => Severity::Error,
         }
     }

@@ -324,8 +324,7 @@ impl Map {
                 self.write_prune_marker();
             }
         }
-        self.has_synced_delta |= merge.end == ChunkEnd::Synced;
-        self.is_synced |= self.has_synced_delta;
+        self.is_synced |= merge.end == ChunkEnd::Synced;
         ChunkOutcome::Applied {
             latest: merge.latest,
             own: log_state,

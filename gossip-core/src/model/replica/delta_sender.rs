@@ -431,7 +431,7 @@ impl Session {
         match request {
             Ask::Nothing => false,
             Ask::News => has_updates(),
-            Ask::Delta => map.is_synced || has_updates(),
+            Ask::Delta => map.serves_initial_sync() || has_updates(),
         }
     }
 

@@ -75,8 +75,8 @@ pub struct Map {
     /// The number of tombstones collected.
     pub(super) collected: u64,
     pub(super) is_synced: bool,
-    /// Whether a complete delta has been applied from a peer that had finished its initial sync.
-    pub(super) has_synced_delta: bool,
+    /// Whether the node is running its initial sync.
+    pub(super) is_syncing: bool,
     /// The units of work that one [step](super::work) of a long operation may do.
     pub(super) step: usize,
     /// The delta that is being merged.
@@ -123,7 +123,7 @@ impl Map {
             atomic_batches: 0,
             collected: 0,
             is_synced: false,
-            has_synced_delta: false,
+            is_syncing: false,
             step: DEFAULT_STEP_BUDGET,
             merge: None,
             hidden_keys: 0,
@@ -140,9 +140,19 @@ impl Map {
         self.is_synced
     }
 
-    /// Whether a complete delta has been applied from a peer that had finished its initial sync.
-    pub(crate) const fn has_synced_delta(&self) -> bool {
-        self.has_synced_delta
+    /// Whether this replica answers an [`Ask::Delta`](super::Ask::Delta) even with an empty delta.
+    pub(crate) const fn serves_initial_sync(&self) -> bool {
+        self.is_synced || self.is_syncing
+    }
+
+    /// Sets whether the node is running its initial sync, in which it needs complete deltas.
+    pub(crate) const fn set_syncing(&mut self, is_syncing: bool) {
+        self.is_syncing = is_syncing;
+    }
+
+    /// Stops marking deltas as synced, because a peer may have more.
+    pub(crate) const fn revoke_synced(&mut self) {
+        self.is_synced = false;
     }
 
     /// Declares this replica synced, because no known peer could have more.

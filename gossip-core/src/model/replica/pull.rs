@@ -37,7 +37,7 @@ pub enum Ask {
     /// The writes that the sender lacks.
     News,
     /// The writes that the sender lacks, as a delta. The sender has not finished its initial sync,
-    /// so a peer that has responds even if the delta is empty.
+    /// so the peer responds even if the delta is empty.
     Delta,
 }
 
@@ -88,7 +88,7 @@ impl Map {
     #[must_use]
     pub fn pull(&self, ask: bool) -> Pull {
         let pull = self.summary().to_pull(ask);
-        let ask = if ask && !self.is_synced {
+        let ask = if ask && (self.is_syncing || !self.is_synced) {
             Ask::Delta
         } else {
             pull.ask

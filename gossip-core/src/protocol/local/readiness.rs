@@ -26,7 +26,8 @@ pub enum Readiness {
     /// The node knows no other live member and may not start a cluster. It keeps contacting its
     /// seeds.
     NoSeedAnswered,
-    /// The node has joined and is waiting for the shared map.
+    /// The node has joined and is waiting for the shared map. See
+    /// `Node::missing_map_holders` if that does not end.
     Syncing,
     /// The node has joined or started a cluster, and has the shared map.
     Ready,
@@ -74,9 +75,9 @@ impl fmt::Display for Readiness {
 )]
 pub(crate) enum MapSync {
     Pending,
-    /// The sync ended while no other member was live, so it says nothing about the cluster's map.
-    Unconfirmed,
-    Confirmed,
+    Synced,
+    /// The application has declared the map synced.
+    Forced,
 }
 
 /// The seed that is listed first.
@@ -145,7 +146,8 @@ impl Local {
         match self.standing {
             Standing::Left => Readiness::Left,
             Standing::Leaving => Readiness::Leaving,
-            _ if self.readiness.was_ready => Readiness::Ready,
+            _ if self.readiness.was_ready && map == MapSync::Pending => Readiness::Syncing,
+            _ if self.readiness.was_ready || map == MapSync::Forced => Readiness::Ready,
             Standing::Joining if awaits_members(env, members) => Readiness::AwaitingMembers,
             _ if !self.has_joined() => Readiness::Joining,
             _ if is_alone && !self.readiness.may_start_cluster(env) => {
@@ -154,11 +156,8 @@ impl Local {
                     false => Readiness::NoSeedAnswered,
                 }
             }
-            _ => match map {
-                MapSync::Confirmed => Readiness::Ready,
-                MapSync::Unconfirmed if is_alone => Readiness::Ready,
-                MapSync::Unconfirmed | MapSync::Pending => Readiness::Syncing,
-            },
+            _ if map == MapSync::Pending => Readiness::Syncing,
+            _ => Readiness::Ready,
         }
     }
 

@@ -29,12 +29,10 @@ impl SharedMap {
         let (peer, datagram) = (incoming.peer, incoming.datagram);
         let items = datagram.items;
         match datagram.message {
-            Message::Exchange(head) if head.is_syn() => match datagram.found.map {
-                digest if self.agrees(digest) => {
-                    self.on_equal_summary(env, members, peer.origin.id)
-                }
-                digest => self.on_summary(env, effects, peer, head.mode, digest, items),
-            },
+            Message::Exchange(head) if head.is_syn() => {
+                self.observe_digest(members, peer.origin, datagram);
+                self.on_summary(env, effects, peer, head.mode, datagram.found.map, items);
+            }
             Message::Push(head) if head.tree == OFFER_TREE => {
                 self.on_offer(env, members, head.segment, &incoming)
             }

@@ -144,8 +144,8 @@ impl SharedMap {
         window: u32,
     ) {
         let session = (peer.origin, number);
-        // Only a delta can mark its receiver as synced.
-        let is_delta = pull.ask == Ask::Delta && self.map.is_synced();
+        // Only a delta shows its receiver that nothing else is missing.
+        let is_delta = pull.ask == Ask::Delta && self.map.serves_initial_sync();
         let lacking = (pull.session == 0 && !is_delta)
             .then(|| self.sending.sessions.lacking(&self.map, session))
             .flatten();
@@ -174,6 +174,7 @@ impl SharedMap {
         peer: Peer,
         items: Items<'_>,
     ) {
+        self.observe_chunk(members, peer.origin, items.bytes());
         if self.map.is_busy() || self.sending.sessions.is_rebuilding() {
             return;
         }
@@ -186,6 +187,5 @@ impl SharedMap {
             self.reclaim.enforce_limit(env, &mut self.map);
         }
         self.emit_changes(effects);
-        self.emit_synced(members, effects);
     }
 }

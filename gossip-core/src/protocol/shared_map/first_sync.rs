@@ -1,330 +1,437 @@
-//! The initial sync: detecting when a node first has the complete map (rules M12a, M12b).
+//! The initial sync: deciding when a node has its cluster's map (rules M12a, M12b, M12d, M12e).
 //!
-//! Applying a peer's whole delta yields that peer's map, but the peer may be new too. The synced
-//! state is therefore inherited from older members: a synced member marks the end of its delta, and
-//! a node that applies that delta becomes synced. The state originates at the oldest member, which
-//! has no older member to ask.
+//! Applying a peer's whole delta yields that peer's map, but the peer may be new too. A node
+//! therefore needs three things:
 //!
-//! A node whose seeds do not answer is the oldest member that it knows, so its sync ends at once.
-//! If it finds the cluster later, ordinary anti-entropy delivers the map, and the node only watches
-//! for evidence that it has caught up (rule N3c).
+//! - A *basis*. A member that has one marks the end of its delta, and a node that applies that
+//!   delta inherits it. It originates at the oldest member, which has no older member to ask.
+//! - The maps of its live peers, or of a sample of them, because they may hold writes that have not
+//!   spread yet.
+//! - Everything that a peer has shown it. No timeout ends this wait; only the operator can.
 
 use alloc::vec::Vec;
 
+use smallvec::SmallVec;
+
+use super::sync_evidence::{Availability, Dot, Evidence};
+use super::sync_peers::{age, candidates, has_map, may_hold_map, older, pick_any, pick_older};
+use crate::api::event::Event;
 use crate::base::identity::NodeId;
-use crate::base::rng::below;
+use crate::base::origin::Origin;
 use crate::base::time::UnixTime;
 use crate::context::{Effects, Env, Members};
-use crate::model::membership::{MemberState, Record, Table};
+use crate::model::membership::{MemberState, Record};
 use crate::model::replica::Map;
 use crate::protocol::local::readiness::MapSync;
 
-/// The number of rounds after which a node treats its map as complete although no member with a
-/// complete map has answered. The older members may be built without a map.
-const MAX_FIRST_SYNC_ROUNDS: u8 = 30;
+/// The number of live members whose maps a node must have received.
+const SAMPLE_PEERS: usize = 8;
 
-/// For a node that finished its initial sync alone: the number of rounds without a delta in transit
-/// after which a peer's equal digest confirms that it has caught up. Until then the peer may be
-/// another such node that is waiting for the same map.
-const QUIET_ROUNDS: u8 = 5;
+/// The idle rounds after which a node without a basis stops waiting for members that have shown no
+/// data and may have no map.
+const SILENT_ROUNDS: u8 = 30;
 
-/// The start time assumed for a member that is not up, which makes it younger than any other.
-const NOT_UP: UnixTime = UnixTime::from_millis(u64::MAX);
+/// The same for a node with a basis, which lacks at most the latest writes of those members.
+const SILENT_ROUNDS_WITH_BASIS: u8 = 10;
 
-/// The state of the initial sync.
+/// The idle rounds after which a node also asks members that are not older for a basis.
+const OLDER_SOURCE_ROUNDS: u8 = 3;
+
+/// The idle rounds after which a node reports the unavailable members that it waits for.
+const STALL_ROUNDS: u8 = 3;
+
+/// The rounds after the sync in which the discovery of an older cluster restarts it. Later, such a
+/// merge is treated like a healed partition, which must not take a serving cluster out of service.
+const PROVISIONAL_ROUNDS: u8 = 30;
+
+/// The members to request a delta from.
+pub(super) type Sources = SmallVec<[NodeId; SAMPLE_PEERS]>;
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum FirstSync {
+enum Phase {
     /// The node has not joined yet.
     #[default]
     Joining,
-    /// The number of rounds spent requesting a delta, and the member to ask again. Each member is
-    /// asked twice in a row, because the first request may only trigger address validation.
-    Requesting(u8, Option<NodeId>),
-    /// The sync ended while no other member was live, so the map may be incomplete. Counts the
-    /// rounds without a delta in transit since a member was found.
-    Unconfirmed(u8),
-    /// The node is synced and has emitted `MapSynced`.
+    Syncing,
+    /// Synced, because no other member is live. Any member that appears restarts the sync.
+    Alone,
+    /// Synced. A member that came up before `oldest`, and so before every member that the node knew,
+    /// restarts the sync.
+    Provisional {
+        oldest: UnixTime,
+        rounds_left: u8,
+    },
     Done,
 }
 
+/// The state of the initial sync.
+#[derive(Debug, Default)]
+pub(super) struct FirstSync {
+    phase: Phase,
+    evidence: Evidence,
+    /// The rounds since the sync last made progress.
+    idle_rounds: u8,
+    /// The member to ask again. Each is asked twice unless it answers, because the first request may only
+    /// trigger address validation.
+    retry: Option<NodeId>,
+    /// Whether something has changed since the last review.
+    is_stale: bool,
+    /// Whether the next review sends requests.
+    should_request: bool,
+    /// Whether the last review found a basis.
+    had_basis: bool,
+    /// Whether the application has declared the map synced.
+    is_forced: bool,
+    has_emitted: bool,
+    /// The unavailable members that have been reported, in id order.
+    missing: Vec<NodeId>,
+}
+
+/// Views.
 impl FirstSync {
-    /// Whether the sync has ended and `MapSynced` has been emitted.
-    pub(super) const fn is_done(self) -> bool {
-        matches!(self, Self::Unconfirmed(_) | Self::Done)
+    pub(super) const fn is_synced(&self) -> bool {
+        !matches!(self.phase, Phase::Joining | Phase::Syncing)
     }
 
-    pub(super) const fn progress(self, map: &Map) -> MapSync {
-        match self {
-            Self::Joining | Self::Requesting(..) => MapSync::Pending,
-            Self::Unconfirmed(_) if !map.has_synced_delta() => MapSync::Unconfirmed,
-            Self::Unconfirmed(_) | Self::Done => MapSync::Confirmed,
+    pub(super) const fn progress(&self) -> MapSync {
+        match (self.is_synced(), self.is_forced) {
+            (false, _) => MapSync::Pending,
+            (true, false) => MapSync::Synced,
+            (true, true) => MapSync::Forced,
         }
     }
 
-    /// Handles a peer with the same map digest. That confirms the sync if the peer is older, since
-    /// a younger one may not have the map yet. The oldest member has to rely on any member that is
-    /// up.
-    pub(super) fn on_equal_summary(&mut self, env: &Env, members: &Members, peer: NodeId) {
-        if matches!(self, Self::Unconfirmed(QUIET_ROUNDS..)) {
-            let (own, other) = (age(&members.table, env.own_id), age(&members.table, peer));
-            if other < own || (other.0 != NOT_UP && is_oldest(env, members)) {
-                *self = Self::Done;
-            }
-        }
+    /// The members that the sync waits for and that cannot deliver their maps.
+    pub(super) fn missing(&self) -> &[NodeId] {
+        &self.missing
     }
 
+    /// Whether facts about the peers' maps can still matter.
+    pub(super) const fn needs_evidence(&self) -> bool {
+        matches!(self.phase, Phase::Joining | Phase::Syncing | Phase::Alone)
+    }
+}
+
+/// Inputs. They take effect in the next [`review`](Self::review).
+impl FirstSync {
     /// Starts the sync once this node has joined.
-    pub(super) fn begin(&mut self) {
-        debug_assert_eq!(*self, Self::Joining, "a node joins once");
-        *self = Self::Requesting(0, None);
+    pub(super) fn begin(&mut self, map: &mut Map) {
+        debug_assert_eq!(self.phase, Phase::Joining, "a node joins once");
+        self.restart(map);
     }
 
-    /// Restarts the timeout, because a member has answered with a map that exceeds the size limit.
-    pub(super) const fn extend(&mut self) {
-        if let Self::Requesting(rounds, _) | Self::Unconfirmed(rounds) = self {
-            *rounds = 0;
+    fn restart(&mut self, map: &mut Map) {
+        if self.is_synced() {
+            map.revoke_synced();
+        }
+        map.set_syncing(true);
+        (self.phase, self.idle_rounds, self.had_basis) = (Phase::Syncing, 0, false);
+        (self.is_stale, self.should_request) = (true, true);
+    }
+
+    /// Ends the sync whatever is missing.
+    pub(super) fn force(&mut self) {
+        (self.is_forced, self.is_stale) = (true, true);
+        if self.is_synced() {
+            self.phase = Phase::Done;
         }
     }
 
-    /// Restarts the count of idle rounds, because a delta is in transit.
-    pub(super) const fn on_transfer(&mut self) {
-        if let Self::Unconfirmed(rounds) = self {
-            *rounds = 0;
+    /// Records that this node has everything that `peer` had.
+    pub(super) fn on_covered(&mut self, peer: Origin) {
+        if self.needs_evidence() {
+            self.is_stale |= self.evidence.cover(peer);
         }
     }
 
-    /// Ends the sync if the map has become synced. Returns whether to emit `MapSynced` now.
-    pub(super) fn ends(&mut self, members: &Members, map: &Map) -> bool {
-        let ends = matches!(self, Self::Requesting(..)) && map.is_synced();
-        if ends {
-            *self = match members.table.live_len() {
-                ..=1 => Self::Unconfirmed(0),
-                _ => Self::Done,
-            };
-        }
-        ends
+    /// Records a complete delta, which may also have provided the basis.
+    pub(super) fn on_delta(&mut self, peer: Origin) {
+        self.on_covered(peer);
+        self.retry.take_if(|id| *id == peer.id);
+        self.is_stale = true;
     }
 
-    /// The member to request a delta from in this round. Declares the map synced if this node is
-    /// the oldest or the sync has timed out.
-    pub(super) fn next(
+    /// Records that `peer` has a different map. See [`Evidence::record_holder`].
+    pub(super) fn on_holder(
+        &mut self,
+        members: &Members,
+        peer: Origin,
+        hash: Option<u128>,
+        witness: Option<Dot>,
+    ) {
+        (self.evidence).record_holder(&members.table, peer, hash, witness);
+    }
+
+    /// Handles a change to a member's log.
+    pub(super) fn on_member(&mut self, record: &Record, map: &mut Map) {
+        let restarts = match self.phase {
+            Phase::Alone => may_hold_map(record),
+            Phase::Provisional { oldest, .. } => may_hold_map(record) && age(record).0 < oldest,
+            Phase::Joining | Phase::Syncing => {
+                // The member may have handed its map over to a peer that is already covered.
+                if record.state() == MemberState::Left && !self.evidence.covers(record) {
+                    self.evidence.forget_covered();
+                }
+                false
+            }
+            Phase::Done => false,
+        };
+        if restarts {
+            self.restart(map);
+        }
+    }
+
+    /// Counts a round. `is_advancing` says whether a delta is in transit or waits for space.
+    pub(super) fn on_round(&mut self, members: &Members, map: &mut Map, is_advancing: bool) {
+        match &mut self.phase {
+            Phase::Syncing => {
+                self.idle_rounds = match is_advancing {
+                    true => 0,
+                    false => self.idle_rounds.saturating_add(1),
+                };
+                (self.is_stale, self.should_request) = (true, true);
+            }
+            // A down member can return without a change to its log.
+            Phase::Alone if members.table.live_len() > 1 => self.restart(map),
+            Phase::Provisional { rounds_left: 0, .. } => self.phase = Phase::Done,
+            Phase::Provisional { rounds_left, .. } => *rounds_left = rounds_left.saturating_sub(1),
+            Phase::Joining | Phase::Alone | Phase::Done => {}
+        }
+    }
+}
+
+/// The decision.
+impl FirstSync {
+    /// Ends the sync if nothing is missing. Otherwise returns the members to request a delta from
+    /// now.
+    pub(super) fn review(
         &mut self,
         env: &Env,
         members: &Members,
         effects: &mut Effects,
         map: &mut Map,
-    ) -> Option<NodeId> {
-        if let Self::Unconfirmed(rounds) = *self {
-            *self = match members.table.live_len() {
-                ..=1 => Self::Unconfirmed(0),
-                _ if rounds >= MAX_FIRST_SYNC_ROUNDS => Self::Done,
-                _ => Self::Unconfirmed(rounds.saturating_add(1)),
+    ) -> Sources {
+        if self.phase != Phase::Syncing || !core::mem::take(&mut self.is_stale) {
+            return Sources::new();
+        }
+        if self.is_forced {
+            self.finish(effects, map, Phase::Done);
+            return Sources::new();
+        }
+        let has_basis = map.is_synced();
+        if has_basis != core::mem::replace(&mut self.had_basis, has_basis) {
+            (self.idle_rounds, self.should_request) = (0, true);
+        }
+        let should_request = core::mem::take(&mut self.should_request);
+        let has_timed_out = self.idle_rounds
+            >= match has_basis {
+                true => SILENT_ROUNDS_WITH_BASIS,
+                false => SILENT_ROUNDS,
             };
+        let awaits_basis = !has_basis
+            && older(env, members, MemberState::Live).any(|it| has_map(it) || !has_timed_out);
+        if awaits_basis && !should_request {
+            return Sources::new();
         }
-        let (Self::Requesting(rounds, retry), false) = (self, map.is_synced()) else {
-            return None;
-        };
-        if *rounds >= MAX_FIRST_SYNC_ROUNDS || is_oldest(env, members) {
-            map.set_synced();
-            return None;
+        self.evidence.cover_equal(map);
+        let (mut sources, mut missing) = self.awaited_holders(members, map, has_timed_out);
+        if awaits_basis {
+            self.report(effects, missing);
+            return self.basis_sources(env, members, effects);
         }
-        *rounds = rounds.saturating_add(1);
-        let again = retry.take();
-        let peer = again.or_else(|| pick_sync_peer(env, members, effects))?;
-        *retry = again.is_none().then_some(peer);
-        Some(peer)
+        if !has_basis {
+            // An older member that is down may be the only one that has the map.
+            let down = older(env, members, MemberState::Down);
+            missing.extend(down.filter(|it| !self.evidence.covers(it)).map(Record::id));
+        }
+        let is_blocked = !sources.is_empty() || !missing.is_empty();
+        add(&mut sources, self.uncovered_sample(env, members));
+        if !is_blocked && (sources.is_empty() || has_timed_out) {
+            self.finish(effects, map, synced_phase(members));
+            return Sources::new();
+        }
+        self.report(effects, missing);
+        sources.retain(|_| should_request);
+        sources
+    }
+
+    /// The holders that the sync waits for: the live ones, and the unavailable ones.
+    fn awaited_holders(
+        &self,
+        members: &Members,
+        map: &Map,
+        has_timed_out: bool,
+    ) -> (Sources, Vec<NodeId>) {
+        let (mut live, mut missing) = (Sources::new(), Vec::new());
+        for (holder, availability) in self.evidence.holders(&members.table) {
+            // A differing digest alone does not prove that the holder has more.
+            let is_awaited = holder.is_ahead_of(map)
+                || match availability {
+                    Availability::Live => !(map.is_synced() && has_timed_out),
+                    Availability::Down => !map.is_synced(),
+                    Availability::Ended => false,
+                };
+            match availability {
+                _ if !is_awaited => {}
+                Availability::Live => live.push(holder.id()),
+                Availability::Down | Availability::Ended => missing.push(holder.id()),
+            }
+        }
+        (live, missing)
+    }
+
+    /// The members that would complete the sample.
+    fn uncovered_sample(&self, env: &Env, members: &Members) -> Sources {
+        let covered = candidates(env, members).filter(|it| self.evidence.covers(it));
+        let lacking = SAMPLE_PEERS.saturating_sub(covered.take(SAMPLE_PEERS).count());
+        let uncovered = candidates(env, members).filter(|it| !self.evidence.covers(it));
+        uncovered.map(Record::id).take(lacking).collect()
+    }
+
+    /// The members to ask for a basis in this round.
+    fn basis_sources(&mut self, env: &Env, members: &Members, effects: &mut Effects) -> Sources {
+        let older = self.retry.take().or_else(|| {
+            self.retry = pick_older(env, members, effects);
+            self.retry
+        });
+        let mut sources = Sources::from_iter(older);
+        if self.idle_rounds >= OLDER_SOURCE_ROUNDS {
+            add(
+                &mut sources,
+                pick_any(env, members, effects).into_iter().flatten(),
+            );
+        }
+        sources
+    }
+
+    /// Reports the unavailable members, unless another member may be about to deliver their writes.
+    fn report(&mut self, effects: &mut Effects, mut missing: Vec<NodeId>) {
+        missing.retain(|id| self.idle_rounds >= STALL_ROUNDS || self.missing.contains(id));
+        missing.sort_unstable();
+        missing.dedup();
+        if let Some(id) = missing.iter().find(|id| !self.missing.contains(id)) {
+            effects.emit(Event::MapSyncStalled { id: *id });
+        }
+        self.missing = missing;
+    }
+
+    fn finish(&mut self, effects: &mut Effects, map: &mut Map, phase: Phase) {
+        map.set_synced();
+        map.set_syncing(false);
+        (self.phase, self.missing) = (phase, Vec::new());
+        if !self.needs_evidence() {
+            self.evidence = Evidence::default();
+        }
+        if !core::mem::replace(&mut self.has_emitted, true) {
+            effects.emit(Event::MapSynced);
+        }
     }
 }
 
-/// Whether no other member has been up for longer.
-fn is_oldest(env: &Env, members: &Members) -> bool {
-    let own = age(&members.table, env.own_id);
-    let mut others = members.table.iter().map(|record| record.id());
-    !others.any(|id| age(&members.table, id) < own)
-}
-
-/// The sort key that puts the oldest member first, and members that are not up last.
-fn age(table: &Table, id: NodeId) -> (UnixTime, NodeId) {
-    let record = table.get(id);
-    let live = record.filter(|record| record.state() == MemberState::Live);
-    let since = live.and_then(Record::up_since);
-    (since.unwrap_or(NOT_UP), id)
-}
-
-/// Picks a random exchange peer from the older half of those older than this node, or from all if
-/// none is older. The synced state thus spreads in at most `log2(members)` steps, each of at most
-/// two rounds.
-fn pick_sync_peer(env: &Env, members: &Members, effects: &mut Effects) -> Option<NodeId> {
-    let (table, own) = (&members.table, env.own_id);
-    let (rng, bridges) = (&mut effects.rng, table.datacenters());
-    let is_bridge = bridges.bridges_of(table.datacenter_of(own)).contains(&own);
-    let remote = bridges.bridges().live().iter().filter(|_| is_bridge);
-    let reachable = table.local_ring(own).live().iter().chain(remote).copied();
-    let mut candidates: Vec<NodeId> = reachable.filter(|id| *id != own).collect();
-    let since = age(table, own);
-    if candidates.iter().any(|id| age(table, *id) < since) {
-        candidates.retain(|id| age(table, *id) < since);
-        let half = candidates.len().div_ceil(2);
-        candidates.select_nth_unstable_by_key(half.saturating_sub(1), |id| age(table, *id));
-        candidates.truncate(half);
+/// Adds the members that are not among the sources yet.
+fn add(sources: &mut Sources, members: impl IntoIterator<Item = NodeId>) {
+    for id in members {
+        if !sources.contains(&id) {
+            sources.push(id);
+        }
     }
-    let at = below(rng, candidates.len());
-    candidates.get(at).copied()
+}
+
+/// The phase of a node whose sync has just ended.
+fn synced_phase(members: &Members) -> Phase {
+    let known = members.table.iter().filter(|record| may_hold_map(record));
+    match known.map(age).min() {
+        Some((oldest, _)) if members.table.live_len() > 1 => Phase::Provisional {
+            oldest,
+            rounds_left: PROVISIONAL_ROUNDS,
+        },
+        _ => Phase::Alone,
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::identity::Generation;
-    use crate::base::origin::Origin;
-    use crate::protocol::testing::{Context, context};
+    use crate::protocol::testing::{Context, context, generation};
+
+    /// A node that has just joined. Its members advertise no capabilities, as in release 0.2.0, and
+    /// those with smaller numbers count as older.
+    struct Syncing {
+        context: Context,
+        map: Map,
+        sync: FirstSync,
+    }
+
+    impl Syncing {
+        fn among(numbers: impl IntoIterator<Item = u16>) -> Self {
+            let mut context = context(|_| ());
+            for number in numbers {
+                context.learn(number);
+            }
+            let mut map = Map::new(origin(context.env.own_id), "", 0);
+            let mut sync = FirstSync::default();
+            sync.begin(&mut map);
+            Self { context, map, sync }
+        }
+
+        fn round(&mut self) -> Sources {
+            let Self { context, map, sync } = self;
+            sync.on_round(&context.members, map, false);
+            sync.review(&context.env, &context.members, &mut context.effects, map)
+        }
+    }
+
+    fn origin(id: NodeId) -> Origin {
+        let generation = generation();
+        Origin { id, generation }
+    }
 
     #[test]
     fn first_sync_times_out_after_thirty_rounds() {
-        let mut context = context(|_| ());
-        let older = context.learn(1);
-        assert!(
-            older < context.env.own_id,
-            "of two with the same age the smaller id counts as older"
-        );
-        let (id, generation) = (context.env.own_id, Generation::ZERO);
-        let mut map = Map::new(Origin { id, generation }, "", 0);
-        let mut first_sync = FirstSync::Joining;
-        assert_eq!(
-            first_sync.next(
-                &context.env,
-                &context.members,
-                &mut context.effects,
-                &mut map
-            ),
-            None
-        );
-        first_sync.begin();
-        for _ in 0..MAX_FIRST_SYNC_ROUNDS {
-            let picked = first_sync.next(
-                &context.env,
-                &context.members,
-                &mut context.effects,
-                &mut map,
-            );
-            assert_eq!(picked, Some(older));
-            assert!(!first_sync.ends(&context.members, &map));
+        let mut node = Syncing::among([1]);
+        for _ in 1..SILENT_ROUNDS {
+            assert_eq!(node.round()[..], [NodeId::from_u64(1)]);
         }
-        assert_eq!(
-            first_sync.next(
-                &context.env,
-                &context.members,
-                &mut context.effects,
-                &mut map
-            ),
-            None
-        );
-        assert!(first_sync.ends(&context.members, &map) && first_sync.is_done());
-        assert!(!first_sync.ends(&context.members, &map), "it is told once");
-    }
-
-    /// A node whose sync has ended while it was alone.
-    fn synced_alone() -> (Context, Map, FirstSync) {
-        let mut context = context(|_| ());
-        let (id, generation) = (context.env.own_id, Generation::ZERO);
-        let mut map = Map::new(Origin { id, generation }, "", 0);
-        let mut first_sync = FirstSync::Requesting(0, None);
-        assert_eq!(
-            first_sync.next(
-                &context.env,
-                &context.members,
-                &mut context.effects,
-                &mut map
-            ),
-            None
-        );
-        assert!(first_sync.ends(&context.members, &map) && first_sync.is_done());
-        (context, map, first_sync)
+        assert!(node.round().is_empty() && node.sync.is_synced());
     }
 
     #[test]
-    fn a_sync_that_ended_alone_is_confirmed_thirty_rounds_after_a_member_is_found() {
-        let (mut context, mut map, mut first_sync) = synced_alone();
-        for _ in 0..2 * MAX_FIRST_SYNC_ROUNDS {
-            assert_eq!(
-                first_sync.next(
-                    &context.env,
-                    &context.members,
-                    &mut context.effects,
-                    &mut map
-                ),
-                None
-            );
+    fn the_sync_does_not_time_out_once_a_member_has_shown_data() {
+        let (mut node, holder) = (Syncing::among([1]), NodeId::from_u64(1));
+        (node.sync).on_holder(&node.context.members, origin(holder), Some(7), None);
+        for _ in 0..300 {
+            assert_eq!(node.round()[..], [holder]);
         }
-        context.learn(1);
-        for _ in 0..=MAX_FIRST_SYNC_ROUNDS {
-            assert_eq!(first_sync.progress(&map), MapSync::Unconfirmed);
-            assert_eq!(
-                first_sync.next(
-                    &context.env,
-                    &context.members,
-                    &mut context.effects,
-                    &mut map
-                ),
-                None
-            );
-        }
-        assert_eq!(first_sync.progress(&map), MapSync::Confirmed);
-        assert!(
-            !first_sync.ends(&context.members, &map),
-            "the event fires once"
-        );
-    }
-
-    #[test]
-    fn only_an_older_member_with_the_same_map_confirms_a_sync_that_ended_alone() {
-        let (mut context, mut map, mut first_sync) = synced_alone();
-        let (older, younger) = (context.learn(1), context.learn(u16::MAX));
-        assert!(older < context.env.own_id && context.env.own_id < younger);
-        first_sync.next(
-            &context.env,
-            &context.members,
-            &mut context.effects,
-            &mut map,
-        );
-        first_sync.on_transfer();
-        for _ in 0..QUIET_ROUNDS {
-            first_sync.on_equal_summary(&context.env, &context.members, older);
-            assert_eq!(first_sync.progress(&map), MapSync::Unconfirmed);
-            first_sync.next(
-                &context.env,
-                &context.members,
-                &mut context.effects,
-                &mut map,
-            );
-        }
-        first_sync.on_equal_summary(&context.env, &context.members, younger);
-        assert_eq!(first_sync.progress(&map), MapSync::Unconfirmed);
-        first_sync.on_equal_summary(&context.env, &context.members, older);
-        assert_eq!(first_sync.progress(&map), MapSync::Confirmed);
     }
 
     #[test]
     fn first_sync_tries_each_older_member_twice() {
-        let mut context = context(|_| ());
-        let older: Vec<NodeId> = (1..=10).map(|number| context.learn(number)).collect();
-        let (id, generation) = (context.env.own_id, Generation::ZERO);
-        let mut map = Map::new(Origin { id, generation }, "", 0);
-        let mut first_sync = FirstSync::Requesting(0, None);
-        let mut next = || {
-            first_sync
-                .next(
-                    &context.env,
-                    &context.members,
-                    &mut context.effects,
-                    &mut map,
-                )
-                .unwrap()
-        };
-        for _ in 0..MAX_FIRST_SYNC_ROUNDS / 2 {
-            let (first, second) = (next(), next());
-            assert_eq!(first, second);
-            assert!(older[..5].contains(&first), "{first}");
+        let mut node = Syncing::among(1..=10);
+        for _ in 0..10 {
+            let (first, second) = (node.round(), node.round());
+            assert_eq!(first[0], second[0]);
+            assert!(first[0] <= NodeId::from_u64(5), "{first:?}");
         }
+    }
+
+    #[test]
+    fn younger_members_are_asked_if_the_older_ones_do_not_answer() {
+        let mut node = Syncing::among([1, u16::MAX]);
+        let younger = NodeId::from_u64(u16::MAX.into());
+        assert!((1..OLDER_SOURCE_ROUNDS).all(|_| !node.round().contains(&younger)));
+        assert!((0..10).any(|_| node.round().contains(&younger)));
+    }
+
+    #[test]
+    fn a_node_with_a_basis_needs_the_maps_of_a_sample_of_members() {
+        let mut node = Syncing::among(1..=20);
+        node.map.set_synced();
+        let sample = node.round();
+        assert_eq!(sample.len(), SAMPLE_PEERS);
+        for id in sample {
+            assert!(node.round().contains(&id));
+            node.sync.on_delta(origin(id));
+        }
+        assert!(node.round().is_empty() && node.sync.is_synced());
     }
 }

@@ -15,7 +15,6 @@ use super::sending::{Peer, Sending};
 use super::stepping::{Stepping, settle_allocator};
 use super::upkeep::{Upkeep, keep_own_log_open};
 use crate::api::config::Config;
-use crate::api::event::Event;
 #[cfg(feature = "store")]
 use crate::api::store::{RestoreError, StoreBatch};
 use crate::base::capability::Capability;
@@ -30,7 +29,6 @@ use crate::model::replica::{BatchOutcome, Map, OwnLog, Pushed, Run, Wanted, read
 use crate::protocol::clock_skew::ClockSkew;
 use crate::protocol::dissemination::trees::served;
 use crate::protocol::failure::votes::Votes;
-use crate::protocol::local::readiness::MapSync;
 use crate::wire::datagram::Items;
 use crate::wire::message::{Item, PushHead};
 
@@ -72,21 +70,6 @@ impl SharedMap {
             stepping: Stepping::default(),
             buffer: Vec::new(),
         }
-    }
-
-    /// Whether the initial sync is complete.
-    pub(crate) const fn is_synced(&self) -> bool {
-        self.first_sync.is_done()
-    }
-
-    /// The progress of the initial sync, for readiness.
-    pub(crate) const fn sync_progress(&self) -> MapSync {
-        self.first_sync.progress(&self.map)
-    }
-
-    /// Handles a peer whose map digest equals this node's, which may confirm the initial sync.
-    pub(super) fn on_equal_summary(&mut self, env: &Env, members: &Members, peer: NodeId) {
-        self.first_sync.on_equal_summary(env, members, peer);
     }
 
     /// The number of peers whose writes do not fit into the map.
@@ -157,27 +140,8 @@ impl SharedMap {
         self.reclaim.needs_clocks()
     }
 
-    /// Starts the initial sync once this node has joined.
-    pub(crate) fn on_joined(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
-        self.first_sync.begin();
-        self.continue_first_sync(env, members, effects);
-    }
-
-    /// Requests the initial sync from a member, unless the map is synced or a delta is in progress.
-    fn continue_first_sync(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
-        if self.overflow_peers() > 0 {
-            self.first_sync.extend();
-        }
-        if self.receiving.is_busy() || self.map.is_busy() {
-            self.first_sync.on_transfer();
-        } else if let Some(member) = self.first_sync.next(env, members, effects, &mut self.map) {
-            self.request_delta(env, members, effects, member);
-        }
-        self.emit_synced(members, effects);
-    }
-
     /// Asks a member for a delta, if its address is known.
-    fn request_delta(
+    pub(super) fn request_delta(
         &mut self,
         env: &Env,
         members: &Members,
@@ -189,13 +153,6 @@ impl SharedMap {
         {
             let recent = self.sending.recent(&self.map, MAX_PULL_FRONTIERS);
             self.receiving.ask(env, effects, to, sender, recent);
-        }
-    }
-
-    /// Emits `MapSynced` once the initial sync completes.
-    pub(super) fn emit_synced(&mut self, members: &Members, effects: &mut Effects) {
-        if self.first_sync.ends(members, &self.map) {
-            effects.emit(Event::MapSynced);
         }
     }
 
@@ -232,7 +189,7 @@ impl SharedMap {
             effects.flush_soon(env);
         }
         self.emit_changes(effects);
-        self.continue_first_sync(env, members, effects);
+        self.count_sync_round(members);
     }
 
     /// Handles the retransmission timeout of the delta in progress.
@@ -265,7 +222,7 @@ impl SharedMap {
     }
 
     /// Does the next step, if one is due.
-    pub(crate) fn work(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+    pub(crate) fn work(&mut self, env: &Env, effects: &mut Effects) {
         if !self.has_work() {
             self.stepping = Stepping::default();
             return;
@@ -290,7 +247,6 @@ impl SharedMap {
             effects.flush_soon(env);
         }
         self.emit_changes(effects);
-        self.emit_synced(members, effects);
     }
 
     fn work_on_map(&mut self, env: &Env, effects: &mut Effects) {

@@ -8,7 +8,8 @@
 //! - `pushing` sends new writes down a push tree, at the rate that `push_budget` allows;
 //! - `offers` and `spreading` have the writes that cannot be pushed fetched along a tree;
 //! - `repair` keeps the recent batches and requests missing ones;
-//! - `first_sync` detects when this node first has the complete map;
+//! - `first_sync` decides when this node has its cluster's map, from `sync_evidence` about the
+//!   members in `sync_peers`, and `syncing` connects it to the messages;
 //! - `stepping` schedules the steps of long operations, such as merging a large delta;
 //! - `encoding` encodes the messages;
 //! - `limits` derives the size limits from the configuration;
@@ -45,6 +46,9 @@ mod repair;
 mod sending;
 mod spreading;
 mod stepping;
+mod sync_evidence;
+mod sync_peers;
+mod syncing;
 mod upkeep;
 
 pub(crate) use commands::NewValue;

@@ -96,6 +96,10 @@ pub(super) struct Receiving {
     large_writer: Option<Origin>,
     /// The writer of a large write that has just been applied, and the delta's sender.
     large_arrival: Option<(Origin, NodeId)>,
+    /// The sender of a delta that has just been applied.
+    applied: Option<Origin>,
+    /// The sender of a delta that has just been rejected for a timestamp in the future.
+    skewed: Option<Origin>,
 }
 
 impl Receiving {
@@ -121,6 +125,16 @@ impl Receiving {
     /// Takes the writer of a large write that has just been applied, and the delta's sender.
     pub(super) const fn take_large_arrival(&mut self) -> Option<(Origin, NodeId)> {
         self.large_arrival.take()
+    }
+
+    /// Takes the sender of a delta that has just been applied.
+    pub(super) const fn take_applied(&mut self) -> Option<Origin> {
+        self.applied.take()
+    }
+
+    /// Takes the sender of a delta that has just been rejected for a timestamp in the future.
+    pub(super) const fn take_skewed(&mut self) -> Option<Origin> {
+        self.skewed.take()
     }
 
     /// The time to wait for the response to a request: at least `min`.
@@ -332,7 +346,8 @@ impl Receiving {
                 self.on_applied(env, effects, map, peer.origin, latest, own);
             }
             ChunkOutcome::TooFarAhead(origin, stamp) => {
-                refuse_stamp(env, members, effects, origin.id, stamp)
+                self.skewed = Some(peer.origin);
+                refuse_stamp(env, members, effects, origin.id, stamp);
             }
             ChunkOutcome::TooLarge => self.avoid(env, effects, peer.origin),
             ChunkOutcome::Unrelated | ChunkOutcome::Outdated | ChunkOutcome::Inconsistent => {}
@@ -363,6 +378,7 @@ impl Receiving {
     ) {
         self.overflow.on_applied(peer.id);
         self.counter_requested_at = None;
+        self.applied = Some(peer);
         if !self.is_busy()
             && let Some(writer) = self.large_writer.take()
         {

@@ -48,6 +48,7 @@ const REPORTED_AS_EVENTS: &[&str] = &[
     "synced the map",
     "the local clock differs from its peers",
     "the local clock is in sync",
+    "the map cannot sync without an unavailable member",
     "UDP has recovered",
     "UDP is failing, falling back to TCP",
 ];

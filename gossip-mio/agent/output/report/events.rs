@@ -215,6 +215,9 @@ impl Line {
                 .with_details("map events were dropped because the agent fell behind its node"),
             Event::MemberOutdated { capability, .. } => line("member_outdated", "outdated", Tone::Bad)
                 .with_details(format!("does not support {capability}, which the cluster uses: upgrade it")),
+            Event::MapSyncStalled { .. } => line("map_sync_stalled", "sync stalled", Tone::Bad).with_details(
+                "is unavailable and may hold keys that this node lacks: bring it back, or run gossip mark-synced",
+            ),
             Event::MapOverflow { .. } => line("map_overflow", "map overflow", Tone::Bad).with_details(
                 "has keys that do not fit this node's map: delete keys, or raise max_map on every node",
             ),

@@ -359,6 +359,7 @@ fn subject(event: &Event) -> Option<NodeId> {
         | Event::ClockSkew { id, .. }
         | Event::TableFull { id, .. }
         | Event::MapOverflow { id, .. }
+        | Event::MapSyncStalled { id, .. }
         | Event::MemberOutdated { id, .. }
         | Event::Refused { id, .. } => Some(*id),
         Event::MapDropped { dropped, .. } => Some(dropped.writer),

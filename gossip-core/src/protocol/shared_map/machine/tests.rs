@@ -9,6 +9,7 @@ use std::{format, vec};
 use super::*;
 use crate::api::command::CommandError;
 use crate::api::config::Mode;
+use crate::api::event::Event;
 use crate::base::hlc::WallClock;
 use crate::base::key_value::Key;
 use crate::base::key_value::{Policy, Value};

@@ -24,11 +24,7 @@ fn fill(side: &mut Side) {
 fn work(side: &mut Side, steps: usize) {
     for _ in 0..2 * steps {
         side.wait(1);
-        side.map.work(
-            &side.context.env,
-            &side.context.members,
-            &mut side.context.effects,
-        );
+        side.map.work(&side.context.env, &mut side.context.effects);
     }
 }
 

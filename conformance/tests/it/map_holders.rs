@@ -1,0 +1,205 @@
+//! A node is not synced while it lacks data that a member has, whatever happens to that member.
+
+use std::time::Duration;
+
+use conformance::sim::Durability;
+use conformance::sim::network::Delay;
+use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND};
+use gossip_core::{Command, Event, Readiness, Status};
+
+/// Enough keys that a transfer takes many round trips.
+const KEYS: usize = 400;
+
+/// A cluster whose first node has no seeds and is the seed of the others, as in the README. Its
+/// first `nodes` run and hold the keys.
+fn cluster(nodes: usize, seed: u64, disks: Option<Durability>) -> Cluster {
+    let mut options = Cluster::of(nodes).spare(3).seeds([0]).seed(seed);
+    if let Some(durability) = disks {
+        options = options.disks(durability);
+    }
+    let options = options.delay(Delay::uniform(40 * MILLI, 50 * MILLI));
+    let options = options.each(|number, config| config.seeds.retain(|_| number > 0));
+    let mut cluster = options.form();
+    write(&mut cluster, 0, "key");
+    cluster.until(MINUTE, |it| (0..nodes).all(|n| keys(it, n) == KEYS));
+    // Otherwise newcomers receive the writes as recent batches.
+    cluster.pass(10 * SECOND);
+    cluster
+}
+
+fn write(cluster: &mut Cluster, number: usize, prefix: &str) {
+    (0..KEYS).for_each(|n| cluster.put(number, &format!("{prefix}/{n}"), [7; 1000]));
+}
+
+fn keys(cluster: &Cluster, number: usize) -> usize {
+    cluster.node(number).map().keys()
+}
+
+fn is_ready(cluster: &Cluster, number: usize) -> bool {
+    cluster.node(number).readiness().is_ready()
+}
+
+/// Runs until `holds`, which is checked more often than any datagram can cross the network.
+fn run_until(cluster: &mut Cluster, holds: impl Fn(&Cluster) -> bool) {
+    let deadline = cluster.now() + MINUTE;
+    while !holds(cluster) {
+        assert!(cluster.now() < deadline, "timed out");
+        cluster.pass(5 * MILLI);
+    }
+}
+
+/// Runs until a node is ready and sees `members` members as up. Returns its number of keys.
+fn keys_when_ready(cluster: &mut Cluster, number: usize, members: usize) -> usize {
+    run_until(cluster, |cluster| {
+        let all = cluster.node(number).members();
+        all.filter(|it| it.status() == Status::Up).count() >= members && is_ready(cluster, number)
+    });
+    keys(cluster, number)
+}
+
+/// Starts newcomers, and runs until each is in the middle of its transfer.
+fn start_transfers(cluster: &mut Cluster, newcomers: &[usize]) {
+    newcomers.iter().for_each(|number| cluster.start(*number));
+    run_until(cluster, |cluster| {
+        newcomers.iter().all(|number| {
+            let node = cluster.node(*number);
+            node.metrics().bytes_in > 30_000 && node.members().count() > newcomers.len()
+        })
+    });
+    assert!(newcomers.iter().all(|number| keys(cluster, *number) == 0));
+}
+
+fn assert_unready_for(cluster: &mut Cluster, time: Duration, numbers: &[usize]) {
+    for _ in 0..time.as_secs() {
+        cluster.pass(SECOND);
+        for number in numbers {
+            assert!(!is_ready(cluster, *number), "node {number}");
+            assert!(!cluster.node(*number).is_map_synced(), "node {number}");
+        }
+    }
+}
+
+#[test]
+fn a_rolling_restart_that_waits_for_readiness_keeps_the_map() {
+    for nodes in [2, 3] {
+        let mut cluster = cluster(nodes, 1, None);
+        for number in 0..nodes {
+            cluster.restart(number);
+            assert_eq!(keys_when_ready(&mut cluster, number, nodes), KEYS);
+        }
+    }
+}
+
+#[test]
+fn nodes_that_formed_a_cluster_of_their_own_wait_for_the_older_one() {
+    for seed in 1..=3 {
+        let mut cluster = cluster(2, seed, None);
+        cluster.isolate([1]);
+        cluster.restart(0);
+        cluster.start(2);
+        assert_eq!(keys_when_ready(&mut cluster, 2, 2), 0);
+        cluster.mend();
+        let first = usize::try_from(seed % 2 * 2).unwrap();
+        assert_eq!(keys_when_ready(&mut cluster, first, 3), KEYS, "seed {seed}");
+    }
+}
+
+#[test]
+fn newcomers_wait_for_a_paused_holder_without_a_timeout() {
+    let mut cluster = cluster(1, 1, None);
+    start_transfers(&mut cluster, &[1, 2]);
+    cluster.pause(0);
+    assert_unready_for(&mut cluster, 2 * MINUTE, &[1, 2]);
+    let holder = cluster.id(0);
+    for number in [1, 2] {
+        assert_eq!(cluster.node(number).missing_map_holders(), [holder]);
+    }
+    let stalls = |event: &Event| matches!(event, Event::MapSyncStalled { id, .. } if *id == holder);
+    assert_eq!(cluster.count_told(stalls), 2, "once per newcomer");
+
+    cluster.resume(0);
+    for number in [1, 2] {
+        assert_eq!(keys_when_ready(&mut cluster, number, 1), KEYS);
+        assert!(cluster.node(number).missing_map_holders().is_empty());
+    }
+}
+
+#[test]
+fn a_node_that_never_met_the_holder_waits_with_those_that_did() {
+    let mut cluster = cluster(1, 1, None);
+    start_transfers(&mut cluster, &[1]);
+    cluster.crash(0);
+    let mut config = cluster.config().clone();
+    config.seeds = vec![cluster.node(1).member(cluster.id(1)).unwrap().address()];
+    let late = cluster.add_with("late", config);
+    cluster.start(late);
+    assert_unready_for(&mut cluster, 2 * MINUTE, &[1, late]);
+
+    cluster.command(1, Command::MarkSynced);
+    assert_eq!(cluster.node(1).readiness(), Readiness::Ready);
+    assert_eq!(keys_when_ready(&mut cluster, late, 2), 0);
+}
+
+#[test]
+fn a_holder_that_returns_ends_the_wait_only_if_it_has_its_data() {
+    for disks in [None, Some(Durability::Synced)] {
+        let mut cluster = cluster(1, 1, disks);
+        start_transfers(&mut cluster, &[1]);
+        cluster.restart(0);
+        if disks.is_some() {
+            assert_eq!(keys_when_ready(&mut cluster, 1, 2), KEYS);
+            continue;
+        }
+        cluster.pass(10 * SECOND);
+        // New writes do not make up for the lost ones.
+        cluster.put(0, "new", "value");
+        assert_unready_for(&mut cluster, MINUTE, &[0, 1]);
+        assert_eq!(cluster.node(1).missing_map_holders(), [cluster.id(0)]);
+    }
+}
+
+#[test]
+fn a_newcomer_waits_for_writes_that_its_source_has_not_received() {
+    for seed in 1..=2 {
+        let mut cluster = cluster(2, seed, None);
+        cluster.break_link(0, 1);
+        write(&mut cluster, 1, "recent");
+        cluster.start(2);
+        assert_eq!(keys_when_ready(&mut cluster, 2, 1), 2 * KEYS, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_member_that_died_long_ago_does_not_delay_a_newcomer() {
+    let mut cluster = cluster(3, 1, None);
+    cluster.crash(1);
+    cluster.pass(20 * SECOND);
+    let began = cluster.now();
+    cluster.start(3);
+    assert_eq!(keys_when_ready(&mut cluster, 3, 3), KEYS);
+    assert!(cluster.now() < began + 8 * SECOND);
+    let stalls = |event: &Event| matches!(event, Event::MapSyncStalled { .. });
+    assert_eq!(cluster.count_told(stalls), 0);
+}
+
+#[test]
+fn the_first_node_stays_ready_while_others_join() {
+    let mut cluster = cluster(1, 1, None);
+    for number in 1..=3 {
+        cluster.start(number);
+        run_until(&mut cluster, |cluster| {
+            assert!(is_ready(cluster, 0));
+            is_ready(cluster, number)
+        });
+    }
+}
+
+#[test]
+fn the_override_makes_a_node_ready_whose_seeds_do_not_answer() {
+    let mut cluster = Cluster::of(0).spare(2).seeds([0]).start();
+    cluster.start(1);
+    cluster.command(1, Command::MarkSynced);
+    assert_eq!(cluster.node(1).readiness(), Readiness::Joining);
+    cluster.pass(10 * SECOND);
+    assert_eq!(cluster.node(1).readiness(), Readiness::Ready);
+}

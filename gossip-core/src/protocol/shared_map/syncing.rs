@@ -1,0 +1,116 @@
+//! Connects the initial sync to the messages and the rounds of the map.
+
+use super::machine::SharedMap;
+use super::sending::summary_of;
+use super::sync_evidence::Dot;
+use crate::base::identity::NodeId;
+use crate::base::origin::Origin;
+use crate::context::{Effects, Env, Members};
+use crate::model::replica::{DeltaPiece, VectorItem, Write, read_chunk};
+use crate::protocol::local::readiness::MapSync;
+use crate::wire::datagram::Datagram;
+use crate::wire::message::Item;
+
+impl SharedMap {
+    /// Whether this node has its cluster's map.
+    pub(crate) const fn is_synced(&self) -> bool {
+        self.first_sync.is_synced()
+    }
+
+    /// The state of the initial sync, for readiness.
+    pub(crate) const fn sync_progress(&self) -> MapSync {
+        self.first_sync.progress()
+    }
+
+    /// The members that the initial sync waits for and that cannot deliver their maps.
+    pub(crate) fn missing_holders(&self) -> &[NodeId] {
+        self.first_sync.missing()
+    }
+
+    /// Starts the initial sync once this node has joined.
+    pub(crate) fn on_joined(&mut self) {
+        self.first_sync.begin(&mut self.map);
+    }
+
+    /// Declares the map synced, whatever is missing.
+    pub(crate) fn mark_synced(&mut self) {
+        self.first_sync.force();
+    }
+
+    /// Handles a change to a member's log.
+    pub(crate) fn on_member_changed(&mut self, members: &Members, id: NodeId) {
+        if let Some(record) = members.table.get(id) {
+            self.first_sync.on_member(record, &mut self.map);
+        }
+    }
+
+    /// Ends the initial sync, or requests what it lacks. Call this at the end of each input.
+    pub(crate) fn review_sync(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        if let Some(peer) = self.receiving.take_applied() {
+            self.first_sync.on_delta(peer);
+        }
+        // The cluster rejects writes from the future, so a node that has its map cannot wait for
+        // them.
+        if let Some(peer) = self.receiving.take_skewed()
+            && self.map.is_synced()
+        {
+            self.first_sync.on_covered(peer);
+        }
+        let sources = (self.first_sync).review(env, members, effects, &mut self.map);
+        if !self.is_transferring() {
+            for member in sources {
+                self.request_delta(env, members, effects, member);
+            }
+        }
+    }
+
+    /// Counts a round of the initial sync.
+    pub(super) fn count_sync_round(&mut self, members: &Members) {
+        let is_advancing = self.is_transferring() || self.overflow_peers() > 0;
+        (self.first_sync).on_round(members, &mut self.map, is_advancing);
+    }
+
+    fn is_transferring(&self) -> bool {
+        self.receiving.is_busy() || self.map.is_busy()
+    }
+
+    /// Records what a SYN shows about its sender's map.
+    pub(super) fn observe_digest(&mut self, members: &Members, peer: Origin, syn: &Datagram<'_>) {
+        if !self.first_sync.needs_evidence() {
+            return;
+        }
+        let hash = summary_of(syn.found.map).hash;
+        if hash == 0 || hash == self.map.summary().hash {
+            return self.first_sync.on_covered(peer);
+        }
+        let witness = self.first_lacking(syn.items.filter_map(|item| match item {
+            Item::MapTold(VectorItem::Frontier(origin, version)) => Some((origin, version)),
+            _ => None,
+        }));
+        (self.first_sync).on_holder(members, peer, Some(hash), witness);
+    }
+
+    /// Records what a chunk shows about its sender's map.
+    pub(super) fn observe_chunk(&mut self, members: &Members, peer: Origin, chunk: &[u8]) {
+        if !self.first_sync.needs_evidence() {
+            return;
+        }
+        let pieces = read_chunk(chunk).into_iter().flat_map(|(_, pieces)| pieces);
+        let witness = self.first_lacking(pieces.filter_map(|piece| match piece {
+            DeltaPiece::Write {
+                origin,
+                offset: 0,
+                bytes,
+                ..
+            } => Some((origin, Write::version_in(bytes)?)),
+            _ => None,
+        }));
+        if witness.is_some() {
+            self.first_sync.on_holder(members, peer, None, witness);
+        }
+    }
+
+    fn first_lacking(&self, mut dots: impl Iterator<Item = Dot>) -> Option<Dot> {
+        dots.find(|(origin, version)| self.map.frontier(*origin) < *version)
+    }
+}
