@@ -1,6 +1,8 @@
 //! An agent on a host, and the client commands that inspect it.
 
 use std::fs::{self, File};
+use std::io::{Read, Write};
+use std::os::unix::net::UnixStream;
 use std::process::{Child, Command, Output, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -9,7 +11,7 @@ use serde_json::Value;
 
 use crate::network::Host;
 
-const GOSSIP: &str = env!("CARGO_BIN_EXE_gossip");
+pub(crate) const GOSSIP: &str = env!("CARGO_BIN_EXE_gossip");
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -29,13 +31,19 @@ pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
 /// A running agent. Dropping it is a crash, and copies its log to the test's output.
 pub(crate) struct Agent {
     name: String,
+    program: String,
     child: Child,
 }
 
 impl Agent {
     /// Starts an agent with whitespace-separated flags.
     pub(crate) fn start(host: &Host, name: &str, flags: &str) -> Self {
-        let mut command = host.command(GOSSIP);
+        Self::start_program(GOSSIP, host, name, flags)
+    }
+
+    /// Starts an agent of any version. Its client commands run the same program.
+    pub(crate) fn start_program(program: &str, host: &Host, name: &str, flags: &str) -> Self {
+        let mut command = host.command(program);
         command.args(["agent", "--json"]);
         command.env("GOSSIP_INTERVAL", "200ms");
         command.stdout(File::create(format!("/run/{name}.log")).unwrap());
@@ -44,6 +52,7 @@ impl Agent {
         command.env("GOSSIP_SOCKET", format!("/run/{name}.sock"));
         let mut agent = Self {
             name: name.to_owned(),
+            program: program.to_owned(),
             child: command.stdin(Stdio::null()).spawn().unwrap(),
         };
         until("the agent starts", || {
@@ -53,8 +62,12 @@ impl Agent {
         agent
     }
 
+    pub(crate) fn program(&self) -> &str {
+        &self.program
+    }
+
     fn client(&self, arguments: &str) -> Output {
-        let mut command = Command::new(GOSSIP);
+        let mut command = Command::new(&self.program);
         command.args(arguments.split_whitespace());
         command.env("GOSSIP_SOCKET", format!("/run/{}.sock", self.name));
         command.output().unwrap()
@@ -64,11 +77,45 @@ impl Agent {
         self.client(arguments).status.success()
     }
 
+    /// The output of a client command that must succeed.
+    #[track_caller]
+    pub(crate) fn stdout(&self, arguments: &str) -> String {
+        let output = self.client(arguments);
+        assert!(output.status.success(), "{arguments}: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    #[track_caller]
+    pub(crate) fn run(&self, arguments: &str) {
+        self.stdout(arguments);
+    }
+
     #[track_caller]
     pub(crate) fn json(&self, arguments: &str) -> Value {
-        let output = self.client(&format!("{arguments} --json"));
-        assert!(output.status.success(), "{arguments}: {output:?}");
-        serde_json::from_slice(&output.stdout).unwrap()
+        serde_json::from_str(&self.stdout(&format!("{arguments} --json"))).unwrap()
+    }
+
+    /// The body of the response to an HTTP request that must succeed, such as `GET /v1/status`.
+    #[track_caller]
+    pub(crate) fn request(&self, request: &str, body: &str) -> String {
+        let mut stream = UnixStream::connect(format!("/run/{}.sock", self.name)).unwrap();
+        stream.set_read_timeout(Some(LIMIT)).unwrap();
+        let headers = format!("Connection: close\r\nContent-Length: {}", body.len());
+        let message = format!("{request} HTTP/1.1\r\n{headers}\r\n\r\n{body}");
+        stream.write_all(message.as_bytes()).unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        let (head, body) = response.split_once("\r\n\r\n").unwrap();
+        assert!(head.starts_with("HTTP/1.1 200"), "{request}: {response}");
+        body.to_owned()
+    }
+
+    #[track_caller]
+    pub(crate) fn await_exit(&mut self) {
+        until("the agent exits", || {
+            self.child.try_wait().unwrap().is_some()
+        });
+        assert!(self.child.wait().unwrap().success(), "{}", self.name);
     }
 
     #[track_caller]

@@ -1,5 +1,5 @@
-//! Real agents in Linux network namespaces: NAT, several interfaces, IPv6, firewalls that drop UDP
-//! and the Kubernetes manifest.
+//! Real agents in Linux network namespaces: NAT, several interfaces, IPv6, firewalls that drop UDP,
+//! the Kubernetes manifest, and the manual's procedures on slow links.
 //!
 //! `cargo test -p gossip-mio --all-features --test namespaces`
 //!
@@ -15,6 +15,7 @@
 mod agent;
 mod containers;
 mod network;
+mod procedures;
 mod topologies;
 mod transports;
 
@@ -24,6 +25,7 @@ use std::{env, thread};
 
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
 
+use procedures::Storage::{Disk, Memory};
 use topologies::Mode::{Auto, AutoWithoutUdp, Tcp, Udp};
 
 /// Names the test that a sandboxed process runs.
@@ -40,6 +42,7 @@ const NAT: &str = "nft 'add table ip nat; \
     add chain ip nat out { type nat hook postrouting priority 100; }; add rule ip nat out masquerade'";
 const FILTER: &str = "nft 'add table inet firewall; \
     add chain inet firewall inbound { type filter hook input priority 0; }'";
+const SHAPING: &str = "tc qdisc add dev eth0 root tbf rate 1mbit burst 32kb latency 50ms";
 const IPV6: &str = "ip address add fd00::1/64 dev lo";
 const HOSTS: &str = "mount --bind /dev/null /etc/hosts";
 
@@ -49,6 +52,8 @@ type Test = (&'static str, &'static [&'static str], fn());
 /// The slowest tests come first, so that the others run beside them.
 #[rustfmt::skip]
 const TESTS: &[Test] = &[
+    ("rolling_restart_without_stores", &[SHAPING], || procedures::restart(Memory)),
+    ("rolling_restart_with_stores", &[SHAPING], || procedures::restart(Disk)),
     ("forty_agents_over_tcp", &[FILTER], transports::forty_agents),
     ("udp_outage_of_one_node_in_ten", &[FILTER], transports::udp_outage),
     ("rolling_change_of_transport", &[], transports::rolling_change),
@@ -77,16 +82,34 @@ const TESTS: &[Test] = &[
     ("kubernetes_first_pod_restart", &[HOSTS], containers::restart),
 ];
 
+/// These run instead of `TESTS` if `.ci/compat` supplies the agent of a release.
+#[rustfmt::skip]
+const RELEASE_TESTS: &[Test] = &[
+    ("upgrade_and_rollback_without_stores", &[SHAPING], || procedures::upgrade_and_rollback(Memory)),
+    ("upgrade_and_rollback_with_stores", &[SHAPING], || procedures::upgrade_and_rollback(Disk)),
+];
+
+/// These also run if that release is 0.2.0.
+#[rustfmt::skip]
+const SMALL_VALUE_TESTS: &[Test] = &[
+    ("rollback_past_a_large_value", &[SHAPING], procedures::rollback_past_a_large_value),
+];
+
 fn main() -> ExitCode {
+    let tests = match procedures::released_agent() {
+        None => TESTS.to_vec(),
+        Some(_) if procedures::has_small_values() => [RELEASE_TESTS, SMALL_VALUE_TESTS].concat(),
+        Some(_) => RELEASE_TESTS.to_vec(),
+    };
     if let Ok(selected) = env::var(SELECTED) {
-        let (_, _, body) = TESTS.iter().find(|(name, ..)| *name == selected).unwrap();
+        let (_, _, body) = tests.iter().find(|(name, ..)| *name == selected).unwrap();
         network::prepare_sandbox();
         body();
         return ExitCode::SUCCESS;
     }
     let mut arguments = Arguments::from_args();
     let is_listing = arguments.list;
-    let trials = TESTS.iter().map(|&(name, needs, _)| match probe(needs) {
+    let trials = tests.iter().map(|&(name, needs, _)| match probe(needs) {
         Ok(()) => Trial::test(name, move || run(name)),
         // Only a result can carry a reason, and a listing shows only the flag.
         Err(reason) => Trial::ignorable_test(name, move || Ok(Completion::ignored_with(reason)))

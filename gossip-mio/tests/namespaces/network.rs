@@ -88,6 +88,13 @@ impl Host {
         self.run("nft delete table inet firewall");
     }
 
+    /// Limits the rate at which the host sends on a link, such as `100mbit`.
+    pub(crate) fn shape(&self, link: &str, rate: &str) {
+        self.run(&format!(
+            "tc qdisc add dev {link} root tbf rate {rate} burst 128kb latency 50ms"
+        ));
+    }
+
     /// Connects two hosts by a link that has the same name at both ends.
     pub(crate) fn connect(&self, link: &str, own: &[&str], other: &Self, theirs: &[&str]) {
         let peer = &other.0;

@@ -1,0 +1,269 @@
+//! The rolling restart, upgrade and rollback of `docs/compatibility.md`.
+//!
+//! The links are so slow that the map takes seconds to cross them, and each step starts as soon as
+//! the commands of the manual allow it.
+
+use std::collections::BTreeMap;
+use std::{env, fs};
+
+use serde_json::{Value, json};
+
+use crate::agent::{Agent, GOSSIP, until};
+use crate::network::Host;
+
+const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/compatibility.md");
+
+/// The commands of the manual.
+const LEAVE: &str = "leave --timeout 2m";
+const WAIT: &str = "wait --members 3 --synced --timeout 2m";
+const HASH: &str = "metrics --prometheus";
+const HASH_METRIC: &str = "gossip_map_hash";
+
+/// The size of the map, and the rate of the links that it crosses.
+#[derive(Clone, Copy)]
+struct Load {
+    keys: usize,
+    value_bytes: usize,
+    rate: &'static str,
+}
+
+impl Load {
+    const fn is_large(self) -> bool {
+        self.value_bytes > SMALL_VALUES.value_bytes
+    }
+}
+
+/// 40 MiB.
+const LARGE_VALUES: Load = Load {
+    keys: 40,
+    value_bytes: 1 << 20,
+    rate: "100mbit",
+};
+
+/// The largest values of 0.2.0. They take as long to transfer, and far less time to write.
+const SMALL_VALUES: Load = Load {
+    keys: 2048,
+    value_bytes: 1024,
+    rate: "5mbit",
+};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Storage {
+    Memory,
+    Disk,
+}
+
+/// Three agents as the README starts them: with default settings, and the first without seeds.
+struct Cluster {
+    hosts: Vec<Host>,
+    agents: Vec<Agent>,
+    storage: Storage,
+    load: Load,
+    /// The acknowledged writes.
+    expected: BTreeMap<String, String>,
+}
+
+impl Cluster {
+    fn start(program: &str, storage: Storage, load: Load) -> Self {
+        let manual = fs::read_to_string(MANUAL).unwrap();
+        for command in [LEAVE, WAIT, &format!("{HASH} | grep ^{HASH_METRIC}")] {
+            let line = format!("gossip {command}");
+            assert!(manual.contains(&line), "the manual lacks `{line}`");
+        }
+        let router = Host::router("router");
+        let host = |n| {
+            let (host, link) = (Host::new(&format!("host{n}")), format!("eth{n}"));
+            let [own, gateway] = [2, 1].map(|last| format!("10.0.{n}.{last}/24"));
+            host.connect(&link, &[&own], &router, &[&gateway]);
+            host.run(&format!("ip route add default via 10.0.{n}.1"));
+            host.shape(&link, load.rate);
+            router.shape(&link, load.rate);
+            host
+        };
+        let mut cluster = Self {
+            hosts: (0..3).map(host).collect(),
+            agents: Vec::new(),
+            storage,
+            load,
+            expected: BTreeMap::new(),
+        };
+        (0..3).for_each(|n| cluster.start_agent(n, program));
+        cluster.agents.iter().for_each(|agent| agent.run(WAIT));
+        cluster.write(0, "first", load.keys);
+        cluster.await_equal_hashes();
+        cluster
+    }
+
+    fn start_agent(&mut self, n: usize, program: &str) {
+        let mut flags = format!("--interval 1s --bind 10.0.{n}.2:7946");
+        if n > 0 {
+            flags += " --seed 10.0.0.2:7946";
+        }
+        if self.storage == Storage::Disk {
+            flags += &format!(" --state /run/state{n}");
+        }
+        let agent = Agent::start_program(program, &self.hosts[n], &format!("n{n}"), &flags);
+        self.agents.insert(n, agent);
+    }
+
+    fn write(&mut self, n: usize, prefix: &str, keys: usize) {
+        for index in 0..keys {
+            let key = format!("{prefix}/{index}");
+            let pattern = format!("{key};");
+            let mut value = pattern.repeat(self.load.value_bytes.div_ceil(pattern.len()));
+            value.truncate(self.load.value_bytes);
+            // Large values bypass JSON, which is slow without optimisation.
+            if self.load.is_large() {
+                self.agents[n].request(&format!("POST /v1/raw/{key}"), &value);
+            } else {
+                let put = json!({ "key": key, "value": value });
+                self.agents[n].request("POST /v1/put", &put.to_string());
+            }
+            self.expected.insert(key, value);
+        }
+    }
+
+    /// The hash check of the manual.
+    fn await_equal_hashes(&self) {
+        until("the maps have equal hashes", || {
+            let first = hash(&self.agents[0]);
+            self.agents[1..].iter().all(|other| hash(other) == first)
+        });
+    }
+
+    /// Replaces each agent in turn, right after it has accepted writes that take a while to send.
+    fn roll(&mut self, label: &str, program: &str) {
+        for n in 0..self.agents.len() {
+            self.write(n, &format!("{label}{n}"), self.load.keys / 20);
+            self.stop(n);
+            self.start_agent(n, program);
+            self.agents[n].run(WAIT);
+            if program != GOSSIP {
+                self.await_equal_hashes();
+            }
+            self.assert_has_every_key(n);
+        }
+    }
+
+    fn stop(&mut self, n: usize) {
+        if self.agents[n].program() != GOSSIP {
+            self.await_equal_hashes();
+        }
+        let mut agent = self.agents.remove(n);
+        agent.run(LEAVE);
+        agent.await_exit();
+    }
+
+    /// Skips the values, so that the check delays the next step very little.
+    #[track_caller]
+    fn assert_has_every_key(&self, n: usize) {
+        let map = previews(&self.agents[n]);
+        let lost = self.expected.keys().filter(|key| !map.contains_key(*key));
+        assert_eq!(
+            lost.count(),
+            0,
+            "keys that n{n} lacks, of {}",
+            self.expected.len()
+        );
+    }
+
+    #[track_caller]
+    fn assert_nothing_is_lost(&self) {
+        self.await_equal_hashes();
+        for agent in &self.agents {
+            assert!(agent.stdout(HASH).contains(&hash(agent)));
+            let mut map = previews(agent);
+            if self.load.is_large() {
+                for (key, value) in &mut map {
+                    *value = agent.request(&format!("GET /v1/raw/{key}"), "");
+                }
+            }
+            assert!(map == self.expected, "the map has changed");
+        }
+    }
+}
+
+/// The line that the manual's command prints. A request is cheaper to poll than a process.
+fn hash(agent: &Agent) -> String {
+    let metrics = agent.request("GET /metrics", "");
+    let line = metrics.lines().find(|line| line.starts_with(HASH_METRIC));
+    line.unwrap().to_owned()
+}
+
+/// The map, with large values cut short.
+fn previews(agent: &Agent) -> BTreeMap<String, String> {
+    let mut map = BTreeMap::<String, String>::new();
+    loop {
+        let after = map.last_key_value().map_or("", |(key, _)| key);
+        let page = agent.request(&format!("GET /v1/map?preview&after={after}"), "");
+        let page: Vec<Value> = serde_json::from_str(&page).unwrap();
+        if page.is_empty() {
+            return map;
+        }
+        for entry in page {
+            let [key, value] = ["key", "value"].map(|it| entry[it].as_str().unwrap().to_owned());
+            map.insert(key, value);
+        }
+    }
+}
+
+/// The agent of the release under test, which `.ci/compat` builds.
+pub(crate) fn released_agent() -> Option<String> {
+    env::var("COMPAT_AGENT").ok()
+}
+
+/// Whether the release under test has the limits of 0.2.0.
+pub(crate) fn has_small_values() -> bool {
+    env::var("COMPAT_VERSION").is_ok_and(|version| version == "0.2.0")
+}
+
+pub(crate) fn restart(storage: Storage) {
+    let mut cluster = Cluster::start(GOSSIP, storage, LARGE_VALUES);
+    cluster.roll("restart", GOSSIP);
+    cluster.assert_nothing_is_lost();
+}
+
+pub(crate) fn upgrade_and_rollback(storage: Storage) {
+    let old = released_agent().unwrap();
+    let load = if has_small_values() {
+        SMALL_VALUES
+    } else {
+        LARGE_VALUES
+    };
+    let mut cluster = Cluster::start(&old, storage, load);
+    cluster.roll("upgrade", GOSSIP);
+    cluster.roll("rollback", &old);
+    cluster.assert_nothing_is_lost();
+}
+
+/// The map holds a value that 0.2.0 cannot receive, so the stores have a format that it refuses.
+pub(crate) fn rollback_past_a_large_value() {
+    let old = released_agent().unwrap();
+    let load = Load {
+        keys: 50,
+        ..SMALL_VALUES
+    };
+    let mut cluster = Cluster::start(GOSSIP, Storage::Disk, load);
+    cluster.agents[0].run(&format!("put large={}", "x".repeat(2000)));
+    cluster.await_equal_hashes();
+    let start_without_store = |cluster: &mut Cluster, n| {
+        cluster.stop(n);
+        fs::rename(format!("/run/state{n}"), format!("/run/aside{n}")).unwrap();
+        cluster.start_agent(n, &old);
+        cluster.agents[n].run(WAIT);
+    };
+
+    // The wait passes although the agent has no key. The hash check stops the rollback.
+    start_without_store(&mut cluster, 2);
+    assert_eq!(previews(&cluster.agents[2]).len(), 0);
+    assert_ne!(hash(&cluster.agents[2]), hash(&cluster.agents[0]));
+
+    cluster.agents[0].run("delete large");
+    cluster.await_equal_hashes();
+    for n in [1, 0] {
+        start_without_store(&mut cluster, n);
+        cluster.await_equal_hashes();
+        cluster.assert_has_every_key(n);
+    }
+    cluster.assert_nothing_is_lost();
+}
