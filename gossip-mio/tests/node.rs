@@ -208,6 +208,12 @@ fn nodes_with_coordinates_estimate_their_round_trip_time() {
 
 #[test]
 fn a_large_value_spreads_to_all_nodes() {
+    // On a busy machine, seven nodes at the usual interval leave no CPU time for the transfer.
+    let start = |name: &str, seeds: &[String]| {
+        let mut config = config(name, seeds);
+        config.node.interval = Duration::from_millis(500);
+        spawn(config).unwrap()
+    };
     let (writer, _events) = start("writer", &[]);
     let seeds = [writer.local_addr().to_string()];
     let readers: Vec<_> = (0..6).map(|n| start(&format!("n{n}"), &seeds)).collect();

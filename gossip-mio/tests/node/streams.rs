@@ -95,6 +95,17 @@ impl Member {
         stream
     }
 
+    /// Blocks the event loop while `action` runs.
+    fn while_blocked<T>(&self, action: impl FnOnce() -> T) -> T {
+        thread::scope(|scope| {
+            let ((entered, has_entered), (_resume, resumed)) = (channel(), channel::<()>());
+            let handle = &self.handle;
+            scope.spawn(move || handle.read(|_| entered.send(()).map(|()| resumed.recv())));
+            has_entered.recv().unwrap();
+            action()
+        })
+    }
+
     fn dropped(&self) -> u64 {
         self.handle.metrics().dropped.total()
     }
@@ -225,11 +236,7 @@ const MAX_QUEUE_BYTES: usize = 128 << 10;
 /// Writes 1.6 MB on `writer` while `stalled` reads nothing, and then waits for it to catch up.
 /// `check` gets the last key of each round.
 fn write_past(writer: &Member, stalled: &Member, check: impl Fn(&str)) {
-    let last = thread::scope(|scope| {
-        let ((entered, has_entered), (_resume, resumed)) = (channel(), channel::<()>());
-        let handle = &stalled.handle;
-        scope.spawn(move || handle.read(|_| entered.send(()).map(|()| resumed.recv())));
-        has_entered.recv().unwrap();
+    let last = stalled.while_blocked(|| {
         let mut key = String::new();
         for round in 0..20 {
             for index in 0..100 {
@@ -348,8 +355,11 @@ fn auto_returns_to_udp_when_it_works_again() {
     let (address, stats) = (b.address(), || a.handle.transport_stats());
     poll_until("a falls back", || stats().fallback_peers == [address]);
     let mut config = config("b", Auto, &[a.address()]);
-    config.bind = b.crash();
-    let b = Member::start(config);
+    // A refused dial during the restart would end the fallback without a recovery.
+    let b = a.while_blocked(|| {
+        config.bind = b.crash();
+        Member::start(config)
+    });
     poll_until("a recovers", || {
         let stats = stats();
         stats.fallback_peers.is_empty() && stats.recovered_peers == [address]
