@@ -57,15 +57,15 @@ pub use gossip_core::adapter::{
     TransportKind, TransportStats, transport,
 };
 pub use gossip_core::{
-    AtomicBatch, BatchOperation, Command, CommandError, Event, Key, KeyError, Member,
+    AtomicBatch, BatchOperation, Command, CommandError, Event, HandOver, Key, KeyError, Member,
     MemberSnapshot, Metrics, Name, Node, NodeId, Policy, Readiness, Severity, Status, Targets,
-    Value, ValueError,
+    Unconfirmed, Value, ValueError,
 };
 pub use gossip_net::Tls;
 
 pub use gossip_core::adapter::{
-    Answer, Config, Durations, Faults, MapUpdate, MemberFilter, Message, NoAgreement, NotReady,
-    Query, QueryOutcome, SendError, SpawnError,
+    Answer, Config, Durations, Faults, LeaveError, MapUpdate, MemberFilter, Message, NoAgreement,
+    NotReady, NotReplicated, Query, QueryOutcome, SendError, SpawnError,
 };
 #[cfg(feature = "store")]
 pub use gossip_store::{NotStored, OpenError, Store};

@@ -29,7 +29,8 @@ pub use convergence::Convergence;
 pub use durations::Durations;
 pub use faults::Faults;
 pub use items::{
-    Answer, MapUpdate, MemberFilter, Message, NotReady, Query, QueryOutcome, SendError,
+    Answer, LeaveError, MapUpdate, MemberFilter, Message, NotReady, NotReplicated, Query,
+    QueryOutcome, SendError,
 };
 pub use map_view::{Counter, MapView};
 pub use paging::{read_bounded_page, read_page};

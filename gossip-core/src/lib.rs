@@ -180,7 +180,9 @@ mod spec_tests;
 pub mod split;
 
 pub use crate::api::batch::{AtomicBatch, BatchOperation, MAX_BATCH_BYTES, MAX_BATCH_OPERATIONS};
-pub use crate::api::command::{Command, CommandError, MAX_BROADCASTS, MAX_WATCHED};
+pub use crate::api::command::{
+    Command, CommandError, MAX_BROADCASTS, MAX_REPLICATION_WAITS, MAX_WATCHED,
+};
 #[cfg(feature = "encryption")]
 pub use crate::api::config::secret::{Encryption, MAX_KEYS, SecretKey, SecretKeyError};
 pub use crate::api::config::{
@@ -192,6 +194,7 @@ pub use crate::api::coordinate::Coordinate;
 pub use crate::api::event::{
     ClockDeviation, DownReason, Event, JoinCause, Severity, SuspicionReason, UpCause,
 };
+pub use crate::api::hand_over::{HandOver, Unconfirmed};
 pub use crate::api::message::{MAX_PENDING_MESSAGES, MessageId, SendFailure};
 pub use crate::api::metrics::{Dropped, Metrics, Sample, SampleKind};
 pub use crate::api::seed::{Seed, SeedError, SeedList};
@@ -220,6 +223,8 @@ pub use crate::serde_repr::config::deserialize_size;
 #[cfg(feature = "serde")]
 #[doc(hidden)]
 pub use crate::serde_repr::config::{Preset, ProtocolTable, parse_duration};
+#[cfg(feature = "map")]
+pub use node::ReplicationWait;
 pub use node::{
     Agreement, Broadcast, Heartbeats, Member, MemberSnapshot, Node, Readiness, Shown, Standing,
     Status, Transmit, Vote,

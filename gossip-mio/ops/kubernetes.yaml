@@ -48,7 +48,7 @@ spec:
         prometheus.io/scrape: "true"
         prometheus.io/port: "7980"
     spec:
-      # Time for a graceful leave.
+      # Time for a graceful leave. Keep it above leave_timeout (20 s).
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true

@@ -47,9 +47,10 @@ use gossip_core::adapter::transport::Transport;
 use gossip_net::host::Owner;
 
 pub use crate::{
-    Answer, Config, Faults, MapUpdate, MemberFilter, Message, NoAgreement, NotReady, Query,
-    QueryOutcome, SendError, SpawnError, StreamLimits, StreamStatistics, Tls, TlsCause, TlsError,
-    TlsFailure, TlsFiles, TlsStatus, TransportKind, TransportStats, gossip_core, transport,
+    Answer, Config, Faults, LeaveError, MapUpdate, MemberFilter, Message, NoAgreement, NotReady,
+    NotReplicated, Query, QueryOutcome, SendError, SpawnError, StreamLimits, StreamStatistics, Tls,
+    TlsCause, TlsError, TlsFailure, TlsFiles, TlsStatus, TransportKind, TransportStats,
+    gossip_core, transport,
 };
 #[cfg(feature = "store")]
 pub use crate::{NotStored, OpenError, Store};

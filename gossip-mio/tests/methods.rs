@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use gossip_mio::gossip_core::{self, MAX_KEY, MAX_MAP_KEY, MAX_MAP_VALUE, MAX_VALUE};
 use gossip_mio::{
-    CommandError, Config, Event, Events, Handle, Key, KeyError, NodeId, Value, ValueError,
-    WriteError, spawn,
+    CommandError, Config, Event, Events, HandOver, Handle, Key, KeyError, LeaveError, NodeId,
+    NotReplicated, Value, ValueError, WriteError, spawn,
 };
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -192,4 +192,24 @@ fn json_documents_round_trip_or_fail_with_the_reason() {
         Err(JsonError::Encode(_))
     ));
     assert_eq!(a.get_json("ports").unwrap(), Some([80_u16, 443]));
+}
+
+#[test]
+fn writes_are_at_a_peer_after_a_replication_wait_and_after_a_leave() {
+    let [(a, _events), (b, _)] = pair();
+    a.wait_ready(LIMIT).unwrap();
+    let large = vec![b'v'; 200_000];
+    a.map().put("first", large.clone()).unwrap();
+    assert_eq!(a.wait_replicated(1, LIMIT), Ok(1));
+    assert!(b.get(&Key::new("first").unwrap()).is_some());
+    let too_many = a.wait_replicated(2, Duration::from_millis(50));
+    assert!(matches!(too_many, Err(NotReplicated::Yet { peers: 2, .. })));
+
+    a.map().put("second", large).unwrap();
+    assert_eq!(a.leave_and_wait(), Ok(HandOver::Complete));
+    assert!(b.get(&Key::new("second").unwrap()).is_some());
+    let stopped = Err(NotReplicated::Refused(CommandError::Stopped));
+    assert_eq!(a.wait_replicated(1, LIMIT), stopped);
+    b.shutdown();
+    assert_eq!(b.leave_and_wait(), Err(LeaveError::Stopped));
 }

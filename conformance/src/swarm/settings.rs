@@ -107,6 +107,7 @@ pub(super) fn vary(seed: u64, config: &mut Config, hosts: usize) {
     v.vary(&mut config.admit, &admissions);
     v.vary(&mut config.bootstrap, &[true]);
     v.vary(&mut config.coordinates, &[true]);
+    v.vary(&mut config.leave_timeout, &[Duration::ZERO, SECOND, HOUR]);
 }
 
 pub(super) fn name_of(host: usize) -> gossip_core::Name {

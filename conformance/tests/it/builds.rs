@@ -37,6 +37,8 @@ fn start(number: usize) -> Node {
     let (name, starts) = NODES[number];
     let mut config = Config::lan();
     config.seeds = (0..number.min(1)).map(address).collect();
+    // A recording cannot respond to the requests of a hand-over.
+    config.leave_timeout = Duration::ZERO;
     let identity = Identity::new(name, address(number)).unwrap();
     let seed = [u8::try_from(number).unwrap(); 32];
     let wall = UnixTime::from_millis(WALL + starts);

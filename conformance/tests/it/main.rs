@@ -29,6 +29,7 @@ mod identity;
 mod invariants;
 mod joining;
 mod large_spread;
+mod leaving;
 mod links;
 mod liveness;
 mod malformed;

@@ -161,7 +161,9 @@ fn a_query_reaches_only_the_named_members_or_those_with_the_attribute() {
 
 #[test]
 fn a_query_stops_waiting_for_a_member_that_crashes_or_leaves() {
-    let mut cluster = Cluster::of(8).form();
+    // With time to hand over, the leaving member would answer first.
+    let options = Cluster::of(8).config(|config| config.leave_timeout = Duration::ZERO);
+    let mut cluster = options.form();
     cluster.crash(3);
     ask(&mut cluster, 0, Targets::All, 60 * SECOND);
     let outcome = done(&mut cluster, 20 * SECOND);
@@ -173,11 +175,13 @@ fn a_query_stops_waiting_for_a_member_that_crashes_or_leaves() {
     let emitted = cluster.told().iter();
     let mut end = emitted.filter(|emitted| matches!(emitted.event, Event::QueryDone { .. }));
     assert_eq!(end.next().map(|end| end.at), Some(down.at));
-    // One of the remaining members leaves before it answers.
+    // One of the remaining members announces its leave and stops before it answers.
     cluster.world.set_answers(answers(SECOND, 0));
     ask(&mut cluster, 0, Targets::All, 60 * SECOND);
     cluster.pass(100 * MILLI);
     cluster.leave(5);
+    cluster.pass(MILLI);
+    cluster.crash(5);
     let outcome = done(&mut cluster, 5 * SECOND);
     assert_eq!((outcome.answered, &outcome.missing[..]), (5, &[5][..]));
     assert!(outcome.took < SECOND, "{outcome:?}");

@@ -17,6 +17,7 @@
 
 mod coalescing;
 mod driver;
+mod hand_over;
 mod leases;
 mod member_views;
 mod messages;
@@ -49,6 +50,7 @@ use crate::base::key_value::Key;
 use crate::node::Node;
 
 pub use driver::{Driver, Next};
+pub use hand_over::Replication;
 pub use messages::{MessageSource, SendWait};
 pub use owner::Owner;
 pub use platform::{Clock, Network, Storage};

@@ -175,3 +175,33 @@ pub enum NotReady {
     #[error("the node is leaving or has stopped: start a new one")]
     Stopped,
 }
+
+/// The reason why a wait for replication ended before enough members had the writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum NotReplicated {
+    /// The timeout elapsed. The writes stay in the map, and keep replicating.
+    #[error("{replicas} of {peers} members have confirmed the writes: wait longer")]
+    #[non_exhaustive]
+    Yet {
+        /// The number of members that have confirmed.
+        replicas: usize,
+        /// The number that was requested.
+        peers: usize,
+    },
+    /// The node cannot wait: it is leaving, has stopped, or has too many waits.
+    #[error(transparent)]
+    Refused(#[from] CommandError),
+}
+
+/// The reason why a graceful leave may have lost data. The node has stopped in any case.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum LeaveError {
+    /// [`Config::leave_timeout`](crate::Config::leave_timeout) passed before a member had the data.
+    #[error(transparent)]
+    Incomplete(crate::Unconfirmed),
+    /// The node was shut down, or lost its socket or its name, before it had handed over.
+    #[error("the node stopped before it had handed over its data, which may be lost")]
+    Stopped,
+}

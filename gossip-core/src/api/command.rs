@@ -28,6 +28,9 @@ pub const MAX_WATCHED: usize = 16;
 /// [`Capability::BroadcastChannel`].
 pub const MAX_BROADCASTS: usize = 1024;
 
+/// The maximum number of replication waits that a node has open at a time.
+pub const MAX_REPLICATION_WAITS: usize = 1024;
+
 /// A request from the application to its node, passed to
 /// [`Node::handle_command`](crate::Node::handle_command).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -218,6 +221,11 @@ pub enum Command {
     /// Leaves the cluster gracefully. The node announces its departure and emits
     /// [`Event::LeaveCompleted`](crate::Event::LeaveCompleted) when it is safe to stop. It sends
     /// nothing after that.
+    ///
+    /// First it waits, for at most [`Config::leave_timeout`](crate::Config::leave_timeout), until
+    /// members that stay have its map and broadcasts, open queries are answered and pending
+    /// messages have finished. [`Node::hand_over`](crate::Node::hand_over) has the outcome.
+    /// Meanwhile it accepts no command but [`Command::Answer`].
     Leave,
     /// Removes a member that is down or has left, without waiting for `remove_after`. Every node
     /// that also sees it as down or left removes it within seconds. If the member is in fact alive,
@@ -567,4 +575,7 @@ pub enum CommandError {
         /// The time after which this broadcast would be accepted.
         retry_after: Duration,
     },
+    /// This node has [`MAX_REPLICATION_WAITS`] open replication waits.
+    #[error("this node has {MAX_REPLICATION_WAITS} open replication waits: wait until one ends")]
+    TooManyWaits,
 }

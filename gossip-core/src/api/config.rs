@@ -246,6 +246,12 @@ pub struct Config {
     /// It also limits this node's own broadcasts to a sixteenth of it per second: by default about
     /// 9,000 of 100 bytes. Range 256 KiB to 4 GiB. Default 32 MiB.
     pub broadcast_buffer: u32,
+    /// How long a leaving node waits for members that stay to confirm its map and broadcasts.
+    /// Leaving takes at most one interval more. Range 0 s to 1 h. Default 20 s: a full map of 64
+    /// MiB takes about 7 s at 100 Mbit/s, and supervisors commonly kill a process after 30 s.
+    ///
+    /// Open queries and pending direct messages get at most half of it.
+    pub leave_timeout: Duration,
     /// The maximum UDP payload in bytes. Must match on all nodes. Range 512 to 8192. Default 1400,
     /// which fits the Ethernet MTU with tunnel overhead and holds a 1 KiB value.
     pub max_datagram: u16,
@@ -334,6 +340,7 @@ impl Config {
             max_value: 1 << 20,
             broadcast_ttl: Duration::from_secs(60),
             broadcast_buffer: 32 << 20,
+            leave_timeout: Duration::from_secs(20),
             max_datagram: 1400,
             safe_datagram: DEFAULT_SAFE_DATAGRAM,
             max_members: 20_000,

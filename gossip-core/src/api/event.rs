@@ -9,6 +9,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use crate::api::config::SettingsDigest;
+use crate::api::hand_over::Unconfirmed;
 #[cfg(feature = "messages")]
 use crate::api::message::{MessageId, SendFailure};
 use crate::base::capability::Capability;
@@ -490,6 +491,14 @@ pub enum Event {
     MapSyncStalled {
         /// The member.
         id: NodeId,
+    },
+    /// This node is leaving although no member has confirmed some of its data within
+    /// [`Config::leave_timeout`](crate::Config::leave_timeout). That data may be lost, unless it is
+    /// in this node's store and the node starts again. [`Event::LeaveCompleted`] follows.
+    #[non_exhaustive]
+    HandOverIncomplete {
+        /// The kinds of data concerned.
+        unconfirmed: Unconfirmed,
     },
 }
 

@@ -8,6 +8,7 @@ pub(crate) mod coordinate;
 pub(crate) mod event;
 #[cfg(feature = "map")]
 pub(crate) mod forecast;
+pub(crate) mod hand_over;
 pub(crate) mod message;
 pub(crate) mod metrics;
 pub(crate) mod seed;

@@ -163,6 +163,17 @@ fn log_fault(env: &Env, logger: &mut Logger, event: &Event) {
         Event::QueryRefused { from, .. } => {
             log!(debug, logger, "message", "an overloaded member refused a query", peer = %from);
         }
+        Event::HandOverIncomplete { unconfirmed } => {
+            log!(
+                warn,
+                logger,
+                "join",
+                "leaving with data that no member has confirmed",
+                map = unconfirmed.map,
+                broadcasts = unconfirmed.broadcasts,
+                answers = unconfirmed.answers
+            );
+        }
         Event::MapDropped { .. } | Event::MapDroppedSummary { .. } => {
             log_limited!(warn, logger, now, "repair", "dropped a pruned map value");
         }

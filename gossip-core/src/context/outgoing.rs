@@ -328,6 +328,8 @@ pub(crate) enum MapOutgoing {
         after: Option<Origin>,
         ask: bool,
     },
+    /// A request for the receiver's version vector.
+    VectorRequest { to: Receiver },
     /// Write batches for a member to forward to one id range. The first `sent` have already been
     /// sent.
     Push {
@@ -359,6 +361,7 @@ impl MapOutgoing {
             Self::Chunks { to, .. }
             | Self::Pull { to, .. }
             | Self::Vector { to, .. }
+            | Self::VectorRequest { to }
             | Self::Want { to, .. }
             | Self::Batches { to, .. } => *to,
             Self::Push { delegation, .. } | Self::Advertise { delegation, .. } => {

@@ -45,13 +45,15 @@ pub(crate) enum Timer {
     Message,
     /// The broadcast channel has a push, a delivery, a request or an advertisement due.
     Broadcasts,
+    /// Members are asked which of this node's data they hold.
+    Confirm,
     /// The next step of leaving is due.
     Leave,
     /// Batched writes and queued updates are pushed.
     Flush,
 }
 
-const TIMER_COUNT: usize = 20;
+const TIMER_COUNT: usize = 21;
 
 impl Timer {
     /// All timers, in the order in which those due at the same time run.
@@ -74,6 +76,7 @@ impl Timer {
         Self::Query,
         Self::Message,
         Self::Broadcasts,
+        Self::Confirm,
         Self::Leave,
         Self::Flush,
     ];
@@ -147,9 +150,9 @@ mod tests {
                 Some(Instant::from_nanos(100 - u64::try_from(n).unwrap())),
             );
         }
-        assert_eq!(timers.next(), Some(Instant::from_nanos(81)));
+        assert_eq!(timers.next(), Some(Instant::from_nanos(80)));
         timers.advance(Timer::Round, Instant::from_nanos(500));
-        assert_eq!(timers.next(), Some(Instant::from_nanos(81)));
+        assert_eq!(timers.next(), Some(Instant::from_nanos(80)));
         timers.advance(Timer::Round, Instant::from_nanos(3));
         assert!(!timers.take_due(Timer::Round, Instant::from_nanos(2)));
         assert!(timers.take_due(Timer::Round, Instant::from_nanos(3)));

@@ -46,12 +46,17 @@ impl Node {
     ) {
         let parts = Parts::new(datagram.items.bytes());
         if head != BroadcastHead::Request {
+            let is_confirmed = self.members.table.is_staying(source.sender)
+                && self.channel.on_confirmation(&self.env, head, parts);
+            if is_confirmed && self.local.standing() == Standing::Leaving {
+                self.continue_confirming();
+            }
             let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
             let (votes, logged) = (self.failure.votes(), &self.local.broadcasts);
             let message = (source.sender.id, head, parts);
             (self.channel).on_message(env, members, effects, votes, logged, message);
         } else if self.authorize(source, Action::RequestBroadcasts) {
-            self.channel.on_request(&mut self.effects, to, parts);
+            (self.channel).on_request(&mut self.effects, (to, source.sender.id), parts);
         }
     }
 

@@ -35,11 +35,11 @@ impl Node {
     }
 
     fn on_command(&mut self, command: Command) -> Result<(), CommandError> {
-        if matches!(self.local.standing(), Standing::Leaving | Standing::Left) {
-            return match command {
-                Command::Leave => Ok(()),
-                _ => Err(CommandError::Left),
-            };
+        match (self.local.standing(), &command) {
+            (Standing::Joining | Standing::Up, _) | (Standing::Leaving, Command::Answer { .. }) => {
+            }
+            (_, Command::Leave) => return Ok(()),
+            _ => return Err(CommandError::Left),
         }
         check_sizes(&command)?;
         #[cfg(feature = "map")]
@@ -221,19 +221,6 @@ impl Node {
     /// Ends a wait that [`Node::begin_wait`] started.
     pub fn end_wait(&mut self, key: &Key) {
         self.local.watches.end_wait(&mut self.members, key);
-    }
-
-    fn leave(&mut self) {
-        // The last marker must be pushed before the status, after which only that is pushed.
-        #[cfg(feature = "broadcast-channel")]
-        if (self.channel).update_marker(&self.env, &mut self.members, &mut self.effects) {
-            self.flush();
-        }
-        self.local
-            .leave(&self.env, &mut self.members, &mut self.effects);
-        let votes = self.failure.votes();
-        self.push
-            .push_latest(&self.env, &self.members, &mut self.effects, votes);
     }
 
     /// Removes a member that is down or has left, and stops contacting it.

@@ -48,6 +48,10 @@ impl Node {
         self.raise_prune_time(head.prune_time);
         if self.agrees(source.sender, &head, &datagram.found) {
             count(&mut self.effects.metrics.exchanges_in_agreement);
+            let own = self.members.known(self.env.own_id);
+            (self.local.broadcasts).on_peer_position(&self.members, source.sender, own);
+            #[cfg(feature = "map")]
+            self.shared_map.on_matching_syn(&self.members, datagram);
             // A node with the same table as a member has learned it, whichever of them initiated.
             return self.on_join_progress(JoinProgress::CompleteWithVotes);
         }
@@ -63,6 +67,11 @@ impl Node {
         let mut step = AntiEntropy::begin_step(env, members, source, head, found, challenge);
         for item in datagram.items {
             let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
+            if let Item::Summary(summary) = item
+                && let Some(known) = step.own_log_position(env, &summary)
+            {
+                (self.local.broadcasts).on_peer_position(members, source.sender, known);
+            }
             match item {
                 Item::Delta(delta) => {
                     let before = step.before_delta(members, &delta);

@@ -48,9 +48,7 @@ use crate::protocol::coordinates::Coordinates;
 use crate::protocol::direct::Direct;
 use crate::protocol::dissemination::Push;
 use crate::protocol::failure::Failure;
-#[cfg(feature = "broadcast-channel")]
-use crate::protocol::local::lifecycle::schedule_leave_step;
-use crate::protocol::local::{LeaveStep, Local, attributes, settings};
+use crate::protocol::local::{Local, attributes, settings};
 use crate::protocol::path_mtu::PathMtu;
 #[cfg(feature = "queries")]
 use crate::protocol::query::Queries;
@@ -89,6 +87,9 @@ pub struct Node {
     pub(super) push: Push,
     pub(super) removal: Removal,
     pub(super) local: Local,
+    /// The number of times that confirmations were requested since a leave or a wait began.
+    #[cfg(any(feature = "map", feature = "broadcast-channel"))]
+    pub(super) confirm_attempts: u32,
     #[cfg(feature = "map")]
     pub(super) shared_map: Box<SharedMap>,
     #[cfg(feature = "queries")]
@@ -165,6 +166,8 @@ impl Node {
             push: Push::default(),
             removal: Removal::default(),
             local: Local::new(),
+            #[cfg(any(feature = "map", feature = "broadcast-channel"))]
+            confirm_attempts: 0,
             #[cfg(feature = "map")]
             shared_map: Box::new(SharedMap::new(own, generation, &config)),
             #[cfg(feature = "queries")]
@@ -325,6 +328,10 @@ impl Node {
             Timer::Flush => self.flush(),
             Timer::Announce => self.local.on_announce_due(env, members, clocks, effects),
             Timer::NameConflict => self.local.on_name_conflict_due(env, members, effects),
+            #[cfg(any(feature = "map", feature = "broadcast-channel"))]
+            Timer::Confirm => self.on_confirm_due(),
+            #[cfg(not(any(feature = "map", feature = "broadcast-channel")))]
+            Timer::Confirm => {}
             Timer::Leave => self.on_leave_due(),
             Timer::CatchUp => self.anti_entropy.on_catch_up_due(env, members, effects),
             Timer::Healing => self.anti_entropy.on_healing_due(env, members, effects),
@@ -373,26 +380,6 @@ impl Node {
         #[cfg(feature = "map")]
         self.shared_map
             .flush(&self.env, &self.members, &mut self.effects, votes);
-    }
-
-    /// The next step of leaving is due.
-    fn on_leave_due(&mut self) {
-        // A burst of broadcasts is paced, and may take longer than all steps together.
-        #[cfg(feature = "broadcast-channel")]
-        if self.channel.is_pushing() {
-            return schedule_leave_step(&self.env, &mut self.effects);
-        }
-        if self
-            .local
-            .on_leave_due(&self.env, &mut self.members, &mut self.effects)
-            == LeaveStep::Silent
-        {
-            return;
-        }
-        let votes = self.failure.votes();
-        self.push
-            .push_latest(&self.env, &self.members, &mut self.effects, votes);
-        self.on_round();
     }
 
     /// When to call [`Node::handle_timeout`] next. `None` once the node has left.

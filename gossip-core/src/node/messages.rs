@@ -11,6 +11,8 @@ use crate::context::Receiver;
 use crate::protocol::direct::NewMessage;
 use crate::protocol::local::Standing;
 use crate::wire::datagram::Datagram;
+use crate::wire::direct::DirectHead;
+use crate::wire::message::Message;
 
 impl Node {
     /// Sends a message. `ack` is the id and timeout of an acknowledged one.
@@ -42,7 +44,11 @@ impl Node {
     /// Passes a datagram to the component. A node that is leaving confirms nothing, because its
     /// application may no longer consume events.
     pub(super) fn on_direct(&mut self, to: Receiver, datagram: &Datagram<'_>) {
-        if matches!(self.local.standing(), Standing::Joining | Standing::Up) {
+        let is_incoming = matches!(
+            datagram.message,
+            Message::Direct(DirectHead::Open { .. } | DirectHead::Data { .. })
+        );
+        if !is_incoming || matches!(self.local.standing(), Standing::Joining | Standing::Up) {
             let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
             self.direct
                 .on_message(env, members, &self.path_mtu, effects, to, datagram);

@@ -16,6 +16,8 @@
 //! | [`challenge`] | applying the trust rule: challenges and their echoes |
 //! | [`exchange`] | routing exchange steps and pushes, and the resulting changes |
 //! | [`commands`] | application commands |
+//! | [`leaving`] | the steps of a graceful leave |
+//! | `confirming` | asking members what they hold, for a leave or a replication wait |
 //! | [`clock`] | the wall clock, and recovery from skew |
 //! | [`upkeep`] | the order of the periodic work |
 //! | [`settle`] | the end of each input |
@@ -46,6 +48,8 @@ mod capabilities;
 mod challenge;
 mod clock;
 mod commands;
+#[cfg(any(feature = "map", feature = "broadcast-channel"))]
+mod confirming;
 #[cfg(feature = "coordinates")]
 mod coordinates;
 mod encode;
@@ -55,6 +59,7 @@ mod exchange;
 mod hosting;
 #[cfg(feature = "encryption")]
 mod keys;
+mod leaving;
 mod machine;
 #[cfg(feature = "map")]
 mod map;
@@ -90,6 +95,8 @@ pub use crate::protocol::local::Standing;
 pub use crate::protocol::local::agreement::{Agreement, Shown};
 pub use crate::protocol::local::broadcast::Broadcast;
 pub use crate::protocol::local::readiness::Readiness;
+#[cfg(feature = "map")]
+pub use crate::protocol::shared_map::ReplicationWait;
 pub use encode::Transmit;
 pub use machine::Node;
 #[cfg(feature = "std")]

@@ -9,11 +9,19 @@ use crate::protocol::query::Reply;
 use crate::protocol::query::dispatch::{Access, FollowUp};
 use crate::protocol::trust::{Action, Source};
 use crate::wire::datagram::Datagram;
+use crate::wire::message::Message;
 
 impl Node {
-    /// Passes a request or a response to the query component.
+    /// Passes a request or a response to the query component. A leaving node takes no new request,
+    /// but repeats its answers.
     pub(super) fn on_query_message(&mut self, source: Source, datagram: &Datagram<'_>) {
-        let access = self.query_access(source);
+        let is_repeated = matches!(datagram.message, Message::Ask { ticket, .. }
+            if self.local.standing() == Standing::Leaving
+                && self.queries.responder.deadline(source.sender, ticket).is_some());
+        let access = match is_repeated {
+            true => self.source_access(source),
+            false => self.query_access(source),
+        };
         let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
         let next = self
             .queries
@@ -55,9 +63,14 @@ impl Node {
     }
 
     fn query_access(&self, source: Source) -> Access {
-        if self.local.standing() != Standing::Up {
-            Access::Unavailable
-        } else if self.allows(source.address, source.sender, Action::Query) {
+        match self.local.standing() {
+            Standing::Up => self.source_access(source),
+            _ => Access::Unavailable,
+        }
+    }
+
+    fn source_access(&self, source: Source) -> Access {
+        if self.allows(source.address, source.sender, Action::Query) {
             Access::Granted
         } else {
             Access::Unauthorised

@@ -26,7 +26,7 @@ impl Node {
             self.queries.requester.end(&self.env, &mut self.effects);
         }
         #[cfg(feature = "messages")]
-        if matches!(self.local.standing(), Standing::Leaving | Standing::Left) {
+        if self.local.has_left() || self.hand_over().is_some() {
             self.direct.sender.end(&mut self.effects);
         }
         if self.local.has_left() {

@@ -229,6 +229,12 @@ fn events() -> Vec<Event> {
             last: 9,
         },
         Event::MapDroppedSummary { count: 9000 },
+        Event::HandOverIncomplete {
+            unconfirmed: crate::Unconfirmed {
+                map: true,
+                ..Default::default()
+            },
+        },
     ]
 }
 

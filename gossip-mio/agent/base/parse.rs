@@ -518,7 +518,7 @@ mod tests {
             #[cfg(unix)]
             (
                 "gossip wait",
-                "a required option is missing: add one of --members, --up, --agree, --synced, --ready",
+                "a required option is missing: add one of --members, --up, --agree, --synced, --ready, --replicated",
             ),
             #[cfg(unix)]
             (

@@ -11,6 +11,7 @@ use super::print::{display_value, items, part, text};
 use crate::base::failure::Failure;
 use crate::base::parse;
 use crate::client::options::ClientOptions;
+use crate::control::http::HTTP_TIMEOUT;
 use crate::output::printable::plain;
 use crate::output::report::print_diagnostic;
 
@@ -84,9 +85,15 @@ pub(crate) struct MarkSynced {
 }
 
 /// Leave the cluster gracefully and stop the agent
+///
+/// The agent first waits, for at most its leave_timeout, until members that stay have its map and
+/// broadcasts. If they do not, it leaves anyway, and both it and this command exit with 1. An agent
+/// that is alone or the last to leave does not wait, and exits with 0.
 #[derive(Args, Debug)]
+#[command(mut_arg("timeout", |timeout| timeout.default_value("1m")))]
 pub(crate) struct Leave {
-    /// Also delete the agent's persisted state. Data that only this agent holds is lost
+    /// Also delete the agent's persisted state, unless its hand-over fails. If no member stays, the
+    /// map is lost
     #[arg(long)]
     forget: bool,
 
@@ -180,17 +187,28 @@ impl Reload {
 
 impl Leave {
     pub(super) fn run(self) -> Result<(), Failure> {
+        let timeout = self.client.selector.timeout;
         let link = self.client.link()?;
+        let link = link.with_timeout(timeout.saturating_add(HTTP_TIMEOUT));
         let begun = Instant::now();
-        link.post("/v1/leave", &json!({ "forget": self.forget }))?;
-        while link.is_alive() {
-            if begun.elapsed() > self.client.selector.timeout {
-                let sentence = "the agent is still leaving: raise --timeout to wait longer";
-                return Err(Failure::Unmet(sentence.to_owned()));
-            }
+        let request = json!({ "forget": self.forget, "wait_s": timeout.as_secs_f64() });
+        let answer = link.post("/v1/leave", &request)?;
+        // An agent of an earlier release reports no outcome.
+        let outcome = text(&answer, "hand_over");
+        while link.is_alive() && begun.elapsed() <= timeout {
             thread::sleep(EXIT_POLL_INTERVAL);
         }
-        Ok(())
+        if outcome == "pending" || link.is_alive() {
+            let sentence = "the agent is still leaving: raise --timeout to wait longer";
+            return Err(Failure::Unmet(sentence.to_owned()));
+        }
+        if outcome == "no_peer" {
+            print_diagnostic(
+                "warning",
+                "no member stays, so the map survives only in state directories",
+            );
+        }
+        self.client.confirm(&answer)
     }
 }
 

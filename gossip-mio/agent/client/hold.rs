@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use gossip_mio::gossip_core::{Key, Name, Readiness};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::agree;
 use super::link::{Link, encoded};
@@ -13,6 +13,7 @@ use super::print::{names, part, text};
 use crate::base::failure::Failure;
 use crate::base::parse;
 use crate::client::options::ClientOptions;
+use crate::control::hand_over::MAX_REPLICATION_TIMEOUT;
 use crate::control::http::HTTP_TIMEOUT;
 use crate::output::report::Tone;
 
@@ -45,6 +46,10 @@ pub(crate) struct Wait {
     /// The agent passes gossip check: --synced, and the ready section of its config file
     #[arg(long, group = "what")]
     ready: bool,
+
+    /// At least this many other members hold every map write that the agent has accepted
+    #[arg(long, value_name = "N", group = "what")]
+    replicated: Option<u32>,
 
     #[command(flatten)]
     client: ClientOptions,
@@ -89,7 +94,7 @@ impl Wait {
     pub(super) fn run(self) -> Result<(), Failure> {
         let begun = Instant::now();
         loop {
-            let missed = match self.missed() {
+            let missed = match self.missed(begun) {
                 // The agent may still be starting.
                 Err(failure @ Failure::NoAgent(_)) => failure,
                 Err(failure) => return Err(failure),
@@ -107,7 +112,7 @@ impl Wait {
     }
 
     /// The first condition that is not met, if any.
-    fn missed(&self) -> Result<Option<String>, Failure> {
+    fn missed(&self, begun: Instant) -> Result<Option<String>, Failure> {
         // Each request gets a full timeout, however little of `--timeout` remains.
         let timeout = self.client.selector.timeout.max(HTTP_TIMEOUT);
         let link = self.client.link()?.with_timeout(timeout);
@@ -148,8 +153,21 @@ impl Wait {
                 return Ok(Some(disagreement));
             }
         }
-        Ok(None)
+        self.replicated.map_or(Ok(None), |peers| {
+            let remaining = self.client.selector.timeout.saturating_sub(begun.elapsed());
+            unreplicated(link, peers, remaining.min(MAX_REPLICATION_TIMEOUT))
+        })
     }
+}
+
+/// Waits until `peers` members hold the agent's writes. Returns how many do if they are too few.
+fn unreplicated(link: Link, peers: u32, timeout: Duration) -> Result<Option<String>, Failure> {
+    let request = json!({ "peers": peers, "timeout_s": timeout.as_secs_f64() });
+    let link = link.with_timeout(timeout + HTTP_TIMEOUT);
+    let answer = link.post_wait("/v1/wait_replicated", &request, "replicated")?;
+    let replicas = part(&answer, "replicas");
+    let is_met = part(&answer, "replicated") == true;
+    Ok((!is_met).then(|| format!("{replicas} of {peers} members have confirmed the writes")))
 }
 
 impl Check {

@@ -156,6 +156,23 @@ impl Link {
         read_json(&mut answer).map_err(|e| self.broken(&e))
     }
 
+    /// Posts a request that waits for a condition. A response with the field `verdict` is returned
+    /// whether or not the condition is met.
+    pub(crate) fn post_wait(
+        &self,
+        target: &str,
+        body: &Value,
+        verdict: &str,
+    ) -> Result<Value, Failure> {
+        let sent = self.send(("POST", target), body.to_string().as_bytes(), &mut |_| {});
+        let (status, _, mut stream) = sent.map_err(|e| self.broken(&e))?;
+        let answer = read_json(&mut stream).map_err(|e| self.broken(&e))?;
+        match answer.get(verdict) {
+            Some(_) => Ok(answer),
+            None => Err(refused(status, &answer)),
+        }
+    }
+
     /// Submits a command and returns the stream of resulting events.
     pub(crate) fn follow(&self, command: &Command) -> Result<Stream, Failure> {
         let (target, body) = form(command);

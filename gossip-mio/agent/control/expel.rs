@@ -12,7 +12,7 @@ use super::router::{Refusal, object, unknown_member, wrong};
 use crate::output::json::timed;
 use crate::services::peers::{PEER_QUERY_TIMEOUT, Question};
 
-/// How long to wait for a member to leave. It normally announces that within one interval.
+/// How long to wait for a member to leave, besides the time that it may take to hand over.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The interval at which the member's status is polled.
@@ -46,7 +46,7 @@ impl Control {
             }
             let asked = Instant::now();
             while status().is_some_and(|status| !is_gone(status)) {
-                if asked.elapsed() > LEAVE_TIMEOUT {
+                if asked.elapsed() > LEAVE_TIMEOUT + self.config.node.leave_timeout {
                     return Err(Refusal::new(
                         409,
                         format!(

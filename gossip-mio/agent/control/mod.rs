@@ -15,6 +15,7 @@ mod exchange;
 mod expel;
 pub(crate) mod filter;
 mod gate;
+pub(crate) mod hand_over;
 mod head;
 pub(crate) mod health;
 pub(crate) mod http;
@@ -41,7 +42,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use gossip_mio::{Config, Handle};
+use gossip_mio::{Config, HandOver, Handle, Node};
 
 use self::gate::Gate;
 use crate::services::diagnosis::Diagnosis;
@@ -101,9 +102,10 @@ impl Control {
         }
     }
 
-    /// Whether the agent removes its store after leaving.
+    /// Whether the agent removes its store after leaving. It keeps data that it could not hand over.
     pub(crate) fn forgets(&self) -> bool {
-        self.forgets.load(Ordering::Relaxed)
+        let outcome = self.handle.read(Node::hand_over);
+        self.forgets.load(Ordering::Relaxed) && !matches!(outcome, Some(HandOver::Incomplete(_)))
     }
 
     pub(crate) fn reloading(self, reload: Arc<Reload>) -> Self {

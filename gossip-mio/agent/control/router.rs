@@ -229,6 +229,7 @@ impl Control {
             ("POST", ["v1", "raw", key @ ..]) => self.put_raw(key_of(&key.join("/"))?, request)?,
             ("POST", ["v1", "delete_prefix"]) => self.delete_prefix(request)?,
             ("POST", ["v1", "import"]) => return Ok(Answer::Import),
+            ("POST", ["v1", "wait_replicated"]) => return self.wait_replicated(request),
             ("POST", ["v1", "leave"]) => self.leave(request)?,
             ("POST", ["v1", name]) if ACCEPTED_COMMANDS.contains(name) => {
                 self.handle.command(command(name, &request.body)?)?;
@@ -241,7 +242,7 @@ impl Control {
     }
 
     /// Waits until earlier commands are durable, if the agent has a store.
-    fn flush(&self) -> Result<(), Refusal> {
+    pub(super) fn flush(&self) -> Result<(), Refusal> {
         self.flush_within(FLUSH_TIMEOUT)
     }
 
@@ -304,22 +305,6 @@ impl Control {
         self.flush_within(BULK_FLUSH_TIMEOUT)?;
         let synced = self.handle.read(map::is_synced);
         Ok(timed(json!({ "deleted": deleted, "map_synced": synced })))
-    }
-
-    /// Makes the agent leave. With `forget`, it also removes its store.
-    fn leave(&self, request: &Request) -> Result<Value, Refusal> {
-        let forgets = match object(&request.body)?.get("forget") {
-            Some(forgets) => forgets
-                .as_bool()
-                .ok_or_else(|| wrong("forget must be true or false"))?,
-            None => false,
-        };
-        self.forgets.fetch_or(forgets, Ordering::Relaxed);
-        self.handle.leave()?;
-        if !forgets {
-            self.flush()?;
-        }
-        Ok(timed(json!({})))
     }
 
     /// Reloads the config file.

@@ -6,7 +6,7 @@ use std::thread;
 
 use clap::Args;
 use gossip_mio::gossip_core::{Command, Key};
-use gossip_mio::{Handle, restore, spawn};
+use gossip_mio::{HandOver, Handle, Node, restore, spawn};
 
 use super::event_log::EventLog;
 use super::event_loop::{CHECK_INTERVAL, EventLoop, Services};
@@ -36,8 +36,9 @@ use crate::storage::store;
 /// Without seeds it starts a new cluster.
 ///
 /// Ctrl-C or SIGTERM leaves the cluster gracefully, and a second signal more than half a second
-/// later exits immediately. With config files or TLS, SIGHUP reloads the files. SIGUSR1 prints the
-/// status to standard error.
+/// later exits immediately. A leave that cannot hand over the node's data within --leave-timeout
+/// exits with 1. With config files or TLS, SIGHUP reloads the files. SIGUSR1 prints the status to
+/// standard error.
 #[derive(Args, Debug)]
 #[command(after_long_help = help::agent())]
 pub(crate) struct Options {
@@ -115,6 +116,7 @@ fn live(
     let interval = config.node.interval;
     let roster = settings.roster()?;
     let store_file = settings.store_file()?;
+    let has_store = store_file.is_some();
 
     let (handle, events) = match settings.store()? {
         Some(opened) => restore(config.clone(), opened)
@@ -201,6 +203,13 @@ fn live(
         );
     }
     forget()?;
+    if let Some(HandOver::Incomplete(unconfirmed)) = handle.read(Node::hand_over) {
+        let hint = match has_store {
+            true => "; the map stays in the state directory, so a restart can still replicate it",
+            false => "",
+        };
+        return Err(Failure::Runtime(format!("{unconfirmed}{hint}")));
+    }
     outcome
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use gossip_mio::gossip_core::{Event, Node, NodeId};
-use gossip_mio::{Config, Events, Faults, Handle, NoEvent, TransportKind};
+use gossip_mio::{Config, Events, Faults, HandOver, Handle, NoEvent, TransportKind};
 
 use super::event_log::EventLog;
 use crate::base::failure::Failure;
@@ -243,6 +243,11 @@ impl EventLoop {
         let mut line = Line::of(event, &self.names);
         if matches!(event, Event::Joined { .. } | Event::MapSynced) {
             line = line.qualified_by(self.handle.read(Node::readiness));
+        }
+        if *event == Event::LeaveCompleted
+            && self.handle.read(Node::hand_over) == Some(HandOver::NoPeer)
+        {
+            line = line.with_details("this node has left; no member stays to take its data");
         }
         self.print(&line);
     }

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use std::{fs, process, thread};
 
-use gossip_mio::Handle;
+use gossip_mio::{HandOver, Handle, Node};
 #[cfg(unix)]
 use signal_hook::{
     consts::{SIGINT, SIGTERM},
@@ -78,7 +78,8 @@ impl Shutdown {
         forget: impl FnOnce() -> Result<(), Failure> + Send + 'static,
     ) -> Result<(), Failure> {
         detach("end", move || {
-            let is_lost = handle.join().is_err();
+            let is_lost = handle.join().is_err()
+                || matches!(handle.read(Node::hand_over), Some(HandOver::Incomplete(_)));
             thread::sleep(EXIT_TIMEOUT);
             if !self.has_finished.load(Ordering::Relaxed) {
                 let has_failed = forget().is_err() || is_lost;

@@ -87,10 +87,12 @@ fn range(name: &str) -> String {
     if let Some(choices) = choices["enum"].as_array() {
         return codes(choices.iter().filter_map(Value::as_str));
     }
-    let configs = ["0", "1000.0", "\"0s\""].into_iter().filter_map(|value| {
-        let file = format!("name = \"a\"\nprotocol.{name} = {value}");
-        Some(Settings::parse(&file).ok()?.config().ok()?.0)
-    });
+    let configs = ["0", "1000.0", "\"0s\"", "\"2h\""]
+        .into_iter()
+        .filter_map(|value| {
+            let file = format!("name = \"a\"\nprotocol.{name} = {value}");
+            Some(Settings::parse(&file).ok()?.config().ok()?.0)
+        });
     let mut ranges = configs.filter_map(|config| {
         let made = config.node(config.bind, [0; 32], UnixTime::from_millis(1));
         let Err(SpawnError::Config(error)) = made else {

@@ -122,6 +122,11 @@ pub(crate) struct Flags {
     #[arg(long, env = "GOSSIP_FANOUT", value_name = "N", value_parser = parse::count)]
     fanout: Option<u8>,
 
+    /// How long a leave waits for another member to have this node's data, up to 1h. Keep it below
+    /// the supervisor's stop timeout [default: 20s]
+    #[arg(long, env = "GOSSIP_LEAVE_TIMEOUT", value_name = "TIME", value_parser = parse::duration)]
+    leave_timeout: Option<Duration>,
+
     /// Measure round-trip times and publish a network coordinate, for gossip rtt and gossip members
     /// --near. This adds idle traffic
     #[arg(long, env = "GOSSIP_COORDINATES", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::truth)]
@@ -246,6 +251,7 @@ impl Flags {
         all.tls = flags.tls.over(all.tls);
         all.protocol.interval = flags.interval.or(all.protocol.interval);
         all.protocol.fanout = flags.fanout.or(all.protocol.fanout);
+        all.protocol.leave_timeout = flags.leave_timeout.or(all.protocol.leave_timeout);
         all.protocol.coordinates = flags.coordinates.or(all.protocol.coordinates);
         all.log.level = flags.log_level.unwrap_or(all.log.level);
         all.log.format = match flags.json {

@@ -25,6 +25,8 @@ mod discovery;
 #[cfg(unix)]
 mod files;
 #[cfg(unix)]
+mod hand_over;
+#[cfg(unix)]
 mod handlers;
 #[cfg(unix)]
 mod http;

@@ -284,12 +284,30 @@ macro_rules! handle_methods {
             reached.unwrap_or_else(|| wait.timed_out())
         }
 
+        /// Waits until `peers` other members hold every map write that this node has made so far,
+        /// and returns how many do. See
+        /// [`Node::begin_replication_wait`](gossip_core::Node::begin_replication_wait).
+        ///
+        /// # Errors
+        /// [`NotReplicated`](crate::NotReplicated) says how many members have confirmed if
+        /// `timeout` elapses, or why the node cannot wait.
+        pub $($async)? fn wait_replicated(
+            &self,
+            peers: usize,
+            timeout: ::std::time::Duration,
+        ) -> Result<usize, $crate::adapter::NotReplicated> {
+            let wait = self.host().begin_replication(peers)?;
+            let reached = self.within(timeout, wait.reached())$(.$await)?;
+            reached.unwrap_or_else(|| wait.timed_out())
+        }
+
         $crate::batch_methods!($mode $($async $await)?);
         $crate::stream_methods!($mode $($async $await)?);
         $crate::message_methods!($mode $($async $await)?);
 
-        /// Leaves the cluster gracefully. The node stops once it has announced its departure. See
-        /// [`Command::Leave`](gossip_core::Command::Leave).
+        /// Starts a graceful leave. The node stops once it has handed over its data and announced
+        /// its departure. See [`Command::Leave`](gossip_core::Command::Leave).
+        /// [`Handle::leave_and_wait`] also returns the outcome.
         ///
         /// To rejoin, wait for [`Handle::join`] and call [`spawn`] again with the same
         /// [`Config`](crate::Config). Peers see the same member, but the handle is a new one, so a
@@ -301,8 +319,27 @@ macro_rules! handle_methods {
             self.command($crate::Command::Leave)
         }
 
+        /// Leaves the cluster gracefully, waits until the node has stopped, and returns whether
+        /// members that stay have its data. It takes at most
+        /// [`leave_timeout`](gossip_core::Config::leave_timeout) and one interval, plus the time to
+        /// close the store.
+        ///
+        /// It may follow [`Handle::leave`], even after the node has stopped.
+        ///
+        /// # Errors
+        /// [`LeaveError`](crate::LeaveError) if data may be lost. A node that was alone or the last
+        /// to leave returns [`HandOver::NoPeer`](crate::HandOver::NoPeer), which is not an error.
+        #[doc(alias = "drain")]
+        pub $($async)? fn leave_and_wait(
+            &self,
+        ) -> Result<$crate::HandOver, $crate::adapter::LeaveError> {
+            // A node that has stopped refuses the command, and its outcome is known already.
+            let _ = self.leave();
+            $crate::handle_methods!(@complete $mode self self.host().left())
+        }
+
         /// Stops the node immediately without notifying its peers, which see a crash. For a
-        /// graceful shutdown, call [`Handle::leave`] and then [`Handle::join`].
+        /// graceful shutdown, call [`Handle::leave_and_wait`].
         pub fn shutdown(&self) {
             self.host().stop();
         }

@@ -146,6 +146,13 @@ impl Config {
             "gc_grace to 10 years",
         )?;
         time(
+            "leave_timeout",
+            self.leave_timeout,
+            Duration::ZERO,
+            Duration::from_secs(3600),
+            "0 s to 1 h",
+        )?;
+        time(
             "broadcast_ttl",
             self.broadcast_ttl,
             Duration::from_secs(1),

@@ -232,6 +232,7 @@ fn describe(event: &Event, f: &mut Escaping<'_, '_>) -> fmt::Result {
                 "the map cannot sync without member {id}: bring it back, or mark the map as synced"
             )
         }
+        Event::HandOverIncomplete { unconfirmed } => write!(f, "{unconfirmed}"),
         Event::MapOverflow { id } => {
             write!(
                 f,

@@ -97,6 +97,7 @@ impl Event {
             | Self::Refused { .. }
             | Self::MapDropped { .. }
             | Self::MapDroppedSummary { .. }
+            | Self::HandOverIncomplete { .. }
             | Self::AttributesNotRestored { .. }
             | Self::MapSyncStalled { .. }
             | Self::MapOverflow { .. } => Severity::Error,

@@ -211,6 +211,18 @@ impl Record {
             .map_or(Declared::Joining, Declared::decode)
     }
 
+    /// Whether the member is live and has not begun to leave.
+    pub(crate) fn is_staying(&self) -> bool {
+        self.state == MemberState::Live
+            && matches!(self.declared(), Declared::Joining | Declared::Up)
+    }
+
+    /// Whether the member may have a shared map. Release 0.2.0 does not declare that it has none.
+    #[cfg(feature = "map")]
+    pub(crate) fn has_map(&self) -> bool {
+        self.has_capability(Capability::Batches) || self.lacks(Capability::Batches)
+    }
+
     /// When the member came up, according to its log.
     pub(crate) fn up_since(&self) -> Option<UnixTime> {
         decode_up(self.log.get(STATUS)?)

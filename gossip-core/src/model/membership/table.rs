@@ -40,6 +40,7 @@ use crate::api::config::DEFAULT_NEIGHBOURS;
 use crate::base::capability::{Capability, CapabilitySet};
 use crate::base::growth::grow;
 use crate::base::identity::{Generation, NodeId};
+use crate::base::origin::Origin;
 #[cfg(feature = "encryption")]
 use crate::base::replay_window::ReplayWindow;
 use crate::base::time::Instant;
@@ -358,6 +359,13 @@ impl Table {
     pub(crate) fn is_live_under(&self, id: NodeId, generation: Generation) -> bool {
         self.get(id).is_some_and(|record| {
             record.state() == MemberState::Live && record.log().generation() == generation
+        })
+    }
+
+    /// Whether a member is live in this generation and has not begun to leave.
+    pub(crate) fn is_staying(&self, member: Origin) -> bool {
+        self.get(member.id).is_some_and(|record| {
+            record.is_staying() && record.log().generation() == member.generation
         })
     }
 

@@ -59,3 +59,90 @@ fn a_node_that_has_left_has_no_deadline_and_sends_nothing() {
         assert_eq!(events(&mut node), []);
     }
 }
+
+/// Hand-overs and replication waits between nodes with a map.
+#[cfg(feature = "map")]
+mod confirmations {
+    use super::*;
+    use crate::api::command::MAX_REPLICATION_WAITS;
+    use crate::api::hand_over::HandOver;
+    use crate::model::member_log::attribute::CAPABILITIES;
+
+    /// When [`trio`] has formed, in milliseconds.
+    const FORMED: u64 = 4000;
+
+    fn trio() -> [Node; 3] {
+        let mut nodes = [node(), node_with_seed("b", 2, 1), node_with_seed("c", 3, 1)];
+        play(&mut nodes, 0, FORMED);
+        nodes
+    }
+
+    fn put(node: &mut Node, now: u64, size: usize) {
+        let value = Value::new(std::vec![b'v'; size]).unwrap();
+        let put = Command::put(Key::new("k").unwrap(), value);
+        node.handle_command(at(now), put).unwrap();
+    }
+
+    #[test]
+    fn a_replication_wait_counts_the_members_that_hold_the_writes() {
+        for size in [1, 100_000] {
+            let mut nodes = trio();
+            put(&mut nodes[0], FORMED, size);
+            let wait = nodes[0].begin_replication_wait(at(FORMED), 2).unwrap();
+            assert_eq!(nodes[0].replicas(&wait), 0);
+            play(&mut nodes[..2], FORMED, FORMED + 100);
+            assert_eq!(nodes[0].replicas(&wait), 1, "the third is unreachable");
+            play(&mut nodes, FORMED + 100, FORMED + 600);
+            assert_eq!(nodes[0].replicas(&wait), 2);
+
+            put(&mut nodes[0], FORMED + 600, size);
+            let later = (nodes[0].begin_replication_wait(at(FORMED + 600), 2)).unwrap();
+            assert_eq!([&wait, &later].map(|it| nodes[0].replicas(it)), [2, 0]);
+            (nodes[2].handle_command(at(FORMED + 600), Command::Leave)).unwrap();
+            play(&mut nodes, FORMED + 600, FORMED + 700);
+            assert_eq!([&wait, &later].map(|it| nodes[0].replicas(it)), [1, 1]);
+        }
+    }
+
+    #[test]
+    fn a_replication_wait_that_is_met_or_has_ended_sends_nothing() {
+        let mut nodes = trio();
+        put(&mut nodes[0], FORMED, 1);
+        let wait = nodes[0].begin_replication_wait(at(FORMED), 2).unwrap();
+        play(&mut nodes, FORMED, FORMED + 100);
+        nodes[0].on_confirm_due();
+        assert_eq!(nodes[0].effects.drain_messages().count(), 0);
+        nodes[0].end_replication_wait(wait);
+        play(&mut nodes, FORMED + 100, FORMED + 400);
+        assert_eq!(
+            nodes[0].effects.timers.get(crate::context::Timer::Confirm),
+            None
+        );
+    }
+
+    #[test]
+    fn replication_waits_are_limited() {
+        let mut node = node();
+        let begin = |node: &mut Node| node.begin_replication_wait(at(1), 1);
+        let mut waits: Vec<_> = core::iter::from_fn(|| begin(&mut node).ok()).collect();
+        assert_eq!(waits.len(), MAX_REPLICATION_WAITS);
+        assert_eq!(begin(&mut node).unwrap_err(), CommandError::TooManyWaits);
+        node.end_replication_wait(waits.pop().unwrap());
+        assert!(begin(&mut node).is_ok());
+        node.handle_command(at(1), Command::Leave).unwrap();
+        assert_eq!(begin(&mut node).unwrap_err(), CommandError::Left);
+    }
+
+    #[test]
+    fn a_leave_does_not_wait_for_members_without_a_map() {
+        let mut nodes = trio();
+        for other in &mut nodes[1..] {
+            (other.effects).publish(&other.env, &mut other.members, CAPABILITIES, Some(&[0x20]));
+        }
+        play(&mut nodes, FORMED, FORMED + 100);
+        put(&mut nodes[0], FORMED + 100, 1);
+        (nodes[0].handle_command(at(FORMED + 100), Command::Leave)).unwrap();
+        play(&mut nodes[..1], FORMED + 100, FORMED + 400);
+        assert_eq!(nodes[0].hand_over(), Some(HandOver::NoPeer));
+    }
+}

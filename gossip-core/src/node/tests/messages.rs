@@ -291,7 +291,11 @@ fn pending_messages_are_bounded_and_all_fail_when_the_node_leaves() {
     }
     let refused = node.handle_command(at(FORMED), acked(0, to));
     assert_eq!(refused, Err(CommandError::TooManyMessages));
+    node.env.config.leave_timeout = Duration::from_secs(1);
     node.handle_command(at(FORMED), Command::Leave).unwrap();
+    node.handle_timeout(at(FORMED + 250));
+    assert_eq!(outcomes(&events(&mut node)), [], "half the timeout remains");
+    node.handle_timeout(at(FORMED + 500));
     let outcomes = outcomes(&events(&mut node));
     assert_eq!(outcomes.len(), MAX_PENDING_MESSAGES);
     assert!(outcomes.iter().all(|(_, it)| *it == Err(SendFailure::Left)));

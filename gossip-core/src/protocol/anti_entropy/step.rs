@@ -456,6 +456,17 @@ impl ExchangeStep {
         recognise(members, self.salt, summary)
     }
 
+    /// How much of this node's log the peer holds, if a summary is about that log.
+    pub(crate) fn own_log_position(
+        &self,
+        env: &Env,
+        summary: &Summary,
+    ) -> Option<(Generation, u64)> {
+        let is_own = summary.prefix == env.own_id.prefix()
+            && summary.check == self.salt.check(env.own_id, env.generation);
+        is_own.then_some((env.generation, summary.frontier))
+    }
+
     /// Whether a joining node has learned the whole table (rule N2): a member has the same table,
     /// or the logs in a response account for the whole difference between the table hashes and
     /// leave nothing to request, in a mode that allows requests.

@@ -5,6 +5,7 @@ use core::time::Duration;
 
 use smallvec::SmallVec;
 
+use super::hand_over::{Confirmation, confirm};
 use super::output::item;
 use super::repair::{Repair, respond};
 use super::sending::Sending;
@@ -29,6 +30,7 @@ use crate::protocol::dissemination::relay::{Payload, Relay};
 use crate::protocol::dissemination::trees::{bridge_delegations, remote_delegations};
 use crate::protocol::failure::votes::Votes;
 use crate::protocol::local::broadcast::{Broadcast, Broadcasts};
+use crate::protocol::local::departure::Holding;
 use crate::wire::broadcast::{BroadcastHead, Numbered, Parts, read_content};
 use crate::wire::message::PushHead;
 
@@ -49,6 +51,7 @@ pub(crate) struct Channel {
     streams: Streams,
     sending: Sending,
     repair: Repair,
+    confirmation: Confirmation,
     relay: Relay<BroadcastItem>,
     /// When to continue a delivery that ran out of quota.
     next_delivery: Option<Instant>,
@@ -81,6 +84,7 @@ impl Channel {
         self.sending.charge(env, &content)?;
         let id = numbering.take_number(env);
         self.retain_own(env, effects, id, &content);
+        self.confirmation.on_sent(id.number);
         if env.is_eager() {
             self.sending.schedule_push(env, id.number);
             self.repair.schedule_advertisement(env, env.own_id);
@@ -178,11 +182,51 @@ impl Channel {
     }
 }
 
+/// Handing over.
+impl Channel {
+    /// What a hand-over has to wait for, if anything.
+    pub(crate) fn unconfirmed(&self, env: &Env) -> Option<Holding<'static>> {
+        (self.confirmation).unconfirmed(self.streams.of_member(env.own_id)?)
+    }
+
+    /// Asks some members to confirm this node's broadcasts, unless one has.
+    pub(crate) fn request_confirmations(
+        &self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+    ) {
+        if let Some(own) = self.streams.of_member(env.own_id) {
+            self.confirmation.request(env, members, effects, own);
+        }
+    }
+
+    /// Handles a staying member's message. Returns whether it confirms more of this node's
+    /// broadcasts.
+    pub(crate) fn on_confirmation(
+        &mut self,
+        env: &Env,
+        head: BroadcastHead,
+        parts: Parts<'_>,
+    ) -> bool {
+        let own = self.streams.of_member(env.own_id);
+        let own = own.filter(|_| !matches!(head, BroadcastHead::Push(_)));
+        own.is_some_and(|own| self.confirmation.on_message(env, own, head, parts))
+    }
+}
+
 /// Receiving.
 impl Channel {
     /// Answers a request that the trust rule has allowed.
-    pub(crate) fn on_request(&self, effects: &mut Effects, to: Receiver, parts: Parts<'_>) {
-        respond(effects, &self.streams, to, parts);
+    pub(crate) fn on_request(
+        &self,
+        effects: &mut Effects,
+        from: (Receiver, NodeId),
+        parts: Parts<'_>,
+    ) {
+        if !confirm(effects, &self.streams, from, parts) {
+            respond(effects, &self.streams, from.0, parts);
+        }
     }
 
     /// Handles any message but a request. `logged` is the state of the log path.

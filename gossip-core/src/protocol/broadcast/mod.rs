@@ -16,10 +16,12 @@
 //! | [`streams`] | all streams, their shared memory budget, and delivery |
 //! | [`sending`] | this node's rate limit, pushes and marker |
 //! | [`repair`] | requests for missing broadcasts, and advertisements of the latest |
+//! | [`hand_over`] | confirmations of this node's broadcasts, for a graceful leave |
 //! | [`channel`] | the component's inputs |
 //! | [`output`] | queueing and encoding messages |
 
 mod channel;
+mod hand_over;
 mod output;
 mod repair;
 mod sending;

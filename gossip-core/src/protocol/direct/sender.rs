@@ -380,6 +380,11 @@ impl Sender {
         self.close(effects, id, failure);
     }
 
+    /// Whether any message has yet to be sent or confirmed.
+    pub(crate) fn has_pending(&self) -> bool {
+        !self.pending.is_empty()
+    }
+
     /// Fails all messages, because this node is leaving.
     pub(crate) fn end(&mut self, effects: &mut Effects) {
         while let Some(id) = self.channels.keys().next().copied() {

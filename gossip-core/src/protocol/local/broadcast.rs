@@ -11,11 +11,13 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use super::attributes;
+use super::departure::Holding;
 use crate::api::command::{CommandError, MAX_BROADCASTS};
 use crate::api::event::Event;
 use crate::base::bounded::Bounded;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::key_value::{Key, MAX_VALUE, Value};
+use crate::base::origin::Origin;
 use crate::base::time::{Instant, UnixTime};
 use crate::context::{Effects, Env, Members};
 use crate::model::member_log::broadcast;
@@ -38,6 +40,9 @@ pub(crate) struct Broadcasts {
     last: u64,
     /// The expiry times and numbers of the unexpired broadcasts in the log, oldest first.
     expire: VecDeque<(Instant, u64)>,
+    /// The generation and version of the last broadcast in the log, until a staying member has
+    /// shown that it holds them.
+    unconfirmed: Option<(Generation, u64)>,
     /// The last broadcast delivered per writer, oldest first, kept when an earlier log replaces the
     /// writer's log. This prevents duplicates if the process rewrites its broadcasts after clocks
     /// were set back.
@@ -101,7 +106,28 @@ impl Broadcasts {
         let number = self.last.saturating_add(1);
         attributes::set(env, members, effects, &broadcast::key(number), Some(&value))?;
         self.expire.push_back((env.now.saturating_add(ttl), number));
+        self.unconfirmed = Some(members.known(env.own_id));
         Ok(self.take_number(env))
+    }
+
+    /// Records how much of this node's log a peer holds.
+    pub(crate) fn on_peer_position(
+        &mut self,
+        members: &Members,
+        peer: Origin,
+        known: (Generation, u64),
+    ) {
+        self.unconfirmed
+            .take_if(|last| *last <= known && members.table.is_staying(peer));
+    }
+
+    /// What a hand-over has to wait for, if anything.
+    pub(crate) fn unconfirmed(&self) -> Option<Holding<'static>> {
+        (self.unconfirmed.is_some() && !self.expire.is_empty()).then_some(Holding {
+            is_new: true,
+            accepts: |_| true,
+            copies: &[],
+        })
     }
 
     /// Assigns the next number.

@@ -2,10 +2,12 @@
 
 use core::time::Duration;
 
+use super::departure::{Departure, LeaveStage};
 use super::machine::Local;
 use super::readiness::awaits_members;
 use super::standing::Standing;
 use crate::api::event::{Event, JoinCause};
+use crate::api::hand_over::HandOver;
 use crate::base::identity::Generation;
 use crate::base::logging::{log, log_limited};
 use crate::base::time::{Instant, part};
@@ -193,14 +195,47 @@ impl Local {
         self.standing == Standing::Up && !self.joining.is_joined_pending
     }
 
-    /// Starts leaving. The caller pushes the latest entry.
-    pub(crate) fn leave(&mut self, env: &Env, members: &mut Members, effects: &mut Effects) {
+    /// Starts leaving, without announcing it yet. `knows_cluster` is whether this node has joined
+    /// its cluster or may start one.
+    pub(crate) fn leave(&mut self, env: &Env, effects: &mut Effects, knows_cluster: bool) {
         debug_assert!(matches!(self.standing, Standing::Joining | Standing::Up));
         self.standing = Standing::Leaving;
         log!(debug, effects.logger, "join", "leaving");
+        self.departure = Some(Departure {
+            stage: LeaveStage::Answering,
+            began: env.now,
+            knows_cluster,
+            joins_until: effects.timers.get(Timer::Announce).unwrap_or(env.now),
+            has_unsent_answers: false,
+        });
         effects.timers.set(Timer::Announce, None);
-        self.declare(env, members, effects);
         schedule_leave_step(env, effects);
+    }
+
+    /// Declares `Leaving`. The caller pushes the latest entry.
+    pub(crate) fn declare_leaving(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+    ) {
+        self.enter(LeaveStage::HandingOver);
+        self.declare(env, members, effects);
+    }
+
+    /// Records the outcome of the hand-over, and reports an incomplete one.
+    pub(crate) fn end_hand_over(&mut self, effects: &mut Effects, outcome: HandOver) {
+        self.enter(LeaveStage::Ended(outcome));
+        log!(debug, effects.logger, "join", "ended the hand-over", outcome = ?outcome);
+        if let HandOver::Incomplete(unconfirmed) = outcome {
+            effects.emit(Event::HandOverIncomplete { unconfirmed });
+        }
+    }
+
+    const fn enter(&mut self, stage: LeaveStage) {
+        if let Some(departure) = &mut self.departure {
+            departure.stage = stage;
+        }
     }
 
     /// Takes the next step of leaving: declares `Left`, repeats it, and then stops (rule N5).

@@ -4,6 +4,7 @@ use core::net::SocketAddr;
 
 use super::agreement::Watches;
 use super::broadcast::Broadcasts;
+use super::departure::{Departure, LeaveStage};
 use super::learned::Learning;
 use super::readiness::Tracker;
 use super::standing::Standing;
@@ -24,6 +25,8 @@ pub(crate) struct Local {
     pub(super) learning: Learning,
     /// When this node came up, by the clocks of the members that it knew.
     pub(super) up_since: UnixTime,
+    /// The leave that was requested, if any.
+    pub(super) departure: Option<Departure>,
     /// How many times `Left` has been pushed.
     pub(super) leave_pushes: u8,
     /// The open conflict with another node of this name, if any.
@@ -40,6 +43,7 @@ impl Local {
             readiness: Tracker::default(),
             learning: Learning::default(),
             up_since: UnixTime::from_millis(0),
+            departure: None,
             leave_pushes: 0,
             conflict: None,
             broadcasts: Broadcasts::default(),
@@ -57,6 +61,16 @@ impl Local {
         self.standing == Standing::Left
     }
 
+    /// The leave that was requested, if any.
+    pub(crate) const fn departure(&self) -> Option<Departure> {
+        self.departure
+    }
+
+    #[cfg(feature = "queries")]
+    pub(crate) const fn departure_mut(&mut self) -> Option<&mut Departure> {
+        self.departure.as_mut()
+    }
+
     /// The status that this node publishes.
     pub(super) const fn declared(&self) -> Declared {
         match self.standing {
@@ -64,7 +78,13 @@ impl Local {
             Standing::Up => Declared::Up,
             // Once `Left` is published, it must not revert to `Leaving`.
             Standing::Leaving if self.leave_pushes > 0 => Declared::Left,
-            Standing::Leaving => Declared::Leaving,
+            Standing::Leaving => match self.departure {
+                Some(Departure {
+                    stage: LeaveStage::Answering,
+                    ..
+                }) => Declared::Up,
+                _ => Declared::Leaving,
+            },
             Standing::Left => Declared::Left,
         }
     }

@@ -9,6 +9,7 @@
 //! |---|---|
 //! | [`machine`], [`standing`] | the state |
 //! | [`lifecycle`] | joins, leaves, refutes votes, raises the generation |
+//! | [`departure`] | decides when the hand-over of a leave ends |
 //! | [`readiness`] | decides whether the node is ready to serve |
 //! | [`learned`] | decides whether the node knows all members of its cluster |
 //! | [`name_conflict`] | decides which of two live nodes keeps a name |
@@ -26,6 +27,7 @@
 pub(crate) mod agreement;
 pub(crate) mod attributes;
 pub(crate) mod broadcast;
+pub(crate) mod departure;
 mod learned;
 pub(crate) mod lifecycle;
 mod machine;

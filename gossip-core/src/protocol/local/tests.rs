@@ -273,7 +273,8 @@ fn progress_extends_a_join_up_to_thirty_intervals() {
 fn a_node_repeats_its_departure_and_then_clears_all_timers() {
     let (mut local, mut context) = up();
     let before = frontier(&context);
-    local.leave(&context.env, &mut context.members, &mut context.effects);
+    local.leave(&context.env, &mut context.effects, true);
+    local.declare_leaving(&context.env, &mut context.members, &mut context.effects);
     let pushes = core::iter::from_fn(|| {
         context.env.now = context.effects.timers.next()?;
         let step = local.on_leave_due(&context.env, &mut context.members, &mut context.effects);
@@ -756,7 +757,8 @@ fn no_agreement_while_joining_or_leaving() {
     show(&mut context, other, b"1");
     let (emitted, _) = reviewed(&mut local, &mut context);
     assert!(matches!(emitted[..], [Event::AgreementLost { .. }]));
-    local.leave(&context.env, &mut context.members, &mut context.effects);
+    local.leave(&context.env, &mut context.effects, true);
+    local.declare_leaving(&context.env, &mut context.members, &mut context.effects);
     attributes::set(
         &context.env,
         &mut context.members,

@@ -18,7 +18,7 @@ use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, Value};
 use crate::base::origin::Origin;
 use crate::base::query_id::{AnswerToken, MAX_QUERY_TIMEOUT, Ticket};
-use crate::base::time::Instant;
+use crate::base::time::{Instant, part};
 use crate::context::{Effects, Env};
 
 /// The maximum number of requests that are remembered in full.
@@ -40,6 +40,8 @@ pub(crate) struct Responder {
     requests: Vec<ReceivedRequest>,
     /// The deadlines of the retired requests.
     retired: BTreeMap<(NodeId, Ticket), Instant>,
+    /// When an answer was last given or requested again.
+    answered_at: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -137,6 +139,7 @@ impl Responder {
             (request.requester, request.address) = (requester, address);
             if let AnswerState::Cached(answer) = &mut request.answer {
                 request.answer = AnswerState::Unsent(core::mem::take(answer));
+                self.answered_at = Some(env.now);
             }
             return request.reply();
         }
@@ -193,6 +196,7 @@ impl Responder {
         let request = self.requests.iter_mut().find(is_open);
         let request = request.ok_or(CommandError::QuestionOver)?;
         request.answer = AnswerState::Unsent(payload);
+        self.answered_at = Some(env.now);
         request.reply().ok_or(CommandError::QuestionOver)
     }
 
@@ -238,6 +242,23 @@ impl Responder {
             request.reply()
         });
         released.collect()
+    }
+
+    /// Whether a request is unanswered, or its answer is so recent that a requester that has missed
+    /// it may still ask again.
+    pub(crate) fn is_answering(&self, env: &Env) -> bool {
+        let is_recent = |at| env.now.saturating_since(at) < part(env.config.interval, 4);
+        let mut open = self.requests.iter().filter(|it| env.now < it.until);
+        open.any(|request| match request.answer {
+            AnswerState::Awaited | AnswerState::Unsent(_) => true,
+            AnswerState::Cached(_) => self.answered_at.is_some_and(is_recent),
+            AnswerState::Dropped => false,
+        })
+    }
+
+    /// Whether the answer to an open request is held for address validation.
+    pub(crate) fn has_unsent_answers(&self, now: Instant) -> bool {
+        (self.requests.iter()).any(|request| request.is_held && now < request.until)
     }
 
     /// The deadline of a request that has been emitted.

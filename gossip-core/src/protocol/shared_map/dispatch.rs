@@ -37,7 +37,7 @@ impl SharedMap {
                 self.on_offer(env, members, head.segment, &incoming)
             }
             Message::Push(head) => self.on_push(env, members, effects, votes, head, &mut incoming),
-            Message::MapPull => self.on_pull(env, effects, peer, items),
+            Message::MapPull => self.on_pull(env, members, effects, peer, items),
             Message::MapChunk => self.on_chunk(env, members, effects, peer, items),
             Message::MapWant => self.on_want(env, members, effects, peer, items),
             Message::MapRuns => self.on_batches(env, members, effects, votes, &mut incoming),

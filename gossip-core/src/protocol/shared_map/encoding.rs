@@ -70,6 +70,11 @@ impl SharedMap {
                 });
                 Some((head.saturating_add(len), rest))
             }
+            MapOutgoing::VectorRequest { .. } => {
+                let (head, buffer) = Encoder::split(space, sender, Message::MapPull)?;
+                let (len, _) = write_pull(&self.vector_request(), &[], buffer)?;
+                Some((head.saturating_add(len), None))
+            }
             MapOutgoing::Push {
                 tree,
                 delegation,

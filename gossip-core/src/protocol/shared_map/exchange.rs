@@ -2,6 +2,8 @@
 
 use smallvec::SmallVec;
 
+use super::confirming::is_vector_request;
+use super::hand_over::Share;
 use super::machine::SharedMap;
 use super::sending::{Peer, summary_of};
 use crate::api::config::Mode;
@@ -15,6 +17,14 @@ use crate::wire::message::{Item, MapSummary, ModeTag};
 struct DeltaRequest<'a> {
     pull: &'a Pull,
     frontiers: &'a [VectorItem],
+}
+
+/// How many datagrams answer a request.
+#[derive(Clone, Copy)]
+enum Window {
+    Single,
+    /// As many as flow control and the peer's share allow.
+    Adaptive(Share),
 }
 
 impl SharedMap {
@@ -64,13 +74,14 @@ impl SharedMap {
             pull: &pull,
             frontiers: &frontiers,
         };
-        self.answer_pull(env, effects, peer, request, Some(1), may_request);
+        self.answer_pull(env, effects, peer, request, Window::Single, may_request);
     }
 
     /// Handles a delta request.
     pub(super) fn on_pull(
         &mut self,
         env: &Env,
+        members: &Members,
         effects: &mut Effects,
         peer: Peer,
         items: Items<'_>,
@@ -79,12 +90,29 @@ impl SharedMap {
             return;
         };
         let advertised: SmallVec<[VectorItem; 64]> = advertised.collect();
+        if is_vector_request(&pull) && self.hand_over.has_begun() {
+            // The requester would count on this node to stay.
+            return;
+        }
+        let hash = u128::from_le_bytes(pull.hash);
+        self.on_peer_vector(members, peer.origin, hash, advertised.iter().copied());
+        let share = match pull.session {
+            0 => Share::Normal,
+            _ => self.hand_over.on_window_request(env, members, peer.origin),
+        };
         let may_request = env.config.mode == Mode::PushPull || pull.ask == Ask::Nothing;
         let request = DeltaRequest {
             pull: &pull,
             frontiers: &advertised,
         };
-        self.answer_pull(env, effects, peer, request, None, may_request);
+        self.answer_pull(
+            env,
+            effects,
+            peer,
+            request,
+            Window::Adaptive(share),
+            may_request,
+        );
     }
 
     fn answer_pull(
@@ -93,7 +121,7 @@ impl SharedMap {
         effects: &mut Effects,
         peer: Peer,
         request: DeltaRequest<'_>,
-        window: Option<u32>,
+        window: Window,
         may_request: bool,
     ) {
         let (pull, advertised) = (request.pull, request.frontiers);
@@ -113,8 +141,17 @@ impl SharedMap {
             self.push_budget.on_congestion(env.now);
         }
         if let Some(number) = reply.serve {
-            let window =
-                window.unwrap_or_else(|| self.sending.window(env.now, peer.origin, reply.resumed));
+            let window = match window {
+                Window::Single => 1,
+                Window::Adaptive(share) => {
+                    let shared = self.sending.window(env.now, peer.origin, reply.resumed);
+                    match share {
+                        Share::Normal => shared,
+                        Share::Whole => self.sending.unshared_window(peer.origin).unwrap_or(shared),
+                        Share::AtMost(chunks) => shared.min(chunks),
+                    }
+                }
+            };
             self.send_missing(env, effects, peer, number, pull, window);
         }
         let is_full_vector =

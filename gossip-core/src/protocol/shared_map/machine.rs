@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 
 use super::dispatch::Incoming;
 use super::first_sync::FirstSync;
+use super::hand_over::MapHandOver;
 use super::limits::{max_bytes_with_pushes, refuse_stamp};
 use super::offers::Offers;
 use super::push_budget::{PUSH_PERIOD, PushBudget};
@@ -11,6 +12,7 @@ use super::pushing::{PRIMARY_TREE, Pushing};
 use super::receiving::{MAX_PULL_FRONTIERS, Receiving};
 use super::reclaim::Reclaim;
 use super::repair::Repair;
+use super::replication_waits::ReplicationWaits;
 use super::sending::{Peer, Sending};
 use super::stepping::{Stepping, settle_allocator};
 use super::upkeep::{Upkeep, keep_own_log_open};
@@ -47,6 +49,8 @@ pub(crate) struct SharedMap {
     upkeep: Upkeep,
     pub(super) reclaim: Reclaim,
     pub(super) first_sync: FirstSync,
+    pub(super) hand_over: MapHandOver,
+    pub(super) waits: ReplicationWaits,
     stepping: Stepping,
     /// Scratch space for encoding a batch.
     buffer: Vec<u8>,
@@ -67,6 +71,8 @@ impl SharedMap {
             upkeep: Upkeep::default(),
             reclaim: Reclaim::default(),
             first_sync: FirstSync::default(),
+            hand_over: MapHandOver::default(),
+            waits: ReplicationWaits::default(),
             stepping: Stepping::default(),
             buffer: Vec::new(),
         }
@@ -173,6 +179,7 @@ impl SharedMap {
                 .resume_stalled(env, members, effects, max_retries);
         }
         self.receiving.overflow.on_round(env.now);
+        self.waits.on_round(members);
         if self.map.has_extended_writes() {
             effects.capabilities.mark_in_use(Capability::LargeWrites);
         }

@@ -10,6 +10,7 @@
 //! - `repair` keeps the recent batches and requests missing ones;
 //! - `first_sync` decides when this node has its cluster's map, from `sync_evidence` about the
 //!   members in `sync_peers`, and `syncing` connects it to the messages;
+//! - `confirming` learns what peers hold, for `hand_over` and `replication_waits`;
 //! - `stepping` schedules the steps of long operations, such as merging a large delta;
 //! - `encoding` encodes the messages;
 //! - `limits` derives the size limits from the configuration;
@@ -30,10 +31,12 @@
 
 mod clock_quorum;
 mod commands;
+mod confirming;
 mod dispatch;
 pub(crate) mod encoding;
 mod exchange;
 mod first_sync;
+mod hand_over;
 mod limits;
 mod machine;
 mod offers;
@@ -43,6 +46,7 @@ mod pushing;
 mod receiving;
 mod reclaim;
 mod repair;
+mod replication_waits;
 mod sending;
 mod spreading;
 mod stepping;
@@ -54,4 +58,5 @@ mod upkeep;
 pub(crate) use commands::NewValue;
 pub(crate) use dispatch::Incoming;
 pub(crate) use machine::SharedMap;
+pub use replication_waits::ReplicationWait;
 pub(crate) use sending::Peer;

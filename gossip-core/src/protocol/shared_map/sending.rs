@@ -253,6 +253,12 @@ impl Sending {
         let share = window.shared().checked_div(transfers);
         window.datagrams.min(share.unwrap_or(u32::MAX))
     }
+
+    /// A peer's window size if it does not have to share the link with large transfers.
+    pub(super) fn unshared_window(&self, peer: Origin) -> Option<u32> {
+        let found = self.windows.iter().find(|(known, _)| *known == peer);
+        found.map(|(_, window)| window.datagrams)
+    }
 }
 
 /// The map digest of a SYN's sender. A SYN without one implies an empty map.

@@ -183,6 +183,7 @@ settings! {
         max_tombstones: u32 as Plain,
         broadcast_ttl: Duration as Plain,
         broadcast_buffer: u32 as Size,
+        leave_timeout: Duration as Plain,
         max_map: u32 as Size,
         max_key: u32 as Size,
         max_value: u32 as Size,

@@ -207,6 +207,9 @@ impl Line {
                     0 | 1 => "this node has left; it knew no other members",
                     _ => "this node has left and announced its departure",
                 }),
+            Event::HandOverIncomplete { unconfirmed, .. } => {
+                line("hand_over_incomplete", "not handed over", Tone::Bad).with_details(unconfirmed.to_string())
+            }
             Event::Lagged => line("lagged", "lagged", Tone::Doubt)
                 .with_details("events were dropped because the agent fell behind its node"),
             Event::MapSynced => line("map_synced", "synced", Tone::Plain)

@@ -1,0 +1,98 @@
+//! The waits for other members to hold a node's data: a graceful leave, and replication.
+
+use core::task::Poll;
+
+use super::state::{Host, State};
+use super::waiters::Interest;
+use super::waits::Waiter;
+use crate::adapter::items::{LeaveError, NotReplicated};
+use crate::api::command::CommandError;
+use crate::api::hand_over::HandOver;
+use crate::node::ReplicationWait;
+
+impl Host {
+    /// Waits until the node has stopped, and returns the outcome of its leave.
+    ///
+    /// # Errors
+    /// [`LeaveError`] if the hand-over was incomplete or did not end.
+    pub async fn left(&self) -> Result<HandOver, LeaveError> {
+        // A socket that fails after the hand-over loses nothing.
+        let _ = self.join().await;
+        match self.lock().node.hand_over() {
+            Some(HandOver::Incomplete(unconfirmed)) => Err(LeaveError::Incomplete(unconfirmed)),
+            Some(outcome) => Ok(outcome),
+            None => Err(LeaveError::Stopped),
+        }
+    }
+
+    /// Starts to wait until `peers` members hold the node's writes.
+    ///
+    /// # Errors
+    /// As [`Node::begin_replication_wait`](crate::Node::begin_replication_wait), or
+    /// [`CommandError::Stopped`].
+    pub fn begin_replication(&self, peers: usize) -> Result<Replication<'_>, CommandError> {
+        let mut state = self.lock();
+        if !state.is_running() {
+            return Err(CommandError::Stopped);
+        }
+        let now = state.now();
+        let wait = Some(state.node.begin_replication_wait(now, peers)?);
+        state.request_turn();
+        Ok(Replication {
+            host: self,
+            wait,
+            peers,
+        })
+    }
+}
+
+/// A replication wait, which ends when this is dropped.
+#[derive(Debug)]
+pub struct Replication<'a> {
+    host: &'a Host,
+    /// `None` only while this is dropped.
+    wait: Option<ReplicationWait>,
+    peers: usize,
+}
+
+impl Replication<'_> {
+    /// Waits until enough members have confirmed, and returns their number.
+    ///
+    /// # Errors
+    /// [`NotReplicated::Refused`] if the node stops.
+    pub async fn reached(&self) -> Result<usize, NotReplicated> {
+        let check = |state: &mut State| match self.check(state) {
+            Err(NotReplicated::Yet { .. }) => Poll::Pending,
+            result => Poll::Ready(result),
+        };
+        Waiter::new(self.host, Interest::Change).until(check).await
+    }
+
+    /// The result of a wait that has timed out.
+    ///
+    /// # Errors
+    /// [`NotReplicated::Yet`], unless the wait has just ended.
+    pub fn timed_out(&self) -> Result<usize, NotReplicated> {
+        self.check(&self.host.lock())
+    }
+
+    fn check(&self, state: &State) -> Result<usize, NotReplicated> {
+        let replicas = self.wait.as_ref().map_or(0, |it| state.node.replicas(it));
+        let peers = self.peers;
+        if replicas >= peers {
+            Ok(replicas)
+        } else if state.is_running() {
+            Err(NotReplicated::Yet { replicas, peers })
+        } else {
+            Err(CommandError::Stopped.into())
+        }
+    }
+}
+
+impl Drop for Replication<'_> {
+    fn drop(&mut self) {
+        if let Some(wait) = self.wait.take() {
+            self.host.lock().node.end_replication_wait(wait);
+        }
+    }
+}

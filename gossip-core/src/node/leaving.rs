@@ -1,0 +1,112 @@
+//! Drives a graceful leave: collects from each component what it has yet to hand over.
+
+use super::machine::Node;
+use crate::api::hand_over::HandOver;
+use crate::protocol::local::LeaveStep;
+use crate::protocol::local::departure::{Departure, Holding, LeaveStage, Progress};
+use crate::protocol::local::lifecycle::schedule_leave_step;
+
+impl Node {
+    /// What became of this node's data after [`Command::Leave`](crate::Command::Leave). `None`
+    /// until the hand-over has ended, which is before [`Event::LeaveCompleted`].
+    ///
+    /// [`Event::LeaveCompleted`]: crate::Event::LeaveCompleted
+    #[must_use]
+    pub fn hand_over(&self) -> Option<HandOver> {
+        match self.local.departure()?.stage {
+            LeaveStage::Ended(outcome) => Some(outcome),
+            LeaveStage::Answering | LeaveStage::HandingOver => None,
+        }
+    }
+
+    pub(super) fn leave(&mut self) {
+        // The last marker must be pushed before the status, after which only that is pushed.
+        #[cfg(feature = "broadcast-channel")]
+        if (self.channel).update_marker(&self.env, &mut self.members, &mut self.effects) {
+            self.flush();
+        }
+        let knows_cluster = self.members.is_learned || self.readiness() == super::Readiness::Ready;
+        self.local
+            .leave(&self.env, &mut self.effects, knows_cluster);
+        #[cfg(feature = "map")]
+        self.shared_map.begin_hand_over();
+        #[cfg(any(feature = "map", feature = "broadcast-channel"))]
+        self.begin_confirming();
+        self.announce_leaving();
+    }
+
+    /// Declares `Leaving`, unless answers to open queries have to go first (rule N5c).
+    fn announce_leaving(&mut self) {
+        #[cfg(feature = "queries")]
+        if let Some(departure) = self.local.departure_mut() {
+            let responder = &self.queries.responder;
+            if departure.waits_for_applications(&self.env) && responder.is_answering(&self.env) {
+                return;
+            }
+            departure.has_unsent_answers = responder.has_unsent_answers(self.env.now);
+        }
+        // Until now, other members could count on this one to stay.
+        #[cfg(feature = "map")]
+        self.shared_map.begin_hand_over();
+        self.local
+            .declare_leaving(&self.env, &mut self.members, &mut self.effects);
+        self.push_status();
+    }
+
+    /// The next step of leaving is due.
+    pub(super) fn on_leave_due(&mut self) {
+        let Some(departure) = self.local.departure() else {
+            return debug_assert!(false, "only a leave sets the timer");
+        };
+        schedule_leave_step(&self.env, &mut self.effects);
+        match departure.stage {
+            LeaveStage::Answering => return self.announce_leaving(),
+            LeaveStage::HandingOver => {
+                let Some(outcome) = self.hand_over_outcome(&departure) else {
+                    return;
+                };
+                #[cfg(feature = "map")]
+                self.shared_map.end_hand_over();
+                self.local.end_hand_over(&mut self.effects, outcome);
+            }
+            LeaveStage::Ended(_) => {}
+        }
+        let (env, members, effects) = (&self.env, &mut self.members, &mut self.effects);
+        if self.local.on_leave_due(env, members, effects) == LeaveStep::Push {
+            self.push_status();
+            self.on_round();
+        }
+    }
+
+    fn push_status(&mut self) {
+        let votes = self.failure.votes();
+        self.push
+            .push_latest(&self.env, &self.members, &mut self.effects, votes);
+    }
+
+    /// The outcome of the hand-over, or `None` if it has to go on.
+    fn hand_over_outcome(&self, departure: &Departure) -> Option<HandOver> {
+        // A burst of broadcasts is paced, and may take longer than all steps together.
+        #[cfg(feature = "broadcast-channel")]
+        if self.channel.is_pushing() {
+            return None;
+        }
+        #[cfg(feature = "messages")]
+        if self.direct.sender.has_pending() && departure.waits_for_applications(&self.env) {
+            return None;
+        }
+        let progress = |holding: Option<Holding<'_>>| {
+            holding.map_or(Progress::Confirmed, |holding| {
+                departure.progress(&self.env, &self.members, holding)
+            })
+        };
+        #[cfg(feature = "map")]
+        let map = self.shared_map.unconfirmed(&self.env, &self.members);
+        #[cfg(not(feature = "map"))]
+        let map = None;
+        let broadcasts = self.local.broadcasts.unconfirmed();
+        #[cfg(feature = "broadcast-channel")]
+        let broadcasts = broadcasts.or_else(|| self.channel.unconfirmed(&self.env));
+        departure.outcome(&self.env, progress(map), progress(broadcasts))
+    }
+}

@@ -1,0 +1,197 @@
+//! The map's part of a graceful leave: which versions no staying member has confirmed, and which
+//! peer gets the bandwidth (rules N5a and M25a).
+
+use alloc::collections::BTreeMap;
+
+use smallvec::SmallVec;
+
+use crate::base::identity::NodeId;
+use crate::base::origin::Origin;
+use crate::base::time::{Instant, part};
+use crate::context::{Effects, Env, Members};
+use crate::model::membership::{MemberState, Record};
+use crate::model::replica::Map;
+use crate::protocol::local::departure::{PEERS_PER_REQUEST, sample_staying};
+
+/// The maximum number of members that are remembered to have the same map.
+const MAX_COPIES: usize = 8;
+
+/// The window of every peer but the preferred one. It keeps their transfers alive.
+const BACKGROUND_WINDOW_CHUNKS: u32 = 2;
+
+/// The number of requests by other peers, with none by the preferred one, after which that one is
+/// replaced. They have then fetched more than its largest window.
+const MAX_BACKGROUND_REQUESTS: u32 = 64;
+
+/// See the [module](self).
+#[derive(Debug, Default)]
+pub(super) struct MapHandOver {
+    /// The state of each log. `None` unless this node is handing over.
+    logs: Option<BTreeMap<Origin, LogState>>,
+    /// Whether this node has begun to leave.
+    has_begun: bool,
+    preferred: Option<Preferred>,
+    /// The members whose version vector was equal to this node's at `copies_position`.
+    copies: heapless::Vec<NodeId, MAX_COPIES>,
+    copies_position: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct LogState {
+    /// This node's frontier when it declared `Leaving`.
+    held: u64,
+    /// The highest frontier that a staying member has advertised, and that member.
+    confirmed: Option<(u64, Origin)>,
+}
+
+/// The staying peer that fetches at full speed. One complete copy ends the hand-over, whereas equal
+/// shares of the link would finish several copies equally late.
+#[derive(Clone, Copy, Debug)]
+struct Preferred {
+    peer: Origin,
+    requested_at: Instant,
+    /// The number of requests by other peers since then.
+    overtaken: u32,
+}
+
+impl Preferred {
+    fn is_fetching(&self, env: &Env) -> bool {
+        env.now.saturating_since(self.requested_at) < part(env.config.interval, 4)
+    }
+}
+
+/// A peer's share of the link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Share {
+    /// What flow control and the sharing among large transfers allow.
+    Normal,
+    /// All that flow control allows.
+    Whole,
+    /// At most this many chunks per request.
+    AtMost(u32),
+}
+
+impl MapHandOver {
+    pub(super) const fn is_active(&self) -> bool {
+        self.logs.is_some()
+    }
+
+    pub(super) const fn has_begun(&self) -> bool {
+        self.has_begun
+    }
+
+    /// Starts the hand-over, or extends it to what the map holds now.
+    pub(super) fn begin(&mut self, map: &Map) {
+        self.has_begun = true;
+        let logs = self.logs.get_or_insert_default();
+        for log in map.frontiers() {
+            logs.entry(log.origin).or_default().held = log.frontier;
+        }
+    }
+
+    pub(super) fn end(&mut self) {
+        (self.logs, self.preferred) = (None, None);
+    }
+
+    /// Records that a staying peer holds a log up to a version.
+    pub(super) fn record(&mut self, members: &Members, peer: Origin, origin: Origin, upto: u64) {
+        let Some(logs) = &mut self.logs else { return };
+        let confirmed = &mut logs.entry(origin).or_default().confirmed;
+        if confirmed.is_none_or(|(known, by)| known <= upto || !members.table.is_staying(by)) {
+            *confirmed = Some((upto, peer));
+        }
+    }
+
+    /// Whether the map holds a version that no staying member has confirmed. O(logs).
+    pub(super) fn is_pending(&self, env: &Env, members: &Members, map: &Map) -> bool {
+        let Some(logs) = &self.logs else { return false };
+        map.frontiers().any(|log| {
+            let state = logs.get(&log.origin).copied().unwrap_or_default();
+            // A member that leaves at the same time may have handed its writes to this one.
+            let required = match may_grow(env, members, log.origin) {
+                true => state.held.min(log.frontier),
+                false => log.frontier,
+            };
+            let confirmed = (state.confirmed).filter(|(_, by)| members.table.is_staying(*by));
+            confirmed.map_or(0, |(upto, _)| upto) < required
+        })
+    }
+
+    /// The members to ask for their version vectors. A request would disturb a transfer.
+    pub(super) fn peers_to_ask(
+        &self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+    ) -> SmallVec<[NodeId; 16]> {
+        let preferred = self.preferred.map(|it| it.peer.id);
+        let is_other = |record: &Record| record.has_map() && Some(record.id()) != preferred;
+        let mut peers = sample_staying(env, members, effects, PEERS_PER_REQUEST, is_other);
+        let finished = self.preferred.filter(|it| !it.is_fetching(env));
+        Extend::extend(&mut peers, finished.map(|it| it.peer.id));
+        peers
+    }
+
+    /// Decides a peer's share of the link when it requests the next window of a delta.
+    pub(super) fn on_window_request(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        peer: Origin,
+    ) -> Share {
+        if !self.is_active() {
+            return Share::Normal;
+        }
+        let is_staying = members.table.is_staying(peer);
+        let current = self.preferred.as_mut().filter(|it| {
+            it.peer != peer && it.is_fetching(env) && members.table.is_staying(it.peer)
+        });
+        match current {
+            Some(current) if !is_staying || current.overtaken < MAX_BACKGROUND_REQUESTS => {
+                current.overtaken = current.overtaken.saturating_add(1);
+                Share::AtMost(BACKGROUND_WINDOW_CHUNKS)
+            }
+            _ if is_staying => {
+                self.preferred = Some(Preferred {
+                    peer,
+                    requested_at: env.now,
+                    overtaken: 0,
+                });
+                Share::Whole
+            }
+            _ => Share::Normal,
+        }
+    }
+
+    /// Records that a member has the same version vector as this node.
+    pub(super) fn on_equal_map(&mut self, map: &Map, peer: NodeId) {
+        let position = map.latest_position();
+        if core::mem::replace(&mut self.copies_position, position) != position {
+            self.copies.clear();
+        }
+        if !self.copies.contains(&peer) {
+            if self.copies.is_full() {
+                self.copies.remove(0);
+            }
+            let _ = self.copies.push(peer);
+        }
+    }
+
+    /// Some of the members that were last seen with the map as it is now.
+    pub(super) fn copies(&self, map: &Map) -> &[NodeId] {
+        match self.copies_position == map.latest_position() {
+            true => &self.copies,
+            false => &[],
+        }
+    }
+}
+
+/// Whether the writer of a log may keep writing, so that the hand-over could never catch up with it.
+fn may_grow(env: &Env, members: &Members, origin: Origin) -> bool {
+    let record = members.table.get(origin.id);
+    origin.id != env.own_id
+        && record.is_some_and(|record| {
+            (record.is_staying() || record.state() == MemberState::Down)
+                && record.log().generation() <= origin.generation
+        })
+}
