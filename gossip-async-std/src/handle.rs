@@ -8,9 +8,9 @@ use std::time::Duration;
 use futures_core::Stream;
 use futures_lite::future::or;
 use gossip_core::Event;
-use gossip_core::adapter::host::{EventStream, Host};
 use gossip_core::adapter::transport::Transport;
 use gossip_core::adapter::{Config, SpawnError};
+use gossip_core::host::{EventStream, Host};
 use gossip_net::Tls;
 use gossip_net::host::{Endpoint, Owner, Setup};
 #[cfg(feature = "store")]

@@ -1,4 +1,4 @@
-//! Types and helpers shared by the adapters, which re-export the types:
+//! The public types and helpers with which an adapter is built. The adapters re-export the types:
 //!
 //! - [`Config`]: the settings for starting a node;
 //! - [`SpawnError`]: the reason why it could not be started;
@@ -7,22 +7,16 @@
 //! - [`Durations`]: histograms of event loop lag and of [`Convergence`] times.
 
 mod advertise;
-mod convergence;
-mod durations;
-mod faults;
-#[doc(hidden)]
-pub mod host;
-mod items;
-mod map_view;
-mod paging;
-mod reads;
-mod shared_set;
-mod spawn;
-#[doc(hidden)]
-pub mod stream;
+pub(crate) mod convergence;
+pub(crate) mod durations;
+pub(crate) mod faults;
+pub(crate) mod items;
+pub(crate) mod paging;
+pub(crate) mod reads;
+pub(crate) mod spawn;
 mod tls;
 pub mod transport;
-mod write_error;
+pub(crate) mod write_error;
 
 pub use advertise::{AdvertiseError, AdvertisedHost};
 pub use convergence::Convergence;
@@ -32,12 +26,15 @@ pub use items::{
     Answer, LeaveError, MapUpdate, MemberFilter, Message, NotReady, NotReplicated, Query,
     QueryOutcome, SendError,
 };
-pub use map_view::{Counter, MapView};
 pub use paging::{read_bounded_page, read_page};
 pub use reads::{NoAgreement, agreed, entries, get, holds_value, page};
-pub use shared_set::SharedSet;
 pub use spawn::{Config, SpawnError};
-pub use stream::{StreamLimits, StreamStatistics};
 pub use tls::{TlsCause, TlsError, TlsFailure, TlsFiles, TlsStatus};
 pub use transport::{TransportKind, TransportStats};
 pub use write_error::WriteError;
+
+pub use crate::connection_pool::{StreamLimits, StreamStatistics};
+pub use crate::host::{Counter, MapView, SharedSet};
+// The paths of these modules in release 0.3.0.
+#[doc(hidden)]
+pub use crate::{connection_pool as stream, host};

@@ -168,6 +168,12 @@ mod wire;
 // Built on top of the layers.
 #[cfg(feature = "std")]
 pub mod adapter;
+#[cfg(feature = "std")]
+#[doc(hidden)]
+pub mod connection_pool;
+#[cfg(feature = "std")]
+#[doc(hidden)]
+pub mod host;
 #[cfg(feature = "json")]
 mod json;
 pub mod map;

@@ -13,8 +13,21 @@ const LAYERS: &[&[&str]] = &[
     &["context"],
     &["protocol"],
     &["node"],
-    &["adapter", "json", "map", "placement", "serde_repr", "split"],
+    &["connection_pool"],
+    &[
+        "adapter",
+        "host",
+        "json",
+        "map",
+        "placement",
+        "serde_repr",
+        "split",
+    ],
 ];
+
+/// The modules that use a node only through `Node`, and the layers that this hides from them.
+const NODE_USERS: &[&str] = &["adapter", "host"];
+const NODE_INTERNALS: &[&str] = &["model", "wire", "context", "protocol"];
 
 /// The same for `gossip-mio/agent`.
 const AGENT_LAYERS: &[&[&str]] = &[
@@ -312,6 +325,24 @@ impl Crate {
             .collect()
     }
 
+    fn bypasses_of_node(&self) -> Vec<String> {
+        let is_in = |module: &Path, tops: &[&str]| {
+            module
+                .first()
+                .is_some_and(|top| tops.contains(&top.as_str()))
+        };
+        (self.edges().into_iter())
+            .filter(|((from, to), _)| is_in(from, NODE_USERS) && is_in(to, NODE_INTERNALS))
+            .map(|(_, line)| line)
+            // A public type, named through the crate root, is no bypass.
+            .filter(|line| {
+                NODE_INTERNALS
+                    .iter()
+                    .any(|top| line.contains(&format!("{top}::")))
+            })
+            .collect()
+    }
+
     /// The edges of each strongly connected component that has too many files.
     fn cycles(&self) -> Vec<String> {
         let edges = self.edges();
@@ -376,6 +407,12 @@ fn no_module_of_the_agent_imports_from_a_higher_layer() {
         problems.is_empty(),
         "{problems:#?}\nLowest first: {AGENT_LAYERS:?}"
     );
+}
+
+#[test]
+fn the_host_imports_no_internals_of_a_node() {
+    let advice = "Add a method for that one operation to node/hosting.rs.";
+    check(Crate::bypasses_of_node, advice);
 }
 
 #[test]
@@ -452,6 +489,21 @@ fn an_unknown_top_level_module_is_reported() {
     assert_eq!(
         Crate::load("lib", read).layer_violations(LAYERS),
         ["extra.rs is in no layer"]
+    );
+}
+
+#[test]
+fn an_import_that_bypasses_the_node_is_found() {
+    let files = BTreeMap::from([
+        ("lib.rs", "mod host; mod model; mod node;"),
+        ("host.rs", "use crate::model::Map; use crate::node::Node;"),
+        ("model.rs", ""),
+        ("node.rs", "use crate::model::Map;"),
+    ]);
+    let found = Crate::load("lib", |name| files.get(name).map(|text| (*text).to_owned()));
+    assert_eq!(
+        found.bypasses_of_node(),
+        ["host.rs uses crate::model::Map (model.rs)"]
     );
 }
 

@@ -9,7 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use gossip_core::adapter::SpawnError;
-use gossip_core::adapter::host::{EventStream, Next, Pump};
+use gossip_core::host::{EventStream, Next, Pump};
 use gossip_net::host::{Owner, Setup};
 use gossip_net::reactor::Reactor;
 use mio::{Events, Poll};

@@ -6,9 +6,9 @@ use std::task::Poll;
 use std::time::Duration;
 
 use gossip_core::Event;
-use gossip_core::adapter::host::{EventStream, Host};
 use gossip_core::adapter::transport::Transport;
 use gossip_core::adapter::{Config, SpawnError};
+use gossip_core::host::{EventStream, Host};
 use gossip_net::Tls;
 use gossip_net::host::{Endpoint, Owner, Setup};
 #[cfg(feature = "store")]

@@ -42,8 +42,8 @@ use std::time::Duration;
 
 use futures_core::Stream;
 use gossip_core::Event;
-use gossip_core::adapter::host::{EventStream, Host};
 use gossip_core::adapter::transport::Transport;
+use gossip_core::host::{EventStream, Host};
 use gossip_net::host::Owner;
 
 pub use crate::{

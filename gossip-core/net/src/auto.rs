@@ -8,8 +8,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use gossip_core::adapter::TransportStats;
-use gossip_core::adapter::stream::Route;
 use gossip_core::adapter::transport::{Datagrams, Monitor, Transport};
+use gossip_core::connection_pool::Route;
 
 use crate::tcp::Tcp;
 use crate::udp::Udp;

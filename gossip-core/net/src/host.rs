@@ -1,4 +1,4 @@
-//! Starts a [`gossip_core::adapter::host`] on the system's sockets, clocks and resolver.
+//! Starts a [`gossip_core::host`] on the system's sockets, clocks and resolver.
 //!
 //! **Not covered by the compatibility promise.** It serves `gossip-mio` and `gossip-async-std`.
 
@@ -9,9 +9,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Waker;
 use std::time::SystemTime;
 
-use gossip_core::adapter::host::{self, Clock, EventStream, Host, Network, Pump, Storage};
 use gossip_core::adapter::transport::{Monitor, Transport};
 use gossip_core::adapter::{Config, Faults, SpawnError, TlsError, TransportKind, TransportStats};
+use gossip_core::host::{self, Clock, EventStream, Host, Network, Pump, Storage};
 use gossip_core::{Instant, Node};
 
 use crate::builtin;

@@ -16,9 +16,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use gossip_core::Instant;
-use gossip_core::adapter::stream::{Action, ConnectionId, Mode, Options, Pool, Route};
 use gossip_core::adapter::transport::{Datagrams, Monitor, Transport};
 use gossip_core::adapter::{Config, TransportKind};
+use gossip_core::connection_pool::{Action, ConnectionId, Mode, Options, Pool, Route};
 use gossip_core::logging::{Logger, log, log_limited};
 use socket2::SockRef;
 

@@ -8,7 +8,6 @@ use core::time::Duration;
 use std::io::{self, ErrorKind};
 
 use super::advertise::AdvertiseError;
-use super::stream::StreamLimits;
 use super::tls::TlsFiles;
 use super::transport::TransportKind;
 use crate::api::config::{ConfigError, ConfigWarning};
@@ -16,6 +15,7 @@ use crate::api::seed::{SeedError, SeedList};
 use crate::api::store::RestoreError;
 use crate::base::identity::{Identity, IdentityError};
 use crate::base::time::{Instant, UnixTime};
+use crate::connection_pool::StreamLimits;
 use crate::node::Node;
 
 /// The settings for starting a node with an adapter. Create them with [`Config::new`], then change

@@ -1,16 +1,18 @@
-//! What an adapter's host needs from a node in order to serve several consumers.
+//! What the [host](crate::host) needs from a node, beyond its public API, in order to serve several
+//! consumers. Each method is one operation: none hands out a component.
 
 use alloc::vec::Vec;
 
 use super::machine::Node;
 use crate::api::event::Event;
+use crate::api::message::{MessageId, SendFailure};
 use crate::base::identity::NodeId;
-use crate::base::key_value::Key;
+use crate::base::key_value::{Key, Value};
 use crate::base::query_id::QueryId;
 use crate::base::time::{Instant, UnixTime};
 use crate::context::Timer;
-use crate::model::replica::{Map, Reading};
-use crate::protocol::direct::Direct;
+pub(crate) use crate::model::replica::MAX_CHANGED_KEYS;
+use crate::model::replica::Reading;
 
 /// Changes whenever the status, address or attributes of any member may have changed.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -83,23 +85,80 @@ impl Node {
         self.env.clock.wall(now)
     }
 
-    /// The replica, for its prefix watches only.
-    pub(crate) const fn watched_map(&mut self) -> &mut Map {
-        self.shared_map.map_mut()
-    }
-
-    /// The direct message component, for its claimed topics and outcomes only.
-    pub(crate) fn direct(&mut self) -> &mut Direct {
-        &mut self.direct
-    }
-
-    /// Ends the claim on a topic of direct messages.
-    pub(crate) fn release_topic(&mut self, topic: &Key) {
-        (self.direct.inbox).release(&self.env, &mut self.effects, topic);
+    /// The number of keys in the map, including deleted ones.
+    pub(crate) const fn held_keys(&self) -> usize {
+        self.shared_map.map().keys()
     }
 
     /// Ends an open query without an event.
     pub(crate) fn cancel_query(&mut self, id: QueryId) {
         self.queries.requester.cancel(&mut self.effects, id);
+    }
+}
+
+/// Prefix watches, each of which collects the keys that change under its prefix.
+impl Node {
+    pub(crate) fn add_watch(&mut self, id: u64, prefix: &str) {
+        self.shared_map.map_mut().add_watch(id, prefix);
+    }
+
+    pub(crate) fn remove_watch(&mut self, id: u64) {
+        self.shared_map.map_mut().remove_watch(id);
+    }
+
+    /// The watches that have changed keys or have overflowed.
+    pub(crate) fn changed_watches(&self) -> impl Iterator<Item = u64> {
+        self.shared_map.map().changed_watches()
+    }
+
+    /// Whether a watch has lost changes since the last call.
+    pub(crate) fn take_watch_overflow(&mut self, id: u64) -> bool {
+        self.shared_map.map_mut().take_watch_overflow(id)
+    }
+
+    /// Takes one changed key of a watch, with its current value.
+    pub(crate) fn poll_watch(&mut self, id: u64) -> Option<(Key, Option<Value>)> {
+        self.shared_map.map_mut().poll_watch(id)
+    }
+}
+
+/// Direct messages and outcomes that a consumer has claimed, and that do not become events.
+impl Node {
+    /// Gives the messages of a topic their own queue.
+    pub(crate) fn claim_topic(&mut self, topic: &Key) {
+        self.direct.inbox.claim(topic);
+    }
+
+    /// Ends the claim on a topic, whose unread messages become events.
+    pub(crate) fn release_topic(&mut self, topic: &Key) {
+        (self.direct.inbox).release(&self.env, &mut self.effects, topic);
+    }
+
+    pub(crate) fn has_topic_message(&self, topic: &Key) -> bool {
+        self.direct.inbox.has_topic_message(topic)
+    }
+
+    /// Takes the next message of a claimed topic: its sender, topic and payload.
+    pub(crate) fn poll_topic(&mut self, topic: &Key) -> Option<(NodeId, Key, Value)> {
+        self.direct.inbox.poll_topic(topic)
+    }
+
+    /// Reserves the outcome of a message for [`Node::poll_claimed_outcome`].
+    pub(crate) fn claim_outcome(&mut self, message: MessageId) {
+        self.direct.sender.claim(message);
+    }
+
+    /// Ends the claim on a message that was refused.
+    pub(crate) fn release_outcome(&mut self, message: MessageId) {
+        self.direct.sender.unclaim(message);
+    }
+
+    pub(crate) fn poll_claimed_outcome(&mut self) -> Option<(MessageId, Result<(), SendFailure>)> {
+        self.direct.sender.poll_claimed()
+    }
+
+    /// Stops turning unclaimed messages and outcomes into events, because nothing polls them.
+    pub(crate) fn close_message_events(&mut self) {
+        self.direct.close_events();
     }
 }

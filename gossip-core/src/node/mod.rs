@@ -31,7 +31,7 @@
 //! | `coordinates` | RTT samples and estimates (feature `coordinates`) |
 //! | `keys`, `addressees` | keys and replay protection (feature `encryption`) |
 //! | `rejections`, `rejection_log` | the senders of rejected datagrams (feature `std`) |
-//! | `hosting` | hooks for the adapters' subscriptions and watches (feature `std`) |
+//! | `hosting` | the host's interface: subscriptions, watches and claimed messages (feature `std`) |
 //! | `storing`, `stored` | state that survives a restart (feature `store`) |
 //!
 //! # Invariants
@@ -104,4 +104,4 @@ pub use rejection_log::{MAX_REJECTED_SENDERS, RejectReason, Rejection};
 pub use snapshot::MemberSnapshot;
 pub use view::{Member, Status, Vote};
 #[cfg(feature = "std")]
-pub(crate) use {events::Events, hosting::MembersRevision};
+pub(crate) use {events::Events, hosting::MAX_CHANGED_KEYS, hosting::MembersRevision};

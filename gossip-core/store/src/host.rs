@@ -4,7 +4,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use gossip_core::Node;
-use gossip_core::adapter::host::Storage;
+use gossip_core::host::Storage;
 
 use crate::Store;
 use crate::database::Record;

@@ -6,8 +6,8 @@ use std::sync::mpsc::channel;
 use std::thread;
 use std::time::Duration;
 
-use gossip_mio::gossip_core::adapter::stream::{MAX_PAYLOAD_BYTES, encode_datagram, preamble};
 use gossip_mio::gossip_core::adapter::{StreamStatistics, TransportKind};
+use gossip_mio::gossip_core::connection_pool::{MAX_PAYLOAD_BYTES, encode_datagram, preamble};
 use gossip_mio::gossip_core::{Command, Event, Key, Status, Value};
 use gossip_mio::{Config, Events, Handle, SpawnError, spawn};
 

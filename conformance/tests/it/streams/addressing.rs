@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use gossip_core::adapter::stream::{Frame, Preamble};
+use gossip_core::connection_pool::{Frame, Preamble};
 use gossip_core::{Command, Key, Value};
 
 use super::world::{AUTO, MILLISECOND, SECOND, TCP, UDP, World, address};

@@ -1,6 +1,6 @@
 //! The `auto` transport.
 
-use gossip_core::adapter::stream::Action;
+use gossip_core::connection_pool::Action;
 use gossip_core::{Config, SecretKey};
 
 use super::world::{AUTO, MILLISECOND, SECOND, TCP, UDP, World, address};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gossip_core::adapter::stream::{CloseReason, preamble};
+use gossip_core::connection_pool::{CloseReason, preamble};
 use gossip_core::{Command, Key, QueryId, Targets, Value};
 
 use super::world::{MILLISECOND, SECOND, TCP, World, address};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use gossip_core::adapter::stream::{
+use gossip_core::connection_pool::{
     Action, CloseReason, ConnectionId, Mode, Options, Pool, Route, StreamLimits, StreamStatistics,
 };
 use gossip_core::{Command, Config, Event, Identity, Instant, Key, Node, UnixTime, Value};

@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use gossip_core::adapter::stream::Pool;
 use gossip_core::adapter::transport::Monitor;
 use gossip_core::adapter::{StreamStatistics, TransportStats};
+use gossip_core::connection_pool::Pool;
 
 const MAX_RECOVERED_PEERS: usize = 256;
 

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::task::Waker;
 
-use gossip_core::adapter::stream::{encode_datagram, preamble};
+use gossip_core::connection_pool::{encode_datagram, preamble};
 
 use super::*;
 use crate::reactor::{DatagramSocket, Stream};

@@ -141,7 +141,7 @@ macro_rules! basic_methods {
         /// is too long, or as [`Handle::command`].
         #[cfg(feature = "json")]
         #[doc(alias = "set_json")]
-        pub fn put_json<T: $crate::adapter::host::Serialize + ?Sized>(
+        pub fn put_json<T: $crate::host::Serialize + ?Sized>(
             &self,
             key: impl AsRef<str>,
             document: &T,
@@ -156,7 +156,7 @@ macro_rules! basic_methods {
         /// [`JsonError`](crate::JsonError) if the key is invalid, or its value does not decode as
         /// `T`.
         #[cfg(feature = "json")]
-        pub fn get_json<T: $crate::adapter::host::DeserializeOwned>(
+        pub fn get_json<T: $crate::host::DeserializeOwned>(
             &self,
             key: impl AsRef<str>,
         ) -> Result<Option<T>, $crate::JsonError> {

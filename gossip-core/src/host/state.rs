@@ -222,10 +222,9 @@ impl State {
 
     /// Wakes the watches whose state has changed, and the consumers that have a message or an event.
     pub(super) fn wake_consumers(&mut self) {
-        self.router
-            .wake_receivers(&mut self.node, &mut self.waiters);
+        self.router.wake_receivers(&self.node, &mut self.waiters);
         self.member_views.refresh(&self.node, &mut self.waiters);
-        for id in self.node.watched_map().changed_watches() {
+        for id in self.node.changed_watches() {
             self.waiters.wake_one(WaiterId(id));
         }
         if self.node.has_event() {

@@ -138,7 +138,7 @@ impl Router {
     }
 
     pub(super) fn receive(&mut self, node: &mut Node, topic: Key, id: WaiterId) {
-        node.direct().inbox.claim(&topic);
+        node.claim_topic(&topic);
         self.receivers.insert(id, topic);
     }
 
@@ -151,9 +151,9 @@ impl Router {
     }
 
     /// Wakes the receivers whose topic has a message.
-    pub(super) fn wake_receivers(&self, node: &mut Node, waiters: &mut Waiters) {
+    pub(super) fn wake_receivers(&self, node: &Node, waiters: &mut Waiters) {
         for (id, topic) in &self.receivers {
-            if node.direct().inbox.has_topic_message(topic) {
+            if node.has_topic_message(topic) {
                 waiters.wake_one(*id);
             }
         }
@@ -174,7 +174,7 @@ impl Router {
 
     /// Distributes the events that the node has diverted, and wakes their consumers.
     pub(super) fn route(&mut self, node: &mut Node, waiters: &mut Waiters) {
-        while let Some((message, outcome)) = node.direct().sender.poll_claimed() {
+        while let Some((message, outcome)) = node.poll_claimed_outcome() {
             if let Some(send) = self.sends.get_mut(&message) {
                 send.outcome = Some(outcome);
                 waiters.wake_one(send.sender);

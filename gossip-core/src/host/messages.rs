@@ -29,7 +29,7 @@ impl Source for MessageSource {
 
     fn poll_next(&mut self, waker: Option<&Waker>) -> Poll<Option<Message>> {
         poll_item(&self.waiter, waker, |state| {
-            let (from, topic, payload) = state.node.direct().inbox.poll_topic(&self.topic)?;
+            let (from, topic, payload) = state.node.poll_topic(&self.topic)?;
             Some(Message {
                 from,
                 topic,
@@ -113,10 +113,10 @@ impl Host {
         let mut state = self.lock();
         let message = MessageId(state.router.random_id(waiter.id()));
         // The claim comes first, because a message to this node has its outcome at once.
-        state.node.direct().sender.claim(message);
+        state.node.claim_outcome(message);
         let sent = state.command(Command::send_acked(message, to, topic, payload, timeout));
         if let Err(error) = sent {
-            state.node.direct().sender.unclaim(message);
+            state.node.release_outcome(message);
             return Err(error.into());
         }
         state.router.begin_send(message, waiter.id());

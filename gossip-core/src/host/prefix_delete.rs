@@ -41,7 +41,7 @@ impl<'a> PrefixDeletion<'a> {
         if !state.is_running() {
             return Err(CommandError::Stopped);
         }
-        let expected = self.expected.unwrap_or(state.node.watched_map().keys());
+        let expected = self.expected.unwrap_or(state.node.held_keys());
         let page: Vec<(Key, bool)> = (state.node.scan_after(self.prefix, &self.after))
             .filter_map(|(key, reading)| Some((Key::new(key).ok()?, reading.is_some())))
             .take(self.page_keys)

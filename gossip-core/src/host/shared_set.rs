@@ -4,9 +4,9 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::host::Host;
-use super::paging::read_page;
-use super::write_error::WriteError;
+use super::state::Host;
+use crate::adapter::paging::read_page;
+use crate::adapter::write_error::WriteError;
 use crate::api::command::Command;
 use crate::base::key_value::{Key, Policy, Value};
 

@@ -1,7 +1,8 @@
-//! The state and logic that `gossip-mio` and `gossip-async-std` share.
+//! A node behind a lock, with its consumers and waiters: all that `gossip-mio` and
+//! `gossip-async-std` share besides the public types of [`adapter`](crate::adapter).
 //!
 //! **Not covered by the compatibility promise.** This module may change in any release, so its
-//! users pin the exact version of this crate.
+//! users pin the exact version of this crate. The types that `adapter` re-exports are covered.
 //!
 //! [`start`] puts a node behind a lock and returns the three parts that use it:
 //!
@@ -19,6 +20,7 @@ mod coalescing;
 mod driver;
 mod hand_over;
 mod leases;
+mod map_view;
 mod member_views;
 mod messages;
 mod methods;
@@ -28,6 +30,7 @@ mod prefix_delete;
 mod prefix_watch;
 mod pump;
 mod router;
+mod shared_set;
 mod sources;
 mod state;
 #[cfg(test)]
@@ -41,16 +44,17 @@ use alloc::sync::Arc;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use super::durations::Durations;
-use super::faults::Faults;
-use super::spawn::{Config, SpawnError};
-use super::transport::TransportStats;
+use crate::adapter::durations::Durations;
+use crate::adapter::faults::Faults;
+use crate::adapter::spawn::{Config, SpawnError};
+use crate::adapter::transport::TransportStats;
 use crate::api::command::{Command, CommandError};
 use crate::base::key_value::Key;
 use crate::node::Node;
 
 pub use driver::{Driver, Next};
 pub use hand_over::Replication;
+pub use map_view::{Counter, MapView};
 pub use messages::{MessageSource, SendWait};
 pub use owner::Owner;
 pub use platform::{Clock, Network, Storage};
@@ -58,6 +62,7 @@ pub use prefix_watch::PrefixSource;
 pub use pump::Pump;
 #[cfg(feature = "json")]
 pub use serde::{Serialize, de::DeserializeOwned};
+pub use shared_set::SharedSet;
 pub use sources::{AnswerSource, EventSource, MemberSource, QuerySource, Source};
 pub use state::Host;
 pub use waits::{AgreementWait, EventStream};

@@ -105,7 +105,7 @@ impl EventStream {
 
 impl Drop for EventStream {
     fn drop(&mut self) {
-        self.owner.lock().node.direct().close_events();
+        self.owner.lock().node.close_message_events();
     }
 }
 

@@ -2,8 +2,8 @@
 
 use alloc::vec::Vec;
 
-use super::host::Host;
-use super::write_error::WriteError;
+use super::state::Host;
+use crate::adapter::write_error::WriteError;
 use crate::api::command::Command;
 use crate::base::key_value::{Key, KeyError, Value};
 

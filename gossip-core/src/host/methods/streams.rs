@@ -183,7 +183,7 @@ macro_rules! stream_types {
         /// It does not keep the node running. When the node stops, it yields the remaining items
         /// and ends. Abandoning a wait for an item loses nothing.
         #[derive(Debug)]
-        pub struct $name($crate::adapter::host::$source);
+        pub struct $name($crate::host::$source);
 
         $crate::stream_types!(@impl $mode $name $item);
     };
@@ -195,7 +195,7 @@ macro_rules! stream_types {
             /// # Errors
             /// [`NoEvent`] says whether more items can follow.
             pub fn try_next(&mut self) -> Result<$item, NoEvent> {
-                match $crate::adapter::host::Source::poll_next(&mut self.0, None) {
+                match $crate::host::Source::poll_next(&mut self.0, None) {
                     ::std::task::Poll::Ready(item) => item.ok_or(NoEvent::Ended),
                     ::std::task::Poll::Pending => Err(NoEvent::Yet),
                 }
@@ -214,7 +214,7 @@ macro_rules! stream_types {
                     result => return result,
                 }
                 let next = ::std::future::poll_fn(|cx| {
-                    $crate::adapter::host::Source::poll_next(&mut self.0, Some(cx.waker()))
+                    $crate::host::Source::poll_next(&mut self.0, Some(cx.waker()))
                 });
                 park::block_on(timeout, next).ok_or(NoEvent::Yet)?.ok_or(NoEvent::Ended)
             }
@@ -237,7 +237,7 @@ macro_rules! stream_types {
                 mut self: ::std::pin::Pin<&mut Self>,
                 cx: &mut ::std::task::Context<'_>,
             ) -> ::std::task::Poll<Option<$item>> {
-                $crate::adapter::host::Source::poll_next(&mut self.0, Some(cx.waker()))
+                $crate::host::Source::poll_next(&mut self.0, Some(cx.waker()))
             }
         }
     };

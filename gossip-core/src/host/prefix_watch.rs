@@ -18,7 +18,7 @@ use super::waits::Waiter;
 use crate::adapter::items::MapUpdate;
 use crate::base::key_value::{Key, Value};
 use crate::base::logging::log;
-use crate::model::replica::{MAX_CHANGED_KEYS, Map};
+use crate::node::{MAX_CHANGED_KEYS, Node};
 
 /// The maximum number of keys, with or without a value, that a step scans for a snapshot.
 pub(super) const MAX_KEYS_PER_STEP: usize = 1024;
@@ -58,7 +58,7 @@ impl Host {
     pub fn watch_prefix(&self, prefix: &str) -> PrefixSource {
         let waiter = Waiter::new(self, Interest::Item);
         let id = waiter.id().0;
-        self.lock().node.watched_map().add_watch(id, prefix);
+        self.lock().node.add_watch(id, prefix);
         PrefixSource {
             waiter,
             prefix: prefix.into(),
@@ -75,11 +75,11 @@ impl PrefixSource {
         let id = self.waiter.id().0;
         let is_idle = self.snapshot.is_none() && self.changes.is_empty();
         self.waiter.check(waker, |state| {
-            let map = state.node.watched_map();
-            if map.take_watch_overflow(id) {
+            let node = &mut *state.node;
+            if node.take_watch_overflow(id) {
                 log!(
                     debug,
-                    state.node.logger(),
+                    node.logger(),
                     "watch",
                     "resynchronising a prefix watch"
                 );
@@ -87,8 +87,8 @@ impl PrefixSource {
             }
             let mut entries = Vec::new();
             let after = self.cursor.take();
-            self.cursor = after.and_then(|after| scan(map, &self.prefix, &after, &mut entries));
-            let has_read_all = read_changes(map, id, self.change_budget, &mut entries);
+            self.cursor = after.and_then(|after| scan(node, &self.prefix, &after, &mut entries));
+            let has_read_all = read_changes(node, id, self.change_budget, &mut entries);
             self.change_budget = match has_read_all {
                 true => MAX_BYTES_PER_STEP,
                 false => self.change_budget.saturating_add(MAX_BYTES_PER_STEP),
@@ -161,19 +161,19 @@ impl Source for PrefixSource {
 impl Drop for PrefixSource {
     fn drop(&mut self) {
         let id = self.waiter.id().0;
-        self.waiter.lock().node.watched_map().remove_watch(id);
+        self.waiter.lock().node.remove_watch(id);
     }
 }
 
 /// Reads one page of a prefix. Returns the key after which to continue, if there may be more.
 fn scan(
-    map: &Map,
+    node: &Node,
     prefix: &str,
     after: &str,
     entries: &mut Vec<(Key, Option<Value>)>,
 ) -> Option<String> {
     let mut bytes = 0_usize;
-    let keys = map.scan_after(prefix.as_bytes(), after.as_bytes());
+    let keys = node.scan_after(prefix, after);
     for (scanned, (key, reading)) in (1..=MAX_KEYS_PER_STEP).zip(keys) {
         if let (Ok(key), Some(reading)) = (Key::new(key), reading) {
             bytes = bytes.saturating_add(reading.value.len());
@@ -188,14 +188,14 @@ fn scan(
 
 /// Reads the changed keys of a watch. Returns whether it has read all of them.
 fn read_changes(
-    map: &mut Map,
+    node: &mut Node,
     id: u64,
     budget: usize,
     entries: &mut Vec<(Key, Option<Value>)>,
 ) -> bool {
     let mut bytes = 0_usize;
     while bytes < budget {
-        let Some((key, value)) = map.poll_watch(id) else {
+        let Some((key, value)) = node.poll_watch(id) else {
             return true;
         };
         bytes = bytes.saturating_add(value.as_ref().map_or(0, |value| value.as_bytes().len()));
