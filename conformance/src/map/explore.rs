@@ -44,7 +44,7 @@ enum Act {
     Delete,
     Collect,
     Crash,
-    Bury,
+    Prune,
     Pull(usize),
 }
 
@@ -58,12 +58,13 @@ pub fn explore(budget: Budget, missing: Missing) -> Explored {
     start.replicas.clear();
     start.groups.clear();
     (start.time, start.generation, start.grace) = (1, 0, 0);
-    (start.policy, start.forgets, start.graves) = (Policy::KeepSiblings, None, usize::MAX);
+    (start.policy, start.forgets, start.max_pruned_origins) =
+        (Policy::KeepSiblings, None, usize::MAX);
     for at in 0..REPLICAS {
-        let replica = start.born(at);
+        let replica = start.empty_replica(at);
         start.replicas.push(replica);
     }
-    let mut seen = BTreeSet::from([start.print(&budget)]);
+    let mut seen = BTreeSet::from([start.state_hash(&budget)]);
     let mut open = vec![(start, budget, Vec::new())];
     while let Some((world, budget, path)) = open.pop() {
         if let Some(failure) = world.clone().finish() {
@@ -79,13 +80,13 @@ pub fn explore(budget: Budget, missing: Missing) -> Explored {
                 (Act::Delete, budget.deletes),
                 (Act::Collect, budget.collections),
                 (Act::Crash, budget.crashes),
-                (Act::Bury, budget.burials),
+                (Act::Prune, budget.burials),
             ];
             let acts = acts.into_iter().filter(|(_, left)| *left > 0);
             for act in acts.map(|(act, _)| act).chain(pulls) {
                 let (mut world, mut budget) = (world.clone(), budget);
                 world.act(at, act, &mut budget);
-                if seen.insert(world.print(&budget)) {
+                if seen.insert(world.state_hash(&budget)) {
                     let mut path = path.clone();
                     path.push((at, act));
                     open.push((world, budget, path));
@@ -100,7 +101,7 @@ pub fn explore(budget: Budget, missing: Missing) -> Explored {
 }
 
 impl Replicas {
-    fn born(&mut self, at: usize) -> Replica {
+    fn empty_replica(&mut self, at: usize) -> Replica {
         self.generation += 1;
         let generation = (self.time << 16) + self.generation;
         Replica::new(crate::num::count(at), generation, 0, self.policy, false)
@@ -122,14 +123,14 @@ impl Replicas {
             }
             Act::Collect => {
                 budget.collections -= 1;
-                // Stamps of one millisecond may have run ahead of it.
+                // Stamps issued within one millisecond may be ahead of the clock.
                 self.replicas[at].collect(time + 1, 0, &mut self.truth);
             }
             Act::Crash => {
                 budget.crashes -= 1;
-                self.replicas[at] = self.born(at);
+                self.replicas[at] = self.empty_replica(at);
             }
-            Act::Bury => {
+            Act::Prune => {
                 budget.burials -= 1;
                 let live: Vec<_> = self.replicas.iter().map(Replica::id).collect();
                 let memory = PruneLimits {
@@ -142,16 +143,16 @@ impl Replicas {
                 self.replicas[at].forget(time, closed, memory, &mut self.truth);
             }
             Act::Pull(other) => {
-                let Ok([taker, giver]) = self.replicas.get_disjoint_mut([at, other]) else {
+                let Ok([receiver, sender]) = self.replicas.get_disjoint_mut([at, other]) else {
                     return;
                 };
-                taker.catch_up(time, giver, self.missing, &mut self.truth);
+                receiver.catch_up(time, sender, self.missing, &mut self.truth);
             }
         }
     }
 
-    /// What tells this state from others.
-    fn print(&self, budget: &Budget) -> u64 {
+    /// A hash that identifies this state.
+    fn state_hash(&self, budget: &Budget) -> u64 {
         let mut hasher = DefaultHasher::new();
         (budget, &self.truth, self.values).hash(&mut hasher);
         for replica in &self.replicas {

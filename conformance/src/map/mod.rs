@@ -63,7 +63,7 @@ impl fmt::Display for Flaw {
     }
 }
 
-/// Replicas, and what is between them.
+/// The replicas of one schedule and the network between them.
 #[derive(Clone)]
 struct Replicas {
     rng: ChaCha8Rng,
@@ -76,16 +76,16 @@ struct Replicas {
     truth: Ledger,
     values: Value,
     policy: Policy,
-    /// How old a tombstone is when it is collected.
+    /// The age at which a tombstone is collected.
     grace: u64,
-    /// Whether, and how often, logs are closed, rightly or not, and forgotten.
+    /// The probability that a step closes and prunes logs, including those of live replicas.
     forgets: Option<f64>,
-    /// How many forgotten logs are remembered.
-    graves: usize,
+    /// The maximum number of pruned logs that a replica remembers.
+    max_pruned_origins: usize,
     room: usize,
-    /// Whether replicas keep runs that came by, and ask for what they miss.
+    /// Whether replicas cache recent write batches and request missing ones.
     repairs: bool,
-    /// Whether tombstones are collected before their time.
+    /// Whether tombstones are collected before their grace period ends.
     is_crowded: bool,
     /// Whether replicas have stores.
     stores: bool,
@@ -99,17 +99,17 @@ struct Replicas {
     has_small_steps: bool,
     /// Whether replicas free losing values, and stop early collection at a random size.
     reclaims: bool,
-    /// How many dots a context may have and yet name more than what is replaced.
+    /// The size limit above which a causal context lists only the directly replaced writes.
     max_context: usize,
-    /// What replicas heard that are no more.
+    /// A hash of everything received by replicas that have since restarted.
     heard: Fingerprint,
 }
 
-/// A datagram under way.
+/// A datagram in flight.
 #[derive(Clone)]
 struct Flight {
     from: usize,
-    /// The sender as it was when it sent it.
+    /// The sender's origin at the time of sending.
     sender: Origin,
     to: usize,
     datagram: Datagram,
@@ -182,7 +182,7 @@ impl Replicas {
             policy,
             grace: rng.random_range(0..4) * tick_ms,
             forgets: rng.random_bool(0.25).then_some(0.0),
-            graves: usize::MAX,
+            max_pruned_origins: usize::MAX,
             room: rng.random_range(160..400),
             repairs,
             is_crowded: seed >= ROOM,
@@ -208,19 +208,19 @@ impl Replicas {
             }
         }
         for id in 0..count {
-            let replica = world.birth(id);
+            let replica = world.new_replica(id);
             world.replicas.push(replica);
         }
         if world.forgets.is_some() {
             world.forgets = Some(world.rng.random_range(0.0..0.2));
             if world.rng.random_bool(0.2) {
-                world.graves = world.rng.random_range(0..3);
+                world.max_pruned_origins = world.rng.random_range(0..3);
             }
         }
         world
     }
 
-    fn birth(&mut self, at: usize) -> Replica {
+    fn new_replica(&mut self, at: usize) -> Replica {
         self.generation += 1;
         let skew = self.rng.random_range(0..6) * self.tick_ms;
         // Some schedules mix the policies.
@@ -229,7 +229,7 @@ impl Replicas {
         } else {
             self.policy
         };
-        // In the milliseconds, as the stamps of writes.
+        // The time goes in the upper bits, as in the stamp of a write.
         let generation = (self.time << 16) + self.generation;
         let mut replica = Replica::new(
             crate::num::count(at),
@@ -250,8 +250,8 @@ impl Replicas {
     }
 
     fn play(&mut self) -> Option<Flaw> {
-        let most = if self.has_small_steps { 240 } else { 90 };
-        for _ in 0..self.rng.random_range(5..most) {
+        let max_steps = if self.has_small_steps { 240 } else { 90 };
+        for _ in 0..self.rng.random_range(5..max_steps) {
             self.step();
             if self.has_small_steps {
                 for _ in 0..self.rng.random_range(0..6) {
@@ -264,7 +264,7 @@ impl Replicas {
         self.truth.flaw.or(flaw)
     }
 
-    /// Leaves the replicas alone, and looks at what they come to.
+    /// Ends the faults, lets the replicas converge and checks the result.
     fn finish(&mut self) -> Option<Flaw> {
         let held: BTreeSet<Value> = self
             .replicas
@@ -322,7 +322,7 @@ impl Replicas {
     fn trace(&mut self) -> Fingerprint {
         let mut all = self.heard;
         for at in 0..self.replicas.len() {
-            let mut newcomer = self.birth(self.replicas.len());
+            let mut newcomer = self.new_replica(self.replicas.len());
             let replica = &mut self.replicas[at];
             newcomer.catch_up(self.time, replica, self.missing, &mut self.truth);
             all.join(self.replicas[at].heard);
@@ -335,7 +335,7 @@ impl Replicas {
         self.replicas.iter().map(|replica| &*replica.known)
     }
 
-    /// Whether the replicas show different things.
+    /// Whether `shown` differs between any two replicas.
     fn differ<'a, T: PartialEq>(&'a self, shown: impl Fn(&'a Replica) -> T) -> bool {
         let mut shown = self.replicas.iter().map(shown);
         let first = shown.next();
@@ -421,10 +421,10 @@ impl Replicas {
         }
     }
 
-    /// A replica restarts: without memory, or with what its store has kept.
+    /// Restarts a replica, either empty or from its store.
     fn restart(&mut self, at: usize) {
         self.heard.join(self.replicas[at].heard);
-        let mut newborn = self.birth(at);
+        let mut restarted = self.new_replica(at);
         if self.stores && self.rng.random_bool(0.9) {
             let earlier = &self.replicas[at];
             let lost = match self.rng.random_range(0..4) {
@@ -433,9 +433,9 @@ impl Replicas {
                 _ => self.rng.random_range(0..=earlier.batches()),
             };
             let batches = earlier.batches().saturating_sub(lost);
-            newborn.restore(earlier, batches, self.missing);
+            restarted.restore(earlier, batches, self.missing);
         }
-        self.replicas[at] = newborn;
+        self.replicas[at] = restarted;
         if self.expires {
             self.draw_clock(at);
             self.erase(at, None);
@@ -447,7 +447,7 @@ impl Replicas {
             now: gossip_core::Stamp::from_bits(u64::MAX),
             after: Duration::from_millis(self.rng.random_range(0..20) * self.tick_ms),
             empty_logs: self.rng.random_range(0..3),
-            pruned_origins: self.graves,
+            pruned_origins: self.max_pruned_origins,
         };
         let wrong = self.rng.random_bool(0.3);
         let live: Vec<_> = self.replicas.iter().map(Replica::id).collect();
@@ -455,8 +455,8 @@ impl Replicas {
         self.replicas[at].forget(self.time, closed, memory, &mut self.truth);
     }
 
-    /// A replica hears how far another one knows some origins, asks any replica for what it misses, or
-    /// lets time pass.
+    /// One repair step: a replica learns another's frontiers, requests missing writes from it, or
+    /// begins a new round.
     fn repair(&mut self, at: usize) {
         let other = self.pick();
         if other == at {
@@ -466,17 +466,18 @@ impl Replicas {
             return self.replicas[at].begin_round(&mut self.truth);
         }
         if self.rng.random_bool(0.5) {
-            self.tell(other, at);
+            self.advertise(other, at);
         }
         let wanted = self.replicas[at].want(self.room);
         self.send(at, other, wanted);
     }
 
-    /// A replica hears how far another one knows all origins.
-    fn tell(&mut self, from: usize, to: usize) {
+    /// Advertises all frontiers of replica `from` to replica `to`.
+    fn advertise(&mut self, from: usize, to: usize) {
         let frontiers = self.replicas[from].map.frontiers();
-        let told: Vec<(Origin, u64)> = frontiers.map(|log| (log.origin, log.frontier)).collect();
-        self.replicas[to].on_told(told.into_iter());
+        let advertised: Vec<(Origin, u64)> =
+            frontiers.map(|log| (log.origin, log.frontier)).collect();
+        self.replicas[to].on_advertised(advertised.into_iter());
     }
 
     fn push(&mut self, at: usize) {
@@ -504,7 +505,7 @@ impl Replicas {
         }
     }
 
-    /// One of the datagrams under way arrives, most often the eldest.
+    /// Delivers or drops one datagram in flight, usually the oldest.
     fn deliver(&mut self) {
         if self.flying.is_empty() {
             return;
@@ -553,18 +554,18 @@ impl Replicas {
                 self.send(to, from, answer);
             }
             Datagram::Chunk(bytes, known) => {
-                let Ok([giver, taker]) = self.replicas.get_disjoint_mut([from, to]) else {
+                let Ok([source, receiver]) = self.replicas.get_disjoint_mut([from, to]) else {
                     return;
                 };
-                let ask = taker.on_chunk(
+                let ask = receiver.on_chunk(
                     self.time,
-                    (sender, &giver.map),
+                    (sender, &source.map),
                     (&bytes, &known),
                     self.missing,
                     &mut self.truth,
                 );
                 if ask {
-                    let pull = self.replicas[to].go_on(sender);
+                    let pull = self.replicas[to].continue_pull(sender);
                     self.send(to, from, pull);
                 }
             }
@@ -587,7 +588,7 @@ impl Replicas {
         }
     }
 
-    /// Leaves the replicas alone until all know the same. Tells whether they came to that.
+    /// Syncs all pairs of replicas without faults. Returns whether they converged.
     fn settle(&mut self) -> bool {
         self.flying.clear();
         if self.rng.random_bool(0.5) {
@@ -598,8 +599,8 @@ impl Replicas {
         for _ in 0..12 * self.replicas.len() {
             for at in 0..self.replicas.len() {
                 for other in 0..self.replicas.len() {
-                    if let Ok([taker, giver]) = self.replicas.get_disjoint_mut([at, other]) {
-                        taker.catch_up(self.time, giver, self.missing, &mut self.truth);
+                    if let Ok([receiver, source]) = self.replicas.get_disjoint_mut([at, other]) {
+                        receiver.catch_up(self.time, source, self.missing, &mut self.truth);
                     }
                 }
             }

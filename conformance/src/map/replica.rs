@@ -26,16 +26,16 @@ use crate::sim::Fingerprint;
 pub(super) enum Datagram {
     /// A request for a delta.
     Pull(Vec<u8>),
-    /// A part of a delta, and what its sender knew when it wrote it.
+    /// A delta chunk, and what its sender knew when it encoded it.
     Chunk(Vec<u8>, Rc<Knowledge>),
-    /// A pushed run.
+    /// A pushed write batch.
     Run {
         origin: Origin,
         after: u64,
         upto: u64,
         writes: Vec<u8>,
     },
-    /// A request for versions that are missing.
+    /// A request for missing versions.
     Want(Vec<u8>),
 }
 
@@ -45,19 +45,19 @@ pub(super) struct Replica {
     pub(super) map: Map,
     serving: DeltaSender,
     staging: DeltaReceiver,
-    /// The runs that came by lately, in schedules with repair.
+    /// The cache of recent write batches, in schedules with repair.
     runs: Option<RecentBatches>,
     /// How far its clock is ahead of the others', in milliseconds.
     skew: u64,
-    /// How much further ahead the clock is by which it expires and collects, in milliseconds.
+    /// The additional offset of the clock used for expiry and garbage collection, in milliseconds.
     pub(super) clock_error: u64,
     last: Stamp,
     policy: Policy,
-    /// What it has come to know, forgotten or not.
+    /// Everything that it has learned, including pruned logs.
     pub(super) known: Rc<Knowledge>,
     /// What its store held after each batch, in schedules with stores.
     stored: Vec<Stored>,
-    /// A hash over all that others have sent to it.
+    /// A hash of everything that it has received.
     pub(super) heard: Fingerprint,
     /// What the sender of the delta that is being merged knew.
     merging: Option<Knowledge>,
@@ -68,7 +68,7 @@ pub(super) struct Replica {
     retiring: Option<(Origin, Vec<Kept>)>,
 }
 
-/// What the store of a replica held at some moment, and what the replica knew then.
+/// A snapshot of a replica's store, and what the replica knew at that time.
 #[derive(Clone, Debug, Default)]
 struct Stored {
     records: BTreeMap<Vec<u8>, Vec<u8>>,
@@ -76,7 +76,7 @@ struct Stored {
     last: Stamp,
 }
 
-/// Nothing is refused here, but a chunk that brings more than a chunk may.
+/// Limits so high that they reject nothing. `accept` sets the memory budget of each chunk.
 const LIMIT: ApplyLimits = ApplyLimits {
     stamp: Stamp::from_bits(u64::MAX),
     bytes: 1 << 30,
@@ -104,12 +104,12 @@ impl Replica {
         }
     }
 
-    /// Stores what has changed.
+    /// Commits the pending changes to the store.
     pub(super) fn store(&mut self, missing: Missing) {
         let mut batch = StoreBatch::default();
         self.map.poll_store(&mut batch);
         let mut stored = self.stored.last().cloned().unwrap_or_default();
-        // A store that takes the later part of a batch: what is claimed, without what it rests on.
+        // A torn commit keeps only the second half: frontiers without the writes that they cover.
         let torn = match missing {
             Missing::Batches if !self.has_atomic_batches => batch.len() / 2,
             _ => 0,
@@ -144,7 +144,8 @@ impl Replica {
         }
     }
 
-    /// Begins its life with what an earlier one had stored after so many batches. The later ones are lost.
+    /// Restores the state that `earlier` had stored after `batches` commits. Later commits are
+    /// lost.
     pub(super) fn restore(&mut self, earlier: &Self, batches: usize, missing: Missing) {
         self.stored = earlier.stored.get(..batches).unwrap_or_default().to_vec();
         let Stored {
@@ -153,7 +154,7 @@ impl Replica {
             last,
         } = self.stored.last().cloned().unwrap_or_default();
         if missing == Missing::Lives {
-            // It goes on under the generation of its earlier life.
+            // Keep the previous generation.
             self.map = Map::new(earlier.id(), "", 256);
         }
         let records = records.iter().map(|(key, value)| (&**key, &**value));
@@ -164,7 +165,7 @@ impl Replica {
         }
     }
 
-    /// How often it has stored something.
+    /// The number of commits to its store.
     pub(super) fn batches(&self) -> usize {
         self.stored.len()
     }
@@ -173,7 +174,7 @@ impl Replica {
         self.map.own()
     }
 
-    /// Takes note of what it knows now, and of what it tells.
+    /// Records what it knows now, and the dropped values that it reports.
     pub(super) fn note(&mut self, truth: &mut Ledger) {
         self.note_moved(truth);
         truth.grew(&self.map, self.known.upto(self.id()));
@@ -182,7 +183,7 @@ impl Replica {
             if let MapChange::Dropped(gone) = notice
                 && let Some(value) = &gone.dropped.value
             {
-                truth.told(value.as_bytes());
+                truth.record_dropped(value.as_bytes());
             }
         }
         self.check(&self.map, truth);
@@ -197,7 +198,7 @@ impl Replica {
         self.last
     }
 
-    /// Sets the time by which it expires and collects.
+    /// Sets the clock used for expiry and garbage collection.
     pub(super) fn tick(&mut self, time: u64) {
         let wall = time
             .saturating_add(self.skew)
@@ -205,7 +206,7 @@ impl Replica {
         self.map.tick(UnixTime::from_millis(wall));
     }
 
-    /// Closes the logs of others, rightly or not, and forgets ghosts.
+    /// Closes the logs that `closed` selects, and prunes empty logs.
     pub(super) fn forget(
         &mut self,
         time: u64,
@@ -284,8 +285,8 @@ impl Replica {
         self.map.is_busy() || self.serving.has_work()
     }
 
-    /// The request that begins a delta, or goes on with one. Tells the whole table, or recent
-    /// changes only.
+    /// A request that starts or continues a delta. It lists the `whole` version vector, or only
+    /// recent changes.
     pub(super) fn pull(&self, from: Origin, whole: bool, room: usize) -> Vec<Datagram> {
         let pull = self.staging.pull(&self.map, from);
         let mut buffer = vec![0; room];
@@ -313,7 +314,7 @@ impl Replica {
         datagrams
     }
 
-    /// A request has come in. Up to `window` chunks answer it.
+    /// Answers a request with up to `window` chunks.
     pub(super) fn on_pull(
         &mut self,
         from: Origin,
@@ -322,10 +323,10 @@ impl Replica {
         room: usize,
     ) -> Vec<Datagram> {
         self.heard.absorb(bytes);
-        let Some((pull, told)) = read_pull(bytes) else {
+        let Some((pull, vector)) = read_pull(bytes) else {
             return Vec::new();
         };
-        let verdict = self.serving.on_pull(&self.map, from, &pull, told);
+        let verdict = self.serving.on_pull(&self.map, from, &pull, vector);
         let mut datagrams = Vec::new();
         let Some(number) = verdict.serve else {
             return datagrams;
@@ -356,7 +357,7 @@ impl Replica {
         datagrams
     }
 
-    /// A chunk has come in. Tells whether more has to be asked for.
+    /// Handles a chunk. Returns whether more must be requested.
     pub(super) fn on_chunk(
         &mut self,
         time: u64,
@@ -378,7 +379,7 @@ impl Replica {
         assert_ne!(
             outcome,
             ChunkOutcome::TooLarge,
-            "senders keep to what takers take"
+            "a sender exceeded the receiver's memory budget"
         );
         if matches!(outcome, ChunkOutcome::Applied { .. }) {
             Rc::make_mut(&mut self.known).learn(known, &self.map);
@@ -414,7 +415,7 @@ impl Replica {
         outcome
     }
 
-    /// What this replica has written lately, as it is pushed.
+    /// The datagrams that push this replica's recent writes.
     pub(super) fn push(&mut self, limit: usize) -> Vec<Datagram> {
         let mut buffer = Vec::new();
         let mut datagrams = Vec::new();
@@ -439,7 +440,7 @@ impl Replica {
         datagrams
     }
 
-    /// A pushed run has come in.
+    /// Handles a pushed write batch.
     pub(super) fn on_run(
         &mut self,
         time: u64,
@@ -473,7 +474,7 @@ impl Replica {
             _ => false,
         };
         if is_taken && matches!(pushed, Pushed::Early(..)) {
-            // As a delta that claims no more than the run.
+            // Apply it as a complete delta that covers only this batch.
             let head = ChunkHead {
                 session: 0,
                 receiver: self.id(),
@@ -490,7 +491,7 @@ impl Replica {
         self.note(truth);
     }
 
-    /// Asks for what is missing, as the runs that wait show it.
+    /// Requests the versions that buffered batches and advertised frontiers show to be missing.
     pub(super) fn want(&mut self, room: usize) -> Vec<Datagram> {
         let Some(runs) = &mut self.runs else {
             return Vec::new();
@@ -505,7 +506,7 @@ impl Replica {
         vec![Datagram::Want(buffer)]
     }
 
-    /// A peer asks for what it misses.
+    /// Answers a request for missing versions.
     pub(super) fn on_want(&mut self, bytes: &[u8]) -> Vec<Datagram> {
         self.heard.absorb(bytes);
         let (Some(runs), Some(wanted)) = (&self.runs, read_wanted(bytes)) else {
@@ -514,16 +515,16 @@ impl Replica {
         held(runs, wanted)
     }
 
-    /// Another replica tells how far it knows some origins.
-    pub(super) fn on_told(&mut self, told: impl Iterator<Item = (Origin, u64)>) {
+    /// Records the frontiers that another replica advertises.
+    pub(super) fn on_advertised(&mut self, frontiers: impl Iterator<Item = (Origin, u64)>) {
         if let Some(runs) = &mut self.runs {
-            for (origin, upto) in told {
+            for (origin, upto) in frontiers {
                 runs.record_advertised(&self.map, origin, upto);
             }
         }
     }
 
-    /// Time passes for the runs that are kept.
+    /// Begins a new round, which ages the cached batches.
     pub(super) fn begin_round(&mut self, truth: &mut Ledger) {
         if let Some(runs) = &mut self.runs {
             runs.begin_round(&mut self.map);
@@ -531,7 +532,7 @@ impl Replica {
         self.note(truth);
     }
 
-    /// Everything that is read.
+    /// Every key with its readable siblings.
     pub(super) fn view(&self) -> Vec<(String, Vec<Reading<'_>>)> {
         self.map
             .prefix(b"")
@@ -544,7 +545,7 @@ impl Replica {
             .collect()
     }
 
-    /// Learns all that another replica knows, undisturbed. Tells whether it came to an end.
+    /// Syncs with another replica without faults. Returns whether the sync finished.
     pub(super) fn catch_up(
         &mut self,
         time: u64,
@@ -556,13 +557,13 @@ impl Replica {
         from.finish_work(time, truth);
         let (me, it) = (self.id(), from.id());
         if self.staging.peer().is_some_and(|peer| peer != it) {
-            // What does not go on is dropped in time.
+            // A node discards a stalled delta after a timeout.
             self.staging.discard();
         }
-        let mut told = self.pull(it, true, 400);
+        let mut requests = self.pull(it, true, 400);
         for _ in 0..100 {
             let mut chunks = Vec::new();
-            for datagram in core::mem::take(&mut told) {
+            for datagram in core::mem::take(&mut requests) {
                 if let Datagram::Pull(bytes) = datagram {
                     chunks = from.on_pull(me, &bytes, 4, 400);
                     if chunks.is_empty() && from.is_waiting() {
@@ -579,7 +580,7 @@ impl Replica {
                     Datagram::Chunk(bytes, known) => {
                         if self.on_chunk(time, (it, &from.map), (&bytes, &known), missing, truth) {
                             let pull = self.staging.pull(&self.map, it);
-                            told = go_on(&pull);
+                            requests = continue_pull(&pull);
                         }
                     }
                     Datagram::Run {
@@ -600,7 +601,7 @@ impl Replica {
                 }
             }
             self.finish_work(time, truth);
-            if told.is_empty() {
+            if requests.is_empty() {
                 return true;
             }
         }
@@ -608,8 +609,8 @@ impl Replica {
     }
 
     /// The request for the next part of a delta.
-    pub(super) fn go_on(&self, from: Origin) -> Vec<Datagram> {
-        go_on(&self.staging.pull(&self.map, from))
+    pub(super) fn continue_pull(&self, from: Origin) -> Vec<Datagram> {
+        continue_pull(&self.staging.pull(&self.map, from))
     }
 
     pub(super) fn drop_staged(&mut self) {
@@ -617,7 +618,7 @@ impl Replica {
     }
 }
 
-/// The runs that hold some of these versions.
+/// The cached batches that contain any of these versions.
 fn held(runs: &RecentBatches, wanted: impl Iterator<Item = Wanted>) -> Vec<Datagram> {
     wanted
         .flat_map(|wanted| runs.holding(wanted))
@@ -630,7 +631,7 @@ fn held(runs: &RecentBatches, wanted: impl Iterator<Item = Wanted>) -> Vec<Datag
         .collect()
 }
 
-fn go_on(pull: &Pull) -> Vec<Datagram> {
+fn continue_pull(pull: &Pull) -> Vec<Datagram> {
     let mut buffer = vec![0; 200];
     let none: [VectorItem; 0] = [];
     let written = write_pull(pull, &none, &mut buffer);
@@ -638,7 +639,7 @@ fn go_on(pull: &Pull) -> Vec<Datagram> {
     pull.map(Datagram::Pull).into_iter().collect()
 }
 
-/// The origin with these numbers.
+/// The origin with this node id and generation.
 pub(super) fn origin(id: u64, generation: u64) -> Origin {
     Origin {
         id: NodeId::from_u64(id),

@@ -11,12 +11,12 @@ use super::{Flaw, Flight, Missing, REPAIR, Replicas};
 use crate::forge::{Body, Known};
 use crate::fuzz::bytes::Bytes;
 
-/// Steps read from one input, at most.
-const MOST: usize = 200;
-/// Datagrams under way, at most.
-const FLYING: usize = 256;
-/// The generation of an origin that is none.
-const NOBODY: u64 = 3 << 16;
+/// The maximum number of steps read from one input.
+const MAX_STEPS: usize = 200;
+/// The maximum number of datagrams in flight.
+const MAX_IN_FLIGHT: usize = 256;
+/// The generation of an origin that does not exist.
+const UNKNOWN_GENERATION: u64 = 3 << 16;
 
 /// Runs the schedule that the bytes encode. The first byte selects the replicas.
 #[must_use]
@@ -24,12 +24,12 @@ pub fn play_script(bytes: &[u8]) -> Option<Flaw> {
     let mut bytes = Bytes(bytes);
     let seed = REPAIR | u64::from(bytes.byte());
     let mut world = Replicas::draw(seed, Missing::Nothing);
-    for _ in 0..MOST {
+    for _ in 0..MAX_STEPS {
         if bytes.is_empty() {
             break;
         }
         world.step_of(&mut bytes);
-        let excess = world.flying.len().saturating_sub(FLYING);
+        let excess = world.flying.len().saturating_sub(MAX_IN_FLIGHT);
         world.flying.drain(..excess);
     }
     world.finish()
@@ -68,7 +68,7 @@ impl Replicas {
                 let twice = bytes.below(self.flying.len());
                 self.flying.push(self.flying[twice].clone());
             }
-            11 => self.tell(bytes.below(self.replicas.len()), at),
+            11 => self.advertise(bytes.below(self.replicas.len()), at),
             12 => {
                 let wanted = self.replicas[at].want(self.room);
                 self.fly(at, bytes.below(self.replicas.len()), wanted);
@@ -79,7 +79,7 @@ impl Replicas {
                 let pull = self.pull_of(at, bytes);
                 self.fly(at, pull.0, pull.1);
             }
-            _ => self.upset(at, bytes),
+            _ => self.inject_fault(at, bytes),
         }
     }
 
@@ -96,8 +96,8 @@ impl Replicas {
         (other, self.replicas[at].pull(it, whole, self.room))
     }
 
-    /// What happens to replicas, and not between them.
-    fn upset(&mut self, at: usize, bytes: &mut Bytes<'_>) {
+    /// Injects a fault: a partition, a restart, a discarded delta or a pruning.
+    fn inject_fault(&mut self, at: usize, bytes: &mut Bytes<'_>) {
         match bytes.below(4) {
             0 => {
                 let side = bytes.byte();
@@ -107,7 +107,7 @@ impl Replicas {
             }
             1 => {
                 self.heard.join(self.replicas[at].heard);
-                self.replicas[at] = self.birth(at);
+                self.replicas[at] = self.new_replica(at);
             }
             2 => self.replicas[at].drop_staged(),
             _ if self.forgets.is_some() => self.forget(at),
@@ -115,18 +115,18 @@ impl Replicas {
         }
     }
 
-    /// A replica gets to hear what is not so.
+    /// Gives a replica a forged frontier, range request or write batch.
     fn lie(&mut self, at: usize, bytes: &mut Bytes<'_>) {
         let kind = bytes.below(3);
         let whose = match bytes.below(self.replicas.len() + 2) {
             number if number < self.replicas.len() => self.replicas[number].id(),
-            number => origin(crate::num::count(number), NOBODY),
+            number => origin(crate::num::count(number), UNKNOWN_GENERATION),
         };
         let known = self.replicas[at].map.frontier(whose);
         let after = version(known, bytes);
         let upto = version(after, bytes).max(after.saturating_add(1));
         match kind {
-            0 => self.replicas[at].on_told([(whose, upto)].into_iter()),
+            0 => self.replicas[at].on_advertised([(whose, upto)].into_iter()),
             1 => {
                 let wanted = Wanted {
                     origin: whose,
@@ -149,7 +149,7 @@ impl Replicas {
         }
     }
 
-    /// Datagrams set out.
+    /// Puts datagrams in flight.
     fn fly(&mut self, from: usize, to: usize, datagrams: Vec<Datagram>) {
         let sender = self.replicas[from].id();
         let flights = datagrams.into_iter().filter(|_| from != to);
@@ -171,7 +171,7 @@ impl Replicas {
     }
 }
 
-/// A version near one that is known, or near the last there is.
+/// A version just above `known`, near `u64::MAX`, or a power of two.
 fn version(known: u64, bytes: &mut Bytes<'_>) -> u64 {
     let far = u64::from(bytes.byte());
     match far {
@@ -181,11 +181,12 @@ fn version(known: u64, bytes: &mut Bytes<'_>) -> u64 {
     }
 }
 
-/// A run that is valid, and that nobody can ever apply: it builds on a version of an origin that is none.
+/// A well-formed write batch that can never be applied, because it depends on a write of an origin
+/// that does not exist.
 fn forged_run(at: usize, bytes: &mut Bytes<'_>) -> Datagram {
-    let nobody = |number: usize| Known {
+    let unknown = |number: usize| Known {
         origin: crate::num::count(number + 100),
-        generation: NOBODY,
+        generation: UNKNOWN_GENERATION,
         frontier: 1,
     };
     let follows = bytes.below(2) == 0;
@@ -196,11 +197,11 @@ fn forged_run(at: usize, bytes: &mut Bytes<'_>) -> Datagram {
     };
     let whose = Known {
         frontier: after + 1,
-        ..nobody(at)
+        ..unknown(at)
     };
     let context = Known {
         frontier: version(1, bytes),
-        ..nobody(at + 50)
+        ..unknown(at + 50)
     };
     let key = *bytes.pick(&[b"a", b"b"]);
     let value = vec![b'f'; usize::from(bytes.byte())];
@@ -220,7 +221,7 @@ mod tests {
     fn world(replicas: usize) -> Replicas {
         let seeds = (0..).map(|seed| Replicas::draw(REPAIR | seed, Missing::Nothing));
         let mut fitting = seeds.filter(|world| world.replicas.len() == replicas);
-        fitting.next().expect("some seed draws as many")
+        fitting.next().expect("some seed has this many replicas")
     }
 
     fn play(world: &mut Replicas, steps: &[u8]) {
@@ -231,19 +232,20 @@ mod tests {
     }
 
     #[test]
-    fn what_a_replica_misses_comes_to_it_once_it_asks() {
+    fn a_replica_repairs_the_gap_that_an_early_batch_reveals() {
         let mut world = world(2);
-        // A write, pushed to nobody; another one, pushed to the second replica, where it is early.
+        // The first write is pushed to no replica. The second reaches replica 1, which cannot apply
+        // it yet.
         play(&mut world, &[0, 0, 0, 5, 0, 0, 0, 0, 1, 5, 0, 2, 6, 0, 0]);
         let writer = world.replicas[0].id();
         assert_eq!(world.replicas[1].map.frontier(writer), 0);
-        // It asks, and is answered.
+        // Replica 1 requests the missing write and receives it.
         play(&mut world, &[12, 1, 0, 6, 0, 7]);
         assert_eq!(world.replicas[1].map.frontier(writer), 2);
     }
 
     #[test]
-    fn what_a_replica_is_told_of_comes_to_it_once_it_asks() {
+    fn a_replica_requests_the_writes_below_an_advertised_frontier() {
         let mut world = world(2);
         play(&mut world, &[0, 0, 0, 5, 0, 0, 11, 1, 0, 12, 1, 0, 6, 0, 7]);
         let writer = world.replicas[0].id();
@@ -251,9 +253,9 @@ mod tests {
     }
 
     #[test]
-    fn no_lie_is_applied_and_each_is_taken_in() {
+    fn forged_input_is_processed_but_never_applied() {
         let mut world = world(2);
-        // Frontiers, ranges and runs, of a replica and of nobody, near the last version there is.
+        // Forge frontiers, ranges and batches near `u64::MAX`, for real and unknown origins.
         let lies: [&[u8]; 3] = [&[], &[0], &[0, 128, 129, 0, 3, 0]];
         for (kind, rest) in (0..).zip(lies) {
             for whose in 0..4 {
@@ -261,7 +263,10 @@ mod tests {
                 play(&mut world, &[&lie, rest, &[6, 0, 7]].concat());
             }
         }
-        assert!(!world.replicas[1].want(400).is_empty(), "it asks for more");
+        assert!(
+            !world.replicas[1].want(400).is_empty(),
+            "it requests the forged versions"
+        );
         assert_eq!(world.replicas[1].map.writes(), 0);
         assert_eq!(world.finish(), None);
     }

@@ -101,7 +101,7 @@ impl Tampered {
         truth: &Ledger,
     ) -> Self {
         let mut parts = Vec::new();
-        // Only names make this delta tell lists.
+        // Whether this delta carries live sets only because logs were pruned.
         let named = missing == Missing::Names
             && from.frontiers().all(|log| {
                 to.frontier(log.origin) >= log.floor || truth.is_name((log.origin, log.floor))
@@ -205,12 +205,12 @@ fn live(
     if !is_left_out {
         return Some(Part::Live(origin, after, upto, runs.to_vec()));
     }
-    // As if all of it lived.
+    // Mark every version in the segment as live.
     let lives = postcard::to_stdvec(&(0_u64, upto.saturating_sub(after))).ok()?;
     Some(Part::Live(origin, after, upto, lives))
 }
 
-/// Makes a chunk that is not the last claim what it brings.
+/// Turns a partial chunk into a complete delta whose frontiers cover its writes.
 fn claim_part(head: &mut ChunkHead, parts: &mut Vec<Part>) {
     let claims: Vec<Part> = parts
         .iter()
@@ -241,7 +241,7 @@ fn claim_part(head: &mut ChunkHead, parts: &mut Vec<Part>) {
     };
 }
 
-/// The write without what was replaced only indirectly.
+/// Re-encodes a write with only the directly replaced writes in its context.
 fn shallow(origin: Origin, bytes: &[u8], truth: &Ledger) -> Vec<u8> {
     let Some(write) = Write::decode(bytes) else {
         return bytes.to_vec();
@@ -260,7 +260,7 @@ fn shallow(origin: Origin, bytes: &[u8], truth: &Ledger) -> Vec<u8> {
     .into_vec()
 }
 
-/// The writes of a run as they arrive, where they are altered.
+/// The altered writes of a batch, or `None` if `missing` leaves them unchanged.
 pub(super) fn run(missing: Missing, run: &Run<'_>, truth: &Ledger) -> Option<Vec<u8>> {
     if missing != Missing::Contexts {
         return None;
@@ -273,7 +273,7 @@ pub(super) fn run(missing: Missing, run: &Run<'_>, truth: &Ledger) -> Option<Vec
     Some(writes)
 }
 
-/// The runs in which a run arrives: itself, or one per write.
+/// The batches that arrive in place of `run`: the batch itself, or one per write.
 pub(super) fn split<'a>(missing: Missing, run: Run<'a>, truth: &Ledger) -> Vec<Run<'a>> {
     if missing != Missing::Batches || !truth.checks_batches {
         return vec![run];
@@ -292,7 +292,7 @@ pub(super) fn split<'a>(missing: Missing, run: Run<'a>, truth: &Ledger) -> Vec<R
     runs
 }
 
-/// A run as the pieces of a delta.
+/// Converts a write batch to the pieces of a delta.
 pub(super) fn as_pieces<'a>(run: &Run<'a>) -> Vec<DeltaPiece<'a>> {
     let origin = run.origin;
     let mut pieces: Vec<DeltaPiece<'a>> = run

@@ -8,7 +8,7 @@ use gossip_core::{Key, Policy, Stamp};
 
 use super::Flaw;
 
-/// A write's name: (origin, version).
+/// A write's identity: its origin and version.
 pub(super) type Dot = (Origin, u64);
 
 /// A value's number, unique for each write.
@@ -19,18 +19,18 @@ pub(super) type Value = u64;
 pub(super) struct Ledger {
     /// The writes that replaced each value.
     killers: BTreeMap<Value, BTreeSet<Dot>>,
-    /// The dots under which a write was written anew, one after the other.
-    anew: BTreeMap<Dot, Dot>,
+    /// Maps the dot of a rewritten write to its new dot.
+    rewritten: BTreeMap<Dot, Dot>,
     /// What each write replaced directly.
     direct: BTreeMap<Dot, BTreeSet<Dot>>,
-    /// When an application deleted something. A tombstone that stands for others bears the latest of theirs,
-    /// whatever stamp it says.
+    /// The stamp of each delete by an application. A superseding tombstone gets the latest stamp of
+    /// the deletes that it stands for, whatever its own stamp is.
     deleted: BTreeMap<Dot, (Stamp, Origin)>,
-    /// What was written anew though others may have known it to be dead: nobody remembered.
+    /// Values that were rewritten when no record showed whether they had been replaced.
     blind: BTreeSet<Value>,
-    /// What replicas told to have dropped.
-    told: BTreeSet<Value>,
-    /// The versions that name what left a vector.
+    /// The values that replicas reported as dropped.
+    dropped: BTreeSet<Value>,
+    /// The versions that record the pruning of a log from a version vector.
     names: BTreeSet<Dot>,
     /// When each TTL value expires: in real time, and by its stamp, which may be ahead.
     expiries: BTreeMap<Value, (u64, u64)>,
@@ -44,7 +44,7 @@ pub(super) struct Ledger {
     next_own: BTreeMap<Value, Dot>,
     /// Each tombstone that covers the losers of a readable value, with that value's write.
     covers: BTreeMap<Dot, Dot>,
-    /// The first failure of that check.
+    /// The first violation found in an intermediate state.
     pub(super) flaw: Option<Flaw>,
 }
 
@@ -59,14 +59,14 @@ pub(super) struct Batch {
     pub(super) values: Vec<Value>,
 }
 
-/// What a replica has come to know, whether it still has a record of it or not.
+/// Everything that a replica has learned, including logs that it has since pruned.
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Knowledge {
-    /// Of each origin, up to where it knows what its writes replaced.
+    /// For each origin, the version up to which it certainly knows what the writes replaced.
     sure: BTreeMap<Origin, u64>,
-    /// And up to where it may know some of that.
+    /// For each origin, the version up to which it possibly knows that.
     some: BTreeMap<Origin, u64>,
-    /// The logs of which it has a record.
+    /// The frontiers of the logs that it still holds.
     current: BTreeMap<Origin, u64>,
 }
 
@@ -76,12 +76,12 @@ fn raise(known: &mut BTreeMap<Origin, u64>, origin: Origin, upto: u64) {
 }
 
 impl Knowledge {
-    /// Up to where an origin is known.
+    /// The version up to which an origin is certainly known.
     pub(super) fn upto(&self, origin: Origin) -> u64 {
         self.sure.get(&origin).copied().unwrap_or(0)
     }
 
-    /// Takes in what a replica claims to know now.
+    /// Records the replica's current frontiers.
     pub(super) fn note(&mut self, map: &Map) {
         self.current.clear();
         for log in map.frontiers() {
@@ -91,7 +91,8 @@ impl Knowledge {
         }
     }
 
-    /// A replica has applied a delta of another, which knew this. What it refuses, it does not know.
+    /// Records that the replica applied a delta from a sender that knew `other`. Logs that it
+    /// rejected are excluded.
     pub(super) fn learn(&mut self, other: &Self, map: &Map) {
         // A delta from a snapshot (rule M6e) ends before the sender's current frontiers.
         let received = |origin: &Origin, upto: u64| {
@@ -159,7 +160,7 @@ impl Ledger {
             .collect()
     }
 
-    /// An application has written a key, or deleted it, of which a replica held `before`.
+    /// Records a put or a delete. `before` lists the writes of the key that the replica held.
     pub(super) fn wrote(&mut self, map: &Map, version: u64, before: &[Kept]) {
         let dot = (map.own(), version);
         let mut written = Self::of_all(map);
@@ -207,8 +208,8 @@ impl Ledger {
         }
     }
 
-    /// A replica has written tombstones over what others hid, above version `before` of its log. What was
-    /// written after the deletes that they stand for is not rightly gone.
+    /// Records the superseding tombstones that a replica wrote above version `before` of its log.
+    /// They may replace only values older than the deletes that they stand for.
     pub(super) fn superseded(&mut self, map: &Map, before: u64, held: &[Kept]) {
         let own = map.own();
         let now = Self::of_all(map);
@@ -249,8 +250,7 @@ impl Ledger {
         })
     }
 
-    /// A replica has written its own log anew, of which it held `before`: the same writes under other
-    /// dots.
+    /// Records that a replica rewrote its log `old`: the writes in `before` have new dots.
     pub(super) fn reissued(&mut self, map: &Map, old: Origin, before: &[Kept]) {
         for held in before.iter().filter(|held| held.dot.0 == old) {
             let new = map
@@ -258,7 +258,7 @@ impl Ledger {
                 .find(|(origin, write)| *origin == map.own() && write.key == held.key.as_bytes());
             if let Some((origin, write)) = new {
                 let new = (origin, write.version);
-                self.anew.insert(held.dot, new);
+                self.rewritten.insert(held.dot, new);
                 let replaced = self.direct.get(&held.dot).cloned().unwrap_or_default();
                 let direct = self.direct.entry(new).or_default();
                 direct.extend(replaced);
@@ -275,17 +275,17 @@ impl Ledger {
         self.direct.get(&dot)
     }
 
-    /// The values of which any of these replicas surely knows a write that replaced them.
+    /// The values that any of these replicas certainly knows to be replaced.
     pub(super) fn dead<'a>(&self, all: impl Iterator<Item = &'a Knowledge>) -> BTreeSet<Value> {
         let all: Vec<_> = all.map(|known| &known.sure).collect();
         self.replaced(&all)
     }
 
-    /// The values that any of these replicas may have dropped for a write that replaced them, and
-    /// those of which they told.
+    /// The values that may be missing: those that a replica may know to be replaced, and those
+    /// reported as dropped.
     pub(super) fn excused<'a>(&self, all: impl Iterator<Item = &'a Knowledge>) -> BTreeSet<Value> {
         let all: Vec<_> = all.map(|known| &known.some).collect();
-        self.replaced(&all).union(&self.told).copied().collect()
+        self.replaced(&all).union(&self.dropped).copied().collect()
     }
 
     /// Whether a replica that has received a value may no longer hold it: it knows a write that
@@ -295,12 +295,12 @@ impl Ledger {
         let mut killers = killers.chain(self.next_own.get(&value));
         killers.any(|dot| self.knows(&known.some, *dot))
             || self.expiries.contains_key(&value)
-            || self.told.contains(&value)
+            || self.dropped.contains(&value)
     }
 
     /// Whether a version vector covers a write, under any of the dots that it has had.
     fn knows(&self, known: &BTreeMap<Origin, u64>, dot: Dot) -> bool {
-        let mut dots = std::iter::successors(Some(dot), |dot| self.anew.get(dot).copied());
+        let mut dots = std::iter::successors(Some(dot), |dot| self.rewritten.get(dot).copied());
         dots.any(|(origin, version)| known.get(&origin).is_some_and(|upto| *upto >= version))
     }
 
@@ -313,13 +313,13 @@ impl Ledger {
             .collect()
     }
 
-    /// A replica writes its own log anew, and nobody could tell it what of that is dead.
+    /// Records that a replica rewrites its log without knowing which of the writes were replaced.
     pub(super) fn reissues_blindly(&mut self, old: Origin, before: &[Kept]) {
         let values = before.iter().filter(|held| held.dot.0 == old);
         self.blind.extend(values.filter_map(|held| held.value));
     }
 
-    /// An own log has grown to this. A version that holds nothing from the first is a name.
+    /// Records the growth of the local log. A version that never held a write records a pruning.
     pub(super) fn grew(&mut self, map: &Map, before: u64) {
         let (own, upto) = (map.own(), map.frontier(map.own()));
         for version in before.saturating_add(1)..=upto {
@@ -336,17 +336,17 @@ impl Ledger {
         self.names.contains(&dot)
     }
 
-    /// Whether a value was written anew though others may have known it to be dead.
+    /// Whether a value was rewritten although other replicas may have known that it was replaced.
     pub(super) fn was_reissued_blindly(&self, value: Value) -> bool {
         self.blind.contains(&value)
     }
 
-    /// A replica has told that it dropped a value.
-    pub(super) fn told(&mut self, value: &[u8]) {
-        self.told.extend(number(Some(value)));
+    /// Records that a replica reported a value as dropped.
+    pub(super) fn record_dropped(&mut self, value: &[u8]) {
+        self.dropped.extend(number(Some(value)));
     }
 
-    /// The values that replicas hold.
+    /// The values that a replica holds.
     pub(super) fn values(map: &Map) -> BTreeSet<Value> {
         map.held()
             .filter_map(|(_, write)| number(write.value))
@@ -357,7 +357,7 @@ impl Ledger {
 /// From this number on, every ninth value has 1 to 6 kB.
 pub(super) const FIRST_LARGE_VALUE: Value = 1 << 32;
 
-/// A value as it is written: every fourth is larger than the datagrams of most schedules.
+/// The bytes of a value. Every fourth value is larger than the datagrams of most schedules.
 pub(super) fn written(value: Value) -> Vec<u8> {
     let mut bytes = value.to_be_bytes().to_vec();
     if value >= FIRST_LARGE_VALUE && value.is_multiple_of(9) {

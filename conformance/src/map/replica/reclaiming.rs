@@ -16,12 +16,12 @@ impl Replica {
         });
     }
 
-    /// Collects tombstones before their time, all that it can.
+    /// Collects as many tombstones as possible before their grace period ends.
     pub(in crate::map) fn relieve(&mut self, time: u64, truth: &mut Ledger) {
         self.relieve_to(time, 0, truth);
     }
 
-    /// Collects tombstones before their time, until the map has at most `bytes`.
+    /// Collects tombstones early, until the map has at most `bytes`.
     pub(in crate::map) fn relieve_to(&mut self, time: u64, bytes: usize, truth: &mut Ledger) {
         self.retire(time, truth, |map| {
             map.relieve(bytes, 0);

@@ -45,7 +45,7 @@ impl Replica {
             lifetime: ttl_ms,
         };
         let mut before = Ledger::of_key(&self.map, key);
-        // One value in four is a part of a whole, as those of counters are.
+        // Every fourth value is written beside its siblings, as a counter's subtotal is.
         let is_part =
             self.policy == Policy::KeepSiblings && value.is_some_and(|value| value % 4 == 0);
         let version = if is_part {
