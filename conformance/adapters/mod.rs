@@ -339,7 +339,7 @@ fn a_node_runs_on_a_bound_socket_and_closes_it() {
     });
 }
 
-/// A transport whose every receive does what the function does.
+/// A transport whose every receive calls the function, which returns an error or panics.
 struct Broken(fn() -> io::Error);
 
 impl Transport for Broken {

@@ -161,7 +161,7 @@ fn writes_during_a_crash_and_restart_reach_every_node() {
             let (victim, _) = nodes.pop().unwrap();
             // A write that has not replicated would be lost with the node.
             let summary = |handle: &Handle| handle.read(|node| node.map().summary());
-            poll_until("all have what the victim has written", || {
+            poll_until("every node has the victim's writes", || {
                 nodes
                     .iter()
                     .all(|(node, _)| summary(node) == summary(&victim))
@@ -176,7 +176,7 @@ fn writes_during_a_crash_and_restart_reach_every_node() {
         node.put(key(number), value(number)).unwrap();
     }
     for (node, _) in &nodes {
-        poll_until("all read all", || {
+        poll_until("every write is readable", || {
             (0..WRITES).all(|number| node.get(&key(number)) == Some(value(number)))
         });
     }

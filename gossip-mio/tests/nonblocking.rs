@@ -48,7 +48,7 @@ async fn give_up<T>(future: impl Future<Output = T>) -> Option<T> {
 }
 
 #[test]
-fn waits_that_are_dropped_halfway_leave_nothing_behind() {
+fn a_cancelled_wait_releases_its_watch() {
     block_on(async {
         let (a, mut a_events) = start("a", &[]).await;
         let (b, _b_events) = start("b", &[&a]).await;
@@ -70,7 +70,7 @@ fn waits_that_are_dropped_halfway_leave_nothing_behind() {
 }
 
 #[test]
-fn a_wait_wakes_a_node_that_sleeps_longer() {
+fn a_wait_times_out_although_the_next_node_timer_is_later() {
     let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
     let mut config = Config::new("a", "127.0.0.1:0".parse().unwrap());
     config.node.interval = Duration::from_secs(60);
@@ -86,7 +86,7 @@ fn a_wait_wakes_a_node_that_sleeps_longer() {
 }
 
 #[test]
-fn a_wait_ends_without_a_runtime_in_time_and_when_the_node_stops() {
+fn a_wait_without_a_runtime_ends_on_timeout_and_on_shutdown() {
     block_on(async {
         let (a, mut events) = start("a", &[]).await;
         let (b, _b_events) = start("b", &[&a]).await;
@@ -126,11 +126,14 @@ async fn a_node_whose_executor_is_blocked_is_not_marked_down() {
     let status = |of| b.read(|node| node.member(of).map(|member| member.status()));
     let began = Instant::now();
     while status(c_id) != Some(Status::Down) {
-        assert!(began.elapsed() < LIMIT, "c has crashed, and is not down");
+        assert!(
+            began.elapsed() < LIMIT,
+            "the crashed node c was not marked down"
+        );
         thread::sleep(Duration::from_millis(2));
     }
     assert_eq!(status(a_id), Some(Status::Up));
-    assert!(waiting.await.unwrap().is_some(), "a has found it, too");
+    assert!(waiting.await.unwrap().is_some(), "a also detects the crash");
     b.shutdown();
     let received: Vec<_> = b_events.collect().await;
     assert!(

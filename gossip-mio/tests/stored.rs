@@ -53,7 +53,11 @@ fn a_restarted_node_has_the_flushed_writes() {
     handle.put(key("late"), value("word")).unwrap();
     handle.shutdown();
     handle.join().unwrap();
-    assert_eq!(handle.flush(LIMIT), Err(NotStored::NoStore), "it has ended");
+    assert_eq!(
+        handle.flush(LIMIT),
+        Err(NotStored::NoStore),
+        "the node has stopped"
+    );
 
     for (path, late) in [(&copy, None), (&path, Some(value("word")))] {
         let handle = start("a", path).unwrap();

@@ -120,7 +120,7 @@ impl Agent {
     }
 
     /// Writes a line to its standard input.
-    pub(crate) fn told(&mut self, line: &str) {
+    pub(crate) fn send_line(&mut self, line: &str) {
         writeln!(self.input, "{line}").unwrap();
     }
 

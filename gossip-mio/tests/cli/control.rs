@@ -474,7 +474,7 @@ fn watch_reports_map_changes_and_keep_and_resolve_write_values() {
 fn ls_lists_every_page_of_a_large_map() {
     let mut a = Agent::start("a", &["--stdin"]);
     for number in 0..1100 {
-        a.told(&format!("put k{number:04}=v"));
+        a.send_line(&format!("put k{number:04}=v"));
     }
     a.wait_for("map_changed", |line| line["key"] == "k1099");
     let listed = a.json(&["ls", "k"]);
@@ -636,7 +636,7 @@ fn a_slow_event_reader_gets_lagged_and_does_not_block_the_agent() {
     let value = "v".repeat(1000);
     for batch in 1..=20 {
         for number in 1..=100 {
-            a.told(&format!("put k={batch}/{number}{value}"));
+            a.send_line(&format!("put k={batch}/{number}{value}"));
         }
         // Pace the writes, so that the agent's own event queue does not overflow.
         let last = format!("{batch}/100v");

@@ -150,7 +150,7 @@ fn oversized_and_endless_files_are_refused_with_their_limit() {
 #[test]
 fn commands_on_standard_input_may_have_a_byte_order_mark_and_comments() {
     let mut a = Agent::start("a", &["--stdin"]);
-    a.told("\u{feff}put first=1\r\n# put commented=2\r\n\r\n  put last=3\r");
+    a.send_line("\u{feff}put first=1\r\n# put commented=2\r\n\r\n  put last=3\r");
     for (key, value) in [("first", "1"), ("last", "3")] {
         let changed = a.wait_for("map_changed", |_| true);
         assert_eq!(

@@ -37,7 +37,7 @@ fn a_configured_handler_runs_for_matching_events() {
     let [first, second] = ["first", "second"].map(|name| File::new(name, ""));
     let settings = File::new("on", &writes("map_changed", "key = 'deploy/*'", &first));
     let mut a = Agent::start("a", &["--config", settings.path(), "--stdin"]);
-    a.told("put other=1\nput deploy/web=2");
+    a.send_line("put other=1\nput deploy/web=2");
     let printed = written(&first);
     let mut lines = printed.lines();
     let event: Value = serde_json::from_str(lines.next().unwrap()).unwrap();
@@ -53,7 +53,7 @@ fn a_configured_handler_runs_for_matching_events() {
     let done = a.asked(&["reload"]);
     let done = String::from_utf8(done.stdout).unwrap();
     assert_eq!(done, "reloaded on\n");
-    a.told("put other=2");
+    a.send_line("put other=2");
     assert!(written(&second).contains("map_changed of other"));
 }
 
@@ -113,11 +113,11 @@ fn a_blocked_rule_keeps_its_order_across_a_reload_and_delays_no_other() {
     let first = slow_rule("event = 'map_changed'\ntimeout = '1m'") + &fast_rule;
     let settings = File::new("order", &first);
     let mut a = Agent::start("a", &["--config", settings.path(), "--stdin"]);
-    a.told("put k=1\nput k=2\nput k=3");
+    a.send_line("put k=1\nput k=2\nput k=3");
     a.wait_for("map_changed", |line| line["new"] == "3");
     settings.write(&(fast_rule + &slow_rule("event = 'map_changed'\nwhere.key = 'k'")));
     assert!(a.asked(&["reload"]).status.success());
-    a.told("put k=end");
+    a.send_line("put k=end");
     assert_eq!(written(&fast), "1\n2\n3\nend\n");
     assert_eq!(fs::read_to_string(slow.path()).unwrap(), "");
     gate.write("open");
@@ -132,11 +132,11 @@ fn a_rule_that_falls_behind_ends_with_the_latest_value_of_every_key() {
     let keys = "event = 'map_changed'\ntimeout = '1m'";
     let settings = File::new("behind", &rule(keys, &script));
     let mut a = Agent::start("a", &["--config", settings.path(), "--stdin"]);
-    a.told("put quiet=old\nput quiet=new");
+    a.send_line("put quiet=old\nput quiet=new");
     for value in 0..270 {
-        a.told(&format!("put busy={value}"));
+        a.send_line(&format!("put busy={value}"));
     }
-    a.told("put busy=end");
+    a.send_line("put busy=end");
     wait_for_count(&a, "skipped", 16.0);
     gate.write("open");
     let result = written(&result);
@@ -154,7 +154,7 @@ fn handlers_that_hang_flood_or_fail_do_not_block_the_agent() {
         &(rule(keys, "sleep 60") + &rule(keys, "yes") + missing),
     );
     let mut a = Agent::start("a", &["--config", settings.path(), "--stdin"]);
-    a.told("put k=1\nput k=2");
+    a.send_line("put k=1\nput k=2");
     wait_for_count(&a, "killed", 4.0);
     wait_for_count(&a, "failed", 1.0);
     assert_eq!(a.json(&["check", "--ready"])["verdict"], "OK");

@@ -423,7 +423,7 @@ fn an_agent_keeps_ignoring_sighup_if_it_was_started_that_way() {
     shell.args(["-c", "trap '' HUP; exec \"$0\" \"$@\"", binary]);
     let mut a = Agent::spawn(shell, "100ms", "a", &["--stdin"]);
     a.signal("-HUP");
-    a.told("put k=v");
+    a.send_line("put k=v");
     a.wait_for("map_changed", |line| line["new"] == "v");
     a.signal("-TERM");
     a.wait_for("leave_completed", |_| true);
@@ -522,35 +522,35 @@ fn agents_write_and_read_the_shared_map() {
     let mut b = Agent::start("b", &["--stdin", "--seed", &a.address]);
     a.wait_for("member_up", |line| line["name"] == "b");
     b.wait_for("member_up", |line| line["name"] == "a");
-    b.told("put colour=red");
+    b.send_line("put colour=red");
     let line = a.wait_for("map_changed", |_| true);
     assert_eq!(
         (&line["name"], &line["key"]),
         (&"b".into(), &"colour".into())
     );
     assert_eq!((&line["old"], &line["new"]), (&Value::Null, &"red".into()));
-    a.told("put colour=blue");
+    a.send_line("put colour=blue");
     let line = b.wait_for("map_changed", |line| line["name"] == "a");
     assert_eq!(
         (&line["old"], &line["new"]),
         (&"red".into(), &"blue".into())
     );
-    b.told("get colour");
+    b.send_line("get colour");
     let line = b.wait_for("value", |_| true);
     assert_eq!(
         (&line["name"], &line["value"]),
         (&"a".into(), &"blue".into())
     );
-    b.told("delete colour");
+    b.send_line("delete colour");
     let line = a.wait_for("map_changed", |line| line["name"] == "b");
     assert_eq!((&line["old"], &line["new"]), (&"blue".into(), &Value::Null));
-    a.told("watch x y\nget colour");
+    a.send_line("watch x y\nget colour");
     let line = a.wait_for("value", |_| true);
     assert_eq!(
         (&line["value"], &line["siblings"]),
         (&Value::Null, &0.into())
     );
-    b.told("put colour=green\nput xenon=noble");
+    b.send_line("put colour=green\nput xenon=noble");
     let line = a.wait_for("map_changed", |_| true);
     assert_eq!(line["key"], "xenon", "colours are not watched any more");
 }
@@ -559,11 +559,11 @@ fn agents_write_and_read_the_shared_map() {
 #[test]
 fn concurrent_writes_of_two_agents_are_kept_until_resolved() {
     let mut a = Agent::start("a", &["--stdin"]);
-    a.told("keep k=1");
+    a.send_line("keep k=1");
     a.wait_for("map_changed", |_| true);
     a.signal("-STOP");
     let mut b = Agent::start("b", &["--stdin", "--seed", &a.address]);
-    b.told("keep k=2");
+    b.send_line("keep k=2");
     b.wait_for("map_changed", |_| true);
     a.signal("-CONT");
     for agent in [&mut a, &mut b] {
@@ -572,12 +572,12 @@ fn concurrent_writes_of_two_agents_are_kept_until_resolved() {
         let standing: Vec<_> = standing.map(|one| (&one["name"], &one["value"])).collect();
         let both = [(&"b".into(), &"2".into()), (&"a".into(), &"1".into())];
         assert_eq!(standing, both, "the latest first");
-        agent.told("get k");
+        agent.send_line("get k");
         for value in ["2", "1"] {
             assert_eq!(agent.wait_for("value", |_| true)["value"], value);
         }
     }
-    b.told("put k=refused\nresolve k=3");
+    b.send_line("put k=refused\nresolve k=3");
     let line = a.wait_for("map_changed", |line| line["new"] != "2");
     assert_eq!((&line["name"], &line["new"]), (&"b".into(), &"3".into()));
 }
@@ -609,7 +609,7 @@ fn a_burst_of_conflicts_is_summarised_in_text_and_complete_in_json() {
     };
     let last = format!("k{} = 2", KEYS - 1);
     let mut a = Agent::start("a", &["--stdin"]);
-    a.told(keep(1).trim_end());
+    a.send_line(keep(1).trim_end());
     a.wait_for("map_changed", |line| line["key"] == last[..4]);
     a.signal("-STOP");
     let mut b = speaking(&["--stdin", "--seed", &a.address]);

@@ -145,7 +145,7 @@ fn the_page_lists_members_first_and_pages_through_the_map() {
     let browser = &mut open(address);
     shows(browser, "map-range", "The map is empty.");
     // These characters have a meaning in a query string.
-    (0..45).for_each(|n| a.told(&format!("put k+&#{n:02}=v")));
+    (0..45).for_each(|n| a.send_line(&format!("put k+&#{n:02}=v")));
     a.wait_for("map_changed", |line| line["key"] == "k+&#44");
     let lists = |browser: &mut Browser, first: &str, rows: usize| {
         browser.wait_for(&format!(

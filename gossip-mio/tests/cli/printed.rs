@@ -56,7 +56,7 @@ fn answer(mut stream: UnixStream, answers: &Value) {
 }
 
 #[test]
-fn people_read_what_they_are_used_to() {
+fn the_text_output_matches_its_snapshot() {
     let mut answers: Value = serde_json::from_str(include_str!("answers.json")).unwrap();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     date(&mut answers, i64::try_from(now.as_millis()).unwrap());
