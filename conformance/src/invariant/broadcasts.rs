@@ -16,11 +16,13 @@ use super::Violation;
 pub struct Broadcasts {
     /// The broadcasts that each node has sent, with one list per process run, the current one last.
     sent: BTreeMap<NodeId, Vec<Vec<Sent>>>,
-    /// For each receiver and sender, the last broadcast delivered: the generation in which the
-    /// sending process started, and the broadcast's number.
-    told: BTreeMap<NodeId, BTreeMap<NodeId, (Generation, u64)>>,
+    /// For each receiver and sender, the last number passed of each sending process, by the
+    /// generation in which it started.
+    told: BTreeMap<NodeId, BTreeMap<NodeId, BTreeMap<Generation, u64>>>,
     /// The receivers that have lost events to a queue overflow, and so may have missed broadcasts.
     lagged: BTreeSet<NodeId>,
+    /// The incarnation start of each running sender.
+    running: BTreeMap<NodeId, Generation>,
     /// The incarnation start of each running sender that has never evicted a broadcast.
     retaining: BTreeMap<NodeId, Generation>,
     /// The receivers and senders between whom a removal is about to be reported.
@@ -51,6 +53,7 @@ impl Broadcasts {
     /// Records the incarnation start of a sender that has just sent a broadcast. Until it evicts
     /// one or ends, none of its unexpired broadcasts may be reported as missed.
     pub fn retains(&mut self, writer: NodeId, incarnation_start: Generation, has_evicted: bool) {
+        self.running.insert(writer, incarnation_start);
         if has_evicted {
             self.retaining.remove(&writer);
         } else {
@@ -70,6 +73,7 @@ impl Broadcasts {
             lives.push(Vec::new());
         }
         self.told.remove(&node);
+        self.running.remove(&node);
         self.retaining.remove(&node);
         self.lagged.remove(&node);
     }
@@ -171,10 +175,8 @@ impl Broadcasts {
         number: u64,
     ) -> u64 {
         let told = self.told.entry(reader).or_default();
-        match told.insert(writer, (incarnation_start, number)) {
-            Some((known, before)) if known == incarnation_start => before,
-            _ => 0,
-        }
+        let processes = told.entry(writer).or_default();
+        processes.insert(incarnation_start, number).unwrap_or(0)
     }
 
     /// At quiescence, checks that a live reader has received a live writer's unexpired broadcasts.
@@ -187,7 +189,11 @@ impl Broadcasts {
         let told = self.told.get(&reader).and_then(|told| told.get(&writer));
         let kept = numbered_after(present, 0).filter(|(_, sent)| now < sent.until);
         let (number, _) = kept.last()?;
-        let last = told.map_or(0, |told| told.1);
+        let last = told.and_then(|told| match self.running.get(&writer) {
+            Some(incarnation_start) => told.get(incarnation_start),
+            None => told.values().next_back(),
+        });
+        let last = last.copied().unwrap_or(0);
         (last != number).then_some(Violation::BroadcastMissing { writer, number })
     }
 }

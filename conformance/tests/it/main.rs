@@ -15,6 +15,7 @@ mod applications;
 mod bounds;
 mod broadcast;
 mod broadcast_channel;
+mod broadcast_ends;
 mod builds;
 mod clocks;
 mod coordinates;

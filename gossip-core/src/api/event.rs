@@ -133,9 +133,10 @@ pub enum Event {
     },
     /// Another node sent a [`Command::Broadcast`](crate::Command::Broadcast).
     ///
-    /// Each broadcast is delivered at most once per process, in order per sender. A broadcast that
-    /// does not arrive within `broadcast_ttl`, for example during a partition, is skipped, and
-    /// [`Event::BroadcastsMissed`] takes its place. While a member lacks
+    /// Each broadcast is delivered at most once per process, in order per sending process. After
+    /// the sender has restarted, late ones with an earlier `incarnation_start` may follow those of
+    /// its new process. A broadcast that does not arrive within `broadcast_ttl`, for example during
+    /// a partition, is skipped, and [`Event::BroadcastsMissed`] takes its place. While a member lacks
     /// [`Capability::BroadcastChannel`](crate::Capability::BroadcastChannel), the only sign may be
     /// a gap in `number`.
     Broadcast {

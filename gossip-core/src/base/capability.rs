@@ -31,6 +31,10 @@ pub enum Capability {
 /// The bit of an advertised set by which a member declares that it has no shared map.
 const NO_MAP_BIT: u8 = 0x20;
 
+/// The bit by which a member declares that it decodes the ends of broadcast streams. It is not a
+/// [`Capability`], because no command needs it.
+pub(crate) const STREAM_ENDS_BIT: u8 = 0x40;
+
 impl Capability {
     /// All capabilities that this version knows.
     pub const ALL: &[Self] = &[
@@ -71,7 +75,12 @@ impl Capability {
     pub(crate) fn own_set() -> [u8; 1] {
         let built = Self::ALL.iter().filter(|it| it.is_built());
         let declared = if cfg!(feature = "map") { 0 } else { NO_MAP_BIT };
-        [built.fold(declared, |byte, it| byte | it.bit())]
+        let ends = if cfg!(feature = "broadcast-channel") {
+            STREAM_ENDS_BIT
+        } else {
+            0
+        };
+        [built.fold(declared | ends, |byte, it| byte | it.bit())]
     }
 }
 

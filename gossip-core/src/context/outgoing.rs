@@ -409,6 +409,11 @@ pub(crate) enum BroadcastItem {
         after: u64,
         upto: u64,
     },
+    /// The end of a stream whose sender is gone.
+    End {
+        origin: Origin,
+        end: crate::wire::broadcast::StreamEnd,
+    },
 }
 
 /// A query message. Its contents are looked up when it is encoded.

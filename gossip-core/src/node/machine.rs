@@ -175,7 +175,7 @@ impl Node {
             #[cfg(feature = "messages")]
             direct: Box::default(),
             #[cfg(feature = "broadcast-channel")]
-            channel: Box::default(),
+            channel: Box::new(Channel::new(now)),
             #[cfg(feature = "messages")]
             pass: Pass::default(),
             #[cfg(feature = "coordinates")]

@@ -433,6 +433,17 @@ pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
             broadcasts(BroadcastHead::Advertisement, &[]),
         ),
         (
+            "broadcast-end",
+            broadcasts(
+                BroadcastHead::Advertisement,
+                &[BroadcastPart::End {
+                    count: 2,
+                    left: 58_000,
+                    idle: 2000,
+                }],
+            ),
+        ),
+        (
             "broadcast-request",
             broadcasts(BroadcastHead::Request, &[BroadcastPart::Want { count: 1 }]),
         ),

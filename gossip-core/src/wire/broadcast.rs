@@ -36,6 +36,23 @@ pub(crate) enum BroadcastPart<'a> {
     },
     /// A request for the next `count` broadcasts.
     Want { count: u64 },
+    /// The end of a stream whose sender is gone. The broadcasts up to the position have expired,
+    /// and `count` more follow, the last of which expires in `left` milliseconds. The sender was
+    /// last seen to send `idle` milliseconds ago.
+    End { count: u64, left: u32, idle: u64 },
+}
+
+/// What a node knows about the end of a stream whose sender is gone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct StreamEnd {
+    /// The number up to which the broadcasts have expired. At most `last`.
+    pub(crate) expired: u64,
+    /// The number of the last known broadcast.
+    pub(crate) last: u64,
+    /// The time until that one expires.
+    pub(crate) left: Duration,
+    /// The time since the sender was last seen to send.
+    pub(crate) idle: Duration,
 }
 
 /// A [`BroadcastPart`] together with its stream and numbers.
@@ -56,6 +73,8 @@ pub(crate) enum Numbered<'a> {
         after: u64,
         upto: u64,
     },
+    /// The end of a stream.
+    End { origin: Origin, end: StreamEnd },
 }
 
 /// The parts of a message. Iteration ends at the first invalid one.
@@ -81,6 +100,7 @@ impl<'a> Parts<'a> {
             Numbered::Position { .. } => true,
             Numbered::Event { content, .. } => !is_request && read_content(content).is_some(),
             Numbered::Want { .. } => is_request,
+            Numbered::End { .. } => !is_request,
         };
         !self.rest.is_empty() && self.all(is_allowed) && self.rest.is_empty()
     }
@@ -117,6 +137,16 @@ impl<'a> Iterator for Parts<'a> {
                 };
                 (origin, upto, want)
             }
+            BroadcastPart::End { count, left, idle } => {
+                let (origin, after) = self.position.filter(|_| left <= MAX_BROADCAST_TTL_MILLIS)?;
+                let end = StreamEnd {
+                    expired: after,
+                    last: after.checked_add(count)?,
+                    left: Duration::from_millis(left.into()),
+                    idle: Duration::from_millis(idle),
+                };
+                (origin, end.last, Numbered::End { origin, end })
+            }
         };
         (self.rest, self.position) = (rest, Some((origin, number)));
         Some(numbered)
@@ -145,6 +175,11 @@ mod tests {
         let stream = |after| BroadcastPart::Stream { origin, after };
         let event = |left, content| BroadcastPart::Event { left, content };
         let want = |count| BroadcastPart::Want { count };
+        let end = |count, left| BroadcastPart::End {
+            count,
+            left,
+            idle: u64::MAX,
+        };
         let is_valid = |head, parts: &[BroadcastPart<'_>]| {
             let mut bytes = Vec::new();
             for part in parts {
@@ -156,8 +191,12 @@ mod tests {
         let (good, oversized) = (&b"\x01tx"[..], [&b"\x01t"[..], &[0; 1025]].concat());
         assert!(is_valid(response, &[stream(0), event(1, good)]));
         assert!(is_valid(request, &[stream(0), want(u64::MAX)]));
+        assert!(is_valid(response, &[stream(0), end(0, 0)]));
         for parts in [
             &[][..],
+            &[end(1, 0)],
+            &[stream(1), end(u64::MAX, 0)],
+            &[stream(0), end(1, MAX_BROADCAST_TTL_MILLIS + 1)],
             &[event(1, good)],
             &[stream(u64::MAX), event(1, good)],
             &[stream(0), event(MAX_BROADCAST_TTL_MILLIS + 1, good)],
@@ -170,6 +209,7 @@ mod tests {
         for parts in [
             &[want(1)][..],
             &[stream(0), want(0)],
+            &[stream(0), end(1, 0)],
             &[stream(1), want(u64::MAX)],
             &[stream(0), event(1, good)],
         ] {

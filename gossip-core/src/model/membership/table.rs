@@ -76,6 +76,9 @@ pub(crate) struct Table {
     buckets: Buckets,
     state_bytes: usize,
     lacking: Lacking,
+    /// The start of the longest absence that has ended since the last `take_ended_absence`.
+    #[cfg(feature = "broadcast-channel")]
+    ended_absence: Option<Instant>,
     /// The minimum neighbour count that any member has ever advertised.
     min_neighbours: u8,
     /// The members changed since the last `take_changes`. `None` unless changes are tracked.
@@ -100,6 +103,8 @@ impl Table {
             buckets: Buckets::new(),
             state_bytes: 0,
             lacking: Lacking::new(),
+            #[cfg(feature = "broadcast-channel")]
+            ended_absence: None,
             min_neighbours: DEFAULT_NEIGHBOURS,
             changes: None,
             revision: 0,
@@ -559,8 +564,18 @@ impl Table {
             return false;
         }
         let lacked = Lacking::of(record);
+        #[cfg(feature = "broadcast-channel")]
+        let absent_since = match (old, state) {
+            (MemberState::Down, MemberState::Live) => Some(record.since()),
+            (MemberState::Removed, MemberState::Live) => Some(Instant::ORIGIN),
+            _ => None,
+        };
         record.enter(TableKey(()), now, state);
         let ((datacenter, named), lacks) = (placement(record), Lacking::of(record));
+        #[cfg(feature = "broadcast-channel")]
+        {
+            self.ended_absence = self.ended_absence.into_iter().chain(absent_since).min();
+        }
         self.lacking.update(lacked, lacks);
         self.record_change(id);
         if let Some(liveness) = liveness(old) {
@@ -570,6 +585,13 @@ impl Table {
             self.datacenters.enter(datacenter, liveness, id, named);
         }
         true
+    }
+
+    /// If down or removed members have returned since the last call, the time at which the first of
+    /// them was marked down.
+    #[cfg(feature = "broadcast-channel")]
+    pub(crate) const fn take_ended_absence(&mut self) -> Option<Instant> {
+        self.ended_absence.take()
     }
 
     /// Restarts a member's time in its current state.

@@ -5,12 +5,13 @@ use core::time::Duration;
 
 use smallvec::SmallVec;
 
+use super::ends::{END_ADVERTISEMENT_ROUNDS, advertise_ends};
 use super::hand_over::{Confirmation, confirm};
 use super::output::item;
 use super::repair::{Repair, respond};
 use super::sending::Sending;
 use super::stream::Stream;
-use super::streams::{Streams, delivery_quota};
+use super::streams::{Streams, delivery_quota, live_sender};
 use crate::api::command::CommandError;
 use crate::api::event::Event;
 use crate::base::capability::Capability;
@@ -18,10 +19,10 @@ use crate::base::codec;
 use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, Value};
 use crate::base::origin::Origin;
-use crate::base::time::Instant;
+use crate::base::time::{Instant, millis};
 use crate::context::{BroadcastItem, Effects, Env, Members, Receiver, Timer};
 use crate::model::member_log::attribute::CHANNEL_MARKER;
-use crate::model::member_log::broadcast::{BroadcastNumber, ChannelMarker};
+use crate::model::member_log::broadcast::{self, BroadcastNumber, ChannelMarker};
 use crate::model::member_log::log::Log;
 use crate::model::membership::MemberState;
 use crate::model::membership::change::MemberChange;
@@ -29,9 +30,9 @@ use crate::model::membership::segment::Segment;
 use crate::protocol::dissemination::relay::{Payload, Relay};
 use crate::protocol::dissemination::trees::{bridge_delegations, remote_delegations};
 use crate::protocol::failure::votes::Votes;
-use crate::protocol::local::broadcast::{Broadcast, Broadcasts};
+use crate::protocol::local::broadcast::{Broadcast, Broadcasts, held_in};
+use crate::wire::broadcast::{BroadcastHead, Numbered, Parts, StreamEnd, read_content};
 use crate::protocol::local::departure::Holding;
-use crate::wire::broadcast::{BroadcastHead, Numbered, Parts, read_content};
 use crate::wire::message::PushHead;
 
 /// The pause after an input has used up its quota of events, in which the application reads them.
@@ -46,8 +47,10 @@ pub(crate) struct Network<'a> {
 }
 
 /// The broadcast channel. See the [module](super).
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Channel {
+    /// When this process started.
+    started: Instant,
     streams: Streams,
     sending: Sending,
     repair: Repair,
@@ -57,15 +60,48 @@ pub(crate) struct Channel {
     next_delivery: Option<Instant>,
 }
 
-fn encode_content(name: &Key, payload: &Value) -> Vec<u8> {
+fn encode_content(name: &str, payload: &[u8]) -> Vec<u8> {
     let mut content = Vec::new();
-    codec::append(&mut content, &name.as_str());
-    content.extend_from_slice(payload.as_bytes());
+    codec::append(&mut content, &name);
+    content.extend_from_slice(payload);
     content
+}
+
+/// The marker in a member's log. A process without one has sent all its broadcasts in the log,
+/// which then shows the same.
+fn marker_in(env: &Env, log: &Log) -> ChannelMarker {
+    let published = log.get(CHANNEL_MARKER).and_then(ChannelMarker::decode);
+    published.unwrap_or_else(|| {
+        let latest = broadcast::latest(log.entries());
+        let oldest = held_in(log)
+            .next()
+            .map(|(_, oldest)| oldest.number.saturating_sub(1));
+        ChannelMarker {
+            incarnation_start: match latest.number {
+                0 => log.generation(),
+                _ => latest.incarnation_start,
+            },
+            dropped: oldest.unwrap_or(u64::MAX).min(latest.number),
+            last: latest.number,
+            ttl_millis: u32::try_from(millis(env.config.broadcast_ttl)).unwrap_or(u32::MAX),
+        }
+    })
 }
 
 /// Sending.
 impl Channel {
+    pub(crate) fn new(now: Instant) -> Self {
+        Self {
+            started: now,
+            streams: Streams::default(),
+            sending: Sending::default(),
+            repair: Repair::default(),
+            confirmation: Confirmation::default(),
+            relay: Relay::default(),
+            next_delivery: None,
+        }
+    }
+
     /// Sends a broadcast over the channel, under the next number of `numbering`.
     ///
     /// # Errors
@@ -80,14 +116,18 @@ impl Channel {
         payload: &Value,
     ) -> Result<(), CommandError> {
         Broadcasts::check_size(env, name, payload)?;
-        let content = encode_content(name, payload);
+        let content = encode_content(name.as_str(), payload.as_bytes());
         self.sending.charge(env, &content)?;
         let id = numbering.take_number(env);
         self.retain_own(env, effects, id, &content);
         self.confirmation.on_sent(id.number);
         if env.is_eager() {
             self.sending.schedule_push(env, id.number);
-            self.repair.schedule_advertisement(env, env.own_id);
+            let origin = Origin {
+                id: env.own_id,
+                generation: id.incarnation_start,
+            };
+            self.repair.schedule_advertisement(env, origin);
         }
         // The first marker precedes every later broadcast in the log, so that those wait for the
         // ones on the channel.
@@ -111,7 +151,12 @@ impl Channel {
         name: &Key,
         payload: &Value,
     ) {
-        self.retain_own(env, effects, id, &encode_content(name, payload));
+        self.retain_own(
+            env,
+            effects,
+            id,
+            &encode_content(name.as_str(), payload.as_bytes()),
+        );
     }
 
     fn retain_own(
@@ -130,7 +175,7 @@ impl Channel {
         }
         let expires = env.now.saturating_add(env.config.broadcast_ttl);
         let append = |stream: &mut Stream| stream.append(id.number, content, expires);
-        self.streams.change(env.own_id, append);
+        self.streams.change(origin, append);
         self.streams.enforce_budget(env, effects);
     }
 
@@ -239,16 +284,23 @@ impl Channel {
         logged: &Broadcasts,
         (source, head, parts): (NodeId, BroadcastHead, Parts<'_>),
     ) {
-        let mut senders = SmallVec::<[NodeId; 4]>::new();
+        let mut senders = SmallVec::<[Origin; 4]>::new();
         let mut forwarded = Vec::new();
         for part in parts {
             match part {
                 Numbered::Position { origin, number } => {
                     if self.admit(env, members, logged, origin) {
-                        (self.streams).change(origin.id, |stream| stream.on_advertised(number));
-                        if !senders.contains(&origin.id) {
-                            senders.push(origin.id);
+                        (self.streams).change(origin, |stream| stream.on_advertised(number));
+                        if !senders.contains(&origin) {
+                            senders.push(origin);
                         }
+                    }
+                }
+                Numbered::End { origin, end } => {
+                    if self.on_end(env, members, effects, origin, &end)
+                        && !senders.contains(&origin)
+                    {
+                        senders.push(origin);
                     }
                 }
                 Numbered::Event {
@@ -257,15 +309,20 @@ impl Channel {
                     left,
                     content,
                 } if origin.id != env.own_id && self.streams.get(origin).is_some() => {
-                    self.streams.change(origin.id, |stream| {
-                        stream.insert(number, content, env.now.saturating_add(left));
+                    self.streams.change(origin, |stream| {
+                        if stream.insert(number, content, env.now.saturating_add(left)) {
+                            stream.on_activity(env.now);
+                        }
+                        // An earlier process may have sent it in its log.
+                        if !stream.is_superseded {
+                            (effects.capabilities).mark_in_use(Capability::BroadcastChannel);
+                        }
                         if let BroadcastHead::Push(push) = head
                             && let Some(held) = stream.mark_forwarded(number, push.tree)
                         {
                             forwarded.push((origin.id, item(origin, number, held)));
                         }
                     });
-                    (effects.capabilities).mark_in_use(Capability::BroadcastChannel);
                 }
                 Numbered::Event { .. } | Numbered::Want { .. } => {}
             }
@@ -276,29 +333,70 @@ impl Channel {
             BroadcastHead::Advertisement | BroadcastHead::Request => {}
         }
         let mut quota = self.quota(env);
-        for id in senders {
-            let position = |streams: &Streams| streams.of_member(id).map(Stream::position);
+        for origin in senders {
+            let position = |streams: &Streams| streams.get(origin).map(Stream::position);
             let before = position(&self.streams);
-            self.streams.deliver(env, effects, id, &mut quota);
+            self.streams.deliver(env, effects, origin, &mut quota);
             if position(&self.streams) != before || quota == 0 {
-                self.repair.schedule_advertisement(env, id);
+                self.repair.schedule_advertisement(env, origin);
                 if head == BroadcastHead::Response {
-                    self.repair.on_progress(id);
+                    self.repair.on_progress(origin);
                 }
             }
-            self.request_if_behind(env, id, source);
+            self.request_if_behind(env, origin, source);
         }
         self.finish_input(env, effects, quota);
     }
 
-    /// Whether `origin` is the current process of another member. Opens its stream if its first
-    /// broadcast has overtaken its marker.
+    /// Applies a peer's report of a stream's end (rule B17). Returns whether the stream is open.
+    fn on_end(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        origin: Origin,
+        end: &StreamEnd,
+    ) -> bool {
+        let sender = members.table.get(origin.id);
+        let Some(sender) =
+            sender.filter(|it| it.id() != env.own_id && it.state() != MemberState::Removed)
+        else {
+            return false;
+        };
+        let predates_start = end.idle > env.now.saturating_since(self.started);
+        let is_unknown = self.streams.get(origin).is_none();
+        if is_unknown {
+            let is_earlier = origin.generation < marker_in(env, sender.log()).incarnation_start;
+            let is_over = predates_start && end.expired == end.last;
+            if !is_earlier || is_over || !self.streams.open_superseded(env, effects, origin, 0) {
+                return false;
+            }
+        }
+        self.streams.change(origin, |stream| {
+            if live_sender(members, origin.id, stream).is_some() {
+                return stream.on_advertised(end.last);
+            }
+            if predates_start && (is_unknown || stream.has_backlog()) {
+                stream.mark_backlog(end.last);
+            }
+            if stream.on_end(env.now, end) && !predates_start {
+                stream.advertisements_due = END_ADVERTISEMENT_ROUNDS;
+            }
+        });
+        true
+    }
+
+    /// Whether `origin` is a known process of another member. Opens the stream of a current one if
+    /// its first broadcast has overtaken its marker.
     fn admit(&mut self, env: &Env, members: &Members, logged: &Broadcasts, origin: Origin) -> bool {
         if origin.id == env.own_id {
             return false;
         }
-        if let Some(stream) = self.streams.of_member(origin.id) {
-            return stream.incarnation_start == origin.generation;
+        if self.streams.get(origin).is_some() {
+            return true;
+        }
+        if self.streams.of_member(origin.id).is_some() {
+            return false;
         }
         let record = members.table.get(origin.id).filter(|record| {
             record.state() != MemberState::Removed && record.log().generation() == origin.generation
@@ -359,20 +457,25 @@ impl Channel {
         let Some(record) = members.table.get(id).filter(|_| !change.is_removed) else {
             return;
         };
-        let marker = record
-            .log()
-            .get(CHANNEL_MARKER)
-            .and_then(ChannelMarker::decode);
-        let generation = marker.map_or(record.log().generation(), |it| it.incarnation_start);
-        self.streams.close_unless(env, effects, id, generation);
-        let Some(marker) = marker else { return };
-        let is_first = self.streams.of_member(id).is_none();
+        let marker = marker_in(env, record.log());
+        let origin = Origin {
+            id,
+            generation: marker.incarnation_start,
+        };
+        self.streams.set_current(env, effects, origin);
+        if change.restarted {
+            self.retain_replaced_log(env, effects, logged, origin, &change.old);
+        }
+        let is_first = self.streams.get(origin).is_none();
         if is_first {
-            self.open(env, logged, Origin { id, generation }, &change.old);
+            if record.log().get(CHANNEL_MARKER).is_none() {
+                return;
+            }
+            self.open(env, logged, origin, &change.old);
         }
         let is_joining = members.is_joining(env) || !members.is_learned;
         let is_backlog = is_first && is_joining;
-        let is_new = self.streams.change(id, |stream| {
+        let is_new = self.streams.change(origin, |stream| {
             let is_new = stream.on_marker(env.now, &marker);
             if is_backlog {
                 stream.mark_backlog(marker.last);
@@ -380,8 +483,52 @@ impl Channel {
             is_new
         });
         if is_new == Some(true) {
-            self.repair.on_marker(id);
+            self.repair.on_marker(origin);
         }
+    }
+
+    /// Keeps the broadcasts in the log of a process that `current` has replaced, if that process
+    /// had no stream yet.
+    fn retain_replaced_log(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        logged: &Broadcasts,
+        current: Origin,
+        old: &Log,
+    ) {
+        let delivered = logged.position(current.id, old);
+        let origin = Origin {
+            generation: delivered.incarnation_start,
+            ..current
+        };
+        if delivered.number == 0
+            || origin == current
+            || self.streams.get(origin).is_some()
+            || !(self.streams).open_superseded(env, effects, origin, delivered.number)
+        {
+            return;
+        }
+        let now = env.clock.wall(env.now).as_millis();
+        self.streams.change(origin, |stream| {
+            for (body, it) in held_in(old).filter(|(_, it)| {
+                it.incarnation_start == origin.generation && it.number <= delivered.number
+            }) {
+                let left = Duration::from_millis(body.until.saturating_sub(now));
+                let expires = env.now.saturating_add(left.min(env.config.broadcast_ttl));
+                stream.hold(it.number, &encode_content(it.name, it.payload), expires);
+            }
+            let oldest = stream
+                .after(0)
+                .next()
+                .map(|(number, _)| number.saturating_sub(1));
+            let end = StreamEnd {
+                expired: oldest.unwrap_or(delivered.number),
+                ..stream.known_end(env.now)
+            };
+            stream.on_end(env.now, &end);
+        });
+        self.streams.enforce_budget(env, effects);
     }
 
     /// Delivers the broadcasts of a member's log in the order of its stream (rule B13).
@@ -403,29 +550,34 @@ impl Channel {
                     payload,
                     ..
                 } if current == Some(incarnation_start) => {
-                    let content = encode_content(&name, &payload);
-                    (self.streams).change(id, |stream| stream.insert(number, &content, expires));
+                    let content = encode_content(name.as_str(), payload.as_bytes());
+                    let origin = Origin {
+                        id,
+                        generation: incarnation_start,
+                    };
+                    (self.streams)
+                        .change(origin, |stream| stream.insert(number, &content, expires));
                 }
                 event => effects.emit(event),
             }
         }
-        if current.is_some() {
-            let mut quota = self.quota(env);
-            self.streams.deliver(env, effects, id, &mut quota);
+        if let Some(generation) = current {
+            let (origin, mut quota) = (Origin { id, generation }, self.quota(env));
+            self.streams.deliver(env, effects, origin, &mut quota);
             // The peer that passed on the log is unknown, so a random one is asked first.
-            self.request_if_behind(env, id, env.own_id);
+            self.request_if_behind(env, origin, env.own_id);
             self.finish_input(env, effects, quota);
         }
     }
 
-    /// Ends a member's stream. Call it before the removal is reported to the application.
+    /// Drops a member's streams. Call it before the removal is reported to the application.
     pub(crate) fn on_removed(&mut self, env: &Env, effects: &mut Effects, id: NodeId) {
         self.streams.on_removed(env, effects, id);
     }
 
-    fn request_if_behind(&mut self, env: &Env, id: NodeId, source: NodeId) {
-        if self.streams.of_member(id).is_some_and(Stream::is_behind) {
-            self.repair.schedule_request(env, id, source);
+    fn request_if_behind(&mut self, env: &Env, origin: Origin, source: NodeId) {
+        if self.streams.get(origin).is_some_and(Stream::is_behind) {
+            self.repair.schedule_request(env, origin, source);
         }
     }
 
@@ -448,7 +600,10 @@ impl Channel {
 /// Time and views.
 impl Channel {
     /// Expires broadcasts, and gives up the gaps that can no longer be repaired.
-    pub(crate) fn on_round(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+    pub(crate) fn on_round(&mut self, env: &Env, members: &mut Members, effects: &mut Effects) {
+        // This comes first, so that what it calls expired has been for a round, on every node.
+        let ended_absence = members.table.take_ended_absence();
+        advertise_ends(env, members, effects, &mut self.streams, ended_absence);
         if self.streams.expire(env, members) {
             let mut quota = self.quota(env);
             self.streams.deliver_all(env, effects, &mut quota);

@@ -6,6 +6,7 @@
 //! The sender's member log holds only a small *marker*: the last number, and the number up to which
 //! the sender has dropped its broadcasts. Anti-entropy carries it to nodes that join or return, so
 //! the channel needs no periodic traffic, and even the loss of the last broadcast is noticed.
+//! A stream outlives a sender that restarts or crashes: its receivers then take over that task.
 //!
 //! Broadcasts that travel in the log, because a member lacks the channel, share the numbering and
 //! pass through the same stream. Their order therefore survives a change of path.
@@ -16,11 +17,13 @@
 //! | [`streams`] | all streams, their shared memory budget, and delivery |
 //! | [`sending`] | this node's rate limit, pushes and marker |
 //! | [`repair`] | requests for missing broadcasts, and advertisements of the latest |
+//! | [`ends`] | advertisements of where a stream ends, once its sender is gone |
 //! | [`hand_over`] | confirmations of this node's broadcasts, for a graceful leave |
 //! | [`channel`] | the component's inputs |
 //! | [`output`] | queueing and encoding messages |
 
 mod channel;
+mod ends;
 mod hand_over;
 mod output;
 mod repair;

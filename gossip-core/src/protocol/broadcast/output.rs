@@ -3,6 +3,7 @@
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use super::stream::Held;
 use crate::base::codec::Writer;
@@ -109,8 +110,7 @@ fn parts_of(now: Instant, item: &BroadcastItem) -> (Origin, u64, u64, Option<Bro
             expires,
             ref content,
         } => {
-            let left = u32::try_from(millis(expires.saturating_since(now))).unwrap_or(u32::MAX);
-            let left = left.min(MAX_BROADCAST_TTL_MILLIS);
+            let left = ttl_millis(expires.saturating_since(now));
             let event = BroadcastPart::Event { left, content };
             (origin, number.saturating_sub(1), number, Some(event))
         }
@@ -122,5 +122,18 @@ fn parts_of(now: Instant, item: &BroadcastItem) -> (Origin, u64, u64, Option<Bro
             let count = upto.saturating_sub(after);
             (origin, after, upto, Some(BroadcastPart::Want { count }))
         }
+        BroadcastItem::End { origin, end } => {
+            let part = BroadcastPart::End {
+                count: end.last.saturating_sub(end.expired),
+                left: ttl_millis(end.left),
+                idle: millis(end.idle),
+            };
+            (origin, end.expired, end.last, Some(part))
+        }
     }
+}
+
+fn ttl_millis(left: Duration) -> u32 {
+    let left = u32::try_from(millis(left)).unwrap_or(u32::MAX);
+    left.min(MAX_BROADCAST_TTL_MILLIS)
 }

@@ -43,7 +43,7 @@ const ADVERTISEMENT_PERIOD: Duration = Duration::from_millis(40);
 const ADVERTISEMENTS_UNDER_LOSS: u8 = 8;
 
 /// The maximum number of streams in an advertisement.
-const MAX_ADVERTISED_STREAMS: usize = 32;
+pub(super) const MAX_ADVERTISED_STREAMS: usize = 32;
 
 /// The bytes of broadcasts that an advertisement carries under packet loss, which saves their
 /// receiver a round trip that would often fail.
@@ -52,30 +52,30 @@ const MAX_ADVERTISED_BYTES: usize = 512;
 /// The outstanding requests and advertisements.
 #[derive(Debug, Default)]
 pub(super) struct Repair {
-    /// The senders whose streams are behind.
-    pending: RetryTable<NodeId>,
+    /// The streams that are behind.
+    pending: RetryTable<Origin>,
     timing: RepairTiming,
-    /// The senders of recent broadcasts, newest first, each with the advertisements so far.
-    recent: VecDeque<(NodeId, u8)>,
+    /// The streams of recent broadcasts, newest first, each with the advertisements so far.
+    recent: VecDeque<(Origin, u8)>,
     next_advertisement: Option<Instant>,
 }
 
 impl Repair {
     /// Schedules a request for a sender's missing broadcasts, which `source` has revealed.
-    pub(super) fn schedule_request(&mut self, env: &Env, sender: NodeId, source: NodeId) {
+    pub(super) fn schedule_request(&mut self, env: &Env, sender: Origin, source: NodeId) {
         let first = env.now.saturating_add(REPAIR_GRACE);
         self.pending.insert(sender, (), source, first);
     }
 
     /// Ends the backoff of a sender's requests, because its marker has just arrived.
-    pub(super) fn on_marker(&mut self, sender: NodeId) {
+    pub(super) fn on_marker(&mut self, sender: Origin) {
         self.pending
             .retain(|retry| retry.key() != sender || retry.tries < REPAIR_ATTEMPTS_PER_DOUBLING);
     }
 
     /// Starts a sender's requests over, because a response has advanced its stream. The caller
     /// schedules the next, which waits while further datagrams of the response arrive.
-    pub(super) fn on_progress(&mut self, sender: NodeId) {
+    pub(super) fn on_progress(&mut self, sender: Origin) {
         self.pending.retain(|retry| retry.key() != sender);
     }
 
@@ -84,7 +84,7 @@ impl Repair {
     }
 
     /// Schedules the advertisement of a sender's latest broadcast.
-    pub(super) fn schedule_advertisement(&mut self, env: &Env, sender: NodeId) {
+    pub(super) fn schedule_advertisement(&mut self, env: &Env, sender: Origin) {
         if !env.is_eager() {
             return;
         }
@@ -109,37 +109,38 @@ impl Repair {
         streams: &mut Streams,
     ) {
         self.pending
-            .retain(|retry| (streams.of_member(retry.key())).is_some_and(Stream::is_behind));
+            .retain(|retry| streams.get(retry.key()).is_some_and(Stream::is_behind));
         let due = self.pending.due(env.now);
         if due.is_empty() {
             return;
         }
         let (table, own) = (&members.table, env.own_id);
         let local = any_other(env, members, effects);
-        let bridges = table.datacenters().bridges().live();
-        let bridge = sample(bridges, own, 1, &mut effects.rng).first().copied();
-        let bridge = bridge.filter(|bridge| table.reaches(own, *bridge));
+        let bridge = any_bridge(env, members, effects);
         let mut requests: BTreeMap<NodeId, Vec<BroadcastItem>> = BTreeMap::new();
         for retry in due {
             let is_full = |ranges: &Vec<_>| ranges.len() >= MAX_BROADCAST_RANGES;
             if requests.len() >= MAX_REPAIR_REQUESTS || requests.values().any(is_full) {
                 break;
             }
-            let id = retry.key();
+            let origin = retry.key();
+            let id = origin.id;
             if retry.tries >= MAX_ADVERTISED_ATTEMPTS {
-                streams.change(id, Stream::forget_advertised);
+                streams.change(origin, Stream::forget_advertised);
             }
             // If this whole datacenter has missed a broadcast, only another one can supply it.
             let is_remote_turn = !table.share_datacenter(own, id) && retry.tries & 1 == 1;
             let other = bridge.filter(|_| is_remote_turn).or(local).or(bridge);
-            let sender = if table.reaches(own, id) { id } else { own };
-            let to = retry.attempt(env, members, &self.timing, sender, other);
-            let (Some(to), Some(stream)) = (to, streams.of_member(id)) else {
+            let Some(stream) = streams.get(origin) else {
                 continue;
             };
-            let generation = stream.incarnation_start;
+            let is_source = !stream.is_superseded && table.reaches(own, id);
+            let sender = if is_source { id } else { own };
+            let Some(to) = retry.attempt(env, members, &self.timing, sender, other) else {
+                continue;
+            };
             let want = |(after, upto)| BroadcastItem::Want {
-                origin: Origin { id, generation },
+                origin,
                 after,
                 upto,
             };
@@ -177,14 +178,11 @@ impl Repair {
             (listener(env, members), 1, 0)
         };
         let mut items = Vec::new();
-        for (id, sent) in &mut self.recent {
+        for (origin, sent) in &mut self.recent {
             *sent = sent.saturating_add(1);
-            let Some(stream) = streams.of_member(*id) else {
+            let origin = *origin;
+            let Some(stream) = streams.get(origin) else {
                 continue;
-            };
-            let origin = Origin {
-                id: *id,
-                generation: stream.incarnation_start,
             };
             let number = stream.position();
             let latest = stream.after(number.saturating_sub(1)).next();
@@ -206,6 +204,14 @@ impl Repair {
     }
 }
 
+/// Draws a bridge of any datacenter. `None` if this node may not contact it.
+pub(super) fn any_bridge(env: &Env, members: &Members, effects: &mut Effects) -> Option<NodeId> {
+    let (table, own) = (&members.table, env.own_id);
+    let bridges = table.datacenters().bridges().live();
+    let bridge = sample(bridges, own, 1, &mut effects.rng).first().copied();
+    bridge.filter(|bridge| table.reaches(own, *bridge))
+}
+
 /// Answers a request with the held broadcasts in its ranges, up to the size limit.
 pub(super) fn respond(effects: &mut Effects, streams: &Streams, to: Receiver, parts: Parts<'_>) {
     let ranges = parts.filter_map(|part| match part {
@@ -214,7 +220,7 @@ pub(super) fn respond(effects: &mut Effects, streams: &Streams, to: Receiver, pa
             after,
             upto,
         } => Some((origin, streams.get(origin)?.after(after), upto)),
-        Numbered::Position { .. } | Numbered::Event { .. } => None,
+        Numbered::Position { .. } | Numbered::Event { .. } | Numbered::End { .. } => None,
     });
     let wanted = ranges.flat_map(|(origin, held, upto)| {
         let held = held.take_while(move |(number, _)| *number <= upto);

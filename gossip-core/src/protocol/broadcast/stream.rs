@@ -19,6 +19,7 @@ use smallvec::SmallVec;
 use crate::base::identity::Generation;
 use crate::base::time::Instant;
 use crate::model::member_log::broadcast::ChannelMarker;
+use crate::wire::broadcast::StreamEnd;
 
 /// The memory that a held broadcast takes besides its content: a share of a tree node, the
 /// reference counts and the allocator's header.
@@ -60,11 +61,15 @@ pub(super) enum Delivery {
 #[derive(Debug)]
 pub(super) struct Stream {
     pub(super) incarnation_start: Generation,
+    /// Whether the member's log now belongs to another process.
+    pub(super) is_superseded: bool,
+    /// For how many more rounds to advertise the stream's end, however old it is.
+    pub(super) advertisements_due: u32,
     /// The last number that was delivered or skipped.
     position: u64,
     /// Missing broadcasts up to this number are given up.
     floor: u64,
-    /// The last number in the sender's marker.
+    /// The last number in the sender's marker or, if the sender is gone, in a peer's report.
     confirmed: u64,
     /// When the broadcast `confirmed` has expired at the latest.
     confirmed_expires: Instant,
@@ -75,6 +80,13 @@ pub(super) struct Stream {
     backlog: u64,
     /// When everything up to `position` has expired.
     horizon: Instant,
+    /// The highest number that this node has seen expire.
+    expired: u64,
+    /// When all known broadcasts have expired.
+    last_expires: Instant,
+    /// For how long the sender had been idle, and when. The start of that may predate this node's
+    /// clock.
+    idle: (Duration, Instant),
     /// Delivered broadcasts, kept for repair, and those that wait for earlier ones.
     held: BTreeMap<u64, Held>,
     bytes: usize,
@@ -85,6 +97,8 @@ impl Stream {
     pub(super) const fn new(now: Instant, incarnation_start: Generation, position: u64) -> Self {
         Self {
             incarnation_start,
+            is_superseded: false,
+            advertisements_due: 0,
             position,
             floor: 0,
             confirmed: 0,
@@ -92,6 +106,9 @@ impl Stream {
             advertised: 0,
             backlog: 0,
             horizon: now,
+            expired: 0,
+            last_expires: now,
+            idle: (Duration::ZERO, now),
             held: BTreeMap::new(),
             bytes: 0,
         }
@@ -127,7 +144,8 @@ impl Stream {
 
     /// Whether the passing of time cannot change the stream.
     pub(super) fn is_settled(&self) -> bool {
-        self.held.is_empty() && self.position == self.confirmed
+        self.held.is_empty()
+            && (self.position == self.confirmed || self.is_superseded && !self.is_behind())
     }
 
     /// Applies the sender's marker, and returns whether it differs from the previous one. Its
@@ -137,9 +155,58 @@ impl Stream {
         if self.confirmed != marker.last {
             let ttl = Duration::from_millis(marker.ttl_millis.into());
             self.confirmed_expires = now.saturating_add(ttl);
+            self.last_expires = self.last_expires.max(self.confirmed_expires);
+            self.on_activity(now);
         }
         (self.confirmed, self.floor) = (marker.last, marker.dropped);
         is_new
+    }
+
+    /// Records that the sender has just sent, unless it is known to have ended.
+    pub(super) const fn on_activity(&mut self, now: Instant) {
+        if !self.is_superseded {
+            self.idle = (Duration::ZERO, now);
+        }
+    }
+
+    pub(super) const fn last_expires(&self) -> Instant {
+        self.last_expires
+    }
+
+    /// The last number that the sender is known to have used.
+    fn last(&self) -> u64 {
+        self.confirmed.max(self.position).max(self.last_held())
+    }
+
+    /// What this node knows about the stream's end.
+    pub(super) fn known_end(&self, now: Instant) -> StreamEnd {
+        let (last, (idle, at)) = (self.last(), self.idle);
+        StreamEnd {
+            expired: self.floor.max(self.expired).min(last),
+            last,
+            left: self.last_expires.saturating_since(now),
+            idle: idle.saturating_add(now.saturating_since(at)),
+        }
+    }
+
+    /// Applies a peer's report in place of the marker of a sender that is gone. Returns whether it
+    /// reveals further broadcasts.
+    pub(super) fn on_end(&mut self, now: Instant, end: &StreamEnd) -> bool {
+        let is_new = end.last > self.last();
+        if is_new {
+            self.idle = (end.idle, now);
+        }
+        if end.last > self.confirmed {
+            (self.confirmed, self.confirmed_expires) = (end.last, now.saturating_add(end.left));
+            self.last_expires = self.last_expires.max(self.confirmed_expires);
+        }
+        self.floor = self.floor.max(end.expired);
+        is_new
+    }
+
+    /// Whether missed broadcasts may still predate this node's join.
+    pub(super) const fn has_backlog(&self) -> bool {
+        self.backlog > 0
     }
 
     /// Records that the broadcasts up to a number need not be reported as missed.
@@ -158,9 +225,15 @@ impl Stream {
 
     /// Holds a broadcast. Returns whether it is new.
     pub(super) fn insert(&mut self, number: u64, content: &[u8], expires: Instant) -> bool {
-        if number <= self.position || self.held.contains_key(&number) {
+        number > self.position && self.hold(number, content, expires)
+    }
+
+    /// Holds a broadcast even if it was delivered. Returns whether it was not held before.
+    pub(super) fn hold(&mut self, number: u64, content: &[u8], expires: Instant) -> bool {
+        if self.held.contains_key(&number) {
             return false;
         }
+        self.last_expires = self.last_expires.max(expires);
         self.bytes = self.bytes.saturating_add(cost(content));
         let held = Held {
             content: content.into(),
@@ -214,7 +287,7 @@ impl Stream {
         }
     }
 
-    /// Gives up all gaps, because the sender has restarted or is being removed.
+    /// Gives up all gaps, because the stream is being dropped.
     pub(super) fn close(&mut self) {
         // Delivering what is held would otherwise skip unexpired broadcasts without a report.
         if !self.held.is_empty() {
@@ -255,11 +328,12 @@ impl Stream {
             && number <= self.position
             && (held.expires <= now || number <= self.floor)
         {
+            self.expired = self.expired.max(number);
             self.remove(number);
         }
     }
 
-    /// Gives up the gaps that have expired, in place of a sender that is down or has left.
+    /// Gives up the gaps that have expired, in place of a sender that is gone.
     pub(super) fn give_up_expired(&mut self, now: Instant, interval: Duration) {
         let is_over = |expires: Instant| expires.saturating_add(interval) <= now;
         // Broadcasts expire in order, so the gaps before an expired one have expired too.
@@ -285,6 +359,7 @@ impl Stream {
         if self.position > self.confirmed && is_over(self.horizon) {
             self.position = self.confirmed;
             self.floor = self.floor.min(self.confirmed);
+            self.expired = self.expired.min(self.confirmed);
         }
         let unconfirmed = self.after(self.confirmed.max(self.position));
         let stale = unconfirmed.filter(|(_, held)| is_over(held.expires));

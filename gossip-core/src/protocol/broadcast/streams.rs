@@ -2,23 +2,28 @@
 //!
 //! # Invariants
 //!
-//! - There is at most one stream per member.
+//! - A member has at most one current stream, and [`MAX_SUPERSEDED_STREAMS`] of earlier processes.
 //! - `bytes` is the sum over all streams, and is within `Config::broadcast_buffer` between inputs.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::ops::RangeInclusive;
 
 use super::stream::{Delivery, Stream};
 use crate::api::event::Event;
 use crate::base::bounded::Bounded;
+use crate::base::hlc::Stamp;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::key_value::{Key, Value};
 use crate::base::origin::Origin;
 use crate::context::{Effects, Env, Members, count};
-use crate::model::membership::MemberState;
+use crate::model::membership::{MemberState, Record};
 use crate::wire::broadcast::read_content;
 
-/// The maximum number of ended streams whose position is remembered.
+/// The maximum number of streams of a member's earlier processes.
+const MAX_SUPERSEDED_STREAMS: usize = 16;
+
+/// The maximum number of dropped streams whose position is remembered.
 const MAX_CLOSED_STREAMS: usize = 32;
 
 /// The maximum number of events that one input delivers.
@@ -31,12 +36,12 @@ const EVICTION_DIVISOR: usize = 16;
 /// All streams, this node's own included. See the [module](self).
 #[derive(Debug, Default)]
 pub(super) struct Streams {
-    streams: BTreeMap<NodeId, Stream>,
+    streams: BTreeMap<Origin, Stream>,
     bytes: usize,
     closed: Bounded<Closed, MAX_CLOSED_STREAMS>,
 }
 
-/// A stream that has ended. It returns with a removed sender, or if an earlier log of its sender
+/// A stream that was dropped. It returns with a removed sender, or if earlier logs of its sender
 /// displaced it after clocks were set back (rule B3).
 #[derive(Debug)]
 struct Closed {
@@ -59,28 +64,59 @@ pub(super) fn delivery_quota(env: &Env) -> usize {
     share.min(MAX_DELIVERIES_PER_INPUT)
 }
 
+/// The keys of all streams of a member.
+const fn of(id: NodeId) -> RangeInclusive<Origin> {
+    let (first, last) = (
+        Generation::ZERO,
+        Generation::new(Stamp::from_bits(u64::MAX)),
+    );
+    Origin {
+        id,
+        generation: first,
+    }..=Origin {
+        id,
+        generation: last,
+    }
+}
+
+/// The record of a stream's sender, unless that process is gone: restarted, down or left.
+pub(super) fn live_sender<'a>(
+    members: &'a Members,
+    id: NodeId,
+    stream: &Stream,
+) -> Option<&'a Record> {
+    let sender = members.table.get(id);
+    sender.filter(|sender| !stream.is_superseded && sender.state() == MemberState::Live)
+}
+
 impl Streams {
     pub(super) const fn bytes(&self) -> usize {
         self.bytes
     }
 
+    /// The stream of a member's current process.
     pub(super) fn of_member(&self, id: NodeId) -> Option<&Stream> {
-        self.streams.get(&id)
+        let mut streams = self.streams.range(of(id)).rev().map(|(_, stream)| stream);
+        streams.find(|stream| !stream.is_superseded)
     }
 
     /// The stream of a sender's process.
     pub(super) fn get(&self, origin: Origin) -> Option<&Stream> {
-        let stream = self.of_member(origin.id);
-        stream.filter(|stream| stream.incarnation_start == origin.generation)
+        self.streams.get(&origin)
     }
 
-    /// Changes a member's stream, if it has one.
+    /// All streams, for changes that leave their size alone.
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (Origin, &mut Stream)> {
+        (self.streams.iter_mut()).map(|(origin, stream)| (*origin, stream))
+    }
+
+    /// Changes a stream, if it exists.
     pub(super) fn change<R>(
         &mut self,
-        id: NodeId,
+        origin: Origin,
         change: impl FnOnce(&mut Stream) -> R,
     ) -> Option<R> {
-        let stream = self.streams.get_mut(&id)?;
+        let stream = self.streams.get_mut(&origin)?;
         let others = self.bytes.saturating_sub(stream.bytes());
         let result = change(stream);
         self.bytes = others.saturating_add(stream.bytes());
@@ -97,51 +133,86 @@ impl Streams {
         };
         let mut stream = Stream::new(env.now, origin.generation, position);
         stream.mark_backlog(backlog);
-        let replaced = self.streams.insert(origin.id, stream);
-        debug_assert!(replaced.is_none(), "a stream is closed before the next");
+        let replaced = self.streams.insert(origin, stream);
+        debug_assert!(replaced.is_none(), "a stream is opened once");
     }
 
-    /// Ends a member's stream unless it belongs to the process `current`.
-    pub(super) fn close_unless(
+    /// Creates the stream of a member's earlier process, unless it is too old to be kept. Returns
+    /// whether it did.
+    pub(super) fn open_superseded(
         &mut self,
         env: &Env,
         effects: &mut Effects,
-        id: NodeId,
-        current: Generation,
-    ) {
-        if self
-            .of_member(id)
-            .is_some_and(|stream| stream.incarnation_start != current)
+        origin: Origin,
+        position: u64,
+    ) -> bool {
+        // A stream that was dropped to meet the limit must not be passed a second time.
+        if (self.superseded(origin.id).nth(MAX_SUPERSEDED_STREAMS - 1))
+            .is_some_and(|oldest| origin < oldest)
         {
-            let closed = self.close(env, effects, id);
-            self.closed.extend(closed);
+            return false;
         }
+        self.open(env, origin, position);
+        self.change(origin, |stream| stream.is_superseded = true);
+        self.drop_excess(env, effects, origin.id);
+        true
     }
 
-    /// Ends the stream of a member that is being removed.
+    /// Records which process a member's log belongs to. The streams of its others are superseded.
+    pub(super) fn set_current(&mut self, env: &Env, effects: &mut Effects, current: Origin) {
+        for (origin, stream) in self.streams.range_mut(of(current.id)) {
+            stream.is_superseded = *origin != current;
+        }
+        self.drop_excess(env, effects, current.id);
+    }
+
+    /// A member's superseded streams, newest first.
+    fn superseded(&self, id: NodeId) -> impl Iterator<Item = Origin> {
+        let streams = self.streams.range(of(id)).rev();
+        streams.filter_map(|(origin, stream)| stream.is_superseded.then_some(*origin))
+    }
+
+    /// Drops a member's oldest superseded stream if it has too many.
+    fn drop_excess(&mut self, env: &Env, effects: &mut Effects, id: NodeId) {
+        let excess = self.superseded(id).nth(MAX_SUPERSEDED_STREAMS);
+        let closed =
+            excess.and_then(|origin| self.close(env, effects, origin, &mut delivery_quota(env)));
+        self.closed.extend(closed);
+    }
+
+    /// Drops the streams of a member that is being removed.
     pub(super) fn on_removed(&mut self, env: &Env, effects: &mut Effects, id: NodeId) {
         let mut ended: Vec<_> = self
             .closed
             .take_all(|closed| closed.origin.id == id)
             .collect();
-        ended.extend(self.close(env, effects, id));
+        let mut quota = delivery_quota(env);
+        while let Some((&origin, _)) = self.streams.range(of(id)).next() {
+            ended.extend(self.close(env, effects, origin, &mut quota));
+        }
         self.closed.extend(ended.into_iter().map(|closed| Closed {
             was_removed: true,
             ..closed
         }));
     }
 
-    /// Delivers what a stream holds, within one input's quota, and reports the rest as missed.
-    fn close(&mut self, env: &Env, effects: &mut Effects, id: NodeId) -> Option<Closed> {
-        let mut stream = self.streams.remove(&id)?;
+    /// Drops a stream. Delivers what it holds as far as `quota` lasts, and reports the rest as
+    /// missed.
+    fn close(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        origin: Origin,
+        quota: &mut usize,
+    ) -> Option<Closed> {
+        let mut stream = self.streams.remove(&origin)?;
         self.bytes = self.bytes.saturating_sub(stream.bytes());
         stream.close();
-        deliver(env, effects, id, &mut stream, &mut delivery_quota(env));
+        deliver(env, effects, origin.id, &mut stream, quota);
         stream.clear();
-        deliver(env, effects, id, &mut stream, &mut 1);
-        let generation = stream.incarnation_start;
+        deliver(env, effects, origin.id, &mut stream, &mut 1);
         Some(Closed {
-            origin: Origin { id, generation },
+            origin,
             position: stream.position(),
             was_removed: false,
         })
@@ -152,16 +223,18 @@ impl Streams {
         &mut self,
         env: &Env,
         effects: &mut Effects,
-        id: NodeId,
+        origin: Origin,
         quota: &mut usize,
     ) {
-        self.change(id, |stream| deliver(env, effects, id, stream, quota));
+        self.change(origin, |stream| {
+            deliver(env, effects, origin.id, stream, quota)
+        });
     }
 
     /// Emits what is ready in any stream, as far as `quota` lasts.
     pub(super) fn deliver_all(&mut self, env: &Env, effects: &mut Effects, quota: &mut usize) {
-        for (id, stream) in &mut self.streams {
-            deliver(env, effects, *id, stream, quota);
+        for (origin, stream) in &mut self.streams {
+            deliver(env, effects, origin.id, stream, quota);
         }
     }
 
@@ -170,14 +243,13 @@ impl Streams {
     pub(super) fn expire(&mut self, env: &Env, members: &Members) -> bool {
         let (now, interval) = (env.now, env.config.interval);
         let mut is_any_behind = false;
-        for (id, stream) in &mut self.streams {
+        for (origin, stream) in &mut self.streams {
             if stream.is_settled() {
                 continue;
             }
             let others = self.bytes.saturating_sub(stream.bytes());
             stream.expire(now);
-            let sender = members.table.get(*id);
-            match sender.filter(|sender| sender.state() == MemberState::Live) {
+            match live_sender(members, origin.id, stream) {
                 Some(sender) => stream.forget_unconfirmed(now, interval, sender.since()),
                 None => stream.give_up_expired(now, interval),
             }
@@ -192,10 +264,12 @@ impl Streams {
     /// every receiver gives it up.
     pub(super) fn enforce_budget(&mut self, env: &Env, effects: &mut Effects) {
         let (budget, own) = (buffer_bytes(env), env.own_id);
-        self.shrink(effects, own, budget.div_euclid(2));
+        if let Some((&own, _)) = self.streams.range(of(own)).next() {
+            self.shrink(effects, own, budget.div_euclid(2));
+        }
         while self.bytes > budget {
-            let others = self.streams.iter().filter(|(id, _)| **id != own);
-            let sizes = others.map(|(id, stream)| (stream.bytes(), *id));
+            let others = self.streams.iter().filter(|(origin, _)| origin.id != own);
+            let sizes = others.map(|(origin, stream)| (stream.bytes(), *origin));
             let Some((bytes, largest)) = sizes.max().filter(|(bytes, _)| *bytes > 0) else {
                 return;
             };
@@ -204,8 +278,8 @@ impl Streams {
         }
     }
 
-    fn shrink(&mut self, effects: &mut Effects, id: NodeId, max_bytes: usize) {
-        self.change(id, |stream| {
+    fn shrink(&mut self, effects: &mut Effects, origin: Origin, max_bytes: usize) {
+        self.change(origin, |stream| {
             while stream.bytes() > max_bytes && stream.evict() {
                 count(&mut effects.metrics.broadcasts_evicted);
             }

@@ -361,7 +361,12 @@ fn seems_expired(env: &Env, body: &Body<'_>, now: UnixTime) -> bool {
 
 /// The broadcasts in a member's log, in their writer's order.
 pub(crate) fn held(record: &Record) -> impl Iterator<Item = (Body<'_>, Broadcast<'_>)> {
-    record.log().entries().filter_map(|entry| {
+    held_in(record.log())
+}
+
+/// The broadcasts in a log, in their writer's order.
+pub(crate) fn held_in(log: &Log) -> impl Iterator<Item = (Body<'_>, Broadcast<'_>)> {
+    log.entries().filter_map(|entry| {
         let number = broadcast::number(entry.key)?;
         let body = Body::decode(entry.value?)?;
         let broadcast = Broadcast {

@@ -92,6 +92,13 @@ impl fmt::Display for Numbered<'_> {
                 )
             }
             Self::Want { upto, .. } => write!(f, "\n    wanted up to {upto}"),
+            Self::End { end, .. } => {
+                let (last, left, idle) = (end.last, end.left.as_millis(), end.idle.as_millis());
+                write!(
+                    f,
+                    "\n    ends at {last}, expires in {left} ms, idle for {idle} ms"
+                )
+            }
         }
     }
 }
