@@ -3,8 +3,8 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use redb::{
-    CompactionMode, Error, ReadableDatabase, ReadableTable, StorageBackend, TableDefinition,
-    TableError,
+    AccessGuard, CompactionMode, Error, ReadOnlyTable, ReadableDatabase, ReadableTable,
+    StorageBackend, TableDefinition, TableError,
 };
 
 use crate::backend::{Overlay, Shared};
@@ -12,6 +12,9 @@ use crate::creation;
 
 /// A key and its value.
 pub(crate) type Record = (Vec<u8>, Vec<u8>);
+
+/// A key and its new value, or `None` to remove it.
+pub(crate) type Change<'a> = (&'a [u8], Option<&'a [u8]>);
 
 const RECORDS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("records");
 
@@ -21,8 +24,38 @@ const CACHE_SIZE: usize = 4 << 20;
 /// A file is worth compacting if it is more than this many times as long as its records.
 const MAX_SPACE_AMPLIFICATION: u64 = 4;
 
+/// The bytes of a record that can be the map's key and metadata, with the default `max_key`.
+const MAX_KEY_BYTES: u64 = 640;
+
+/// The total size of some records.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Usage {
+    pub(crate) bytes: u64,
+    /// An upper bound for the part that is not the map's values, and so remains in tombstones.
+    pub(crate) key_bytes: u64,
+    /// An upper bound for the size of a record.
+    pub(crate) max_record: u64,
+}
+
+impl Usage {
+    /// Accounts for a change of the value under `key`.
+    pub(crate) fn replace(&mut self, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
+        let size = |value: Option<&[u8]>| {
+            value.map_or(0, |value| {
+                u64::try_from(key.len() + value.len()).unwrap_or(0)
+            })
+        };
+        let (old, new) = (size(old), size(new));
+        self.bytes = (self.bytes + new).saturating_sub(old);
+        self.max_record = self.max_record.max(new).min(self.bytes);
+        self.key_bytes =
+            (self.key_bytes + new.min(MAX_KEY_BYTES)).saturating_sub(old.min(MAX_KEY_BYTES));
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Database {
+    usage: Usage,
     backend: Shared,
     /// `None` after a failed write, because redb must then be reopened.
     redb: Option<redb::Database>,
@@ -36,9 +69,19 @@ impl Database {
                 creation::create(&backend)?;
             }
             let redb = open_verified(&backend)?;
-            let records = load(&redb)?;
+            let mut records = Vec::new();
+            let usage = scan(&redb, |key, value| {
+                records.push((key.to_vec(), value.to_vec()))
+            })?;
             let redb = Some(redb);
-            Ok((Self { backend, redb }, records))
+            Ok((
+                Self {
+                    usage,
+                    backend,
+                    redb,
+                },
+                records,
+            ))
         })
     }
 
@@ -48,19 +91,49 @@ impl Database {
         Ok(records)
     }
 
-    /// Applies changes atomically and durably. `None` removes a key.
+    /// The size of the records.
+    pub(crate) const fn usage(&self) -> Usage {
+        self.usage
+    }
+
+    /// The size that the records would have after changes to distinct keys.
+    pub(crate) fn usage_after<'a>(
+        &mut self,
+        changes: impl Iterator<Item = Change<'a>>,
+    ) -> Result<Usage, Error> {
+        self.modify(|redb, usage| {
+            let (table, mut after) = (read_table(redb)?, *usage);
+            for (key, value) in changes {
+                let old = table
+                    .as_ref()
+                    .map(|table| table.get(key))
+                    .transpose()?
+                    .flatten();
+                after.replace(key, old.as_ref().map(AccessGuard::value), value);
+            }
+            Ok(after)
+        })
+    }
+
+    /// The length of the file.
+    pub(crate) fn len(&self) -> Result<u64, Error> {
+        Ok(self.backend.len()?)
+    }
+
+    /// Applies changes atomically and durably.
     pub(crate) fn write<'a>(
         &mut self,
-        changes: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+        changes: impl Iterator<Item = Change<'a>>,
     ) -> Result<(), Error> {
-        self.modify(|redb| {
+        self.modify(|redb, usage| {
             let transaction = redb.begin_write()?;
             let mut table = transaction.open_table(RECORDS)?;
             for (key, value) in changes {
-                match value {
+                let old = match value {
                     Some(value) => table.insert(key, value)?,
                     None => table.remove(key)?,
                 };
+                usage.replace(key, old.as_ref().map(AccessGuard::value), value);
             }
             drop(table);
             transaction.commit()?;
@@ -74,30 +147,47 @@ impl Database {
     }
 
     /// Compacts the file if it is longer than `min_len` and consists mostly of unused space.
-    pub(crate) fn compact(&mut self, records: &[Record], min_len: u64) -> Result<(), Error> {
-        let live = records.iter().map(|(key, value)| key.len() + value.len());
-        let live = u64::try_from(live.sum::<usize>()).unwrap_or(u64::MAX);
-        if self.backend.len()? <= live.saturating_mul(MAX_SPACE_AMPLIFICATION).max(min_len) {
+    pub(crate) fn compact(&mut self, min_len: u64) -> Result<(), Error> {
+        if self.len()?
+            <= self
+                .usage
+                .bytes
+                .saturating_mul(MAX_SPACE_AMPLIFICATION)
+                .max(min_len)
+        {
             return Ok(());
         }
-        self.modify(|redb| {
-            redb.compact(CompactionMode::Maximum)?;
+        self.shrink(CompactionMode::Maximum)
+    }
+
+    /// Moves the records to the start of the file, and truncates the rest.
+    pub(crate) fn shrink(&mut self, mode: CompactionMode) -> Result<(), Error> {
+        self.modify(|redb, _| {
+            redb.compact(mode)?;
             Ok(())
         })
     }
 
     /// Runs `work` on the database, and reopens the database first if the previous call failed.
-    fn modify(
+    fn modify<T>(
         &mut self,
-        work: impl FnOnce(&mut redb::Database) -> Result<(), Error>,
-    ) -> Result<(), Error> {
-        let (redb, backend) = (self.redb.take(), &self.backend);
-        self.redb = Some(catch_corruption(|| {
-            let mut redb = redb.map_or_else(|| open_verified(backend), Ok)?;
-            work(&mut redb)?;
-            Ok(redb)
-        })?);
-        Ok(())
+        work: impl FnOnce(&mut redb::Database, &mut Usage) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        catch_corruption(|| {
+            let mut redb = match self.redb.take() {
+                Some(redb) => redb,
+                None => {
+                    let redb = open_verified(&self.backend)?;
+                    // The failed write may have taken effect.
+                    self.usage = scan(&redb, |_, _| {})?;
+                    redb
+                }
+            };
+            let mut usage = self.usage;
+            let result = work(&mut redb, &mut usage)?;
+            (self.redb, self.usage) = (Some(redb), usage);
+            Ok(result)
+        })
     }
 }
 
@@ -127,17 +217,25 @@ fn open_verified(backend: &Shared) -> Result<redb::Database, Error> {
     Ok(builder.create_with_backend(backend.clone())?)
 }
 
-fn load(redb: &redb::Database) -> Result<Vec<Record>, Error> {
-    let transaction = redb.begin_read()?;
-    let table = match transaction.open_table(RECORDS) {
-        // The first write creates the table.
-        Err(TableError::TableDoesNotExist(_)) => return Ok(Vec::new()),
-        table => table?,
-    };
-    let mut records = Vec::new();
-    for record in table.iter()? {
-        let (key, value) = record?;
-        records.push((key.value().to_vec(), value.value().to_vec()));
+type Table = ReadOnlyTable<&'static [u8], &'static [u8]>;
+
+/// The table of records. `None` until the first write creates it.
+fn read_table(redb: &redb::Database) -> Result<Option<Table>, Error> {
+    match redb.begin_read()?.open_table(RECORDS) {
+        Err(TableError::TableDoesNotExist(_)) => Ok(None),
+        table => Ok(Some(table?)),
     }
-    Ok(records)
+}
+
+/// Visits all records, and returns their size.
+fn scan(redb: &redb::Database, mut visit: impl FnMut(&[u8], &[u8])) -> Result<Usage, Error> {
+    let mut usage = Usage::default();
+    if let Some(table) = read_table(redb)? {
+        for record in table.iter()? {
+            let (key, value) = record?;
+            usage.replace(key.value(), None, Some(value.value()));
+            visit(key.value(), value.value());
+        }
+    }
+    Ok(usage)
 }

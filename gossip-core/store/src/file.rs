@@ -11,16 +11,15 @@ use redb::backends::FileBackend;
 use crate::backend::Shared;
 use crate::database::{Database, Record};
 use crate::error::OpenError;
-
-/// Files up to this length in bytes are never compacted.
-const MIN_COMPACTION_LEN: u64 = 4 << 20;
+use crate::reserve::ReserveFile;
+use crate::space::Space;
 
 /// A store file that is open for writing.
 #[derive(Debug)]
 pub(crate) struct File {
     path: PathBuf,
     id: FileId,
-    database: Database,
+    space: Space,
     /// Declared last, so that the database is closed before the lock is released.
     _lock: Lock,
 }
@@ -35,22 +34,16 @@ impl File {
             let lock = Lock::acquire(path, Access::Write)?;
             // On every open, because the process that created the file or its directories may have
             // died before this.
-            fs::canonicalize(path)?
-                .ancestors()
-                .try_for_each(sync_parent)?;
-            let (mut database, records) = Database::open(lock.backend()?)?;
-            // Compaction needs free space, and a full disk must not keep the node from starting. If
-            // the error persists, the next write reports it.
-            if let Err(error) = database.compact(&records, MIN_COMPACTION_LEN) {
-                log!(warn, Logger::default(), "store", "compaction failed",
-                    path = ?path, error = escape(&error.to_string()));
-            }
-            let file = Self {
+            let real_path = fs::canonicalize(path)?;
+            real_path.ancestors().try_for_each(sync_parent)?;
+            let (database, records) = Database::open(lock.backend()?)?;
+            let mut file = Self {
                 path: path.to_owned(),
                 id: FileId::of(&lock.0.metadata()?),
-                database,
+                space: Space::new(database, ReserveFile::beside(&real_path)),
                 _lock: lock,
             };
+            file.compact(Space::prepare);
             Ok((file, records))
         })
     }
@@ -60,10 +53,24 @@ impl File {
         &self.path
     }
 
-    /// Commits a batch atomically and durably.
+    /// Commits a settled batch atomically and durably.
     pub(crate) fn write(&mut self, batch: &StoreBatch) -> Result<(), redb::Error> {
         self.check_path()?;
-        self.database.write(batch.iter())
+        self.space.write(|| batch.iter())
+    }
+
+    /// Returns unused space to the file system, if that is due.
+    pub(crate) fn reclaim(&mut self) {
+        self.compact(Space::reclaim);
+    }
+
+    /// Compaction needs free space, and its failure must not stop the node. If the error persists,
+    /// the next write reports it.
+    fn compact(&mut self, how: fn(&mut Space) -> Result<(), redb::Error>) {
+        if let Err(error) = how(&mut self.space) {
+            log!(warn, Logger::default(), "store", "compaction failed",
+                path = ?self.path, error = escape(&error.to_string()));
+        }
     }
 
     /// Fails if the file was removed, replaced or emptied. The next start would not find further
@@ -206,8 +213,13 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("a.redb");
         let (mut file, _) = File::open(&path).unwrap();
-        let failing = std::iter::from_fn(|| panic!("makes the write fail"));
-        file.database.write(failing).unwrap_err();
+        // The first pass over the changes only sizes them.
+        let passes = std::cell::Cell::new(0);
+        let failing = || {
+            let is_commit = passes.replace(1) == 1;
+            std::iter::from_fn(move || is_commit.then(|| panic!("makes the write fail")))
+        };
+        file.space.write(failing).unwrap_err();
         let again = File::open(&path).unwrap_err();
         assert!(matches!(again, OpenError::Locked(_)), "{again}");
         file.write(&StoreBatch::default()).unwrap();

@@ -38,6 +38,8 @@
 //!   every acknowledged batch. This assumes that the disk honours `fsync`.
 //! - Corruption that affects an acknowledged batch is reported as [`OpenError::Damaged`], never
 //!   rolled back silently. A missing or empty file, or an intact older copy, cannot be detected.
+//! - Deleting keys frees disk space, even if the disk is full. For that, an open store holds a
+//!   reserve in an unnamed file in its directory: up to 1,280 bytes per key, and up to 5 MiB more.
 //! - The memory of pending batches is proportional to the node's state.
 //!
 //! The manual (`docs/guarantees.md`, under Durability) lists what survives each kind of restart.
@@ -54,6 +56,8 @@ mod database;
 mod error;
 mod file;
 mod host;
+mod reserve;
+mod space;
 mod writer;
 
 use std::path::Path;

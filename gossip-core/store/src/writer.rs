@@ -184,6 +184,7 @@ impl Writer {
                     .wait_while(state, |state| state.is_settling);
                 state = waited.unwrap_or_else(PoisonError::into_inner);
             }
+            let is_stored = written.is_ok();
             let was_last = written.is_err() && state.is_closing;
             match written {
                 Ok(()) => {
@@ -201,6 +202,9 @@ impl Writer {
             tasks.into_iter().for_each(Waker::wake);
             if was_last {
                 return;
+            }
+            if is_stored {
+                file.reclaim();
             }
         }
     }

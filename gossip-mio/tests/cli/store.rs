@@ -349,6 +349,47 @@ fn leave_keeps_the_store_unless_forget_is_given() {
     }
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+#[ignore = "requires mount"]
+fn deleting_keys_frees_a_full_disk() {
+    for restarts in [false, true] {
+        let folder = tempfile::tempdir().unwrap();
+        let run = |program: &str, arguments: &[&str]| {
+            let output = Command::new(program)
+                .args(arguments)
+                .arg(folder.path())
+                .output();
+            output.is_ok_and(|output| output.status.success())
+        };
+        assert!(run("mount", &["-t", "tmpfs", "-o", "size=3m", "none"]));
+        let mut agent = start(folder.path(), 17, None);
+        let post = |agent: &Agent, path, form| ask(&agent.socket, "POST", path, &form).unwrap().0;
+        let put = |agent: &Agent, n: usize| {
+            post(
+                agent,
+                "/v1/put",
+                json!({"key": format!("k{n}"), "value": "x".repeat(100_000)}),
+            )
+        };
+        let fitted = (0..100).take_while(|n| put(&agent, *n) == 200).count();
+        if restarts {
+            drop(agent);
+            agent = start(folder.path(), 17, None);
+        }
+        post(&agent, "/v1/delete_prefix", json!({"prefix": "k"}));
+        // A failed commit is retried after a second.
+        crate::recovery::wait_until("the store", || put(&agent, 0) == 200);
+        let again = (0..fitted / 2)
+            .take_while(|n| put(&agent, *n) == 200)
+            .count();
+        drop(agent);
+        assert!(run("umount", &[]));
+        assert!((10..30).contains(&fitted), "{fitted}");
+        assert_eq!(again, fitted / 2, "restart: {restarts}");
+    }
+}
+
 #[test]
 #[ignore = "requires mount"]
 fn an_agent_survives_a_full_disk_and_stores_everything_once_there_is_space() {

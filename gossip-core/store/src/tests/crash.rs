@@ -116,7 +116,7 @@ impl History {
         self.acknowledged = found.iter().cloned().collect();
 
         self.arm(2, 60);
-        if database.compact(&found, 0).is_err() {
+        if database.compact(0).is_err() {
             return Phase::Compaction;
         }
         for _ in 0..below(&mut self.rng, 6) {
@@ -207,9 +207,9 @@ fn read_with_redb_2(bytes: &[u8]) -> Vec<Record> {
 #[test]
 fn release_0_2_0_opens_a_closed_store_that_is_new_grown_or_compacted() {
     let disk = Disk::default();
-    let reopen = |work: &dyn Fn(&mut Database, &[Record])| {
-        let (mut database, found) = Database::open(disk.backend()).unwrap();
-        work(&mut database, &found);
+    let reopen = |work: &dyn Fn(&mut Database)| {
+        let (mut database, _) = Database::open(disk.backend()).unwrap();
+        work(&mut database);
         drop(database);
         let expected = Database::read(disk.backend()).unwrap();
         assert!(read_with_redb_2(&disk.bytes()) == expected);
@@ -218,10 +218,10 @@ fn release_0_2_0_opens_a_closed_store_that_is_new_grown_or_compacted() {
     let keys = || (0..400_u64).map(|n| n.to_be_bytes().repeat(3));
     let puts = keys().map(|key| (key, Some(vec![1; 500]))).collect();
     let removals = keys().skip(40).map(|key| (key, None)).collect();
-    reopen(&|_, _| {});
-    reopen(&|database, _| write(database, &puts).unwrap());
-    let grown = reopen(&|database, _| write(database, &removals).unwrap());
-    let compacted = reopen(&|database, found| database.compact(found, 0).unwrap());
+    reopen(&|_| {});
+    reopen(&|database| write(database, &puts).unwrap());
+    let grown = reopen(&|database| write(database, &removals).unwrap());
+    let compacted = reopen(&|database| database.compact(0).unwrap());
     assert!(compacted < grown);
 }
 

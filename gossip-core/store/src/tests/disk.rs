@@ -1,5 +1,6 @@
 //! A simulated file whose unsynced writes are dropped, reordered or torn by a power loss.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -8,8 +9,10 @@ use rand_core::Rng;
 use redb::{BackendError, StorageBackend};
 
 use crate::backend::Shared;
+use crate::reserve::Reserve;
 
 const SECTOR_BYTES: usize = 512;
+const BLOCK_BYTES: usize = 4096;
 
 pub(super) fn below(rng: &mut ChaCha8Rng, bound: usize) -> usize {
     usize::try_from(rng.next_u32()).unwrap() % bound
@@ -29,6 +32,40 @@ struct State {
     operations: usize,
     /// Once `operations` has reached this, every further one fails.
     limit: Option<usize>,
+    /// The size of the disk in bytes, if it is limited.
+    capacity: Option<usize>,
+    /// The blocks that have been written. The others are holes, and take no space.
+    blocks: BTreeSet<usize>,
+    reserved: usize,
+}
+
+impl State {
+    fn used(&self) -> usize {
+        self.blocks.len() * BLOCK_BYTES + self.reserved
+    }
+
+    fn check_capacity(&self, more: usize) -> io::Result<()> {
+        match self.capacity.is_some_and(|max| self.used() + more > max) {
+            true => Err(io::ErrorKind::StorageFull.into()),
+            false => Ok(()),
+        }
+    }
+
+    /// Updates the allocated blocks. A write that does not fit keeps those that do.
+    fn allocate(&mut self, operation: &Operation) -> io::Result<()> {
+        match operation {
+            Operation::Resize(len) => drop(self.blocks.split_off(&len.div_ceil(BLOCK_BYTES))),
+            Operation::Write { offset, data, .. } => {
+                for block in offset / BLOCK_BYTES..(offset + data.len()).div_ceil(BLOCK_BYTES) {
+                    if !self.blocks.contains(&block) {
+                        self.check_capacity(BLOCK_BYTES)?;
+                        self.blocks.insert(block);
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -108,6 +145,23 @@ impl Disk {
         })))
     }
 
+    pub(super) fn of_size(bytes: usize) -> Self {
+        let disk = Self::default();
+        disk.state().capacity = Some(bytes);
+        disk
+    }
+
+    /// Leaves no free space.
+    pub(super) fn exhaust(&self) {
+        let mut state = self.state();
+        state.capacity = Some(state.used());
+    }
+
+    /// The allocated bytes, including the reserve.
+    pub(super) fn used(&self) -> usize {
+        self.state().used()
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap()
     }
@@ -133,7 +187,7 @@ impl Disk {
     /// The file that a restarted process finds. Unsynced writes are visible, and still at risk.
     pub(super) fn after_kill(&self) -> Self {
         let mut state = self.state().clone();
-        state.limit = None;
+        (state.limit, state.reserved) = (None, 0);
         Self(Arc::new(Mutex::new(state)))
     }
 
@@ -145,7 +199,15 @@ impl Disk {
         for operation in &state.unsynced {
             operation.apply_partly(&mut file, rng, loss_percent);
         }
-        Self::with(file)
+        let blocks = state
+            .blocks
+            .range(..file.len().div_ceil(BLOCK_BYTES))
+            .copied()
+            .collect();
+        let disk = Self::with(file);
+        disk.state().capacity = state.capacity;
+        disk.state().blocks = blocks;
+        disk
     }
 
     fn begin_operation(&self) -> io::Result<MutexGuard<'_, State>> {
@@ -159,8 +221,18 @@ impl Disk {
 
     fn submit(&self, operation: Operation) -> Result<(), BackendError> {
         let mut state = self.begin_operation()?;
+        state.allocate(&operation)?;
         operation.apply(&mut state.visible);
         state.unsynced.push(operation);
+        Ok(())
+    }
+}
+
+impl Reserve for Disk {
+    fn resize(&mut self, old: u64, new: u64) -> io::Result<()> {
+        let mut state = self.state();
+        state.check_capacity(new.saturating_sub(old).try_into().unwrap())?;
+        state.reserved = new.try_into().unwrap();
         Ok(())
     }
 }

@@ -1,5 +1,6 @@
 mod crash;
 mod disk;
+mod full_disk;
 mod node_crash;
 
 use super::*;

@@ -1,0 +1,169 @@
+//! The store's use of the disk: deleting frees space, even if the disk is full (rule K7).
+//!
+//! redb is copy-on-write, so a delete needs free space before it returns any. The store therefore
+//! holds a [`Reserve`], and grows only while that is whole. A batch that does not grow the store
+//! may borrow it. Every step is an ordinary commit or compaction, so crash safety is unaffected.
+
+use std::io::ErrorKind;
+
+use redb::{CompactionMode, Error};
+
+use crate::database::{Change, Database, Usage};
+use crate::reserve::Reserve;
+
+/// Files up to this length in bytes are compacted only on a full disk.
+const MIN_COMPACTION_LEN: u64 = 4 << 20;
+
+/// The minimum size of the reserve, and the step by which it changes.
+const RESERVE_STEP: u64 = 256 << 10;
+
+/// The reserve per byte that a delete has to write, because pages may be half empty.
+const RESERVE_FACTOR: u64 = 2;
+
+/// An upper bound for what a page with one record adds to its size.
+const PAGE_HEADER_BYTES: u64 = 64;
+
+/// By how many bytes the records may grow while the disk is full, so that the records of a restart
+/// and the tombstones of unstored writes fit.
+const GROWTH_ALLOWANCE: u64 = 4096;
+
+/// By how many bytes a tombstone may exceed the write that it replaces.
+const TOMBSTONE_ALLOWANCE: u64 = 64;
+
+/// A database and its reserve. See the [module](self).
+#[derive(Debug)]
+pub(crate) struct Space {
+    database: Database,
+    reserve: Box<dyn Reserve>,
+    reserved: u64,
+    /// The smallest size of the records since the last commit that did not need the reserve.
+    covered: u64,
+    /// The largest size of the records since the last compaction.
+    peak: u64,
+    /// Whether there was no commit since the last compaction for a full disk.
+    is_squeezed: bool,
+}
+
+fn is_full(error: &Error) -> bool {
+    let is_full = |kind| matches!(kind, ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
+    matches!(error, Error::Io(error) if is_full(error.kind()))
+}
+
+impl Space {
+    pub(crate) fn new(database: Database, reserve: impl Reserve + 'static) -> Self {
+        let bytes = database.usage().bytes;
+        Self {
+            database,
+            reserve: Box::new(reserve),
+            reserved: 0,
+            covered: bytes,
+            peak: bytes,
+            is_squeezed: false,
+        }
+    }
+
+    /// Compacts a newly opened file that consists mostly of unused space, and takes the reserve.
+    pub(crate) fn prepare(&mut self) -> Result<(), Error> {
+        let compacted = self.database.compact(MIN_COMPACTION_LEN);
+        self.refill();
+        compacted
+    }
+
+    /// Applies changes to distinct keys atomically and durably.
+    pub(crate) fn write<'a, I: Iterator<Item = Change<'a>>>(
+        &mut self,
+        changes: impl Fn() -> I,
+    ) -> Result<(), Error> {
+        let written = self.try_write(&changes);
+        // The file may have enough unused space, in pages of the wrong size.
+        if written.as_ref().is_err_and(is_full) && !self.is_squeezed && self.squeeze().is_ok() {
+            return self.try_write(&changes);
+        }
+        written
+    }
+
+    fn try_write<'a, I: Iterator<Item = Change<'a>>>(
+        &mut self,
+        changes: &impl Fn() -> I,
+    ) -> Result<(), Error> {
+        let mut max_usage = self.database.usage();
+        changes().for_each(|(key, value)| max_usage.replace(key, None, value));
+        let reserved = self.reserve_for(max_usage);
+        let written = match reserved.and_then(|()| self.database.write(changes())) {
+            Ok(()) => {
+                self.covered = self.database.usage().bytes;
+                Ok(())
+            }
+            Err(error) if is_full(&error) => self.borrow(changes, error),
+            Err(error) => Err(error),
+        };
+        let bytes = self.database.usage().bytes;
+        (self.covered, self.peak) = (self.covered.min(bytes), self.peak.max(bytes));
+        self.is_squeezed &= written.is_err();
+        self.refill();
+        written
+    }
+
+    /// Writes into the reserve, or fails with `full` if the changes would grow the store.
+    fn borrow<'a, I: Iterator<Item = Change<'a>>>(
+        &mut self,
+        changes: impl Fn() -> I,
+        full: Error,
+    ) -> Result<(), Error> {
+        // Released first, because reopening after a failed write may need space too.
+        self.resize(0)?;
+        let after = self.database.usage_after(changes())?.bytes;
+        let removals = changes().filter(|(_, value)| value.is_none());
+        let tombstones: u64 = removals.map(|_| TOMBSTONE_ALLOWANCE).sum();
+        if after > (self.covered + GROWTH_ALLOWANCE).max(self.database.usage().bytes + tombstones) {
+            return Err(full);
+        }
+        self.database.write(changes())
+    }
+
+    /// Returns unused space to the file system, if the disk is full or the records have halved.
+    /// Call it after a successful [`write`](Self::write).
+    pub(crate) fn reclaim(&mut self) -> Result<(), Error> {
+        let usage = self.database.usage();
+        if self.reserve_for(usage).is_err() {
+            self.squeeze()
+        } else if usage.bytes < self.peak / 2 && self.database.len()? > MIN_COMPACTION_LEN {
+            self.peak = usage.bytes;
+            self.database.shrink(CompactionMode::Maximum)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Compacts the file with the help of the reserve. It only moves pages towards the start,
+    /// because packing them may grow the file first.
+    fn squeeze(&mut self) -> Result<(), Error> {
+        self.is_squeezed = true;
+        self.resize(0)?;
+        let compacted = self.database.shrink(CompactionMode::Balanced);
+        self.refill();
+        compacted
+    }
+
+    /// Fits the reserve to the records. If the disk is full, the next write finds out.
+    fn refill(&mut self) {
+        let _ = self.reserve_for(self.database.usage());
+    }
+
+    /// Sizes the reserve so that all keys could be deleted. Fails only if the disk is full.
+    fn reserve_for(&mut self, usage: Usage) -> Result<(), Error> {
+        // A page is a power of two long. Any change may copy the largest, and so may compaction.
+        let pages = usage.key_bytes + (usage.max_record + PAGE_HEADER_BYTES).next_power_of_two();
+        let needed = (pages * RESERVE_FACTOR).next_multiple_of(RESERVE_STEP) + RESERVE_STEP;
+        let resized = self.resize(self.reserved.clamp(needed, needed + RESERVE_STEP));
+        resized.or_else(|error| if is_full(&error) { Err(error) } else { Ok(()) })
+    }
+
+    fn resize(&mut self, len: u64) -> Result<(), Error> {
+        if len != self.reserved {
+            self.reserve.resize(self.reserved, len)?;
+            self.reserved = len;
+        }
+        Ok(())
+    }
+}
