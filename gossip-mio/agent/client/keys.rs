@@ -261,17 +261,19 @@ impl Rotate {
         for old in old.filter(|old| *old != new) {
             change(&link, "remove", old)?;
         }
-        let down = names(&all(&link)?, "down");
-        let count = items(part(key_of(&all(&link)?, &new), "held_by")).len();
+        let found = all(&link)?;
+        let count = items(part(key_of(&found, &new), "held_by")).len();
         print_progress(match count {
             0 | 1 => format!("this agent uses only {new}; no other member is up"),
             _ => format!("all {count} members use {new}, and this agent holds no other key"),
         })?;
-        if !down.is_empty() {
-            print_progress(format!(
-                "down: {}; install the new key there before they restart",
-                down.join(", ")
-            ))?;
+        for field in ["down", "left"] {
+            let away = names(&found, field).join(", ");
+            if !away.is_empty() {
+                print_progress(format!(
+                    "{field}: {away}; install the new key there before they restart"
+                ))?;
+            }
         }
         Ok(())
     }

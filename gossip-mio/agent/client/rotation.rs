@@ -19,8 +19,8 @@ pub(super) struct Scope {
     #[arg(long)]
     pub(super) cluster: bool,
 
-    /// With --cluster, proceed although members are down. They may be unable to rejoin until their
-    /// key files are updated by hand
+    /// With --cluster, proceed although members are down or have left. They may be unable to rejoin
+    /// until their key files are updated by hand
     #[arg(long, requires = "cluster")]
     ignore_down: bool,
 }
@@ -87,11 +87,13 @@ impl Scope {
 }
 
 fn warn_of_down(answer: &Value) {
-    if !items(part(answer, "down")).is_empty() {
-        let sentence = format!(
-            "down, and not changed: {}; they cannot rejoin without the key in use, so copy a live member's key file to them",
-            text(answer, "down")
-        );
-        print_diagnostic("warning", &sentence);
+    for field in ["down", "left"] {
+        if !items(part(answer, field)).is_empty() {
+            let sentence = format!(
+                "{field}, and not changed: {}; they cannot rejoin without the key in use, so copy a live member's key file to them",
+                text(answer, field)
+            );
+            print_diagnostic("warning", &sentence);
+        }
     }
 }

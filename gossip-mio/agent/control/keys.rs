@@ -78,7 +78,7 @@ impl Control {
         };
         let keys: Vec<_> = keys.into_iter().map(form).collect();
         Ok(timed(
-            json!({ "keys": keys, "unknown": unknown, "down": down, "accept_changes": accepting }),
+            json!({ "keys": keys, "unknown": unknown, "down": down, "left": self.left_members(), "accept_changes": accepting }),
         ))
     }
 

@@ -25,6 +25,9 @@ pub(crate) struct Entry {
     pub(crate) address: SocketAddr,
     /// When the member joined, which tells one run of its process from the next.
     up_since_ms: Option<UnixTime>,
+    /// Whether the member had left. It is then not expected back, but a key change concerns it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_left: bool,
 }
 
 impl Entry {
@@ -33,6 +36,7 @@ impl Entry {
             name: member.name(),
             address: member.address(),
             up_since_ms: member.up_since(),
+            has_left: member.status() == Status::Left,
         }
     }
 }
@@ -84,7 +88,21 @@ impl Roster {
     /// The members of the previous run that have not been seen since this agent started.
     #[cfg(unix)]
     pub(crate) fn missing(&self) -> Vec<Entry> {
-        self.state().missing.clone()
+        let state = self.state();
+        state
+            .missing
+            .iter()
+            .filter(|one| !one.has_left)
+            .cloned()
+            .collect()
+    }
+
+    /// The members that had left in the previous run, and have not been seen since.
+    #[cfg(unix)]
+    pub(crate) fn left(&self) -> Vec<Name> {
+        let state = self.state();
+        let left = state.missing.iter().filter(|one| one.has_left);
+        left.map(|one| one.name.clone()).collect()
     }
 
     /// Stops expecting a member. Returns whether it was missing.
@@ -111,7 +129,7 @@ impl Roster {
             let hash = node.table_hash();
             let has_changed = mem::replace(&mut state.hash, hash) != hash;
             let others = node.members().filter(|one| one.id() != node.id());
-            let seen = others.map(|one| (one.status(), Entry::of(&one)));
+            let seen = others.map(|one| Entry::of(&one));
             (has_changed || is_late).then(|| seen.collect::<Vec<_>>())
         });
         if let Some(others) = others {
@@ -133,17 +151,16 @@ impl Roster {
 
 impl State {
     /// Applies the current member list, which excludes this node.
-    fn update(&mut self, others: &[(Status, Entry)]) {
+    fn update(&mut self, others: &[Entry]) {
         // A member that kept running has the full list: any member not on it was removed.
-        let kept_running = |one: &Entry| one.up_since_ms.is_some() && self.missing.contains(one);
-        if others.iter().any(|(_, one)| kept_running(one)) {
+        let kept_running =
+            |one: &Entry| !one.has_left && one.up_since_ms.is_some() && self.missing.contains(one);
+        if others.iter().any(kept_running) {
             self.missing.clear();
         }
-        let is_back = |name: &Name| others.iter().any(|(_, one)| one.name == *name);
+        let is_back = |name: &Name| others.iter().any(|one| one.name == *name);
         self.missing.retain(|one| !is_back(&one.name));
-        let stay = others.iter().filter(|(status, _)| *status != Status::Left);
-        let stay = stay.map(|(_, one)| one).chain(&self.missing);
-        self.entries = stay.cloned().collect();
+        self.entries = others.iter().chain(&self.missing).cloned().collect();
         self.entries.sort_by(|a, b| a.name.cmp(&b.name));
     }
 }
@@ -158,13 +175,14 @@ mod tests {
             name: Name::new(name).unwrap(),
             address: ([10, 0, 0, 1], 7946).into(),
             up_since_ms: Some(UnixTime::from_millis(joined)),
+            has_left: false,
         }
     }
 
     #[test]
     fn absent_members_are_missing_unless_a_peer_kept_running() {
         let before = ["b", "c", "d"].map(|name| entry(name, 1));
-        let missing = |others: &[(Status, Entry)]| {
+        let missing = |others: &[Entry]| {
             let mut state = State {
                 missing: before.to_vec(),
                 ..State::default()
@@ -176,20 +194,23 @@ mod tests {
         };
         let expected = |missing: &str, entries: &str| (missing.to_owned(), entries.to_owned());
         assert_eq!(missing(&[]), expected("bcd", "bcd"));
-        let started = (Status::Up, entry("c", 2));
+        let started = entry("c", 2);
         assert_eq!(
             missing(std::slice::from_ref(&started)),
             expected("bd", "bcd")
         );
-        let left = (Status::Left, entry("d", 2));
-        assert_eq!(missing(&[started.clone(), left]), expected("b", "bc"));
-        let down = (Status::Down, entry("b", 1));
+        let left = Entry {
+            has_left: true,
+            ..entry("d", 2)
+        };
+        assert_eq!(missing(&[started.clone(), left]), expected("b", "bcd"));
+        let down = entry("b", 1);
         assert_eq!(
             missing(&[started, down]),
             expected("", "bc"),
             "c knows of b"
         );
-        let still_running = (Status::Up, entry("b", 1));
+        let still_running = entry("b", 1);
         assert_eq!(
             missing(&[still_running]),
             expected("", "b"),

@@ -171,6 +171,33 @@ fn an_unreachable_member_stops_a_rotation_until_it_is_ignored() {
     meet(&[&a, &b]);
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn a_member_that_has_left_stops_a_rotation_even_after_a_restart() {
+    let hosts = Hosts::new();
+    let state = hosts.0.path().join("state");
+    let start = || hosts.start("200ms", "a", &[OPT_IN, "--state", state.to_str().unwrap()]);
+    let mut a = start();
+    let b = hosts.start("200ms", "b", &[OPT_IN, "--seed", &a.address]);
+    meet(&[&a, &b]);
+    b.signal("-TERM");
+    a.wait_for("member_left", |_| true);
+    assert_exits(&hosts.change(&a, &["rotate"], "0b"), 4, "b (left");
+    let roster = || fs::read_to_string(state.join("a.members")).unwrap_or_default();
+    crate::recovery::wait_until("the roster", || roster().contains("has_left"));
+    a.signal("-TERM");
+    a.child.wait().unwrap();
+    let a = start();
+    assert_exits(&a.asked(&["wait", "--synced"]), 0, "");
+    assert_exits(&hosts.change(&a, &["rotate"], "0b"), 4, "b (left");
+    hosts.assert_only_key(&["a", "b"], "0a");
+    let forced = hosts.change(&a, &["add", "--ignore-down"], "0b");
+    assert_exits(&forced, 0, "left, and not changed: b");
+    assert_exits(&a.asked(&["forget", "b"]), 0, "");
+    assert_exits(&hosts.change(&a, &["rotate"], "0b"), 0, "");
+    hosts.assert_only_key(&["a"], "0b");
+}
+
 #[test]
 fn agents_that_share_a_key_file_rotate_together() {
     let hosts = Hosts::new();

@@ -63,6 +63,8 @@ struct Participants {
     live_hash: u64,
     /// The members that are down, or have not returned since this agent restarted.
     down: Vec<Name>,
+    /// The members that are leaving or have left. They may only be rebooting.
+    left: Vec<Name>,
     /// Whether this agent has yet to find its cluster.
     is_isolated: bool,
 }
@@ -127,6 +129,10 @@ impl Control {
             let cause = "down, and may be unable to rejoin after this change; restore or forget it, or pass --ignore-down and update its key file by hand";
             obstacles.add(name, cause);
         }
+        for name in members.left.iter().filter(|_| !ignore_down) {
+            let cause = "left, and may be unable to rejoin after this change; restart or forget it, or pass --ignore-down and update its key file by hand";
+            obstacles.add(name, cause);
+        }
         obstacles.check("this step was refused")?;
         let holds = |body: &Value| report(body).is_some_and(|report| report.keys.contains(&key));
         if matches!(step, Step::Remove(_)) && !claims.values().any(holds) {
@@ -142,12 +148,25 @@ impl Control {
         let mut names: Vec<_> = members.live.values().map(Name::as_str).collect();
         names.sort_unstable();
         Ok(timed(
-            json!({ "fingerprint": key, "members": names, "down": members.down }),
+            json!({ "fingerprint": key, "members": names, "down": members.down, "left": members.left }),
         ))
+    }
+
+    /// The other members that are leaving or have left, also before this agent restarted.
+    pub(super) fn left_members(&self) -> Vec<Name> {
+        let earlier = self.peers.roster().map(|roster| roster.left());
+        self.handle.read(|node| {
+            let others = node.members().filter(|one| one.id() != node.id());
+            let left = others.filter(|one| matches!(one.status(), Status::Leaving | Status::Left));
+            let earlier = earlier.into_iter().flatten();
+            let earlier = earlier.filter(|name| node.member(NodeId::of(name)).is_none());
+            left.map(|one| one.name()).chain(earlier).collect()
+        })
     }
 
     fn participants(&self) -> Participants {
         let missing = self.peers.roster().map(|roster| roster.missing());
+        let left = self.left_members();
         self.handle.read(|node| {
             let live = node.members().filter(must_confirm);
             let live: BTreeMap<_, _> = live.map(|one| (one.id(), one.name())).collect();
@@ -158,6 +177,7 @@ impl Control {
                 own: node.id(),
                 live_hash: live_hash(node),
                 down: down.map(|one| one.name()).chain(missing).collect(),
+                left,
                 is_isolated: live.len() < 2 && !node.readiness().is_ready(),
                 live,
             }
