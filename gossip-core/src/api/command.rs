@@ -450,7 +450,10 @@ pub enum CommandError {
     NoQueries,
     /// A member that the command concerns lacks a capability: it runs an older release, or was
     /// built without a feature. [`Node::members_without`](crate::Node::members_without) lists all
-    /// such members.
+    /// such members that are in the table.
+    ///
+    /// For a capability of the map, the member may also have left, or not have been seen since a
+    /// restart of the cluster. If it is gone for good, [`Command::Forget`] it.
     #[error(
         "member {name} does not support {capability}: upgrade it{}",
         if *others == 0 { alloc::string::String::new() } else { alloc::format!(" and {others} more") }

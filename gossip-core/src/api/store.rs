@@ -16,7 +16,7 @@
 //!
 //! | Key | Value | Purpose |
 //! |---|---|---|
-//! | `Format` | format version, cluster name and node name | rejecting another node's store |
+//! | `Format` | format version, names and outdated members | rejecting another node's store; capabilities |
 //! | `Stamp` | the latest stamp | monotonic generations and stamps, even if the clock went back |
 //! | `Attributes` | the attributes set by the application | advertising them from the start |
 //! | `Member`, by id | the member's address | finding the cluster if no seed responds |

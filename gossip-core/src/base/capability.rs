@@ -91,18 +91,30 @@ pub(crate) struct CapabilitySet(u8);
 impl CapabilitySet {
     pub(crate) const EMPTY: Self = Self(0);
 
+    /// The capabilities whose use leaves writes in the map, which a member that is away finds on
+    /// its return.
+    pub(crate) const OF_MAP: Self = Self(Capability::LargeWrites.bit() | Capability::Batches.bit());
+
     /// What a member with this advertised set lacks. One without a map needs no map capability.
     pub(crate) fn lacking_in(advertised: &[u8]) -> Self {
         let byte = advertised.first().copied().unwrap_or(0);
         let exempt = match byte & NO_MAP_BIT {
             0 => 0,
-            _ => Capability::LargeWrites.bit() | Capability::Batches.bit(),
+            _ => Self::OF_MAP.0,
         };
         Self(!(byte | exempt))
     }
 
     pub(crate) const fn contains(self, capability: Capability) -> bool {
         self.0 & capability.bit() != 0
+    }
+
+    pub(crate) const fn intersection(self, other: Self) -> Self {
+        Self(self.0 & other.0)
+    }
+
+    pub(crate) const fn union(self, other: Self) -> Self {
+        Self(self.0 | other.0)
     }
 
     /// Records that a capability is in use.
@@ -141,6 +153,7 @@ impl MemberName {
     #[cfg(any(
         test,
         feature = "map",
+        feature = "store",
         feature = "messages",
         feature = "broadcast-channel"
     ))]

@@ -1,12 +1,13 @@
 //! The read API for capabilities.
 
 use super::machine::Node;
-use super::view::{Member, Status};
+use super::view::Member;
 #[cfg(feature = "map")]
 use crate::api::command::CommandError;
 use crate::base::capability::Capability;
 #[cfg(feature = "map")]
 use crate::base::key_value::{Key, Value};
+use crate::model::membership::lacking::outdated_in;
 #[cfg(feature = "map")]
 use crate::protocol::capabilities;
 
@@ -29,11 +30,13 @@ impl Member<'_> {
 
 impl Node {
     /// The members to upgrade before all have a capability, in id order. Members that are down
-    /// count, because they may return. Those that have left do not, nor do members without a map
-    /// for a capability of the map. O(members).
+    /// count, because they may return. Those that have left count only for the capabilities of the
+    /// map, and members without a map only for the others. O(members).
     pub fn members_without(&self, capability: Capability) -> impl Iterator<Item = Member<'_>> {
-        self.members()
-            .filter(move |member| member.status() != Status::Left && member.lacks(capability))
+        self.members().filter(move |member| {
+            let record = self.members.table.get(member.id());
+            record.is_some_and(|record| outdated_in(record).contains(capability))
+        })
     }
 
     /// Checks the size of a map write against `max_key`, `max_value` and the capabilities of the

@@ -225,6 +225,10 @@ impl Node {
 
     /// Removes a member that is down or has left, and stops contacting it.
     fn forget(&mut self, id: NodeId) -> Result<(), CommandError> {
+        #[cfg(feature = "store")]
+        if (self.local).stop_awaiting(&self.env, &mut self.members, &mut self.effects, id) {
+            return Ok(());
+        }
         match self.members.table.state(id) {
             None | Some(MemberState::Removed) => Err(CommandError::UnknownMember(id)),
             Some(MemberState::Live) => Err(CommandError::MemberAlive(id)),

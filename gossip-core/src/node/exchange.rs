@@ -251,6 +251,8 @@ impl Node {
         if change.is_removed {
             self.channel.on_removed(env, effects, id);
         }
+        #[cfg(feature = "store")]
+        self.local.stop_awaiting(env, members, effects, id);
         if let Some(address) = change.address_when_removed {
             self.removal.removed_addresses.record(id, address);
         }

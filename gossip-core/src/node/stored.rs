@@ -14,6 +14,7 @@ use crate::base::time::Instant;
 use crate::model::member_log::attribute::decode_address;
 #[cfg(feature = "map")]
 use crate::model::replica::StoredReplica;
+use crate::protocol::local::awaited::Outdated;
 
 /// What the store holds apart from the map, for detecting changes.
 #[derive(Debug, Default)]
@@ -23,15 +24,18 @@ pub(super) struct Stored {
     pub(super) configured: Vec<Key>,
     /// The format in the `Format` record, which also names the owner, once that is written.
     pub(super) format: Option<u8>,
+    /// The outdated members at the end of that record. Releases up to 0.3.0 write no list, and
+    /// ignore one.
+    pub(super) outdated: Option<Outdated>,
     pub(super) stamp: Stamp,
     /// The generation and latest version of this node's log when its attributes were last compared
     /// with the stored ones.
     pub(super) known: Option<(Generation, u64)>,
     pub(super) attributes: Vec<u8>,
     pub(super) addresses: BTreeMap<NodeId, SocketAddr>,
-    /// When the members' addresses were last compared with the stored ones, and the member count
-    /// then.
-    pub(super) scanned: Option<(Instant, usize)>,
+    /// When the members' addresses were last compared with the stored ones, and the numbers of
+    /// members and of outdated ones then.
+    pub(super) scanned: Option<(Instant, (usize, u32))>,
 }
 
 /// All records of a store.
@@ -56,7 +60,9 @@ impl Records {
             let key = RecordKey::decode(key.as_ref()).ok_or(Damaged)?;
             match key {
                 RecordKey::Format => {
-                    read.stored.format = Some(check_owner(config, identity, value)?);
+                    let (format, rest) = check_owner(config, identity, value)?;
+                    read.stored.format = Some(format);
+                    read.stored.outdated = read_outdated(rest)?;
                 }
                 RecordKey::Stamp => {
                     let bits = value.try_into().map_err(|_| Damaged)?;
@@ -80,18 +86,38 @@ impl Records {
     }
 }
 
-/// Checks that a store belongs to this node and has a supported format, which it returns.
-fn check_owner(config: &Config, identity: &Identity, value: &[u8]) -> Result<u8, RestoreError> {
+/// Decodes the list of outdated members, if there is one. Further bytes are left to later versions.
+fn read_outdated(bytes: &[u8]) -> Result<Option<Outdated>, Damaged> {
+    let Some((count, mut rest)) = bytes.split_first() else {
+        return Ok(None);
+    };
+    let mut outdated = Vec::new();
+    for _ in 0..*count {
+        let (id, name): (u64, &str);
+        ((id, name), rest) = postcard::take_from_bytes(rest).map_err(|_| Damaged)?;
+        outdated.push((NodeId::from_u64(id), name.to_string()));
+    }
+    Ok(Some(outdated))
+}
+
+/// Checks that a store belongs to this node and has a supported format. Returns that, and the rest
+/// of the record.
+fn check_owner<'a>(
+    config: &Config,
+    identity: &Identity,
+    value: &'a [u8],
+) -> Result<(u8, &'a [u8]), RestoreError> {
     let (format, owner) = value.split_first().ok_or(Damaged)?;
     if *format > FORMAT {
         return Err(RestoreError::Later(*format));
     }
-    let (name, cluster): (&str, &str) = postcard::from_bytes(owner).map_err(|_| Damaged)?;
+    let ((name, cluster), rest): ((&str, &str), _) =
+        postcard::take_from_bytes(owner).map_err(|_| Damaged)?;
     if name != identity.name().as_str() || cluster != config.cluster {
         return Err(RestoreError::Foreign {
             name: name.to_string(),
             cluster: cluster.to_string(),
         });
     }
-    Ok(*format)
+    Ok((*format, rest))
 }

@@ -9,6 +9,7 @@ use super::machine::Node;
 use super::stored::{Records, Stored};
 use crate::api::config::Config;
 use crate::api::store::{BASE_FORMAT, Damaged, RecordKey, RestoreError, StoreBatch};
+use crate::base::capability::Capability;
 use crate::base::codec;
 use crate::base::identity::{Identity, NodeId};
 use crate::base::key_value::{Key, Value};
@@ -93,7 +94,12 @@ impl Node {
             known.swap(at, other);
         }
         let ids = known.iter().map(|(id, _)| *id).collect();
-        node.local.set_stored_members(&node.env, ids);
+        // A later format shows that no member was outdated when it was first used.
+        let is_unclassified = stored.outdated.is_none() && stored.format == Some(BASE_FORMAT);
+        let unclassified_since = is_unclassified.then_some(stored.stamp);
+        (node.local).set_stored_members(&node.env, ids, unclassified_since);
+        let outdated = stored.outdated.clone().unwrap_or_default();
+        (node.local).await_members(&node.env, &mut node.members, &mut node.effects, outdated);
         for (id, address) in known {
             node.removal.removed_addresses.record(id, address);
         }
@@ -113,23 +119,41 @@ impl Node {
         #[cfg(feature = "map")]
         self.shared_map.poll_store(&mut batch);
         self.store_attributes(&mut stored, &mut batch);
-        self.store_addresses(&mut stored, &mut batch);
+        if self.is_scan_due(&mut stored) {
+            self.store_addresses(&mut stored, &mut batch);
+            let outdated = self.local.outdated_members(&self.env, &self.members);
+            if outdated != stored.outdated {
+                stored.outdated = outdated;
+                self.store_owner(&mut stored, &mut batch);
+            }
+        }
         let stamp = self.effects.hlc.next(&self.env.clock, self.env.now);
         let is_late = stamp.time() >= stored.stamp.time().saturating_add(STAMP_STORE_PERIOD);
         if !batch.is_empty() || is_late {
             stored.stamp = stamp;
             batch.put(RecordKey::Stamp, &stamp.to_bits().to_be_bytes());
         }
-        let format = self.store_format();
-        if stored.format < Some(format) && !batch.is_empty() {
-            stored.format = Some(format);
-            let mut owner = alloc::vec![format];
-            let name = self.members.name_of(self.env.own_id);
-            codec::append(&mut owner, &(name.as_str(), &*self.env.config.cluster));
-            batch.put(RecordKey::Format, &owner);
+        if stored.format < Some(self.store_format()) && !batch.is_empty() {
+            self.store_owner(&mut stored, &mut batch);
         }
         self.stored = Some(stored);
         (!batch.is_empty()).then_some(batch)
+    }
+
+    /// Writes the `Format` record.
+    fn store_owner(&self, stored: &mut Stored, batch: &mut StoreBatch) {
+        let format = self.store_format().max(stored.format.unwrap_or(0));
+        stored.format = Some(format);
+        let mut owner = alloc::vec![format];
+        let name = self.members.name_of(self.env.own_id);
+        codec::append(&mut owner, &(name.as_str(), &*self.env.config.cluster));
+        if let Some(outdated) = &stored.outdated {
+            owner.push(u8::try_from(outdated.len()).unwrap_or(u8::MAX));
+            for (id, name) in outdated {
+                codec::append(&mut owner, &(id.as_u64(), name.as_str()));
+            }
+        }
+        batch.put(RecordKey::Format, &owner);
     }
 
     /// The earliest format that can hold the node's state, which keeps a downgrade possible.
@@ -163,22 +187,29 @@ impl Node {
         }
     }
 
-    /// Stores the members' addresses (rule K5). Members that left are kept, since the whole cluster
-    /// may have shut down gracefully. So is a limited number not seen since the start, since this
-    /// node may be the first one back.
-    fn store_addresses(&self, stored: &mut Stored, batch: &mut StoreBatch) {
+    /// Whether to compare the members with the stored ones now.
+    fn is_scan_due(&self, stored: &mut Stored) -> bool {
         let (now, table) = (self.env.now, &self.members.table);
-        if let Some((at, members)) = stored.scanned {
+        let counts = (table.len(), table.lacking_len(Capability::LargeWrites));
+        if let Some((at, before)) = stored.scanned {
             // Store new members promptly, because all nodes may be killed just after they have met.
-            let wait = match table.len() == members {
+            let wait = match counts == before {
                 true => ADDRESS_SCAN_INTERVALS,
                 false => u32::from(table.is_large()),
             };
             if now.saturating_since(at) < self.env.intervals(wait) {
-                return;
+                return false;
             }
         }
-        stored.scanned = Some((now, table.len()));
+        stored.scanned = Some((now, counts));
+        true
+    }
+
+    /// Stores the members' addresses (rule K5). Members that left are kept, since the whole cluster
+    /// may have shut down gracefully. So is a limited number not seen since the start, since this
+    /// node may be the first one back.
+    fn store_addresses(&self, stored: &mut Stored, batch: &mut StoreBatch) {
+        let table = &self.members.table;
         let mut unknown = 0_usize;
         let max = table.len().saturating_add(MAX_UNSEEN_STORED_MEMBERS);
         stored.addresses.retain(|id, _| {

@@ -53,6 +53,8 @@ impl Node {
             &mut self.effects,
             required_pings,
         );
+        #[cfg(feature = "store")]
+        (self.local).review_awaited(&self.env, &mut self.members, &mut self.effects);
         self.effects.emit_outdated(&self.env, &self.members);
         self.failure
             .sweep(&self.env, &self.members, &mut self.effects);

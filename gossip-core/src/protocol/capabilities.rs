@@ -6,9 +6,13 @@ use crate::base::capability::{Capability, MemberName};
 use crate::base::key_value::{Key, Value};
 #[cfg(feature = "map")]
 use crate::context::Env;
-#[cfg(any(feature = "map", feature = "broadcast-channel"))]
-use crate::context::Members;
 use crate::model::membership::Record;
+#[cfg(any(feature = "map", feature = "broadcast-channel"))]
+use crate::{
+    base::{capability::CapabilitySet, codec, identity::NodeId},
+    context::Members,
+    model::membership::lacking::awaited_by,
+};
 
 /// Checks that all the members that a command concerns have a capability.
 ///
@@ -34,8 +38,7 @@ pub(crate) fn require<'a>(
     })
 }
 
-/// Whether this node has learned its cluster, and no live or down member lacks a capability (rule
-/// U1a). O(1).
+/// Whether this node has learned its cluster, and no member lacks a capability (rule U1a). O(1).
 #[cfg(any(feature = "map", feature = "broadcast-channel"))]
 pub(crate) fn all_have(members: &Members, capability: Capability) -> bool {
     members.is_learned && !members.table.any_lacks(capability)
@@ -52,7 +55,21 @@ pub(crate) fn require_all(members: &Members, capability: Capability) -> Result<(
         return Ok(());
     }
     require(capability, members.table.outdated(capability))?;
-    Err(CommandError::ClusterUnknown { capability })
+    let of_map = CapabilitySet::OF_MAP.contains(capability);
+    let mut awaited = members
+        .table
+        .iter()
+        .filter(|_| of_map)
+        .filter_map(awaited_by);
+    Err(match awaited.find_map(codec::take::<(u64, u32, &str)>) {
+        Some(((id, others, name), _)) => CommandError::MissingCapability {
+            capability,
+            member: NodeId::from_u64(id),
+            name: MemberName::new(name),
+            others: usize::try_from(others).unwrap_or(usize::MAX),
+        },
+        None => CommandError::ClusterUnknown { capability },
+    })
 }
 
 /// Whether a map write exceeds the limits of version 0.2.0.

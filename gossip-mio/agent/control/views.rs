@@ -336,8 +336,14 @@ impl Control {
 
 /// The capabilities that a member would need an upgrade for.
 fn lacked_by(node: &Node, id: NodeId) -> Vec<Capability> {
-    let member = node.member(id).filter(|one| one.status() != Status::Left);
-    let lacks = |capability: &Capability| member.is_some_and(|one| one.lacks(*capability));
+    let lacks = |capability: &Capability| {
+        // A member that has left still counts for the map, because it may only be rebooting.
+        let of_map = matches!(capability, Capability::LargeWrites | Capability::Batches);
+        let member = node
+            .member(id)
+            .filter(|one| of_map || one.status() != Status::Left);
+        member.is_some_and(|one| one.lacks(*capability))
+    };
     Capability::ALL.iter().copied().filter(lacks).collect()
 }
 

@@ -47,6 +47,10 @@ pub(crate) const COORDINATE: &[u8] = &[12];
 /// The state of the member's stream on the broadcast channel. Absent until it has used the channel.
 pub(crate) const CHANNEL_MARKER: &[u8] = &[14];
 
+/// An outdated member that this one remembers from its store and has not seen since: its id, the
+/// number of further ones, and its name. Absent if there is none.
+pub(crate) const AWAITED_MEMBER: &[u8] = &[16];
+
 /// The key as text, or `None` if it is not an application key.
 pub(crate) fn user_key(key: &[u8]) -> Option<&str> {
     core::str::from_utf8(key)

@@ -2,10 +2,26 @@
 
 use super::member::{MemberState, Record};
 use crate::base::capability::{Capability, CapabilitySet};
+use crate::model::member_log::attribute::AWAITED_MEMBER;
 
-/// For each capability, the number of live or down members that lack it.
+/// For each capability, the number of members that lack it, or await a member that does.
 #[derive(Debug)]
 pub(super) struct Lacking([u32; Capability::ALL.len()]);
+
+/// The capabilities that the cluster must not use because this member lacks them (rule U1a). One
+/// that has left may only be rebooting.
+pub(crate) fn outdated_in(record: &Record) -> CapabilitySet {
+    match record.state() {
+        MemberState::Live | MemberState::Down => record.lacking(),
+        MemberState::Left => record.lacking().intersection(CapabilitySet::OF_MAP),
+        MemberState::Removed => CapabilitySet::EMPTY,
+    }
+}
+
+/// The entry by which a live member awaits an outdated one (rule U1c).
+pub(crate) fn awaited_by(record: &Record) -> Option<&[u8]> {
+    (record.log().get(AWAITED_MEMBER)).filter(|_| record.state() == MemberState::Live)
+}
 
 impl Lacking {
     pub(super) const fn new() -> Self {
@@ -14,9 +30,9 @@ impl Lacking {
 
     /// The capabilities whose counts include a member.
     pub(super) fn of(record: &Record) -> CapabilitySet {
-        match record.state() {
-            MemberState::Live | MemberState::Down => record.lacking(),
-            MemberState::Left | MemberState::Removed => CapabilitySet::EMPTY,
+        match awaited_by(record) {
+            Some(_) => outdated_in(record).union(CapabilitySet::OF_MAP),
+            None => outdated_in(record),
         }
     }
 
@@ -32,9 +48,11 @@ impl Lacking {
         }
     }
 
-    /// Whether any member lacks a capability.
-    pub(super) fn any(&self, capability: Capability) -> bool {
+    /// The count of one capability.
+    pub(super) fn count(&self, capability: Capability) -> u32 {
         let mut counts = self.0.iter().zip(Capability::ALL);
-        counts.any(|(count, counted)| *counted == capability && *count > 0)
+        counts
+            .find(|(_, counted)| **counted == capability)
+            .map_or(0, |(count, _)| *count)
     }
 }

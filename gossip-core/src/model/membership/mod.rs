@@ -20,7 +20,7 @@ mod buckets;
 pub(crate) mod capacity;
 pub(crate) mod change;
 pub(crate) mod datacenter;
-mod lacking;
+pub(crate) mod lacking;
 pub(crate) mod member;
 pub(crate) mod observers;
 pub(crate) mod ownership;

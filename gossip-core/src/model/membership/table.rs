@@ -31,7 +31,7 @@ use siphasher::sip::SipHasher13;
 
 use super::buckets::Buckets;
 use super::datacenter::{DatacenterId, Datacenters};
-use super::lacking::Lacking;
+use super::lacking::{Lacking, outdated_in};
 use super::member::{MemberState, Record};
 use super::ownership::{Group, TableFields};
 use super::region::{Region, SPLIT_BITS};
@@ -261,16 +261,21 @@ impl Table {
         self.datacenters.down()
     }
 
-    /// Whether a live or down member lacks a capability, or may lack it because its log is
-    /// incomplete. O(1).
+    /// Whether a member that counts under rule U1a lacks a capability, or may lack it because its
+    /// log is incomplete. O(1).
     pub(crate) fn any_lacks(&self, capability: Capability) -> bool {
-        self.lacking.any(capability)
+        self.lacking_len(capability) > 0
     }
 
-    /// The live and down members that are known to lack a capability. O(members).
+    /// The number of members for which [`Self::any_lacks`] holds.
+    pub(crate) fn lacking_len(&self, capability: Capability) -> u32 {
+        self.lacking.count(capability)
+    }
+
+    /// The members that count under rule U1a and are known to lack a capability. O(members).
     pub(crate) fn outdated(&self, capability: Capability) -> impl Iterator<Item = &Record> {
         self.iter()
-            .filter(move |record| Lacking::of(record).contains(capability) && record.has_status())
+            .filter(move |record| outdated_in(record).contains(capability) && record.has_status())
     }
 
     /// Which members are in which datacenter.

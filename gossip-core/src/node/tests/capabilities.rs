@@ -124,7 +124,7 @@ fn put_error(node: &mut Node, len: usize) -> std::string::String {
 }
 
 #[test]
-fn an_old_member_blocks_large_writes_until_it_has_left() {
+fn an_old_member_blocks_large_writes_until_it_is_removed() {
     let mut nodes = pair();
     for len in [70, 71] {
         run(&mut nodes[0], Command::put(key(len), value(1))).unwrap();
@@ -169,7 +169,7 @@ fn an_old_member_blocks_large_writes_until_it_has_left() {
     }
     for (state, counts) in [
         (MemberState::Down, true),
-        (MemberState::Left, false),
+        (MemberState::Left, true),
         (MemberState::Live, true),
         (MemberState::Removed, false),
     ] {
@@ -283,4 +283,126 @@ fn an_old_member_is_reported_once_a_minute_if_a_capability_is_in_use() {
                 .all(|it| it.starts_with("member b does not support map keys"))
         );
     }
+}
+
+type Records = std::collections::BTreeMap<Vec<u8>, Vec<u8>>;
+
+/// Node `a`, started from `records` at this second.
+fn restored(records: &Records, second: u64) -> Node {
+    let identity = Identity::new("a", address(1)).unwrap();
+    let wall = WALL.saturating_add(Duration::from_secs(second));
+    let config = config(|config| config.remove_after = Duration::from_secs(100));
+    Node::restore(config, identity, [2; 32], at(second * 1000), wall, records).unwrap()
+}
+
+/// A node that starts at this second, with `a` as its seed.
+fn joiner(name: &str, port: u16, second: u64) -> Node {
+    let identity = Identity::new(name, address(port)).unwrap();
+    let wall = WALL.saturating_add(Duration::from_secs(second));
+    let config = config(|config| config.seeds = [address(1)].into());
+    Node::new(config, identity, [3; 32], at(second * 1000), wall).unwrap()
+}
+
+fn save(node: &mut Node, records: &mut Records) {
+    for (key, value) in node.poll_store().unwrap_or_default().iter() {
+        match value {
+            Some(value) => records.insert(key.to_vec(), value.to_vec()),
+            None => records.remove(key),
+        };
+    }
+}
+
+/// The store of `a` after three seconds with `b` and `c`.
+fn store_with(is_c_outdated: bool) -> Records {
+    let mut records = Records::new();
+    let mut nodes = [restored(&records, 0), joiner("b", 2, 0), joiner("c", 3, 0)];
+    play(&mut nodes, 0, 2000);
+    save(&mut nodes[0], &mut records);
+    if is_c_outdated {
+        nodes[2].withdraw_capabilities();
+    }
+    play(&mut nodes, 2000, 3000);
+    save(&mut nodes[0], &mut records);
+    records
+}
+
+fn blocker(node: &mut Node) -> Option<NodeId> {
+    match put_large(node) {
+        Ok(()) => None,
+        Err(CommandError::MissingCapability { member, .. }) => Some(member),
+        Err(error) => panic!("{error}"),
+    }
+}
+
+#[test]
+fn an_old_member_that_is_away_blocks_large_writes_across_restarts_of_all_others() {
+    let id = joiner("c", 3, 0).id();
+    for remedy in ["upgrade", "forget", "timeout"] {
+        let mut records = store_with(true);
+        let mut nodes = [restored(&records, 4)];
+        play(&mut nodes, 4000, 5000);
+        save(&mut nodes[0], &mut records);
+        // Only `a` has a store.
+        let mut nodes = std::vec![restored(&records, 6), joiner("b", 2, 6)];
+        play(&mut nodes, 6000, 40_000);
+        for node in &mut nodes {
+            assert!(put_error(node, MAX_VALUE + 1).starts_with("member c does not"));
+        }
+        match remedy {
+            "upgrade" => nodes.push(joiner("c", 3, 40)),
+            "forget" => run(&mut nodes[0], Command::Forget { id }).unwrap(),
+            _ => {}
+        }
+        play(
+            &mut nodes,
+            40_000,
+            if remedy == "timeout" { 110_000 } else { 43_000 },
+        );
+        assert!(
+            nodes.iter_mut().all(|node| blocker(node).is_none()),
+            "{remedy}"
+        );
+    }
+}
+
+#[test]
+fn the_absent_members_of_an_earlier_release_count_as_old_unless_a_peer_kept_running() {
+    let c = joiner("c", 3, 0).id();
+    for (is_earlier, kept_running, expected) in [
+        (false, false, None),
+        (true, false, Some(c)),
+        (true, true, None),
+    ] {
+        let mut records = store_with(false);
+        if is_earlier {
+            assert_eq!(
+                records.get_mut(&[0][..]).unwrap().pop(),
+                Some(0),
+                "the empty list"
+            );
+        }
+        let mut nodes = [
+            restored(&records, 4),
+            joiner("b", 2, if kept_running { 0 } else { 4 }),
+        ];
+        play(&mut nodes, 4000, 40_000);
+        assert_eq!(nodes.each_mut().map(blocker), [expected; 2]);
+    }
+}
+
+#[test]
+fn a_restored_node_reports_an_old_member_that_cannot_sync_its_map() {
+    let mut records = Records::new();
+    let mut nodes = [restored(&records, 0)];
+    play(&mut nodes, 0, 1000);
+    put_large(&mut nodes[0]).unwrap();
+    save(&mut nodes[0], &mut records);
+    let mut nodes = [restored(&records, 2), joiner("b", 2, 2)];
+    nodes[1].withdraw_capabilities();
+    let emitted = play(&mut nodes, 2000, 6000).swap_remove(0);
+    assert!(
+        emitted
+            .iter()
+            .any(|it| matches!(it, Event::MemberOutdated { .. }))
+    );
 }

@@ -8,7 +8,8 @@ use crate::api::event::Event;
 use crate::base::key_value::{Key, Value};
 use crate::context::{Effects, Env, Members};
 use crate::model::member_log::attribute::{
-    CAPABILITIES, CHANNEL_MARKER, COORDINATE, LOG_TOMBSTONE_DIVISOR, MEMBERSHIP_SETTINGS,
+    AWAITED_MEMBER, CAPABILITIES, CHANNEL_MARKER, COORDINATE, LOG_TOMBSTONE_DIVISOR,
+    MEMBERSHIP_SETTINGS,
 };
 use crate::model::member_log::log::Log;
 
@@ -103,6 +104,7 @@ fn check(env: &Env, own: &Log, key: &[u8], value: Option<&[u8]>) -> Result<(), C
         .dead_size()
         .saturating_add(own.size_of(CAPABILITIES))
         .saturating_add(own.size_of(CHANNEL_MARKER))
+        .saturating_add(own.size_of(AWAITED_MEMBER))
         .saturating_add(own.size_of(COORDINATE))
         .saturating_add(own.size_of(MEMBERSHIP_SETTINGS));
     let size = own.size_with(env.age(), key, value);

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use super::machine::Local;
 use super::readiness::Tracker;
 use super::standing::Standing;
+use crate::base::hlc::Stamp;
 use crate::base::identity::NodeId;
 use crate::base::time::Instant;
 use crate::context::{Env, Members};
@@ -22,6 +23,9 @@ pub(super) struct Learning {
     /// Stored members that may be missing from the table.
     stored_members: Vec<NodeId>,
     stored_members_deadline: Option<Instant>,
+    /// The last stamp of a store that does not say which of its members are outdated, until that
+    /// is decided.
+    unclassified_since: Option<Stamp>,
 }
 
 impl Learning {
@@ -31,9 +35,41 @@ impl Learning {
         while self.stored_members.pop_if(is_known).is_some() {}
         if self.has_peer_table || env.config.bootstrap {
             let is_overdue = self.stored_members_deadline.is_some_and(|at| at <= env.now);
-            return self.stored_members.is_empty() || is_overdue;
+            return self.stored_members.is_empty()
+                || is_overdue && self.unclassified_since.is_none();
         }
         self.stored_members_deadline.is_none() && seeds.is_own_only_seed(env)
+    }
+}
+
+#[cfg(feature = "store")]
+impl Learning {
+    pub(super) const fn has_unclassified(&self) -> bool {
+        self.unclassified_since.is_some()
+    }
+
+    /// Once the wait for the stored members of an earlier release is over, returns those that must
+    /// count as outdated (rule U1c).
+    pub(super) fn take_unclassified(
+        &mut self,
+        env: &Env,
+        members: &Members,
+    ) -> Option<Vec<NodeId>> {
+        let is_overdue = self.stored_members_deadline.is_some_and(|at| at <= env.now);
+        let has_table = self.has_peer_table || env.config.bootstrap;
+        let is_over = self.stored_members.is_empty() || is_overdue && has_table;
+        let stopped = self.unclassified_since.take_if(|_| is_over)?;
+        // A peer that kept running knows every member that was not removed.
+        let kept_running = members.table.iter().any(|record| {
+            record.id() != env.own_id
+                && record.heard().is_some()
+                && record.log().generation().stamp() < stopped
+        });
+        let ids = self.stored_members.iter().copied();
+        Some(
+            ids.filter(|id| !kept_running && members.table.get(*id).is_none())
+                .collect(),
+        )
     }
 }
 
@@ -55,9 +91,16 @@ impl Local {
         self.learning.has_peer_table = true;
     }
 
-    /// Records the other members that a store lists.
+    /// Records the other members that a store lists. `unclassified_since` is its last stamp, if any
+    /// of them may be outdated without being listed as such.
     #[cfg(feature = "store")]
-    pub(crate) fn set_stored_members(&mut self, env: &Env, ids: Vec<NodeId>) {
+    pub(crate) fn set_stored_members(
+        &mut self,
+        env: &Env,
+        ids: Vec<NodeId>,
+        unclassified_since: Option<Stamp>,
+    ) {
+        self.learning.unclassified_since = unclassified_since.filter(|_| !ids.is_empty());
         let deadline = env.in_intervals(STORED_MEMBER_WAIT_INTERVALS);
         self.learning.stored_members_deadline = (!ids.is_empty()).then_some(deadline);
         self.learning.stored_members = ids;

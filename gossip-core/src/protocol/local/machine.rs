@@ -3,6 +3,8 @@
 use core::net::SocketAddr;
 
 use super::agreement::Watches;
+#[cfg(feature = "store")]
+use super::awaited::Awaited;
 use super::broadcast::Broadcasts;
 use super::departure::{Departure, LeaveStage};
 use super::learned::Learning;
@@ -23,6 +25,8 @@ pub(crate) struct Local {
     pub(super) joining: Joining,
     pub(super) readiness: Tracker,
     pub(super) learning: Learning,
+    #[cfg(feature = "store")]
+    pub(super) awaited: Awaited,
     /// When this node came up, by the clocks of the members that it knew.
     pub(super) up_since: UnixTime,
     /// The leave that was requested, if any.
@@ -42,6 +46,8 @@ impl Local {
             joining: Joining::default(),
             readiness: Tracker::default(),
             learning: Learning::default(),
+            #[cfg(feature = "store")]
+            awaited: Awaited::default(),
             up_since: UnixTime::from_millis(0),
             departure: None,
             leave_pushes: 0,

@@ -12,6 +12,7 @@
 //! | [`departure`] | decides when the hand-over of a leave ends |
 //! | [`readiness`] | decides whether the node is ready to serve |
 //! | [`learned`] | decides whether the node knows all members of its cluster |
+//! | `awaited` | remembers outdated members across a restart |
 //! | [`name_conflict`] | decides which of two live nodes keeps a name |
 //! | [`attributes`] | writes the application's attributes |
 //! | [`broadcast`] | writes broadcasts and delivers those of others |
@@ -26,6 +27,8 @@
 
 pub(crate) mod agreement;
 pub(crate) mod attributes;
+#[cfg(feature = "store")]
+pub(crate) mod awaited;
 pub(crate) mod broadcast;
 pub(crate) mod departure;
 mod learned;

@@ -25,7 +25,7 @@ pub(crate) struct Peer {
     pub(crate) address: SocketAddr,
     /// Whether a full version vector, which is large, is already queued for this address.
     pub(crate) awaits_vector: bool,
-    /// Whether the map has held a write that this peer cannot decode (rule M6h).
+    /// Whether the map holds a write that this peer cannot decode (rule M6h).
     pub(crate) is_outdated: bool,
 }
 

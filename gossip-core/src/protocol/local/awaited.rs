@@ -1,0 +1,122 @@
+//! Outdated members that this node knew before it restarted, and has not seen since (rule U1c).
+//!
+//! If all nodes that knew such a member restart together, no table lists it. They therefore
+//! remember it in their stores, and publish that they await it, which keeps the whole cluster from
+//! using the capabilities of the map.
+
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use super::machine::Local;
+use crate::base::capability::{Capability, MemberName};
+use crate::base::codec;
+use crate::base::identity::NodeId;
+use crate::base::time::Instant;
+use crate::context::{Effects, Env, Members};
+use crate::model::member_log::attribute::{AWAITED_MEMBER, Declared};
+use crate::model::membership::{MemberState, Record};
+
+/// The maximum number of outdated members that a store lists. Those that are away come first.
+const MAX_OUTDATED_MEMBERS: usize = 64;
+
+/// The ids and names of outdated members.
+pub(crate) type Outdated = Vec<(NodeId, String)>;
+
+/// The members that this node awaits. See the [module](self).
+#[derive(Debug, Default)]
+pub(super) struct Awaited {
+    members: Outdated,
+    /// When they would have been removed, had they been down since they were first awaited.
+    deadline: Option<Instant>,
+}
+
+impl Local {
+    /// Begins to await members.
+    pub(crate) fn await_members(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+        mut outdated: Outdated,
+    ) {
+        outdated.retain(|(id, _)| *id != env.own_id && env.admits(*id));
+        outdated.truncate(MAX_OUTDATED_MEMBERS);
+        self.awaited = Awaited {
+            members: outdated,
+            deadline: Some(env.now.saturating_add(env.config.remove_after)),
+        };
+        self.awaited.publish(env, members, effects);
+    }
+
+    /// Stops awaiting a member, because the table now covers it or it was forgotten. Returns
+    /// whether it was awaited.
+    pub(crate) fn stop_awaiting(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+        id: NodeId,
+    ) -> bool {
+        let at = self.awaited.members.iter().position(|(it, _)| *it == id);
+        if let Some(at) = at {
+            self.awaited.members.remove(at);
+            self.awaited.publish(env, members, effects);
+        }
+        at.is_some()
+    }
+
+    /// Begins to await the members of an earlier release's store, and gives up overdue ones.
+    pub(crate) fn review_awaited(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+    ) {
+        if let Some(ids) = self.learning.take_unclassified(env, members) {
+            let outdated = ids.into_iter().map(|id| (id, id.to_string())).collect();
+            self.await_members(env, members, effects, outdated);
+        }
+        if self.awaited.deadline.take_if(|at| *at <= env.now).is_some() {
+            self.awaited.members = Vec::new();
+            self.awaited.publish(env, members, effects);
+        }
+    }
+
+    /// The outdated members to store. `None` while those of an earlier release's store are unknown.
+    pub(crate) fn outdated_members(&self, env: &Env, members: &Members) -> Option<Outdated> {
+        if self.learning.has_unclassified() {
+            return None;
+        }
+        let known = members.table.outdated(Capability::LargeWrites);
+        let (live, away): (Vec<&Record>, Vec<_>) = known
+            .filter(|record| record.id() != env.own_id)
+            .partition(|record| record.state() == MemberState::Live);
+        let named = |record: &Record| {
+            let name = MemberName::new(record.display_name().as_str());
+            (record.id(), name.as_str().to_string())
+        };
+        let known = away.into_iter().chain(live).map(named);
+        let all = self.awaited.members.iter().cloned().chain(known);
+        Some(all.take(MAX_OUTDATED_MEMBERS).collect())
+    }
+}
+
+impl Awaited {
+    fn publish(&self, env: &Env, members: &mut Members, effects: &mut Effects) {
+        let value = self.members.split_first().map(|((id, name), others)| {
+            let (mut value, others) = (Vec::new(), u32::try_from(others.len()).unwrap_or(u32::MAX));
+            codec::append(
+                &mut value,
+                &(id.as_u64(), others, MemberName::new(name).as_str()),
+            );
+            value
+        });
+        let published = members.own_log(env).and_then(|log| log.get(AWAITED_MEMBER));
+        // A leaving node pushes only its latest entry, which must remain its status.
+        let is_leaving = (members.table.get(env.own_id))
+            .is_some_and(|own| matches!(own.declared(), Declared::Leaving | Declared::Left));
+        if published != value.as_deref() && !is_leaving {
+            effects.publish(env, members, AWAITED_MEMBER, value.as_deref());
+        }
+    }
+}
