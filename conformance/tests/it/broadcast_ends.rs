@@ -88,6 +88,24 @@ fn broadcasts_in_the_log_outlive_a_restart() {
 }
 
 #[test]
+fn broadcasts_that_expired_in_the_log_are_reported() {
+    let mut cluster = Cluster::of(4).config(brief).form();
+    cluster.world.withdraw_capabilities(host(1));
+    cluster.pass(SECOND);
+    send(&mut cluster, 2);
+    cluster.cut_off([3]);
+    send(&mut cluster, 3);
+    cluster.pass(2 * TTL);
+    cluster.mend();
+    cluster.pass(TTL);
+    assert_eq!(outcome(&cluster, 3), (2, 3));
+    send(&mut cluster, 1);
+    cluster.pass(2 * TTL);
+    send(&mut cluster, 1);
+    assert_eq!(outcome(&cluster, 3), (4, 3));
+}
+
+#[test]
 fn the_broadcasts_of_several_processes_reach_another_datacenter() {
     let mut cluster = Cluster::of(6).datacenters(&[3, 3]).form();
     cluster.cut_off(3..6);

@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 
 use super::ends::{END_ADVERTISEMENT_ROUNDS, advertise_ends};
 use super::hand_over::{Confirmation, confirm};
+use super::log_path::{delivered_from, marker_in};
 use super::output::item;
 use super::repair::{Repair, respond};
 use super::sending::Sending;
@@ -19,10 +20,10 @@ use crate::base::codec;
 use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, Value};
 use crate::base::origin::Origin;
-use crate::base::time::{Instant, millis};
+use crate::base::time::Instant;
 use crate::context::{BroadcastItem, Effects, Env, Members, Receiver, Timer};
 use crate::model::member_log::attribute::CHANNEL_MARKER;
-use crate::model::member_log::broadcast::{self, BroadcastNumber, ChannelMarker};
+use crate::model::member_log::broadcast::BroadcastNumber;
 use crate::model::member_log::log::Log;
 use crate::model::membership::MemberState;
 use crate::model::membership::change::MemberChange;
@@ -31,8 +32,8 @@ use crate::protocol::dissemination::relay::{Payload, Relay};
 use crate::protocol::dissemination::trees::{bridge_delegations, remote_delegations};
 use crate::protocol::failure::votes::Votes;
 use crate::protocol::local::broadcast::{Broadcast, Broadcasts, held_in};
-use crate::wire::broadcast::{BroadcastHead, Numbered, Parts, StreamEnd, read_content};
 use crate::protocol::local::departure::Holding;
+use crate::wire::broadcast::{BroadcastHead, Numbered, Parts, StreamEnd, read_content};
 use crate::wire::message::PushHead;
 
 /// The pause after an input has used up its quota of events, in which the application reads them.
@@ -65,27 +66,6 @@ fn encode_content(name: &str, payload: &[u8]) -> Vec<u8> {
     codec::append(&mut content, &name);
     content.extend_from_slice(payload);
     content
-}
-
-/// The marker in a member's log. A process without one has sent all its broadcasts in the log,
-/// which then shows the same.
-fn marker_in(env: &Env, log: &Log) -> ChannelMarker {
-    let published = log.get(CHANNEL_MARKER).and_then(ChannelMarker::decode);
-    published.unwrap_or_else(|| {
-        let latest = broadcast::latest(log.entries());
-        let oldest = held_in(log)
-            .next()
-            .map(|(_, oldest)| oldest.number.saturating_sub(1));
-        ChannelMarker {
-            incarnation_start: match latest.number {
-                0 => log.generation(),
-                _ => latest.incarnation_start,
-            },
-            dropped: oldest.unwrap_or(u64::MAX).min(latest.number),
-            last: latest.number,
-            ttl_millis: u32::try_from(millis(env.config.broadcast_ttl)).unwrap_or(u32::MAX),
-        }
-    })
 }
 
 /// Sending.
@@ -409,10 +389,8 @@ impl Channel {
 
     /// Opens a stream after the broadcasts that were delivered from `log`.
     fn open(&mut self, env: &Env, logged: &Broadcasts, origin: Origin, log: &Log) {
-        let delivered = logged.position(origin.id, log);
-        let is_same_process = delivered.incarnation_start == origin.generation;
-        let position = if is_same_process { delivered.number } else { 0 };
-        self.streams.open(env, origin, position);
+        self.streams
+            .open(env, origin, delivered_from(logged, origin, log));
     }
 
     /// Forwards pushed broadcasts to the id range that this node is responsible for.
@@ -467,13 +445,17 @@ impl Channel {
             self.retain_replaced_log(env, effects, logged, origin, &change.old);
         }
         let is_first = self.streams.get(origin).is_none();
+        let is_joining = members.is_joining(env) || !members.is_learned;
         if is_first {
-            if record.log().get(CHANNEL_MARKER).is_none() {
+            // The log path needs a stream only to report broadcasts that have expired unseen.
+            let has_gap = !is_joining
+                && change.was != MemberState::Removed
+                && marker.dropped > delivered_from(logged, origin, &change.old);
+            if !has_gap && record.log().get(CHANNEL_MARKER).is_none() {
                 return;
             }
             self.open(env, logged, origin, &change.old);
         }
-        let is_joining = members.is_joining(env) || !members.is_learned;
         let is_backlog = is_first && is_joining;
         let is_new = self.streams.change(origin, |stream| {
             let is_new = stream.on_marker(env.now, &marker);

@@ -19,12 +19,14 @@
 //! | [`repair`] | requests for missing broadcasts, and advertisements of the latest |
 //! | [`ends`] | advertisements of where a stream ends, once its sender is gone |
 //! | [`hand_over`] | confirmations of this node's broadcasts, for a graceful leave |
+//! | [`log_path`] | what a member's log says about its stream |
 //! | [`channel`] | the component's inputs |
 //! | [`output`] | queueing and encoding messages |
 
 mod channel;
 mod ends;
 mod hand_over;
+mod log_path;
 mod output;
 mod repair;
 mod sending;
