@@ -4,11 +4,12 @@
 //! the commands of the manual allow it.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 use std::{env, fs};
 
 use serde_json::{Value, json};
 
-use crate::agent::{Agent, GOSSIP, until};
+use crate::agent::{Agent, GOSSIP, until_within};
 use crate::network::Host;
 
 const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/compatibility.md");
@@ -18,6 +19,9 @@ const LEAVE: &str = "leave --timeout 2m";
 const WAIT: &str = "wait --members 3 --synced --timeout 2m";
 const HASH: &str = "metrics --prometheus";
 const HASH_METRIC: &str = "gossip_map_hash";
+
+/// Only a failing test reaches this. A released agent is built without optimisation.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// The size of the map, and the rate of the links that it crosses.
 #[derive(Clone, Copy)]
@@ -95,7 +99,8 @@ impl Cluster {
     }
 
     fn start_agent(&mut self, n: usize, program: &str) {
-        let mut flags = format!("--interval 1s --bind 10.0.{n}.2:7946");
+        // The prefix matches no key, which keeps the values out of the log.
+        let mut flags = format!("--interval 1s --watch-map none/ --bind 10.0.{n}.2:7946");
         if n > 0 {
             flags += " --seed 10.0.0.2:7946";
         }
@@ -125,7 +130,7 @@ impl Cluster {
 
     /// The hash check of the manual.
     fn await_equal_hashes(&self) {
-        until("the maps have equal hashes", || {
+        until_within(TRANSFER_TIMEOUT, "the maps have equal hashes", || {
             let first = hash(&self.agents[0]);
             self.agents[1..].iter().all(|other| hash(other) == first)
         });
