@@ -3,7 +3,9 @@
 
 use crate::api::hand_over::{HandOver, Unconfirmed};
 use crate::base::identity::NodeId;
-use crate::base::time::{Instant, part};
+use crate::base::time::Instant;
+#[cfg(any(feature = "queries", feature = "messages"))]
+use crate::base::time::part;
 use crate::context::{Env, Members};
 use crate::model::membership::{MemberState, Record};
 
@@ -57,6 +59,7 @@ pub(crate) struct Departure {
 impl Departure {
     /// Whether the node still waits for answers and direct messages. They get half of the timeout,
     /// because they may depend on an application that never responds.
+    #[cfg(any(feature = "queries", feature = "messages"))]
     pub(crate) fn waits_for_applications(&self, env: &Env) -> bool {
         env.now.saturating_since(self.began) < part(env.config.leave_timeout, 2)
     }

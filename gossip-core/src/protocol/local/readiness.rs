@@ -69,10 +69,6 @@ impl fmt::Display for Readiness {
 
 /// The progress of the initial sync of the shared map.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(
-    not(feature = "map"),
-    expect(dead_code, reason = "a node without a map has nothing to sync")
-)]
 pub(crate) enum MapSync {
     Pending,
     Synced,
