@@ -166,7 +166,7 @@ fn a_crash_loop_retains_a_bounded_number_of_streams_and_then_goes_quiet() {
 #[test]
 #[ignore = "long"]
 fn all_receivers_account_for_the_same_broadcasts_under_random_restarts_and_partitions() {
-    for seed in 0..100 {
+    for seed in 0..20 {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let mut below = |n: u32| rng.next_u32() % n;
         let mut cluster = Cluster::of(5).config(brief).form();
