@@ -8,6 +8,7 @@
 //! - [`History`]: a view never regresses, and never contains what was not written.
 //! - [`Maps`]: no map value is lost, resurrected or misreported.
 //! - `Documents`: no node reads a torn value or part of a batch.
+//! - `Ledger`: a synced node has the map, and a successful leave loses no write ([`MissingWrite`]).
 //! - [`Queries`]: each member answers once or is missing, and each query ends once and in time.
 //! - [`Messages`]: each direct message is delivered at most once, and has one truthful outcome.
 //! - [`Words`]: the events that nodes emit are true.
@@ -19,6 +20,7 @@ mod documents;
 #[cfg(test)]
 mod forge;
 mod history;
+mod ledger;
 mod maps;
 mod messages;
 mod queries;
@@ -35,6 +37,8 @@ use gossip_core::{Generation, Instant, NodeId, Standing, Status};
 pub use broadcasts::Broadcasts;
 pub(crate) use documents::{DOCUMENT_PREFIX, Documents};
 pub use history::History;
+pub use ledger::MissingWrite;
+pub(crate) use ledger::{Change, Departure, Ledger, Reads};
 pub(crate) use maps::Clocks;
 pub use maps::{Held as HeldWrite, MapView, MapViolation, Maps};
 pub use messages::Messages;

@@ -74,6 +74,8 @@ pub(crate) enum TrialStream {
     Networks,
     Documents,
     Messages,
+    Procedure,
+    ProcedureWrites,
 }
 
 /// The seed of a whole run.
@@ -126,6 +128,8 @@ impl Seeds {
             TrialStream::Networks => 106,
             TrialStream::Documents => 107,
             TrialStream::Messages => 108,
+            TrialStream::Procedure => 109,
+            TrialStream::ProcedureWrites => 110,
         };
         self.keyed(purpose, 0, 0)
     }

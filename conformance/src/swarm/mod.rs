@@ -8,6 +8,8 @@
 //! Some plans also have streams and bursts of writes. After convergence, replication must then keep
 //! up with a [sustained load](Sustained). In some plans, links then stay broken, and views must
 //! stabilise.
+//!
+//! A seed also gives a [`Procedure`]: a rolling restart or a similar operation on slow links.
 
 mod capacity;
 mod clocks;
@@ -27,6 +29,7 @@ mod networks;
 mod outcome;
 mod plan;
 mod player;
+mod procedure;
 mod queries;
 mod random;
 mod restarts;
@@ -34,8 +37,8 @@ mod settings;
 mod shared_map;
 mod shrink;
 mod sustained;
-mod telling;
 mod timeline;
+mod trace_text;
 mod trial;
 mod writes;
 
@@ -45,6 +48,9 @@ pub use hosts::{HostSettings, Liveness};
 pub use last_death::LastDeath;
 pub use outcome::{Exploration, Failure, Line, Recording};
 pub use plan::Plan;
+pub use procedure::{
+    Procedure, ProcedureFailure, ProcedureFinding, ProcedureKind, ProcedureOutcome,
+};
 pub use sustained::Sustained;
 pub use trial::Trial;
 pub use writes::{Target, Writes};

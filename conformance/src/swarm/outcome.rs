@@ -1,9 +1,10 @@
 //! The result of a run.
 
+use core::any::Any;
 use core::time::Duration;
 
 use super::plan::Plan;
-use super::telling::with_names;
+use super::trace_text::with_names;
 use crate::sim::{Finding, HostId, Time, TraceHash};
 
 /// The result of running a plan.
@@ -51,6 +52,13 @@ pub enum Recording {
     Off,
     /// Record every action and every event.
     On,
+}
+
+/// The message of a caught panic.
+pub(super) fn panic_message(panic: &(dyn Any + Send)) -> String {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
+    text.unwrap_or_default().to_owned()
 }
 
 impl Failure {

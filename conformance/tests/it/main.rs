@@ -44,6 +44,7 @@ mod partition;
 mod paths;
 #[cfg(feature = "simulate")]
 mod pipes;
+mod procedures;
 mod protocol;
 mod push_rate;
 mod queries;

@@ -366,6 +366,9 @@ pub(crate) struct Swarm {
     /// Draw base plans only: no extreme settings, full maps or restarts with wrong clocks
     #[arg(long)]
     pub(crate) base: bool,
+    /// Run only the operator procedures: rolling restarts, replacements and leaves on slow links
+    #[arg(long, conflicts_with_all = ["base", "only"])]
+    pub(crate) procedures: bool,
     /// Maximum number of runs spent on shrinking each failure
     #[arg(long, value_name = "RUNS", default_value_t = 200)]
     pub(crate) shrink: usize,

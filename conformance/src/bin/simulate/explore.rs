@@ -1,26 +1,38 @@
 //! The swarm from the command line.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 
 use conformance::scenario::Report;
+use conformance::sim::Time;
 use conformance::stats::Sample;
-use conformance::swarm::{Exploration, Failure, NetworkFeature, Plan, Recording, Trial};
+use conformance::swarm::{
+    Exploration, Failure, Line, NetworkFeature, Plan, Procedure, ProcedureOutcome, Recording, Trial,
+};
 
 use super::args::Swarm;
-use super::runs::progress;
+use super::procedures::{self, Coverage};
+use super::runs::{self, progress};
 
 /// How much of a trace is printed: before the first violation, and after it.
 const LINES_BEFORE: usize = 40;
 const LINES_AFTER: usize = 10;
 
-/// Plays all seeds and tells which fail. False if one does.
+/// What one seed has produced. The flags may leave out either part.
+struct Run {
+    seed: u64,
+    trial: Option<(Trial, Exploration)>,
+    procedure: Option<(Procedure, ProcedureOutcome)>,
+}
+
+/// Runs all seeds and prints their results in order. Returns whether all passed.
 pub(crate) fn explore(swarm: &Swarm) -> bool {
     let next = AtomicU64::new(0);
     let (sender, receiver) = mpsc::channel();
     let bar = progress(swarm.seeds);
-    let mut told = Told::default();
+    let mut summary = Summary::default();
     std::thread::scope(|scope| {
         for _ in 0..swarm.jobs.max(1) {
             let (sender, next) = (sender.clone(), &next);
@@ -30,14 +42,8 @@ pub(crate) fn explore(swarm: &Swarm) -> bool {
                     if number >= swarm.seeds {
                         return;
                     }
-                    let trial = draw(swarm, swarm.seed.wrapping_add(number));
-                    let recording = if swarm.trace {
-                        Recording::On
-                    } else {
-                        Recording::Off
-                    };
-                    let came = trial.run(recording);
-                    if sender.send((number, trial, came)).is_err() {
+                    let run = run(swarm, swarm.seed.wrapping_add(number));
+                    if sender.send((number, run)).is_err() {
                         return;
                     }
                 }
@@ -45,16 +51,37 @@ pub(crate) fn explore(swarm: &Swarm) -> bool {
         }
         drop(sender);
         let mut early = BTreeMap::new();
-        for (number, trial, came) in receiver {
-            early.insert(number, (trial, came));
-            while let Some((trial, came)) = early.remove(&told.seeds) {
-                bar.suspend(|| told.tell(swarm, &trial, &came));
+        for (number, run) in receiver {
+            early.insert(number, run);
+            while let Some(run) = early.remove(&summary.seeds) {
+                bar.suspend(|| summary.add(swarm, &run));
                 bar.inc(1);
             }
         }
     });
     bar.finish_and_clear();
-    told.finish(swarm)
+    summary.finish(swarm)
+}
+
+fn run(swarm: &Swarm, seed: u64) -> Run {
+    let recording = match swarm.trace {
+        true => Recording::On,
+        false => Recording::Off,
+    };
+    let trial = (!swarm.procedures).then(|| {
+        let trial = draw(swarm, seed);
+        let outcome = trial.run(recording);
+        (trial, outcome)
+    });
+    let procedure = procedures::draw(swarm, seed).map(|procedure| {
+        let outcome = procedure.run(recording);
+        (procedure, outcome)
+    });
+    Run {
+        seed,
+        trial,
+        procedure,
+    }
 }
 
 fn draw(swarm: &Swarm, seed: u64) -> Trial {
@@ -74,44 +101,60 @@ fn draw(swarm: &Swarm, seed: u64) -> Trial {
     }
 }
 
+/// The totals of a sweep.
 #[derive(Default)]
-struct Told {
+struct Summary {
     seeds: u64,
-    failed: Vec<u64>,
+    failed: BTreeSet<u64>,
     networks: BTreeMap<NetworkFeature, u64>,
-    rests: Vec<f64>,
+    procedures: Coverage,
+    recovery_times: Vec<f64>,
     steps: u64,
     virtual_s: f64,
 }
 
-impl Told {
-    fn tell(&mut self, swarm: &Swarm, trial: &Trial, came: &Exploration) {
-        let plan = &trial.plan;
+impl Summary {
+    /// Counts a seed and prints its results.
+    fn add(&mut self, swarm: &Swarm, run: &Run) {
         self.seeds = self.seeds.saturating_add(1);
-        self.steps = self.steps.saturating_add(came.steps);
-        self.virtual_s += came.ended.as_secs_f64();
-        self.rests.extend(came.rest.map(|rest| rest.as_secs_f64()));
-        for feature in trial.network_features() {
-            *self.networks.entry(feature).or_default() += 1;
-        }
         if swarm.json {
-            tell_json(swarm, plan, came);
+            print_json(swarm, run);
         }
-        if swarm.trace {
-            println!("{trial}");
-            for line in &came.lines {
-                println!("{:>12} {}", line.at, line.text);
+        if let Some((trial, outcome)) = &run.trial {
+            self.add_cost(outcome.steps, outcome.ended);
+            (self.recovery_times).extend(outcome.rest.map(|time| time.as_secs_f64()));
+            for feature in trial.network_features() {
+                *self.networks.entry(feature).or_default() += 1;
+            }
+            if swarm.trace {
+                print_trace(trial, &outcome.lines);
+            }
+            if let Some(failure) = &outcome.failure {
+                self.failed.insert(run.seed);
+                print_failure(swarm, trial, failure);
             }
         }
-        if let Some(failure) = &came.failure {
-            self.failed.push(plan.seed);
-            tell_failure(swarm, trial, failure);
+        if let Some((procedure, outcome)) = &run.procedure {
+            self.add_cost(outcome.steps, outcome.ended);
+            self.procedures.add(procedure, outcome);
+            if swarm.trace {
+                print_trace(procedure, &outcome.lines);
+            }
+            if !outcome.findings.is_empty() {
+                self.failed.insert(run.seed);
+                procedures::print_failure(swarm, procedure, outcome);
+            }
         }
+    }
+
+    fn add_cost(&mut self, steps: u64, ended: Time) {
+        self.steps = self.steps.saturating_add(steps);
+        self.virtual_s += ended.as_secs_f64();
     }
 
     fn finish(self, swarm: &Swarm) -> bool {
         if !swarm.json {
-            let rests: Sample = self.rests.iter().copied().collect();
+            let times: Sample = self.recovery_times.iter().copied().collect();
             let show =
                 |figure: Option<f64>| figure.map_or_else(|| "-".to_owned(), |f| format!("{f:.1}"));
             println!(
@@ -122,15 +165,16 @@ impl Told {
                 self.failed.len(),
                 self.virtual_s,
                 self.steps,
-                show(rests.mean()),
-                show(rests.percentile(99)),
-                show(rests.max())
+                show(times.mean()),
+                show(times.percentile(99)),
+                show(times.max())
             );
             if !self.networks.is_empty() {
                 let counts = self.networks.iter();
                 let counts: Vec<String> = counts.map(|(what, n)| format!("{what} {n}")).collect();
                 println!("seeds by network: {}", counts.join(", "));
             }
+            self.procedures.print();
             if !self.failed.is_empty() {
                 let seeds: Vec<String> = self.failed.iter().map(u64::to_string).collect();
                 println!("failed: {}", seeds.join(" "));
@@ -140,13 +184,32 @@ impl Told {
     }
 }
 
-fn tell_json(swarm: &Swarm, plan: &Plan, came: &Exploration) {
-    let violations = match &came.failure {
+fn print_trace(setup: &impl Display, lines: &[Line]) {
+    println!("{setup}");
+    for line in lines {
+        println!("{:>12} {}", line.at, line.text);
+    }
+}
+
+fn print_json(swarm: &Swarm, run: &Run) {
+    let report = match (&run.trial, &run.procedure) {
+        (Some((trial, outcome)), None) => json(swarm, &trial.plan, outcome),
+        (Some((trial, outcome)), Some((procedure, result))) => json(swarm, &trial.plan, outcome)
+            .with("procedure", procedure.kind().to_string())
+            .with("procedure_violations", result.findings.len()),
+        (None, Some((procedure, outcome))) => procedures::json(swarm, procedure, outcome),
+        (None, None) => return,
+    };
+    runs::print_json(&report, &format!("seed {}", run.seed));
+}
+
+fn json(swarm: &Swarm, plan: &Plan, outcome: &Exploration) -> Report {
+    let violations = match &outcome.failure {
         None => 0,
         Some(Failure::Panic(_)) => 1,
         Some(Failure::Violations(found)) => found.len(),
     };
-    let report = Report::default()
+    Report::default()
         .with("scenario", "swarm".to_owned())
         .with("nodes", plan.hosts)
         .with("seed", plan.seed)
@@ -154,19 +217,15 @@ fn tell_json(swarm: &Swarm, plan: &Plan, came: &Exploration) {
         .with("loss", 0.0)
         .with("interval_s", plan.config.interval.as_secs_f64())
         .with("episodes", plan.episodes.len())
-        .with("virtual_s", came.ended.as_secs_f64())
-        .with("rest_s", came.rest.map(|rest| rest.as_secs_f64()))
-        .with("told_s", came.told.map(|told| told.as_secs_f64()))
-        .with("steps", came.steps)
+        .with("virtual_s", outcome.ended.as_secs_f64())
+        .with("rest_s", outcome.rest.map(|rest| rest.as_secs_f64()))
+        .with("told_s", outcome.told.map(|told| told.as_secs_f64()))
+        .with("steps", outcome.steps)
         .with("violations", violations)
-        .with("trace", came.trace.to_string());
-    match serde_json::to_string(&report) {
-        Ok(line) => println!("{line}"),
-        Err(error) => eprintln!("seed {}: {error}", plan.seed),
-    }
+        .with("trace", outcome.trace.to_string())
 }
 
-fn tell_failure(swarm: &Swarm, trial: &Trial, failure: &Failure) {
+fn print_failure(swarm: &Swarm, trial: &Trial, failure: &Failure) {
     let plan = &trial.plan;
     eprintln!("seed {} fails:", plan.seed);
     for line in failure.describe(plan).lines().take(20) {

@@ -340,6 +340,9 @@ Each seed generates a cluster of 2 to 30 nodes, its configuration and a plan of 
 process and clock faults, writes and deletes, departures and returns, and malformed datagrams. All \
 faults end, and the cluster gets time to converge. Invariants are checked throughout and at the end.
 
+Each seed also generates an operator procedure, such as a rolling restart, for a second, small cluster \
+on slow links. --procedures runs only those; --base and --only leave them out.
+
 A failure prints its seed, a shrunk plan that still fails, the end of the trace and the command that \
 replays it.
 
@@ -350,7 +353,9 @@ Results per seed, with --json:
   rest_s      recovery time after the last fault
   steps       inputs handled by the nodes
   violations  number of invariant violations
-  trace       hashes of all datagrams and of all events";
+  trace       hashes of all datagrams and of all events
+  procedure   the kind of procedure
+  procedure_violations  violations in the procedure; with --procedures, see `violations`";
 
 pub(crate) const BOOK: &str = "\
 phi.svg is drawn from the trace phi.csv in the same directory. The other figures are simulated, \

@@ -10,6 +10,7 @@ mod large_value;
 mod links;
 mod parse;
 mod plot;
+mod procedures;
 mod runs;
 mod table;
 

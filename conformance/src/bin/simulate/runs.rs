@@ -61,7 +61,7 @@ pub(crate) fn play(scenario: &Experiment, common: &Common, gauges: Gauges) -> bo
     told.finish()
 }
 
-fn print_json(report: &Report, about: &str) {
+pub(crate) fn print_json(report: &Report, about: &str) {
     match serde_json::to_string(report) {
         Ok(line) => println!("{line}"),
         Err(error) => eprintln!("{about}: {error}"),

@@ -14,12 +14,12 @@ use crate::sim::{Action, Disk, Finding, Host, HostId, Scrutiny, Seeds, Step, Tim
 use crate::swarm::equal_reads::EqualReads;
 use crate::swarm::hosts::Liveness;
 use crate::swarm::last_death::LastDeath;
-use crate::swarm::outcome::{Exploration, Failure, Line, Recording};
+use crate::swarm::outcome::{Exploration, Failure, Line, Recording, panic_message};
 use crate::swarm::plan::Plan;
 use crate::swarm::sustained::{Reading, Sustained};
-use crate::swarm::telling::with_names;
+use crate::swarm::trace_text::with_names;
 use crate::swarm::trial::Trial;
-use crate::swarm::{capacity, last_death, links, telling};
+use crate::swarm::{capacity, last_death, links, trace_text};
 
 /// Intervals for which it must then stay well.
 const STAYS: u32 = 5;
@@ -35,11 +35,7 @@ pub(super) fn run(trial: &Trial, recording: Recording) -> Exploration {
     let mut player = Player::new(trial, recording);
     let panicked = catch_unwind(AssertUnwindSafe(|| player.play(trial)));
     let failure = match panicked {
-        Err(panic) => {
-            let text = panic.downcast_ref::<String>().cloned();
-            let text = text.or_else(|| panic.downcast_ref::<&str>().map(|&t| t.to_owned()));
-            Some(Failure::Panic(text.unwrap_or_default()))
-        }
+        Err(panic) => Some(Failure::Panic(panic_message(&*panic))),
         Ok(()) if player.findings.is_empty() => None,
         Ok(()) => Some(Failure::Violations(player.findings)),
     };
@@ -393,7 +389,7 @@ impl Player {
         }
         let events = self.world.events().iter();
         let told: Vec<String> = events
-            .map(|event| format!("  {} {}", step.host, telling::event(event)))
+            .map(|event| format!("  {} {}", step.host, trace_text::event(event)))
             .collect();
         for text in told {
             self.note(step.at, &text);

@@ -43,6 +43,7 @@ pub(super) fn event(event: &Event) -> String {
         Event::MapChanged { key, old, new, .. } => {
             format!("reads {} under {key}, after {}", start(new), start(old))
         }
+        Event::Conflict { key, .. } => format!("has concurrent writes to {key}"),
         other => format!("{other:?}"),
     }
 }

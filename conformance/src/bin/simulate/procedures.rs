@@ -1,0 +1,82 @@
+//! The swarm's operator procedures on the command line.
+
+use std::collections::BTreeMap;
+
+use conformance::scenario::Report;
+use conformance::swarm::{Procedure, ProcedureKind, ProcedureOutcome};
+
+use super::args::Swarm;
+
+/// The procedure of a seed, or `None` if the flags select plans only.
+pub(crate) fn draw(swarm: &Swarm, seed: u64) -> Option<Procedure> {
+    if swarm.base || swarm.only.is_some() {
+        return None;
+    }
+    let procedure = Procedure::draw(seed);
+    #[cfg(feature = "encryption")]
+    if swarm.encrypt {
+        return Some(procedure.encrypted());
+    }
+    Some(procedure)
+}
+
+/// The JSON line of a seed under `--procedures`.
+pub(crate) fn json(swarm: &Swarm, procedure: &Procedure, outcome: &ProcedureOutcome) -> Report {
+    Report::default()
+        .with("scenario", "swarm".to_owned())
+        .with("nodes", procedure.hosts())
+        .with("seed", procedure.seed())
+        .with("runs", swarm.seeds)
+        .with("procedure", procedure.kind().to_string())
+        .with("virtual_s", outcome.ended.as_secs_f64())
+        .with("steps", outcome.steps)
+        .with("violations", outcome.findings.len())
+        .with("trace", outcome.trace.to_string())
+}
+
+pub(crate) fn print_failure(swarm: &Swarm, procedure: &Procedure, outcome: &ProcedureOutcome) {
+    let seed = procedure.seed();
+    eprintln!("seed {seed} fails in its {}:", procedure.kind());
+    for line in procedure.describe(outcome).lines().take(20) {
+        eprintln!("  {line}");
+    }
+    #[cfg(feature = "encryption")]
+    let flags = if swarm.encrypt { " --encrypt" } else { "" };
+    #[cfg(not(feature = "encryption"))]
+    let flags = "";
+    if !swarm.trace {
+        eprintln!(
+            "replay: cargo run --release -p gossip-conformance --bin simulate -- swarm --procedures --seed {seed} --seeds 1{flags} --trace\n"
+        );
+    }
+}
+
+/// What the procedures of a sweep have covered.
+#[derive(Default)]
+pub(crate) struct Coverage {
+    kinds: BTreeMap<ProcedureKind, u64>,
+    successful_leaves: u64,
+    incomplete_leaves: u64,
+}
+
+impl Coverage {
+    pub(crate) fn add(&mut self, procedure: &Procedure, outcome: &ProcedureOutcome) {
+        *self.kinds.entry(procedure.kind()).or_default() += 1;
+        self.successful_leaves += u64::from(outcome.successful_leaves);
+        self.incomplete_leaves += u64::from(outcome.incomplete_leaves);
+    }
+
+    pub(crate) fn print(&self) {
+        if self.kinds.is_empty() {
+            return;
+        }
+        let kinds = self.kinds.iter();
+        let kinds: Vec<String> = kinds.map(|(kind, n)| format!("{kind} {n}")).collect();
+        println!(
+            "seeds by procedure: {}; {} successful leaves, {} incomplete hand-overs",
+            kinds.join(", "),
+            self.successful_leaves,
+            self.incomplete_leaves
+        );
+    }
+}

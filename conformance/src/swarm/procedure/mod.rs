@@ -1,0 +1,197 @@
+//! Operator procedures on slow links: rolling restarts, rolling replacements and leaves.
+//!
+//! A [`Plan`](super::Plan) injects faults at fixed times. A procedure instead starts each step as
+//! soon as the nodes report that the previous one is done, while transfers may still be running.
+
+mod draw;
+mod operator;
+mod outcome;
+mod workload;
+
+use core::fmt;
+use core::time::Duration;
+
+use gossip_core::Config;
+
+use super::outcome::Recording;
+use super::trace_text;
+use crate::sim::HostId;
+use crate::sim::network::{Bandwidth, Delay};
+pub use outcome::{ProcedureFailure, ProcedureFinding, ProcedureOutcome};
+use workload::Load;
+
+/// A `leave_timeout`, in intervals, within which every hand-over to a reachable peer must succeed.
+const AMPLE_LEAVE_INTERVALS: u32 = 300;
+
+/// A small cluster under writes, and the steps that an operator performs on it.
+///
+/// A run checks that a synced node has every value that a connected member held when it started,
+/// that a successful leave loses no accepted write, and that every step finishes.
+///
+/// ```
+/// use conformance::swarm::{Procedure, Recording};
+///
+/// assert_eq!(Procedure::draw(1).run(Recording::Off).findings, []);
+/// ```
+#[derive(Clone, Debug, PartialEq)]
+pub struct Procedure {
+    seed: u64,
+    kind: ProcedureKind,
+    /// The settings of all nodes, except for their seeds.
+    config: Config,
+    /// The founding members, followed by the hosts that join later.
+    hosts: Vec<HostPlan>,
+    founders: usize,
+    has_stores: bool,
+    delay: Delay,
+    loss: f64,
+    load: Load,
+    steps: Vec<Step>,
+}
+
+/// What the operator does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum ProcedureKind {
+    /// Each node in turn leaves and starts again under its name.
+    RollingRestart,
+    /// Each node in turn is replaced by one with a new name.
+    RollingReplacement,
+    /// Nodes leave one after another, until one remains.
+    ScaleDown,
+    /// The only holder of the map is paused or cut off while newcomers sync, and later leaves.
+    HolderOutage,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+struct HostPlan {
+    seeds: Vec<HostId>,
+    bandwidth: Bandwidth,
+}
+
+/// One step of a procedure. The next one starts when it has finished.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    Start(HostId),
+    /// Writes about this many bytes at once.
+    Burst(HostId, u64),
+    /// Leaves, and stops the process when the leave has ended.
+    Leave(HostId),
+    /// Like `Leave`, but cut off from all peers, so that the hand-over cannot finish.
+    LeaveCutOff(HostId),
+    /// `gossip wait --members N --synced`, where `N` is the number of running nodes.
+    AwaitSynced(HostId),
+    /// Waits until the node knows every running node.
+    AwaitMembers(HostId),
+    Sleep(Duration),
+    Pause(HostId, Duration),
+    CutOff(HostId, Duration),
+}
+
+impl Procedure {
+    /// Draws a procedure, its cluster, its links and its writes.
+    #[must_use]
+    pub fn draw(seed: u64) -> Self {
+        draw::procedure(seed)
+    }
+
+    /// The same procedure for nodes that share a key.
+    #[cfg(feature = "encryption")]
+    #[must_use]
+    pub fn encrypted(mut self) -> Self {
+        self.config.keys = vec![gossip_core::SecretKey::new([7; 32])];
+        self
+    }
+
+    /// The seed that it was drawn from.
+    #[must_use]
+    pub const fn seed(&self) -> u64 {
+        self.seed
+    }
+
+    /// What the operator does.
+    #[must_use]
+    pub const fn kind(&self) -> ProcedureKind {
+        self.kind
+    }
+
+    /// The number of hosts, including those that join later.
+    #[must_use]
+    pub const fn hosts(&self) -> usize {
+        self.hosts.len()
+    }
+
+    /// Runs the procedure and checks its invariants.
+    #[must_use]
+    pub fn run(&self, recording: Recording) -> ProcedureOutcome {
+        operator::run(self, recording)
+    }
+
+    /// Describes the findings of a run, one per line, with host names in place of node ids.
+    #[must_use]
+    pub fn describe(&self, outcome: &ProcedureOutcome) -> String {
+        let lines: Vec<String> = outcome.findings.iter().map(ToString::to_string).collect();
+        self.with_names(&lines.join("\n"))
+    }
+
+    fn with_names(&self, text: &str) -> String {
+        let hosts = (0..self.hosts.len()).map(HostId::at);
+        trace_text::with_names(text, hosts.map(|host| (host.node_id(), host)))
+    }
+}
+
+impl fmt::Display for ProcedureKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::RollingRestart => "rolling restart",
+            Self::RollingReplacement => "rolling replacement",
+            Self::ScaleDown => "scale-down",
+            Self::HolderOutage => "holder outage",
+        })
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Start(host) => write!(f, "start {host}"),
+            Self::Burst(host, bytes) => write!(f, "write {bytes} bytes at {host}"),
+            Self::Leave(host) => write!(f, "make {host} leave"),
+            Self::LeaveCutOff(host) => write!(f, "cut {host} off and make it leave"),
+            Self::AwaitSynced(host) => write!(f, "wait until {host} has all members and is synced"),
+            Self::AwaitMembers(host) => write!(f, "wait until {host} has all members"),
+            Self::Sleep(time) => write!(f, "sleep for {time:?}"),
+            Self::Pause(host, time) => write!(f, "pause {host} for {time:?}"),
+            Self::CutOff(host, time) => write!(f, "cut {host} off for {time:?}"),
+        }
+    }
+}
+
+impl fmt::Display for Procedure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let stores = if self.has_stores { "with" } else { "without" };
+        write!(
+            f,
+            "seed {}: {} of {} nodes {stores} stores, interval {:?}, leave timeout {:?}, {:?}, \
+             delay {}, {:.0} % loss\n      {}",
+            self.seed,
+            self.kind,
+            self.founders,
+            self.config.interval,
+            self.config.leave_timeout,
+            self.config.dissemination,
+            self.delay,
+            100.0 * self.loss,
+            self.load,
+        )?;
+        for (number, host) in self.hosts.iter().enumerate() {
+            let seeds: Vec<String> = host.seeds.iter().map(ToString::to_string).collect();
+            let (seeds, bandwidth) = (seeds.join(", "), host.bandwidth);
+            write!(f, "\n      n{number}: seeds [{seeds}], {bandwidth}")?;
+        }
+        for (number, step) in self.steps.iter().enumerate() {
+            write!(f, "\n  {number:>2}: {step}")?;
+        }
+        Ok(())
+    }
+}

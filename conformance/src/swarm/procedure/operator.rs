@@ -1,0 +1,403 @@
+//! Performs the steps of a procedure in the simulator, and checks its invariants.
+
+use core::time::Duration;
+use std::collections::BTreeSet;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use gossip_core::{Command, Event, Node, NodeId, Standing};
+use rand_chacha::ChaCha8Rng;
+
+use super::outcome::{ProcedureFailure, ProcedureFinding, ProcedureOutcome};
+use super::workload::{Write, reads};
+use super::{AMPLE_LEAVE_INTERVALS, Procedure, Step};
+use crate::invariant::{Departure, Ledger, MissingWrite, Reads};
+use crate::num::count;
+use crate::sim::network::{Effect, Fault, FaultId, Scope};
+use crate::sim::{
+    Action, Disk, Durability, Finding, Host, HostId, HostSet, Seeds, Time, TrialStream, World,
+};
+use crate::swarm::outcome::{Line, Recording, panic_message};
+use crate::swarm::random::choose;
+use crate::swarm::trace_text;
+
+/// The intervals within which each wait must end. The slowest links carry the map in 17.
+const MAX_WAIT_INTERVALS: u32 = 400;
+
+/// The time between writes at different nodes that gives the later one the higher stamp.
+const STAMP_GAP: Duration = Duration::from_millis(2);
+
+const LOSS: FaultId = FaultId::new(0);
+const CUT: FaultId = FaultId::new(1);
+
+pub(super) fn run(procedure: &Procedure, recording: Recording) -> ProcedureOutcome {
+    let mut operator = Operator::new(procedure, recording);
+    if let Err(panic) = catch_unwind(AssertUnwindSafe(|| operator.play())) {
+        let failure = ProcedureFailure::Panic(panic_message(&*panic));
+        operator.report(operator.last_host, failure);
+    }
+    operator.report_all(operator.world.findings().to_vec());
+    ProcedureOutcome {
+        findings: operator.findings,
+        successful_leaves: operator.successful_leaves,
+        incomplete_leaves: operator.incomplete_leaves,
+        ended: operator.world.now(),
+        steps: operator.world.steps(),
+        trace: operator.world.trace_hash(),
+        lines: operator.lines,
+    }
+}
+
+/// A wait has timed out, which ends the run.
+struct Stalled;
+
+struct Operator<'a> {
+    procedure: &'a Procedure,
+    world: World,
+    rng: ChaCha8Rng,
+    ledger: Ledger,
+    /// When the next background write is due.
+    next_write: Time,
+    /// The nodes that reported being synced after their latest input.
+    synced: BTreeSet<HostId>,
+    /// Whether the current leave has reported an incomplete hand-over.
+    is_hand_over_incomplete: bool,
+    successful_leaves: u32,
+    incomplete_leaves: u32,
+    last_host: HostId,
+    recording: Recording,
+    lines: Vec<Line>,
+    findings: Vec<ProcedureFinding>,
+}
+
+/// The steps.
+impl<'a> Operator<'a> {
+    fn new(procedure: &'a Procedure, recording: Recording) -> Self {
+        let mut world = World::new(procedure.seed, procedure.delay);
+        for (number, host) in procedure.hosts.iter().enumerate() {
+            let mut config = procedure.config.clone();
+            config.seeds = host.seeds.iter().map(|seed| seed.address(0)).collect();
+            let id = world.add(HostId::at(number).name().as_str(), config);
+            let id = id.expect("procedures draw valid configurations");
+            if procedure.has_stores {
+                world.equip(id, Disk::new(Durability::Synced));
+            }
+        }
+        Self {
+            procedure,
+            world,
+            rng: Seeds::new(procedure.seed).trial_rng(TrialStream::ProcedureWrites),
+            ledger: Ledger::default(),
+            next_write: Time::NEVER,
+            synced: BTreeSet::new(),
+            is_hand_over_incomplete: false,
+            successful_leaves: 0,
+            incomplete_leaves: 0,
+            last_host: HostId::at(0),
+            recording,
+            lines: Vec::new(),
+            findings: Vec::new(),
+        }
+    }
+
+    fn play(&mut self) -> Result<(), Stalled> {
+        self.form_cluster()?;
+        for (number, host) in self.procedure.hosts.iter().enumerate() {
+            self.world.set_bandwidth(HostId::at(number), host.bandwidth);
+        }
+        self.set_fault(LOSS, Scope::Everywhere, Effect::Loss(self.procedure.loss));
+        self.schedule_write();
+        let mut steps = self.procedure.steps.as_slice();
+        while let [step, later @ ..] = steps {
+            self.note(|| step.to_string());
+            self.perform(*step, later)?;
+            steps = later;
+        }
+        self.next_write = Time::NEVER;
+        self.act(Action::Mend(LOSS));
+        self.converge()
+    }
+
+    /// Starts the founding members and replicates the initial map, on unlimited links.
+    fn form_cluster(&mut self) -> Result<(), Stalled> {
+        let founders: Vec<_> = (0..self.procedure.founders).map(HostId::at).collect();
+        for host in &founders {
+            self.start(*host);
+        }
+        self.converge()?;
+        let load = self.procedure.load;
+        for index in 0..load.keys {
+            let writer = *choose(&mut self.rng, &founders);
+            self.write(writer, &load.put(index));
+        }
+        self.converge()
+    }
+
+    fn perform(&mut self, step: Step, later: &[Step]) -> Result<(), Stalled> {
+        let running = count(self.running().count());
+        let has_members = |node: &Node| node.metrics().live >= running;
+        match step {
+            Step::Start(host) => self.start(host),
+            Step::Burst(host, bytes) => self.burst(host, bytes),
+            Step::Leave(host) | Step::LeaveCutOff(host) => return self.leave(host, step, later),
+            Step::AwaitSynced(host) => {
+                let is_done = |node: &Node| node.readiness().is_ready() && has_members(node);
+                if self.incomplete_leaves > 0 {
+                    self.override_stalled_sync(host, is_done)?;
+                }
+                return self.wait(host, step, is_done);
+            }
+            Step::AwaitMembers(host) => return self.wait(host, step, has_members),
+            Step::Sleep(time) => self.sleep(time),
+            Step::Pause(host, time) => {
+                self.act(Action::Pause(host));
+                self.sleep(time);
+                self.act(Action::Resume(host));
+            }
+            Step::CutOff(host, time) => {
+                self.cut_off(host);
+                self.sleep(time);
+                self.act(Action::Mend(CUT));
+            }
+        }
+        Ok(())
+    }
+
+    fn start(&mut self, host: HostId) {
+        self.ledger.on_start(host.node_id(), &self.all_reads());
+        self.synced.remove(&host);
+        self.act(Action::Start(host));
+    }
+
+    /// Marks a node as synced if it reports that it waits for a member that is gone. An operator may
+    /// do that only after an incomplete hand-over.
+    fn override_stalled_sync(
+        &mut self,
+        host: HostId,
+        is_done: impl Fn(&Node) -> bool,
+    ) -> Result<(), Stalled> {
+        let is_stalled = |node: &Node| !node.missing_map_holders().is_empty();
+        let step = Step::AwaitSynced(host);
+        self.wait(host, step, |node| is_done(node) || is_stalled(node))?;
+        if self.world.host(host).node().is_some_and(is_stalled) {
+            self.note(|| format!("mark {host} as synced"));
+            self.ledger.on_override(host.node_id());
+            self.act(Action::Command(host, Command::MarkSynced));
+        }
+        Ok(())
+    }
+
+    fn burst(&mut self, host: HostId, bytes: u64) {
+        self.next_write = Time::NEVER;
+        self.sleep(STAMP_GAP);
+        let load = self.procedure.load;
+        for _ in 0..bytes.div_ceil(load.value_size) {
+            let write = load.random_put(&mut self.rng);
+            self.write(host, &write);
+        }
+        self.schedule_write();
+    }
+
+    fn leave(&mut self, host: HostId, step: Step, later: &[Step]) -> Result<(), Stalled> {
+        let is_cut_off = step == Step::LeaveCutOff(host);
+        if is_cut_off {
+            self.cut_off(host);
+        }
+        self.is_hand_over_incomplete = false;
+        self.act(Action::Command(host, Command::Leave));
+        self.wait(host, step, |node| node.standing() == Standing::Left)?;
+        self.act(Action::Crash(host));
+        self.act(Action::Mend(CUT));
+
+        let (now, remaining) = (self.elapsed(), self.all_reads());
+        if self.is_hand_over_incomplete {
+            self.incomplete_leaves += 1;
+            self.ledger.waive_unreplicated(now, &remaining);
+            let config = &self.procedure.config;
+            if !is_cut_off && config.leave_timeout >= config.interval * AMPLE_LEAVE_INTERVALS {
+                self.report(host, ProcedureFailure::HandOverFailed);
+            }
+            return Ok(());
+        }
+        self.successful_leaves += 1;
+        let departure = match self.procedure.has_stores && later.contains(&Step::Start(host)) {
+            true => Departure::KeepsStore,
+            false => Departure::DiscardsData,
+        };
+        let lost = (self.ledger).check_leave(now, host.node_id(), departure, &remaining);
+        self.report_missing(host, lost);
+        Ok(())
+    }
+
+    /// Waits until all views agree and all nodes are synced, and checks that no write is lost.
+    fn converge(&mut self) -> Result<(), Stalled> {
+        let hosts: Vec<HostId> = self.running().map(|(host, _)| host).collect();
+        let mut disagreements = Vec::new();
+        for _ in 0..MAX_WAIT_INTERVALS {
+            self.sleep(self.procedure.config.interval);
+            disagreements = self.world.check_quiescence();
+            if disagreements.is_empty() {
+                break;
+            }
+        }
+        if !disagreements.is_empty() {
+            self.report_all(disagreements);
+            return Err(Stalled);
+        }
+        for (host, (_, reads)) in hosts.iter().zip(self.all_reads()) {
+            let lost = self.ledger.check_converged(self.elapsed(), &reads);
+            self.report_missing(*host, lost);
+        }
+        let mut hosts = hosts.into_iter();
+        hosts.try_for_each(|host| self.perform(Step::AwaitSynced(host), &[]))
+    }
+
+    fn cut_off(&mut self, host: HostId) {
+        self.set_fault(CUT, Scope::Around(HostSet::one(host)), Effect::Cut);
+    }
+
+    fn set_fault(&mut self, id: FaultId, scope: Scope, effect: Effect) {
+        self.act(Action::Set(id, Fault { scope, effect }));
+    }
+}
+
+/// Time and writes.
+impl Operator<'_> {
+    fn wait(
+        &mut self,
+        host: HostId,
+        step: Step,
+        is_done: impl Fn(&Node) -> bool,
+    ) -> Result<(), Stalled> {
+        let deadline = self.world.now() + self.procedure.config.interval * MAX_WAIT_INTERVALS;
+        while let Some(node) = self.world.host(host).node().filter(|node| !is_done(node)) {
+            if self.world.now() >= deadline {
+                let (readiness, live) = (node.readiness(), node.metrics().live);
+                let text = format!("{step} ({readiness}, {live} live members)");
+                self.report(host, ProcedureFailure::Stalled(text));
+                return Err(Stalled);
+            }
+            self.advance(deadline);
+        }
+        Ok(())
+    }
+
+    fn sleep(&mut self, time: Duration) {
+        let until = self.world.now() + time;
+        while self.world.now() < until {
+            self.advance(until);
+        }
+    }
+
+    /// Runs the next input or background write, or advances time to `until`.
+    fn advance(&mut self, until: Time) {
+        if let Some(step) = self.world.step(until.min(self.next_write)) {
+            self.observe(step.host);
+        } else if self.world.now() >= self.next_write {
+            let nodes: Vec<_> = self.running().map(|(host, _)| host).collect();
+            let host = *choose(&mut self.rng, &nodes);
+            if let Some(node) = self.world.host(host).node() {
+                let write = (self.procedure.load).background(self.world.now(), &mut self.rng, node);
+                self.write(host, &write);
+            }
+            self.schedule_write();
+        }
+    }
+
+    fn schedule_write(&mut self) {
+        let period = self.procedure.load.period;
+        self.next_write = period.map_or(Time::NEVER, |period| self.world.now() + period);
+    }
+
+    /// Submits a write. A node that is paused, leaving or unsure of its peers may not accept it.
+    fn write(&mut self, host: HostId, write: &Write) {
+        let number = self.ledger.next_number();
+        if self.world.ask(host, write.command(number)) == Some(Ok(())) {
+            let (key, change) = (&write.key, write.change);
+            self.note(|| format!("{host} accepts write {number} to {key}: {change:?}"));
+            self.ledger.on_write(host.node_id(), key.clone(), change);
+        }
+        self.observe(host);
+    }
+
+    fn act(&mut self, action: Action) {
+        if let Some(step) = self.world.perform(action) {
+            self.observe(step.host);
+        }
+    }
+
+    fn elapsed(&self) -> Duration {
+        self.world.now().since(Time::START)
+    }
+}
+
+/// Observation.
+impl Operator<'_> {
+    /// Inspects a node after an input.
+    fn observe(&mut self, host: HostId) {
+        self.last_host = host;
+        for event in self.world.events().to_vec() {
+            self.is_hand_over_incomplete |= matches!(event, Event::HandOverIncomplete { .. });
+            self.note(|| format!("  {host} {}", trace_text::event(&event)));
+        }
+        if !claims_cluster_map(self.world.host(host)) {
+            self.synced.remove(&host);
+        } else if self.synced.insert(host) {
+            self.note(|| format!("  {host} is synced"));
+            let reads = self.world.host(host).node().map(reads).unwrap_or_default();
+            let missing = (self.ledger).check_synced(self.elapsed(), host.node_id(), &reads);
+            self.report_missing(host, missing);
+        }
+    }
+
+    /// The nodes that are running or paused.
+    fn running(&self) -> impl Iterator<Item = (HostId, &Node)> {
+        let hosts = self.world.hosts().iter();
+        hosts.filter_map(|host| Some((host.id(), host.node()?)))
+    }
+
+    fn all_reads(&self) -> Vec<(NodeId, Reads)> {
+        let nodes = self.running();
+        nodes.map(|(_, node)| (node.id(), reads(node))).collect()
+    }
+
+    fn report(&mut self, host: HostId, failure: ProcedureFailure) {
+        let at = self.world.now();
+        self.findings.push(ProcedureFinding { at, host, failure });
+    }
+
+    fn report_missing(&mut self, host: HostId, missing: Option<MissingWrite>) {
+        if let Some(write) = missing {
+            self.report(host, ProcedureFailure::Missing(write));
+        }
+    }
+
+    fn report_all(&mut self, findings: Vec<Finding>) {
+        let findings = findings.into_iter().map(|finding| ProcedureFinding {
+            at: finding.at,
+            host: finding.host,
+            failure: ProcedureFailure::Invariant(finding.violation),
+        });
+        self.findings.extend(findings);
+    }
+
+    fn note(&mut self, text: impl FnOnce() -> String) {
+        if self.recording == Recording::On {
+            let (at, text) = (self.world.now(), self.procedure.with_names(&text()));
+            self.lines.push(Line { at, text });
+        }
+    }
+}
+
+/// Whether a node claims to have the cluster's map. One that may start a cluster is synced while it
+/// knows no other member, which says nothing about a cluster that has yet to contact it.
+fn claims_cluster_map(host: &Host) -> bool {
+    let seeds = &host.config().seeds;
+    let may_start_cluster = seeds.first().is_none_or(|seed| *seed == host.address());
+    host.node().is_some_and(|node| {
+        let is_ready = node.readiness().is_ready();
+        match node.members().nth(1) {
+            Some(_) => is_ready || node.is_map_synced(),
+            None => is_ready && !may_start_cluster,
+        }
+    })
+}

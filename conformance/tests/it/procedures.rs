@@ -1,0 +1,36 @@
+//! Operator procedures on slow links. Replay a seed with
+//! `simulate swarm --procedures --seeds 1 --seed N --trace`.
+
+use conformance::swarm::{Procedure, ProcedureOutcome, Recording};
+
+fn run(procedure: &Procedure) -> ProcedureOutcome {
+    let outcome = procedure.run(Recording::Off);
+    let failures = procedure.describe(&outcome);
+    assert!(outcome.findings.is_empty(), "{procedure}\n{failures}");
+    outcome
+}
+
+#[test]
+#[ignore = "long"]
+fn restarts_replacements_and_leaves_lose_no_write_and_finish() {
+    let outcomes: Vec<_> = (1..=60).map(|seed| run(&Procedure::draw(seed))).collect();
+    assert!(outcomes.iter().any(|it| it.successful_leaves > 0));
+    assert!(outcomes.iter().any(|it| it.incomplete_leaves > 0));
+}
+
+#[cfg(feature = "encryption")]
+#[test]
+#[ignore = "long"]
+fn procedures_lose_no_write_in_encrypted_clusters() {
+    for seed in 61..=90 {
+        run(&Procedure::draw(seed).encrypted());
+    }
+}
+
+#[test]
+fn a_procedure_is_deterministic_with_and_without_recording() {
+    let procedure = Procedure::draw(2);
+    let recorded = procedure.run(Recording::On);
+    assert_eq!(run(&procedure).trace, recorded.trace);
+    assert!(!recorded.lines.is_empty());
+}
