@@ -18,7 +18,7 @@ pub struct Broadcasts {
     sent: BTreeMap<NodeId, Vec<Vec<Sent>>>,
     /// For each receiver and sender, the last broadcast delivered: the generation in which the
     /// sending process started, and the broadcast's number.
-    told: BTreeMap<NodeId, BTreeMap<NodeId, (Generation, u64)>>,
+    delivered: BTreeMap<NodeId, BTreeMap<NodeId, (Generation, u64)>>,
     /// The receivers that have lost events to a queue overflow, and so may have missed broadcasts.
     lagged: BTreeSet<NodeId>,
     /// The incarnation start of each running sender that has never evicted a broadcast.
@@ -38,9 +38,9 @@ struct Sent {
 impl Broadcasts {
     /// Records a broadcast that a node accepted, which does not expire before `until`.
     pub fn sent(&mut self, writer: NodeId, name: Key, payload: Value, until: Duration) {
-        let lives = self.sent.entry(writer).or_insert_with(|| vec![Vec::new()]);
-        if let Some(life) = lives.last_mut() {
-            life.push(Sent {
+        let incarnations = self.sent.entry(writer).or_insert_with(|| vec![Vec::new()]);
+        if let Some(incarnation) = incarnations.last_mut() {
+            incarnation.push(Sent {
                 name,
                 payload,
                 until,
@@ -66,10 +66,10 @@ impl Broadcasts {
     /// Records the end of a process. Its successor restarts the numbering, and receives all
     /// broadcasts again.
     pub fn end(&mut self, node: NodeId) {
-        if let Some(lives) = self.sent.get_mut(&node) {
-            lives.push(Vec::new());
+        if let Some(incarnations) = self.sent.get_mut(&node) {
+            incarnations.push(Vec::new());
         }
-        self.told.remove(&node);
+        self.delivered.remove(&node);
         self.retaining.remove(&node);
         self.lagged.remove(&node);
     }
@@ -95,21 +95,23 @@ impl Broadcasts {
                 return self.observe_missed(reader, *from, *incarnation_start, missed, now);
             }
             Event::Lagged => {
-                // Among what it missed may be that a writer was removed.
-                self.told.remove(&reader);
+                // The lost events may include the removal of a sender.
+                self.delivered.remove(&reader);
                 self.lagged.insert(reader);
                 return None;
             }
-            // What a node removes, it forgets.
+            // A node forgets which broadcasts of a removed member it has delivered.
             Event::MemberRemoved { id, .. } => {
-                self.told.entry(reader).or_default().remove(id);
+                self.delivered.entry(reader).or_default().remove(id);
                 return None;
             }
             _ => return None,
         };
         let before = self.advance(reader, writer, incarnation_start, number);
-        let lives = self.sent.get(&writer).map_or(&[][..], Vec::as_slice);
-        let written = lives.iter().find(|life| is_told(life, event, number));
+        let incarnations = self.sent.get(&writer).map_or(&[][..], Vec::as_slice);
+        let written = incarnations
+            .iter()
+            .find(|incarnation| is_among(incarnation, event, number));
         let Some(written) = written else {
             return Some(Violation::NeverBroadcast { writer, number });
         };
@@ -128,7 +130,8 @@ impl Broadcasts {
             .map(|(number, _)| Violation::BroadcastMissing { writer, number })
     }
 
-    /// Checks a report of missed broadcasts: none was passed before, and none could still be had.
+    /// Checks a report of missed broadcasts: none was delivered or reported before, and none is
+    /// still available.
     fn observe_missed(
         &mut self,
         reader: NodeId,
@@ -170,8 +173,8 @@ impl Broadcasts {
         incarnation_start: Generation,
         number: u64,
     ) -> u64 {
-        let told = self.told.entry(reader).or_default();
-        match told.insert(writer, (incarnation_start, number)) {
+        let delivered = self.delivered.entry(reader).or_default();
+        match delivered.insert(writer, (incarnation_start, number)) {
             Some((known, before)) if known == incarnation_start => before,
             _ => 0,
         }
@@ -184,28 +187,33 @@ impl Broadcasts {
             return None;
         }
         let present = self.sent.get(&writer)?.last()?;
-        let told = self.told.get(&reader).and_then(|told| told.get(&writer));
+        let delivered = self
+            .delivered
+            .get(&reader)
+            .and_then(|delivered| delivered.get(&writer));
         let kept = numbered_after(present, 0).filter(|(_, sent)| now < sent.until);
         let (number, _) = kept.last()?;
-        let last = told.map_or(0, |told| told.1);
+        let last = delivered.map_or(0, |delivered| delivered.1);
         (last != number).then_some(Violation::BroadcastMissing { writer, number })
     }
 }
 
-fn numbered_after(life: &[Sent], number: u64) -> impl Iterator<Item = (u64, &Sent)> {
-    let later = usize::try_from(number).ok().and_then(|at| life.get(at..));
+fn numbered_after(incarnation: &[Sent], number: u64) -> impl Iterator<Item = (u64, &Sent)> {
+    let later = usize::try_from(number)
+        .ok()
+        .and_then(|at| incarnation.get(at..));
     (number.saturating_add(1)..=u64::MAX).zip(later.unwrap_or_default())
 }
 
-/// Whether an event delivers the name and payload of broadcast number `told` among those that one
-/// process sent, `life`.
-fn is_told(life: &[Sent], event: &Event, told: u64) -> bool {
+/// Whether an event delivers the name and payload of broadcast `number` among those that one
+/// process sent.
+fn is_among(incarnation: &[Sent], event: &Event, number: u64) -> bool {
     let Event::Broadcast { name, payload, .. } = event else {
         return false;
     };
-    let sent = told
+    let sent = number
         .checked_sub(1)
-        .and_then(|before| numbered_after(life, before).next());
+        .and_then(|before| numbered_after(incarnation, before).next());
     sent.is_some_and(|(_, sent)| sent.name == *name && sent.payload == *payload)
 }
 
@@ -222,17 +230,17 @@ mod tests {
         Key::new(text).unwrap()
     }
 
-    fn event(life: u64, number: u64, payload: &str) -> Event {
+    fn event(start: u64, number: u64, payload: &str) -> Event {
         Event::Broadcast {
             from: WRITER,
-            incarnation_start: generation(life),
+            incarnation_start: generation(start),
             number,
             name: key("x"),
             payload: Value::new(payload).unwrap(),
         }
     }
 
-    /// Three were sent, which expire after 10, 20 and 30 seconds.
+    /// Three broadcasts that expire after 10, 20 and 30 seconds.
     fn three() -> Broadcasts {
         let mut broadcasts = Broadcasts::default();
         for (payload, until) in [("a", 10), ("b", 20), ("c", 30)] {
@@ -243,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_sent_is_told_once_and_in_order() {
+    fn a_repeated_or_reordered_delivery_is_caught() {
         let mut broadcasts = three();
         for (number, payload) in [(1, "a"), (2, "b"), (3, "c")] {
             let event = event(7, number, payload);
@@ -255,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_sent_is_caught() {
+    fn a_broadcast_that_was_never_sent_is_caught() {
         for forged in [event(7, 4, "d"), event(7, 1, "b")] {
             let found = three().observe(READER, &forged, SECOND);
             assert!(matches!(found, Some(Violation::NeverBroadcast { .. })));
@@ -263,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_out_is_caught_unless_it_has_expired_or_the_reader_knows() {
+    fn a_skipped_broadcast_is_caught_unless_it_expired_or_the_receiver_lagged() {
         let second = event(7, 2, "b");
         let found = three().observe(READER, &second, SECOND);
         let missing = Violation::BroadcastMissing {
@@ -278,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_never_told_is_caught_in_the_end() {
+    fn an_undelivered_broadcast_is_caught_at_quiescence() {
         let mut broadcasts = three();
         assert!(broadcasts.missing(READER, WRITER, SECOND).is_some());
         assert_eq!(broadcasts.missing(READER, WRITER, 30 * SECOND), None);
@@ -287,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_process_is_told_anew_and_numbers_anew() {
+    fn a_restart_resets_deliveries_and_numbering() {
         let mut broadcasts = three();
         broadcasts.observe(READER, &event(7, 1, "a"), SECOND);
         broadcasts.end(READER);

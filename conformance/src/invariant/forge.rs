@@ -9,12 +9,12 @@ pub(crate) fn generation(number: u64) -> Generation {
     Generation::new(Stamp::from_bits(number))
 }
 
-pub(crate) fn member(id: u64, life: u64, frontier: u64) -> MemberView {
+pub(crate) fn member(id: u64, stamp: u64, frontier: u64) -> MemberView {
     MemberView {
         id: NodeId::from_u64(id),
         address: HostId::new(0).address(0),
         mark: Mark {
-            generation: generation(life),
+            generation: generation(stamp),
             frontier,
         },
         status: Status::Up,

@@ -73,7 +73,8 @@ impl History {
                     written: log.frontier,
                 });
             }
-            // Versions written within one step have no digest; what they left is checked later.
+            // Only the last version of each step has a digest. Earlier ones are covered when the
+            // view reaches a later version.
             if let Some(&written) = log.contents.get(&claimed.frontier)
                 && written != digest(member)
             {
@@ -104,7 +105,7 @@ impl History {
                 });
             }
         }
-        // A member that was dropped from the table may come back with less: its log was dropped too.
+        // A removed member may return with a lower version, because its log was removed too.
         *shown = view.members.iter().map(|m| (m.id, m.mark)).collect();
         found
     }
@@ -179,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_ended_may_show_less_in_its_next_life() {
+    fn a_restarted_node_may_know_less_than_before() {
         let mut history = History::default();
         history.observe(&view(A, [member(A, 10, 5)]), LATEST);
         history.observe(&view(B, [member(A, 10, 5)]), LATEST);
@@ -188,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_beyond_what_the_origin_wrote_is_caught() {
+    fn a_version_that_the_member_never_wrote_is_caught() {
         let mut history = History::default();
         history.observe(&view(A, [member(A, 10, 5)]), LATEST);
         let found = history.observe(&view(B, [member(A, 10, 6)]), LATEST);
@@ -199,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_life_that_never_was_is_caught() {
+    fn a_generation_that_never_existed_is_caught() {
         let mut history = History::default();
         history.observe(&view(A, [member(A, 10, 5)]), LATEST);
         let found = history.observe(&view(B, [member(A, 11, 1)]), LATEST);
@@ -210,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_without_the_content_is_caught() {
+    fn a_version_with_the_wrong_contents_is_caught() {
         let mut history = History::default();
         let mut own = view(A, [member(A, 10, 5)]);
         own.members[0].attributes = vec![attribute("x", "1"), attribute("y", "2")];
@@ -220,7 +221,7 @@ mod tests {
         assert_eq!(
             history.observe(&seen, LATEST),
             [],
-            "the order is no content"
+            "the order of attributes does not matter"
         );
         let whole = seen.clone();
         seen.members[0].attributes = vec![attribute("y", "2")];
@@ -239,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_generation_that_lay_in_the_future_may_be_taken_back() {
+    fn a_generation_from_the_future_may_be_withdrawn() {
         let mut history = History::default();
         let own = |generation| view(A, [member(A, generation, 1)]);
         history.observe(&own(1001), LATEST);

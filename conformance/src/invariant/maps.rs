@@ -16,7 +16,7 @@ pub use view::{Held, MapView};
 use super::Violation;
 
 /// A key and a value written under it. Writes with the same key and value count as one.
-type Said = (String, Vec<u8>);
+type Entry = (String, Vec<u8>);
 
 /// The id of a write: its writer, and its version in that writer's log.
 type Dot = (Origin, u64);
@@ -27,20 +27,20 @@ type Dot = (Origin, u64);
 #[derive(Debug, Default)]
 pub struct Maps {
     /// The timestamp, writer, conflict policy and expiry of every value written.
-    written: BTreeMap<Said, Written>,
+    written: BTreeMap<Entry, Written>,
     /// The timestamp and writer of each key's latest last-write-wins write, including tombstones.
     latest: BTreeMap<String, (Stamp, Origin)>,
     /// The writes that have replaced each value.
-    killers: BTreeMap<Said, BTreeSet<Dot>>,
+    replaced_by: BTreeMap<Entry, BTreeSet<Dot>>,
     /// The latest version that each writer has written.
     origins: BTreeMap<Origin, u64>,
     /// For each writer, the latest version that any other process has known, including processes
     /// that have ended.
     heard: BTreeMap<Origin, u64>,
     /// The values that some node has reported in a `MapDropped` event.
-    dropped: BTreeSet<Said>,
+    dropped: BTreeSet<Entry>,
     /// The versions that each running process has known, and the values that it holds.
-    replicas: BTreeMap<NodeId, Lifetime>,
+    replicas: BTreeMap<NodeId, ReplicaHistory>,
     ttls: Ttls,
 }
 
@@ -50,19 +50,19 @@ struct Written {
     origin: Origin,
     policy: Policy,
     /// When the value's TTL ends, in Unix milliseconds.
-    dies: Option<u64>,
+    expiry: Option<u64>,
 }
 
 /// What one process has known of the shared map since it started.
 #[derive(Debug)]
-struct Lifetime {
+struct ReplicaHistory {
     own: Option<Origin>,
     /// The latest version that the process has known of each writer's log, even if it has removed
     /// that log since.
     known: BTreeMap<Origin, u64>,
-    held: BTreeSet<Said>,
+    held: BTreeSet<Entry>,
     /// The map's contents according to the process's change events. `None` after events were lost.
-    told: Option<BTreeMap<String, Vec<u8>>>,
+    reported: Option<BTreeMap<String, Vec<u8>>>,
 }
 
 /// A violated invariant of the shared map.
@@ -186,7 +186,7 @@ impl Maps {
         let of_key = |held: &&Held| held.key == key.as_str();
         let old = |held: &Held| before.iter().any(|other| other.dot() == held.dot());
         let new = after.iter().filter(of_key);
-        // Deleting what is not there writes nothing.
+        // Deleting an absent key writes nothing.
         let Some(write) = new
             .filter(|held| !old(held))
             .max_by_key(|held| held.version)
@@ -201,25 +201,25 @@ impl Maps {
             *latest = at.max(*latest);
         }
         self.note_replaced(before.iter().filter(of_key), write.dot());
-        if let Some(said) = write.said() {
-            // What says the same as an earlier one is not told apart from it.
-            self.killers.remove(&said);
+        if let Some(entry) = write.entry() {
+            // This write cannot be distinguished from an earlier one with the same key and value.
+            self.replaced_by.remove(&entry);
             let lifetime = write.lifetime;
-            let dies = lifetime.map(|life| write.stamp.time().as_millis().saturating_add(life));
+            let expiry = lifetime.map(|ttl| write.stamp.time().as_millis().saturating_add(ttl));
             let written = Written {
                 stamp: write.stamp,
                 origin: write.origin,
                 policy: write.policy,
-                dies,
+                expiry,
             };
-            self.written.insert(said, written);
+            self.written.insert(entry, written);
         }
     }
 
     /// Records that the write with the id `dot` has replaced the values in `old`.
     pub(crate) fn note_replaced<'a>(&mut self, old: impl Iterator<Item = &'a Held>, dot: Dot) {
-        for said in old.filter_map(Held::said) {
-            self.killers.entry(said).or_default().insert(dot);
+        for entry in old.filter_map(Held::entry) {
+            self.replaced_by.entry(entry).or_default().insert(dot);
         }
     }
 
@@ -237,34 +237,40 @@ impl Maps {
     /// The successor is expected to hold the same state. If the store lost data, call
     /// [`end`](Self::end) first.
     pub fn interrupt(&mut self, node: NodeId) {
-        self.replicas.entry(node).or_default().told = None;
+        self.replicas.entry(node).or_default().reported = None;
     }
 
     /// Records a node's map event, and checks that a change's old value is the one that the node's
     /// previous event for that key reported.
-    pub fn told(&mut self, node: NodeId, event: &Event) -> Option<Violation> {
+    pub fn check_event(&mut self, node: NodeId, event: &Event) -> Option<Violation> {
         let replica = self.replicas.entry(node).or_default();
         match event {
             Event::MapChanged { key, old, new, .. } => {
-                let told = replica.told.as_mut()?;
+                let reported = replica.reported.as_mut()?;
                 let key = key.as_str().to_owned();
                 let bytes = |value: &Option<Value>| value.as_ref().map(|v| v.as_bytes().to_vec());
                 let before = match bytes(new) {
-                    Some(new) => told.insert(key.clone(), new),
-                    None => told.remove(&key),
+                    Some(new) => reported.insert(key.clone(), new),
+                    None => reported.remove(&key),
                 };
                 (before != bytes(old)).then(|| MapViolation::ToldOutOfTurn { key }.into())
             }
             Event::MapDropped { key, dropped } => {
-                self.dropped.extend(said(key, dropped));
+                self.dropped.extend(entry(key, dropped));
                 None
             }
             Event::Lagged | Event::MapLagged => {
-                replica.told = None;
+                replica.reported = None;
                 None
             }
             _ => None,
         }
+    }
+
+    /// The same as [`check_event`](Self::check_event).
+    //DEPRECATE check_event
+    pub fn told(&mut self, node: NodeId, event: &Event) -> Option<Violation> {
+        self.check_event(node, event)
     }
 
     /// Checks a node's map against the accepted writes, its previous contents and its events, and
@@ -274,14 +280,14 @@ impl Maps {
         self.note(view);
         found.extend(self.check_claims(view));
         found.extend(self.check_drops(view));
-        found.extend(self.check_told(view));
+        found.extend(self.check_reported(view));
         let limit = view.limit();
         if view.held.len() > limit {
             let held = view.held.len();
             found.push(MapViolation::TooMany { held, limit }.into());
         }
         let replica = self.replicas.entry(view.viewer).or_default();
-        replica.held = view.held.iter().filter_map(Held::said).collect();
+        replica.held = view.held.iter().filter_map(Held::entry).collect();
         found
     }
 
@@ -290,7 +296,8 @@ impl Maps {
     fn note(&mut self, view: &MapView) {
         let replica = self.replicas.entry(view.viewer).or_default();
         if let Some(old) = replica.own.replace(view.own).filter(|old| *old != view.own) {
-            // What it writes anew, others may come to know under another name.
+            // The node has switched to a new log. Peers may learn the old log's writes through
+            // their copies in the new one.
             let log = view.frontiers.iter().find(|(origin, _)| *origin == old);
             let known = replica.known.get(&old).copied().unwrap_or(0);
             let written = log.map_or(known, |(_, upto)| known.max(*upto));
@@ -299,7 +306,8 @@ impl Maps {
         }
         for (origin, upto) in &view.frontiers {
             raise(&mut replica.known, *origin, *upto);
-            // It may open two logs within one step. The first one is its own, too, if nobody knew it before.
+            // A node may open two logs in one step. The first is its own too, if no node knew it
+            // before.
             let is_new = || !self.origins.contains_key(origin) && !self.heard.contains_key(origin);
             if *origin == view.own || origin.id == view.own.id && is_new() {
                 raise(&mut self.origins, *origin, *upto);
@@ -310,8 +318,8 @@ impl Maps {
     }
 
     /// Whether a value has been replaced by a write for which `known` returns true.
-    fn is_replaced(&self, said: &Said, known: impl Fn(&Dot) -> bool) -> bool {
-        self.killers.get(said).into_iter().flatten().any(known)
+    fn is_replaced(&self, entry: &Entry, known: impl Fn(&Dot) -> bool) -> bool {
+        self.replaced_by.get(entry).into_iter().flatten().any(known)
     }
 
     /// Checks that a replica has no version or value that was never written, and no value whose
@@ -330,10 +338,10 @@ impl Maps {
             }
         }
         let known = |dot: &Dot| self.knows(view.viewer, dot);
-        for said in view.held.iter().filter_map(Held::said) {
-            let replaced = self.is_replaced(&said, known);
-            let never = !self.written.contains_key(&said);
-            let (key, value) = said;
+        for entry in view.held.iter().filter_map(Held::entry) {
+            let replaced = self.is_replaced(&entry, known);
+            let never = !self.written.contains_key(&entry);
+            let (key, value) = entry;
             if never {
                 found.push(MapViolation::NeverWritten { key, value }.into());
             } else if replaced {
@@ -351,13 +359,13 @@ impl Maps {
     /// Checks that each value that has disappeared from a replica was replaced, may have expired,
     /// or was reported as dropped.
     fn check_drops(&self, view: &MapView) -> Vec<Violation> {
-        let now: BTreeSet<Said> = view.held.iter().filter_map(Held::said).collect();
+        let now: BTreeSet<Entry> = view.held.iter().filter_map(Held::entry).collect();
         let held = self.replicas.get(&view.viewer).map(|replica| &replica.held);
         let gone = held
             .into_iter()
             .flatten()
-            .filter(|said| !now.contains(*said));
-        gone.filter(|said| !self.may_be_gone(said))
+            .filter(|entry| !now.contains(*entry));
+        gone.filter(|entry| !self.may_be_gone(entry))
             .map(|(key, value)| {
                 let (key, value) = (key.clone(), value.clone());
                 MapViolation::Lost { key, value }.into()
@@ -365,27 +373,27 @@ impl Maps {
             .collect()
     }
 
-    fn may_be_gone(&self, said: &Said) -> bool {
+    fn may_be_gone(&self, entry: &Entry) -> bool {
         let known = |dot: &Dot| {
             let heard = self.heard.get(&dot.0).is_some_and(|upto| *upto >= dot.1);
             heard || self.replicas.keys().any(|node| self.knows(*node, dot))
         };
-        let Some(written) = self.written.get(said) else {
+        let Some(written) = self.written.get(entry) else {
             return true;
         };
         let at = (written.stamp, written.origin);
-        let latest = self.latest.get(&said.0);
-        // It may have been replaced along with the tombstone that it had lost to.
-        let outdone =
+        let latest = self.latest.get(&entry.0);
+        // It may have lost to a tombstone that was later replaced.
+        let is_superseded =
             written.policy == Policy::LastWriteWins && latest.is_some_and(|latest| *latest > at);
-        outdone
-            || written.dies.is_some() && !self.ttls.must_live(said)
-            || self.dropped.contains(said)
-            || self.is_replaced(said, known)
+        is_superseded
+            || written.expiry.is_some() && !self.ttls.must_live(entry)
+            || self.dropped.contains(entry)
+            || self.is_replaced(entry, known)
     }
 
     /// Checks that replaying a node's change events gives the values that its reads return.
-    fn check_told(&mut self, view: &MapView) -> Option<Violation> {
+    fn check_reported(&mut self, view: &MapView) -> Option<Violation> {
         let replica = self.replicas.get_mut(&view.viewer)?;
         let shown = || view.read.iter().map(|(key, values)| (key.clone(), values));
         let first = shown().filter_map(|(key, values)| Some((key, values.first()?.clone())));
@@ -393,17 +401,19 @@ impl Maps {
         for (key, total) in view.totals() {
             shown.insert(key.clone(), total.to_string().into_bytes());
         }
-        let told = replica.told.get_or_insert_with(|| shown.clone());
-        if *told == shown {
+        let reported = replica.reported.get_or_insert_with(|| shown.clone());
+        if *reported == shown {
             return None;
         }
-        let mut keys = told.keys().chain(shown.keys());
-        let key = keys.find(|key| told.get(*key) != shown.get(*key))?.clone();
-        let (told_value, shown_value) = (told.get(&key).cloned(), shown.get(&key).cloned());
-        *told = shown;
+        let mut keys = reported.keys().chain(shown.keys());
+        let key = keys
+            .find(|key| reported.get(*key) != shown.get(*key))?
+            .clone();
+        let (reported_value, shown_value) = (reported.get(&key).cloned(), shown.get(&key).cloned());
+        *reported = shown;
         let wrong = MapViolation::ToldWrong {
             key,
-            told: told_value,
+            told: reported_value,
             shown: shown_value,
         };
         Some(wrong.into())
@@ -422,16 +432,16 @@ impl Maps {
         let living = || self.replicas.keys().filter(|node| lives(**node));
         let known = |dot: &Dot| living().any(|node| self.knows(*node, dot));
         let mut found: Vec<Violation> = Vec::new();
-        for said in view.held.iter().filter_map(Held::said) {
-            if self.is_replaced(&said, known) {
-                let (key, value) = said;
+        for entry in view.held.iter().filter_map(Held::entry) {
+            if self.is_replaced(&entry, known) {
+                let (key, value) = entry;
                 found.push(MapViolation::Resurrected { key, value }.into());
             }
         }
         for (key, value) in view.values() {
             let written = self.written.get(&(key.clone(), value.clone()));
-            let dies = written.and_then(|written| written.dies);
-            if dies.is_some_and(|dies| dies <= wall.as_millis()) {
+            let expiry = written.and_then(|written| written.expiry);
+            if expiry.is_some_and(|expiry| expiry <= wall.as_millis()) {
                 found.push(MapViolation::Outlived { key, value }.into());
             }
         }
@@ -440,19 +450,19 @@ impl Maps {
     }
 }
 
-impl Default for Lifetime {
+impl Default for ReplicaHistory {
     /// The state of a new process, which has missed no events.
     fn default() -> Self {
         Self {
             own: None,
             known: BTreeMap::new(),
             held: BTreeSet::new(),
-            told: Some(BTreeMap::new()),
+            reported: Some(BTreeMap::new()),
         }
     }
 }
 
-fn said(key: &Key, version: &Version) -> Option<Said> {
+fn entry(key: &Key, version: &Version) -> Option<Entry> {
     let value = version.value.as_ref()?;
     Some((key.as_str().to_owned(), value.as_bytes().to_vec()))
 }
@@ -474,7 +484,7 @@ impl fmt::Display for MapViolation {
                 written,
             } => write!(
                 f,
-                "claims version {claimed} of the map's log of {} {}, who has written up to {written}",
+                "claims version {claimed} of the map's log of {} {}, which has written up to {written}",
                 origin.id, origin.generation
             ),
             Self::Resurrected { key, value } => {
@@ -485,28 +495,35 @@ impl fmt::Display for MapViolation {
             }
             Self::NotTheLast { key, written, read } => write!(
                 f,
-                "reads {} under {key}, of which the last write says {}",
+                "reads {} under {key}, but the last write is {}",
                 maybe(read),
                 maybe(written)
             ),
             Self::Outlived { key, value } => {
-                write!(f, "reads {} under {key}, whose life is over", text(value))
+                write!(
+                    f,
+                    "reads {} under {key}, after its TTL has ended",
+                    text(value)
+                )
             }
             Self::ToldWrong { key, told, shown } => write!(
                 f,
-                "reads {} under {key}, and has told {}",
+                "reads {} under {key}, but its events reported {}",
                 maybe(shown),
                 maybe(told)
             ),
             Self::ToldOutOfTurn { key } => {
-                write!(f, "tells what it read under {key}, and had told otherwise")
+                write!(
+                    f,
+                    "reports an old value of {key} that differs from its previous event"
+                )
             }
             Self::TooMany { held, limit } => {
-                write!(f, "holds {held} writes of the map; {limit} can live")
+                write!(f, "holds {held} map writes; at most {limit} can be live")
             }
-            Self::Differs { other } => write!(f, "knows another map than {other}"),
+            Self::Differs { other } => write!(f, "has a different map digest from {other}"),
             Self::ReadsDiffer { other, key } => {
-                write!(f, "reads something else under {key} than {other}")
+                write!(f, "reads a different value under {key} from {other}")
             }
         }
     }

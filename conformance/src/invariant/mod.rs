@@ -320,39 +320,39 @@ impl fmt::Display for Violation {
             }
             Self::TimeStandsStill { now, deadline } => write!(
                 f,
-                "wants its next timeout at {} ns, after having handled the one at {} ns",
+                "has its next deadline at {} ns after handling a timeout at {} ns",
                 deadline.as_nanos(),
                 now.as_nanos()
             ),
             Self::SuspicionWithoutEnd { about } => {
                 write!(
                     f,
-                    "has told that it suspects {about}, and nothing of it since"
+                    "reported {about} as suspected, and never reported the outcome"
                 )
             }
             Self::DeadToldUp { about, held } => write!(
                 f,
-                "tells that {about} is up, which is dead, and which all others have held down for {held:?}"
+                "reports the dead member {about} as up, {held:?} after all others marked it down"
             ),
             Self::DeathUntold { about, ago } => write!(
                 f,
-                "has not told for {ago:?} that {about} is down, which is dead"
+                "has not reported {about} as down {ago:?} after its crash"
             ),
             Self::AgreedApart { standing } => {
-                write!(f, "tells of an agreement while it is {standing:?}")
+                write!(f, "reports an agreement while it is {standing:?}")
             }
             Self::AnswerUntold { taken } => write!(
                 f,
-                "tells that nobody has answered, after {taken} datagrams of others"
+                "reports that no peer answered, although it accepted {taken} datagrams"
             ),
-            Self::AnswerMadeUp => write!(f, "tells that it was answered, and was not"),
+            Self::AnswerMadeUp => write!(f, "reports that a peer answered, although none did"),
             Self::Unsteady { about } => write!(
                 f,
-                "changes its mind about {about}, although the links have long been the same"
+                "changes the status of {about}, although the links have long been stable"
             ),
             Self::Storm { inputs, limit } => write!(
                 f,
-                "is the last of {inputs} inputs within an interval; the limit is {limit}"
+                "handles the cluster's input number {inputs} within one interval; the limit is {limit}"
             ),
             Self::DrainTooLong {
                 output,
@@ -360,7 +360,7 @@ impl fmt::Display for Violation {
                 limit,
             } => write!(
                 f,
-                "gives {taken} {} for one input; its queue allows {limit}",
+                "produces {taken} {} for one input; its queue allows {limit}",
                 match output {
                     Output::Transmits => "datagrams",
                     Output::Events => "events",
@@ -378,11 +378,14 @@ impl fmt::Display for Violation {
                 member,
                 before,
                 now,
-            } => write!(f, "goes back from {before} of {member} to {now}"),
+            } => write!(
+                f,
+                "regresses from {before} to {now} in its view of {member}"
+            ),
             Self::NeverLived { member, generation } => {
                 write!(
                     f,
-                    "shows generation {generation} of {member}, which never lived"
+                    "shows generation {generation} of {member}, which never existed"
                 )
             }
             Self::ClaimedTooMuch {
@@ -391,23 +394,26 @@ impl fmt::Display for Violation {
                 written,
             } => write!(
                 f,
-                "claims {claimed} of {member}, who has written up to {written}"
+                "claims {claimed} of {member}, which has written up to {written}"
             ),
             Self::HoldsOtherThanWritten { member, claimed } => write!(
                 f,
-                "claims {claimed} of {member}, and holds other attributes than it wrote"
+                "claims {claimed} of {member}, with other attributes than that member wrote"
             ),
             Self::GaugeWrong { gauge, shown } => {
-                write!(f, "counts {gauge} live members and shows {shown}")
+                write!(
+                    f,
+                    "has a gauge of {gauge} live members, but {shown} in its view"
+                )
             }
-            Self::HashesDiffer { other } => write!(f, "has another table hash than {other}"),
+            Self::HashesDiffer { other } => write!(f, "has a different table hash from {other}"),
             Self::ViewsDiffer {
                 other,
                 member,
                 differs,
             } => write!(
                 f,
-                "shows another {} of {member} than {other} does",
+                "disagrees with {other} about the {} of {member}",
                 match differs {
                     Facet::Presence => "presence",
                     Facet::Mark => "frontier",
@@ -416,18 +422,18 @@ impl fmt::Display for Violation {
                     Facet::Attributes => "set of attributes",
                 }
             ),
-            Self::Missing { member } => write!(f, "does not show {member}, which lives"),
+            Self::Missing { member } => write!(f, "does not know the live member {member}"),
             Self::WrongVerdict { member, status } => {
                 write!(
                     f,
-                    "shows {member} as {status:?}, which lives and is reachable"
+                    "shows {member} as {status:?}, although it is live and reachable"
                 )
             }
             Self::MissedVerdict { member, status } => {
-                write!(f, "shows {member} as {status:?}, which is dead")
+                write!(f, "shows {member} as {status:?}, although it has crashed")
             }
             Self::MissedFarewell { member, status } => {
-                write!(f, "shows {member} as {status:?}, which has left")
+                write!(f, "shows {member} as {status:?}, although it has left")
             }
             Self::OldLife {
                 member,
@@ -435,7 +441,7 @@ impl fmt::Display for Violation {
                 lives,
             } => write!(
                 f,
-                "shows generation {shown} of {member}, which lives in generation {lives}"
+                "shows generation {shown} of {member}, which is running in generation {lives}"
             ),
             Self::LostWrite {
                 origin,
@@ -444,7 +450,7 @@ impl fmt::Display for Violation {
                 shown,
             } => write!(
                 f,
-                "shows {} for {key} of {origin}, who wrote \"{}\"",
+                "shows {} for {key} of {origin}, which wrote \"{}\"",
                 shown.as_ref().map_or_else(
                     || "nothing".to_owned(),
                     |shown| format!("\"{}\"", shown.escape_ascii())
@@ -452,19 +458,22 @@ impl fmt::Display for Violation {
                 written.escape_ascii()
             ),
             Self::NeverBroadcast { writer, number } => {
-                write!(f, "tells broadcast {number} of {writer}, who never sent it")
+                write!(
+                    f,
+                    "delivers broadcast {number} of {writer}, which never sent it"
+                )
             }
             Self::BroadcastAgain {
                 writer,
                 number,
                 before,
-            } => write!(f, "tells broadcast {number} of {writer} after {before}"),
+            } => write!(f, "delivers broadcast {number} of {writer} after {before}"),
             Self::BroadcastMissing { writer, number } => {
-                write!(f, "does not tell broadcast {number} of {writer}")
+                write!(f, "has not delivered broadcast {number} of {writer}")
             }
             Self::Resurrected { origin, key, shown } => write!(
                 f,
-                "shows \"{}\" for {key} of {origin}, who deleted it",
+                "shows \"{}\" for {key} of {origin}, which deleted it",
                 shown.escape_ascii()
             ),
             Self::Map(wrong) => wrong.fmt(f),
@@ -475,7 +484,7 @@ impl fmt::Display for Violation {
             ),
             Self::Slow { late, limit } => write!(
                 f,
-                "sees one in ten writes of a stream read by all after {late:?} or more; the limit is {limit:?}"
+                "sees a p90 replication latency of {late:?} under sustained writes; the limit is {limit:?}"
             ),
         }
     }

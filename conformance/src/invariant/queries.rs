@@ -19,7 +19,7 @@ pub struct Queries {
     /// The open queries of each process.
     open: BTreeMap<NodeId, BTreeMap<QueryId, Open>>,
     /// The incoming queries that have been delivered to each process, by their answer tokens.
-    told: BTreeMap<NodeId, BTreeSet<AnswerToken>>,
+    delivered: BTreeMap<NodeId, BTreeSet<AnswerToken>>,
 }
 
 #[derive(Debug)]
@@ -91,7 +91,7 @@ impl Queries {
     /// Records the end of a process and of its queries.
     pub fn end(&mut self, node: NodeId) {
         self.open.remove(&node);
-        self.told.remove(&node);
+        self.delivered.remove(&node);
     }
 
     /// Allows the open queries of a delayed process to finish late.
@@ -109,7 +109,7 @@ impl Queries {
                 return None;
             }
             Event::Query { from, token, .. } => {
-                let is_new = self.told.entry(node).or_default().insert(*token);
+                let is_new = self.delivered.entry(node).or_default().insert(*token);
                 (!is_new).then_some(QueryViolation::ToldAgain { asker: *from })
             }
             Event::Answer { query, from, .. } => {
@@ -228,7 +228,7 @@ mod tests {
         }
     }
 
-    /// A query to be done after two seconds that one member has answered after one.
+    /// A query with a deadline of two seconds, which one member has answered after one.
     fn answered() -> Queries {
         let mut queries = Queries::default();
         queries.asked(ASKER, QUERY, 2 * SECOND);
@@ -259,12 +259,12 @@ mod tests {
     }
 
     #[test]
-    fn each_answers_once_or_is_missing() {
+    fn a_duplicate_answer_or_a_wrong_result_is_caught() {
         let again = wrong(&mut answered(), &answer(ONE), SECOND);
         assert!(again.contains("false answer"), "{again}");
         for (counted, missing) in [(2, OTHER), (0, OTHER), (1, ONE)] {
-            let told = wrong(&mut answered(), &done(counted, &[missing]), SECOND);
-            assert!(told.contains("missing"), "{told}");
+            let message = wrong(&mut answered(), &done(counted, &[missing]), SECOND);
+            assert!(message.contains("missing"), "{message}");
         }
     }
 }

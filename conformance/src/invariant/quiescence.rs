@@ -43,7 +43,7 @@ impl Truth {
             found.extend(check_member(id, fate, view.member(id)));
         }
         for ((origin, key), written) in &self.writes {
-            // Where the member itself is missing, that has been told.
+            // A missing member has been reported above.
             if let Some(member) = view.member(*origin) {
                 found.extend(check_write(member, key, written.as_ref()));
             }
@@ -115,19 +115,19 @@ fn check_member(id: NodeId, fate: Fate, shown: Option<&MemberView>) -> Option<Vi
         }
         (Fate::Died(generation), Some(shown)) => {
             let status = shown.status;
-            // Of an earlier life, the farewell may be the last that was heard. Its generation is the greater one if the
-            // clock was set back between the two.
+            // The last update received may be the leave of an earlier incarnation. Its generation
+            // is the higher one if the clock was set back in between.
             let earlier = shown.mark.generation != generation && status == Status::Left;
             let seen = status == Status::Down || earlier;
             (!seen).then_some(Violation::MissedVerdict { member, status })
         }
         (Fate::Left, Some(shown)) => {
             let status = shown.status;
-            // A farewell that nobody could hear is a silence like any other.
+            // If no peer received the leave, the member is marked down instead.
             let seen = matches!(status, Status::Left | Status::Down);
             (!seen).then_some(Violation::MissedFarewell { member, status })
         }
-        // Whoever is gone may have been removed, or never have been heard of.
+        // A member that has crashed or left may have been removed, or never have been known.
         _ => None,
     }
 }
@@ -163,7 +163,7 @@ mod tests {
         NodeId::from_u64(number)
     }
 
-    /// A and B live; A has written x and deleted y.
+    /// A and B are live. A has set `x` and deleted `y`.
     fn truth() -> Truth {
         let key = |text| (id(A), Key::new(text).unwrap());
         Truth {
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn the_truth_is_accepted() {
+    fn a_correct_view_passes() {
         assert_eq!(truth().check(&right()), []);
         assert_eq!(Truth::compare(&right(), &right()), []);
     }
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_life_of_a_member_is_caught() {
+    fn an_outdated_generation_of_a_member_is_caught() {
         let mut view = right();
         view.members[0].mark.generation = generation(0);
         assert!(matches!(
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_farewell_is_no_excuse_for_a_later_life_that_died() {
+    fn a_crashed_incarnation_that_is_shown_as_left_is_caught() {
         let mut truth = truth();
         truth.nodes.insert(id(A), Fate::Died(generation(A)));
         let mut view = right();
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_farewell_of_an_earlier_life_may_bear_a_greater_generation() {
+    fn an_earlier_incarnation_that_left_may_have_the_higher_generation() {
         let mut truth = truth();
         truth.nodes.insert(id(A), Fate::Died(generation(0)));
         let mut view = right();

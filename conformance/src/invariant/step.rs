@@ -36,7 +36,7 @@ impl Limits {
         Self {
             datagram: usize::from(config.max_datagram),
             transmits: usize::from(config.outbox).saturating_mul(PER_MESSAGE),
-            // The queue, and the event that tells of its overflow.
+            // A full queue, plus the event that reports its overflow.
             events: usize::from(config.event_queue).saturating_add(1),
             members: u64::from(config.max_members),
             state: u64::from(config.max_state),
@@ -72,13 +72,14 @@ impl Limits {
         let check = |what, held, limit| {
             (held > limit).then_some(Violation::TooMuchHeld { what, held, limit })
         };
-        // Beside full attributes, a log holds a sixteenth of tombstones and the protocol's entries.
+        // Besides its attributes, a log holds tombstones of up to a sixteenth of their size, and
+        // the protocol's entries.
         let log = self.state + self.state / 16 + PROTOCOL_RESERVE;
         let state = log.saturating_mul(metrics.members.max(1));
         let living = metrics.live.saturating_add(metrics.down);
-        let places = self.members.saturating_mul(2);
+        let slots = self.members.saturating_mul(2);
         check(Held::Members, living, self.members)
-            .or_else(|| check(Held::Members, metrics.members, places))
+            .or_else(|| check(Held::Members, metrics.members, slots))
             .or_else(|| check(Held::State, metrics.state_bytes, state))
     }
 }
@@ -94,7 +95,7 @@ pub fn moves_on(now: Instant, deadline: Option<Instant>) -> Option<Violation> {
 #[must_use]
 pub fn gauge(view: &View) -> Option<Violation> {
     if !matches!(view.standing, Standing::Joining | Standing::Up) {
-        // Whether a node that departs is one of the living is its own affair.
+        // It is unspecified whether a leaving node counts itself as live.
         return None;
     }
     let live = |member: &&MemberView| !matches!(member.status, Status::Down | Status::Left);
@@ -121,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deadline_that_does_not_move_on_is_caught() {
+    fn a_deadline_that_does_not_advance_is_caught() {
         let at = Instant::from_nanos;
         assert_eq!(moves_on(at(5), None), None);
         assert_eq!(moves_on(at(5), Some(at(6))), None);
@@ -130,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_drain_that_does_not_end_is_caught() {
+    fn too_many_outputs_for_one_input_are_caught() {
         assert_eq!(limits().drain(Output::Transmits, 131_072), None);
         assert!(limits().drain(Output::Transmits, 131_073).is_some());
         assert_eq!(limits().drain(Output::Events, 4097), None);
@@ -138,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gauge_that_does_not_say_what_is_shown_is_caught() {
+    fn a_gauge_that_disagrees_with_the_view_is_caught() {
         let mut view = view(1, [member(1, 1, 1), member(2, 1, 1), member(3, 1, 1)]);
         view.members[1].status = Status::Down;
         assert!(gauge(&view).is_some());

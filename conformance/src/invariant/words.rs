@@ -9,18 +9,19 @@ use super::{View, Violation};
 
 /// The number of gossip intervals within which a node learns what the others know. Once all others
 /// have had a dead member marked down for this long, no node may report it as up.
-const EXCHANGED: u32 = 12;
+const PROPAGATION_INTERVALS: u32 = 12;
 
 /// Tracks each node's lifecycle state and the members that it has marked down, in order to check
 /// that the events which nodes emit are true.
 #[derive(Clone, Debug, Default)]
+#[doc(alias = "EventChecker")]
 pub struct Words {
     /// The nodes whose processes are running.
-    run: BTreeSet<NodeId>,
+    running: BTreeSet<NodeId>,
     /// When each node's process last ended.
     ended: BTreeMap<NodeId, Duration>,
     /// The running nodes that have joined and are not leaving.
-    take_part: BTreeSet<NodeId>,
+    joined: BTreeSet<NodeId>,
     /// For each node and each member that it has marked down: the member's generation, and when it
     /// was marked.
     down: BTreeMap<(NodeId, NodeId), (Generation, Duration)>,
@@ -32,13 +33,13 @@ impl Words {
     /// Records from a node's view whether it has joined, and which members it has marked down.
     pub fn observe(&mut self, view: &View, now: Duration) {
         let viewer = view.viewer;
-        self.run.insert(viewer);
+        self.running.insert(viewer);
         if view.standing == Standing::Up {
-            self.take_part.insert(viewer);
+            self.joined.insert(viewer);
         } else {
-            self.take_part.remove(&viewer);
+            self.joined.remove(&viewer);
         }
-        // Who is removed is held down no longer.
+        // A removed member no longer counts as marked down.
         self.down
             .retain(|(by, about), _| *by != viewer || view.member(*about).is_some());
         for member in &view.members {
@@ -58,10 +59,10 @@ impl Words {
 
     /// Records the end of a process.
     pub fn end(&mut self, viewer: NodeId, now: Duration) {
-        if self.run.remove(&viewer) {
+        if self.running.remove(&viewer) {
             self.ended.insert(viewer, now);
         }
-        self.take_part.remove(&viewer);
+        self.joined.remove(&viewer);
         self.down.retain(|(by, _), _| *by != viewer);
     }
 
@@ -75,9 +76,11 @@ impl Words {
     /// agreement while not up, or to give a join cause that contradicts whether any datagram was
     /// accepted.
     #[must_use]
-    pub fn told(&self, by: &Teller, event: &Event, now: Duration) -> Option<Violation> {
+    pub fn check_event(&self, by: &Teller, event: &Event, now: Duration) -> Option<Violation> {
         match event {
-            Event::MemberUp { id, generation, .. } => self.told_up(by, *id, *generation, now),
+            Event::MemberUp { id, generation, .. } => {
+                self.check_member_up(by, *id, *generation, now)
+            }
             Event::AgreementReached { .. } if by.standing != Standing::Up => {
                 let standing = by.standing;
                 Some(Violation::AgreedApart { standing })
@@ -94,26 +97,34 @@ impl Words {
         }
     }
 
-    fn told_up(
+    /// The same as [`check_event`](Self::check_event).
+    #[must_use]
+    //DEPRECATE check_event
+    pub fn told(&self, by: &Teller, event: &Event, now: Duration) -> Option<Violation> {
+        self.check_event(by, event, now)
+    }
+
+    fn check_member_up(
         &self,
         by: &Teller,
         about: NodeId,
         generation: Generation,
         now: Duration,
     ) -> Option<Violation> {
-        if self.run.contains(&about) {
+        if self.running.contains(&about) {
             return None;
         }
-        let others = self.take_part.iter().filter(|other| **other != by.id);
+        let others = self.joined.iter().filter(|other| **other != by.id);
         let held = others.map(|other| {
             let (held, since) = self.down.get(&(*other, about))?;
             (*held == generation).then(|| now.saturating_sub(*since))
         });
         let shortest = held.min().flatten()?;
-        // Until it ended, the teller may have heard it itself, and while most is lost, it may have heard nobody.
+        // The emitter may have heard from the member until it crashed, and may have heard from no
+        // peer during heavy loss.
         let since = self.ended.get(&about).copied().max(self.lossy);
         let shortest = since.map_or(shortest, |at| shortest.min(now.saturating_sub(at)));
-        (shortest >= by.interval * EXCHANGED).then_some(Violation::DeadToldUp {
+        (shortest >= by.interval * PROPAGATION_INTERVALS).then_some(Violation::DeadToldUp {
             about,
             held: shortest,
         })
@@ -122,6 +133,7 @@ impl Words {
 
 /// The node that emitted an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(alias = "Emitter")]
 pub struct Teller {
     /// Its id.
     pub id: NodeId,
@@ -159,7 +171,7 @@ mod tests {
         Duration::from_secs(seconds)
     }
 
-    fn teller(standing: Standing, taken: u64) -> Teller {
+    fn emitter(standing: Standing, taken: u64) -> Teller {
         Teller {
             id: id(9),
             standing,
@@ -180,64 +192,65 @@ mod tests {
         }
     }
 
-    /// A and B show a dead member so.
-    fn shown(words: &mut Words, statuses: [Status; 2], now: u64) {
+    /// Records views of A and B in which the dead member has these statuses.
+    fn observe_statuses(checker: &mut Words, statuses: [Status; 2], now: u64) {
         for (viewer, status) in [A, B].into_iter().zip(statuses) {
             let mut view = view(viewer, [member(viewer, 1, 1), member(DEAD, 5, 1)]);
             view.members[1].status = status;
-            words.observe(&view, seconds(now));
+            checker.observe(&view, seconds(now));
         }
     }
 
     #[test]
-    fn a_dead_member_that_all_others_have_held_down_for_long_is_not_told_up() {
-        let teller = teller(Standing::Up, 1);
-        let mut words = Words::default();
-        shown(&mut words, [Status::Down, Status::Up], 0);
-        let found = |words: &Words, now| words.told(&teller, &up(DEAD, 5), seconds(now));
-        assert_eq!(found(&words, 60), None, "B does not hold it down");
-        shown(&mut words, [Status::Down, Status::Down], 60);
-        assert_eq!(found(&words, 70), None, "not for long");
+    fn reporting_a_long_dead_member_as_up_is_caught() {
+        let emitter = emitter(Standing::Up, 1);
+        let mut checker = Words::default();
+        observe_statuses(&mut checker, [Status::Down, Status::Up], 0);
+        let found =
+            |checker: &Words, now| checker.check_event(&emitter, &up(DEAD, 5), seconds(now));
+        assert_eq!(found(&checker, 60), None, "B has not marked it down");
+        observe_statuses(&mut checker, [Status::Down, Status::Down], 60);
+        assert_eq!(found(&checker, 70), None, "it was marked down recently");
         let held = seconds(12);
         let about = id(DEAD);
         let wrong = Some(Violation::DeadToldUp { about, held });
-        assert_eq!(found(&words, 72), wrong);
-        let later = words.told(&teller, &up(DEAD, 6), seconds(72));
+        assert_eq!(found(&checker, 72), wrong);
+        let later = checker.check_event(&emitter, &up(DEAD, 6), seconds(72));
         assert_eq!(later, None, "it has restarted since");
-        words.observe(&view(DEAD, [member(DEAD, 5, 1)]), seconds(72));
-        assert_eq!(found(&words, 72), None, "it lives");
-        words.end(id(DEAD), seconds(72));
-        assert_eq!(found(&words, 83), None, "it has lived until lately");
-        assert_eq!(found(&words, 84), wrong);
-        words.note_loss(seconds(80));
-        assert_eq!(found(&words, 84), None, "most was lost");
-        assert_eq!(found(&words, 92), wrong);
-        words.end(id(A), seconds(84));
-        words.end(id(B), seconds(84));
-        assert_eq!(found(&words, 84), None, "there are no others");
+        checker.observe(&view(DEAD, [member(DEAD, 5, 1)]), seconds(72));
+        assert_eq!(found(&checker, 72), None, "it is running");
+        checker.end(id(DEAD), seconds(72));
+        assert_eq!(found(&checker, 83), None, "it crashed recently");
+        assert_eq!(found(&checker, 84), wrong);
+        checker.note_loss(seconds(80));
+        assert_eq!(found(&checker, 84), None, "there was heavy loss recently");
+        assert_eq!(found(&checker, 92), wrong);
+        checker.end(id(A), seconds(84));
+        checker.end(id(B), seconds(84));
+        assert_eq!(found(&checker, 84), None, "there are no others");
     }
 
     #[test]
-    fn nobody_agrees_before_joining_or_while_leaving() {
+    fn an_agreement_while_joining_or_leaving_is_caught() {
         let agreed = Event::AgreementReached {
             key: Key::new("k").unwrap(),
             value: None,
         };
-        let words = Words::default();
+        let checker = Words::default();
         for (standing, is_fine) in [
             (Standing::Joining, false),
             (Standing::Up, true),
             (Standing::Leaving, false),
         ] {
-            let found = words.told(&teller(standing, 0), &agreed, seconds(1));
+            let found = checker.check_event(&emitter(standing, 0), &agreed, seconds(1));
             assert_eq!(found.is_none(), is_fine, "{standing:?}");
         }
     }
 
     #[test]
-    fn whoever_has_joined_says_truly_whether_anybody_answered() {
+    fn a_join_cause_that_contradicts_the_received_datagrams_is_caught() {
         let joined = |cause| Event::Joined { members: 0, cause };
-        let words = Words::default();
+        let checker = Words::default();
         for (cause, taken, is_fine) in [
             (JoinCause::NoAnswer, 0, true),
             (JoinCause::NoAnswer, 1, false),
@@ -246,8 +259,8 @@ mod tests {
             (JoinCause::Learned, 0, false),
             (JoinCause::NoSeeds, 0, true),
         ] {
-            let teller = teller(Standing::Up, taken);
-            let found = words.told(&teller, &joined(cause), seconds(3));
+            let emitter = emitter(Standing::Up, taken);
+            let found = checker.check_event(&emitter, &joined(cause), seconds(3));
             assert_eq!(found.is_none(), is_fine, "{cause:?}");
         }
     }

@@ -47,7 +47,7 @@ impl fmt::Display for Action {
             Self::Start(host) => write!(f, "{host} starts"),
             Self::Crash(host) => write!(f, "{host} crashes"),
             Self::Pause(host) => write!(f, "{host} is paused"),
-            Self::Resume(host) => write!(f, "{host} goes on"),
+            Self::Resume(host) => write!(f, "{host} resumes"),
             Self::Slow(host, lag) => write!(f, "{host} handles everything {lag:?} late"),
             Self::SetClock(host, wall) => write!(f, "{host}'s clock is {} ms ahead", wall.ahead_ms),
             Self::Move(host) => write!(f, "{host} gets another address"),
@@ -55,7 +55,7 @@ impl fmt::Display for Action {
                 write!(f, "{host} sets {key} to {}", Short(value))
             }
             Self::Command(host, Command::Unset { key }) => write!(f, "{host} deletes {key}"),
-            Self::Command(host, command) => write!(f, "{host} is told to {command:?}"),
+            Self::Command(host, command) => write!(f, "{host} receives the command {command:?}"),
             Self::Forge(host, bytes) => write!(f, "{host} gets {} forged bytes", bytes.len()),
             Self::Lie(host, lie) => write!(f, "{host} gets {lie}"),
             Self::Set(_, fault) => write!(f, "network: {fault}"),
@@ -64,7 +64,7 @@ impl fmt::Display for Action {
     }
 }
 
-/// A value, cut to a readable length.
+/// A value, truncated for display.
 struct Short<'a>(&'a Value);
 
 impl fmt::Display for Short<'_> {

@@ -12,7 +12,7 @@ const SIZES: [usize; 5] = [64, 256, 640, 1536, 8192];
 /// Slots per page. Pages never move, so growth copies nothing.
 const PAGE: usize = 64;
 
-/// Where the bytes of one datagram lie.
+/// The location of one datagram's bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Slot {
     class: u8,
@@ -66,13 +66,12 @@ impl Default for Arena {
 }
 
 impl Arena {
-    /// The longest datagram that has a slot.
-    pub(crate) const LONGEST: usize = 8192;
+    /// The size of the largest slot.
+    pub(crate) const MAX_DATAGRAM: usize = 8192;
 
-    /// Stores a copy of `bytes`; beyond [`Arena::LONGEST`] they are cut off, as a socket buffer
-    /// would.
+    /// Stores a copy of `bytes`, truncated to [`Arena::MAX_DATAGRAM`] as a socket would.
     pub(crate) fn store(&mut self, bytes: &[u8]) -> Slot {
-        let bytes = bytes.get(..Self::LONGEST).unwrap_or(bytes);
+        let bytes = bytes.get(..Self::MAX_DATAGRAM).unwrap_or(bytes);
         let class = SIZES.partition_point(|&size| size < bytes.len());
         let slots = self
             .classes
@@ -103,7 +102,7 @@ impl Arena {
             .unwrap_or_default()
     }
 
-    /// Gives a slot back.
+    /// Releases a slot for reuse.
     pub(crate) fn free(&mut self, slot: Slot) {
         if let Some(class) = self.classes.get_mut(usize::from(slot.class)) {
             class.free.push(slot.number);
@@ -130,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slot_that_was_given_back_is_used_again() {
+    fn a_freed_slot_is_reused() {
         let mut arena = Arena::default();
         for i in 0..10_000u32 {
             let slot = arena.store(&i.to_le_bytes());
@@ -141,9 +140,9 @@ mod tests {
     }
 
     #[test]
-    fn what_exceeds_the_longest_datagram_is_cut_off() {
+    fn an_oversized_datagram_is_truncated() {
         let mut arena = Arena::default();
         let slot = arena.store(&[1; 9000]);
-        assert_eq!(arena.bytes(slot).len(), Arena::LONGEST);
+        assert_eq!(arena.bytes(slot).len(), Arena::MAX_DATAGRAM);
     }
 }

@@ -22,12 +22,12 @@ pub enum Durability {
 pub struct Disk {
     durability: Durability,
     records: BTreeMap<Vec<u8>, Vec<u8>>,
-    /// The batches that may yet be lost.
-    latest: Vec<StoreBatch>,
+    /// The unsynced batches, which a crash may lose.
+    unsynced: Vec<StoreBatch>,
 }
 
-/// So many batches may be lost at most.
-const MOST_LOST: usize = 64;
+/// The maximum number of unsynced batches.
+const MAX_UNSYNCED: usize = 64;
 
 impl Disk {
     /// Creates an empty disk.
@@ -36,7 +36,7 @@ impl Disk {
         Self {
             durability,
             records: BTreeMap::new(),
-            latest: Vec::new(),
+            unsynced: Vec::new(),
         }
     }
 
@@ -46,25 +46,25 @@ impl Disk {
         self.durability
     }
 
-    /// What a node begins with.
+    /// The records from which a node is restored.
     pub(crate) fn records(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
         self.records.iter().map(|(key, value)| (&**key, &**value))
     }
 
-    /// Stores what a node has to store.
-    pub(crate) fn follow(&mut self, node: &mut Node) {
+    /// Writes the node's pending batches.
+    pub(crate) fn persist(&mut self, node: &mut Node) {
         while let Some(batch) = node.poll_store() {
-            self.latest.push(batch);
+            self.unsynced.push(batch);
         }
         let kept = match self.durability {
             Durability::Synced => 0,
-            Durability::Unsynced => MOST_LOST,
+            Durability::Unsynced => MAX_UNSYNCED,
         };
-        self.write(self.latest.len().saturating_sub(kept));
+        self.write(self.unsynced.len().saturating_sub(kept));
     }
 
     fn write(&mut self, batches: usize) {
-        for batch in self.latest.drain(..batches) {
+        for batch in self.unsynced.drain(..batches) {
             for (key, value) in batch.iter() {
                 match value {
                     Some(value) => self.records.insert(key.to_vec(), value.to_vec()),
@@ -74,11 +74,11 @@ impl Disk {
         }
     }
 
-    /// The process has crashed.
+    /// Applies a crash, which may lose unsynced batches or the whole disk.
     pub(crate) fn crash(&mut self, rng: &mut ChaCha8Rng) {
         if self.durability == Durability::Unsynced {
-            self.write(pick(rng, self.latest.len().saturating_add(1)));
-            self.latest.clear();
+            self.write(pick(rng, self.unsynced.len().saturating_add(1)));
+            self.unsynced.clear();
             if chance(rng, 0.1) {
                 self.records.clear();
             }

@@ -10,7 +10,7 @@ use super::time::Time;
 use crate::invariant::step::{Limits, moves_on};
 use crate::invariant::{Output, Violation};
 
-/// What a node is given.
+/// An input to a node.
 #[derive(Debug)]
 pub(crate) enum Input<'a> {
     Datagram { from: SocketAddr, bytes: &'a [u8] },
@@ -33,14 +33,14 @@ pub struct Sent {
     pub is_marked: bool,
 }
 
-/// What nodes have given, and nobody has taken yet.
+/// The outputs that have been drained from a node.
 #[derive(Debug)]
 pub(crate) struct Outputs {
     /// Datagrams to send.
     pub(crate) transmits: Vec<(SocketAddr, Slot)>,
-    /// Events told in this step.
+    /// The events emitted in this step.
     pub(crate) events: Vec<Event>,
-    /// What the network has made of the datagrams that were sent in this step.
+    /// The datagrams sent in this step, with their arrival times.
     pub(crate) sent: Vec<Sent>,
     buffer: Box<[u8]>,
 }
@@ -51,7 +51,7 @@ impl Default for Outputs {
             transmits: Vec::new(),
             events: Vec::new(),
             sent: Vec::new(),
-            buffer: vec![0; Arena::LONGEST].into_boxed_slice(),
+            buffer: vec![0; Arena::MAX_DATAGRAM].into_boxed_slice(),
         }
     }
 }
@@ -67,13 +67,13 @@ pub(crate) fn give(node: &mut Node, now: Instant, input: Input<'_>) -> Result<()
 }
 
 impl Outputs {
-    /// A new step begins.
+    /// Clears the events and datagrams of the previous step.
     pub(crate) fn begin(&mut self) {
         self.events.clear();
         self.sent.clear();
     }
 
-    /// Takes all outputs of a node; gives up where they do not end.
+    /// Drains a node's outputs. Stops with a violation if there are more than its queues can hold.
     pub(crate) fn drain(
         &mut self,
         node: &mut Node,
@@ -104,7 +104,7 @@ impl Outputs {
     }
 }
 
-/// What a handled timeout must have done.
+/// Checks that handling a timeout has advanced the node's deadline.
 pub(crate) fn after_timeout(node: &Node, now: Instant) -> Option<Violation> {
     moves_on(now, node.poll_timeout())
 }

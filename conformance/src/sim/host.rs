@@ -24,10 +24,10 @@ pub struct Host {
     config: Config,
     pub(crate) limits: Limits,
     pub(crate) process: Process,
-    /// What became of the latest process that has ended.
+    /// How the previous process ended.
     pub(crate) ended: Option<Fate>,
     /// How often the process was started.
-    pub(crate) lives: u32,
+    pub(crate) starts: u32,
     /// When it was started last.
     pub(crate) started: Option<Time>,
     pub(crate) attachment: Attachment,
@@ -36,16 +36,16 @@ pub struct Host {
     pub(crate) stale_dns_until: Time,
     /// Whether its node still has the dead addresses as seeds.
     pub(crate) has_stale_seeds: bool,
-    /// Where the monotonic clock of the process stood when the world began.
+    /// The value of its monotonic clock at the start of the simulation.
     pub(crate) origin: u64,
     pub(crate) wall: WallClock,
-    /// How late the process handles everything.
+    /// The delay with which the process handles each input.
     pub(crate) lag: Duration,
     pub(crate) timer: Timer,
     pub(crate) traffic: Traffic,
-    /// Where it stands: what it sends to elsewhere is counted.
+    /// Its location. Traffic between locations is counted separately.
     pub(crate) site: u32,
-    /// Where its node stores what is to outlive the process, if anywhere.
+    /// The disk that holds its node's store, if any.
     pub(crate) disk: Option<Disk>,
     /// The work budget of one step of the map's long operations, if it is not the default.
     pub(crate) map_step: Option<usize>,
@@ -58,7 +58,7 @@ pub(crate) enum Process {
     Off,
     /// A node.
     Running(Box<Node>),
-    /// A node that gets no time. Its socket buffer fills.
+    /// A paused node. Its socket buffer fills.
     Paused(Box<Node>, SocketBuffer),
 }
 
@@ -69,12 +69,12 @@ pub(crate) struct SocketBuffer {
     bytes: usize,
 }
 
-/// A kernel's usual receive buffer, and what it charges for each datagram beyond its bytes.
+/// Linux's default receive buffer size, and its approximate overhead per datagram.
 const SOCKET_BUFFER: usize = 212_992;
 const OVERHEAD: usize = 512;
 
 impl SocketBuffer {
-    /// Puts a datagram in, unless the buffer is full.
+    /// Appends a datagram. Returns false if the buffer is full.
     pub(crate) fn put(&mut self, datagram: (Endpoint, Slot), length: usize) -> bool {
         let bytes = self.bytes.saturating_add(length).saturating_add(OVERHEAD);
         if bytes > SOCKET_BUFFER {
@@ -93,11 +93,11 @@ pub struct WallClock {
     pub ahead_ms: i64,
 }
 
-/// When the world begins: 2025-06-15 15:06:40 UTC.
+/// The true time at the start of the simulation: 2025-06-15 15:06:40 UTC.
 const EPOCH_MS: u64 = 1_750_000_000_000;
 
 impl WallClock {
-    /// What the clock shows.
+    /// Reads the clock.
     pub(crate) fn read(self, now: Time) -> UnixTime {
         let truth = EPOCH_MS.saturating_add(now.as_nanos() / 1_000_000);
         UnixTime::from_millis(truth.saturating_add_signed(self.ahead_ms))
@@ -107,35 +107,36 @@ impl WallClock {
 /// The one timer of a host. The queue may hold more entries for it; all but the earliest are stale.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timer {
-    /// When the node wants to be woken.
+    /// The node's next deadline.
     pub(crate) deadline: Time,
     /// The earliest entry in the queue.
     pub(crate) queued: Time,
-    /// When the node was woken last.
-    rang: Option<Time>,
+    /// When the timer last fired.
+    fired: Option<Time>,
 }
 
-/// How long a node sleeps that wants to be woken at once again and again.
-const BREAK: Duration = Duration::from_millis(1);
+/// The delay imposed on a node whose deadline does not advance.
+const LIVELOCK_DELAY: Duration = Duration::from_millis(1);
 
 impl Timer {
     pub(crate) const UNSET: Self = Self {
         deadline: Time::NEVER,
         queued: Time::NEVER,
-        rang: None,
+        fired: None,
     };
 
-    /// The node is woken.
-    pub(crate) fn ring(&mut self, now: Time) {
+    /// Records that the timer has fired.
+    pub(crate) fn fire(&mut self, now: Time) {
         self.queued = Time::NEVER;
-        self.rang = Some(now);
+        self.fired = Some(now);
     }
 
-    /// When to wake the node: at its deadline; or a little later, where it has just been woken and
-    /// wants it again at once. That is a violation, which has been reported, but time must pass.
+    /// When the timer fires next. That is the deadline, unless the timer has just fired and the
+    /// deadline has not advanced. This violation is reported elsewhere; the delay prevents a
+    /// livelock.
     pub(crate) fn wakes(&self, now: Time) -> Time {
-        if self.rang == Some(now) && self.deadline <= now {
-            now + BREAK
+        if self.fired == Some(now) && self.deadline <= now {
+            now + LIVELOCK_DELAY
         } else {
             self.deadline
         }
@@ -169,7 +170,7 @@ impl Traffic {
         self.bytes_in = self.bytes_in.saturating_add(count(length));
     }
 
-    /// The sum of two.
+    /// Adds two sets of counters.
     pub(crate) fn with(self, other: Self) -> Self {
         Self {
             datagrams_out: self.datagrams_out.saturating_add(other.datagrams_out),
@@ -203,7 +204,7 @@ impl Host {
             config,
             process: Process::Off,
             ended: None,
-            lives: 0,
+            starts: 0,
             started: None,
             attachment: Attachment::new(id),
             link: AccessLink::default(),
@@ -297,8 +298,15 @@ impl Host {
 
     /// The number of times that its process has been started.
     #[must_use]
+    pub const fn starts(&self) -> u32 {
+        self.starts
+    }
+
+    /// The same as [`starts`](Self::starts).
+    #[must_use]
+    //DEPRECATE starts
     pub const fn lives(&self) -> u32 {
-        self.lives
+        self.starts
     }
 
     /// When its process was last started, if ever.
@@ -307,17 +315,17 @@ impl Host {
         self.started
     }
 
-    /// What its monotonic clock shows.
+    /// Reads its monotonic clock.
     pub(crate) fn instant(&self, now: Time) -> Instant {
         Instant::from_nanos(self.origin.saturating_add(now.as_nanos()))
     }
 
-    /// When its monotonic clock will show this.
+    /// Converts a reading of its monotonic clock to virtual time.
     pub(crate) fn time(&self, instant: Instant) -> Time {
         Time::from_nanos(instant.as_nanos().saturating_sub(self.origin))
     }
 
-    /// When it will react to something that happens now.
+    /// When it will handle an input that arrives now.
     pub(crate) fn reacts(&self, now: Time) -> Time {
         Time::from_nanos(now.as_nanos().saturating_add(nanos(self.lag)))
     }
@@ -328,21 +336,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_that_wants_to_be_woken_at_once_again_does_not_stop_time() {
+    fn a_deadline_that_never_advances_does_not_stop_virtual_time() {
         let now = Time::from_secs(5);
         let mut timer = Timer {
             deadline: now,
             ..Timer::UNSET
         };
-        assert_eq!(timer.wakes(now), now, "after a datagram, at once is right");
-        timer.ring(now);
+        assert_eq!(
+            timer.wakes(now),
+            now,
+            "a datagram may make the timer due immediately"
+        );
+        timer.fire(now);
         assert!(timer.wakes(now) > now);
         timer.deadline = Time::from_secs(6);
         assert_eq!(timer.wakes(now), Time::from_secs(6));
     }
 
     #[test]
-    fn a_wall_clock_that_is_behind_shows_less() {
+    fn a_negative_offset_sets_the_wall_clock_back() {
         let now = Time::from_secs(1);
         let truth = WallClock::default().read(now).as_millis();
         assert_eq!(

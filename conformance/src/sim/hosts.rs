@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_set_and_the_others_are_everybody() {
+    fn a_set_and_its_complement_partition_the_hosts() {
         let set: HostSet = [0, 63, 64, 99].map(HostId::new).into_iter().collect();
         let others = set.others(100);
         assert_eq!(set.iter().count() + others.iter().count(), 100);

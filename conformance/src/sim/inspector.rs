@@ -42,15 +42,16 @@ impl fmt::Display for Finding {
     }
 }
 
-/// Violations beyond this many say nothing new.
-const MOST_FINDINGS: usize = 100;
+/// The maximum number of violations that are recorded. Later ones are usually consequences.
+const MAX_FINDINGS: usize = 100;
 
-/// A node whose table hash stands still is looked at again this often.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+/// The period at which a node is checked while its table hash is unchanged.
+const RECHECK_PERIOD: Duration = Duration::from_secs(1);
 
-/// A map of more writes is not looked at after each step, but only so often: a look takes a while.
+/// A map with more writes than this is checked periodically instead of after each change, because a
+/// snapshot is expensive.
 const LARGE_MAP: usize = 24;
-const LOOK_AT_LARGE: Duration = Duration::from_secs(5);
+const LARGE_MAP_CHECK_PERIOD: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(crate) struct Inspector {
@@ -58,10 +59,10 @@ pub(crate) struct Inspector {
     history: History,
     maps: Maps,
     pub(crate) documents: Documents,
-    words: Words,
-    looked: Vec<Looked>,
-    /// Whom the latest word of each node calls suspect or down.
-    spoken_against: BTreeMap<NodeId, BTreeMap<NodeId, Word>>,
+    events: Words,
+    checked: Vec<CheckState>,
+    /// For each node, the members that it last reported as suspected or down.
+    doubts: BTreeMap<NodeId, BTreeMap<NodeId, Word>>,
     findings: Vec<Finding>,
     /// The hosts whose wall clocks are off by more than half of `max_clock_skew`.
     wrong_clocks: BTreeSet<HostId>,
@@ -70,6 +71,7 @@ pub(crate) struct Inspector {
 
 /// What a node last reported about a member that it doubts: suspected or down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(alias = "Doubt")]
 pub enum Word {
     /// The member is suspected.
     Suspect,
@@ -77,13 +79,13 @@ pub enum Word {
     Down,
 }
 
-/// When a node was looked at, and what its table hash was; where its map stood.
+/// When a node's table and map are due for a check, and their state at the previous step.
 #[derive(Clone, Copy, Debug, Default)]
-struct Looked {
-    again: Time,
+struct CheckState {
+    table_due: Time,
     table_hash: Option<u128>,
     map: Option<(u64, usize)>,
-    map_again: Time,
+    map_due: Time,
 }
 
 impl Inspector {
@@ -96,7 +98,7 @@ impl Inspector {
     }
 
     pub(crate) fn report(&mut self, at: Time, host: HostId, violation: Violation) {
-        if self.findings.len() < MOST_FINDINGS {
+        if self.findings.len() < MAX_FINDINGS {
             self.findings.push(Finding {
                 at,
                 host,
@@ -105,10 +107,11 @@ impl Inspector {
         }
     }
 
-    /// A process has ended; its next life begins from nothing, but for the map that a synced disk has kept.
+    /// Records the end of a process. Its successor starts without state, except for the map on a
+    /// synced disk.
     pub(crate) fn forget(&mut self, now: Time, host: &Host) {
         self.history.forget_shown(host.node_id());
-        self.spoken_against.remove(&host.node_id());
+        self.doubts.remove(&host.node_id());
         let durability = host.disk.as_ref().map(Disk::durability);
         if durability != Some(Durability::Synced) {
             self.maps.end(host.node_id());
@@ -116,23 +119,23 @@ impl Inspector {
         if durability.is_some() {
             self.maps.interrupt(host.node_id());
         }
-        self.words.end(host.node_id(), now.since(Time::START));
-        if let Some(looked) = self.looked.get_mut(host.id().position()) {
-            *looked = Looked::default();
+        self.events.end(host.node_id(), now.since(Time::START));
+        if let Some(checked) = self.checked.get_mut(host.id().position()) {
+            *checked = CheckState::default();
         }
     }
 
-    /// What was written to the shared map, where that is watched.
+    /// The history of the shared map. It is empty unless views are checked.
     pub(crate) const fn maps(&self) -> &Maps {
         &self.maps
     }
 
-    /// What a node holds of a key before it writes it, where that is watched.
+    /// The writes that a node holds for a key that it is about to write, if views are checked.
     pub(crate) fn before_write(&self, node: &Node, key: &Key) -> Option<Vec<HeldWrite>> {
         (self.scrutiny == Scrutiny::Views).then(|| HeldWrite::of(node, key))
     }
 
-    /// A node has accepted a write to the shared map.
+    /// Records an accepted write to the shared map.
     pub(crate) fn wrote(&mut self, now: Time, host: &Host, key: &Key, before: &[HeldWrite]) {
         if let Some(node) = host.node() {
             self.sync_clocks(now, host);
@@ -147,7 +150,7 @@ impl Inspector {
         }
     }
 
-    /// The wall clock of one of `hosts` hosts has been set.
+    /// Records that a host's wall clock was set. `hosts` is the size of the cluster.
     pub(crate) fn clock_set(&mut self, now: Time, host: &Host, hosts: usize) {
         let error = Duration::from_millis(host.wall.ahead_ms.unsigned_abs());
         if error > host.config().max_clock_skew / 2 {
@@ -176,75 +179,77 @@ impl Inspector {
         });
     }
 
-    /// The network loses most of what is sent.
+    /// Records that the network is dropping most datagrams.
     pub(crate) const fn note_loss(&mut self, now: Time) {
-        self.words.note_loss(now.since(Time::START));
+        self.events.note_loss(now.since(Time::START));
     }
 
-    /// A node has told something.
-    pub(crate) fn told(&mut self, now: Time, host: &Host, event: &Event) {
-        self.note_word(host.node_id(), event);
+    /// Checks an event that a node has emitted.
+    pub(crate) fn check_event(&mut self, now: Time, host: &Host, event: &Event) {
+        self.record_status(host.node_id(), event);
         if self.scrutiny != Scrutiny::Views {
             return;
         }
         if let Some(node) = host.node() {
-            let teller = Teller {
+            let emitter = Teller {
                 id: host.node_id(),
                 standing: node.standing(),
                 taken: Teller::taken(&node.metrics()),
                 interval: host.config().interval,
             };
-            let violation = self.words.told(&teller, event, now.since(Time::START));
+            let violation = self
+                .events
+                .check_event(&emitter, event, now.since(Time::START));
             if let Some(violation) = violation {
                 self.report(now, host.id(), violation);
             }
         }
-        if let Some(violation) = self.maps.told(host.node_id(), event) {
+        if let Some(violation) = self.maps.check_event(host.node_id(), event) {
             self.report(now, host.id(), violation);
         }
     }
 
-    fn note_word(&mut self, by: NodeId, event: &Event) {
-        let spoken_against = self.spoken_against.entry(by).or_default();
+    fn record_status(&mut self, by: NodeId, event: &Event) {
+        let doubts = self.doubts.entry(by).or_default();
         match event {
             Event::MemberSuspected { id, .. } => {
-                spoken_against.insert(*id, Word::Suspect);
+                doubts.insert(*id, Word::Suspect);
             }
             Event::MemberDown { id, .. } => {
-                spoken_against.insert(*id, Word::Down);
+                doubts.insert(*id, Word::Down);
             }
             Event::SuspicionCleared { id, .. }
             | Event::MemberUp { id, .. }
             | Event::MemberLeft { id, .. }
             | Event::MemberRemoved { id, .. } => {
-                spoken_against.remove(id);
+                doubts.remove(id);
             }
-            // Some of what was told did not arrive.
-            Event::Lagged => spoken_against.clear(),
+            // Events were lost, so the recorded statuses may be outdated.
+            Event::Lagged => doubts.clear(),
             _ => {}
         }
     }
 
-    /// Those that a node suspects or holds down by what it has told.
-    pub(crate) fn spoken_against(&self, by: NodeId) -> impl Iterator<Item = (NodeId, Word)> + '_ {
-        let spoken_against = self.spoken_against.get(&by).into_iter().flatten();
-        spoken_against.map(|(id, word)| (*id, *word))
+    /// The members that a node last reported as suspected or down.
+    pub(crate) fn doubts(&self, by: NodeId) -> impl Iterator<Item = (NodeId, Word)> + '_ {
+        let doubts = self.doubts.get(&by).into_iter().flatten();
+        doubts.map(|(id, word)| (*id, *word))
     }
 
-    /// Those that a node suspects by what it has told.
+    /// The members that a node last reported as suspected.
     pub(crate) fn suspected_by(&self, by: NodeId) -> impl Iterator<Item = NodeId> + '_ {
-        let suspected = (self.spoken_against(by)).filter(|(_, word)| *word == Word::Suspect);
+        let suspected = (self.doubts(by)).filter(|(_, word)| *word == Word::Suspect);
         suspected.map(|(id, _)| id)
     }
 
-    /// Whether a member is down by what a node has told.
-    pub(crate) fn tells_down(&self, by: NodeId, about: NodeId) -> bool {
-        let spoken_against = self.spoken_against.get(&by);
-        spoken_against.and_then(|against| against.get(&about)) == Some(&Word::Down)
+    /// Whether a node last reported a member as down.
+    pub(crate) fn has_reported_down(&self, by: NodeId, about: NodeId) -> bool {
+        let doubts = self.doubts.get(&by);
+        doubts.and_then(|doubts| doubts.get(&about)) == Some(&Word::Down)
     }
 
-    /// A node has come to rest after an input.
-    pub(crate) fn look(&mut self, now: Time, host: &Host) {
+    /// Checks a node's state after its outputs have been drained.
+    pub(crate) fn check_state(&mut self, now: Time, host: &Host) {
         let Some(node) = host.node() else { return };
         if let Some(violation) = self.documents.check(node) {
             self.report(now, host.id(), violation);
@@ -254,45 +259,45 @@ impl Inspector {
             self.maps.allow_early_erasure();
         }
         let position = host.id().position();
-        if self.looked.len() <= position {
-            self.looked
-                .resize(position.saturating_add(1), Looked::default());
+        if self.checked.len() <= position {
+            self.checked
+                .resize(position.saturating_add(1), CheckState::default());
         }
-        let Some(looked) = self.looked.get_mut(position) else {
+        let Some(checked) = self.checked.get_mut(position) else {
             return;
         };
-        let now_shown = match self.scrutiny {
-            Scrutiny::Steps => Looked::default(),
-            Scrutiny::Views => Looked {
+        let current = match self.scrutiny {
+            Scrutiny::Steps => CheckState::default(),
+            Scrutiny::Views => CheckState {
                 table_hash: Some(node.table_hash()),
                 map: Some((node.map().latest_position(), node.map().writes())),
-                ..Looked::default()
+                ..CheckState::default()
             },
         };
-        let again = now >= looked.again;
-        let table = again || looked.table_hash != now_shown.table_hash;
+        let is_due = now >= checked.table_due;
+        let table = is_due || checked.table_hash != current.table_hash;
         let is_large = node.map().writes() > LARGE_MAP;
         let map = match is_large {
-            true => now >= looked.map_again,
-            false => again || looked.map != now_shown.map,
+            true => now >= checked.map_due,
+            false => is_due || checked.map != current.map,
         };
         if is_large && self.scrutiny == Scrutiny::Views {
-            // Others may know of it before the next look.
+            // Peers may learn of this version before the map's next check.
             let own = node.map().own();
             self.maps.note_own(own, node.map().frontier(own));
         }
-        *looked = Looked {
-            again: if table {
-                now + LOOK_AGAIN
+        *checked = CheckState {
+            table_due: if table {
+                now + RECHECK_PERIOD
             } else {
-                looked.again
+                checked.table_due
             },
-            map_again: if map {
-                now + LOOK_AT_LARGE
+            map_due: if map {
+                now + LARGE_MAP_CHECK_PERIOD
             } else {
-                looked.map_again
+                checked.map_due
             },
-            ..now_shown
+            ..current
         };
         let mut found: Vec<Violation> = Vec::new();
         if table {
@@ -305,7 +310,7 @@ impl Inspector {
             let latest = wall.saturating_add(host.config().max_clock_skew);
             let latest = Generation::new(Stamp::at(latest));
             found.extend(self.history.observe(&view, latest));
-            self.words.observe(&view, now.since(Time::START));
+            self.events.observe(&view, now.since(Time::START));
         }
         if map && self.scrutiny == Scrutiny::Views {
             found.extend(self.maps.observe(&MapView::of(node)));

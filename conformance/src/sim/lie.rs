@@ -10,13 +10,15 @@ use super::host::Host;
 use super::hosts::HostId;
 use crate::forge::{Body, Known, item, message};
 
-/// The id of whoever is no node, and of origins that nobody has heard of.
-const NOBODY: u64 = 77 << 40;
-/// What the origin of a forged run has, and its contexts name. No node has them.
+/// An id that belongs to no node, for unknown senders and writers.
+const UNKNOWN_ID: u64 = 77 << 40;
+/// The id of the writer of forged batches, which also appears in their causal contexts. No node has
+/// it.
 const FORGED: u64 = 78 << 40;
 
 /// A forged shared map message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(alias = "ForgedMessage")]
 pub struct Lie {
     /// The kind of message.
     pub said: Said,
@@ -30,6 +32,7 @@ pub struct Lie {
 
 /// The kind of a forged message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(alias = "MessageKind")]
 pub enum Said {
     /// A request for versions.
     Want,
@@ -77,45 +80,45 @@ impl Number {
 }
 
 impl Lie {
-    /// Which host it comes from.
+    /// The host whose address is the source, if any.
     pub(crate) fn comes_from(&self) -> Option<HostId> {
         self.sender.filter(|_| !self.is_elsewhere)
     }
 
-    /// Its bytes, as it is told to a host. `None` if no node runs there.
+    /// Encodes the message for a receiver. Returns `None` if no node runs there.
     pub(crate) fn body(&self, hosts: &[Host], to: HostId) -> Option<Body> {
         let node = |id: Option<HostId>| hosts.get(id?.position())?.node();
-        let taker = node(Some(to))?;
-        let own = Known::of(taker, 0);
-        // Not from the future.
-        let nobody = |origin| Known { origin, ..own };
-        let sender = node(self.sender).filter(|node| node.id() != taker.id());
-        let sender = sender.map_or(nobody(NOBODY), |node| Known::of(node, 0));
+        let receiver = node(Some(to))?;
+        let own = Known::of(receiver, 0);
+        // Reusing the receiver's generation keeps it from being rejected as too far ahead.
+        let unknown = |origin| Known { origin, ..own };
+        let sender = node(self.sender).filter(|node| node.id() != receiver.id());
+        let sender = sender.map_or(unknown(UNKNOWN_ID), |node| Known::of(node, 0));
         let origin = node(self.claimed.of).map(|node| node.map().own());
-        let known = origin.map_or(0, |origin| taker.map().frontier(origin));
+        let known = origin.map_or(0, |origin| receiver.map().frontier(origin));
         let after = self.claimed.after.after(known).min(u64::MAX - 1);
         let upto = self.claimed.upto.after(known).max(after.saturating_add(1));
-        let whose = origin.map_or(nobody(NOBODY + 1), known_of);
-        let whose = Known {
+        let writer = origin.map_or(unknown(UNKNOWN_ID + 1), known_of);
+        let writer = Known {
             frontier: upto,
-            ..whose
+            ..writer
         };
         let body = Body::from(sender.origin, sender.generation);
         Some(match self.said {
-            Said::Want => body.byte(message::MAP_WANT).range(whose, after),
-            Said::Runs => forged_run(body.map_runs(), nobody(FORGED), after.max(1), &[]),
+            Said::Want => body.byte(message::MAP_WANT).range(writer, after),
+            Said::Runs => forged_batch(body.map_runs(), unknown(FORGED), after.max(1), &[]),
             Said::Push => {
                 let context = [Known {
                     frontier: upto,
-                    ..nobody(FORGED)
+                    ..unknown(FORGED)
                 }];
-                forged_run(body.push(), nobody(FORGED + 1), after % 2, &context).map_told(whose)
+                forged_batch(body.push(), unknown(FORGED + 1), after % 2, &context).map_told(writer)
             }
-            Said::Told => body.push().map_told(whose),
+            Said::Told => body.push().map_told(writer),
             Said::Syn => {
                 let mut syn = body.exchange(1, 7).byte(item::MAP_SUMMARY);
                 syn.0.extend_from_slice(&[200; 16]);
-                syn.fixed(0).map_told(whose)
+                syn.fixed(0).map_told(writer)
             }
         })
     }
@@ -129,18 +132,18 @@ fn known_of(origin: Origin) -> Known {
     }
 }
 
-/// A run of one write of an origin that is none.
-fn forged_run(body: Body, whose: Known, after: u64, context: &[Known]) -> Body {
-    let whose = Known {
+/// A batch with one write by a nonexistent writer.
+fn forged_batch(body: Body, writer: Known, after: u64, context: &[Known]) -> Body {
+    let writer = Known {
         frontier: after.saturating_add(1),
-        ..whose
+        ..writer
     };
-    let write = Body::default().write_after(whose, b"a", Some(b"forged"), context);
-    body.runs(whose, after, &Body::default().bytes(&write.0).0)
+    let write = Body::default().write_after(writer, b"a", Some(b"forged"), context);
+    body.runs(writer, after, &Body::default().bytes(&write.0).0)
 }
 
 impl fmt::Display for Lie {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "a lie: {self:?}")
+        write!(f, "a forged message: {self:?}")
     }
 }

@@ -56,13 +56,13 @@ pub(crate) struct Marker {
 }
 
 impl Marker {
-    /// Looks for other bytes from now on; the count goes on.
-    pub(crate) fn look_for(&mut self, bytes: &[u8]) {
+    /// Changes the pattern, without resetting the count.
+    pub(crate) fn set_pattern(&mut self, bytes: &[u8]) {
         self.finder = Some(Finder::new(bytes).into_owned());
     }
 
-    /// Whether a datagram carries the bytes. It is counted if it does.
-    pub(crate) fn look(&mut self, datagram: &[u8]) -> bool {
+    /// Counts a datagram if it contains the pattern, and returns whether it does.
+    pub(crate) fn scan(&mut self, datagram: &[u8]) -> bool {
         let finder = self.finder.as_ref();
         let is_marked = finder.is_some_and(|finder| finder.find(datagram).is_some());
         self.datagrams = self.datagrams.saturating_add(u64::from(is_marked));

@@ -25,9 +25,9 @@
 //! assert!(world.check_quiescence().is_empty());
 //!
 //! world.perform(Action::Crash(HostId::new(2)));
-//! assert!(!world.check_quiescence().is_empty(), "nobody has noticed yet");
+//! assert!(!world.check_quiescence().is_empty(), "the crash is not detected yet");
 //! world.run_until(Time::from_secs(30));
-//! assert!(world.check_quiescence().is_empty(), "everybody has");
+//! assert!(world.check_quiescence().is_empty(), "all nodes have detected it");
 //! ```
 
 mod action;

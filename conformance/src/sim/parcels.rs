@@ -4,7 +4,7 @@ use super::arena::{Arena, Slot};
 use super::network::Endpoint;
 use crate::num::{narrow, position};
 
-/// A datagram on its way.
+/// A datagram in flight.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Parcel {
     pub(crate) from: Endpoint,
@@ -24,7 +24,7 @@ pub(crate) enum Leg {
     Inside,
 }
 
-/// All datagrams on their way.
+/// All datagrams in flight.
 #[derive(Debug, Default)]
 pub(crate) struct Parcels {
     arena: Arena,
@@ -52,7 +52,7 @@ impl Parcels {
         narrow(self.parcels.len().saturating_sub(1))
     }
 
-    /// Takes a parcel out; its bytes stay until their slot is freed.
+    /// Removes a datagram. Its bytes stay until their slot is freed.
     pub(crate) fn take(&mut self, number: u32) -> Option<Parcel> {
         let parcel = self.parcels.get(position(number)).copied()?;
         self.free.push(number);

@@ -5,7 +5,7 @@ use std::collections::BinaryHeap;
 
 use super::time::Time;
 
-/// What is due.
+/// A scheduled event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Due {
     /// A datagram arrives.
@@ -25,8 +25,7 @@ struct Key {
     due: Due,
 }
 
-/// A priority queue over virtual time. Events of the same time come out in the order in which they
-/// were put in.
+/// A priority queue over virtual time. Simultaneous events are popped in insertion order.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
     heap: BinaryHeap<Reverse<Key>>,

@@ -135,7 +135,7 @@ impl Seeds {
     }
 
     fn keyed(self, purpose: u64, first: u32, second: u32) -> ChaCha8Rng {
-        // The purpose is the key, so that any two streams are independent by the cipher's strength.
+        // The purpose is part of the cipher's key, which makes the streams independent.
         let words = [self.0, purpose, u64::from(first), u64::from(second)];
         let mut key = [0; 32];
         for (place, word) in key.chunks_exact_mut(8).zip(words) {
@@ -153,10 +153,10 @@ impl Seeds {
     }
 }
 
-/// A whole number in `low..=high`.
+/// A uniform integer in `low..=high`.
 pub(crate) fn between(rng: &mut ChaCha8Rng, low: u64, high: u64) -> u64 {
     let span = u128::from(high.saturating_sub(low)).saturating_add(1);
-    // The upper half of a 64 x 64 bit product: uniform up to 2^-64 of the span, and never a loop.
+    // The upper half of a 128-bit product has a negligible bias and needs no rejection loop.
     let drawn = (u128::from(rng.next_u64()).saturating_mul(span)) >> 64;
     low.saturating_add(u64::try_from(drawn).unwrap_or(u64::MAX))
 }
@@ -182,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_purpose_has_numbers_of_its_own_and_they_repeat() {
+    fn streams_are_distinct_and_reproducible() {
         let seeds = Seeds::new(7);
         assert_eq!(seeds.node(1, 2), seeds.node(1, 2));
         assert_ne!(seeds.node(1, 2), seeds.node(2, 1));

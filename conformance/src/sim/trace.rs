@@ -17,11 +17,11 @@ pub struct Fingerprint(u64);
 
 impl Fingerprint {
     pub(crate) fn absorb(&mut self, bytes: &[u8]) {
-        // The seed is the hash so far, and the length keeps neighbours apart.
+        // Seeding with the previous hash chains the inputs, and the length separates adjacent ones.
         self.0 = xxh3_64_with_seed(bytes, self.0 ^ count(bytes.len()));
     }
 
-    /// Takes in what another one has seen.
+    /// Mixes in another hash.
     pub(crate) fn join(&mut self, other: Self) {
         self.absorb(&other.0.to_le_bytes());
     }
@@ -60,7 +60,7 @@ impl TraceHash {
     }
 
     pub(crate) fn event(&mut self, at: Time, host: HostId, event: &Event) {
-        // Events are told by their debug text: it has every field, in every variant to come.
+        // The `Debug` text covers every field, including those of future variants.
         let mut text = Text {
             hash: &mut self.events,
             buffer: [0; 64],
@@ -71,7 +71,7 @@ impl TraceHash {
         self.events.stamp(at, host, u64::MAX);
     }
 
-    /// Takes in another run.
+    /// Mixes in the hashes of another run.
     pub(crate) fn join(&mut self, other: Self) {
         self.datagrams.join(other.datagrams);
         self.events.join(other.events);

@@ -9,6 +9,7 @@ use super::world::{Step, World};
 
 /// The nodes that consider a crashed member up and have not yet reported it as down.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(alias = "PendingDetection")]
 pub struct Untold {
     about: NodeId,
     by: Vec<HostId>,
@@ -28,41 +29,47 @@ impl Untold {
         let about = world.host(victim).node_id();
         let now = world.now();
         let others = world.hosts().iter().filter(|host| host.id() != victim);
-        let holds_up = others.filter(|host| {
+        let watchers = others.filter(|host| {
             let is_settled = host.started().is_some_and(|at| now.since(at) >= settled);
             let node = host.node().filter(|_| host.runs() && is_settled);
             let node = node.filter(|node| node.standing() == Standing::Up);
-            let node = node.filter(|node| !world.tells_down(node.id(), about));
+            let node = node.filter(|node| !world.has_reported_down(node.id(), about));
             let shown = node.and_then(|node| node.member(about));
             shown.is_some_and(|member| matches!(member.status(), Status::Up | Status::Suspect))
         });
         Self {
             about,
-            by: holds_up.map(super::Host::id).collect(),
+            by: watchers.map(super::Host::id).collect(),
         }
     }
 
     /// Processes the events of a step. Returns whether they are a node's first report of the crash.
-    pub fn look(&mut self, world: &World, step: Step) -> bool {
+    pub fn observe(&mut self, world: &World, step: Step) -> bool {
         let Some(at) = self.by.iter().position(|host| *host == step.host) else {
             return false;
         };
         let about = self.about;
-        // What was told may be among what the queue of events has lost. Then the view counts.
+        // The report may have been lost in a queue overflow. In that case the view decides.
         let is_down = || {
             let node = world.host(step.host).node();
             let member = node.and_then(|node| node.member(about));
             member.is_some_and(|member| member.status() == Status::Down)
         };
-        let tells = world.events().iter().any(|event| match event {
+        let reports = world.events().iter().any(|event| match event {
             Event::MemberDown { id, .. } => *id == about,
             Event::Lagged => is_down(),
             _ => false,
         });
-        if tells {
+        if reports {
             self.by.remove(at);
         }
-        tells
+        reports
+    }
+
+    /// The same as [`observe`](Self::observe).
+    //DEPRECATE observe
+    pub fn look(&mut self, world: &World, step: Step) -> bool {
+        self.observe(world, step)
     }
 
     /// The nodes that have not reported the crash yet.
@@ -75,12 +82,19 @@ impl Untold {
     /// member has been marked down and recovered before. Each such recovery after the first doubles
     /// it, up to 4 (rule F43).
     #[must_use]
-    pub fn patience(&self, world: &World) -> u32 {
+    pub fn timeout_factor(&self, world: &World) -> u32 {
         match self.flaps(world) {
             0 | 1 => 1,
             2 => 2,
             _ => 4,
         }
+    }
+
+    /// The same as [`timeout_factor`](Self::timeout_factor).
+    #[must_use]
+    //DEPRECATE timeout_factor
+    pub fn patience(&self, world: &World) -> u32 {
+        self.timeout_factor(world)
     }
 
     /// How often the member has been marked down and recovered: the highest count among the nodes

@@ -4,9 +4,9 @@ use super::episode::{Episode, What, WrongClocks};
 use super::random::{choose, within};
 use crate::sim::{HostId, Seeds, Stream, Time, chance, pick};
 
-/// In every fifth plan clocks are wrong together: one, fewer than half of them, or more; from the start, or for a while
-/// in between. By two in five of these errors others refuse what a node writes. A clock that gains one in a hundred
-/// comes from one side of a limit to the other.
+/// In a fifth of all plans, gives one host, a minority or a majority the same clock error, from the
+/// start or later. Two of the five offsets make peers reject the hosts' writes, and drift lets an
+/// offset cross a limit during the run.
 pub(super) fn draw(seed: u64, episodes: &mut Vec<Episode>, hosts: usize, ends: Time) {
     let rng = &mut Seeds::new(seed).rng(Stream::Clocks);
     if !chance(rng, 0.2) {
@@ -44,19 +44,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_that_gains_is_read_each_second() {
+    fn a_drifting_clock_is_updated_each_second() {
         let clocks = |ahead_ms, gain_ms| WrongClocks {
             hosts: Vec::new(),
             ahead_ms,
             gain_ms,
         };
-        let shown = |clocks: WrongClocks| -> Vec<(u64, i64)> {
-            let shown = clocks.shown(Duration::from_millis(2500));
-            shown
+        let readings = |clocks: WrongClocks| -> Vec<(u64, i64)> {
+            let readings = clocks.readings(Duration::from_millis(2500));
+            readings
                 .map(|(at, wall)| (at.as_secs(), wall.ahead_ms))
                 .collect()
         };
-        assert_eq!(shown(clocks(-5, 10)), [(0, -5), (1, 5), (2, 15)]);
-        assert_eq!(shown(clocks(7, 0)), [(0, 7)]);
+        assert_eq!(readings(clocks(-5, 10)), [(0, -5), (1, 5), (2, 15)]);
+        assert_eq!(readings(clocks(7, 0)), [(0, 7)]);
     }
 }

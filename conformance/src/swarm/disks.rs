@@ -4,8 +4,8 @@ use super::episode::{Episode, What};
 use super::random::within;
 use crate::sim::{Durability, HostId, Seeds, Stream, Time, chance, pick};
 
-/// In four of ten plans all hosts have disks. In most of those, and in a few others, all processes crash at once. From a
-/// stream of its own, so that the rest of a plan is what it was before there were any.
+/// In 40 % of all plans, gives every host a disk. Most of those plans, and a few others, also crash
+/// all processes at once.
 pub(super) fn draw(
     seed: u64,
     episodes: &mut Vec<Episode>,
@@ -18,7 +18,7 @@ pub(super) fn draw(
     let crashes = if disks.is_some() { 0.7 } else { 0.05 };
     if chance(rng, crashes) {
         let begins = within(rng, Time::START, ends.since(Time::START));
-        // Those that end for good stay away.
+        // Hosts that crash or leave permanently are not restarted.
         let stays = |host: &HostId| {
             let is_end = |episode: &Episode| matches!(episode.what, What::Crash(gone) | What::Leave(gone) if gone == *host);
             !episodes.iter().any(is_end)

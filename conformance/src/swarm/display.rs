@@ -44,7 +44,7 @@ impl fmt::Display for Plan {
                 episode.number, episode.begins, episode.ends, episode.what
             )?;
         }
-        write!(f, "      all ends at {:>11}", self.ends)?;
+        write!(f, "      all faults end at {:>11}", self.ends)?;
         if let Some(sustained) = &self.sustained {
             write!(f, "\n      {sustained}")?;
         }
@@ -74,9 +74,9 @@ impl fmt::Display for What {
             Self::RestartAll(hosts) => {
                 write!(f, "{} hosts crash and start again", hosts.len())
             }
-            Self::Crash(host) => write!(f, "{host} crashes for good"),
+            Self::Crash(host) => write!(f, "{host} crashes permanently"),
             Self::LeaveAndReturn(host) => write!(f, "{host} leaves and starts again"),
-            Self::Leave(host) => write!(f, "{host} leaves for good"),
+            Self::Leave(host) => write!(f, "{host} leaves permanently"),
             Self::Pause(host) => write!(f, "{host} is paused"),
             Self::Slow(host, lag) => write!(f, "{host} handles everything {lag:?} late"),
             Self::Clock(host, wall) => write!(f, "{host}'s clock is {} ms ahead", wall.ahead_ms),
@@ -87,11 +87,11 @@ impl fmt::Display for What {
             }
             Self::Delete(host, key) => write!(f, "{host} deletes {key}"),
             Self::Broadcast(host, times) => write!(f, "{host} broadcasts {times} times"),
-            Self::Forget(host, other) => write!(f, "{host} is told to forget {other}"),
+            Self::Forget(host, other) => write!(f, "{host} is asked to forget {other}"),
             Self::Garbage(host, bytes) => write!(f, "{host} gets {} random bytes", bytes.len()),
             Self::Lie(host, lie, times) => write!(f, "{host} gets {lie}, {times} times"),
-            Self::Query(host, command) => write!(f, "{host} {}", queries::words(command)),
-            Self::Map(host, command) => write!(f, "{host} {}", shared_map::words(command)),
+            Self::Query(host, command) => write!(f, "{host} {}", queries::describe(command)),
+            Self::Map(host, command) => write!(f, "{host} {}", shared_map::describe(command)),
             Self::Burst(host, writes) => write!(f, "{host} makes {writes}"),
             Self::Stream(writes) => write!(f, "all make {writes}"),
         }

@@ -72,7 +72,7 @@ pub enum What {
 
 impl Episode {
     /// Whether long datagrams are dropped.
-    pub(super) fn narrows_paths(&self) -> bool {
+    pub(super) fn lowers_path_mtu(&self) -> bool {
         matches!(&self.what, What::Fault(fault) if matches!(fault.effect, Effect::Longer(_)))
     }
 
@@ -115,7 +115,7 @@ impl Episode {
                 end = Some(Action::SetClock(host, WallClock::default()));
             }
             What::Clocks(clocks) => {
-                for (after, wall) in clocks.shown(self.ends.since(self.begins)) {
+                for (after, wall) in clocks.readings(self.ends.since(self.begins)) {
                     let set = |host: &HostId| (self.begins + after, Action::SetClock(*host, wall));
                     script.extend(clocks.hosts.iter().map(set));
                 }
@@ -133,8 +133,8 @@ impl Episode {
                     begin(Action::Command(
                         host,
                         Command::Broadcast {
-                            name: Key::new("swarm").expect("a legal key"),
-                            payload: Value::new(payload).expect("a legal value"),
+                            name: Key::new("swarm").expect("a valid key"),
+                            payload: Value::new(payload).expect("a valid value"),
                         },
                     ));
                 }
@@ -180,12 +180,12 @@ pub struct WrongClocks {
     pub gain_ms: i64,
 }
 
-/// How often a clock that gains is read anew.
-const READ: Duration = Duration::from_secs(1);
+/// How often a drifting clock is updated.
+const DRIFT_PERIOD: Duration = Duration::from_secs(1);
 
 impl WrongClocks {
-    /// What the clocks show, and from when on, for so long.
-    pub(super) fn shown(&self, lasts: Duration) -> impl Iterator<Item = (Duration, WallClock)> {
+    /// The clocks' offsets during `lasts`, each with the time from which it applies.
+    pub(super) fn readings(&self, lasts: Duration) -> impl Iterator<Item = (Duration, WallClock)> {
         let seconds = if self.gain_ms == 0 {
             0
         } else {
@@ -196,7 +196,7 @@ impl WrongClocks {
             let gained = gain_ms.saturating_mul(i64::try_from(second).unwrap_or(i64::MAX));
             let ahead_ms = ahead_ms.saturating_add(gained);
             (
-                READ.saturating_mul(u32::try_from(second).unwrap_or(u32::MAX)),
+                DRIFT_PERIOD.saturating_mul(u32::try_from(second).unwrap_or(u32::MAX)),
                 WallClock { ahead_ms },
             )
         })

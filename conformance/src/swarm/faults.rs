@@ -8,9 +8,8 @@ use super::random::choose;
 use crate::sim::network::{Bursts, Delay, Effect, Fault, Scope, Tail};
 use crate::sim::{HostId, HostSet, Seeds, Stream, between, chance, pick};
 
-/// In every fourth plan, paths that drop long datagrams. From a stream of its own, so that the rest of a plan is what it
-/// was before there were any.
-pub(super) fn draw_narrow(seed: u64, hosts: usize) -> Option<Fault> {
+/// In a quarter of all plans, draws paths with a low MTU.
+pub(super) fn draw_low_mtu(seed: u64, hosts: usize) -> Option<Fault> {
     let rng = &mut Seeds::new(seed).rng(Stream::Narrow);
     let is_drawn = chance(rng, 0.25);
     let fault = Fault {
@@ -20,7 +19,7 @@ pub(super) fn draw_narrow(seed: u64, hosts: usize) -> Option<Fault> {
     is_drawn.then_some(fault)
 }
 
-/// A fault that a network of this many hosts may have.
+/// Draws a network fault for a cluster of `hosts` hosts.
 pub(super) fn draw(rng: &mut ChaCha8Rng, hosts: usize, interval: Duration) -> Fault {
     Fault {
         scope: draw_scope(rng, hosts),
@@ -39,7 +38,7 @@ fn draw_scope(rng: &mut ChaCha8Rng, hosts: usize) -> Scope {
     }
 }
 
-/// One host, or each with one half.
+/// Draws either a single host, or each host with a probability of one half.
 fn draw_set(rng: &mut ChaCha8Rng, hosts: usize) -> HostSet {
     if chance(rng, 0.5) {
         return HostSet::one(HostId::at(pick(rng, hosts)));

@@ -11,12 +11,13 @@ use gossip_core::{Config, Dissemination};
 use super::episode::{Episode, What};
 use super::random::choose;
 use super::settings::extra_silence;
-use super::sustained::{Sustained, reach};
+use super::sustained::{Sustained, max_latency};
 use crate::sim::network::Links;
 use crate::sim::{Host, HostId, Seeds, Stream, World, pick};
 
 /// A crash of one more node at the end of a run, and the time allowed for detecting it.
 #[derive(Clone, Debug, PartialEq)]
+#[doc(alias = "FinalCrash")]
 pub struct LastDeath {
     /// The quiet period before the crash.
     pub quiet: Duration,
@@ -25,21 +26,22 @@ pub struct LastDeath {
     pub bound: Duration,
 }
 
-/// Intervals within which a death is told where news is pushed: four until its observers find it silent, and one for
-/// a member that has to be asked.
-const SILENCE: u32 = 5;
+/// The intervals within which a crash is reported if votes are pushed: four until its observers
+/// notice the silence, and one for a member that has to be asked.
+const DETECTION_INTERVALS: u32 = 5;
 
-/// What the pings to a silent member take, which do not scale with the interval. With an interval of a second, a death
-/// is told within six.
-const PINGS: Duration = Duration::from_secs(1);
+/// The time for probing a silent member, which does not scale with the interval. With an interval
+/// of one second, a crash is reported within six.
+const PROBE_TIME: Duration = Duration::from_secs(1);
 
-/// Intervals of silence that are forgiven a link on which heartbeats were lost (rule F11), at most.
-const FORGIVEN: u32 = 12;
+/// The maximum extra intervals of silence that are tolerated on a link that has lost heartbeats
+/// (rule F11).
+const MAX_LOSS_TOLERANCE: u32 = 12;
 
-/// Intervals after which no loss of before counts.
-const FORGOTTEN: u32 = 130;
+/// The intervals after which past loss no longer extends that tolerance.
+const LOSS_MEMORY_INTERVALS: u32 = 130;
 
-/// Draws when a node dies: at once, soon, or so late that no loss of before counts.
+/// Draws the time of the crash: immediately, soon, or after past loss has ceased to count.
 pub(super) fn draw(
     seed: u64,
     config: &Config,
@@ -48,22 +50,22 @@ pub(super) fn draw(
     then: (Option<&Sustained>, Option<Links>),
 ) -> LastDeath {
     let rng = &mut Seeds::new(seed).rng(Stream::LastDeath);
-    let quiet = *choose(rng, &[0, 20, FORGOTTEN]);
+    let quiet = *choose(rng, &[0, 20, LOSS_MEMORY_INTERVALS]);
     let (sustained, links) = then;
     let loses = episodes.iter().any(loses)
         || sustained.is_some_and(|sustained| sustained.loss > 0.0)
         || links.is_some();
-    let forgiven = if loses && quiet < FORGOTTEN {
-        FORGIVEN
+    let tolerance = if loses && quiet < LOSS_MEMORY_INTERVALS {
+        MAX_LOSS_TOLERANCE
     } else {
         0
     };
     LastDeath {
         quiet: config.interval * quiet,
-        bound: config.interval * (SILENCE + forgiven)
-            + PINGS
+        bound: config.interval * (DETECTION_INTERVALS + tolerance)
+            + PROBE_TIME
             + extra_silence(config)
-            + votes_travel(config, places),
+            + vote_latency(config, places),
     }
 }
 
@@ -75,33 +77,33 @@ const fn loses(episode: &Episode) -> bool {
     )
 }
 
-/// How long votes are on their way beyond what a push takes. Where they are not pushed, all must have them as soon as
-/// any other write.
-fn votes_travel(config: &Config, places: &[usize]) -> Duration {
+/// The time that votes need to reach all nodes beyond a push. Without pushes, they spread like any
+/// other write.
+fn vote_latency(config: &Config, places: &[usize]) -> Duration {
     let datacenters = places.iter().max().map_or(1, |last| last.saturating_add(1));
     match config.dissemination {
         Dissemination::Eager => Duration::ZERO,
-        Dissemination::Periodic => reach(config, places.len(), datacenters, 0.0),
+        Dissemination::Periodic => max_latency(config, places.len(), datacenters, 0.0),
     }
 }
 
-/// Who dies: one of the living, unless it is the only one.
+/// Picks a live node to crash, unless only one is left.
 pub(super) fn victim(world: &World, seed: u64) -> Option<HostId> {
     let truth = world.truth();
     let hosts = world.hosts().iter();
-    let living = hosts.filter(|host| truth.lives(host.node_id()));
-    let living: Vec<HostId> = living.map(Host::id).collect();
-    // When it dies was drawn from the same stream. That makes no difference to anything else.
+    let live = hosts.filter(|host| truth.lives(host.node_id()));
+    let live: Vec<HostId> = live.map(Host::id).collect();
+    // This stream also gave the time of the crash. The correlation is harmless.
     let rng = &mut Seeds::new(seed).rng(Stream::LastDeath);
-    let drawn = pick(rng, living.len());
-    living.get(drawn).copied().filter(|_| living.len() > 1)
+    let drawn = pick(rng, live.len());
+    live.get(drawn).copied().filter(|_| live.len() > 1)
 }
 
 impl fmt::Display for LastDeath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "in the end, after {:?}, one more dies, which is told within {:?}",
+            "finally, after {:?}, one more node crashes, which must be reported within {:?}",
             self.quiet, self.bound
         )
     }
@@ -121,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn with_an_interval_of_a_second_a_death_is_told_within_six_where_nothing_was_lost() {
+    fn the_detection_bound_is_six_seconds_without_loss() {
         let config = Config::lan();
         assert_eq!(bounds(&config, &[]), [6]);
         let paused = Episode {
@@ -130,6 +132,10 @@ mod tests {
             ends: Time::START,
             what: What::Pause(HostId::new(0)),
         };
-        assert_eq!(bounds(&config, &[paused]), [6, 18], "or much later");
+        assert_eq!(
+            bounds(&config, &[paused]),
+            [6, 18],
+            "loss may extend the bound"
+        );
     }
 }

@@ -10,26 +10,29 @@ use crate::invariant::Violation;
 use crate::sim::network::{Links, PATTERNS};
 use crate::sim::{Finding, Seeds, Step, Stream, World, between};
 
-/// Intervals within which views must cease to change.
-pub(super) const SETTLES: u32 = 300;
+/// The intervals within which views must stabilise.
+pub(super) const SETTLE_INTERVALS: u32 = 300;
 
-/// Intervals for which they are then watched.
-pub(super) const WATCHED: u32 = 100;
+/// The intervals for which they must then stay unchanged.
+pub(super) const STABLE_INTERVALS: u32 = 100;
 
-/// In one of so many plans links go missing.
+/// Links break in one of every `ONE_IN` plans.
 const ONE_IN: u64 = 5;
 
-/// Draws a pattern, for some of the plans. Not where members are removed within the time that is watched: who
-/// removes a member that lives is told so, and takes it back.
+/// Draws a pattern for some plans. Plans that remove members during the check are excluded, because
+/// a live member refutes its removal, which changes views.
 pub(super) fn draw(seed: u64, config: &Config) -> Option<Links> {
     let rng = &mut Seeds::new(seed).rng(Stream::Pattern);
     let links = *choose(rng, &PATTERNS);
     let is_drawn = between(rng, 1, ONE_IN) == 1;
-    let keeps = config.interval.saturating_mul(SETTLES + WATCHED) < config.remove_after;
+    let keeps = config
+        .interval
+        .saturating_mul(SETTLE_INTERVALS + STABLE_INTERVALS)
+        < config.remove_after;
     (is_drawn && keeps).then_some(links)
 }
 
-/// The changes of views among the events of a step.
+/// A finding for each status change among the events of a step.
 pub(super) fn changes(world: &World, step: Step) -> Vec<Finding> {
     let about = world.events().iter().filter_map(|event| {
         let about: NodeId = match event {

@@ -11,9 +11,8 @@ use super::writes::{Writes, draw_rate};
 use crate::sim::network::Delay;
 use crate::sim::{HostId, Seeds, Stream, Time, chance, pick};
 
-/// In every fourth plan, many writes: streams and bursts while other things happen, and most often a stream
-/// in which replication has to keep up, once all is well again. From a stream of random numbers of its own,
-/// and after all others, so that the rest of a plan is what it was before there were any.
+/// In a quarter of all plans, adds streams and bursts of writes during the faults. Most of those
+/// plans also get a sustained load after convergence, which is returned.
 pub(super) fn draw(
     seed: u64,
     config: &Config,
@@ -55,8 +54,8 @@ pub(super) fn draw(
         episodes.push(episode);
     }
     let mut sustained = draw_sustained(rng, config, hosts, datacenters, delay)?;
-    // A path that was narrow is taken for one for a while longer, and what it does not carry is not pushed.
-    if episodes.iter().any(Episode::narrows_paths) {
+    // A low path MTU is remembered for a while, and writes that exceed it are not pushed.
+    if episodes.iter().any(Episode::lowers_path_mtu) {
         sustained.soon = None;
     }
     Some(sustained)

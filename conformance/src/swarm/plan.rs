@@ -19,8 +19,8 @@ use crate::sim::{
     Action, Answers, Durability, HostId, Seeds, Stream, Time, WallClock, between, chance, pick,
 };
 
-/// Intervals within which all must be well after the last fault.
-const REST: u32 = 200;
+/// The intervals within which the cluster must converge after the last fault.
+const CONVERGENCE_INTERVALS: u32 = 200;
 
 /// A cluster, with a schedule of faults and commands.
 #[derive(Clone, Debug, PartialEq)]
@@ -102,7 +102,7 @@ impl Plan {
 
     fn draw_with(seed: u64, dimensions: Dimensions) -> Self {
         let rng = &mut Seeds::new(seed).rng(Stream::Plan);
-        // Small clusters more often: most of what can go wrong goes wrong with few.
+        // Small clusters are preferred: they are cheap and expose most bugs.
         let largest = *choose(rng, &[4, 8, 16, 30]);
         let hosts = usize::try_from(between(rng, 2, largest)).unwrap_or(2);
         let mut config = draw_config(rng, hosts);
@@ -116,7 +116,7 @@ impl Plan {
         let delay = draw_delay(rng, interval);
         let starts = (0..hosts).map(|_| within(rng, Time::START, interval * 5));
         let starts: Vec<Time> = starts.collect();
-        // Some plans begin while the cluster forms, others when it has come to rest.
+        // In some plans the faults begin while the cluster forms, in others after it has converged.
         let calm = interval * *choose(rng, &[0, 10, 40]);
         let lasts = interval * *choose(rng, &[20, 60]);
         let begins = Time::START + calm;
@@ -132,7 +132,7 @@ impl Plan {
         let ends = latest.map_or(late, |latest| latest.max(late));
         let places = draw_datacenters(seed, &mut config, &mut episodes, hosts, ends);
         let mut ends = shared_map::draw(seed, &mut config, &mut episodes, hosts, ends);
-        if let Some(fault) = faults::draw_narrow(seed, hosts) {
+        if let Some(fault) = faults::draw_low_mtu(seed, hosts) {
             episodes.push(Episode {
                 number: episodes.len(),
                 begins: Time::START,
@@ -188,7 +188,7 @@ impl Plan {
     pub fn config_of(&self, host: usize) -> Config {
         let mut config = self.config.clone();
         let place = self.places.get(host).copied().unwrap_or(0);
-        // Who is in the first one does not say.
+        // The first datacenter is unnamed.
         let name = (place > 0).then(|| Name::new(&format!("dc{place}")));
         config.datacenter = name.and_then(Result::ok);
         config
@@ -225,9 +225,9 @@ impl Plan {
         self.episodes.iter().map(|episode| episode.number).collect()
     }
 
-    /// How long after the last fault all must be well.
-    pub(super) fn rest(&self) -> Duration {
-        self.config.interval * REST
+    /// The time within which the cluster must converge after the last fault.
+    pub(super) fn convergence_timeout(&self) -> Duration {
+        self.config.interval * CONVERGENCE_INTERVALS
     }
 
     /// All actions of the plan, in chronological order.
@@ -260,9 +260,10 @@ fn draw_config(rng: &mut ChaCha8Rng, hosts: usize) -> Config {
     config.push_fanout = *choose(rng, &[2, 4, 10]);
     config.push_trees = *choose(rng, &[1, 2, 3]);
     config.neighbours = *choose(rng, &[2, 4, 8, 8]);
-    // Few samples and a high threshold together mean minutes of patience: nothing to wait for here.
+    // A small window with a high threshold would delay detection by minutes, so that pair is not
+    // drawn.
     (config.window, config.phi_convict) = *choose(rng, &[(64, 8.0), (64, 12.0), (16, 8.0)]);
-    // Within the time that the cluster gets to come to rest.
+    // The short value removes members within the time allowed for convergence.
     config.remove_after = *choose(
         rng,
         &[
@@ -271,7 +272,8 @@ fn draw_config(rng: &mut ChaCha8Rng, hosts: usize) -> Config {
             config.interval * 30,
         ],
     );
-    // For as long as a plan takes, or so short that some expire before all have them.
+    // Either longer than the run, or so short that some broadcasts expire before all nodes have
+    // them.
     let hour = Duration::from_secs(3600);
     config.broadcast_ttl = *choose(rng, &[hour, hour, Duration::from_secs(5)]);
     config.max_datagram = *choose(rng, &[512, 1400, 1400]);
@@ -280,8 +282,8 @@ fn draw_config(rng: &mut ChaCha8Rng, hosts: usize) -> Config {
     config
 }
 
-/// In every other plan nodes forget removed members soon, have room for few of them, and send short datagrams. From a
-/// stream of its own, so that the rest of a plan is what it was before.
+/// In half of all plans, makes nodes remove members early, keep few tombstones and send small
+/// datagrams.
 fn tighten(seed: u64, config: &mut Config) {
     let rng = &mut Seeds::new(seed).rng(Stream::Limits);
     if chance(rng, 0.5) {
@@ -291,8 +293,8 @@ fn tighten(seed: u64, config: &mut Config) {
     }
 }
 
-/// In every other plan, several datacenters; in some of those, one of them is cut off for a while. From
-/// a stream of its own, so that the rest of a plan is what it was before there were any.
+/// Assigns hosts to datacenters. About half of all plans have several, and half of those partition
+/// one of them for a while.
 fn draw_datacenters(
     seed: u64,
     config: &mut Config,
@@ -322,7 +324,7 @@ fn draw_datacenters(
 }
 
 fn draw_delay(rng: &mut ChaCha8Rng, interval: Duration) -> Delay {
-    // Up to a tenth of an interval: that is no fault yet.
+    // Up to a tenth of an interval, which the protocol must treat as a healthy network.
     let longest = interval / *choose(rng, &[10, 20, 100, 1000]);
     Delay::uniform(longest / *choose(rng, &[1, 10]), longest)
 }
@@ -339,14 +341,14 @@ fn draw_episode(
     let span = config.interval * *choose(rng, &[1, 5, 20, 60]);
     let ends = within(rng, begins, span);
     let host = HostId::at(pick(rng, hosts));
-    // The first host stays: a seed that is there in the end is what joining takes.
-    let mortal = HostId::at(pick(rng, hosts.saturating_sub(1)).saturating_add(1));
+    // The first host never stops permanently, because restarted nodes need a live seed.
+    let victim = HostId::at(pick(rng, hosts.saturating_sub(1)).saturating_add(1));
     let (ends, what) = match between(rng, 0, 99) {
         0..=34 => (ends, What::Fault(faults::draw(rng, hosts, config.interval))),
         35..=44 => (ends, What::Restart(host)),
-        45..=49 => (begins, What::Crash(mortal)),
-        50..=52 => (ends, What::LeaveAndReturn(mortal)),
-        53..=54 => (begins, What::Leave(mortal)),
+        45..=49 => (begins, What::Crash(victim)),
+        50..=52 => (ends, What::LeaveAndReturn(victim)),
+        53..=54 => (begins, What::Leave(victim)),
         55..=64 => (ends, What::Pause(host)),
         65..=69 => {
             let lag = config.interval * *choose(rng, &[1, 3, 6]) / 2;
@@ -359,8 +361,8 @@ fn draw_episode(
             What::Write(host, draw_key(rng), draw_value(rng, number)),
         ),
         92..=95 => (begins, What::Delete(host, draw_key(rng))),
-        // Forgetting is local; all agree again once all have removed the member.
-        96..=97 if config.remove_after < lasts * 4 => (begins, What::Forget(host, mortal)),
+        // Forgetting is local, so views agree again only once all nodes have removed the member.
+        96..=97 if config.remove_after < lasts * 4 => (begins, What::Forget(host, victim)),
         _ => (begins, What::Garbage(host, draw_garbage(rng))),
     };
     Episode {
@@ -371,26 +373,27 @@ fn draw_episode(
     }
 }
 
-/// Mostly within what the default `max_clock_skew` allows between any two nodes; else up to two hours wrong.
+/// Draws a clock offset: usually small enough for the default `max_clock_skew` between any two
+/// nodes, and otherwise up to two hours.
 fn draw_clock(rng: &mut ChaCha8Rng) -> WallClock {
-    let most = if chance(rng, 0.3) { 7_200_000 } else { 25_000 };
-    let ahead = i64::try_from(between(rng, 0, most)).unwrap_or(0);
+    let max_offset = if chance(rng, 0.3) { 7_200_000 } else { 25_000 };
+    let ahead = i64::try_from(between(rng, 0, max_offset)).unwrap_or(0);
     WallClock {
         ahead_ms: if chance(rng, 0.5) { ahead } else { -ahead },
     }
 }
 
 fn draw_key(rng: &mut ChaCha8Rng) -> Key {
-    // Few keys, so that they are written again.
+    // Few keys, so that they are overwritten.
     let key = choose(rng, &["a", "b", "c"]);
-    Key::new(key).expect("a legal key")
+    Key::new(key).expect("a valid key")
 }
 
 fn draw_value(rng: &mut ChaCha8Rng, number: usize) -> Value {
     let mut value = format!("value {number} ").into_bytes();
     let length = *choose(rng, &[0, 10, 300, 1000]);
     value.resize(value.len().max(length), b'.');
-    Value::new(value).expect("a legal value")
+    Value::new(value).expect("a valid value")
 }
 
 fn draw_garbage(rng: &mut ChaCha8Rng) -> Vec<u8> {
@@ -410,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_a_plan_begins_it_ends_by_its_end() {
+    fn every_fault_and_pause_ends_before_the_plan_does() {
         for seed in 0..500 {
             let plan = Plan::draw(seed);
             let script = plan.script();
@@ -425,11 +428,11 @@ mod tests {
     }
 
     #[test]
-    fn leaving_an_episode_out_leaves_the_others_as_they_were() {
+    fn removing_an_episode_does_not_change_the_others() {
         let plan = Plan::draw(11);
         let numbers = plan.numbers();
-        let most: Vec<usize> = numbers.iter().copied().skip(1).collect();
-        assert_eq!(plan.only(&most).episodes[..], plan.episodes[1..]);
-        assert_eq!(plan.only(&most).ends, plan.ends);
+        let kept: Vec<usize> = numbers.iter().copied().skip(1).collect();
+        assert_eq!(plan.only(&kept).episodes[..], plan.episodes[1..]);
+        assert_eq!(plan.only(&kept).ends, plan.ends);
     }
 }

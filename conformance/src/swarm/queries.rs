@@ -9,14 +9,13 @@ use super::episode::{Episode, What};
 use super::random::{choose, within};
 use crate::sim::{Answers, HostId, Seeds, Stream, Time, between, chance, pick};
 
-/// In every third plan, queries. From a stream of its own, so that the rest of a plan is what it was before there were
-/// any. Tells what applications answer.
+/// Adds queries to a third of all plans. Returns how applications answer.
 pub(super) fn draw(seed: u64, episodes: &mut Vec<Episode>, hosts: usize, ends: Time) -> Answers {
     let rng = &mut Seeds::new(seed).rng(Stream::Queries);
     let length = *choose(rng, &[0, 0, 20, 1000]);
     let answers = Answers {
         after: Duration::from_millis(*choose(rng, &[0, 0, 30, 3000])),
-        payload: Value::new(vec![b'a'; length]).expect("a legal value"),
+        payload: Value::new(vec![b'a'; length]).expect("a valid value"),
     };
     if !chance(rng, 0.34) {
         return answers;
@@ -39,11 +38,11 @@ pub(super) fn draw(seed: u64, episodes: &mut Vec<Episode>, hosts: usize, ends: T
 fn draw_command(rng: &mut ChaCha8Rng, number: usize, hosts: usize) -> Command {
     let targets = match between(rng, 0, 5) {
         0 => Targets::Showing {
-            key: Key::new("a").expect("a legal key"),
+            key: Key::new("a").expect("a valid key"),
             value: Value::default(),
         },
         1 | 2 => {
-            // One more than there are.
+            // The range includes one node that does not exist.
             let some = (0..=hosts).filter(|_| chance(rng, 0.5));
             let some: Vec<NodeId> = some.map(|host| HostId::at(host).node_id()).collect();
             Targets::Members(some)
@@ -54,14 +53,14 @@ fn draw_command(rng: &mut ChaCha8Rng, number: usize, hosts: usize) -> Command {
     Command::Query {
         id: QueryId(crate::num::count(number)),
         targets,
-        name: Key::new("swarm").expect("a legal key"),
-        payload: Value::new(vec![b'q'; length]).expect("a legal value"),
+        name: Key::new("swarm").expect("a valid key"),
+        payload: Value::new(vec![b'q'; length]).expect("a valid value"),
         timeout: Duration::from_millis(*choose(rng, &[50, 2000, 2000, 20_000])),
     }
 }
 
-/// A query in few words.
-pub(super) fn words(command: &Command) -> String {
+/// Describes a query or a direct message for the trace.
+pub(super) fn describe(command: &Command) -> String {
     match command {
         Command::Query {
             id,
@@ -73,6 +72,6 @@ pub(super) fn words(command: &Command) -> String {
         Command::SendAcked {
             id, to, timeout, ..
         } => format!("sends message {} to {to} within {timeout:?}", id.0),
-        other => format!("is told to {other:?}"),
+        other => format!("receives the command {other:?}"),
     }
 }

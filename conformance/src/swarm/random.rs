@@ -6,10 +6,12 @@ use rand_chacha::ChaCha8Rng;
 
 use crate::sim::{Time, between, nanos, pick};
 
-/// One of several things, each as likely as the others.
-pub(super) fn choose<'a, T>(rng: &mut ChaCha8Rng, things: &'a [T]) -> &'a T {
-    let drawn = pick(rng, things.len());
-    things.get(drawn).expect("a choice has something to choose")
+/// Picks one element uniformly at random.
+pub(super) fn choose<'a, T>(rng: &mut ChaCha8Rng, options: &'a [T]) -> &'a T {
+    let drawn = pick(rng, options.len());
+    options
+        .get(drawn)
+        .expect("the list of options is not empty")
 }
 
 pub(super) fn within(rng: &mut ChaCha8Rng, from: Time, span: Duration) -> Time {

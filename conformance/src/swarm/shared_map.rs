@@ -10,12 +10,11 @@ use super::random::{choose, within};
 use crate::sim::network::{Effect, Fault, Scope};
 use crate::sim::{HostId, Seeds, Stream, Time, between, chance, pick};
 
-/// Few keys, so that they are written again, by others too.
+/// Few keys, so that different nodes overwrite them.
 const KEYS: [&str; 3] = ["map/a", "map/b", "map/c"];
 
-/// In every other plan, writes to the shared map; in some of those, it goes on for so long that
-/// tombstones are collected, and somebody is cut off meanwhile. From a stream of its own, so that the
-/// rest of a plan is what it was before there was a map. Tells when all has ended.
+/// Adds map writes to half of all plans. Some of those include a partition that lasts until
+/// tombstones are collected. Returns the new end of the plan.
 pub(super) fn draw(
     seed: u64,
     config: &mut Config,
@@ -32,7 +31,8 @@ pub(super) fn draw(
     config.forget_after = *choose(rng, &[config.forget_after, config.gc_grace]);
     let mut ends = ends;
     if config.gc_grace == minute && chance(rng, 0.4) {
-        // With the minute in between, two sides part with one value and meet with none.
+        // The partition outlasts `gc_grace`, so one side can delete a value and collect its
+        // tombstone before the other learns of it.
         let begins = within(rng, Time::START, ends.since(Time::START));
         let set = (0..hosts).map(HostId::at).filter(|_| chance(rng, 0.3));
         let fault = Fault {
@@ -47,8 +47,8 @@ pub(super) fn draw(
         });
         ends = ends + minute * 2;
     }
-    let most = *choose(rng, &[6, 20, 60]);
-    for _ in 0..between(rng, 2, most) {
+    let max_writes = *choose(rng, &[6, 20, 60]);
+    for _ in 0..between(rng, 2, max_writes) {
         let number = episodes.len();
         let begins = within(rng, Time::START, ends.since(Time::START));
         let host = HostId::at(pick(rng, hosts));
@@ -65,12 +65,12 @@ pub(super) fn draw(
 
 fn draw_command(rng: &mut ChaCha8Rng, number: usize, interval: Duration) -> Command {
     let key = *choose::<&str>(rng, &KEYS);
-    let key = Key::new(key).expect("a legal key");
-    // No two writes say the same: what is read tells which write it was.
+    let key = Key::new(key).expect("a valid key");
+    // Values are unique, so that a read identifies its write.
     let mut value = format!("map {number} ").into_bytes();
     let length = *choose(rng, &[0, 0, 300, 1000]);
     value.resize(value.len().max(length), b'.');
-    let value = Value::new(value).expect("a legal value");
+    let value = Value::new(value).expect("a valid value");
     match between(rng, 0, 9) {
         0..=4 => Command::Put {
             key,
@@ -89,8 +89,8 @@ fn draw_command(rng: &mut ChaCha8Rng, number: usize, interval: Duration) -> Comm
     }
 }
 
-/// A command in words.
-pub(super) fn words(command: &Command) -> String {
+/// Describes a map command for the trace.
+pub(super) fn describe(command: &Command) -> String {
     let start = |value: &Value| {
         let bytes = value.as_bytes();
         let start = bytes.get(..8).unwrap_or(bytes);
@@ -103,10 +103,10 @@ pub(super) fn words(command: &Command) -> String {
             policy,
             lifetime,
         } => {
-            let life = lifetime.map_or_else(String::new, |life| format!(", for {life:?}"));
+            let ttl = lifetime.map_or_else(String::new, |ttl| format!(", for {ttl:?}"));
             let size = value.len();
             format!(
-                "puts {} ({size} bytes) under {key} ({policy:?}{life})",
+                "puts {} ({size} bytes) under {key} ({policy:?}{ttl})",
                 start(value)
             )
         }

@@ -26,16 +26,20 @@ pub(super) fn shrink_with(
                 .filter(|&n| n != leave_out)
                 .collect();
             let candidate = smallest.only(&rest);
-            let came = explore(&candidate);
-            if came.failure.as_ref().is_some_and(|f| f.resembles(failure)) {
-                smaller = Some((candidate, came));
+            let outcome = explore(&candidate);
+            if outcome
+                .failure
+                .as_ref()
+                .is_some_and(|f| f.resembles(failure))
+            {
+                smaller = Some((candidate, outcome));
                 break;
             }
         }
         match smaller {
-            Some((candidate, came)) => {
+            Some((candidate, outcome)) => {
                 smallest = candidate;
-                result = Some(came);
+                result = Some(outcome);
             }
             None => return (smallest, result),
         }
@@ -48,7 +52,7 @@ mod tests {
     use crate::sim::{Time, TraceHash};
 
     #[test]
-    fn a_failing_plan_is_shrunk_to_the_episodes_it_takes() {
+    fn a_failing_plan_is_shrunk_to_the_episodes_that_cause_the_failure() {
         let plan = (0..)
             .map(Plan::draw)
             .find(|plan| plan.episodes.len() >= 8)

@@ -35,13 +35,14 @@ pub struct Sustained {
     pub soon: Option<Duration>,
 }
 
-/// The probability with which a write may be later than the bound by chance.
-const CHANCE: f64 = 1e-9;
+/// The accepted probability that a write exceeds the bound by chance.
+const MISS_PROBABILITY: f64 = 1e-9;
 
-/// The longest stream, so that a simulation has time for it.
-const LONGEST: Duration = Duration::from_secs(100);
+/// The maximum duration of the load, which keeps runs short.
+const MAX_DURATION: Duration = Duration::from_secs(100);
 
-/// Draws a stream that lasts somewhat longer than its bound: what stops until the writing stops is found.
+/// Draws a load that outlasts its latency bound, in order to catch replication that stalls until
+/// the writes stop.
 pub(super) fn draw_sustained(
     rng: &mut ChaCha8Rng,
     config: &Config,
@@ -50,12 +51,12 @@ pub(super) fn draw_sustained(
     delay: &Delay,
 ) -> Option<Sustained> {
     let loss = *choose(rng, &[0.0, 0.05, 0.1, 0.2]);
-    let bound = reach(config, hosts, datacenters, loss);
+    let bound = max_latency(config, hosts, datacenters, loss);
     let lasts = bound * 5 / 4;
-    let (moments, at_once) = draw_rate(rng, lasts, hosts, most(lasts, delay));
+    let (moments, at_once) = draw_rate(rng, lasts, hosts, delta_capacity(lasts, delay));
     let writes = Writes::draw(rng, moments, at_once);
-    let soon = soon(config, hosts, &writes, loss, delay);
-    (lasts < LONGEST).then_some(Sustained {
+    let soon = p90_bound(config, hosts, &writes, loss, delay);
+    (lasts < MAX_DURATION).then_some(Sustained {
         writes,
         lasts,
         loss,
@@ -64,16 +65,22 @@ pub(super) fn draw_sustained(
     })
 }
 
-/// How long after a write all must have read it, though pushes may not help at all.
+/// The time within which a write must reach all nodes by anti-entropy alone.
 ///
-/// An exchange brings what a node lacks if four datagrams in a row arrive: the SYN, what differs, the request
-/// and the first part of the delta. So of `contacts` exchanges a round, a share of `(1 - loss)^4` succeeds. The
-/// nodes that know a write double in as many rounds as one exchange takes to succeed. Then each of the last ones
-/// meets one that knows it. It does not for `k` rounds with a probability of
-/// `exp(-k * contacts * (1 - loss)^4)`, which shall be less than [`CHANCE`]. Of several datacenters only bridges
-/// meet, each one other in a round, so that a write spreads three times: at home, among bridges and at the other
-/// end. One round is the time until the first exchange.
-pub(super) fn reach(config: &Config, hosts: usize, datacenters: usize, loss: f64) -> Duration {
+/// An exchange delivers a write if four datagrams in a row arrive: the SYN, the differences, the
+/// request and the first part of the delta. A fraction `(1 - loss)^4` of the `contacts` exchanges
+/// per round therefore succeeds. The number of nodes with the write doubles with each successful
+/// exchange. A remaining node then misses it for `k` rounds with the probability `exp(-k * contacts
+/// * (1 - loss)^4)`, which must be below [`MISS_PROBABILITY`].
+///
+/// Between datacenters, each bridge contacts one other per round, and a write spreads three times:
+/// locally, among the bridges and remotely. One more round passes before the first exchange.
+pub(super) fn max_latency(
+    config: &Config,
+    hosts: usize,
+    datacenters: usize,
+    loss: f64,
+) -> Duration {
     let arrives = (1.0 - loss).powi(4);
     let others = hosts.saturating_sub(1).max(1);
     let (contacts, times) = if datacenters > 1 {
@@ -81,23 +88,24 @@ pub(super) fn reach(config: &Config, hosts: usize, datacenters: usize, loss: f64
     } else {
         (usize::from(config.fanout).min(others), 1.0)
     };
-    let meets = -CHANCE.ln() / (amount(contacts) * arrives);
+    let meets = -MISS_PROBABILITY.ln() / (amount(contacts) * arrives);
     let doubles = amount(hosts).log2() / arrives;
     let rounds = (times * (meets + doubles)).ceil() + 1.0;
     config.interval.mul_f64(rounds)
 }
 
-/// How long after a write all must mostly have read it, where it is pushed: half an interval, so that few writes
-/// wait for an exchange, or as long as the way down a tree takes. Where datagrams are lost, it may be as long as repairing
-/// once takes, if that is longer: a
-/// run goes down one tree, so that somebody lacks more than one in ten of the writes of a large cluster. It is not
-/// asked
-/// - of attributes, since no node tells of its latest ones when no further ones come,
-/// - where some are lost and they are written at fewer than [`MOMENTS`] moments, of which chance may delay one in ten,
-/// - where so much is lost that repairs are lost, too, or
-/// - where writes grow longer than a datagram, since a write that names many others is not pushed then. That is so in
-///   plans with narrow paths, too.
-fn soon(
+/// The bound on the p90 latency of pushed writes.
+///
+/// It is the longest of half an interval, the time to traverse a push tree and, with loss, the time
+/// for one repair. A batch travels along a single tree, so in a large cluster more than a tenth of
+/// all writes need a repair. There is no bound:
+///
+/// - for attributes, because a node does not advertise its last write;
+/// - with loss and fewer than [`MIN_MOMENTS`] write times, where chance may delay a tenth of them;
+/// - with so much loss that repairs are lost too;
+/// - if a write may exceed a datagram and so is not pushed, as with many siblings or a low path
+///   MTU.
+fn p90_bound(
     config: &Config,
     hosts: usize,
     writes: &Writes,
@@ -106,52 +114,56 @@ fn soon(
 ) -> Option<Duration> {
     let is_pushed = config.dissemination == Dissemination::Eager && config.push_trees > 1;
     let is_short = config.max_datagram >= 1400 && writes.to == Target::Map(Policy::LastWriteWins);
-    let are_many = loss <= 0.0 || writes.moments >= MOMENTS;
+    let are_many = loss <= 0.0 || writes.moments >= MIN_MOMENTS;
     let repaired = if loss > 0.0 {
-        REPAIRED + delay.longest() * HOPS
+        REPAIR_DELAY + delay.longest() * REPAIR_HOPS
     } else {
         Duration::ZERO
     };
-    let pushed = (delay.longest() + RELAYED) * ways(hosts, config.push_fanout) + RELAYED;
+    let pushed =
+        (delay.longest() + RELAY_DELAY) * push_hops(hosts, config.push_fanout) + RELAY_DELAY;
     (is_pushed && is_short && are_many && loss <= 0.05)
         .then_some((config.interval / 2).max(pushed).max(repaired))
 }
 
-/// How often a push is on its way: once to another datacenter, and once for each level of a tree.
-fn ways(hosts: usize, fanout: u8) -> u32 {
+/// The hops of a push: one to another datacenter, and one for each level of the tree.
+fn push_hops(hosts: usize, fanout: u8) -> u32 {
     let levels = hosts.saturating_sub(1).checked_ilog(usize::from(fanout));
     levels.map_or(0, |levels| levels + 1) + 1
 }
 
-/// How long news waits for more at each node through which it goes (rule P5).
-const RELAYED: Duration = Duration::from_millis(5);
+/// How long each relay waits to batch updates (rule P5).
+const RELAY_DELAY: Duration = Duration::from_millis(5);
 
-/// Writes of one moment share datagrams, and so their losses.
-const MOMENTS: u32 = 50;
+/// The minimum number of write times for a p90 under loss. Simultaneous writes share datagrams, so
+/// they count as one sample.
+const MIN_MOMENTS: u32 = 50;
 
-/// What repairing once takes beside the time on the way: 50 ms without a run until a node tells of its latest, and
-/// 15 ms until the one that lacks them asks.
-const REPAIRED: Duration = Duration::from_millis(65);
+/// The timers of one repair: 50 ms until an idle writer advertises its last batch, and 15 ms until
+/// a receiver requests it.
+const REPAIR_DELAY: Duration = Duration::from_millis(65);
 
-/// How often a datagram is on the way until a run that was lost is everywhere: four times down a tree that crosses
-/// to another datacenter, once to tell, twice for a request and its answer, and as often if that is lost.
-const HOPS: u32 = 9;
+/// The hops until a lost batch has reached all nodes: four along a tree that crosses datacenters,
+/// one for the advertisement, two for the request and its response, and two for a retry.
+const REPAIR_HOPS: u32 = 9;
 
-/// The share of writes that must be read soon, in a hundred.
-const MOSTLY: usize = 90;
+/// The percentile that [`Sustained::soon`] bounds.
+const PERCENTILE: usize = 90;
 
-/// How many writes a delta can be relied upon to bring within a span. A request brings 16 datagrams after a round
-/// trip. What is lost of them is asked for again after three more, and takes one more. A datagram may have room for
-/// a single write, since a write names what it has seen. Half of that is for what was written before.
-fn most(span: Duration, delay: &Delay) -> u64 {
+/// The number of writes that deltas can reliably deliver within `span`.
+///
+/// A request yields 16 datagrams after one round trip. Lost ones are requested again after three
+/// more, and arrive after another. In the worst case, a write with its causal context fills a
+/// datagram. Half of this capacity is reserved for earlier writes.
+fn delta_capacity(span: Duration, delay: &Delay) -> u64 {
     const DATAGRAMS: u64 = 16;
-    const TRIPS: u64 = 5;
-    let trip = nanos(delay.longest()).saturating_mul(2).max(1);
-    let windows = nanos(span).div_euclid(trip.saturating_mul(TRIPS));
+    const ROUND_TRIPS: u64 = 5;
+    let rtt = nanos(delay.longest()).saturating_mul(2).max(1);
+    let windows = nanos(span).div_euclid(rtt.saturating_mul(ROUND_TRIPS));
     windows.saturating_mul(DATAGRAMS / 2)
 }
 
-/// A write that not all have read.
+/// A write that has not reached all nodes.
 #[derive(Debug)]
 struct Unread {
     at: Time,
@@ -159,7 +171,7 @@ struct Unread {
     by: Vec<HostId>,
 }
 
-/// How a write is known at other nodes.
+/// The position of a write in its writer's log.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Dot {
     Map(Origin, u64),
@@ -183,7 +195,8 @@ fn mark_of(node: &Node, id: NodeId) -> Option<Mark> {
     })
 }
 
-/// A write of a key of the map under last-write-wins that no later one has seen. Of these, the greatest stamp is read.
+/// A last-write-wins write that no other has replaced. A read returns the one with the highest
+/// stamp.
 #[derive(Debug)]
 struct Last {
     stamp: Stamp,
@@ -192,32 +205,32 @@ struct Last {
     value: Option<Vec<u8>>,
 }
 
-/// The writes of a stream, and who has not read them.
+/// Tracks how long each write of a load takes to reach all nodes.
 #[derive(Debug)]
-pub(super) struct Reading {
+pub(super) struct LatencyTracker {
     bound: Duration,
     readers: Vec<HostId>,
     unread: Vec<Unread>,
     last: BTreeMap<Key, Vec<Last>>,
-    /// Seconds until all had read each write.
-    lateness: Vec<f64>,
+    /// The latency of each write that has reached all nodes, in seconds.
+    latencies: Vec<f64>,
     pub(super) late: Option<Finding>,
 }
 
-impl Reading {
+impl LatencyTracker {
     pub(super) fn new(bound: Duration, readers: Vec<HostId>) -> Self {
         Self {
             bound,
             readers,
             unread: Vec::new(),
             last: BTreeMap::new(),
-            lateness: Vec::new(),
+            latencies: Vec::new(),
             late: None,
         }
     }
 
-    /// How far a node's own log of what is written to has come.
-    pub(super) fn own(world: &World, writer: HostId, to: Target) -> Option<Dot> {
+    /// The latest position in a node's own map log or attribute log.
+    pub(super) fn own_position(world: &World, writer: HostId, to: Target) -> Option<Dot> {
         let node = world.host(writer).node()?;
         match to {
             Target::Map(_) => {
@@ -231,10 +244,10 @@ impl Reading {
         }
     }
 
-    /// A node has done what it was told. `before` is how far its own log had come. To delete what is not there
-    /// writes nothing.
+    /// Records an accepted command. `before` is the previous position of the node's log, which a
+    /// delete of an absent key does not change.
     pub(super) fn wrote(&mut self, world: &World, writer: HostId, to: Target, before: Option<Dot>) {
-        let after = Self::own(world, writer, to);
+        let after = Self::own_position(world, writer, to);
         let Some((node, dot)) = world.host(writer).node().zip(after) else {
             return;
         };
@@ -268,7 +281,8 @@ impl Reading {
         let Ok(key) = Key::new(write.key_text()) else {
             return;
         };
-        // A write replaces what it has seen, also a greater stamp of a clock that was ahead.
+        // A write replaces those that its writer knew, even one with a higher stamp from a fast
+        // clock.
         let concurrent = self.last.entry(key).or_default();
         concurrent.retain(|last| !Dot::Map(last.origin, last.version).is_known(node));
         concurrent.push(Last {
@@ -279,19 +293,19 @@ impl Reading {
         });
     }
 
-    /// A node has handled an input: notes what it reads now.
-    pub(super) fn look(&mut self, world: &World, reader: HostId) {
+    /// Records which writes a node has after an input.
+    pub(super) fn observe(&mut self, world: &World, reader: HostId) {
         let Some(node) = world.host(reader).node() else {
             return;
         };
         let now = world.now();
-        let lateness = &mut self.lateness;
+        let latencies = &mut self.latencies;
         self.unread.retain_mut(|write| {
             write
                 .by
                 .retain(|other| *other != reader || !write.dot.is_known(node));
             if write.by.is_empty() {
-                lateness.push(now.since(write.at).as_secs_f64());
+                latencies.push(now.since(write.at).as_secs_f64());
             }
             !write.by.is_empty()
         });
@@ -314,7 +328,7 @@ impl Reading {
         self.unread.is_empty()
     }
 
-    /// What is wrong once all is read: how late most of the writes were, and which last writes are not read.
+    /// Checks the p90 latency, and that all nodes read the last write of each key.
     pub(super) fn finish(self, world: &World, sustained: &Sustained) -> Vec<Finding> {
         let mut found: Vec<Finding> = self.late.into_iter().collect();
         let finding = |host, violation| Finding {
@@ -322,10 +336,11 @@ impl Reading {
             host,
             violation,
         };
-        let lateness: Sample = self.lateness.iter().copied().collect();
-        let mostly = lateness.percentile(MOSTLY).map(Duration::from_secs_f64);
-        if let (Some(late), Some(limit), Some(host)) =
-            (mostly, sustained.soon, self.readers.first())
+        let latencies: Sample = self.latencies.iter().copied().collect();
+        let p90 = latencies
+            .percentile(PERCENTILE)
+            .map(Duration::from_secs_f64);
+        if let (Some(late), Some(limit), Some(host)) = (p90, sustained.soon, self.readers.first())
             && late > limit
         {
             found.push(finding(*host, Violation::Slow { late, limit }));

@@ -4,7 +4,7 @@ use gossip_core::{Event, NodeId, Value};
 
 use crate::sim::HostId;
 
-/// What happened, as seen by the node that tells it.
+/// Describes an event from the point of view of the node that emitted it.
 pub(super) fn event(event: &Event) -> String {
     match event {
         Event::Joined { members, cause } => format!("has joined {members} others ({cause:?})"),

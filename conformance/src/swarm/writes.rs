@@ -37,8 +37,8 @@ pub struct Writes {
 }
 
 impl Writes {
-    /// The writes by these hosts within a span: each as the time since its beginning, the writer and what it
-    /// is told.
+    /// Spreads the writes over `span` and over these hosts. Returns each one's offset, writer and
+    /// command.
     pub(super) fn within(
         &self,
         span: Duration,
@@ -65,12 +65,12 @@ impl Writes {
 
     fn draw_command(&self, rng: &mut ChaCha8Rng, moment: u32, turn: u32) -> Command {
         let key = pick(rng, position(self.keys));
-        // Nobody else writes these keys: what is read last is the last write of this stream.
-        let key = Key::new(&format!("{:06x}/{key}", self.seed & 0x00ff_ffff)).expect("a legal key");
-        // No two writes say the same: what is read tells which write it was.
+        // The keys are unique to this series, so its last write determines each final value.
+        let key = Key::new(&format!("{:06x}/{key}", self.seed & 0x00ff_ffff)).expect("a valid key");
+        // Values are unique, so that a read identifies its write.
         let mut value = format!("{:x} {moment} {turn} ", self.seed).into_bytes();
         value.resize(value.len().max(self.length), b'.');
-        let value = Value::new(value).expect("a legal value");
+        let value = Value::new(value).expect("a valid value");
         match (self.to, between(rng, 0, 9)) {
             (Target::Attributes, 0) => Command::Unset { key },
             (Target::Attributes, _) => Command::Set { key, value },
@@ -89,7 +89,7 @@ impl Writes {
     }
 
     pub(super) fn draw(rng: &mut ChaCha8Rng, moments: u32, at_once: u32) -> Self {
-        // One in four writes attributes.
+        // A quarter of all series write attributes.
         let policies = [
             Policy::LastWriteWins,
             Policy::LastWriteWins,
@@ -103,12 +103,12 @@ impl Writes {
             seed: between(rng, 0, u64::MAX),
             to,
             moments,
-            // After each of these, every attribute of every member is looked at.
+            // Few at once, because each one triggers a check of all attributes of all members.
             at_once: match to {
                 Target::Attributes => at_once.min(2),
                 Target::Map(_) => at_once,
             },
-            // A node's own attributes fit into few datagrams.
+            // Few keys, so that a node's attributes fit a few datagrams.
             keys: match to {
                 Target::Attributes => *choose(rng, &[1, 5]),
                 Target::Map(_) => *choose(rng, &[1, 5, 50]),
@@ -118,24 +118,25 @@ impl Writes {
     }
 }
 
-/// The most times a stream has somebody write, with how many nodes hear of each.
-const MOST: u64 = 500;
+/// The maximum number of write times multiplied by the number of nodes, which bounds the cost of a
+/// run.
+const MAX_DELIVERIES: u64 = 500;
 
-/// At how many moments of a span somebody writes, and how many writes are made at each: 5 to 200 in a second, as
-/// far as a simulation has time for them.
+/// Draws a rate of 5 to 200 writes per second, within the cost limit. Returns the number of write
+/// times in `span`, and the number of writes at each.
 pub(super) fn draw_rate(
     rng: &mut ChaCha8Rng,
     span: Duration,
     hosts: usize,
-    most_writes: u64,
+    max_writes: u64,
 ) -> (u32, u32) {
     let rate = *choose(rng, &[5, 20, 50, 200]);
     let writes = nanos(span).saturating_mul(rate).div_euclid(1_000_000_000);
-    let writes = writes.min(most_writes);
-    let most = MOST.div_euclid(count(hosts).max(1)).max(1);
+    let writes = writes.min(max_writes);
+    let max_moments = MAX_DELIVERIES.div_euclid(count(hosts).max(1)).max(1);
     let at_once = *choose(rng, &[1, 1, 4]);
-    let at_once = writes.div_ceil(most).clamp(at_once, 20);
-    let moments = writes.div_euclid(at_once).clamp(1, most);
+    let at_once = writes.div_ceil(max_moments).clamp(at_once, 20);
+    let moments = writes.div_euclid(at_once).clamp(1, max_moments);
     (
         u32::try_from(moments).unwrap_or(u32::MAX),
         u32::try_from(at_once).unwrap_or(1),

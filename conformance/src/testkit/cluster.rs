@@ -12,22 +12,23 @@ use crate::num::count;
 use crate::sim::network::{Bandwidth, Effect, Fault, FaultId, Scope};
 use crate::sim::{Action, HostId, HostSet, Time, Traffic, WallClock, World};
 
-/// How often [`Cluster::until`] looks.
-const LOOKS: Duration = MILLI.saturating_mul(100);
+/// How often [`Cluster::until`] checks its condition.
+const POLL_PERIOD: Duration = MILLI.saturating_mul(100);
 
 /// A cluster in virtual time. Create one with [`Cluster::of`]; see the [module](super) for a guide.
 #[derive(Debug)]
 pub struct Cluster {
     /// The underlying world, for anything that this type has no method for. Events emitted while a
-    /// test steps the world directly are not recorded in [`Cluster::told`].
+    /// test steps the world directly are not recorded in [`Cluster::events`].
     pub world: World,
     config: Config,
-    told: Vec<Told>,
+    events: Vec<Told>,
     faults: u32,
 }
 
 /// A recorded event.
 #[derive(Clone, Debug, PartialEq)]
+#[doc(alias = "RecordedEvent")]
 pub struct Told {
     /// When it was emitted.
     pub at: Time,
@@ -60,7 +61,7 @@ impl Cluster {
         Self {
             world,
             config,
-            told: Vec::new(),
+            events: Vec::new(),
             faults: 0,
         }
     }
@@ -80,7 +81,10 @@ impl Cluster {
     /// If the name or the configuration is invalid.
     #[track_caller]
     pub fn add_with(&mut self, name: &str, config: Config) -> usize {
-        let host = self.world.add(name, config).expect("a legal node");
+        let host = self
+            .world
+            .add(name, config)
+            .expect("a valid name and configuration");
         host.position()
     }
 
@@ -101,7 +105,7 @@ impl Cluster {
     pub fn pass(&mut self, time: Duration) {
         let end = self.world.now() + time;
         while let Some(step) = self.world.step(end) {
-            self.note(step.host);
+            self.record_events(step.host);
         }
         assert_eq!(self.world.findings(), []);
     }
@@ -127,8 +131,11 @@ impl Cluster {
             if holds(self) {
                 return passed;
             }
-            assert!(passed < within, "it does not hold within {within:?}");
-            self.pass(LOOKS);
+            assert!(
+                passed < within,
+                "the condition is not met within {within:?}"
+            );
+            self.pass(POLL_PERIOD);
         }
     }
 
@@ -144,7 +151,7 @@ impl Cluster {
     /// Performs an arbitrary action.
     pub fn act(&mut self, action: Action) {
         if let Some(step) = self.world.perform(action) {
-            self.note(step.host);
+            self.record_events(step.host);
         }
     }
 
@@ -195,7 +202,7 @@ impl Cluster {
         let mut config = self.world.host(host(number)).config().clone();
         config.datacenter = datacenter(site);
         let set = self.world.set_config(host(number), config);
-        set.expect("a legal configuration");
+        set.expect("a valid configuration");
         self.world.set_site(host(number), site);
     }
 
@@ -229,7 +236,7 @@ impl Cluster {
     }
 
     /// Removes all network faults.
-    pub fn mend(&mut self) {
+    pub fn heal(&mut self) {
         for id in 0..self.faults {
             self.act(Action::Mend(FaultId::new(id)));
         }
@@ -260,8 +267,8 @@ impl Cluster {
     #[track_caller]
     pub fn ask(&mut self, number: usize, command: Command) -> Result<(), CommandError> {
         let answer = self.world.ask(host(number), command);
-        self.note(host(number));
-        answer.expect("the node runs")
+        self.record_events(host(number));
+        answer.expect("the node is running")
     }
 
     /// Submits a command that must succeed.
@@ -270,7 +277,8 @@ impl Cluster {
     /// If the node is not running or rejects the command.
     #[track_caller]
     pub fn command(&mut self, number: usize, command: Command) {
-        self.ask(number, command).expect("the node accepts it");
+        self.ask(number, command)
+            .expect("the node accepts the command");
     }
 
     /// Sets one of a node's attributes.
@@ -295,8 +303,8 @@ impl Cluster {
 
     /// Writes a map key at a node, with last-write-wins.
     #[track_caller]
-    pub fn put(&mut self, number: usize, name: &str, says: impl AsRef<[u8]>) {
-        self.command(number, Command::put(key(name), value(says)));
+    pub fn put(&mut self, number: usize, name: &str, bytes: impl AsRef<[u8]>) {
+        self.command(number, Command::put(key(name), value(bytes)));
     }
 
     /// Deletes a map key at a node.
@@ -327,7 +335,7 @@ impl Cluster {
     #[must_use]
     pub fn node(&self, number: usize) -> &Node {
         let node = self.world.host(host(number)).node();
-        node.expect("the node runs")
+        node.expect("the node is running")
     }
 
     /// The id of a node, running or not.
@@ -405,8 +413,8 @@ impl Cluster {
     #[must_use]
     pub fn read(&self, number: usize, name: &str) -> Vec<String> {
         let siblings = self.node(number).siblings(&key(name));
-        let says = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        siblings.iter().map(|reading| says(reading.value)).collect()
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        siblings.iter().map(|reading| text(reading.value)).collect()
     }
 
     /// Asserts that all nodes read these concurrent values for a map key.
@@ -434,7 +442,7 @@ impl Cluster {
 
     /// Whether all views agree with each other and with the ground truth.
     #[must_use]
-    pub fn is_at_rest(&self) -> bool {
+    pub fn is_converged(&self) -> bool {
         self.world.check_quiescence().is_empty()
     }
 
@@ -443,7 +451,7 @@ impl Cluster {
     /// # Panics
     /// If they do not.
     #[track_caller]
-    pub fn assert_at_rest(&self) {
+    pub fn assert_converged(&self) {
         assert_eq!(self.world.check_quiescence(), []);
     }
 
@@ -456,44 +464,44 @@ impl Cluster {
 
 /// Recorded events.
 impl Cluster {
-    fn note(&mut self, by: HostId) {
+    fn record_events(&mut self, by: HostId) {
         let (at, by) = (self.world.now(), by.position());
         for event in self.world.events() {
             let event = event.clone();
-            self.told.push(Told { at, by, event });
+            self.events.push(Told { at, by, event });
         }
     }
 
     /// All recorded events, in chronological order.
     #[must_use]
-    pub fn told(&self) -> &[Told] {
-        &self.told
+    pub fn events(&self) -> &[Told] {
+        &self.events
     }
 
     /// Removes and returns the recorded events.
-    pub fn take_told(&mut self) -> Vec<Told> {
-        core::mem::take(&mut self.told)
+    pub fn take_events(&mut self) -> Vec<Told> {
+        core::mem::take(&mut self.events)
     }
 
     /// The number of recorded events that match.
     #[must_use]
-    pub fn count_told(&self, wanted: impl Fn(&Event) -> bool) -> usize {
-        let told = self.told.iter();
-        told.filter(|told| wanted(&told.event)).count()
+    pub fn count_events(&self, wanted: impl Fn(&Event) -> bool) -> usize {
+        let events = self.events.iter();
+        events.filter(|it| wanted(&it.event)).count()
     }
 
     /// Whether node `by` has emitted a matching event.
     #[must_use]
-    pub fn tells(&self, by: usize, wanted: impl Fn(&Event) -> bool) -> bool {
-        let mut told = self.told.iter();
-        told.any(|told| told.by == by && wanted(&told.event))
+    pub fn has_emitted(&self, by: usize, wanted: impl Fn(&Event) -> bool) -> bool {
+        let mut events = self.events.iter();
+        events.any(|it| it.by == by && wanted(&it.event))
     }
 
     /// The `(observer, subject)` pairs of all recorded `MemberDown` events.
     #[must_use]
     pub fn downs(&self) -> BTreeSet<(usize, usize)> {
-        let down = self.told.iter().filter_map(|told| match told.event {
-            Event::MemberDown { id, .. } => Some((told.by, self.number(id))),
+        let down = self.events.iter().filter_map(|it| match it.event {
+            Event::MemberDown { id, .. } => Some((it.by, self.number(id))),
             _ => None,
         });
         down.collect()

@@ -14,8 +14,8 @@ pub const WALL: u64 = 1_767_225_600_000;
 pub const LIAR: u64 = 5 << 50;
 /// The liar's address.
 pub const LIAR_ADDRESS: ([u8; 4], u16) = ([127, 0, 0, 1], 91);
-/// No datagram is longer.
-const LONGEST: usize = 8192;
+/// The size of the receive buffer, which fits any datagram.
+const MAX_DATAGRAM: usize = 8192;
 const PORT: u16 = 1;
 
 /// The address of a node.
@@ -25,7 +25,10 @@ const PORT: u16 = 1;
 #[must_use]
 pub fn address(number: usize) -> SocketAddr {
     let port = u16::try_from(number).ok().and_then(|n| n.checked_add(PORT));
-    SocketAddr::from(([127, 0, 0, 1], port.expect("there are not so many ports")))
+    SocketAddr::from((
+        [127, 0, 0, 1],
+        port.expect("the node number fits the port range"),
+    ))
 }
 
 /// The hybrid logical clock timestamp `millis` after the start of a [`Loopback`].
@@ -53,29 +56,33 @@ pub fn echo(challenge: &[u8]) -> Body {
     pong
 }
 
-/// A body in a frame that nodes of this configuration accept.
+/// Frames a body so that nodes with this configuration accept it.
 pub(super) fn framed(mut config: Config, body: &Body) -> Vec<u8> {
     config.seeds = vec![address(1)];
     forge::framed(&header(config), &body.0)
 }
 
-/// The header of datagrams in plaintext, of nodes of this configuration.
+/// The plaintext frame header that nodes with this configuration use.
 #[cfg_attr(
     not(feature = "encryption"),
-    expect(unused_mut, reason = "there are no keys to leave out")
+    expect(unused_mut, reason = "there are no keys to clear")
 )]
 fn header(mut config: Config) -> Vec<u8> {
     #[cfg(feature = "encryption")]
     config.keys.clear();
-    let identity = Identity::new("header", address(0)).expect("a legal identity");
+    let identity = Identity::new("header", address(0)).expect("a valid identity");
     let now = Instant::ORIGIN;
     let node = Node::new(config, identity, [0; 32], now, UnixTime::from_millis(WALL));
-    let mut node = node.expect("a legal configuration");
-    let mut buffer = vec![0; LONGEST];
+    let mut node = node.expect("a valid configuration");
+    let mut buffer = vec![0; MAX_DATAGRAM];
     let first = node.poll_transmit(now, &mut buffer);
-    let first = first.expect("a node that starts calls on its seeds");
+    let first = first.expect("a new node contacts its seeds");
     let header = first.payload.get(..HEADER).unwrap_or_default().to_vec();
-    assert_eq!(header.get(1), Some(&0), "nothing is encrypted");
+    assert_eq!(
+        header.get(1),
+        Some(&0),
+        "the header is that of a plaintext frame"
+    );
     header
 }
 
@@ -84,7 +91,7 @@ fn header(mut config: Config) -> Vec<u8> {
 /// Node `n` has the address [`address`]`(n)`, and the liar has [`LIAR_ADDRESS`]. Datagrams to any
 /// address other than a node's are returned to the test.
 ///
-/// Advancing time does not allocate, unless datagrams and events are [recorded](Loopback::keeping).
+/// Advancing time does not allocate, unless datagrams and events are [recorded](Loopback::recording).
 /// A [gauge](Loopback::gauge) measures the memory that one node retains.
 #[derive(Debug)]
 pub struct Loopback {
@@ -95,15 +102,16 @@ pub struct Loopback {
     pub heard: Vec<Heard>,
     /// Every event that the nodes emitted while recording was on.
     pub events: Vec<Event>,
-    keeps: bool,
-    /// Whether the liar has shown that it is where it says it is.
-    proven: bool,
+    is_recording: bool,
+    /// Whether the liar's address has been validated.
+    is_liar_validated: bool,
     gauge: Option<Gauge>,
     starts: u32,
 }
 
 /// A recorded datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(alias = "RecordedDatagram")]
 pub struct Heard {
     /// The number of the sending node.
     pub from: usize,
@@ -121,19 +129,19 @@ struct Gauge {
 }
 
 impl Loopback {
-    /// Creates `places` empty node slots.
+    /// Creates `slots` empty node slots.
     #[must_use]
-    pub fn new(places: usize) -> Self {
+    pub fn new(slots: usize) -> Self {
         let mut config = Config::lan();
         config.seeds = vec![address(1)];
         Self {
-            nodes: core::iter::repeat_with(|| None).take(places).collect(),
+            nodes: core::iter::repeat_with(|| None).take(slots).collect(),
             now: Instant::ORIGIN,
             header: header(config),
             heard: Vec::new(),
             events: Vec::new(),
-            keeps: false,
-            proven: false,
+            is_recording: false,
+            is_liar_validated: false,
             gauge: None,
             starts: 0,
         }
@@ -141,8 +149,8 @@ impl Loopback {
 
     /// Starts recording datagrams and events.
     #[must_use]
-    pub const fn keeping(mut self) -> Self {
-        self.keeps = true;
+    pub const fn recording(mut self) -> Self {
+        self.is_recording = true;
         self
     }
 
@@ -154,7 +162,7 @@ impl Loopback {
     #[track_caller]
     #[must_use]
     pub fn formed(nodes: usize, change: impl Fn(&mut Config)) -> Self {
-        let mut loopback = Self::new(nodes).keeping();
+        let mut loopback = Self::new(nodes).recording();
         for number in 0..nodes {
             loopback.start(number, &format!("n{number}"), &change);
         }
@@ -163,7 +171,7 @@ impl Loopback {
             loopback.set(number, "role", format!("value of {number}"));
         }
         loopback.pass(20 * SECOND);
-        assert!(loopback.is_well(), "nodes that have met agree");
+        assert!(loopback.is_converged(), "the nodes have not converged");
         loopback.events.clear();
         loopback
     }
@@ -196,10 +204,10 @@ impl Loopback {
         let wall = UnixTime::from_millis(WALL).saturating_add(since);
         let now = self.now;
         self.gauged(number, |loopback| {
-            let identity = Identity::new(name, address(number)).expect("a legal identity");
+            let identity = Identity::new(name, address(number)).expect("a valid identity");
             let node = Node::new(config.clone(), identity, seed, now, wall);
-            let place = loopback.nodes.get_mut(number).expect("a place");
-            *place = Some(node.expect("a legal configuration"));
+            let slot = loopback.nodes.get_mut(number).expect("the slot exists");
+            *slot = Some(node.expect("a valid configuration"));
         });
     }
 
@@ -214,8 +222,8 @@ impl Loopback {
 
     /// Crashes a node and empties its slot.
     pub fn stop(&mut self, number: usize) {
-        if let Some(place) = self.nodes.get_mut(number) {
-            *place = None;
+        if let Some(slot) = self.nodes.get_mut(number) {
+            *slot = None;
         }
     }
 
@@ -254,7 +262,9 @@ impl Loopback {
     #[track_caller]
     pub fn command(&mut self, number: usize, command: Command) {
         let answer = self.give(number, |node, now| node.handle_command(now, command));
-        answer.expect("a node").expect("the node accepts it");
+        answer
+            .expect("the slot has a running node")
+            .expect("the node accepts the command");
     }
 
     /// Sets one of a node's attributes.
@@ -266,8 +276,8 @@ impl Loopback {
 
     /// Writes a map key at a node, with last-write-wins.
     #[track_caller]
-    pub fn put(&mut self, number: usize, name: &str, says: impl AsRef<[u8]>) {
-        self.command(number, Command::put(key(name), value(says)));
+    pub fn put(&mut self, number: usize, name: &str, bytes: impl AsRef<[u8]>) {
+        self.command(number, Command::put(key(name), value(bytes)));
     }
 
     /// Advances virtual time.
@@ -285,20 +295,20 @@ impl Loopback {
 
     /// Delivers datagrams until no node has any to send. Returns those to other addresses.
     pub fn settle(&mut self) -> Vec<(SocketAddr, Vec<u8>)> {
-        let mut buffer = [0; LONGEST];
+        let mut buffer = [0; MAX_DATAGRAM];
         let mut outside = Vec::new();
         let mut from = 0;
         while from < self.nodes.len() {
-            let (keeps, mut told) = (self.keeps, core::mem::take(&mut self.events));
-            // Events that are not kept are dropped where they are counted.
+            let (is_recording, mut events) = (self.is_recording, core::mem::take(&mut self.events));
+            // Unrecorded events are dropped inside the gauge, so that their memory does not count.
             self.give(from, |node, _| {
                 while let Some(event) = node.poll_event() {
-                    if keeps {
-                        told.push(event);
+                    if is_recording {
+                        events.push(event);
                     }
                 }
             });
-            self.events = told;
+            self.events = events;
             let sent = self.give(from, |node, now| {
                 let sent = node.poll_transmit(now, &mut buffer)?;
                 Some((sent.to, sent.payload.len()))
@@ -309,14 +319,14 @@ impl Loopback {
             };
             let bytes = buffer.get(..length).unwrap_or_default();
             let sender = from;
-            let place = usize::from(to.port().wrapping_sub(PORT));
-            if place < self.nodes.len() {
-                self.deliver(place, address(from), bytes);
-                from = from.min(place);
+            let slot = usize::from(to.port().wrapping_sub(PORT));
+            if slot < self.nodes.len() {
+                self.deliver(slot, address(from), bytes);
+                from = from.min(slot);
             } else {
                 outside.push((to, bytes.to_vec()));
             }
-            if self.keeps {
+            if self.is_recording {
                 let bytes = bytes.to_vec();
                 self.heard.push(Heard {
                     from: sender,
@@ -362,9 +372,9 @@ impl Loopback {
     /// If the node sends no challenge.
     #[track_caller]
     pub fn prove(&mut self) {
-        if !core::mem::replace(&mut self.proven, true) {
+        if !core::mem::replace(&mut self.is_liar_validated, true) {
             let answer = self.forge_unproven(&liar().exchange(1, 7));
-            let (_, challenge) = answer.first().expect("a stranger is asked for a proof");
+            let (_, challenge) = answer.first().expect("an unknown address gets a challenge");
             self.forge_unproven(&echo(challenge));
         }
     }
@@ -377,7 +387,7 @@ impl Loopback {
     #[must_use]
     pub fn node(&self, number: usize) -> &Node {
         let node = self.nodes.get(number).and_then(Option::as_ref);
-        node.expect("a node is at that place")
+        node.expect("the slot has a running node")
     }
 
     /// The node in a slot, if there is one.
@@ -399,7 +409,7 @@ impl Loopback {
 
     /// Whether all nodes see each other as up and have the same member table hash.
     #[must_use]
-    pub fn is_well(&self) -> bool {
+    pub fn is_converged(&self) -> bool {
         let is_up = |viewer: &Node, about: &Node| {
             let member = viewer.member(about.id());
             member.is_some_and(|member| member.status() == Status::Up)
@@ -412,7 +422,7 @@ impl Loopback {
 
     /// The number of recorded events that match.
     #[must_use]
-    pub fn count_told(&self, wanted: impl Fn(&Event) -> bool) -> usize {
+    pub fn count_events(&self, wanted: impl Fn(&Event) -> bool) -> usize {
         self.events.iter().filter(|event| wanted(event)).count()
     }
 }

@@ -22,7 +22,7 @@
 //! 3. Let time [`pass`](Cluster::pass), or wait [`until`](Cluster::until) a condition holds.
 //! 4. Inspect the nodes' views ([`node`](Cluster::node), [`status`](Cluster::status),
 //!    [`attribute`](Cluster::attribute)) and the events that they emitted
-//!    ([`told`](Cluster::told)).
+//!    ([`events`](Cluster::events)).
 //!
 //! ```
 //! use conformance::testkit::{Cluster, SECOND};
@@ -33,7 +33,7 @@
 //! let took = cluster.until(15 * SECOND, |cluster| {
 //!     (0..4).all(|viewer| cluster.status(viewer, 4) == Some(Status::Down))
 //! });
-//! assert!(took > SECOND, "one lost heartbeat is no death");
+//! assert!(took > SECOND, "one missed heartbeat does not mark a member down");
 //!
 //! cluster.set(0, "role", "leader");
 //! cluster.pass(5 * SECOND);
@@ -41,7 +41,7 @@
 //! ```
 //!
 //! After every step, a `Cluster` checks that the nodes keep the core's contract, and panics
-//! otherwise. [`assert_at_rest`](Cluster::assert_at_rest) also checks that all views agree with
+//! otherwise. [`assert_converged`](Cluster::assert_converged) also checks that all views agree with
 //! each other and with the ground truth. Call it after all faults have ended and updates have had
 //! time to spread.
 //!
@@ -58,6 +58,7 @@
 //! ```
 
 mod cluster;
+mod deprecated;
 mod loopback;
 mod namespace;
 mod options;
@@ -85,7 +86,7 @@ pub const MINUTE: Duration = Duration::from_secs(60);
 #[track_caller]
 #[must_use]
 pub fn key(text: &str) -> Key {
-    Key::new(text).expect("a legal key")
+    Key::new(text).expect("a valid key")
 }
 
 /// Creates a value.
@@ -95,7 +96,7 @@ pub fn key(text: &str) -> Key {
 #[track_caller]
 #[must_use]
 pub fn value(bytes: impl AsRef<[u8]>) -> Value {
-    Value::new(bytes.as_ref()).expect("a legal value")
+    Value::new(bytes.as_ref()).expect("a valid value")
 }
 
 #[cfg(test)]

@@ -10,8 +10,8 @@ use crate::num::{narrow, position};
 use crate::sim::network::{Bandwidth, Delay, Effect, Scope, Shape};
 use crate::sim::{Disk, Durability, Time, World};
 
-/// How long a cluster may take to come to rest after its warm-up.
-const FORMS: Duration = Duration::from_secs(60);
+/// How long a cluster may take to converge after its warm-up.
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A builder for a simulated cluster. [`Cluster::of`] starts with these defaults:
 ///
@@ -95,7 +95,7 @@ impl Options {
         })
     }
 
-    /// Attaches a machine to the network in this way. Seeds remain the primary IPv4 addresses;
+    /// Attaches a host to the network in this way. Seeds remain the primary IPv4 addresses;
     /// [`Shape::addresses`] lists the others.
     pub fn shape(mut self, number: usize, shape: Shape) -> Self {
         self.shapes.push((number, shape));
@@ -113,15 +113,15 @@ impl Options {
         self
     }
 
-    /// Makes the seeds of a machine resolve to dead addresses for this long, from the beginning.
+    /// Makes the seeds of a host resolve to dead addresses for this long, from the beginning.
     pub fn stale_dns(mut self, number: usize, lasts: Duration) -> Self {
         self.stale_dns.push((number, lasts));
         self
     }
 
     /// Adds hosts that are not started. They are numbered after the others.
-    pub const fn spare(mut self, machines: usize) -> Self {
-        self.spare = machines;
+    pub const fn spare(mut self, hosts: usize) -> Self {
+        self.spare = hosts;
         self
     }
 
@@ -204,17 +204,17 @@ impl Options {
         let warm_up = self.warm_up;
         let mut cluster = self.start();
         cluster.pass(warm_up);
-        let latest = cluster.world.now() + FORMS;
-        while cluster.world.now() < latest && !cluster.is_at_rest() {
+        let latest = cluster.world.now() + CONVERGENCE_TIMEOUT;
+        while cluster.world.now() < latest && !cluster.is_converged() {
             cluster.pass(SECOND);
         }
-        cluster.assert_at_rest();
-        cluster.take_told();
+        cluster.assert_converged();
+        cluster.take_events();
         cluster
     }
 }
 
 /// The name of a datacenter.
 pub(super) fn datacenter(site: u32) -> Option<Name> {
-    (position(site) > 0).then(|| Name::new(&format!("dc{site}")).expect("a legal name"))
+    (position(site) > 0).then(|| Name::new(&format!("dc{site}")).expect("a valid name"))
 }

@@ -12,7 +12,7 @@ fn panics(act: impl FnOnce()) -> bool {
 }
 
 #[test]
-fn waiting_takes_as_long_as_it_takes_and_no_longer_than_it_may() {
+fn until_returns_the_elapsed_time_and_panics_at_its_timeout() {
     let mut cluster = Cluster::of(3).form();
     cluster.crash(2);
     let is_seen = |cluster: &Cluster| cluster.status(0, 2) == Some(Status::Down);
@@ -25,7 +25,7 @@ fn waiting_takes_as_long_as_it_takes_and_no_longer_than_it_may() {
 }
 
 #[test]
-fn what_differs_is_not_taken_for_agreement() {
+fn the_assertions_fail_while_a_partitioned_node_is_behind() {
     let mut cluster = Cluster::of(3).form();
     cluster.cut_off([2]);
     cluster.put(0, "k", "v");
@@ -35,16 +35,16 @@ fn what_differs_is_not_taken_for_agreement() {
     assert_eq!(cluster.attribute(2, 0, "role"), None);
     assert!(panics(|| cluster.assert_all_read("k", &["v"])));
     assert!(panics(|| cluster.assert_maps_agree()));
-    assert!(panics(|| cluster.assert_at_rest()));
-    cluster.mend();
+    assert!(panics(|| cluster.assert_converged()));
+    cluster.heal();
     cluster.pass(20 * SECOND);
     cluster.assert_all_read("k", &["v"]);
     cluster.assert_maps_agree();
-    cluster.assert_at_rest();
+    cluster.assert_converged();
 }
 
 #[test]
-fn one_seed_gives_one_run_and_loss_another() {
+fn a_run_is_determined_by_its_seed_and_loss_rate() {
     let run = |seed, loss| {
         let cluster = Cluster::of(4).seed(seed).loss(loss).form();
         cluster.world.trace_hash()
@@ -55,7 +55,7 @@ fn one_seed_gives_one_run_and_loss_another() {
 }
 
 #[test]
-fn nodes_are_put_into_datacenters_in_turn() {
+fn nodes_are_assigned_to_datacenters_round_robin() {
     let cluster = Cluster::of(5).datacenters(&[3, 1, 1]).form();
     let site = |number| cluster.world.host(host(number)).site();
     assert_eq!([0, 1, 2, 3, 4].map(site), [0, 1, 2, 0, 0]);
@@ -71,7 +71,7 @@ fn nodes_are_put_into_datacenters_in_turn() {
 }
 
 #[test]
-fn a_forged_datagram_is_read_in_either_kind_of_cluster() {
+fn forged_datagrams_reach_the_decoder_in_cluster_and_loopback() {
     let mut cluster = Cluster::of(2).form();
     cluster.forge(0, &liar().heartbeat(1).byte(0));
     cluster.pass(MILLI);
@@ -83,7 +83,7 @@ fn a_forged_datagram_is_read_in_either_kind_of_cluster() {
 }
 
 #[test]
-fn a_place_that_is_empty_hears_nothing_and_another_node_may_take_it() {
+fn a_stopped_loopback_node_is_marked_down_and_its_slot_can_be_reused() {
     let mut loopback = Loopback::formed(3, |_| {});
     loopback.stop(2);
     assert!(panics(|| loopback.set(2, "k", "v")));
@@ -95,14 +95,14 @@ fn a_place_that_is_empty_hears_nothing_and_another_node_may_take_it() {
 }
 
 #[test]
-fn a_disturbance_adds_to_those_before_and_all_end_together() {
+fn faults_accumulate_and_heal_removes_them_all() {
     let mut cluster = Cluster::of(4).form();
     cluster.isolate([1]);
     cluster.disturb(Scope::Everywhere, Effect::Loss(0.1));
     cluster.pass(30 * SECOND);
     assert_eq!(cluster.status(0, 1), Some(Status::Down));
-    cluster.mend();
+    cluster.heal();
     cluster.pass(30 * SECOND);
-    cluster.assert_at_rest();
+    cluster.assert_converged();
     assert_eq!(Known::of(cluster.node(1), 7).frontier, 7);
 }

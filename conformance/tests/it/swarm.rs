@@ -204,7 +204,7 @@ fn a_late_crash_detection_is_caught() {
     plan.last_death.as_mut().expect("all have one").bound = Duration::from_secs(1);
     let failure = run(&plan, Recording::Off).failure;
     let failure = failure.map(|failure| failure.describe(&plan));
-    assert!(failure.is_some_and(|words| words.contains("has not told for")));
+    assert!(failure.is_some_and(|words| words.contains("has not reported")));
 }
 
 #[test]
@@ -221,7 +221,7 @@ fn late_writes_are_caught() {
     };
     let sustained = plan.sustained.as_mut().expect("the plan has a write load");
     sustained.soon = Some(Duration::ZERO);
-    assert!(fails(&plan).contains("one in ten writes"));
+    assert!(fails(&plan).contains("p90 replication latency"));
     let sustained = plan.sustained.as_mut().expect("the plan has a write load");
     sustained.bound = Duration::ZERO;
     assert!(fails(&plan).contains("has not read a write"));

@@ -279,15 +279,15 @@ pub(crate) enum Command {
 
 /// What a command line asks for.
 pub(crate) enum Task<'a> {
-    /// To play a scenario.
+    /// Run a scenario.
     Play(Experiment, &'a Common),
-    /// To play random plans.
+    /// Run the swarm.
     Explore(&'a Swarm),
-    /// To write the figures of the book into this folder.
+    /// Write the figures of the manual to this folder.
     Book(&'a Path),
 }
 
-/// What all scenarios have in common.
+/// The flags that all scenarios share.
 #[derive(Debug, Args)]
 pub(crate) struct Common {
     /// Nodes in the cluster
@@ -390,7 +390,7 @@ pub(crate) struct Swarm {
 const SECOND: Duration = Duration::from_secs(1);
 
 impl Common {
-    /// What the cluster is like; the seed is that of the first run.
+    /// The cluster's setup, with the seed of the first run.
     pub(crate) fn setup(&self) -> Setup {
         Setup {
             nodes: self.nodes,
@@ -425,22 +425,22 @@ impl Common {
         self.seconds.unwrap_or(SECOND.saturating_mul(default))
     }
 
-    /// By default, a number of intervals.
+    /// The value of `--warm-up`, or this many intervals by default.
     fn warm_up(&self, intervals: u32) -> Duration {
         self.warm_up
             .unwrap_or(self.interval.saturating_mul(intervals))
     }
 }
 
-/// Intervals until the windows of the detector are full.
-const LEARNT: u32 = 70;
-/// Intervals until what joining has stirred up is at rest.
-const RESTED: u32 = 20;
-/// Virtual seconds to wait for what should take a few.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// The intervals until the failure detector's sample windows are full.
+const DETECTOR_WARM_UP: u32 = 70;
+/// The intervals until the traffic of the join has subsided.
+const JOIN_WARM_UP: u32 = 20;
+/// A generous timeout for conditions that normally take a few seconds.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 impl Command {
-    /// What is to be done.
+    /// The task that the subcommand selects.
     pub(crate) fn task(&self) -> Task<'_> {
         let (scenario, common) = match self {
             Self::Swarm(swarm) => return Task::Explore(swarm),
@@ -451,7 +451,7 @@ impl Command {
             }
             Self::Newcomer { common, state } => {
                 let newcomer = Newcomer {
-                    warm_up: common.warm_up(RESTED),
+                    warm_up: common.warm_up(JOIN_WARM_UP),
                     state: *state,
                     limit: common.seconds(120),
                 };
@@ -459,14 +459,14 @@ impl Command {
             }
             Self::Steady(common) => {
                 let steady = Steady {
-                    warm_up: common.warm_up(RESTED),
+                    warm_up: common.warm_up(JOIN_WARM_UP),
                     lasts: common.seconds(60),
                 };
                 (Scenario::Steady(steady), common)
             }
             Self::Spread { common, writes, to } => {
                 let spread = Spread {
-                    warm_up: common.warm_up(RESTED),
+                    warm_up: common.warm_up(JOIN_WARM_UP),
                     writes: *writes,
                     to: match to {
                         PlaceArg::Attribute => Place::Attribute,
@@ -482,7 +482,7 @@ impl Command {
                 answer,
             } => {
                 let query = Query {
-                    warm_up: common.warm_up(RESTED),
+                    warm_up: common.warm_up(JOIN_WARM_UP),
                     queries: *queries,
                     answer: usize::from(*answer),
                     timeout: common.seconds(2),
@@ -499,7 +499,7 @@ impl Command {
                 policy,
             } => {
                 let load = Load {
-                    warm_up: common.warm_up(RESTED),
+                    warm_up: common.warm_up(JOIN_WARM_UP),
                     rate: *rate,
                     value: usize::from(*value),
                     keys: *keys,
@@ -522,7 +522,7 @@ impl Command {
                 rate,
             } => {
                 let fetch = Fetch {
-                    warm_up: common.warm_up(RESTED),
+                    warm_up: common.warm_up(JOIN_WARM_UP),
                     keys: *keys,
                     value: usize::from(*value),
                     link: *link,
@@ -533,7 +533,7 @@ impl Command {
                 (Scenario::Fetch(fetch), common)
             }
             Self::LargeValue { common, args } => {
-                let large = args.scenario(common.warm_up(RESTED), common.seconds(60));
+                let large = args.scenario(common.warm_up(JOIN_WARM_UP), common.seconds(60));
                 return Task::Play(Experiment::LargeValue(large), common);
             }
             Self::Crash {
@@ -543,7 +543,7 @@ impl Command {
             } => {
                 let fraction = kill_fraction.map(|share| parse::share_of(common.nodes, share));
                 let crash = Crash {
-                    warm_up: common.warm_up(LEARNT),
+                    warm_up: common.warm_up(DETECTOR_WARM_UP),
                     victims: fraction.unwrap_or(*kill),
                     limit: common.seconds(120),
                 };
@@ -551,26 +551,26 @@ impl Command {
             }
             Self::Loss { common, sick } => {
                 let loss = Loss {
-                    warm_up: common.warm_up(LEARNT),
+                    warm_up: common.warm_up(DETECTOR_WARM_UP),
                     share: common.loss.unwrap_or(0.3),
                     whose: sick.map_or(Whose::Everybody, Whose::Sick),
                     lasts: common.seconds(120),
-                    limit: PATIENCE,
+                    limit: TIMEOUT,
                 };
                 (Scenario::Loss(loss), common)
             }
             Self::Partition { common, split } => {
                 let partition = Partition {
-                    warm_up: common.warm_up(LEARNT),
+                    warm_up: common.warm_up(DETECTOR_WARM_UP),
                     smaller: split.unwrap_or(common.nodes / 2),
                     lasts: common.seconds(60),
-                    limit: PATIENCE,
+                    limit: TIMEOUT,
                 };
                 (Scenario::Partition(partition), common)
             }
             Self::Restart { common, away } => {
                 let restart = Restart {
-                    warm_up: common.warm_up(LEARNT),
+                    warm_up: common.warm_up(DETECTOR_WARM_UP),
                     away: *away,
                     limit: common.seconds(120),
                 };
@@ -598,7 +598,7 @@ impl Command {
                 pause,
             } => {
                 let soak = Soak {
-                    warm_up: common.warm_up(RESTED),
+                    warm_up: common.warm_up(JOIN_WARM_UP),
                     lasts: common.seconds(3600),
                     loss: common.loss.unwrap_or(0.3),
                     delay: *late,
@@ -612,21 +612,21 @@ impl Command {
                 away,
             } => {
                 let churn = Churn {
-                    warm_up: common.warm_up(RESTED),
+                    warm_up: common.warm_up(JOIN_WARM_UP),
                     every: *every,
                     away: *away,
                     lasts: common.seconds(300),
-                    limit: PATIENCE,
+                    limit: TIMEOUT,
                 };
                 (Scenario::Churn(churn), common)
             }
             Self::Datacenters { common, writes } => {
                 let datacenters = Datacenters {
                     datacenters: common.datacenters.unwrap_or(2),
-                    warm_up: common.warm_up(LEARNT),
+                    warm_up: common.warm_up(DETECTOR_WARM_UP),
                     rests: common.seconds(60),
                     writes: *writes,
-                    limit: PATIENCE,
+                    limit: TIMEOUT,
                 };
                 (Scenario::Datacenters(datacenters), common)
             }
@@ -637,7 +637,7 @@ impl Command {
                 payload,
             } => {
                 let broadcasts = Broadcasts {
-                    warm_up: common.warm_up(RESTED),
+                    warm_up: common.warm_up(JOIN_WARM_UP),
                     senders: *senders,
                     rate: *rate,
                     payload: usize::from(*payload),
@@ -657,7 +657,7 @@ impl Command {
                 named,
             } => {
                 let links = MissingLinks {
-                    warm_up: common.warm_up(LEARNT),
+                    warm_up: common.warm_up(DETECTOR_WARM_UP),
                     links: pattern.of(*share, *gateways),
                     named: *named,
                     settles: common.interval.saturating_mul(300),
@@ -667,7 +667,7 @@ impl Command {
             }
             Self::Histories(common) => {
                 let histories = Histories {
-                    warm_up: common.warm_up(RESTED),
+                    warm_up: common.warm_up(JOIN_WARM_UP),
                     limit: common.seconds(60),
                 };
                 (Scenario::Histories(histories), common)
@@ -680,11 +680,11 @@ impl Command {
 impl Common {
     fn disturb(&self, victims: u32, how: Disturbance) -> Disturb {
         Disturb {
-            warm_up: self.warm_up(LEARNT),
+            warm_up: self.warm_up(DETECTOR_WARM_UP),
             victims,
             how,
             lasts: self.seconds(120),
-            limit: PATIENCE,
+            limit: TIMEOUT,
         }
     }
 }

@@ -91,7 +91,7 @@ fn spread(folder: &Path) -> Written {
     let mut table = String::from(ROUNDS_HEADER);
     let mut curves = Panel::default();
     for nodes in [10, 100, 300] {
-        for (way, mode, dissemination) in MODES {
+        for (label, mode, dissemination) in MODES {
             let setup = Setup {
                 nodes,
                 mode,
@@ -101,7 +101,7 @@ fn spread(folder: &Path) -> Written {
             let (report, panel) = play(&write_once(WRITES), &setup)?;
             writeln!(
                 table,
-                "| {nodes} | {way} | {} | {} | {} |",
+                "| {nodes} | {label} | {} | {} | {} |",
                 text(&report, "rounds_mean", 2),
                 text(&report, "rounds_max", 2),
                 text(&report, "payloads_per_node", 1)
@@ -112,7 +112,7 @@ fn spread(folder: &Path) -> Written {
                 curves
                     .curves
                     .extend(panel.curves.into_iter().map(|curve| Curve {
-                        name: way.to_owned(),
+                        name: label.to_owned(),
                         ..curve
                     }));
             }
@@ -129,7 +129,7 @@ fn loss(folder: &Path) -> Written {
         "% of datagrams lost",
         "rounds, mean",
     );
-    for (way, mode, dissemination) in MODES {
+    for (label, mode, dissemination) in MODES {
         let mut points = Vec::new();
         for percent in [0, 10, 30, 50] {
             let percent = f64::from(percent);
@@ -142,7 +142,7 @@ fn loss(folder: &Path) -> Written {
             let (report, _) = play(&write_once(WRITES), &setup)?;
             points.extend(number(&report, "rounds_mean").map(|rounds| (percent, rounds)));
         }
-        panel = panel.with(way, points);
+        panel = panel.with(label, points);
     }
     plot::draw(&folder.join("loss.svg"), &[vec![panel]])
 }

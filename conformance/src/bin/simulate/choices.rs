@@ -1,4 +1,4 @@
-//! What flags can be one of.
+//! The values of enumerated flags.
 
 use clap::ValueEnum;
 

@@ -22,7 +22,7 @@ pub(crate) enum LinksArg {
 }
 
 impl LinksArg {
-    /// The pattern, with what some patterns need beside their name.
+    /// The pattern, with the parameters that some patterns need.
     pub(crate) const fn of(self, share: f64, gateways: usize) -> Links {
         match self {
             Self::Deaf => Links::Deaf,

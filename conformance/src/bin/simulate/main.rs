@@ -1,4 +1,4 @@
-//! Questions put to a simulated cluster, from the command line. See `simulate --help`.
+//! Runs simulations from the command line. See `simulate --help`.
 
 mod args;
 mod book;
@@ -21,10 +21,10 @@ use cap::Cap;
 use clap::Parser;
 use conformance::scenario::{Gauges, Memory};
 
-/// The exit code for a command line that asks for what cannot be.
+/// The exit code for an invalid command line.
 const USAGE: u8 = 2;
 
-/// Counts what is allocated, for the figures of memory.
+/// Counts allocations, for the memory figures.
 #[global_allocator]
 static ALLOCATOR: Cap<std::alloc::System> = Cap::new(std::alloc::System, usize::MAX);
 
@@ -43,7 +43,7 @@ fn main() -> ExitCode {
     let gauges = Gauges {
         memory: Some(memory),
     };
-    let well = match cli.command.task() {
+    let passed = match cli.command.task() {
         Task::Play(scenario, common) => {
             if let Err(error) = common.setup().check() {
                 eprintln!("error: {error}");
@@ -60,7 +60,7 @@ fn main() -> ExitCode {
             }
         },
     };
-    if well {
+    if passed {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE

@@ -24,7 +24,7 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     Duration::try_from_secs_f64(number * scale).map_err(|error| error.to_string())
 }
 
-/// A delay: one duration, or two with two points between, as in `1ms..10ms`.
+/// A delay: one duration, or a range such as `1ms..10ms`.
 pub(crate) fn delay(text: &str) -> Result<Delay, String> {
     match text.split_once("..") {
         None => duration(text).map(Delay::constant),
@@ -39,7 +39,7 @@ pub(crate) fn delay(text: &str) -> Result<Delay, String> {
     }
 }
 
-/// A share between 0 and 1.
+/// A fraction between 0 and 1.
 pub(crate) fn share(text: &str) -> Result<f64, String> {
     match text.parse() {
         Ok(share) if (0.0..=1.0).contains(&share) => Ok(share),
@@ -47,7 +47,7 @@ pub(crate) fn share(text: &str) -> Result<f64, String> {
     }
 }
 
-/// So many times a second, whole or not.
+/// A rate per second, which may be fractional.
 pub(crate) fn rate(text: &str) -> Result<f64, String> {
     match text.parse() {
         Ok(rate) if (0.001..=1e6).contains(&rate) => Ok(rate),
@@ -55,7 +55,7 @@ pub(crate) fn rate(text: &str) -> Result<f64, String> {
     }
 }
 
-/// Seconds, whole or not.
+/// A number of seconds, which may be fractional.
 pub(crate) fn seconds(text: &str) -> Result<Duration, String> {
     let seconds: f64 = text
         .parse()
@@ -63,7 +63,7 @@ pub(crate) fn seconds(text: &str) -> Result<Duration, String> {
     Duration::try_from_secs_f64(seconds).map_err(|error| error.to_string())
 }
 
-/// How many nodes a share of all of them is: at least one, and never all.
+/// Converts a fraction of the nodes to a count: at least one, and never all.
 pub(crate) fn share_of(nodes: u32, share: f64) -> u32 {
     let wanted = (1..nodes).take_while(|&n| f64::from(n) <= f64::from(nodes) * share);
     wanted.last().unwrap_or(1)
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn shares_lie_between_nothing_and_all() {
+    fn fractions_must_be_between_zero_and_one() {
         assert_eq!(share("0.5"), Ok(0.5));
         assert!(share("1.5").is_err() && share("-1").is_err() && share("x").is_err());
     }

@@ -1,4 +1,4 @@
-//! Curves as SVG.
+//! Plots curves as SVG.
 
 use std::error::Error;
 use std::path::Path;
@@ -60,7 +60,7 @@ fn panel(area: &Area<'_>, panels: &[&Panel]) -> Result<(), Box<dyn Error>> {
         let colour = Palette99::pick(number).to_rgba();
         let line = LineSeries::new(curve.points.iter().copied(), colour.stroke_width(2));
         let drawn = chart.draw_series(line)?;
-        // A legend of twenty lines hides what it explains.
+        // A longer legend would cover the plot.
         if number < 8 {
             drawn
                 .label(curve.name.clone())

@@ -1,4 +1,4 @@
-//! Several runs of a scenario, on one thread or several, told in order.
+//! Runs a scenario several times, possibly in parallel, and prints the results in order.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -13,16 +13,16 @@ use super::args::Common;
 use super::experiment::Experiment;
 use super::{plot, table};
 
-type Played = Result<Outcome, Unplayable>;
+type RunResult = Result<Outcome, Unplayable>;
 
-/// Plays all runs and tells what came of them. False if something is wrong.
+/// Performs all runs and prints their results. Returns whether all passed.
 pub(crate) fn play(scenario: &Experiment, common: &Common, gauges: Gauges) -> bool {
     let setup = common.setup();
     let clock = Clock::default();
     let next = AtomicU32::new(0);
     let (sender, receiver) = mpsc::channel();
     let bar = progress(u64::from(common.runs));
-    let mut told = Told::new(scenario, common);
+    let mut printer = Printer::new(scenario, common);
     std::thread::scope(|scope| {
         for _ in 0..common.jobs.max(1) {
             let (sender, next, setup, clock) = (sender.clone(), &next, &setup, &clock);
@@ -36,8 +36,8 @@ pub(crate) fn play(scenario: &Experiment, common: &Common, gauges: Gauges) -> bo
                         seed: setup.seed.wrapping_add(u64::from(run)),
                         ..setup.clone()
                     };
-                    let played = scenario.play(&setup, clock, gauges);
-                    if sender.send((run, setup, played)).is_err() {
+                    let result = scenario.play(&setup, clock, gauges);
+                    if sender.send((run, setup, result)).is_err() {
                         return;
                     }
                 }
@@ -46,8 +46,8 @@ pub(crate) fn play(scenario: &Experiment, common: &Common, gauges: Gauges) -> bo
         drop(sender);
         loop {
             match receiver.recv_timeout(Duration::from_millis(100)) {
-                Ok((run, setup, played)) => {
-                    bar.suspend(|| told.take(run, setup, played));
+                Ok((run, setup, result)) => {
+                    bar.suspend(|| printer.take(run, setup, result));
                     bar.inc(1);
                 }
                 Err(mpsc::RecvTimeoutError::Timeout) => {
@@ -58,7 +58,7 @@ pub(crate) fn play(scenario: &Experiment, common: &Common, gauges: Gauges) -> bo
         }
     });
     bar.finish_and_clear();
-    told.finish()
+    printer.finish()
 }
 
 pub(crate) fn print_json(report: &Report, about: &str) {
@@ -68,7 +68,7 @@ pub(crate) fn print_json(report: &Report, about: &str) {
     }
 }
 
-/// A bar that is only seen on a terminal.
+/// A progress bar, which is shown only on a terminal.
 pub(crate) fn progress(length: u64) -> ProgressBar {
     let style = ProgressStyle::with_template("{bar:30} {pos}/{len}  virtual {msg}  {elapsed}");
     let bar = ProgressBar::new(length);
@@ -78,18 +78,18 @@ pub(crate) fn progress(length: u64) -> ProgressBar {
     }
 }
 
-/// Tells of runs in the order of their seeds, whichever ends first.
-struct Told<'a> {
+/// Prints results in the order of their seeds, regardless of which run ends first.
+struct Printer<'a> {
     scenario: &'a Experiment,
     common: &'a Common,
-    early: BTreeMap<u32, (Setup, Played)>,
+    early: BTreeMap<u32, (Setup, RunResult)>,
     next: u32,
     reports: Vec<Report>,
     panels: Vec<plot::Panels>,
-    well: bool,
+    passed: bool,
 }
 
-impl<'a> Told<'a> {
+impl<'a> Printer<'a> {
     fn new(scenario: &'a Experiment, common: &'a Common) -> Self {
         Self {
             scenario,
@@ -98,29 +98,29 @@ impl<'a> Told<'a> {
             next: 0,
             reports: Vec::new(),
             panels: Vec::new(),
-            well: true,
+            passed: true,
         }
     }
 
-    fn take(&mut self, run: u32, setup: Setup, played: Played) {
-        self.early.insert(run, (setup, played));
-        while let Some((setup, played)) = self.early.remove(&self.next) {
+    fn take(&mut self, run: u32, setup: Setup, result: RunResult) {
+        self.early.insert(run, (setup, result));
+        while let Some((setup, result)) = self.early.remove(&self.next) {
             self.next = self.next.saturating_add(1);
-            self.tell(&setup, played);
+            self.print(&setup, result);
         }
     }
 
-    fn tell(&mut self, setup: &Setup, played: Played) {
-        match played {
+    fn print(&mut self, setup: &Setup, result: RunResult) {
+        match result {
             Err(failure) => {
                 eprintln!("seed {}: {failure}", setup.seed);
-                self.well = false;
+                self.passed = false;
             }
             Ok(outcome) => {
                 for finding in outcome.findings.iter().take(10) {
                     eprintln!("seed {}: {finding}", setup.seed);
                 }
-                self.well &= outcome.findings.is_empty();
+                self.passed &= outcome.findings.is_empty();
                 let report = self.heading(setup).and(outcome.report);
                 if self.common.json {
                     print_json(&report, &format!("seed {}", setup.seed));
@@ -131,7 +131,7 @@ impl<'a> Told<'a> {
         }
     }
 
-    /// What every report begins with.
+    /// The fields that every report starts with.
     fn heading(&self, setup: &Setup) -> Report {
         let loss = self.scenario.loss().unwrap_or(setup.loss);
         let mode = match setup.mode {
@@ -171,8 +171,8 @@ impl<'a> Told<'a> {
             && let Err(error) = plot::draw(path, &self.panels)
         {
             eprintln!("cannot write {}: {error}", path.display());
-            self.well = false;
+            self.passed = false;
         }
-        self.well
+        self.passed
     }
 }

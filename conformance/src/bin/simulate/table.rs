@@ -1,4 +1,4 @@
-//! Figures for people.
+//! Prints results as text.
 
 use conformance::scenario::{Figure, Report};
 use conformance::stats::Sample;
@@ -60,7 +60,7 @@ fn text(figure: &Figure) -> String {
     }
 }
 
-/// Three digits after the point, or as many as it takes for a small number.
+/// Formats a number with three decimals, or six if it is small.
 fn real(figure: f64) -> String {
     let text = if figure != 0.0 && figure.abs() < 0.01 {
         format!("{figure:.6}")

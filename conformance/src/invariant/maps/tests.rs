@@ -1,4 +1,4 @@
-//! Each check of the map, seen to fail on forged views.
+//! Shows that each check of the map fails on forged views.
 
 use gossip_core::replica::ReplicaSummary;
 use gossip_core::{Generation, Stamp};
@@ -31,7 +31,7 @@ fn write(by: u64, version: u64, value: Option<&str>) -> Held {
     }
 }
 
-/// A map that knows so much of A and B, and holds and reads this.
+/// A view that knows A's log up to version `a` and B's up to `b`, and holds these writes.
 fn view<const N: usize>(viewer: u64, [a, b]: [u64; 2], held: [Held; N]) -> MapView {
     let values: Vec<_> = held.iter().filter_map(|held| held.value.clone()).collect();
     let read = (!values.is_empty()).then(|| ("k".to_owned(), values));
@@ -45,13 +45,13 @@ fn view<const N: usize>(viewer: u64, [a, b]: [u64; 2], held: [Held; N]) -> MapVi
     }
 }
 
-/// Takes in the view of a node whose events were lost.
+/// Checks a view without comparing it with the node's events.
 fn observe(maps: &mut Maps, view: &MapView) -> Vec<Violation> {
-    maps.told(view.viewer, &Event::Lagged);
+    maps.check_event(view.viewer, &Event::Lagged);
     maps.observe(view)
 }
 
-/// What is wrong in the end with the map of a node, all of whose peers live.
+/// The violations at quiescence, assuming that all nodes are live.
 fn check(maps: &Maps, view: &MapView, wall: u64) -> Vec<Violation> {
     maps.check(view, UnixTime::from_millis(wall), |_| true)
 }
@@ -70,7 +70,7 @@ fn one() -> Maps {
     maps
 }
 
-/// And B has deleted it.
+/// A has written "1", and B has deleted it.
 fn deleted() -> Maps {
     let mut maps = one();
     let before = view(B, [1, 0], [write(A, 1, Some("1"))]);
@@ -120,7 +120,7 @@ fn a_node_may_open_two_logs_within_one_step() {
 }
 
 #[test]
-fn a_claim_beyond_what_was_written_is_caught() {
+fn a_version_that_was_never_written_is_caught() {
     let found = observe(&mut one(), &view(B, [2, 0], [write(A, 1, Some("1"))]));
     assert!(matches!(
         wrong(&found),
@@ -129,17 +129,17 @@ fn a_claim_beyond_what_was_written_is_caught() {
 }
 
 #[test]
-fn a_value_that_comes_back_is_caught_at_once_and_in_the_end() {
+fn a_resurrected_value_is_caught_immediately_and_at_quiescence() {
     let old = view(B, [1, 1], [write(A, 1, Some("1"))]);
     let found = observe(&mut deleted(), &old);
     assert!(matches!(wrong(&found), MapViolation::Resurrected { .. }));
-    // A has not heard of it yet; but in the end it must have.
+    // A may lack the delete for now, but not at quiescence.
     let mut maps = deleted();
     let old = view(A, [1, 0], [write(A, 1, Some("1"))]);
     assert_eq!(observe(&mut maps, &old), []);
     let found = check(&maps, &old, 0);
     assert!(matches!(wrong(&found), MapViolation::Resurrected { .. }));
-    // Nobody who knew of the delete has lived to tell it, or has stayed.
+    // The value may stay if every node that knew of the delete has left or crashed.
     let left = maps.check(&old, UnixTime::default(), |id| id != NodeId::from_u64(B));
     assert_eq!(left, []);
     maps.end(NodeId::from_u64(B));
@@ -147,7 +147,7 @@ fn a_value_that_comes_back_is_caught_at_once_and_in_the_end() {
 }
 
 #[test]
-fn a_value_that_comes_back_under_another_stamp_is_caught() {
+fn a_value_resurrected_with_another_stamp_is_caught() {
     let mut maps = deleted();
     let again = Held {
         stamp: Stamp::ZERO,
@@ -162,7 +162,7 @@ fn a_value_that_is_dropped_for_no_reason_is_caught() {
     let found = observe(&mut one(), &view(B, [1, 0], []));
     assert!(matches!(wrong(&found), MapViolation::Lost { .. }));
     assert_eq!(observe(&mut deleted(), &view(A, [1, 1], [])), []);
-    // Whoever had deleted it died before anybody heard of that.
+    // B crashed before any peer learned of its delete, so A must keep the value.
     let mut maps = deleted();
     maps.end(NodeId::from_u64(B));
     let found = observe(&mut maps, &view(A, [1, 0], []));
@@ -170,7 +170,7 @@ fn a_value_that_is_dropped_for_no_reason_is_caught() {
 }
 
 #[test]
-fn a_value_that_has_lost_by_its_stamp_may_go() {
+fn a_value_that_lost_under_last_write_wins_may_be_dropped() {
     let mut maps = Maps::default();
     let by_stamp = |by, version, value| Held {
         policy: Policy::LastWriteWins,
@@ -186,7 +186,7 @@ fn a_value_that_has_lost_by_its_stamp_may_go() {
 }
 
 #[test]
-fn a_value_that_outlives_its_time_is_caught() {
+fn a_value_that_is_readable_after_its_ttl_is_caught() {
     let mut maps = Maps::default();
     let session = Held {
         lifetime: Some(100),
@@ -200,7 +200,7 @@ fn a_value_that_outlives_its_time_is_caught() {
 }
 
 #[test]
-fn events_that_do_not_say_what_is_read_are_caught() {
+fn events_that_disagree_with_reads_are_caught() {
     let mut maps = one();
     let node = NodeId::from_u64(B);
     let value = |text: &str| Some(Value::new(text).unwrap());
@@ -211,7 +211,7 @@ fn events_that_do_not_say_what_is_read_are_caught() {
         writer: NodeId::from_u64(A),
         stamp: Stamp::ZERO,
     };
-    let found = maps.told(node, &changed(None, value("2")));
+    let found = maps.check_event(node, &changed(None, value("2")));
     assert!(matches!(
         found,
         Some(Violation::Map(MapViolation::ToldOutOfTurn { .. }))
@@ -219,15 +219,15 @@ fn events_that_do_not_say_what_is_read_are_caught() {
     let shown = view(B, [1, 0], [write(A, 1, Some("1"))]);
     let found = maps.observe(&shown);
     assert!(matches!(wrong(&found), MapViolation::ToldWrong { .. }));
-    assert_eq!(maps.observe(&shown), [], "told once");
-    // Who has lost some of them is not held to the rest.
-    maps.told(node, &Event::Lagged);
-    assert_eq!(maps.told(node, &changed(value("7"), None)), None);
+    assert_eq!(maps.observe(&shown), [], "the violation is reported once");
+    // After lost events, the next one is not compared with earlier ones.
+    maps.check_event(node, &Event::Lagged);
+    assert_eq!(maps.check_event(node, &changed(value("7"), None)), None);
     assert_eq!(maps.observe(&shown), []);
 }
 
 #[test]
-fn more_writes_than_can_live_are_caught() {
+fn more_than_two_writes_per_key_and_writer_are_caught() {
     let held = [1, 1, 1].map(|version| write(A, version, Some("1")));
     let found = observe(&mut one(), &view(B, [1, 0], held));
     assert!(matches!(
@@ -237,7 +237,7 @@ fn more_writes_than_can_live_are_caught() {
 }
 
 #[test]
-fn maps_that_differ_in_the_end_are_caught() {
+fn maps_that_differ_at_quiescence_are_caught() {
     let one = view(A, [1, 0], [write(A, 1, Some("1"))]);
     let mut other = view(B, [1, 0], [write(A, 1, Some("1"))]);
     assert_eq!(one.compare(&other), None);

@@ -1,6 +1,6 @@
 //! The guarantees for values with a TTL.
 //!
-//! - While a majority of clocks is right, a value that was not replaced lives out its TTL.
+//! - While a majority of clocks is right, a value that was not replaced is kept for its whole TTL.
 //! - Replicas with equal hashes read the same, except for values that are about to expire.
 //!
 //! Both have one exception: a full map erases values that enough wrong clocks confirm as expired.
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use gossip_core::{Policy, UnixTime};
 
-use super::{Held, MapView, MapViolation, Said};
+use super::{Entry, Held, MapView, MapViolation};
 
 /// The true time, and the accuracy of the hosts' wall clocks.
 #[derive(Clone, Copy, Debug)]
@@ -26,7 +26,7 @@ pub(crate) struct Clocks {
 #[derive(Debug, Default)]
 pub(super) struct Ttls {
     clocks: Option<Clocks>,
-    values: BTreeMap<Said, Expiry>,
+    values: BTreeMap<Entry, Expiry>,
 }
 
 #[derive(Debug)]
@@ -57,7 +57,7 @@ impl Ttls {
     }
 
     pub(super) fn on_write(&mut self, write: &Held) {
-        let (Some(clocks), Some(said), Some(ttl)) = (self.clocks, write.said(), write.lifetime)
+        let (Some(clocks), Some(entry), Some(ttl)) = (self.clocks, write.entry(), write.lifetime)
         else {
             return;
         };
@@ -70,7 +70,7 @@ impl Ttls {
             window: earliest..latest,
             is_guaranteed: clocks.is_majority_right,
         };
-        self.values.insert(said, expiry);
+        self.values.insert(entry, expiry);
     }
 
     fn now(&self) -> u64 {
@@ -79,8 +79,8 @@ impl Ttls {
     }
 
     /// Whether this is a TTL value that must not have expired yet.
-    pub(super) fn must_live(&self, said: &Said) -> bool {
-        let expiry = self.values.get(said);
+    pub(super) fn must_live(&self, entry: &Entry) -> bool {
+        let expiry = self.values.get(entry);
         expiry.is_some_and(|expiry| expiry.is_guaranteed && self.now() < expiry.window.start)
     }
 
@@ -96,9 +96,9 @@ impl Ttls {
         let with_ttl = view.held.iter().filter(|write| write.lifetime.is_some());
         let standing = with_ttl
             .filter(|write| !loses(write))
-            .filter_map(Held::said);
+            .filter_map(Held::entry);
         standing
-            .filter(|said| self.must_live(said) && !view.values().any(|read| read == *said))
+            .filter(|entry| self.must_live(entry) && !view.values().any(|read| read == *entry))
             .map(|(key, value)| MapViolation::NotTheLast {
                 read: view.reads(&key).first().cloned(),
                 key,
@@ -115,7 +115,7 @@ impl Ttls {
         }
         let is_expiring = |key: &str| {
             let mut values = self.values.iter();
-            values.any(|(said, expiry)| said.0 == key && expiry.window.contains(&self.now()))
+            values.any(|(entry, expiry)| entry.0 == key && expiry.window.contains(&self.now()))
         };
         let mut keys = one.read.iter().chain(&other.read).map(|(key, _)| key);
         keys.find(|key| one.reads(key) != other.reads(key) && !is_expiring(key))

@@ -72,7 +72,7 @@ impl Held {
         }
     }
 
-    pub(super) fn said(&self) -> Option<(String, Vec<u8>)> {
+    pub(super) fn entry(&self) -> Option<(String, Vec<u8>)> {
         Some((self.key.clone(), self.value.clone()?))
     }
 }
@@ -131,17 +131,17 @@ impl MapView {
     /// The maximum number of writes that the replica may hold: two per key and writer, namely the
     /// writer's latest write and a tombstone that deletes other writers' losing values.
     pub(super) fn limit(&self) -> usize {
-        let mut places: Vec<_> = self
+        let mut pairs: Vec<_> = self
             .held
             .iter()
             .map(|held| (&held.key, held.origin))
             .collect();
-        places.sort_unstable();
-        places.dedup();
-        places.len().saturating_mul(2)
+        pairs.sort_unstable();
+        pairs.dedup();
+        pairs.len().saturating_mul(2)
     }
 
-    /// The values that are read under a key, the latest first.
+    /// The values that a read of a key returns, newest first.
     pub(super) fn reads(&self, key: &str) -> &[Vec<u8>] {
         let found = self.read.iter().find(|(read, _)| read == key);
         found.map_or(&[], |(_, values)| values)

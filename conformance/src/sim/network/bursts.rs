@@ -24,7 +24,7 @@ pub struct Bursts {
 
 /// The state of one link.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Weather {
+pub(crate) struct LinkState {
     phase: Phase,
     until: Time,
 }
@@ -36,8 +36,8 @@ enum Phase {
 }
 
 impl Bursts {
-    /// A link that has been running for ever.
-    pub(crate) fn begin(&self, now: Time, rng: &mut ChaCha8Rng) -> Weather {
+    /// Draws a link's initial state from the stationary distribution.
+    pub(crate) fn begin(&self, now: Time, rng: &mut ChaCha8Rng) -> LinkState {
         let total = (self.good + self.bad).as_secs_f64();
         let phase = if chance(rng, self.bad.as_secs_f64() / total) {
             Phase::Bad
@@ -45,21 +45,21 @@ impl Bursts {
             Phase::Good
         };
         let until = now + exponential(rng, self.mean(phase));
-        Weather { phase, until }
+        LinkState { phase, until }
     }
 
     /// Whether a datagram sent now is lost.
-    pub(crate) fn loses(&self, weather: &mut Weather, now: Time, rng: &mut ChaCha8Rng) -> bool {
-        while weather.until <= now {
-            weather.phase = match weather.phase {
+    pub(crate) fn loses(&self, state: &mut LinkState, now: Time, rng: &mut ChaCha8Rng) -> bool {
+        while state.until <= now {
+            state.phase = match state.phase {
                 Phase::Good => Phase::Bad,
                 Phase::Bad => Phase::Good,
             };
-            // At least a nanosecond, so that this ends.
-            let lasts = exponential(rng, self.mean(weather.phase)).max(Duration::from_nanos(1));
-            weather.until = weather.until + lasts;
+            // At least a nanosecond, so that the loop terminates.
+            let lasts = exponential(rng, self.mean(state.phase)).max(Duration::from_nanos(1));
+            state.until = state.until + lasts;
         }
-        weather.phase == Phase::Bad && chance(rng, self.loss)
+        state.phase == Phase::Bad && chance(rng, self.loss)
     }
 
     fn mean(&self, phase: Phase) -> Duration {
@@ -84,9 +84,9 @@ mod tests {
             loss: 1.0,
         };
         let mut rng = Seeds::new(3).rng(Stream::Fault(0));
-        let mut weather = bursts.begin(Time::START, &mut rng);
+        let mut state = bursts.begin(Time::START, &mut rng);
         let lost: Vec<bool> = (0..1_000_000u64)
-            .map(|ms| bursts.loses(&mut weather, Time::from_nanos(ms * 1_000_000), &mut rng))
+            .map(|ms| bursts.loses(&mut state, Time::from_nanos(ms * 1_000_000), &mut rng))
             .collect();
         let share = amount(lost.iter().filter(|&&l| l).count()) / 1e6;
         let starts = amount(lost.windows(2).filter(|w| !w[0] && w[1]).count());

@@ -5,15 +5,15 @@ use rand_chacha::ChaCha8Rng;
 use crate::num::count;
 use crate::sim::seeds::{between, chance, pick};
 
-/// What is done to a datagram on its way.
+/// A kind of corruption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Damage {
     /// Some of its bits are flipped.
     Flip {
-        /// How many.
+        /// The number of bits.
         bits: u64,
     },
-    /// Its end is missing.
+    /// It is truncated.
     Truncate,
 }
 

@@ -28,7 +28,8 @@ pub struct Tail {
     pub most: Duration,
 }
 
-/// The shape of the tail: finite mean, infinite variance, as queueing in overloaded networks has.
+/// The Pareto shape parameter. It gives a finite mean and an infinite variance, like queueing
+/// delays in an overloaded network.
 const SHAPE: f64 = 1.5;
 
 impl Delay {
@@ -99,7 +100,7 @@ impl fmt::Display for Delay {
     }
 }
 
-/// A time of random length with this mean, exponentially distributed.
+/// Draws an exponentially distributed duration with this mean.
 pub(crate) fn exponential(rng: &mut ChaCha8Rng, mean: Duration) -> Duration {
     let stretch = -libm::log(1.0 - unit(rng));
     Duration::try_from_secs_f64(mean.as_secs_f64() * stretch).unwrap_or(Duration::MAX)
@@ -121,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tail_reaches_far_beyond_and_no_further_than_told() {
+    fn tail_delays_are_long_but_bounded_by_their_maximum() {
         let mut rng = Seeds::new(1).rng(Stream::Network);
         let delay = Delay::constant(Duration::from_millis(1)).with_tail(Tail {
             probability: 0.1,

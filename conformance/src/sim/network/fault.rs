@@ -97,7 +97,7 @@ impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.effect {
             Effect::Cut => f.write_str("cut")?,
-            Effect::Longer(most) => write!(f, "none over {most} bytes")?,
+            Effect::Longer(limit) => write!(f, "none over {limit} bytes")?,
             Effect::Loss(share) => write!(f, "{:.0} % loss", 100.0 * share)?,
             Effect::Bursts(bursts) => write!(
                 f,

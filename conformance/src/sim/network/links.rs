@@ -47,7 +47,7 @@ impl Links {
         let rng = &mut seeds.rng(Stream::Links);
         let one = pick(rng, hosts);
         let other = (one + 1 + pick(rng, hosts.saturating_sub(1))) % hosts.max(1);
-        // The joint is in the middle of the order.
+        // The middle host connects the two halves.
         let side = |host: usize| host.cmp(&(hosts / 2));
         let is_gate = |host: usize, count: usize| {
             let before = (0..host).filter(|other| site(*other) == site(host));
@@ -66,11 +66,11 @@ impl Links {
         };
         let mut faults = Vec::new();
         for from in 0..hosts {
-            let unheard = (0..hosts).filter(|to| *to != from && is_missing(from, *to));
-            let unheard: HostSet = unheard.map(HostId::at).collect();
-            if unheard.iter().next().is_some() {
+            let unreachable = (0..hosts).filter(|to| *to != from && is_missing(from, *to));
+            let unreachable: HostSet = unreachable.map(HostId::at).collect();
+            if unreachable.iter().next().is_some() {
                 faults.push(Fault {
-                    scope: Scope::Between(HostSet::one(HostId::at(from)), unheard),
+                    scope: Scope::Between(HostSet::one(HostId::at(from)), unreachable),
                     effect: Effect::Cut,
                 });
             }
@@ -82,12 +82,12 @@ impl Links {
 impl fmt::Display for Links {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Deaf => f.write_str("one is deaf"),
-            Self::Mute => f.write_str("one is mute"),
+            Self::Deaf => f.write_str("one host cannot receive"),
+            Self::Mute => f.write_str("one host cannot send"),
             Self::OneWay => f.write_str("one link is missing"),
-            Self::Pair => f.write_str("two do not hear each other"),
+            Self::Pair => f.write_str("two hosts cannot reach each other"),
             Self::Random(share) => write!(f, "{:.0} % of all links are missing", 100.0 * share),
-            Self::Joint => f.write_str("two halves and a joint"),
+            Self::Joint => f.write_str("two halves are connected through one host"),
             Self::Gateways(count) => write!(f, "{count} gateways"),
         }
     }

@@ -23,7 +23,7 @@ pub(crate) use bandwidth::AccessLink;
 pub use bandwidth::Bandwidth;
 use bandwidth::TransmitQueue;
 pub use bursts::Bursts;
-use bursts::Weather;
+use bursts::LinkState;
 pub(crate) use damage::Damage;
 pub(crate) use delay::exponential;
 pub use delay::{Delay, Tail};
@@ -55,24 +55,24 @@ pub struct Network {
     faults: Vec<Active>,
 }
 
-/// A fault that lasts.
+/// An active fault and its state.
 #[derive(Debug)]
 struct Active {
     id: FaultId,
     fault: Fault,
     rng: ChaCha8Rng,
     /// For bursts: the state of every link used so far.
-    weather: BTreeMap<(HostId, HostId), Weather>,
+    links: BTreeMap<(HostId, HostId), LinkState>,
     /// For bandwidth: the queue of each sender.
     queues: BTreeMap<HostId, TransmitQueue>,
 }
 
-/// One copy of a datagram on its way.
+/// The transit of one copy of a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Passage {
     /// Nanoseconds until it arrives.
     pub(crate) takes: u64,
-    /// What happens to it on the way.
+    /// Its corruption, if any.
     pub(crate) damage: Option<Damage>,
 }
 
@@ -83,7 +83,7 @@ impl Passage {
     }
 }
 
-/// What becomes of a datagram.
+/// Whether and how often a datagram arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Delivery {
     Lost,
@@ -118,7 +118,7 @@ impl Delivery {
 /// What a fault does to one datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Impact {
-    Unharmed,
+    Unaffected,
     Lost,
     Later(u64),
     Twice,
@@ -138,26 +138,38 @@ impl Network {
         }
     }
 
-    /// Adds a fault, replacing any with the same id. It lasts until `mend` removes it.
+    /// Adds a fault, replacing any with the same id. It lasts until it is removed.
     pub fn set(&mut self, id: FaultId, fault: Fault) {
-        self.mend(id);
+        self.remove_fault(id);
         self.faults.push(Active {
             id,
             fault,
             rng: self.seeds.rng(Stream::Fault(id.0)),
-            weather: BTreeMap::new(),
+            links: BTreeMap::new(),
             queues: BTreeMap::new(),
         });
     }
 
     /// Removes a fault.
-    pub fn mend(&mut self, id: FaultId) {
+    pub fn remove_fault(&mut self, id: FaultId) {
         self.faults.retain(|active| active.id != id);
     }
 
     /// Removes all faults.
-    pub fn mend_all(&mut self) {
+    pub fn heal(&mut self) {
         self.faults.clear();
+    }
+
+    /// The same as [`remove_fault`](Self::remove_fault).
+    //DEPRECATE remove_fault
+    pub fn mend(&mut self, id: FaultId) {
+        self.remove_fault(id);
+    }
+
+    /// The same as [`heal`](Self::heal).
+    //DEPRECATE heal
+    pub fn mend_all(&mut self) {
+        self.heal();
     }
 
     /// Whether the link between two hosts is cut in at least one direction.
@@ -182,24 +194,24 @@ impl Network {
         self.delay
     }
 
-    /// Decides what becomes of a datagram.
+    /// Draws a datagram's delay and applies the faults that cover it.
     pub(crate) fn carry(&mut self, now: Time, from: HostId, to: HostId, length: u64) -> Delivery {
         // Drawn for every datagram, so that faults do not shift the delays of the others.
         let mut passage = Passage {
             takes: self.delay.sample(&mut self.rng),
             damage: None,
         };
-        let mut twin = None;
+        let mut duplicate = None;
         for active in &mut self.faults {
             if !active.fault.scope.covers(from, to) {
                 continue;
             }
-            match active.strike(now, from, to, length) {
-                Impact::Unharmed => {}
+            match active.apply(now, from, to, length) {
+                Impact::Unaffected => {}
                 Impact::Lost => return Delivery::Lost,
                 Impact::Later(by) => passage.takes = passage.takes.saturating_add(by),
                 Impact::Twice => {
-                    twin = Some(Passage {
+                    duplicate = Some(Passage {
                         takes: self.delay.sample(&mut active.rng),
                         damage: None,
                     });
@@ -207,8 +219,8 @@ impl Network {
                 Impact::Damaged(damage) => passage.damage = Some(damage),
             }
         }
-        match twin {
-            Some(twin) => Delivery::Twice(passage, twin),
+        match duplicate {
+            Some(duplicate) => Delivery::Twice(passage, duplicate),
             None => Delivery::Once(passage),
         }
     }
@@ -220,21 +232,21 @@ impl Network {
 }
 
 impl Active {
-    fn strike(&mut self, now: Time, from: HostId, to: HostId, length: u64) -> Impact {
+    fn apply(&mut self, now: Time, from: HostId, to: HostId, length: u64) -> Impact {
         let rng = &mut self.rng;
         match &self.fault.effect {
             Effect::Cut => Impact::Lost,
-            Effect::Longer(most) if length > *most => Impact::Lost,
+            Effect::Longer(limit) if length > *limit => Impact::Lost,
             Effect::Loss(share) if chance(rng, *share) => Impact::Lost,
             Effect::Bursts(bursts) => {
-                let weather = self
-                    .weather
+                let state = self
+                    .links
                     .entry((from, to))
                     .or_insert_with(|| bursts.begin(now, rng));
-                if bursts.loses(weather, now, rng) {
+                if bursts.loses(state, now, rng) {
                     Impact::Lost
                 } else {
-                    Impact::Unharmed
+                    Impact::Unaffected
                 }
             }
             Effect::Delay(delay) => Impact::Later(delay.sample(rng)),
@@ -253,7 +265,7 @@ impl Active {
             | Effect::Longer(_)
             | Effect::Reorder { .. }
             | Effect::Duplicate(_)
-            | Effect::Corrupt(_) => Impact::Unharmed,
+            | Effect::Corrupt(_) => Impact::Unaffected,
         }
     }
 }

@@ -18,7 +18,7 @@ fn set(hosts: &[u32]) -> HostSet {
     hosts.iter().copied().map(HostId::new).collect()
 }
 
-/// Sends 10,000 datagrams of 100 bytes, one each millisecond, and tells what became of them.
+/// Sends 10,000 datagrams of 100 bytes, one each millisecond, and returns their outcomes.
 fn send(network: &mut Network, from: u32, to: u32) -> Vec<Delivery> {
     (0..10_000)
         .map(|ms| {
@@ -28,12 +28,15 @@ fn send(network: &mut Network, from: u32, to: u32) -> Vec<Delivery> {
         .collect()
 }
 
-fn lost(fates: &[Delivery]) -> usize {
-    fates.iter().filter(|&&fate| fate == Delivery::Lost).count()
+fn lost(deliveries: &[Delivery]) -> usize {
+    deliveries
+        .iter()
+        .filter(|&&delivery| delivery == Delivery::Lost)
+        .count()
 }
 
-fn takes(fate: &Delivery) -> u64 {
-    match fate {
+fn takes(delivery: &Delivery) -> u64 {
+    match delivery {
         Delivery::Once(passage) | Delivery::Twice(passage, _) => passage.takes,
         Delivery::Lost => 0,
     }
@@ -41,9 +44,9 @@ fn takes(fate: &Delivery) -> u64 {
 
 #[test]
 fn without_faults_every_datagram_arrives_once_within_the_delay() {
-    for fate in send(&mut network(), 0, 1) {
-        let Delivery::Once(passage) = fate else {
-            panic!("{fate:?}");
+    for delivery in send(&mut network(), 0, 1) {
+        let Delivery::Once(passage) = delivery else {
+            panic!("{delivery:?}");
         };
         assert!((1_000_000..=10_000_000).contains(&passage.takes));
         assert_eq!(passage.damage, None);
@@ -51,7 +54,7 @@ fn without_faults_every_datagram_arrives_once_within_the_delay() {
 }
 
 #[test]
-fn loss_takes_its_share_and_leaves_the_delays_of_the_others_as_they_were() {
+fn loss_has_the_configured_rate_and_does_not_change_other_delays() {
     let whole = send(&mut network(), 0, 1);
     let mut network = network();
     network.set(
@@ -61,10 +64,10 @@ fn loss_takes_its_share_and_leaves_the_delays_of_the_others_as_they_were() {
             effect: Effect::Loss(0.3),
         },
     );
-    let fates = send(&mut network, 0, 1);
-    assert!((2_800..3_200).contains(&lost(&fates)));
-    for (fate, before) in fates.iter().zip(&whole) {
-        assert!(*fate == Delivery::Lost || fate == before);
+    let deliveries = send(&mut network, 0, 1);
+    assert!((2_800..3_200).contains(&lost(&deliveries)));
+    for (delivery, before) in deliveries.iter().zip(&whole) {
+        assert!(*delivery == Delivery::Lost || delivery == before);
     }
 }
 
@@ -83,7 +86,7 @@ fn a_one_way_cut_stops_one_direction_and_separates_the_pair() {
     assert_eq!(lost(&send(&mut network, 0, 1)), 0);
     assert!(network.separates(host(0), host(2)) && network.separates(host(2), host(0)));
     assert!(!network.separates(host(0), host(1)));
-    network.mend(FAULT);
+    network.remove_fault(FAULT);
     assert_eq!(lost(&send(&mut network, 0, 2)), 0);
 }
 
@@ -107,7 +110,7 @@ fn a_scope_covers_the_datagrams_that_it_names() {
 }
 
 #[test]
-fn duplicates_damage_and_late_datagrams_come_in_their_share() {
+fn duplication_corruption_and_reordering_have_the_configured_rates() {
     let mut network = network();
     let effects = [
         Effect::Duplicate(0.1),
@@ -126,10 +129,12 @@ fn duplicates_damage_and_late_datagrams_come_in_their_share() {
             },
         );
     }
-    let fates = send(&mut network, 0, 1);
-    let twice = fates.iter().filter(|f| matches!(f, Delivery::Twice(..)));
-    let late = fates.iter().filter(|f| takes(f) > 100_000_000);
-    let damaged = fates.iter().filter(|fate| match fate {
+    let deliveries = send(&mut network, 0, 1);
+    let twice = deliveries
+        .iter()
+        .filter(|f| matches!(f, Delivery::Twice(..)));
+    let late = deliveries.iter().filter(|f| takes(f) > 100_000_000);
+    let damaged = deliveries.iter().filter(|delivery| match delivery {
         Delivery::Once(passage) | Delivery::Twice(passage, _) => passage.damage.is_some(),
         Delivery::Lost => false,
     });
@@ -177,9 +182,13 @@ fn bandwidth_delays_what_exceeds_it_and_drops_what_waits_too_long() {
             },
         },
     );
-    let fates = send(&mut network, 0, 1);
-    assert!((8_900..9_100).contains(&lost(&fates)), "{}", lost(&fates));
-    let longest = fates.iter().map(takes).max().unwrap();
+    let deliveries = send(&mut network, 0, 1);
+    assert!(
+        (8_900..9_100).contains(&lost(&deliveries)),
+        "{}",
+        lost(&deliveries)
+    );
+    let longest = deliveries.iter().map(takes).max().unwrap();
     assert!((200_000_000..240_000_000).contains(&longest), "{longest}");
     assert_eq!(lost(&send(&mut network, 1, 0)), 0);
 }

@@ -15,8 +15,8 @@ use crate::sim::queue::Due;
 use crate::sim::seeds::{Stream, chance};
 use crate::sim::time::Time;
 
-/// Where forged datagrams come from: an address of no host.
-const STRANGER: Endpoint = Endpoint::primary(HostId::new(0x000f_fffe), 0).dead();
+/// The source of forged datagrams: an address that belongs to no host.
+const UNKNOWN_SOURCE: Endpoint = Endpoint::primary(HostId::new(0x000f_fffe), 0).dead();
 
 impl World {
     pub(super) fn act(&mut self, action: Action) -> Option<HostId> {
@@ -37,21 +37,21 @@ impl World {
                 self.host_mut(id)?.wall = wall;
                 let host = self.hosts.get(id.position())?;
                 self.inspector.clock_set(self.now, host, self.hosts.len());
-                self.tell_wall(id)
+                self.update_wall_clock(id)
             }
             Action::Move(id) => {
                 self.host_mut(id)?.attachment.relocate();
                 None
             }
             Action::Command(id, command) => self.command(id, command).map(|_| id),
-            Action::Forge(id, bytes) => self.forge(STRANGER, id, &bytes),
+            Action::Forge(id, bytes) => self.forge(UNKNOWN_SOURCE, id, &bytes),
             Action::Lie(id, lie) => {
                 let body = lie.body(&self.hosts, id)?;
                 let datagram = forge::framed(&self.frame, &body.0);
                 let from = lie
                     .comes_from()
                     .and_then(|from| self.hosts.get(from.position()));
-                let from = from.map_or(STRANGER, |host| host.attachment.advertised());
+                let from = from.map_or(UNKNOWN_SOURCE, |host| host.attachment.advertised());
                 self.forge(from, id, &datagram)
             }
             Action::Set(id, fault) => {
@@ -59,13 +59,13 @@ impl World {
                 None
             }
             Action::Mend(id) => {
-                self.network.mend(id);
+                self.network.remove_fault(id);
                 None
             }
         }
     }
 
-    /// A datagram that no node sent is on its way to the advertised address of a host.
+    /// Sends a forged datagram to a host's advertised address.
     fn forge(&mut self, from: Endpoint, to: HostId, bytes: &[u8]) -> Option<HostId> {
         let to = self.host_mut(to)?.attachment.advertised();
         let slot = self.parcels.arena_mut().store(bytes);
@@ -85,8 +85,8 @@ impl World {
         if host.node().is_some() {
             return None;
         }
-        let seed = seeds.node(id.number(), host.lives);
-        host.lives = host.lives.saturating_add(1);
+        let seed = seeds.node(id.number(), host.starts);
+        host.starts = host.starts.saturating_add(1);
         host.started = Some(now);
         let identity = Identity::new(host.name(), host.address());
         let (mut config, identity) = (
@@ -124,7 +124,7 @@ impl World {
         let node_id = host.node_id();
         host.ended = match fate(host) {
             Some(Fate::Lives(generation)) => Some(Fate::Died(generation)),
-            parting => parting,
+            departure => departure,
         };
         if let Process::Paused(_, buffer) = core::mem::replace(&mut host.process, Process::Off) {
             for (_, slot) in buffer.datagrams {
@@ -133,7 +133,7 @@ impl World {
         }
         host.timer = Timer::UNSET;
         if let Some(disk) = &mut host.disk {
-            let life = host.lives;
+            let life = host.starts;
             disk.crash(&mut self.seeds.rng(Stream::Disk {
                 host: id.number(),
                 life,
@@ -143,7 +143,7 @@ impl World {
         self.broadcasts.end(node_id);
         self.queries.end(node_id);
         self.messages.end(node_id);
-        // What it wrote lives on only in others, and its next life replaces it.
+        // The next incarnation replaces the node's attributes, so they are no longer expected.
         self.writes.retain(|(origin, _), _| *origin != node_id);
         None
     }
@@ -192,15 +192,15 @@ impl World {
         Some(id)
     }
 
-    /// The timer of a process that stood still has expired. As adapters do, it looks at the clock first, which may have been
-    /// set meanwhile.
+    /// Fires the timer of a resumed process. Like an adapter, it first reads the wall clock, which
+    /// may have been set during the pause.
     fn wake(&mut self, id: HostId) {
-        self.tell_wall(id);
+        self.update_wall_clock(id);
         self.timeout(id);
     }
 
-    /// Tells a node what the wall clock of its host shows.
-    fn tell_wall(&mut self, id: HostId) -> Option<HostId> {
+    /// Passes the host's wall-clock time to its node.
+    fn update_wall_clock(&mut self, id: HostId) -> Option<HostId> {
         let wall = self.host(id).wall.read(self.now);
         self.command(id, Command::SetWallClock { wall }).map(|_| id)
     }
@@ -215,7 +215,7 @@ impl World {
         }
     }
 
-    /// Gives a node a command. `None` where no node runs that could take it.
+    /// Submits a command. Returns `None` if the node is not running.
     pub(super) fn command(
         &mut self,
         id: HostId,

@@ -18,8 +18,8 @@ use crate::sim::queue::Due;
 use crate::sim::time::Time;
 
 impl World {
-    /// A host's timer has rung; most often it is the one that the node waits for.
-    pub(super) fn ring(&mut self, id: HostId) -> Option<HostId> {
+    /// Handles a timer entry from the queue, unless it is stale.
+    pub(super) fn on_timer(&mut self, id: HostId) -> Option<HostId> {
         let now = self.now;
         let host = self.host_mut(id)?;
         if host.timer.queued != now {
@@ -30,7 +30,7 @@ impl World {
             return None;
         }
         if host.reacts(host.timer.deadline) > now {
-            // The node has put its deadline off since this entry was queued.
+            // The node has postponed its deadline since this entry was queued.
             self.arm(id);
             return None;
         }
@@ -44,9 +44,9 @@ impl World {
         let Process::Running(node) = &mut host.process else {
             return None;
         };
-        host.timer.ring(now);
+        host.timer.fire(now);
         let timer = self.meter.start();
-        // Only commands can be refused.
+        // Only commands can fail.
         let _ = give(node, instant, Input::Timeout);
         self.meter.stop(timer);
         if let Some(violation) = after_timeout(node, instant) {
@@ -56,7 +56,7 @@ impl World {
         Some(id)
     }
 
-    /// A datagram reaches a machine.
+    /// Handles a datagram that reaches a host or leaves one of its queues.
     pub(super) fn arrive(&mut self, number: u32) -> Option<HostId> {
         let mut parcel = self.parcels.take(number)?;
         let now = self.now;
@@ -97,7 +97,7 @@ impl World {
         }
     }
 
-    /// A process takes a datagram from its socket.
+    /// Passes a datagram to a host's node.
     pub(super) fn deliver(&mut self, id: HostId, from: SocketAddr, slot: Slot) -> Option<HostId> {
         let now = self.now;
         let host = self.hosts.get_mut(id.position())?;
@@ -114,7 +114,7 @@ impl World {
         Some(id)
     }
 
-    /// Takes a node's outputs and its next deadline.
+    /// Drains and checks a node's outputs, and schedules its next deadline.
     pub(super) fn settle(&mut self, id: HostId) {
         self.steps = self.steps.saturating_add(1);
         let now = self.now;
@@ -128,20 +128,20 @@ impl World {
         if self.network.loses_most() {
             self.inspector.note_loss(now);
         }
-        let told = self.outputs.events.len();
+        let first = self.outputs.events.len();
         let timer = self.meter.start();
         let arena = self.parcels.arena_mut();
-        let wrong = self.outputs.drain(node, instant, &host.limits, arena);
+        let violation = self.outputs.drain(node, instant, &host.limits, arena);
         let deadline = node.poll_timeout();
         self.meter.stop(timer);
         if let Some(disk) = &mut host.disk {
-            disk.follow(node);
+            disk.persist(node);
         }
         host.timer.deadline = deadline.map_or(Time::NEVER, |at| host.time(at));
-        if let Some(violation) = wrong {
+        if let Some(violation) = violation {
             self.inspector.report(now, id, violation);
         }
-        for event in self.outputs.events.get(told..).unwrap_or_default() {
+        for event in self.outputs.events.get(first..).unwrap_or_default() {
             self.trace.event(now, id, event);
             let since = now.since(Time::START);
             let is_removed = |id| host.node().is_some_and(|node| node.member(id).is_none());
@@ -159,36 +159,36 @@ impl World {
             if let Some(violation) = self.messages.observe(host.node_id(), event) {
                 self.inspector.report(now, id, violation);
             }
-            self.inspector.told(now, host, event);
+            self.inspector.check_event(now, host, event);
         }
-        self.answer(id, told);
+        self.answer(id, first);
         let Some(host) = self.hosts.get(id.position()) else {
             return;
         };
-        self.inspector.look(now, host);
+        self.inspector.check_state(now, host);
         self.arm(id);
         self.dispatch(id);
     }
 
-    /// Has the application of a host answer the questions among its latest events.
-    fn answer(&mut self, id: HostId, told: usize) {
+    /// Schedules answers to the queries among the step's events, starting at index `first`.
+    fn answer(&mut self, id: HostId, first: usize) {
         let Some(answers) = self.answers.clone() else {
             return;
         };
-        let events = self.outputs.events.get(told..).unwrap_or_default();
-        let questions = events.iter().filter_map(|event| match event {
+        let events = self.outputs.events.get(first..).unwrap_or_default();
+        let tokens = events.iter().filter_map(|event| match event {
             Event::Query { token, .. } => Some(*token),
             _ => None,
         });
-        let questions: Vec<AnswerToken> = questions.collect();
-        for token in questions {
+        let tokens: Vec<AnswerToken> = tokens.collect();
+        for token in tokens {
             let payload = answers.payload.clone();
             let answer = Command::Answer { token, payload };
             self.schedule(self.now + answers.after, Action::Command(id, answer));
         }
     }
 
-    /// Sees to it that the queue wakes the host at its deadline, or earlier.
+    /// Ensures that the queue has a timer entry at or before the host's deadline.
     pub(super) fn arm(&mut self, id: HostId) {
         let now = self.now;
         let Some(host) = self.host_mut(id) else {
@@ -218,7 +218,7 @@ impl World {
             let departure = host.link.send(now, length);
             let site = host.site;
             self.trace.datagram(now, id, to, bytes);
-            let (kind, is_marked) = (forge::kind(bytes), self.marker.look(bytes));
+            let (kind, is_marked) = (forge::kind(bytes), self.marker.scan(bytes));
             if self.frame.is_empty() {
                 self.frame = bytes.get(..HEADER).unwrap_or_default().to_vec();
             }
@@ -258,7 +258,7 @@ impl World {
                 }
             }
         }
-        // The empty vector goes back, so that its memory is used again.
+        // Keeps the allocation for the next step.
         self.outputs.transmits = transmits;
     }
 

@@ -49,7 +49,7 @@ pub struct World {
     inspector: Inspector,
     trace: TraceHash,
     marker: Marker,
-    /// The head of the frame of the first datagram that a node sent.
+    /// The frame header of the first datagram that a node sent, for forged datagrams.
     frame: Vec<u8>,
     meter: Meter,
     crossing: Traffic,
@@ -136,8 +136,8 @@ impl World {
         let mut host = Host::new(id, name.to_owned(), node_id, config.clone());
         // Up to a day: a node must not care where its clock starts.
         host.origin = between(&mut self.rng, 0, 86_400_000_000_000);
-        // What can be refused is refused here, not at the start: a node is made and thrown away,
-        // unless the configuration is the one that has just been tried.
+        // Creates a throwaway node, so that an invalid configuration fails here and not at the
+        // start. The previous host's configuration needs no second check.
         if self
             .hosts
             .last()
@@ -158,7 +158,7 @@ impl World {
         }
     }
 
-    /// Changes how a machine is attached to the network. If that changes the IP version of its
+    /// Changes how a host is attached to the network. If that changes the IP version of its
     /// advertised address, a running node does not notice.
     pub fn set_shape(&mut self, id: HostId, shape: Shape) {
         if let Some(host) = self.host_mut(id) {
@@ -173,14 +173,14 @@ impl World {
         }
     }
 
-    /// Makes the NAT of a machine replace all its mappings now.
+    /// Makes the NAT of a host replace all its mappings now.
     pub fn rebind(&mut self, id: HostId) {
         if let Some(host) = self.host_mut(id) {
             host.attachment.rebind();
         }
     }
 
-    /// Makes a machine's DNS answers stale. A process that starts before `until` has dead addresses
+    /// Makes a host's DNS answers stale. A process that starts before `until` has dead addresses
     /// as seeds, and gets the configured ones through [`Command::SetSeeds`] at that time.
     pub fn set_stale_dns(&mut self, id: HostId, until: Time) {
         if let Some(host) = self.host_mut(id) {
@@ -249,16 +249,22 @@ impl World {
     }
 
     /// The members that a node suspects or has marked down, according to its events.
+    pub fn doubted_by(&self, by: NodeId) -> impl Iterator<Item = (NodeId, Word)> + '_ {
+        self.inspector.doubts(by)
+    }
+
+    /// The same as [`doubted_by`](Self::doubted_by).
+    //DEPRECATE doubted_by
     pub fn spoken_against(&self, by: NodeId) -> impl Iterator<Item = (NodeId, Word)> + '_ {
-        self.inspector.spoken_against(by)
+        self.doubted_by(by)
     }
 
-    /// Whether a member is down by the latest word of a node.
-    pub(crate) fn tells_down(&self, by: NodeId, about: NodeId) -> bool {
-        self.inspector.tells_down(by, about)
+    /// Whether a node last reported a member as down.
+    pub(crate) fn has_reported_down(&self, by: NodeId, about: NodeId) -> bool {
+        self.inspector.has_reported_down(by, about)
     }
 
-    /// Notes a violation that whoever runs the world has found.
+    /// Records a violation that the caller has found.
     pub(crate) fn report(&mut self, host: HostId, violation: Violation) {
         self.inspector.report(self.now, host, violation);
     }
@@ -280,7 +286,7 @@ impl World {
         self.trace
     }
 
-    /// Hashes what another world did too.
+    /// Mixes the hashes of another run into this one's.
     pub(crate) fn join_trace(&mut self, other: TraceHash) {
         self.trace.join(other);
     }
@@ -304,7 +310,7 @@ impl World {
 
     /// Starts counting the datagrams that contain these bytes.
     pub fn mark(&mut self, bytes: &[u8]) {
-        self.marker.look_for(bytes);
+        self.marker.set_pattern(bytes);
     }
 
     /// The number of datagrams that contained the bytes passed to `mark`.
@@ -370,7 +376,7 @@ impl World {
             self.now = self.now.max(at);
             let stepped = match due {
                 Due::Arrival(parcel) => self.arrive(parcel),
-                Due::Timer(host) => self.ring(HostId::new(host)),
+                Due::Timer(host) => self.on_timer(HostId::new(host)),
                 Due::Action(number) => {
                     let action = self.script.get_mut(position(number));
                     action.and_then(Option::take).and_then(|a| self.act(a))
@@ -428,7 +434,7 @@ impl World {
             };
             let (view, map) = (View::of(node), MapView::of(node));
             let mut wrong = truth.check(&view);
-            // A life is over to within an interval.
+            // A TTL value may stay readable for a few intervals after its expiry.
             let before = Time::from_nanos(
                 (self.now.as_nanos()).saturating_sub(nanos(host.config().interval * 3)),
             );
@@ -463,7 +469,7 @@ impl World {
         found
     }
 
-    /// Finds the living replicas that read something else than one with the same hash.
+    /// Finds live replicas that have the same hash as another but read different values.
     pub(crate) fn check_equal_reads(&self) -> Vec<Finding> {
         let mut found = Vec::new();
         let mut distinct: Vec<MapView> = Vec::new();
@@ -494,7 +500,7 @@ impl World {
 #[cfg(test)]
 mod tests;
 
-/// What became of a host's node, if there ever was one.
+/// The true state of a host's node, or `None` if it never started.
 fn fate(host: &Host) -> Option<Fate> {
     let Some(node) = host.node() else {
         return host.ended;

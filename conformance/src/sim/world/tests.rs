@@ -11,7 +11,7 @@ const MILLI: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
 const FAULT: FaultId = FaultId::new(0);
 
-/// A world of hosts whose processes have started at once.
+/// A world in which all processes have just started.
 fn started(seed: u64, hosts: usize) -> World {
     let mut world = World::new(seed, Delay::uniform(MILLI, 10 * MILLI));
     let mut config = Config::lan();
@@ -23,7 +23,7 @@ fn started(seed: u64, hosts: usize) -> World {
     world
 }
 
-/// The same, ten seconds later: all know one another.
+/// A world that has run for ten seconds and converged.
 fn formed(seed: u64, hosts: usize) -> World {
     let mut world = started(seed, hosts);
     world.run_until(Time::from_secs(10));
@@ -53,7 +53,7 @@ fn the_same_seed_gives_the_same_trace_and_another_seed_another_one() {
 }
 
 #[test]
-fn an_action_changes_the_trace_from_its_time_on_and_not_before() {
+fn a_scheduled_action_changes_the_trace_only_after_its_time() {
     let mut plain = started(1, 4);
     let mut disturbed = started(1, 4);
     disturbed.schedule(Time::from_secs(5), Action::Pause(host(2)));
@@ -65,14 +65,14 @@ fn an_action_changes_the_trace_from_its_time_on_and_not_before() {
 }
 
 #[test]
-fn monotonic_clocks_differ_and_nodes_do_not_care() {
+fn nodes_converge_although_their_monotonic_clocks_differ() {
     let world = formed(1, 3);
     let now = |number| world.host(host(number)).instant(world.now());
     assert_ne!(now(0), now(1));
 }
 
 #[test]
-fn a_crashed_node_is_silent_and_its_next_life_is_newer() {
+fn a_crashed_node_is_silent_and_restarts_with_a_higher_generation() {
     let mut world = formed(1, 3);
     let generation = |world: &World| world.host(host(1)).node().map(Node::generation);
     let first = generation(&world);
@@ -86,7 +86,7 @@ fn a_crashed_node_is_silent_and_its_next_life_is_newer() {
 }
 
 #[test]
-fn a_restart_with_the_clock_ahead_begins_a_generation_ahead() {
+fn a_new_generation_is_taken_from_the_hosts_wall_clock() {
     let mut world = formed(1, 2);
     world.perform(Action::Crash(host(1)));
     world.perform(Action::SetClock(host(1), WallClock { ahead_ms: 9_000 }));
@@ -98,7 +98,7 @@ fn a_restart_with_the_clock_ahead_begins_a_generation_ahead() {
 }
 
 #[test]
-fn a_paused_process_handles_what_waited_for_it_when_it_goes_on() {
+fn a_resumed_process_handles_its_buffered_datagrams() {
     let mut world = formed(1, 3);
     world.perform(Action::Pause(host(1)));
     let before = world.host(host(1)).traffic();
@@ -106,7 +106,7 @@ fn a_paused_process_handles_what_waited_for_it_when_it_goes_on() {
     assert_eq!(
         world.host(host(1)).traffic(),
         before,
-        "no time, no datagrams"
+        "a paused process neither sends nor receives"
     );
     assert!(!world.host(host(1)).runs());
     world.perform(Action::Resume(host(1)));
@@ -150,13 +150,13 @@ fn a_slow_process_handles_datagrams_and_timers_late() {
 }
 
 #[test]
-fn a_host_that_moved_is_not_where_it_was() {
+fn a_moved_host_receives_nothing_at_its_old_address() {
     let mut world = formed(1, 2);
     let arrived = |world: &World| {
         let traffic = world.host(host(1)).traffic();
         (traffic.datagrams_in, traffic.bytes_in)
     };
-    // Nothing but heartbeats comes at rest.
+    // An idle node receives only heartbeats.
     let before = arrived(&world);
     for _ in 0..2000 {
         if arrived(&world) == before {
@@ -165,13 +165,14 @@ fn a_host_that_moved_is_not_where_it_was() {
     }
     world.perform(Action::Move(host(1)));
     let before = arrived(&world);
-    // The next heartbeat is due in that time. Later it asks where they are, and gets an answer.
+    // A heartbeat is due within this second. Later, the node would probe its peers and get replies
+    // at its new address.
     later(&mut world, SECOND);
     assert_eq!(arrived(&world), before);
 }
 
 #[test]
-fn a_cut_makes_each_side_hold_the_other_down_and_mending_it_brings_all_back() {
+fn each_side_of_a_partition_marks_the_other_down_until_it_heals() {
     let mut world = formed(1, 4);
     world.perform(Action::Set(
         FAULT,
@@ -223,7 +224,7 @@ fn a_transfer_is_limited_by_the_senders_uplink_and_the_receivers_downlink() {
 }
 
 #[test]
-fn a_host_that_cannot_be_is_refused_when_it_is_added() {
+fn adding_a_host_with_an_invalid_name_or_configuration_fails() {
     let mut world = World::new(1, Delay::constant(MILLI));
     let mut config = Config::lan();
     config.fanout = 0;

@@ -16,20 +16,20 @@ use crate::swarm::hosts::Liveness;
 use crate::swarm::last_death::LastDeath;
 use crate::swarm::outcome::{Exploration, Failure, Line, Recording, panic_message};
 use crate::swarm::plan::Plan;
-use crate::swarm::sustained::{Reading, Sustained};
+use crate::swarm::sustained::{LatencyTracker, Sustained};
 use crate::swarm::trace_text::with_names;
 use crate::swarm::trial::Trial;
 use crate::swarm::{capacity, last_death, links, trace_text};
 
-/// Intervals for which it must then stay well.
-const STAYS: u32 = 5;
+/// The intervals for which a cluster must stay converged.
+const STABLE_INTERVALS: u32 = 5;
 
 /// The intervals for which a trial without liveness checks runs after the last fault.
 const SAFETY_INTERVALS: u32 = 30;
 
-/// How many inputs each node may be given within an interval. A write brings some datagrams, a node that is far behind
-/// some hundred, a storm thousands.
-const MOST_INPUTS: u64 = 5000;
+/// The maximum number of inputs per node and interval. A write causes a few, a catch-up hundreds,
+/// and a message storm thousands.
+const MAX_INPUTS_PER_INTERVAL: u64 = 5000;
 
 pub(super) fn run(trial: &Trial, recording: Recording) -> Exploration {
     let mut player = Player::new(trial, recording);
@@ -42,7 +42,7 @@ pub(super) fn run(trial: &Trial, recording: Recording) -> Exploration {
     Exploration {
         failure,
         rest: player.rest,
-        told: player.told,
+        told: player.detection_time,
         ended: player.world.now(),
         steps: player.world.steps(),
         trace: player.world.trace_hash(),
@@ -56,29 +56,29 @@ struct Player {
     lines: Vec<Line>,
     findings: Vec<Finding>,
     rest: Option<Duration>,
-    told: Option<Duration>,
-    pace: Pace,
+    detection_time: Option<Duration>,
+    input_rate: InputRate,
 }
 
-/// How many inputs there have been within an interval.
-struct Pace {
+/// Counts the inputs within the current interval.
+struct InputRate {
     interval: Duration,
     limit: u64,
     began: Time,
     inputs: u64,
 }
 
-impl Pace {
+impl InputRate {
     fn of(plan: &Plan) -> Self {
         Self {
             interval: plan.config.interval,
-            limit: MOST_INPUTS.saturating_mul(count(plan.hosts)),
+            limit: MAX_INPUTS_PER_INTERVAL.saturating_mul(count(plan.hosts)),
             began: Time::default(),
             inputs: 0,
         }
     }
 
-    /// Counts an input. Returns what is wrong with the pace.
+    /// Counts an input. Returns a violation if the rate exceeds the limit.
     fn note(&mut self, at: Time) -> Option<Violation> {
         if at.since(self.began) >= self.interval {
             (self.began, self.inputs) = (at, 0);
@@ -114,8 +114,8 @@ impl Player {
             lines: Vec::new(),
             findings: Vec::new(),
             rest: None,
-            told: None,
-            pace: Pace::of(plan),
+            detection_time: None,
+            input_rate: InputRate::of(plan),
         }
     }
 
@@ -129,10 +129,10 @@ impl Player {
         if trial.liveness == Liveness::None {
             return self.check_safety();
         }
-        self.come_to_rest(plan.rest());
+        self.converge(plan.convergence_timeout());
         // On a plain network this would shift the rest of the run, which regression seeds rely on.
         if self.findings.is_empty() && !trial.network_features().is_empty() {
-            self.call_roll();
+            self.check_queries();
         }
         if trial.liveness == Liveness::Eventual {
             return;
@@ -140,23 +140,23 @@ impl Player {
         if let Some(sustained) = &plan.sustained
             && self.findings.is_empty()
         {
-            self.keep_up(plan, sustained);
+            self.check_sustained_load(plan, sustained);
             let rest = self.rest;
-            self.come_to_rest(plan.rest());
+            self.converge(plan.convergence_timeout());
             self.rest = rest;
         }
         if let Some(missing) = plan.links
             && self.findings.is_empty()
         {
-            self.miss(plan, missing);
+            self.check_broken_links(plan, missing);
             let rest = self.rest;
-            self.come_to_rest(plan.rest());
+            self.converge(plan.convergence_timeout());
             self.rest = rest;
         }
         if let Some(death) = &plan.last_death
             && self.findings.is_empty()
         {
-            self.die(plan, death);
+            self.check_final_crash(plan, death);
         }
     }
 
@@ -169,7 +169,7 @@ impl Player {
             if is_done || !self.findings.is_empty() {
                 break;
             }
-            self.run(self.world.now() + self.pace.interval);
+            self.run(self.world.now() + self.input_rate.interval);
         }
         // This check presumes that every node learns the others' verdicts within a few rounds.
         let needs_liveness = |one: &Finding| matches!(one.violation, Violation::DeadToldUp { .. });
@@ -178,35 +178,36 @@ impl Player {
             .extend(found.filter(|one| !needs_liveness(one)).cloned());
     }
 
-    /// Has one more node die, and checks when that is told.
-    fn die(&mut self, plan: &Plan, death: &LastDeath) {
+    /// Crashes one more node, and checks that all others report it in time.
+    fn check_final_crash(&mut self, plan: &Plan, death: &LastDeath) {
         self.run(self.world.now() + death.quiet);
         let Some(victim) = last_death::victim(&self.world, plan.seed) else {
             return;
         };
-        let mut untold = Untold::of(&self.world, victim, Duration::ZERO);
-        let bound = death.bound * untold.patience(&self.world);
+        let mut pending = Untold::of(&self.world, victim, Duration::ZERO);
+        let bound = death.bound * pending.timeout_factor(&self.world);
         let died = self.world.now();
         self.perform(Action::Crash(victim));
-        while !untold.by().is_empty()
+        while !pending.by().is_empty()
             && let Some(step) = self.step(died + bound)
         {
-            if untold.look(&self.world, step) {
-                self.told = Some(step.at.since(died));
+            if pending.observe(&self.world, step) {
+                self.detection_time = Some(step.at.since(died));
             }
         }
         let at = self.world.now();
-        let about = untold.about();
+        let about = pending.about();
         let ago = at.since(died);
-        self.findings.extend(untold.by().iter().map(|host| Finding {
-            at,
-            host: *host,
-            violation: Violation::DeathUntold { about, ago },
-        }));
+        self.findings
+            .extend(pending.by().iter().map(|host| Finding {
+                at,
+                host: *host,
+                violation: Violation::DeathUntold { about, ago },
+            }));
     }
 
-    /// Has links go missing for long, and checks that views cease to change.
-    fn miss(&mut self, plan: &Plan, missing: Links) {
+    /// Breaks links for a long time, and checks that views stabilise.
+    fn check_broken_links(&mut self, plan: &Plan, missing: Links) {
         let site = |host: usize| narrow(plan.places.get(host).copied().unwrap_or(0));
         let faults = missing.faults(plan.hosts, site, Seeds::new(plan.seed));
         let ids = || (0..narrow(plan.hosts)).map(|number| FaultId::new(u32::MAX - 1 - number));
@@ -214,8 +215,8 @@ impl Player {
             self.world.perform(Action::Set(id, fault));
         }
         let interval = plan.config.interval;
-        let settled = self.world.now() + interval.saturating_mul(links::SETTLES);
-        let end = settled + interval.saturating_mul(links::WATCHED);
+        let settled = self.world.now() + interval.saturating_mul(links::SETTLE_INTERVALS);
+        let end = settled + interval.saturating_mul(links::STABLE_INTERVALS);
         let mut writer = 0;
         while self.world.now() < end {
             let next = end.min(self.world.now() + interval);
@@ -227,11 +228,11 @@ impl Player {
             if !self.findings.is_empty() {
                 break;
             }
-            // News of a member must not change what others hold of it.
+            // An update from a member must not change its status in any view.
             writer = (writer + 1) % plan.hosts;
             let command = Command::Set {
-                key: Key::new("links").expect("a legal key"),
-                value: Value::new(next.as_nanos().to_string()).expect("a legal value"),
+                key: Key::new("links").expect("a valid key"),
+                value: Value::new(next.as_nanos().to_string()).expect("a valid value"),
             };
             if let Some(step) = self
                 .world
@@ -245,23 +246,23 @@ impl Player {
         }
     }
 
-    /// Has nodes write, in a network that is whole but for a loss, and checks how late that is read.
-    fn keep_up(&mut self, plan: &Plan, sustained: &Sustained) {
+    /// Runs a sustained load on a connected, lossy network, and checks the replication latency.
+    fn check_sustained_load(&mut self, plan: &Plan, sustained: &Sustained) {
         let truth = self.world.truth();
         let hosts = self.world.hosts().iter();
         let live = hosts.filter(|host| truth.lives(host.node_id()));
         let live: Vec<HostId> = live.map(Host::id).collect();
-        // No episode has this name.
+        // No episode uses this id.
         let fault = FaultId::new(u32::MAX);
         let lossy = Fault {
             scope: Scope::Everywhere,
             effect: Effect::Loss(sustained.loss),
         };
         self.world.perform(Action::Set(fault, lossy));
-        let mut reading = Reading::new(sustained.bound, live.clone());
+        let mut tracker = LatencyTracker::new(sustained.bound, live.clone());
         let begins = self.world.now();
         for (after, writer, command) in sustained.writes.within(sustained.lasts, &live) {
-            self.read(&mut reading, begins + after);
+            self.read(&mut tracker, begins + after);
             if self.recording == Recording::On {
                 self.note(
                     begins + after,
@@ -269,37 +270,37 @@ impl Player {
                 );
             }
             let to = sustained.writes.to;
-            let before = Reading::own(&self.world, writer, to);
+            let before = LatencyTracker::own_position(&self.world, writer, to);
             let accepted = self.world.ask(writer, command);
             self.note_events(Step {
                 at: self.world.now(),
                 host: writer,
             });
             if matches!(accepted, Some(Ok(()))) {
-                reading.wrote(&self.world, writer, to, before);
+                tracker.wrote(&self.world, writer, to, before);
             }
-            if reading.late.is_some() {
+            if tracker.late.is_some() {
                 break;
             }
         }
         let until = self.world.now() + sustained.bound + plan.config.interval;
-        while !reading.is_all_read() && reading.late.is_none() && self.world.now() < until {
+        while !tracker.is_all_read() && tracker.late.is_none() && self.world.now() < until {
             let next = self.world.now() + plan.config.interval / 4;
-            self.read(&mut reading, next);
+            self.read(&mut tracker, next);
         }
         self.world.perform(Action::Mend(fault));
-        self.findings.extend(reading.finish(&self.world, sustained));
+        self.findings.extend(tracker.finish(&self.world, sustained));
     }
 
-    fn read(&mut self, reading: &mut Reading, until: Time) {
+    fn read(&mut self, tracker: &mut LatencyTracker, until: Time) {
         while let Some(step) = self.step(until) {
-            reading.look(&self.world, step.host);
+            tracker.observe(&self.world, step.host);
         }
     }
 
     /// Gives the cluster this much time to converge. Maps that together exceed what a node accepts
     /// have to report that, and to converge once their keys are deleted.
-    fn come_to_rest(&mut self, within: Duration) {
+    fn converge(&mut self, within: Duration) {
         let mut wrong = self.await_quiescence(within);
         let differs =
             |one: &Finding| matches!(one.violation, Violation::Map(MapViolation::Differs { .. }));
@@ -313,11 +314,12 @@ impl Player {
         self.findings.extend(wrong);
     }
 
-    /// Runs until all is well and stays so. Returns what is still wrong after `within`.
+    /// Runs until the cluster has converged and stayed so. Returns the violations that remain after
+    /// `within`.
     fn await_quiescence(&mut self, within: Duration) -> Vec<Finding> {
-        let interval = self.pace.interval;
+        let interval = self.input_rate.interval;
         let ended = self.world.now();
-        let mut well = 0;
+        let mut stable = 0;
         let mut wrong = Vec::new();
         let mut equal_reads = EqualReads::default();
         while self.world.now() < ended + within {
@@ -331,20 +333,20 @@ impl Player {
             if equal_reads.is_pending() || wrong.iter().any(reads_differ) {
                 let lasting = equal_reads.check(&self.world);
                 if !lasting.is_empty() {
-                    (well, wrong) = (0, lasting);
+                    (stable, wrong) = (0, lasting);
                     break;
                 }
             }
-            well = if wrong.is_empty() { well + 1 } else { 0 };
-            if well == 1 {
+            stable = if wrong.is_empty() { stable + 1 } else { 0 };
+            if stable == 1 {
                 self.rest = Some(self.world.now().since(ended));
             }
-            if well > STAYS {
+            if stable > STABLE_INTERVALS {
                 break;
             }
             self.run(self.world.now() + interval);
         }
-        if well <= STAYS {
+        if stable <= STABLE_INTERVALS {
             self.rest = None;
         }
         wrong
@@ -363,7 +365,7 @@ impl Player {
         while self.step(until).is_some() {}
     }
 
-    /// Gives one node its next input. In a storm there are no more.
+    /// Runs the next step, unless a message storm has been found.
     fn step(&mut self, until: Time) -> Option<Step> {
         if self
             .findings
@@ -374,7 +376,7 @@ impl Player {
         }
         let step = self.world.step(until)?;
         self.note_events(step);
-        let storm = self.pace.note(step.at);
+        let storm = self.input_rate.note(step.at);
         self.findings.extend(storm.map(|violation| Finding {
             at: step.at,
             host: step.host,
@@ -388,10 +390,10 @@ impl Player {
             return;
         }
         let events = self.world.events().iter();
-        let told: Vec<String> = events
+        let lines: Vec<String> = events
             .map(|event| format!("  {} {}", step.host, trace_text::event(event)))
             .collect();
-        for text in told {
+        for text in lines {
             self.note(step.at, &text);
         }
     }
@@ -408,8 +410,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_storm_is_more_inputs_within_an_interval_than_its_nodes_may_get() {
-        let mut pace = Pace {
+    fn exceeding_the_input_limit_within_one_interval_is_a_storm() {
+        let mut input_rate = InputRate {
             interval: Duration::from_secs(1),
             limit: 3,
             began: Time::default(),
@@ -417,7 +419,7 @@ mod tests {
         };
         let at = |millis: u64| Time::from_nanos(millis * 1_000_000);
         let storms: Vec<bool> = [0, 10, 20, 1000, 1010, 1020, 1030, 2000]
-            .map(|millis| pace.note(at(millis)).is_some())
+            .map(|millis| input_rate.note(at(millis)).is_some())
             .into();
         let expected = [false, false, false, false, false, false, true, false];
         assert_eq!(storms, expected);

@@ -18,8 +18,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const ANSWER_BYTES: usize = 300;
 
 impl Player {
-    /// Has each live node query all others in turn.
-    pub(super) fn call_roll(&mut self) {
+    /// Makes each live node query all others in turn.
+    pub(super) fn check_queries(&mut self) {
         self.world.set_answers(Some(Answers {
             after: Duration::ZERO,
             payload: Value::new(vec![b'a'; ANSWER_BYTES]).expect("a valid value"),
