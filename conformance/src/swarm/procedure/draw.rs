@@ -233,7 +233,10 @@ mod tests {
                     && it.has_stores == has_stores
                     && it.hosts[0].seeds.len() == first_node_seeds
             };
-            assert!(drawn.iter().any(is_match), "{first_node_seeds} {has_stores}");
+            assert!(
+                drawn.iter().any(is_match),
+                "{first_node_seeds} {has_stores}"
+            );
         }
     }
 }

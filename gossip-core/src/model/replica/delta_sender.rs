@@ -156,7 +156,7 @@ impl DeltaSender {
         if let Some(mut session) = self
             .take_session(|session| is_same(session) && !session.is_known() && is_match(session))
         {
-            session.vector.learn(map, advertised);
+            session.learn_more(map, advertised);
             return self.conclude(map, pull, session);
         }
         self.latest = self.latest.wrapping_add(1).max(1);
@@ -438,6 +438,23 @@ impl Session {
     /// Whether `vector` has the hash that the peer advertised, and so is the peer's version vector.
     fn is_known(&self) -> bool {
         self.vector.hash().to_le_bytes() == self.hash
+    }
+
+    /// Adds the entries of a further request to a version vector that is still unknown.
+    ///
+    /// The vector started as a copy of the map's, which may have changed since. A peer that sends
+    /// only the entries that differ refers to the current one, so that is tried as a base too.
+    fn learn_more(&mut self, map: &Map, advertised: impl Iterator<Item = VectorItem> + Clone) {
+        self.vector.learn(map, advertised.clone());
+        let is_part = (advertised.clone()).any(|item| matches!(item, VectorItem::Complete(..)));
+        if self.is_known() || is_part {
+            return;
+        }
+        let mut current = VersionVector::of(map);
+        current.learn(map, advertised);
+        if current.hash().to_le_bytes() == self.hash {
+            self.vector = current;
+        }
     }
 
     /// Whether this is the given session, and it is ready to write chunks.

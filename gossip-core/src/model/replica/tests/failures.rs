@@ -410,6 +410,23 @@ fn a_rebuilt_live_set_frees_the_previous_one() {
     assert_eq!(waiting, [waiting[0]; 5]);
 }
 
+#[test]
+fn a_peer_is_served_although_its_digest_arrived_before_the_sender_had_the_map() {
+    let (mut writer, mut peer, mut source) = (map(1), map(2), map(3));
+    put(&mut peer, 10, "own", "v");
+    put(&mut writer, 20, "first", "v");
+    sync_both(&mut writer, &mut peer);
+    put(&mut writer, 30, "second", "v");
+
+    let (mut sender, pull) = (DeltaSender::default(), peer.pull(true));
+    let reply = sender.on_pull(&source, peer.own(), &pull, core::iter::empty());
+    assert!(reply.unexplained);
+    sync_from(&mut source, &writer);
+    let differs = VectorItem::Frontier(writer.own(), peer.frontier(writer.own()));
+    let reply = sender.on_pull(&source, peer.own(), &pull, core::iter::once(differs));
+    assert!(reply.serve.is_some(), "{reply:?}");
+}
+
 /// A replica's full version vector, as the items of a request.
 pub(super) fn table(map: &Map) -> Vec<VectorItem> {
     let complete = [VectorItem::Complete(None, None)].into_iter();
