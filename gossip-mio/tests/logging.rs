@@ -113,7 +113,7 @@ fn healthy_cluster() -> Cluster {
         cluster.set(0, key, "private");
         cluster.put(0, key, "private");
         cluster.pass(SECOND / 25);
-        cluster.mend();
+        cluster.heal();
     }
     cluster.pass(SECOND);
     cluster.disturb(Scope::Everywhere, Effect::Loss(0.1));
@@ -158,7 +158,7 @@ fn a_subscriber_does_not_change_behaviour() {
     let run = || {
         let cluster = healthy_cluster();
         let metrics = (0..6).map(|number| cluster.node(number).metrics());
-        (metrics.collect::<Vec<_>>(), cluster.told().to_vec())
+        (metrics.collect::<Vec<_>>(), cluster.events().to_vec())
     };
     capture(|| {
         let unobserved = tracing::subscriber::with_default(NoSubscriber::new(), run);
@@ -321,7 +321,7 @@ fn failures_and_recoveries_of_many_members_are_rate_limited() {
         let mut cluster = Cluster::of(10).form();
         cluster.cut_off([0]);
         cluster.pass(35 * SECOND);
-        cluster.mend();
+        cluster.heal();
         cluster.pass(20 * SECOND);
     });
     for message in ["marked a member down", "member recovered"] {

@@ -179,7 +179,7 @@ impl Cluster {
     pub(crate) fn hosts(&self) -> Vec<f64> {
         let hosts = self.world.hosts();
         let running = hosts.iter().filter(|host| host.runs());
-        let words = running.flat_map(|host| self.world.spoken_against(host.node_id()));
+        let words = running.flat_map(|host| self.world.doubted_by(host.node_id()));
         let mut against: BTreeMap<NodeId, [u32; 2]> = BTreeMap::new();
         for (about, word) in words {
             let [suspect, down] = against.entry(about).or_default();

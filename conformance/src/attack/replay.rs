@@ -90,7 +90,7 @@ impl Played {
     fn new(nodes: usize) -> Self {
         let keys = vec![SecretKey::new([1; 32])];
         let mut played = Self {
-            cluster: Loopback::new(nodes).keeping(),
+            cluster: Loopback::new(nodes).recording(),
             keys,
         };
         for node in 0..nodes {

@@ -268,7 +268,7 @@ impl Maps {
     }
 
     /// The same as [`check_event`](Self::check_event).
-    //DEPRECATE check_event
+    #[deprecated(note = "use `check_event`")]
     pub fn told(&mut self, node: NodeId, event: &Event) -> Option<Violation> {
         self.check_event(node, event)
     }

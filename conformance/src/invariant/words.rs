@@ -99,7 +99,7 @@ impl Words {
 
     /// The same as [`check_event`](Self::check_event).
     #[must_use]
-    //DEPRECATE check_event
+    #[deprecated(note = "use `check_event`")]
     pub fn told(&self, by: &Teller, event: &Event, now: Duration) -> Option<Violation> {
         self.check_event(by, event, now)
     }

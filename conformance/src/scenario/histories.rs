@@ -52,14 +52,15 @@ impl Histories {
         let (victim, mut untold) = draw_victim(&mut cluster, &history.living, settled);
         let watchers = untold.by().len();
         let flaps = untold.flaps(&cluster.world);
-        let max_intervals = DETECTION_INTERVALS.saturating_mul(untold.patience(&cluster.world));
+        let max_intervals =
+            DETECTION_INTERVALS.saturating_mul(untold.timeout_factor(&cluster.world));
         let died = cluster.world.now();
         cluster.perform(Action::Crash(victim));
         let mut detections = Vec::new();
         while !untold.by().is_empty()
             && let Some(step) = cluster.step(died + self.limit)
         {
-            if untold.look(&cluster.world, step) {
+            if untold.observe(&cluster.world, step) {
                 detections.push((step.host, step.at.since(died)));
             }
         }

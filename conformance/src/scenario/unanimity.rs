@@ -19,7 +19,7 @@ impl Unanimity {
     pub(crate) fn new(world: &World, holds: &impl Fn(&Node) -> bool) -> Self {
         let ask = |host: &Host| match host.node() {
             Some(node) => holds(node),
-            None => host.lives() > 0,
+            None => host.starts() > 0,
         };
         let holds: Vec<bool> = world.hosts().iter().map(ask).collect();
         let missing = holds.iter().filter(|&&holds| !holds).count();

@@ -304,7 +304,7 @@ impl Host {
 
     /// The same as [`starts`](Self::starts).
     #[must_use]
-    //DEPRECATE starts
+    #[deprecated(note = "use `starts`")]
     pub const fn lives(&self) -> u32 {
         self.starts
     }

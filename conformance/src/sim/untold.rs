@@ -67,7 +67,7 @@ impl Untold {
     }
 
     /// The same as [`observe`](Self::observe).
-    //DEPRECATE observe
+    #[deprecated(note = "use `observe`")]
     pub fn look(&mut self, world: &World, step: Step) -> bool {
         self.observe(world, step)
     }
@@ -92,7 +92,7 @@ impl Untold {
 
     /// The same as [`timeout_factor`](Self::timeout_factor).
     #[must_use]
-    //DEPRECATE timeout_factor
+    #[deprecated(note = "use `timeout_factor`")]
     pub fn patience(&self, world: &World) -> u32 {
         self.timeout_factor(world)
     }

@@ -6,48 +6,48 @@ use super::{Cluster, Loopback, Told};
 
 impl Cluster {
     /// The same as [`heal`](Self::heal).
-    //DEPRECATE heal
+    #[deprecated(note = "use `heal`")]
     pub fn mend(&mut self) {
         self.heal();
     }
 
     /// The same as [`is_converged`](Self::is_converged).
     #[must_use]
-    //DEPRECATE is_converged
+    #[deprecated(note = "use `is_converged`")]
     pub fn is_at_rest(&self) -> bool {
         self.is_converged()
     }
 
     /// The same as [`assert_converged`](Self::assert_converged).
     #[track_caller]
-    //DEPRECATE assert_converged
+    #[deprecated(note = "use `assert_converged`")]
     pub fn assert_at_rest(&self) {
         self.assert_converged();
     }
 
     /// The same as [`events`](Self::events).
     #[must_use]
-    //DEPRECATE events
+    #[deprecated(note = "use `events`")]
     pub fn told(&self) -> &[Told] {
         self.events()
     }
 
     /// The same as [`take_events`](Self::take_events).
-    //DEPRECATE take_events
+    #[deprecated(note = "use `take_events`")]
     pub fn take_told(&mut self) -> Vec<Told> {
         self.take_events()
     }
 
     /// The same as [`count_events`](Self::count_events).
     #[must_use]
-    //DEPRECATE count_events
+    #[deprecated(note = "use `count_events`")]
     pub fn count_told(&self, wanted: impl Fn(&Event) -> bool) -> usize {
         self.count_events(wanted)
     }
 
     /// The same as [`has_emitted`](Self::has_emitted).
     #[must_use]
-    //DEPRECATE has_emitted
+    #[deprecated(note = "use `has_emitted`")]
     pub fn tells(&self, by: usize, wanted: impl Fn(&Event) -> bool) -> bool {
         self.has_emitted(by, wanted)
     }
@@ -56,21 +56,21 @@ impl Cluster {
 impl Loopback {
     /// The same as [`recording`](Self::recording).
     #[must_use]
-    //DEPRECATE recording
+    #[deprecated(note = "use `recording`")]
     pub const fn keeping(self) -> Self {
         self.recording()
     }
 
     /// The same as [`is_converged`](Self::is_converged).
     #[must_use]
-    //DEPRECATE is_converged
+    #[deprecated(note = "use `is_converged`")]
     pub fn is_well(&self) -> bool {
         self.is_converged()
     }
 
     /// The same as [`count_events`](Self::count_events).
     #[must_use]
-    //DEPRECATE count_events
+    #[deprecated(note = "use `count_events`")]
     pub fn count_told(&self, wanted: impl Fn(&Event) -> bool) -> usize {
         self.count_events(wanted)
     }

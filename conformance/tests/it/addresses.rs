@@ -158,7 +158,7 @@ fn a_matching_syn_from_an_unvalidated_address_gets_no_reply() {
     assert_eq!(kind, Some(forge::message::PING), "a challenge is a ping");
     assert_eq!(cluster.node(0).metrics().challenges, challenges + 1);
     cluster.pass(10 * SECOND);
-    assert!(cluster.is_well());
+    assert!(cluster.is_converged());
 }
 
 /// A node cannot distinguish a liveness probe from an address challenge, because both are pings.

@@ -22,7 +22,10 @@ fn formed(seed: u64, nodes: usize, dissemination: Dissemination) -> Cluster {
             key: key("schema"),
             value: None,
         };
-        let emitted = cluster.take_told().into_iter().map(|emitted| emitted.event);
+        let emitted = cluster
+            .take_events()
+            .into_iter()
+            .map(|emitted| emitted.event);
         assert_eq!(
             emitted.collect::<Vec<_>>(),
             [reached],
@@ -65,7 +68,7 @@ impl Migration {
     /// Handles the events of the last millisecond.
     fn look(&mut self, begins: Duration) {
         let first = self.cluster.id(0);
-        for Told { by, event, .. } in self.cluster.take_told() {
+        for Told { by, event, .. } in self.cluster.take_events() {
             let passed = self.cluster.now() - begins;
             match event {
                 Event::AttributeChanged { id, value, .. } if id == first => {
@@ -140,18 +143,18 @@ fn a_differing_node_is_listed_and_a_down_node_is_ignored() {
         (4, vec![last])
     );
 
-    cluster.take_told();
+    cluster.take_events();
     cluster.crash(4);
     cluster.pass(20 * SECOND);
     let is_reached = |event: &Event| matches!(event, Event::AgreementReached { .. });
-    assert_eq!(cluster.count_told(is_reached), 4);
+    assert_eq!(cluster.count_events(is_reached), 4);
 
     // It restarts without a schema, which breaks the agreement again.
-    cluster.take_told();
+    cluster.take_events();
     cluster.start(4);
     cluster.pass(5 * SECOND);
     let is_lost = |event: &Event| matches!(event, Event::AgreementLost { .. });
-    assert_eq!(cluster.count_told(is_lost), 4);
+    assert_eq!(cluster.count_events(is_lost), 4);
 }
 
 fn position(host: HostId) -> usize {
@@ -276,7 +279,7 @@ fn nothing_is_agreed_before_joining_or_while_leaving() {
             cluster.set(number, "schema", "v4");
         }
         cluster.pass(5 * SECOND);
-        cluster.take_told();
+        cluster.take_events();
         for number in 0..4 {
             cluster.set(number, "schema", "v5");
         }
@@ -288,14 +291,17 @@ fn nothing_is_agreed_before_joining_or_while_leaving() {
         assert!(!cluster.node(5).agreement(&key("schema")).is_reached());
         cluster.pass(10 * SECOND);
         let reached = |event: &Event| matches!(event, Event::AgreementReached { .. });
-        assert!(!cluster.tells(4, reached), "node 4 is leaving, seed {seed}");
         assert!(
-            !cluster.tells(5, reached),
+            !cluster.has_emitted(4, reached),
+            "node 4 is leaving, seed {seed}"
+        );
+        assert!(
+            !cluster.has_emitted(5, reached),
             "node 5 has no schema, seed {seed}"
         );
         cluster.set(5, "schema", "v5");
         cluster.pass(SECOND);
-        assert!(cluster.tells(5, reached), "seed {seed}");
+        assert!(cluster.has_emitted(5, reached), "seed {seed}");
     }
 }
 
@@ -309,7 +315,7 @@ fn a_direct_change_of_the_agreed_value_is_reported() {
         cluster.set(0, "schema", version);
     }
     cluster.pass(SECOND);
-    let emitted = cluster.take_told().into_iter();
+    let emitted = cluster.take_events().into_iter();
     let agreed: Vec<_> = emitted
         .filter_map(|emitted| match emitted.event {
             Event::AgreementReached { value, .. } => Some(value),

@@ -42,7 +42,7 @@ fn a_member_keeps_its_age_after_isolation_and_removal() {
     let began = cluster.node(number).generation();
     cluster.isolate([number]);
     cluster.pass(4 * MINUTE);
-    cluster.mend();
+    cluster.heal();
     let all: Vec<usize> = cluster.numbers().collect();
     cluster.until(2 * MINUTE, |cluster| cluster.is_whole(&all));
     cluster.pass(5 * SECOND);
@@ -81,7 +81,7 @@ fn the_minority_side_of_a_partition_is_advised_to_stop() {
     );
     let (stop, go_on) = (Advice::Stop, Advice::GoOn);
     assert_eq!(advice, [stop, stop, go_on, go_on, go_on]);
-    cluster.mend();
+    cluster.heal();
     cluster.pass(10 * SECOND);
     assert_eq!(review(&cluster), [Advice::GoOn; 5]);
 }
@@ -100,7 +100,7 @@ fn a_ring_is_adopted_only_when_all_members_advertise_it() {
         }
         for _ in 0..100 {
             cluster.pass(10 * MILLI);
-            for emitted in cluster.take_told() {
+            for emitted in cluster.take_events() {
                 let (node, agreed) = (cluster.node(emitted.by), &mut agreed[emitted.by]);
                 if agreed.settle(node).is_some() {
                     settled += 1;

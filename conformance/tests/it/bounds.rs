@@ -14,7 +14,7 @@ fn a_crash_is_detected_however_many_members_crashed_before() {
         receive(&mut cluster, guests, Cluster::crash);
         cluster.crash(stay - 1);
         cluster.pass(10 * MINUTE);
-        cluster.assert_at_rest();
+        cluster.assert_converged();
     }
 }
 
@@ -33,7 +33,7 @@ fn members_that_left_make_room_for_newcomers() {
         cluster.pass(5 * MINUTE);
         cluster.start(5);
         cluster.pass(MINUTE);
-        cluster.assert_at_rest();
+        cluster.assert_converged();
     }
 }
 
@@ -60,7 +60,7 @@ fn writes_replicate_however_many_members_crash_at_once() {
         assert_eq!(shown.as_deref(), Some("after"), "n{other} at n{one}");
     }
     cluster.pass(10 * MINUTE);
-    cluster.assert_at_rest();
+    cluster.assert_converged();
 }
 
 /// If a voter's list has no room to mark all its votes as removals, peers must not treat the
@@ -72,11 +72,11 @@ fn crashed_members_stay_down_when_removals_exceed_the_vote_list() {
     let mut cluster = Cluster::of(40).seeds([0, 1]).seed(2).config(few).form();
     (15..40).for_each(|number| cluster.crash(number));
     cluster.pass(MINUTE);
-    cluster.take_told();
+    cluster.take_events();
     cluster.pass(11 * MINUTE);
-    let ups = cluster.count_told(|event| matches!(event, Event::MemberUp { .. }));
+    let ups = cluster.count_events(|event| matches!(event, Event::MemberUp { .. }));
     assert_eq!(ups, 0);
-    cluster.assert_at_rest();
+    cluster.assert_converged();
 }
 
 /// The votes against many members must fit a datagram, and must remain valid after their authors

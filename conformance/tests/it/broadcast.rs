@@ -46,9 +46,9 @@ type Deliveries = Vec<(Duration, usize, Generation, String)>;
 
 fn run(cluster: &mut Cluster, time: Duration) -> Deliveries {
     let begins = cluster.world.now();
-    cluster.take_told();
+    cluster.take_events();
     cluster.pass(time);
-    let delivered = cluster.take_told().into_iter();
+    let delivered = cluster.take_events().into_iter();
     let delivered = delivered.filter_map(|delivered| match delivered.event {
         Event::Broadcast {
             incarnation_start: incarnation,
@@ -111,7 +111,7 @@ fn a_partitioned_node_gets_a_broadcast_later_unless_it_has_expired() {
             cluster.broadcast(0, "news", "two");
             let delivered = run(&mut cluster, seconds * SECOND);
             assert_eq!(readers(&delivered), [1, 1, 2, 2, 3, 3]);
-            cluster.mend();
+            cluster.heal();
             let delivered = run(&mut cluster, 30 * SECOND);
             let payloads: Vec<&str> = delivered
                 .iter()
@@ -172,7 +172,7 @@ fn expired_broadcasts_leave_no_state() {
         assert!(state(&cluster) > before + 1000);
         run(&mut cluster, 40 * SECOND);
         assert!(state(&cluster) < before + 100, "{} bytes", state(&cluster));
-        cluster.assert_at_rest();
+        cluster.assert_converged();
         for number in 0..5 {
             let held = cluster
                 .node(number)
@@ -198,7 +198,7 @@ fn raising_the_generation_does_not_repeat_broadcasts() {
         assert!(born < remembered);
         cluster.broadcast(4, "news", "early");
         run(&mut cluster, 5 * SECOND);
-        cluster.mend();
+        cluster.heal();
         let delivered = run(&mut cluster, 15 * SECOND);
         assert!(cluster.node(4).generation() > remembered);
         assert_eq!(readers(&delivered), [0, 1, 2, 3]);
@@ -212,7 +212,7 @@ fn raising_the_generation_does_not_repeat_broadcasts() {
                     .all(|(_, _, incarnation, _)| *incarnation == born)
             );
         }
-        cluster.assert_at_rest();
+        cluster.assert_converged();
     }
 }
 
@@ -256,7 +256,7 @@ fn a_broadcast_from_a_slow_clock_reaches_nodes_that_marked_the_sender_down() {
         cluster.pass(10 * SECOND);
         assert_eq!(cluster.status(0, 2), Some(Status::Down));
         cluster.broadcast(2, "news", "hello");
-        cluster.mend();
+        cluster.heal();
         assert_eq!(readers(&run(&mut cluster, 5 * SECOND)), [0, 1, 3]);
     }
 }
@@ -304,13 +304,13 @@ fn hundreds_of_broadcasts_a_second_reach_all_within_a_second() {
         let mut cluster = path.form(Cluster::of(8).config(brief));
         cluster.disturb(Scope::Everywhere, Effect::Loss(0.1));
         let (each, seconds) = (250, 3);
-        cluster.take_told();
+        cluster.take_events();
         for number in 0..each * seconds {
             cluster.broadcast(0, "forget", number.to_string());
             cluster.pass(SECOND / each);
         }
         cluster.pass(SECOND);
-        let heard = cluster.count_told(|event| matches!(event, Event::Broadcast { .. }));
+        let heard = cluster.count_events(|event| matches!(event, Event::Broadcast { .. }));
         assert_eq!(heard, 7 * usize::try_from(each * seconds).unwrap());
     }
 }

@@ -31,7 +31,7 @@ fn send_many(cluster: &mut Cluster, sender: usize, count: u64) {
 fn received(cluster: &Cluster, receiver: usize) -> (Vec<u64>, Vec<(u64, u64)>) {
     let (mut numbers, mut missed) = (Vec::new(), Vec::new());
     for emitted in cluster
-        .told()
+        .events()
         .iter()
         .filter(|emitted| emitted.by == receiver)
     {
@@ -132,7 +132,7 @@ fn missing_the_last_broadcasts_of_a_stream_is_reported() {
     cluster.cut_off([2]);
     send_many(&mut cluster, 0, 3);
     cluster.pass(20 * SECOND);
-    cluster.mend();
+    cluster.heal();
     cluster.pass(15 * SECOND);
     let newcomer = cluster.add("newcomer");
     cluster.start(newcomer);
@@ -146,7 +146,7 @@ fn crash_after_a_gap(cluster: &mut Cluster) {
     cluster.cut_off([0]);
     send_many(cluster, 0, 1);
     cluster.pass(100 * MILLI);
-    cluster.mend();
+    cluster.heal();
     send_many(cluster, 0, 1);
     // Long enough for the push, but not for a repair.
     cluster.pass(10 * MILLI);
@@ -179,7 +179,7 @@ fn broadcasts_missed_while_their_sender_was_removed_are_reported() {
     cluster.command(1, Command::Forget { id });
     send_many(&mut cluster, 0, 3);
     cluster.pass(10 * SECOND);
-    cluster.mend();
+    cluster.heal();
     cluster.pass(20 * SECOND);
     assert_eq!(received(&cluster, 1), (vec![1, 2], vec![(3, 5)]));
 }
@@ -195,7 +195,7 @@ fn a_leave_waits_until_a_burst_is_pushed() {
     cluster.leave(0);
     cluster.pass(SECOND);
     assert_received(&cluster, [1], 1200);
-    assert!(cluster.tells(0, |event| *event == Event::LeaveCompleted));
+    assert!(cluster.has_emitted(0, |event| *event == Event::LeaveCompleted));
 }
 
 #[test]
@@ -214,7 +214,7 @@ fn an_old_member_is_reported_once_the_channel_was_used() {
             }
         )
     };
-    assert!(cluster.tells(0, is_report) && cluster.tells(1, is_report));
+    assert!(cluster.has_emitted(0, is_report) && cluster.has_emitted(1, is_report));
 }
 
 #[test]
@@ -238,7 +238,7 @@ fn random_faults_and_changes_of_path_keep_order_and_lose_nothing_unexpired() {
             match below(12) {
                 0 => cluster.cut_off([node]),
                 1 => cluster.disturb(Scope::Everywhere, Effect::Loss(0.3)),
-                2 | 3 => cluster.mend(),
+                2 | 3 => cluster.heal(),
                 4 => cluster.restart(old),
                 5 => {
                     old = node;
@@ -249,7 +249,7 @@ fn random_faults_and_changes_of_path_keep_order_and_lose_nothing_unexpired() {
             }
             cluster.pass(below(4).pow(6) * 4 * MILLI);
         }
-        cluster.mend();
+        cluster.heal();
         cluster.pass(MINUTE);
         assert_eq!(cluster.world.check_quiescence(), []);
     }
@@ -293,7 +293,7 @@ fn retention_is_bounded_and_spares_a_quiet_sender() {
     };
     assert_eq!(retained(0), 1);
     assert!((2..11).map(retained).all(|held| (50..80).contains(&held)));
-    cluster.mend();
+    cluster.heal();
     cluster.pass(30 * SECOND);
     let (numbers, missed) = received(&cluster, 11);
     let missed: u64 = missed.iter().map(|(first, last)| last - first + 1).sum();
@@ -317,7 +317,7 @@ fn order_holds_while_an_old_member_comes_and_goes() {
             cluster.pass(100 * MILLI);
         }
     }
-    cluster.mend();
+    cluster.heal();
     cluster.pass(10 * SECOND);
     assert_received(&cluster, 1..4, sent);
     let sender = cluster.node(1).member(cluster.id(0)).unwrap();
@@ -333,7 +333,7 @@ fn a_broadcast_in_the_log_waits_for_earlier_ones_on_the_channel() {
     cluster.world.withdraw_capabilities(host(0));
     send_many(&mut cluster, 0, 2);
     cluster.pass(2 * SECOND);
-    cluster.mend();
+    cluster.heal();
     cluster.pass(5 * SECOND);
     assert_received(&cluster, 1..3, 4);
 }
@@ -370,7 +370,7 @@ fn broadcasts_just_before_a_leave_or_during_a_join_arrive() {
     send_many(&mut cluster, newcomer, 500);
     cluster.leave(newcomer);
     cluster.pass(5 * SECOND);
-    cluster.mend();
+    cluster.heal();
     cluster.pass(15 * SECOND);
     assert_received(&cluster, 0..5, 503);
 }
@@ -387,7 +387,7 @@ fn broadcasts_are_repaired_across_datacenters_and_nat() {
         cluster.cut_off(4..8);
         send_many(&mut cluster, 0, 100);
         cluster.pass(2 * SECOND);
-        cluster.mend();
+        cluster.heal();
         cluster.disturb(Scope::Everywhere, Effect::Loss(0.1));
         send_many(&mut cluster, 0, 100);
         cluster.pass(10 * SECOND);
@@ -402,7 +402,7 @@ fn a_large_backlog_does_not_overflow_the_event_queue() {
     cluster.cut_off([1]);
     send_many(&mut cluster, 0, 1);
     cluster.pass(100 * MILLI);
-    cluster.mend();
+    cluster.heal();
     send_many(&mut cluster, 0, 500);
     cluster.pass(2 * SECOND);
     assert_received(&cluster, [1], 501);

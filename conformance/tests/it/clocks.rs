@@ -47,9 +47,9 @@ fn writes_replicate_again_after_a_clock_steps_ahead_and_back() {
         let mut cluster = Cluster::of(6).form();
         cluster.pass(30 * SECOND);
         cluster.put(0, "before", "0");
-        cluster.take_told();
+        cluster.take_events();
         cluster.set_clock(0, ahead);
-        assert!(cluster.tells(0, deviates), "at once");
+        assert!(cluster.has_emitted(0, deviates), "at once");
         for step in 0..10 {
             let refused = cluster.ask(0, put("meanwhile", "1"));
             assert!(
@@ -70,9 +70,9 @@ fn writes_replicate_again_after_a_clock_steps_ahead_and_back() {
         cluster.until(5 * SECOND, |cluster| all_read(cluster, "a", "3"));
         cluster.pass(10 * SECOND);
         cluster.assert_maps_agree();
-        assert_eq!(cluster.count_told(deviates), 1);
+        assert_eq!(cluster.count_events(deviates), 1);
         assert_eq!(
-            cluster.count_told(|event| *event == Event::OwnClockAgrees),
+            cluster.count_events(|event| *event == Event::OwnClockAgrees),
             1
         );
         assert_eq!(cluster.downs().len(), 0);
@@ -103,13 +103,13 @@ fn writes_with_future_stamps_replicate_and_can_be_replaced() {
         }
         cluster.delete(0, "other");
         cluster.pass(SECOND);
-        cluster.mend();
+        cluster.heal();
         cluster.pass(90 * SECOND);
         cluster.assert_all_read("k", &["new 19"]);
         cluster.put(4, "k3", "replaced");
         cluster.delete(4, "k4");
         if !foreign {
-            assert!(cluster.tells(0, deviates));
+            assert!(cluster.has_emitted(0, deviates));
         }
         for n in &apart {
             cluster.set_clock(*n, 0);
@@ -154,7 +154,7 @@ fn a_node_that_starts_with_a_fast_clock_reports_it_and_joins_once_corrected() {
             cluster.crash(*n);
         }
         cluster.pass(20 * SECOND);
-        cluster.take_told();
+        cluster.take_events();
         for n in &late {
             cluster.set_clock(*n, HOUR);
             cluster.start(*n);
@@ -162,7 +162,7 @@ fn a_node_that_starts_with_a_fast_clock_reports_it_and_joins_once_corrected() {
         cluster.pass(10 * SECOND);
         for n in &late {
             let own = cluster
-                .told()
+                .events()
                 .iter()
                 .find_map(|emitted| match emitted.event {
                     Event::OwnClockDeviates { by } if emitted.by == *n => Some(by),
@@ -183,7 +183,7 @@ fn a_node_that_starts_with_a_fast_clock_reports_it_and_joins_once_corrected() {
                 } => *of == id && *address == Some(where_it_is),
                 _ => false,
             };
-            assert!(cluster.tells(1, names));
+            assert!(cluster.has_emitted(1, names));
         }
         let refused = cluster.ask(5, put("k", "1"));
         assert!(matches!(refused, Err(CommandError::ClockAhead { .. })));
@@ -200,7 +200,7 @@ fn a_node_that_starts_with_a_fast_clock_reports_it_and_joins_once_corrected() {
         cluster.pass(10 * SECOND);
         assert_eq!(cluster.attribute(1, 5, "role").as_deref(), Some("db"));
         cluster.assert_maps_agree();
-        cluster.assert_at_rest();
+        cluster.assert_converged();
     }
 }
 
@@ -217,14 +217,14 @@ fn a_node_that_starts_with_a_slow_clock_reports_it_and_joins_once_corrected() {
         matches!(event, Event::OwnClockDeviates { by: ClockDeviation::Behind(by) }
             if by.abs_diff(Duration::from_secs(3600)) < 3 * SECOND)
     };
-    assert!(cluster.tells(8, behind));
-    let skews = cluster.told().iter();
+    assert!(cluster.has_emitted(8, behind));
+    let skews = cluster.events().iter();
     let skews = skews.filter(|emitted| emitted.by == 8 && is_skew(&emitted.event));
     assert!(skews.count() <= 16, "once a minute for each member");
     let late = cluster.id(8);
     let names = |event: &Event| matches!(event, Event::ClockSkew { id, by: ClockDeviation::Behind(_), .. } if *id == late);
     assert!(
-        (0..8).any(|n| cluster.tells(n, names)),
+        (0..8).any(|n| cluster.has_emitted(n, names)),
         "its peers report it"
     );
     cluster.set_clock(8, 0);
@@ -249,7 +249,7 @@ fn a_wrong_backward_clock_step_changes_no_generation() {
     cluster.set_clock(0, -2 * HOUR);
     cluster.put(0, "k", "1");
     cluster.pass(10 * SECOND);
-    assert!(cluster.tells(0, deviates));
+    assert!(cluster.has_emitted(0, deviates));
     assert!(all_read(&cluster, "k", "1"), "its stamps keep increasing");
     cluster.set_clock(0, 0);
     cluster.pass(10 * SECOND);
@@ -268,7 +268,7 @@ fn a_minority_of_wrong_clocks_does_not_affect_the_others() {
     }
     cluster.pass(120 * SECOND);
     for n in cluster.numbers() {
-        assert_eq!(cluster.tells(n, deviates), n < 3, "n{n}");
+        assert_eq!(cluster.has_emitted(n, deviates), n < 3, "n{n}");
     }
     for n in [3, 4, 5, 6] {
         cluster.put(n, "k", "1");
@@ -289,7 +289,7 @@ fn clock_drift_and_small_corrections_emit_no_event() {
         assert!(all_read(&cluster, "k", &step.to_string()));
     }
     assert_eq!(
-        cluster.count_told(|event| deviates(event) || is_skew(event)),
+        cluster.count_events(|event| deviates(event) || is_skew(event)),
         0
     );
 }
@@ -308,9 +308,9 @@ fn forged_clock_readings_are_ignored() {
     cluster.forge(&short);
     assert_eq!(cluster.node(0).metrics().dropped.malformed, 1);
     cluster.pass(10 * SECOND);
-    assert_eq!(cluster.count_told(deviates), 0);
+    assert_eq!(cluster.count_events(deviates), 0);
     assert!(cluster.node(0).metrics().clock_ahead_ms.abs() < 2000);
-    assert!(cluster.is_well());
+    assert!(cluster.is_converged());
 }
 
 /// In a small datacenter, a node that is not a bridge samples few clocks, however large the cluster
@@ -331,7 +331,7 @@ fn a_node_with_few_peers_still_detects_that_its_clock_is_wrong() {
         };
         let wrong = first.into_iter().find(seen).unwrap();
         cluster.set_clock(wrong, 2 * HOUR);
-        assert!(cluster.tells(wrong, deviates), "bridge: {is_bridge}");
+        assert!(cluster.has_emitted(wrong, deviates), "bridge: {is_bridge}");
         let refused = cluster.ask(wrong, put("k", "1"));
         assert!(matches!(refused, Err(CommandError::ClockAhead { .. })));
         cluster.set_clock(wrong, 0);
@@ -355,7 +355,7 @@ fn a_temporarily_fast_clock_expires_no_value() {
     cluster.command(0, put("one", Policy::LastWriteWins, None));
     cluster.pass(MILLI);
     cluster.command(1, put("two", Policy::LastWriteWins, Some(day)));
-    cluster.mend();
+    cluster.heal();
     cluster.pass(60 * SECOND);
     cluster.assert_all_read("k", &["two"]);
     for ahead in [30 * 24 * HOUR, 2 * HOUR] {

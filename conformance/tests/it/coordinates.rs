@@ -66,9 +66,9 @@ fn only_members_that_opt_in_have_coordinates_and_any_member_reads_them() {
     let far = Effect::Delay(Delay::constant(20 * MILLI));
     cluster.disturb(Scope::Across(hosts([3])), far);
     cluster.pass(3 * SECOND);
-    cluster.take_told();
+    cluster.take_events();
     cluster.pass(MINUTE);
-    assert_eq!(cluster.told(), []);
+    assert_eq!(cluster.events(), []);
     assert_estimate(&cluster, 0, (1, 2), 10);
     assert_estimate(&cluster, 0, (2, 3), 50);
     let node = cluster.node(0);

@@ -84,7 +84,7 @@ proptest! {
                 Step::CutOff(_) => {}
                 Step::Heal => {
                     is_whole = true;
-                    cluster.mend();
+                    cluster.heal();
                 }
                 // Restart only without a partition, because a crash loses unreplicated writes.
                 Step::Restart(number) if is_whole => {
@@ -96,10 +96,10 @@ proptest! {
             }
             cluster.pass(SECOND / 5);
         }
-        cluster.mend();
+        cluster.heal();
         cluster.pass(60 * SECOND);
         assert_all_count(&cluster, sum);
-        let conflicts = cluster.count_told(|event| matches!(event, Event::Conflict { .. }));
+        let conflicts = cluster.count_events(|event| matches!(event, Event::Conflict { .. }));
         prop_assert_eq!(conflicts, 0);
     }
 }
@@ -140,7 +140,7 @@ fn additions_with_future_stamps_count_once() {
             add(&mut cluster, number, by);
             cluster.pass(SECOND);
         }
-        cluster.mend();
+        cluster.heal();
         cluster.pass(90 * SECOND);
         assert_all_count(&cluster, 172);
         if apart {
@@ -155,7 +155,7 @@ fn additions_with_future_stamps_count_once() {
         cluster.set_clock(1, 0);
         if apart {
             cluster.pass(2 * SECOND);
-            cluster.mend();
+            cluster.heal();
         }
         cluster.pass(60 * SECOND);
         assert_all_count(&cluster, 172);
@@ -190,7 +190,10 @@ fn changes(cluster: &Cluster, number: usize) -> Vec<String> {
         Some(value) => String::from_utf8_lossy(value.as_bytes()).into_owned(),
         None => String::new(),
     };
-    let events = cluster.told().iter().filter(|emitted| emitted.by == number);
+    let events = cluster
+        .events()
+        .iter()
+        .filter(|emitted| emitted.by == number);
     let changes = events.filter_map(|emitted| match &emitted.event {
         Event::MapChanged { old, new, .. } => Some(format!("{}>{}", text(old), text(new))),
         _ => None,
@@ -260,14 +263,14 @@ fn concurrent_merge_puts_of_integers_are_not_summed() {
         };
         cluster.command(number, put);
     }
-    cluster.mend();
+    cluster.heal();
     cluster.pass(10 * SECOND);
     cluster.assert_all_read("hits", &["5432", "5432"]);
     for number in 0..2 {
         let reading = cluster.node(number).get(&key("hits")).unwrap();
         assert_eq!(reading.to_value(), "5432");
         assert_eq!((reading.total, reading.expires_at), (None, None));
-        assert_eq!(cluster.count_told(is_sum), 0);
+        assert_eq!(cluster.count_events(is_sum), 0);
     }
 
     fn is_sum(event: &Event) -> bool {
@@ -307,7 +310,7 @@ fn a_set_element_survives_a_concurrent_remove() {
     keep(&mut cluster, 2, "a", false);
     keep(&mut cluster, 2, "b", false);
     keep(&mut cluster, 3, "c", true);
-    cluster.mend();
+    cluster.heal();
     cluster.pass(30 * SECOND);
     for number in 0..4 {
         assert_eq!(elements(&cluster, number), ["set/a", "set/c"]);
@@ -316,6 +319,6 @@ fn a_set_element_survives_a_concurrent_remove() {
     keep(&mut cluster, 3, "c", false);
     cluster.pass(SECOND);
     assert_eq!(elements(&cluster, 0), ["set/a"]);
-    let conflicts = cluster.count_told(|event| matches!(event, Event::Conflict { .. }));
+    let conflicts = cluster.count_events(|event| matches!(event, Event::Conflict { .. }));
     assert_eq!(conflicts, 0);
 }

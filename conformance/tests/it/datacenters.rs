@@ -129,7 +129,7 @@ fn datacenters_of_one_two_and_three_members_settle_when_cut_off_and_heal() {
         trial.pass(30 * SECOND);
         let settled = trial.cluster.show(trial.apart());
         assert_eq!(settled, Ok(()), "{sizes:?}");
-        trial.cluster.mend();
+        trial.cluster.heal();
         trial.pass(30 * SECOND);
         let healed = trial.cluster.show(|_, _| Status::Up);
         assert_eq!(healed, Ok(()), "{sizes:?}");
@@ -143,7 +143,7 @@ fn a_datacenter_rejoins_after_a_partition_longer_than_remove_after() {
     trial.cut(1);
     trial.pass(90 * SECOND);
     trial.assert_statuses(trial.apart());
-    trial.cluster.mend();
+    trial.cluster.heal();
     trial.pass(30 * SECOND);
     trial.assert_statuses(|_, _| Status::Up);
 }
@@ -153,7 +153,7 @@ fn a_node_rejoins_after_an_isolation_longer_than_remove_after() {
     let mut trial = Trial::new(&[6, 6], |config| config.remove_after = config.interval * 12);
     trial.cluster.isolate([5]);
     trial.pass(90 * SECOND);
-    trial.cluster.mend();
+    trial.cluster.heal();
     trial.pass(60 * SECOND);
     trial.assert_statuses(|_, _| Status::Up);
 }
@@ -242,7 +242,7 @@ fn a_member_may_move_to_another_datacenter() {
     trial.cut(1);
     trial.pass(20 * SECOND);
     trial.assert_statuses(trial.apart());
-    trial.cluster.mend();
+    trial.cluster.heal();
     trial.pass(20 * SECOND);
     trial.assert_statuses(|_, _| Status::Up);
 }
@@ -258,7 +258,7 @@ fn a_newcomer_learns_that_a_datacenter_is_cut_off() {
     trial.pass(20 * SECOND);
     let apart = trial.apart();
     trial.assert_statuses(apart);
-    trial.cluster.mend();
+    trial.cluster.heal();
     trial.pass(20 * SECOND);
     trial.assert_statuses(|_, _| Status::Up);
 }

@@ -14,7 +14,7 @@ fn a_peer_that_falsely_claims_to_be_up_to_date_does_not_disturb_replication() {
     }
     cluster.set(2, "late", "news");
     cluster.pass(5 * SECOND);
-    assert!(cluster.is_well());
+    assert!(cluster.is_converged());
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn a_peer_that_claims_versions_that_do_not_exist_causes_bounded_traffic() {
     let metrics = cluster.node(0).metrics();
     assert_eq!((metrics.dropped.malformed, metrics.members), (0, 3));
     cluster.pass(20 * SECOND);
-    assert!(cluster.is_well());
+    assert!(cluster.is_converged());
 }
 
 #[test]
@@ -140,9 +140,9 @@ fn an_idle_cluster_repairs_a_push_that_a_ring_segment_missed() {
     cluster.cut_off(ring[..12].iter().copied());
     cluster.set(writer, "key", "value");
     cluster.pass(40 * MILLI);
-    cluster.mend();
+    cluster.heal();
     assert_eq!(cluster.attribute(ring[6], writer, "key"), None);
-    cluster.until(3 * SECOND, Cluster::is_at_rest);
+    cluster.until(3 * SECOND, Cluster::is_converged);
 }
 
 #[test]

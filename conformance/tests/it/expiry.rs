@@ -57,7 +57,7 @@ fn a_restart_with_a_fast_clock_erases_no_value() {
             restart_with_clock(&mut cluster, wrong, ahead);
             cluster.pass(20 * SECOND);
             cluster.set_clock(wrong, 0);
-            cluster.mend();
+            cluster.heal();
             cluster.pass(MINUTE);
             cluster.assert_all_read("k", &["v"]);
             cluster.restart(wrong);
@@ -75,13 +75,13 @@ fn an_isolated_node_with_a_fast_clock_reports_the_value_gone_and_then_back() {
     cluster.cut_off([4]);
     // Long enough for the node to forget the clocks of its peers.
     cluster.pass(11 * MINUTE);
-    cluster.take_told();
+    cluster.take_events();
     cluster.set_clock(4, HOUR_MS);
     cluster.pass(10 * SECOND);
     cluster.set_clock(4, 0);
     cluster.pass(10 * SECOND);
     let changes = cluster
-        .told()
+        .events()
         .iter()
         .filter_map(|emitted| match &emitted.event {
             Event::MapChanged { old, new, .. } => Some((emitted.by, old.is_some(), new.is_some())),
@@ -122,7 +122,7 @@ fn a_minority_of_fast_clocks_erases_nothing_from_a_full_map() {
             );
             cluster.set_clock(node, 0);
         }
-        cluster.mend();
+        cluster.heal();
         cluster.pass(2 * MINUTE);
         for node in 0..nodes {
             assert_eq!(keys(&cluster, node, "kept"), count, "n{node}");
@@ -144,7 +144,7 @@ fn a_delete_is_not_undone_when_the_clock_that_hid_the_value_is_corrected() {
     ));
     cluster.delete(2, "k");
     cluster.set_clock(2, 0);
-    cluster.mend();
+    cluster.heal();
     cluster.pass(MINUTE);
     cluster.assert_all_read("k", &[]);
 }

@@ -44,7 +44,7 @@ fn a_newcomer_is_synced_once_it_has_the_whole_map() {
     let mut cluster = holding(2000, 1);
     assert_eq!(keys_when_synced(&mut cluster, 1), [2000]);
     let emitted: Vec<_> = cluster
-        .told()
+        .events()
         .iter()
         .filter(|emitted| emitted.by == 3)
         .collect();
@@ -95,7 +95,7 @@ fn nodes_that_start_together_are_soon_synced() {
         };
         cluster.until(15 * SECOND, all);
         cluster.pass(MINUTE);
-        let emitted = cluster.count_told(|event| matches!(event, Event::MapSynced));
+        let emitted = cluster.count_events(|event| matches!(event, Event::MapSynced));
         assert_eq!(emitted, nodes, "each node emits MapSynced once");
     }
 }
@@ -107,13 +107,13 @@ fn a_node_announces_itself_once_it_knows_as_many_as_it_expects() {
     cluster.pass(MINUTE);
     cluster.start(1);
     cluster.pass(MINUTE);
-    assert_eq!(cluster.told(), []);
+    assert_eq!(cluster.events(), []);
     cluster.start(2);
     cluster.pass(5 * SECOND);
     let up = |number| cluster.node(number).standing() == Standing::Up;
     assert!([0, 1, 2].into_iter().all(up));
     let others = |event: &Event| matches!(event, Event::Joined { members: 2, cause } if *cause != JoinCause::NoAnswer);
-    assert_eq!(cluster.count_told(others), 3);
+    assert_eq!(cluster.count_events(others), 3);
 }
 
 /// Three megabytes cross an intercontinental link within half a minute.

@@ -96,7 +96,7 @@ fn ids_with_a_common_prefix_still_converge() {
     let crowded = |node: &Node| node.metrics().regions_crowded;
     assert!(cluster.nodes().map(crowded).sum::<u64>() > 0);
     assert!(cluster.node(0).metrics().index_collisions < 100);
-    assert!(cluster.is_well());
+    assert!(cluster.is_converged());
     let before = exchanges(&cluster);
     cluster.pass(60 * SECOND);
     let rest = exchanges(&cluster) - before;
@@ -252,7 +252,7 @@ fn a_flood_of_broadcasts_is_bounded_and_counted() {
     assert!(metrics.refused_state > 0);
     assert!(metrics.state_bytes < 2 * (1024 + 2048) + 3 * 200);
     cluster.pass(10 * SECOND);
-    assert!(cluster.is_well());
+    assert!(cluster.is_converged());
 }
 
 #[test]
@@ -291,7 +291,7 @@ fn a_map_flood_does_not_exceed_the_map_limit() {
     assert!(bytes <= 4 * 64 * 1024, "{bytes} bytes");
     assert!(node.metrics().refused_state > 100);
     cluster.pass(10 * SECOND);
-    assert!(cluster.is_well());
+    assert!(cluster.is_converged());
 }
 
 #[test]
@@ -327,7 +327,7 @@ fn a_flood_of_empty_map_logs_is_pruned_to_a_bound() {
         map.pruned_origins().count()
     );
     assert!(map.logs() + map.pruned_origins().count() <= 200);
-    assert!(cluster.is_well());
+    assert!(cluster.is_converged());
 }
 
 #[test]

@@ -24,10 +24,10 @@ fn a_forged_generation_from_the_far_future_is_refused_counted_and_reported() {
         cluster.forge(&liar().exchange(2, 7).delta(known, 0, 1, 0, &log.0));
     }
     cluster.pass(10 * SECOND);
-    assert!(cluster.is_well());
+    assert!(cluster.is_converged());
     assert_eq!(cluster.node(0).metrics().refused_skew, 3);
     let skew = |event: &Event| matches!(event, Event::ClockSkew { .. });
-    assert_eq!(cluster.count_told(skew), 1);
+    assert_eq!(cluster.count_events(skew), 1);
 }
 
 #[test]
@@ -38,7 +38,7 @@ fn a_removal_or_claim_from_the_far_future_changes_no_generation() {
     cluster.forge(&Body::from(cluster.node(0).id().as_u64(), u64::MAX).claim(u64::MAX));
     cluster.pass(10 * SECOND);
     assert_eq!(cluster.node(0).generation(), generation);
-    assert!(cluster.is_well());
+    assert!(cluster.is_converged());
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn a_node_recovers_from_a_forged_version_beyond_its_own_log() {
     let known = Known::of(cluster.node(1), u64::MAX);
     cluster.forge(&liar().exchange(2, 7).delta(known, 0, u64::MAX, 0, &log.0));
     cluster.pass(30 * SECOND);
-    assert!(cluster.is_well());
+    assert!(cluster.is_converged());
     for node in cluster.nodes() {
         let member = node.member(cluster.node(1).id()).unwrap();
         assert_eq!(member.attribute(&key("role")), Some(&b"value of 1"[..]));
@@ -74,7 +74,7 @@ fn a_datagram_with_many_higher_generations_raises_the_generation_once() {
     assert_eq!(outlived(&cluster), 1);
     assert!(cluster.node(0).generation().stamp().to_bits() > ahead + 30_000);
     cluster.pass(30 * SECOND);
-    assert!(cluster.is_well());
+    assert!(cluster.is_converged());
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn a_node_probes_one_address_at_a_time_for_a_duplicate_name() {
     let asked: Vec<_> = sent.iter().map(|(to, _)| *to).collect();
     assert_eq!(asked, [at(7)]);
     cluster.pass(30 * SECOND);
-    assert!(cluster.is_well());
+    assert!(cluster.is_converged());
 }
 
 #[test]
@@ -125,11 +125,11 @@ fn a_restart_of_a_down_member_is_reported_once_as_restarted() {
     let mut cluster = Cluster::of(20).form();
     cluster.crash(6);
     cluster.pass(20 * SECOND);
-    cluster.take_told();
+    cluster.take_events();
     cluster.start(6);
     cluster.pass(20 * SECOND);
     let ups = cluster
-        .told()
+        .events()
         .iter()
         .filter_map(|emitted| match emitted.event {
             Event::MemberUp { id, cause, .. } if id == cluster.id(6) => Some(cause),
@@ -152,7 +152,7 @@ fn restarting_half_or_more_of_the_cluster_marks_no_member_down_again() {
             let gone = nodes - dead..nodes;
             gone.clone().for_each(|number| cluster.crash(number));
             cluster.pass(20 * SECOND);
-            cluster.take_told();
+            cluster.take_events();
             gone.clone().for_each(|number| cluster.start(number));
             cluster.pass(20 * SECOND);
             assert_eq!(
@@ -162,7 +162,7 @@ fn restarting_half_or_more_of_the_cluster_marks_no_member_down_again() {
             );
             for number in gone {
                 let id = cluster.id(number);
-                let emitted = cluster.told().iter();
+                let emitted = cluster.events().iter();
                 let ups = emitted.filter(|emitted| {
                     emitted.by < nodes - dead
                         && matches!(emitted.event, Event::MemberUp { id: up, .. } if up == id)
@@ -216,7 +216,7 @@ fn equal_host_names_coexist_with_a_datacenter_prefix() {
             Event::IdentityConflict { .. } | Event::NameContested { .. }
         )
     };
-    assert_eq!(cluster.count_told(contested), 0);
+    assert_eq!(cluster.count_events(contested), 0);
 }
 
 /// The longest name, datacenter and address together exceed one 512-byte datagram.
@@ -272,7 +272,7 @@ fn a_node_whose_clock_went_back_raises_its_generation_above_the_previous_one() {
     cluster.until(5 * SECOND, |cluster| {
         generation(cluster) > before && cluster.is_whole(&all)
     });
-    cluster.take_told();
+    cluster.take_events();
     cluster.pass(20 * SECOND);
     assert_eq!(cluster.downs(), BTreeSet::new());
 }
@@ -289,7 +289,7 @@ fn a_restart_with_a_clock_far_behind_emits_clock_skew() {
     assert!(cluster.node(4).metrics().refused_skew > 0);
     let own = cluster.id(4);
     let is_skew = |event: &Event| matches!(event, Event::ClockSkew { id, .. } if *id == own);
-    assert!(cluster.tells(4, is_skew));
+    assert!(cluster.has_emitted(4, is_skew));
 }
 
 #[test]
@@ -305,7 +305,7 @@ fn a_restart_with_a_clock_far_ahead_is_refused_and_reported() {
     cluster.start(4);
     cluster.pass(20 * SECOND);
     assert_eq!(generation(&cluster), before, "refused");
-    assert!(cluster.tells(1, |event| matches!(event, Event::ClockSkew { .. })));
+    assert!(cluster.has_emitted(1, |event| matches!(event, Event::ClockSkew { .. })));
     // It is accepted again after a restart with the correct time.
     cluster.crash(4);
     cluster.set_clock(4, 0);
@@ -322,7 +322,7 @@ fn a_running_node_that_gets_another_address_stays_up() {
         let mut cluster = Cluster::of(8).form();
         cluster.disturb(Scope::Everywhere, Effect::Loss(loss));
         cluster.pass(30 * SECOND);
-        cluster.take_told();
+        cluster.take_events();
         for mover in [3, 3, 0] {
             let id = cluster.id(mover);
             let shown =
@@ -348,7 +348,7 @@ fn a_running_node_that_gets_another_address_stays_up() {
             passes && loss > 0.0
         };
         let emitted: Vec<_> = cluster
-            .told()
+            .events()
             .iter()
             .map(|emitted| &emitted.event)
             .collect();
@@ -360,7 +360,7 @@ fn a_running_node_that_gets_another_address_stays_up() {
 #[test]
 fn two_nodes_with_the_same_name_detect_each_other_with_and_without_encryption() {
     for sealed in [false, true] {
-        let mut cluster = Loopback::new(2).keeping();
+        let mut cluster = Loopback::new(2).recording();
         let configure = |config: &mut Config| {
             #[cfg(feature = "encryption")]
             if sealed {

@@ -53,7 +53,7 @@ fn an_unreplicated_delete_is_caught() {
     let mut cluster = Cluster::of(5).form();
     cluster.set(0, "k", "old");
     cluster.pass(5 * SECOND);
-    cluster.assert_at_rest();
+    cluster.assert_converged();
     cluster.cut_off([4]);
     cluster.unset(0, "k");
     cluster.pass(5 * SECOND);
@@ -72,7 +72,7 @@ fn an_undetected_crash_is_caught() {
         Violation::MissedVerdict { .. }
     )));
     cluster.pass(20 * SECOND);
-    cluster.assert_at_rest();
+    cluster.assert_converged();
 }
 
 #[test]

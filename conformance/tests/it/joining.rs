@@ -143,17 +143,17 @@ fn a_newcomer_learns_logs_that_exceed_one_exchange_step() {
             cluster.set(number, &format!("key{key}"), [b'.'; 250]);
         }
         cluster.pass(MINUTE);
-        cluster.assert_at_rest();
+        cluster.assert_converged();
         cluster.start(nodes);
         cluster.pass(MINUTE);
-        cluster.assert_at_rest();
+        cluster.assert_converged();
     }
 }
 
 /// The members that a node has reported as up, sorted, and those that it has reported as down.
 fn reported_by(cluster: &mut Cluster, number: usize) -> (Vec<NodeId>, Vec<NodeId>) {
     let (mut up, mut down) = (Vec::new(), Vec::new());
-    let emitted = cluster.take_told().into_iter();
+    let emitted = cluster.take_events().into_iter();
     for emitted in emitted.filter(|emitted| emitted.by == number) {
         match emitted.event {
             Event::MemberUp { id, .. } => up.push(id),
@@ -174,7 +174,7 @@ fn a_newcomer_does_not_report_long_dead_members_as_up() {
         let dead = [5, 8];
         dead.iter().for_each(|number| cluster.crash(*number));
         cluster.pass(MINUTE);
-        cluster.take_told();
+        cluster.take_events();
         cluster.start(12);
         cluster.pass(20 * SECOND);
         let (up, down) = reported_by(&mut cluster, 12);
@@ -201,7 +201,7 @@ fn a_newcomer_reports_no_crashed_member_as_up_even_without_votes_against_it() {
             .form();
         (1..nodes).for_each(|number| cluster.crash(number));
         cluster.pass(MINUTE);
-        cluster.take_told();
+        cluster.take_events();
         cluster.start(nodes);
         cluster.pass(2 * MINUTE);
         let (up, _) = reported_by(&mut cluster, nodes);
@@ -223,7 +223,7 @@ fn a_newcomer_that_misses_the_votes_probes_the_crashed_member_itself() {
         cluster.pass(MINUTE);
         cluster.disturb(Scope::Around(hosts([0])), Effect::Longer(520));
         cluster.restart(1);
-        cluster.take_told();
+        cluster.take_events();
         cluster.pass(MINUTE);
         let (up, _) = reported_by(&mut cluster, 1);
         assert_eq!(up, [cluster.id(0)], "seed {seed}");
@@ -237,18 +237,21 @@ fn a_newcomer_reports_more_members_than_its_event_queue_holds() {
     let nodes = 60;
     let options = Cluster::of(nodes).spare(1);
     let mut cluster = options.config(|config| config.event_queue = 32).form();
-    cluster.take_told();
+    cluster.take_events();
     cluster.start(nodes);
     cluster.pass(10 * SECOND);
     assert_eq!(joined(&cluster, nodes), (nodes, JoinCause::Learned));
-    assert!(!cluster.tells(nodes, |event| *event == Event::Lagged));
+    assert!(!cluster.has_emitted(nodes, |event| *event == Event::Lagged));
     let (up, _) = reported_by(&mut cluster, nodes);
     assert_eq!(up.len(), nodes);
 }
 
 /// The member count and the cause from a node's `Joined` event.
 fn joined(cluster: &Cluster, number: usize) -> (usize, JoinCause) {
-    let mut emitted = cluster.told().iter().filter(|emitted| emitted.by == number);
+    let mut emitted = cluster
+        .events()
+        .iter()
+        .filter(|emitted| emitted.by == number);
     let joined = emitted.find_map(|emitted| match emitted.event {
         Event::Joined { members, cause } => Some((members, cause)),
         _ => None,
@@ -272,8 +275,8 @@ fn a_partitioned_node_does_not_report_long_dead_members_as_up() {
         let dead = [5, 9];
         dead.iter().for_each(|number| cluster.crash(*number));
         cluster.pass(MINUTE);
-        cluster.take_told();
-        cluster.mend();
+        cluster.take_events();
+        cluster.heal();
         cluster.pass(MINUTE);
         let (up, down) = reported_by(&mut cluster, 8);
         let dead = dead.map(|number| cluster.id(number));
@@ -292,7 +295,7 @@ fn a_restarted_node_does_not_report_long_dead_members_as_up() {
         let mut cluster = Cluster::of(7).seed(seed).seeds([0, 1, 2]).form();
         cluster.crash(5);
         cluster.pass(MINUTE);
-        cluster.take_told();
+        cluster.take_events();
         cluster.restart(6);
         cluster.pass(20 * SECOND);
         let (up, down) = reported_by(&mut cluster, 6);
@@ -311,7 +314,7 @@ fn a_newcomer_does_not_report_members_of_a_dead_datacenter_as_up() {
         let elsewhere: Vec<usize> = (0..24).filter(|number| number % 2 == 1).collect();
         elsewhere.iter().for_each(|number| cluster.crash(*number));
         cluster.pass(MINUTE);
-        cluster.take_told();
+        cluster.take_events();
         cluster.start(24);
         cluster.pass(MINUTE);
         let (up, down) = reported_by(&mut cluster, 24);
@@ -328,7 +331,7 @@ fn a_node_whose_seed_does_not_answer_joins_with_no_answer_as_the_cause() {
         // A seed that answers later is reported with `MemberUp`.
         cluster.start(1);
         cluster.until(10 * SECOND, |cluster| {
-            cluster.tells(0, |event| matches!(event, Event::MemberUp { .. }))
+            cluster.has_emitted(0, |event| matches!(event, Event::MemberUp { .. }))
         });
         if seed == 0 {
             assert_eq!(joined(&cluster, 1), (1, JoinCause::Learned));
@@ -347,7 +350,7 @@ fn the_join_cause_shows_whether_the_whole_member_table_was_learned() {
             cluster.set(number, &format!("key{key}"), [b'.'; 1000]);
         }
         cluster.pass(MINUTE);
-        cluster.take_told();
+        cluster.take_events();
         cluster.disturb(Scope::Everywhere, Effect::Loss(loss));
         cluster.start(nodes);
         cluster.pass(MINUTE);
@@ -400,7 +403,7 @@ fn a_node_reports_no_member_as_up_before_it_has_joined() {
             for number in cluster.numbers() {
                 let is_joining = cluster.node(number).standing() == Standing::Joining;
                 let has_reported =
-                    cluster.tells(number, |event| matches!(event, Event::MemberUp { .. }));
+                    cluster.has_emitted(number, |event| matches!(event, Event::MemberUp { .. }));
                 assert!(!(is_joining && has_reported), "seed {seed}: n{number}");
             }
         }
@@ -422,7 +425,7 @@ fn an_isolated_node_reports_no_member_as_up_after_a_pause() {
         cluster.pass(SECOND);
         cluster.crash(2);
         cluster.pass(30 * SECOND);
-        cluster.take_told();
+        cluster.take_events();
         cluster.resume(0);
         cluster.pass(20 * SECOND);
         assert_eq!(reported_by(&mut cluster, 0).0, [], "seed {seed}");
@@ -512,7 +515,7 @@ fn a_resumed_node_does_not_report_members_that_crashed_meanwhile_as_up() {
         cluster.pass(10 * SECOND);
         [4, 5].iter().for_each(|number| cluster.crash(*number));
         cluster.pass(MINUTE);
-        cluster.take_told();
+        cluster.take_events();
         cluster.resume(3);
         cluster.pass(20 * SECOND);
         let (up, down) = reported_by(&mut cluster, 3);
@@ -538,11 +541,11 @@ fn a_stale_refutation_does_not_bring_a_crashed_member_up() {
         cluster.pass(20 * SECOND);
         cluster.crash(4);
         cluster.pass(20 * SECOND);
-        cluster.take_told();
-        cluster.mend();
+        cluster.take_events();
+        cluster.heal();
         cluster.pass(30 * SECOND);
         let dead = cluster.id(4);
-        let emitted = cluster.told().iter();
+        let emitted = cluster.events().iter();
         let wrong = emitted
             .filter(|emitted| matches!(emitted.event, Event::MemberUp { id, .. } if id == dead));
         assert_eq!(wrong.count(), 0, "seed {seed}");

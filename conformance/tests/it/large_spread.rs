@@ -139,7 +139,7 @@ fn a_node_that_received_or_restored_a_large_value_reports_an_old_member() {
         }
         cluster.world.withdraw_capabilities(host(2));
         cluster.until(20 * SECOND, |cluster| {
-            cluster.tells(1, |event| matches!(event, Event::MemberOutdated { .. }))
+            cluster.has_emitted(1, |event| matches!(event, Event::MemberOutdated { .. }))
         });
     }
 }

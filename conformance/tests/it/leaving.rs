@@ -38,7 +38,8 @@ fn finish(cluster: &mut Cluster, node: usize) -> (HandOver, Duration) {
     let has_left = |cluster: &Cluster| cluster.node(node).standing() == Standing::Left;
     let took = cluster.until(Config::lan().leave_timeout + 2 * SECOND, has_left);
     let outcome = cluster.node(node).hand_over().unwrap();
-    let is_reported = cluster.tells(node, |it| matches!(it, Event::HandOverIncomplete { .. }));
+    let is_reported =
+        cluster.has_emitted(node, |it| matches!(it, Event::HandOverIncomplete { .. }));
     assert_eq!(is_reported, matches!(outcome, HandOver::Incomplete(_)));
     (outcome, took)
 }
@@ -120,7 +121,7 @@ fn restored_writes_are_handed_over_even_before_the_join() {
     fill(&mut cluster, 1, 3, 100_000);
     cluster.pass(SECOND);
     cluster.crash(1);
-    cluster.mend();
+    cluster.heal();
     limit_uplink(&mut cluster, 1, 100_000);
     cluster.start(1);
     assert_eq!(leave(&mut cluster, 1).0, HandOver::Complete);
@@ -154,7 +155,7 @@ fn a_peer_that_is_leaving_too_does_not_count() {
     cluster.pass(10 * SECOND);
     assert_eq!(keys(&cluster, 2, 1), 1);
     assert_eq!(cluster.node(1).hand_over(), None);
-    cluster.mend();
+    cluster.heal();
     assert_eq!(finish(&mut cluster, 1).0, HandOver::Complete);
     assert_eq!(keys(&cluster, 0, 1), 1);
 }
@@ -214,10 +215,10 @@ fn a_leave_waits_until_a_peer_has_the_broadcasts() {
         cluster.leave(0);
         cluster.pass(2 * SECOND);
         if heals {
-            cluster.mend();
+            cluster.heal();
         }
         let (outcome, _) = finish(&mut cluster, 0);
-        let received = cluster.count_told(|event| matches!(event, Event::Broadcast { .. }));
+        let received = cluster.count_events(|event| matches!(event, Event::Broadcast { .. }));
         match outcome {
             HandOver::Complete => assert!(heals && received == 5),
             HandOver::Incomplete(lost) => assert!(!heals && lost.broadcasts && !lost.map),
@@ -245,10 +246,10 @@ fn an_open_query_is_answered_before_the_leave_is_announced() {
         if is_first_answer_lost {
             cluster.disturb(Scope::From(hosts([1])), Effect::Cut);
             cluster.pass(60 * MILLI);
-            cluster.mend();
+            cluster.heal();
         }
         assert_eq!(finish(&mut cluster, 1).0, HandOver::Complete);
-        assert!(cluster.tells(0, |it| matches!(it, Event::QueryDone { answered: 1, .. })));
+        assert!(cluster.has_emitted(0, |it| matches!(it, Event::QueryDone { answered: 1, .. })));
     }
 }
 
@@ -262,13 +263,13 @@ fn pending_messages_are_delivered_during_a_leave() {
     cluster.command(0, acked);
     cluster.leave(0);
     cluster.pass(SECOND);
-    cluster.mend();
+    cluster.heal();
     assert_eq!(finish(&mut cluster, 0).0, HandOver::Complete);
     assert_eq!(
-        cluster.count_told(|it| matches!(it, Event::Message { .. })),
+        cluster.count_events(|it| matches!(it, Event::Message { .. })),
         2
     );
-    assert!(cluster.tells(0, |it| matches!(it, Event::MessageDelivered { .. })));
+    assert!(cluster.has_emitted(0, |it| matches!(it, Event::MessageDelivered { .. })));
 }
 
 /// Seven peers fetch from the leaving node, so equal shares would take 35 s.

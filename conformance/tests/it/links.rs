@@ -44,12 +44,12 @@ fn a_node_that_cannot_receive_is_down_until_it_can_again() {
             others.all(|by| cluster.status(by, 1) == Some(Status::Down))
         };
         cluster.until(40 * SECOND, is_down);
-        cluster.take_told();
+        cluster.take_events();
         cluster.pass(300 * SECOND);
         let changes =
             |event: &Event| matches!(event, Event::MemberUp { .. } | Event::MemberDown { .. });
-        assert_eq!(cluster.count_told(changes), 0, "{nodes} nodes");
-        cluster.mend();
+        assert_eq!(cluster.count_events(changes), 0, "{nodes} nodes");
+        cluster.heal();
         let all: Vec<usize> = cluster.numbers().collect();
         cluster.until(2 * SECOND, |cluster| cluster.is_whole(&all));
     }
@@ -104,11 +104,11 @@ fn with_gateways(nodes: usize) -> Cluster {
 #[test]
 fn gateways_configured_as_bridges_connect_the_datacenters() {
     let mut cluster = with_gateways(16);
-    cluster.take_told();
+    cluster.take_events();
     cluster.pass(120 * SECOND);
     let all: Vec<usize> = cluster.numbers().collect();
     assert!(cluster.is_whole(&all));
-    assert_eq!(cluster.take_told(), []);
+    assert_eq!(cluster.take_events(), []);
     // The bridges forward the writes of nodes that cannot reach the other datacenter.
     for writer in [9, 12] {
         cluster.set(writer, "key", writer.to_string());
@@ -139,11 +139,11 @@ fn nodes_behind_bridges_learn_that_a_datacenter_is_down_and_up_again() {
     cluster.until(10 * SECOND, |cluster| {
         cluster.is_whole(&here) && cluster.is_whole(&there)
     });
-    cluster.take_told();
+    cluster.take_events();
     cluster.pass(100 * SECOND);
-    assert_eq!(cluster.take_told(), [], "steady");
+    assert_eq!(cluster.take_events(), [], "steady");
     // This also restores the links between the other nodes, which do not use them.
-    cluster.mend();
+    cluster.heal();
     let all: Vec<usize> = cluster.numbers().collect();
     cluster.until(14 * SECOND, |cluster| cluster.is_whole(&all));
 }

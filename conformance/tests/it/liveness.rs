@@ -64,8 +64,8 @@ fn a_node_that_cannot_receive_marks_others_down_only_in_its_own_view() {
         .filter(|(by, about)| *by != 5 && *about != 5)
         .collect();
     assert_eq!(wrong, BTreeSet::new());
-    assert!(cluster.tells(5, |event| *event == Event::Isolated));
-    cluster.mend();
+    assert!(cluster.has_emitted(5, |event| *event == Event::Isolated));
+    cluster.heal();
     let all: Vec<usize> = cluster.numbers().collect();
     cluster.until(3 * SECOND, |cluster| cluster.is_whole(&all));
 }
@@ -105,12 +105,12 @@ fn a_suspicion_without_a_verdict_ends_with_suspicion_cleared() {
     cluster.disturb(Scope::Between(hosts([0]), hosts([1])), Effect::Cut);
     cluster.disturb(Scope::Between(hosts([1]), hosts([0])), Effect::Cut);
     cluster.pass(45 * SECOND);
-    cluster.mend();
+    cluster.heal();
     cluster.pass(10 * SECOND);
     assert_eq!(cluster.downs(), BTreeSet::new());
     for (by, about) in [(0, 1), (1, 0)] {
         let about = cluster.id(about);
-        let emitted = cluster.told().iter().filter(|emitted| emitted.by == by);
+        let emitted = cluster.events().iter().filter(|emitted| emitted.by == by);
         let transitions: Vec<bool> = emitted
             .filter_map(|emitted| match emitted.event {
                 Event::MemberSuspected { id, .. } if id == about => Some(true),
@@ -228,9 +228,9 @@ fn a_flapping_member_is_reported_down_at_most_four_times_a_minute() {
             cluster.resume(6);
             cluster.pass(back * SECOND);
             let is_down = |emitted: &&Told| matches!(emitted.event, Event::MemberDown { .. });
-            let emitted = cluster.told().iter().filter(is_down);
+            let emitted = cluster.events().iter().filter(is_down);
             downs += emitted.filter(|emitted| emitted.by == 1).count();
-            cluster.take_told();
+            cluster.take_events();
         }
         let pattern = format!("paused for {away} s, running for {back} s");
         assert!(downs <= 40, "{downs} in ten minutes: {pattern}");
@@ -242,7 +242,7 @@ fn a_flapping_member_is_reported_down_at_most_four_times_a_minute() {
 fn a_flapping_member_is_marked_down_more_slowly_and_its_flaps_are_counted() {
     let mut cluster = Cluster::of(8).form();
     let pauses = |cluster: &mut Cluster, times| {
-        cluster.take_told();
+        cluster.take_events();
         for _ in 0..times {
             cluster.pause(6);
             cluster.pass(5 * SECOND);
@@ -250,7 +250,7 @@ fn a_flapping_member_is_marked_down_more_slowly_and_its_flaps_are_counted() {
             cluster.pass(15 * SECOND);
         }
         let is_down = |emitted: &&Told| matches!(emitted.event, Event::MemberDown { .. });
-        let emitted = cluster.told().iter().filter(is_down);
+        let emitted = cluster.events().iter().filter(is_down);
         emitted.filter(|emitted| emitted.by == 1).count()
     };
     assert_eq!(pauses(&mut cluster, 2), 2);
@@ -280,7 +280,7 @@ fn suspicion_and_down_events_carry_their_reason() {
     cluster.pass(10 * SECOND);
     let id = cluster.id(6);
     let suspected = cluster
-        .told()
+        .events()
         .iter()
         .filter_map(|emitted| match emitted.event {
             Event::MemberSuspected {
@@ -299,25 +299,25 @@ fn suspicion_and_down_events_carry_their_reason() {
         assert_eq!(reason == SuspicionReason::Phi, reached, "{by}: {phi}");
     }
     let down = |cluster: &Cluster, wanted: DownReason| {
-        cluster.count_told(|event| {
+        cluster.count_events(|event| {
             matches!(event, Event::MemberDown { reason, votes, .. }
                 if *reason == wanted && (*votes > 0 || wanted == DownReason::Silence))
         })
     };
     assert_eq!(down(&cluster, DownReason::Votes), 19);
     // An isolated node receives no votes, so its verdicts rest on silence alone.
-    cluster.take_told();
+    cluster.take_events();
     cluster.isolate([4]);
     cluster.pass(15 * SECOND);
-    let by_itself = cluster.told().iter().filter(|emitted| {
+    let by_itself = cluster.events().iter().filter(|emitted| {
         let silence = DownReason::Silence;
         emitted.by == 4
             && matches!(emitted.event, Event::MemberDown { reason, .. } if reason == silence)
     });
     assert_eq!(by_itself.count(), 18);
-    cluster.mend();
+    cluster.heal();
     cluster.pass(5 * SECOND);
-    assert!(cluster.told().iter().any(|emitted| {
+    assert!(cluster.events().iter().any(|emitted| {
         emitted.by != 4
             && matches!(emitted.event, Event::MemberUp { cause: UpCause::Recovered, phi, .. }
             if phi.is_some_and(|phi| phi < 1.0))
@@ -374,9 +374,9 @@ fn a_forged_maximum_heartbeat_counter_marks_no_member_down() {
         cluster.forge(&Body::from(sender.origin, sender.generation).heartbeat(counter));
         cluster.pass(20 * SECOND);
     }
-    assert!(cluster.is_well());
+    assert!(cluster.is_converged());
     let down = |event: &Event| matches!(event, Event::MemberDown { .. });
-    assert_eq!(cluster.count_told(down), 0);
+    assert_eq!(cluster.count_events(down), 0);
 }
 
 #[test]
@@ -392,7 +392,7 @@ fn a_crash_is_detected_after_a_forged_maximum_heartbeat_counter() {
         cluster.forge(&Body::from(sender.origin, sender.generation).heartbeat(u64::MAX));
     }
     cluster.pass(60 * SECOND);
-    assert!(cluster.is_well());
+    assert!(cluster.is_converged());
     // Few nodes survive. The crashed members' observers crash too, so each must be probed.
     let dead: Vec<_> = (1..60).filter(|n| !observed.contains(n)).collect();
     let ids: Vec<_> = dead.iter().map(|n| cluster.node(*n).id()).collect();
@@ -428,6 +428,6 @@ fn forged_votes_of_one_member_mark_no_member_down() {
     }
     cluster.pass(30 * SECOND);
     let down = |event: &Event| matches!(event, Event::MemberDown { .. });
-    assert_eq!(cluster.count_told(down), 0);
-    assert!(cluster.is_well());
+    assert_eq!(cluster.count_events(down), 0);
+    assert!(cluster.is_converged());
 }

@@ -132,7 +132,7 @@ fn a_non_canonical_varint_is_malformed() {
     println!("{given} sent, {read} decoded");
     assert!(read < given / 2, "{read} of {given} decoded");
     cluster.pass(120 * SECOND);
-    assert!(cluster.is_well());
+    assert!(cluster.is_converged());
 }
 
 #[test]
@@ -206,7 +206,7 @@ fn forged_lengths_senders_and_regions_are_malformed_or_harmless() {
     cluster.forge(&Body::from(0, 0).exchange(1, 7));
     cluster.forge(&Body::from(u64::MAX, u64::MAX).exchange(255, 7));
     cluster.pass(10 * SECOND);
-    assert!(cluster.is_well());
+    assert!(cluster.is_converged());
 }
 
 #[test]

@@ -76,7 +76,7 @@ fn a_map_beyond_its_limit_accepts_a_shorter_value() {
     cluster.cut_off([0]);
     fill(&mut cluster, 0, "a", 200);
     fill(&mut cluster, 1, "b", 200);
-    cluster.mend();
+    cluster.heal();
     cluster.pass(MINUTE);
     cluster.put(0, "b/0", "short");
     cluster.pass(MINUTE);
@@ -96,7 +96,7 @@ fn replicas_read_the_same_after_one_of_them_collects_a_tombstone_early() {
     cluster.delete(0, "k");
     add_tombstones(&mut cluster, 0);
     cluster.pass(5 * SECOND);
-    cluster.mend();
+    cluster.heal();
     cluster.cut_off([0]);
     cluster.pass(30 * SECOND);
     for n in 0.. {
@@ -107,7 +107,7 @@ fn replicas_read_the_same_after_one_of_them_collects_a_tombstone_early() {
     }
     // Restart the tombstone's writer, so that its old incarnation is gone when the partition heals.
     cluster.restart(0);
-    cluster.mend();
+    cluster.heal();
     cluster.pass(30 * SECOND);
     cluster.assert_maps_agree();
     let read = cluster.read(0, "k");
@@ -130,7 +130,7 @@ fn few_nodes_replace_a_tombstone_that_hides_a_value() {
     cluster.put(1, "k", "second");
     cluster.pass(SECOND / 10);
     cluster.delete(0, "k");
-    cluster.mend();
+    cluster.heal();
     cluster.pass(15 * SECOND);
     for node in cluster.numbers() {
         let map = cluster.node(node).map();
@@ -146,7 +146,7 @@ fn overfull() -> (Cluster, usize) {
     let keys = (0..5).map(|node| fill(&mut cluster, node, &format!("n{node}"), 500));
     let keys = keys.sum();
     cluster.pass(10 * SECOND);
-    cluster.mend();
+    cluster.heal();
     cluster.pass(2 * MINUTE);
     (cluster, keys)
 }
@@ -163,8 +163,8 @@ fn every_node_that_lacks_keys_reports_the_overflow_for_as_long_as_it_lasts() {
         }
     }
     let overflows = |event: &Event| matches!(event, Event::MapOverflow { .. });
-    assert!((0..5).all(|node| cluster.tells(node, overflows)));
-    assert!(cluster.count_told(overflows) <= 5 * 8, "once a minute");
+    assert!((0..5).all(|node| cluster.has_emitted(node, overflows)));
+    assert!(cluster.count_events(overflows) <= 5 * 8, "once a minute");
 }
 
 #[test]
@@ -201,7 +201,7 @@ fn an_overfull_cluster_converges_once_one_node_deletes_keys() {
         let deleted = &held[..held.len() / 2];
         deleted.iter().for_each(|name| cluster.delete(0, name));
         cluster.pass(MINUTE);
-        cluster.mend();
+        cluster.heal();
         cluster.pass(3 * MINUTE);
         cluster.assert_maps_agree();
         for node in 0..5 {

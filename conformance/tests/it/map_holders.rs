@@ -98,7 +98,7 @@ fn nodes_that_formed_a_cluster_of_their_own_wait_for_the_older_one() {
         cluster.restart(0);
         cluster.start(2);
         assert_eq!(keys_when_ready(&mut cluster, 2, 2), 0);
-        cluster.mend();
+        cluster.heal();
         let first = usize::try_from(seed % 2 * 2).unwrap();
         assert_eq!(keys_when_ready(&mut cluster, first, 3), KEYS, "seed {seed}");
     }
@@ -115,7 +115,7 @@ fn newcomers_wait_for_a_paused_holder_without_a_timeout() {
         assert_eq!(cluster.node(number).missing_map_holders(), [holder]);
     }
     let stalls = |event: &Event| matches!(event, Event::MapSyncStalled { id, .. } if *id == holder);
-    assert_eq!(cluster.count_told(stalls), 2, "once per newcomer");
+    assert_eq!(cluster.count_events(stalls), 2, "once per newcomer");
 
     cluster.resume(0);
     for number in [1, 2] {
@@ -179,7 +179,7 @@ fn a_member_that_died_long_ago_does_not_delay_a_newcomer() {
     assert_eq!(keys_when_ready(&mut cluster, 3, 3), KEYS);
     assert!(cluster.now() < began + 8 * SECOND);
     let stalls = |event: &Event| matches!(event, Event::MapSyncStalled { .. });
-    assert_eq!(cluster.count_told(stalls), 0);
+    assert_eq!(cluster.count_events(stalls), 0);
 }
 
 #[test]

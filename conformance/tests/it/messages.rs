@@ -14,16 +14,16 @@ fn send(cluster: &mut Cluster, from: usize, to: usize, number: u64, timeout: Dur
 }
 
 fn received(cluster: &Cluster) -> usize {
-    cluster.count_told(|event| matches!(event, Event::Message { .. }))
+    cluster.count_events(|event| matches!(event, Event::Message { .. }))
 }
 
 fn confirmed(cluster: &Cluster) -> usize {
-    cluster.count_told(|event| matches!(event, Event::MessageDelivered { .. }))
+    cluster.count_events(|event| matches!(event, Event::MessageDelivered { .. }))
 }
 
 fn failures(cluster: &Cluster) -> Vec<SendFailure> {
     let reasons = cluster
-        .told()
+        .events()
         .iter()
         .filter_map(|emitted| match emitted.event {
             Event::MessageFailed { reason, .. } => Some(reason),
@@ -49,7 +49,7 @@ fn ten_thousand_messages_are_each_delivered_once_despite_loss_duplication_and_re
         send(&mut cluster, 0, 1, number, MINUTE);
     }
     cluster.pass(MINUTE + SECOND);
-    let mut receipts = cluster.told().iter();
+    let mut receipts = cluster.events().iter();
     let last = receipts.rfind(|emitted| matches!(emitted.event, Event::MessageDelivered { .. }));
     let took = last.unwrap().at.since(start);
     let retransmitted = cluster.node(0).metrics().messages_retransmitted;
@@ -63,7 +63,7 @@ fn ten_thousand_messages_are_each_delivered_once_despite_loss_duplication_and_re
     );
     assert_eq!(figures, (10_000, 10_000, 0));
     assert!(took < 10 * SECOND && retransmitted < 5000);
-    cluster.assert_at_rest();
+    cluster.assert_converged();
 }
 
 #[test]

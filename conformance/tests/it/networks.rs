@@ -89,8 +89,8 @@ fn joins_and_catches_up(cluster: &mut Cluster) {
         }
     }
     cluster.pass(2 * SECOND);
-    cluster.mend();
-    cluster.until(15 * SECOND, Cluster::is_at_rest);
+    cluster.heal();
+    cluster.until(15 * SECOND, Cluster::is_converged);
     cluster.show(|_, _| Status::Up).unwrap();
     cluster.assert_maps_agree();
     assert!(all_read(cluster, "0/9") && all_read(cluster, &format!("{JOINER}/9")));
@@ -119,7 +119,7 @@ fn count_answers(cluster: &mut Cluster, asker: usize, timeout: Duration) -> usiz
     let (after, payload) = (Duration::ZERO, value([b'a'; 800]));
     cluster.world.set_answers(Some(Answers { after, payload }));
     let is_answer = |event: &Event| matches!(event, Event::Answer { .. });
-    let before = cluster.count_told(is_answer);
+    let before = cluster.count_events(is_answer);
     let query = Command::Query {
         id: QueryId(1),
         targets: Targets::All,
@@ -129,7 +129,7 @@ fn count_answers(cluster: &mut Cluster, asker: usize, timeout: Duration) -> usiz
     };
     cluster.command(asker, query);
     cluster.pass(timeout + SECOND);
-    cluster.count_told(is_answer) - before
+    cluster.count_events(is_answer) - before
 }
 
 /// All NATs lose their state again and again, and nobody is suspected.
@@ -146,7 +146,7 @@ fn survives_rebinding(cluster: &mut Cluster) {
             Event::MemberSuspected { .. } | Event::MemberDown { .. }
         )
     };
-    assert_eq!(cluster.count_told(is_doubt), 0);
+    assert_eq!(cluster.count_events(is_doubt), 0);
     cluster.put(JOINER, "rebound", "value");
     cluster.until(200 * MILLI, |cluster| all_read(cluster, "rebound"));
     answers_queries(cluster);
@@ -277,7 +277,7 @@ fn nodes_with_stale_dns_join_as_soon_as_their_seeds_are_corrected() {
         cluster.at(MINUTE - MILLI);
         assert_eq!(cluster.status(JOINER, 0), None);
         cluster.until(SECOND, |cluster| cluster.status(JOINER, 0).is_some());
-        cluster.until(10 * SECOND, Cluster::is_at_rest);
+        cluster.until(10 * SECOND, Cluster::is_converged);
         cluster.assert_all_read("early", &["value"]);
     }
 }
@@ -290,5 +290,5 @@ fn a_node_that_is_paused_while_its_seeds_are_corrected_joins_when_it_resumes() {
     assert_eq!(cluster.status(0, 1), None);
     cluster.resume(1);
     cluster.until(SECOND, |cluster| cluster.status(0, 1).is_some());
-    cluster.until(10 * SECOND, Cluster::is_at_rest);
+    cluster.until(10 * SECOND, Cluster::is_converged);
 }

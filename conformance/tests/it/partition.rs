@@ -119,7 +119,7 @@ fn a_node_that_is_cut_off_emits_isolated_and_then_rejoined() {
     let mut cluster = Cluster::of(10).form();
     cluster.isolate([4]);
     cluster.pass(15 * SECOND);
-    let isolated = |by: &usize| cluster.tells(*by, |event| *event == Event::Isolated);
+    let isolated = |by: &usize| cluster.has_emitted(*by, |event| *event == Event::Isolated);
     assert_eq!(cluster.numbers().filter(isolated).collect::<Vec<_>>(), [4]);
     let is_isolated = |cluster: &Cluster| {
         let numbers = cluster.numbers();
@@ -128,9 +128,9 @@ fn a_node_that_is_cut_off_emits_isolated_and_then_rejoined() {
             .collect::<Vec<_>>()
     };
     assert_eq!(is_isolated(&cluster), [4]);
-    cluster.mend();
+    cluster.heal();
     cluster.pass(3 * SECOND);
-    assert!(cluster.tells(4, |event| *event == Event::Rejoined));
+    assert!(cluster.has_emitted(4, |event| *event == Event::Rejoined));
     assert_eq!(is_isolated(&cluster), [0_usize; 0]);
 }
 
@@ -160,7 +160,7 @@ fn a_lost_push_does_not_matter_once_its_key_is_written_again() {
     cluster.cut_off([0]);
     cluster.set(0, "key", "lost");
     cluster.pass(20 * MILLI);
-    cluster.mend();
+    cluster.heal();
     cluster.set(0, "key", "again");
     // A repair would take 15 ms plus a round trip.
     cluster.pass(10 * MILLI);
@@ -177,10 +177,10 @@ fn a_one_way_partition_heals() {
     let (first, second) = (hosts(0..10), hosts(10..20));
     cluster.disturb(Scope::Between(first, second), Effect::Cut);
     cluster.pass(60 * SECOND);
-    cluster.mend();
+    cluster.heal();
     let all: Vec<usize> = cluster.numbers().collect();
     cluster.until(5 * SECOND, |cluster| cluster.is_whole(&all));
-    cluster.take_told();
+    cluster.take_events();
     cluster.pass(20 * SECOND);
     assert_eq!(cluster.downs(), BTreeSet::new());
 }
@@ -194,7 +194,7 @@ fn separate_clusters_merge_when_one_node_is_given_a_seed_in_the_other() {
     };
     let mut cluster = Cluster::of(12).each(apart).start();
     cluster.pass(25 * SECOND);
-    cluster.take_told();
+    cluster.take_events();
     for side in [0, 1] {
         let own: Vec<usize> = cluster.numbers().filter(|n| n % 2 == side).collect();
         assert!(cluster.is_whole(&own));
@@ -232,7 +232,7 @@ fn sides_that_have_removed_each_other_reconnect_without_a_seed() {
             .iter()
             .all(|other| gone(one, other) && gone(other, one))
     }));
-    cluster.mend();
+    cluster.heal();
     cluster.until(30 * SECOND, |cluster| cluster.is_whole(&all));
 }
 
@@ -248,7 +248,7 @@ fn a_node_with_one_working_link_gets_no_other_member_marked_down() {
     cluster.pass(60 * SECOND);
     let harmed = |(by, about): &(usize, usize)| *by != 4 && *about != 4;
     assert!(!cluster.downs().iter().any(harmed));
-    cluster.mend();
+    cluster.heal();
     let all: Vec<usize> = cluster.numbers().collect();
     cluster.until(5 * SECOND, |cluster| cluster.is_whole(&all));
 }

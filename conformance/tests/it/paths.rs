@@ -77,7 +77,7 @@ fn everything_replicates_over_a_path_with_a_low_mtu() {
             cluster.pass(30 * SECOND);
             let rate = bytes_a_second(&mut cluster);
             assert!(rate < 700, "{carries} bytes, {nodes} nodes: {rate} B/s");
-            let is_reported = cluster.count_told(narrowed) > 0;
+            let is_reported = cluster.count_events(narrowed) > 0;
             assert_ne!(is_reported, is_safe, "{carries}, {nodes}");
         }
     }
@@ -92,17 +92,17 @@ fn an_attribute_above_the_path_mtu_is_reported_and_arrives_after_recovery() {
     cluster.set(3, "long", [b'a'; 1020]);
     let has = |cluster: &Cluster, by| cluster.attribute(by, 3, "long").is_some();
     cluster.until(5 * SECOND, |cluster| (1..12).all(|by| has(cluster, by)));
-    cluster.until(60 * SECOND, |cluster| cluster.count_told(narrowed) > 0);
-    let limits: Vec<usize> = cluster.told().iter().filter_map(longest).collect();
+    cluster.until(60 * SECOND, |cluster| cluster.count_events(narrowed) > 0);
+    let limits: Vec<usize> = cluster.events().iter().filter_map(longest).collect();
     assert!(limits.iter().all(|limit| *limit <= 900), "{limits:?}");
     cluster.pass(120 * SECOND);
     assert!(!has(&cluster, 0));
     let rate = bytes_a_second(&mut cluster);
     assert!(rate < 1000, "{rate} bytes a second");
-    cluster.mend();
+    cluster.heal();
     cluster.until(100 * SECOND, |cluster| has(cluster, 0));
     let widened = |event: &Event| matches!(event, Event::PathWidened { .. });
-    assert!(cluster.count_told(widened) > 0);
+    assert!(cluster.count_events(widened) > 0);
 }
 
 fn longest(emitted: &Told) -> Option<usize> {
@@ -123,7 +123,7 @@ fn packet_loss_is_not_mistaken_for_a_low_mtu() {
             }
             cluster.pass(10 * SECOND);
         }
-        assert_eq!(cluster.count_told(narrowed), 0, "{loss}");
+        assert_eq!(cluster.count_events(narrowed), 0, "{loss}");
     }
 }
 

@@ -45,8 +45,8 @@ impl Load {
             let complete = self.written.partition_point(|written| *written <= held);
             self.lag.push(self.written.len() - complete);
             let is_suspicion = |event: &Event| matches!(event, Event::MemberSuspected { .. });
-            self.suspicions += self.cluster.count_told(is_suspicion);
-            self.cluster.take_told();
+            self.suspicions += self.cluster.count_events(is_suspicion);
+            self.cluster.take_events();
         }
     }
 
@@ -113,7 +113,7 @@ fn a_writer_backs_off_on_a_congested_link_and_recovers() {
     load.cluster.pass(2 * SECOND);
     load.cluster.assert_maps_agree();
 
-    load.cluster.mend();
+    load.cluster.heal();
     load.cluster.pass(5 * SECOND);
     load.write(60_000, SECOND / 2);
     let lag = load.p99_lag();

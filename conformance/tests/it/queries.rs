@@ -27,7 +27,7 @@ fn ask(cluster: &mut Cluster, by: usize, targets: Targets, timeout: Duration) {
         payload: Value::default(),
         timeout,
     };
-    cluster.take_told();
+    cluster.take_events();
     cluster.command(by, query);
 }
 
@@ -35,8 +35,8 @@ fn ask(cluster: &mut Cluster, by: usize, targets: Targets, timeout: Duration) {
 fn done(cluster: &mut Cluster, within: Duration) -> Done {
     let began = cluster.world.now();
     let is_done = |event: &Event| matches!(event, Event::QueryDone { .. });
-    cluster.until(within, |cluster| cluster.count_told(is_done) > 0);
-    let emitted = cluster.told().iter();
+    cluster.until(within, |cluster| cluster.count_events(is_done) > 0);
+    let emitted = cluster.events().iter();
     let mut done = emitted.filter_map(|emitted| match &emitted.event {
         Event::QueryDone {
             answered, missing, ..
@@ -66,7 +66,7 @@ fn a_query_completes_in_one_round_trip_when_all_answer() {
         outcome.took <= 25 * MILLI,
         "a round trip and 5 ms: {outcome:?}"
     );
-    let queries = cluster.count_told(|event| matches!(event, Event::Query { .. }));
+    let queries = cluster.count_events(|event| matches!(event, Event::Query { .. }));
     assert_eq!(queries, 99);
     let sent = cluster.node(7).metrics().datagrams_out;
     cluster.pass(100 * MILLI);
@@ -126,7 +126,7 @@ fn long_answers_need_address_validation_and_short_ones_do_not() {
     assert_eq!((outcome.answered, outcome.took), (59, 42 * MILLI));
     assert!(challenges(&cluster) > before);
     let longest = |event: &Event| matches!(event, Event::Answer { payload, .. } if payload.as_bytes().len() == 1000);
-    assert_eq!(cluster.count_told(longest), 59);
+    assert_eq!(cluster.count_events(longest), 59);
     // The address is now validated.
     ask(&mut cluster, 30, Targets::All, 2 * SECOND);
     assert_eq!(done(&mut cluster, SECOND).took, 22 * MILLI);
@@ -144,7 +144,7 @@ fn a_query_reaches_only_the_named_members_or_those_with_the_attribute() {
         value: value("db"),
     };
     let asked = |cluster: &Cluster| -> Vec<usize> {
-        let emitted = cluster.told().iter();
+        let emitted = cluster.events().iter();
         let asked = emitted.filter(|emitted| matches!(emitted.event, Event::Query { .. }));
         let mut asked: Vec<usize> = asked.map(|emitted| emitted.by).collect();
         asked.sort_unstable();
@@ -168,11 +168,11 @@ fn a_query_stops_waiting_for_a_member_that_crashes_or_leaves() {
     ask(&mut cluster, 0, Targets::All, 60 * SECOND);
     let outcome = done(&mut cluster, 20 * SECOND);
     assert_eq!((outcome.answered, &outcome.missing[..]), (6, &[3][..]));
-    let emitted = cluster.told().iter();
+    let emitted = cluster.events().iter();
     let mut down = emitted
         .filter(|emitted| emitted.by == 0 && matches!(emitted.event, Event::MemberDown { .. }));
     let down = down.next().expect("the crash is reported");
-    let emitted = cluster.told().iter();
+    let emitted = cluster.events().iter();
     let mut end = emitted.filter(|emitted| matches!(emitted.event, Event::QueryDone { .. }));
     assert_eq!(end.next().map(|end| end.at), Some(down.at));
     // One of the remaining members announces its leave and stops before it answers.
@@ -198,7 +198,7 @@ fn a_member_that_never_answers_is_missing_at_the_timeout() {
         (outcome.answered, outcome.missing.len(), outcome.took),
         (0, 4, 3 * SECOND)
     );
-    let queries = cluster.count_told(|event| matches!(event, Event::Query { .. }));
+    let queries = cluster.count_events(|event| matches!(event, Event::Query { .. }));
     assert_eq!(queries, 4, "each application is asked once");
 }
 
@@ -217,7 +217,7 @@ fn a_restarted_target_is_queried_again_and_a_restarted_sender_forgets_its_query(
     cluster.restart(0);
     cluster.pass(10 * SECOND);
     let ends = |event: &Event| matches!(event, Event::Answer { .. } | Event::QueryDone { .. });
-    assert_eq!(cluster.count_told(ends), 0);
+    assert_eq!(cluster.count_events(ends), 0);
     ask(&mut cluster, 0, Targets::All, 10 * SECOND);
     assert_eq!(done(&mut cluster, 3 * SECOND).answered, 5);
 }
@@ -233,7 +233,7 @@ fn a_paused_node_emits_each_query_once() {
     cluster.pass(60 * SECOND);
     cluster.resume(2);
     cluster.pass(SECOND);
-    let asked = cluster.told().iter();
+    let asked = cluster.events().iter();
     let asked =
         asked.filter(|emitted| emitted.by == 2 && matches!(emitted.event, Event::Query { .. }));
     assert_eq!(asked.count(), 1);

@@ -49,8 +49,8 @@ fn a_node_that_cannot_join_is_not_ready() {
         }
         assert_eq!(cluster.node(2).readiness(), Readiness::NoSeedAnswered);
         assert!(is_ready(0)(&cluster) && is_ready(1)(&cluster));
-        assert!(cluster.tells(2, |event| matches!(event, Event::Joined { .. })));
-        assert!(cluster.tells(2, |event| matches!(event, Event::MapSynced)));
+        assert!(cluster.has_emitted(2, |event| matches!(event, Event::Joined { .. })));
+        assert!(cluster.has_emitted(2, |event| matches!(event, Event::MapSynced)));
     }
 }
 
@@ -64,9 +64,9 @@ fn a_node_that_joins_late_is_ready_only_with_the_whole_map() {
         cluster.start(4);
         cluster.pass(MINUTE);
         assert_eq!(cluster.node(3).readiness(), Readiness::NoSeedAnswered);
-        cluster.mend();
+        cluster.heal();
         assert_eq!(keys_when_ready(&mut cluster, 3), keys, "seed {seed}");
-        let synced = cluster.count_told(|event| matches!(event, Event::MapSynced));
+        let synced = cluster.count_events(|event| matches!(event, Event::MapSynced));
         assert_eq!(synced, 2, "once per newcomer");
     }
 }
@@ -80,7 +80,7 @@ fn a_node_that_is_older_than_its_cluster_is_ready_only_with_the_whole_map() {
     (0..3).for_each(|number| cluster.start(number));
     cluster.pass(10 * SECOND);
     write_keys(&mut cluster, 1000);
-    cluster.mend();
+    cluster.heal();
     assert_eq!(keys_when_ready(&mut cluster, 3), 1000);
 }
 

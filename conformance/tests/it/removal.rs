@@ -45,12 +45,12 @@ fn records_of_departed_members_are_bounded_by_max_tombstones() {
         let held = held(&cluster, number);
         assert!(held <= 5 + 8, "n{number}: {held}");
     }
-    cluster.assert_at_rest();
+    cluster.assert_converged();
     // A restarted node learns no more records than that.
     cluster.restart(4);
     cluster.at(310 * SECOND);
     assert!(held(&cluster, 4) <= 5 + 8);
-    cluster.assert_at_rest();
+    cluster.assert_converged();
 }
 
 /// Of eighteen nodes, one is paused and another crashes. When the first resumes, the others have
@@ -78,7 +78,7 @@ fn pause_during_removal(crashes_at: u32, pauses_at: u32, resumes_at: u32) {
             cluster.act(action);
         }
         cluster.at((resumes_at + 60) * SECOND);
-        cluster.assert_at_rest();
+        cluster.assert_converged();
         assert_eq!(cluster.node(paused).metrics().flaps, 0);
     }
 }
@@ -116,7 +116,7 @@ fn a_node_paused_until_it_was_forgotten_learns_of_crashed_members() {
         cluster.pass(100 * SECOND);
         cluster.resume(paused);
         cluster.pass(200 * SECOND);
-        cluster.assert_at_rest();
+        cluster.assert_converged();
     }
 }
 
@@ -206,7 +206,7 @@ fn a_node_that_removed_all_others_rejoins_without_disrupting_them() {
             .iter()
             .all(|other| cluster.status(5, *other).is_none())
     );
-    cluster.mend();
+    cluster.heal();
     for _ in 0..300 {
         cluster.pass(SECOND / 20);
         let pairs = others
@@ -266,8 +266,8 @@ fn a_node_that_leaves_as_it_rejoins_is_not_reported_down() {
     cluster.pass(80 * SECOND);
     cluster.leave(5);
     cluster.pass(SECOND / 4);
-    cluster.take_told();
-    cluster.mend();
+    cluster.take_events();
+    cluster.heal();
     cluster.pass(15 * SECOND);
     let downs = cluster.downs();
     assert!(downs.iter().all(|(_, gone)| *gone != 5), "{downs:?}");

@@ -87,12 +87,12 @@ fn forge_for(cluster: &mut Loopback, seconds: usize, mut forge: impl FnMut(&mut 
 /// Asserts that no forged write was applied, no honest node was suspected, and all maps agree.
 fn assert_unaffected(cluster: &Loopback) {
     let honest: Vec<_> = cluster.nodes().map(Node::id).collect();
-    let doubts = cluster.count_told(|event| match event {
+    let doubts = cluster.count_events(|event| match event {
         Event::MemberSuspected { id, .. } | Event::MemberDown { id, .. } => honest.contains(id),
         _ => false,
     });
     assert_eq!(doubts, 0, "an honest node was suspected");
-    assert!(cluster.is_well());
+    assert!(cluster.is_converged());
     let hashes: Vec<_> = cluster.nodes().map(|node| node.map().summary()).collect();
     assert!(hashes.iter().all(|hash| *hash == hashes[0]), "maps agree");
     for node in cluster.nodes() {

@@ -28,7 +28,7 @@ fn a_new_member_is_accepted_however_many_have_left() {
         cluster.crash(number);
     }
     cluster.pass(5 * MINUTE);
-    cluster.assert_at_rest();
+    cluster.assert_converged();
     let held = cluster.node(0).metrics().members;
     assert!(
         held <= 3 + 20,
@@ -86,15 +86,15 @@ fn a_full_member_table_is_reported_on_both_sides() {
     let number = cluster.add("fifth");
     cluster.start(number);
     cluster.pass(10 * MINUTE);
-    let refused = cluster.count_told(|event| matches!(event, Event::Refused { .. }));
+    let refused = cluster.count_events(|event| matches!(event, Event::Refused { .. }));
     assert!((5..=11).contains(&refused), "once a minute: {refused}");
-    assert!(cluster.tells(number, |event| matches!(event, Event::Refused { .. })));
+    assert!(cluster.has_emitted(number, |event| matches!(event, Event::Refused { .. })));
     let id = cluster.id(number);
     for member in 0..4 {
         let is_report =
             |event: &Event| matches!(event, Event::TableFull { id: who, .. } if *who == id);
         let emitted = cluster
-            .told()
+            .events()
             .iter()
             .filter(|emitted| emitted.by == member && is_report(&emitted.event));
         let emitted = emitted.count();
@@ -138,7 +138,7 @@ fn attribute_churn_with_unique_names_keeps_state_bounded() {
         }
     }
     cluster.pass(10 * SECOND);
-    cluster.assert_at_rest();
+    cluster.assert_converged();
     // No node is behind the GC watermark, so none is sent the whole state again.
     let before = cluster.traffic();
     set_and_unset(&mut cluster, 0, 4000..4010);
@@ -173,7 +173,7 @@ fn peers_accept_tombstones_in_addition_to_a_full_state() {
         assert_eq!(cluster.attribute(viewer, 0, "last").as_deref(), Some("v"));
         assert_eq!(cluster.node(viewer).metrics().refused_state, 0);
     }
-    cluster.assert_at_rest();
+    cluster.assert_converged();
 }
 
 /// A node that was partitioned while the tombstones were collected still learns of the deletes.
@@ -192,12 +192,12 @@ fn deleted_attributes_stay_deleted_after_early_tombstone_collection() {
     set_and_unset(&mut cluster, 0, 0..3000);
     cluster.pass(5 * SECOND);
     assert!(cluster.attribute(4, 0, "old/7").is_some());
-    cluster.mend();
+    cluster.heal();
     cluster.pass(20 * SECOND);
     for n in 0..20 {
         assert_eq!(cluster.attribute(4, 0, &format!("old/{n}")), None);
     }
-    cluster.assert_at_rest();
+    cluster.assert_converged();
 }
 
 /// Puts short values until the map is full. Returns how many fit.
@@ -240,7 +240,7 @@ fn a_full_map_that_is_emptied_has_capacity_again_on_every_node() {
             cluster.delete(deleter, &format!("key/{n}"));
         }
         cluster.pass(5 * SECOND);
-        cluster.mend();
+        cluster.heal();
         cluster.until(60 * SECOND, |c| {
             (0..4).all(|m| c.node(m).entries("").count() == 0)
         });
@@ -296,14 +296,14 @@ fn a_flood_of_departed_members_does_not_block_live_ones() {
     }
     let full = |event: &Event| matches!(event, Event::TableFull { .. });
     assert_eq!(
-        cluster.count_told(full),
+        cluster.count_events(full),
         0,
         "TableFull is emitted only for live members"
     );
     cluster.pass(5 * MINUTE);
     let held = cluster.nodes().map(|node| node.metrics().members);
     assert!(held.max() <= Some(4 + 1 + 1 + 10), "most are forgotten");
-    assert!(cluster.is_well());
+    assert!(cluster.is_converged());
 }
 
 /// A "table full" notice counts only in a reply, not in a SYN.
@@ -317,10 +317,10 @@ fn repeated_table_full_notices_are_reported_once_a_minute() {
         cluster.pass(SECOND);
     }
     let refused = |event: &Event| matches!(event, Event::Refused { .. });
-    assert!((1..=2).contains(&cluster.count_told(refused)));
+    assert!((1..=2).contains(&cluster.count_events(refused)));
     let mut cluster = Loopback::formed(2, |_| {});
     cluster.forge(&liar().exchange(1, 7).byte(forge::item::FULL).byte(0));
-    assert_eq!(cluster.count_told(refused), 0);
+    assert_eq!(cluster.count_events(refused), 0);
 }
 
 /// One node has a lower `max_state` than the others. It resumes replicating a member once that
@@ -356,7 +356,7 @@ fn a_map_overfilled_by_a_partition_survives_a_rolling_restart() {
     cluster.cut_off([0, 1]);
     let put = fill_with(&mut cluster, 0, "a") + fill_with(&mut cluster, 2, "b");
     cluster.pass(10 * SECOND);
-    cluster.mend();
+    cluster.heal();
     cluster.pass(60 * SECOND);
     let keys = |cluster: &Cluster| -> Vec<usize> {
         let numbers = cluster.numbers();

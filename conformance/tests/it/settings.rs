@@ -18,7 +18,7 @@ fn detection_time(nodes: usize, victim: usize, change: impl Fn(&mut Config)) -> 
     let is_difference = |event: &Event| matches!(event, Event::SettingsDiffer { .. });
     for n in 0..nodes {
         assert!(
-            cluster.tells(n, is_difference),
+            cluster.has_emitted(n, is_difference),
             "n{n} reports the difference"
         );
         let others = cluster.node(n).metrics().settings_differed;
@@ -73,7 +73,7 @@ fn equal_settings_are_not_reported_as_different() {
     cluster.restart(3);
     cluster.pass(20 * SECOND);
     let is_difference = |event: &Event| matches!(event, Event::SettingsDiffer { .. });
-    assert_eq!(cluster.count_told(is_difference), 0);
+    assert_eq!(cluster.count_events(is_difference), 0);
     let settings: std::collections::BTreeSet<_> = cluster
         .node(0)
         .members()

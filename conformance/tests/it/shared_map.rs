@@ -44,7 +44,7 @@ fn both_sides_of_a_partition_write_and_the_last_write_wins() {
         (cluster.read(1, "X"), cluster.read(4, "X")),
         (vec!["10".into()], vec!["20".into()])
     );
-    cluster.mend();
+    cluster.heal();
     cluster.at(150 * SECOND);
     cluster.assert_all_read("X", &["20"]);
     cluster.assert_maps_agree();
@@ -71,7 +71,7 @@ fn both_sides_of_a_partition_merge_however_long_it_lasted() {
         2,
         "the others are removed"
     );
-    cluster.mend();
+    cluster.heal();
     for (number, seed) in [(0, "10.0.0.3:7946"), (2, "10.0.0.1:7946")] {
         // The sides have forgotten each other, so they need new seeds.
         let seeds = vec![seed.parse().unwrap()];
@@ -94,9 +94,9 @@ fn concurrent_writes_emit_a_conflict_and_are_kept_as_siblings() {
     cluster.command(0, keep("X", "10"));
     cluster.at(105 * SECOND);
     cluster.command(2, keep("X", "20"));
-    cluster.mend();
+    cluster.heal();
     cluster.at(150 * SECOND);
-    let emitted = cluster.count_told(|event| matches!(event, Event::Conflict { .. }));
+    let emitted = cluster.count_events(|event| matches!(event, Event::Conflict { .. }));
     assert_eq!(emitted, 5, "once per node");
     cluster.assert_all_read("X", &["20", "10"]);
     let refused = cluster.ask(4, keep("X", "30"));
@@ -131,7 +131,7 @@ fn a_delete_stays_when_a_node_returns_with_the_old_value() {
             usize::from(u64::from(away) < grace),
             "collected after the grace time"
         );
-        cluster.mend();
+        cluster.heal();
         cluster.at((30 + away + 60) * SECOND);
         cluster.assert_all_read("user 123", &[]);
         cluster.assert_maps_agree();
@@ -155,7 +155,7 @@ fn a_tombstone_wins_over_earlier_writes_and_loses_to_later_ones() {
                 cluster.delete(3, "k");
             }
         }
-        cluster.mend();
+        cluster.heal();
         cluster.at(220 * SECOND);
         cluster.assert_all_read("k", expected);
         cluster.assert_maps_agree();
@@ -214,12 +214,12 @@ fn two_nodes_with_full_maps_do_not_request_each_others_writes_forever() {
         }
     }
     cluster.at(60 * SECOND);
-    cluster.mend();
+    cluster.heal();
     cluster.cut_off([0, 2, 4, 6, 8]);
     cluster.at(120 * SECOND);
     (2..10).for_each(|n| cluster.command(n, Command::Leave));
     cluster.at(700 * SECOND);
-    cluster.mend();
+    cluster.heal();
     cluster.at(720 * SECOND);
     let before = cluster.traffic();
     cluster.at(780 * SECOND);
@@ -261,7 +261,7 @@ fn a_write_from_too_far_ahead_is_reported_and_advances_no_clock() {
     cluster.put(2, "X", "from the future");
     cluster.at(50 * SECOND);
     for n in [0, 1] {
-        assert!(cluster.tells(n, |event| matches!(event, Event::ClockSkew { .. })));
+        assert!(cluster.has_emitted(n, |event| matches!(event, Event::ClockSkew { .. })));
         assert!(cluster.node(n).metrics().refused_skew > 0);
         cluster.put(n, "Y", "now");
         let stamp = |name| cluster.node(n).get(&key(name)).unwrap().stamp;
@@ -371,7 +371,7 @@ fn a_pull_only_node_catches_up_however_many_frontiers_it_must_list() {
             cluster.put(by, &by.to_string(), "1");
         }
         cluster.pass(20 * SECOND);
-        cluster.mend();
+        cluster.heal();
         cluster.until(20 * SECOND, |cluster| {
             (0..writers).all(|by| !cluster.read(25, &by.to_string()).is_empty())
         });

@@ -59,7 +59,7 @@ fn a_node_that_lost_its_state_cannot_delete_a_key_that_it_has_not_resynced() {
     cluster.cut_off([1]);
     cluster.restart(1);
     cluster.delete(1, "key");
-    cluster.mend();
+    cluster.heal();
     cluster.pass(3 * SECOND);
     cluster.assert_all_read("key", &["value"]);
 }

@@ -161,13 +161,13 @@ impl Network {
     }
 
     /// The same as [`remove_fault`](Self::remove_fault).
-    //DEPRECATE remove_fault
+    #[deprecated(note = "use `remove_fault`")]
     pub fn mend(&mut self, id: FaultId) {
         self.remove_fault(id);
     }
 
     /// The same as [`heal`](Self::heal).
-    //DEPRECATE heal
+    #[deprecated(note = "use `heal`")]
     pub fn mend_all(&mut self) {
         self.heal();
     }

@@ -254,7 +254,7 @@ impl World {
     }
 
     /// The same as [`doubted_by`](Self::doubted_by).
-    //DEPRECATE doubted_by
+    #[deprecated(note = "use `doubted_by`")]
     pub fn spoken_against(&self, by: NodeId) -> impl Iterator<Item = (NodeId, Word)> + '_ {
         self.doubted_by(by)
     }
