@@ -25,7 +25,7 @@ fn send(cluster: &mut Cluster, count: u64) {
 /// How many broadcasts a node has delivered, and how many it has reported as missed.
 fn outcome(cluster: &Cluster, receiver: usize) -> (u64, u64) {
     let (mut delivered, mut missed) = (0, 0);
-    for told in cluster.told().iter().filter(|told| told.by == receiver) {
+    for told in cluster.events().iter().filter(|told| told.by == receiver) {
         match told.event {
             Event::Broadcast { .. } => delivered += 1,
             Event::BroadcastsMissed { first, last, .. } => missed += last - first + 1,
@@ -56,7 +56,7 @@ fn broadcasts_outlive_their_sender_until_they_expire_and_are_reported_afterwards
             send(&mut cluster, 5);
             end(&mut cluster);
             cluster.pass(absence);
-            cluster.mend();
+            cluster.heal();
             cluster.pass(TTL);
             let missed = if absence > TTL { 5 } else { 0 };
             let expected = (earlier + 5 - missed, missed);
@@ -80,11 +80,11 @@ fn broadcasts_in_the_log_outlive_a_restart() {
     cluster.pass(SECOND);
     cluster.restart(0);
     cluster.pass(2 * SECOND);
-    cluster.mend();
+    cluster.heal();
     cluster.pass(TTL);
     assert_eq!(outcome(&cluster, 3), (5, 0));
     let is_outdated = |event: &Event| matches!(event, Event::MemberOutdated { .. });
-    assert_eq!(cluster.count_told(is_outdated), 0);
+    assert_eq!(cluster.count_events(is_outdated), 0);
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn broadcasts_that_expired_in_the_log_are_reported() {
     cluster.cut_off([3]);
     send(&mut cluster, 3);
     cluster.pass(2 * TTL);
-    cluster.mend();
+    cluster.heal();
     cluster.pass(TTL);
     assert_eq!(outcome(&cluster, 3), (2, 3));
     send(&mut cluster, 1);
@@ -114,7 +114,7 @@ fn the_broadcasts_of_several_processes_reach_another_datacenter() {
         cluster.restart(0);
         cluster.pass(2 * SECOND);
     }
-    cluster.mend();
+    cluster.heal();
     cluster.pass(TTL);
     for receiver in 1..6 {
         assert_eq!(outcome(&cluster, receiver), (6, 0), "node {receiver}");
@@ -175,7 +175,7 @@ fn all_receivers_account_for_the_same_broadcasts_under_random_restarts_and_parti
             match below(10) {
                 0 | 1 => cluster.cut_off([usize::try_from(below(5)).unwrap()]),
                 2 => cluster.disturb(Scope::Everywhere, Effect::Loss(0.3)),
-                3 => cluster.mend(),
+                3 => cluster.heal(),
                 4 | 5 if restarts < 16 => {
                     restarts += 1;
                     cluster.restart(0);
@@ -186,7 +186,7 @@ fn all_receivers_account_for_the_same_broadcasts_under_random_restarts_and_parti
         }
         ENDINGS[usize::try_from(below(2)).unwrap()](&mut cluster);
         cluster.pass(below(3) * TTL);
-        cluster.mend();
+        cluster.heal();
         cluster.pass(4 * TTL);
         let passed = |receiver| {
             let (delivered, missed) = outcome(&cluster, receiver);

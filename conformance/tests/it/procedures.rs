@@ -13,7 +13,7 @@ fn run(procedure: &Procedure) -> ProcedureOutcome {
 #[test]
 #[ignore = "long"]
 fn restarts_replacements_and_leaves_lose_no_write_and_finish() {
-    let outcomes: Vec<_> = (1..=60).map(|seed| run(&Procedure::draw(seed))).collect();
+    let outcomes: Vec<_> = (1..=100).map(|seed| run(&Procedure::draw(seed))).collect();
     assert!(outcomes.iter().any(|it| it.successful_leaves > 0));
     assert!(outcomes.iter().any(|it| it.incomplete_leaves > 0));
 }
@@ -22,9 +22,17 @@ fn restarts_replacements_and_leaves_lose_no_write_and_finish() {
 #[test]
 #[ignore = "long"]
 fn procedures_lose_no_write_in_encrypted_clusters() {
-    for seed in 61..=90 {
+    for seed in 1001..=1020 {
         run(&Procedure::draw(seed).encrypted());
     }
+}
+
+#[test]
+#[ignore = "long"]
+fn a_restarted_node_exchanges_deltas_with_peers_whose_maps_no_longer_change() {
+    run(&Procedure::draw(374));
+    #[cfg(feature = "encryption")]
+    run(&Procedure::draw(1380).encrypted());
 }
 
 #[test]

@@ -226,17 +226,15 @@ mod tests {
 
     #[test]
     fn rolling_restarts_cover_each_seed_layout_with_and_without_stores() {
-        let drawn: Vec<Procedure> = (1..=60).map(procedure).collect();
-        for (first_node_seeds, has_stores) in [(0, false), (0, true), (1, false), (1, true)] {
+        let drawn: Vec<Procedure> = (1..=2000).map(procedure).collect();
+        for (has_seeds, has_stores) in [(false, false), (false, true), (true, false), (true, true)]
+        {
             let is_match = |it: &Procedure| {
                 it.kind == ProcedureKind::RollingRestart
                     && it.has_stores == has_stores
-                    && it.hosts[0].seeds.len() == first_node_seeds
+                    && it.hosts[0].seeds.is_empty() != has_seeds
             };
-            assert!(
-                drawn.iter().any(is_match),
-                "{first_node_seeds} {has_stores}"
-            );
+            assert!(drawn.iter().any(is_match), "{has_seeds} {has_stores}");
         }
     }
 }
