@@ -7,11 +7,10 @@
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use super::machine::Local;
+use super::machine::{Awaited, Local};
 use crate::base::capability::{Capability, MemberName};
 use crate::base::codec;
 use crate::base::identity::NodeId;
-use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members};
 use crate::model::member_log::attribute::{AWAITED_MEMBER, Declared};
 use crate::model::membership::{MemberState, Record};
@@ -21,14 +20,6 @@ const MAX_OUTDATED_MEMBERS: usize = 64;
 
 /// The ids and names of outdated members.
 pub(crate) type Outdated = Vec<(NodeId, String)>;
-
-/// The members that this node awaits. See the [module](self).
-#[derive(Debug, Default)]
-pub(super) struct Awaited {
-    members: Outdated,
-    /// When they would have been removed, had they been down since they were first awaited.
-    deadline: Option<Instant>,
-}
 
 impl Local {
     /// Begins to await members.

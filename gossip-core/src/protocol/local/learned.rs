@@ -2,31 +2,18 @@
 
 use alloc::vec::Vec;
 
-use super::machine::Local;
+use super::machine::{Learning, Local};
 use super::readiness::Tracker;
 use super::standing::Standing;
+#[cfg(feature = "store")]
 use crate::base::hlc::Stamp;
 use crate::base::identity::NodeId;
-use crate::base::time::Instant;
 use crate::context::{Env, Members};
 
 /// Intervals for which a restored node waits for stored members that its peers do not know either.
 /// They may be gone for good.
 #[cfg(feature = "store")]
 const STORED_MEMBER_WAIT_INTERVALS: u32 = 30;
-
-/// The evidence that the member table is complete.
-#[derive(Debug, Default)]
-pub(super) struct Learning {
-    /// Whether an exchange has shown that this node knows all members that a peer knows.
-    has_peer_table: bool,
-    /// Stored members that may be missing from the table.
-    stored_members: Vec<NodeId>,
-    stored_members_deadline: Option<Instant>,
-    /// The last stamp of a store that does not say which of its members are outdated, until that
-    /// is decided.
-    unclassified_since: Option<Stamp>,
-}
 
 impl Learning {
     /// Whether nothing suggests that the cluster has members that this node does not know.

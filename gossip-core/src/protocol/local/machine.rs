@@ -1,17 +1,18 @@
 //! The state of the local component.
 
+#[cfg(feature = "store")]
+use alloc::string::String;
+use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use super::agreement::Watches;
-#[cfg(feature = "store")]
-use super::awaited::Awaited;
 use super::broadcast::Broadcasts;
 use super::departure::{Departure, LeaveStage};
-use super::learned::Learning;
 use super::readiness::Tracker;
 use super::standing::Standing;
 use crate::api::event::JoinCause;
-use crate::base::identity::Generation;
+use crate::base::hlc::Stamp;
+use crate::base::identity::{Generation, NodeId};
 use crate::base::key_value::Key;
 use crate::base::time::{Instant, UnixTime};
 use crate::context::{Effects, Env, Members};
@@ -37,6 +38,28 @@ pub(crate) struct Local {
     pub(super) conflict: Option<NameConflict>,
     pub(crate) broadcasts: Broadcasts,
     pub(crate) watches: Watches,
+}
+
+/// The evidence that the member table is complete.
+#[derive(Debug, Default)]
+pub(super) struct Learning {
+    /// Whether an exchange has shown that this node knows all members that a peer knows.
+    pub(super) has_peer_table: bool,
+    /// Stored members that may be missing from the table.
+    pub(super) stored_members: Vec<NodeId>,
+    pub(super) stored_members_deadline: Option<Instant>,
+    /// The last stamp of a store that does not say which of its members are outdated, until that
+    /// is decided.
+    pub(super) unclassified_since: Option<Stamp>,
+}
+
+/// The members that this node awaits. See [`awaited`](super::awaited).
+#[cfg(feature = "store")]
+#[derive(Debug, Default)]
+pub(super) struct Awaited {
+    pub(super) members: Vec<(NodeId, String)>,
+    /// When they would have been removed, had they been down since they were first awaited.
+    pub(super) deadline: Option<Instant>,
 }
 
 impl Local {
