@@ -11,6 +11,11 @@ use crate::base::hlc::Stamp;
 use crate::base::key_value::{Key, Policy, Value};
 use crate::base::origin::{MAX_CONFLICT_VERSIONS, Origin, Version};
 
+/// Whether a write is a covering tombstone (rule M15), which no application has made.
+fn is_covering(write: &Write<'_>) -> bool {
+    write.replaces == Replaces::Context && write.value.is_none()
+}
+
 impl Map {
     /// Returns the next queued change.
     pub fn poll_change(&mut self) -> Option<MapChange> {
@@ -27,11 +32,11 @@ impl Map {
         (origin, stamp): (Origin, Stamp),
         concurrent: bool,
     ) {
-        let is_covering = |(by, write): (Origin, Write<'_>)| {
-            (by, write.stamp) == (origin, stamp) && write.replaces == Replaces::Context
+        let is_new_cover = |(by, write): (Origin, Write<'_>)| {
+            (by, write.stamp) == (origin, stamp) && is_covering(&write)
         };
         if concurrent
-            && !self.writes_of(first).any(is_covering)
+            && !self.writes_of(first).any(is_new_cover)
             && let Some(conflict) = self.conflict(&key, first)
         {
             self.changes.push(MapChange::Conflict(Box::new(conflict)));
@@ -82,18 +87,18 @@ impl Map {
         self.slab.linked(first).filter_map(move |(slot, held)| {
             let (origin, write) = (self.origin_of(held)?, held.write());
             let covers = |(by, cover): (Origin, Write<'_>)| {
-                cover.replaces == Replaces::Context && cover.replaces(by, origin, write.version)
+                is_covering(&cover) && cover.replaces(by, origin, write.version)
             };
             let is_contender = !self.slab.is_hidden(slot)
                 || self.has_lost(first, (write.stamp, origin)) && self.writes_of(first).any(covers);
-            (is_contender && write.replaces == Replaces::Own).then_some((origin, write))
+            (is_contender && !is_covering(&write)).then_some((origin, write))
         })
     }
 
     /// Whether an application's last-write-wins write of the key is later than `at`.
     fn has_lost(&self, first: WriteSlot, at: (Stamp, Origin)) -> bool {
         self.writes_of(first).any(|(origin, write)| {
-            let competes = write.policy == Policy::LastWriteWins && write.replaces == Replaces::Own;
+            let competes = write.policy == Policy::LastWriteWins && !is_covering(&write);
             competes && (write.stamp, origin) > at
         })
     }
