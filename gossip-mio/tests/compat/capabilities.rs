@@ -179,6 +179,12 @@ fn a_released_agent_that_joins_too_late_is_reported_and_not_flooded() {
     let bytes = counter("gossip_received_bytes_total");
     assert!(bytes < 200_000.0, "the old member received {bytes} bytes");
     old.stop();
+    // It may only be rebooting, so it counts until it is forgotten.
+    let id = gossip_mio::gossip_core::NodeId::of(&"old".parse().unwrap());
+    assert!(node.command(put("larger", 2000)).is_err());
+    eventually("the old member to be forgotten", || {
+        node.command(Command::Forget { id }).ok()
+    });
     eventually("large writes to work again", || {
         node.command(put("larger", 2000)).ok()
     });
