@@ -19,7 +19,11 @@ use libtest_mimic::{Arguments, Failed, Trial};
 
 /// Each defect, the case that must catch it, and a substring of the failure message.
 const CAUGHT: &[(Defect, &str, &str)] = &[
-    (Defect::DropsTimeouts, "nodes_find_each_other", "is up"),
+    (
+        Defect::DropsTimeouts,
+        "a_crash_is_reported_as_down",
+        "timed out waiting",
+    ),
     (
         Defect::StarvesTimers,
         "a_flood_of_garbage_changes_nothing",
