@@ -4,11 +4,11 @@ use alloc::boxed::Box;
 
 use smallvec::SmallVec;
 
-use super::apply_order::Applied;
-use super::key_index::KeyPosition;
-use super::logs::LogSlot;
 use super::map::Map;
-use super::slab::{Held, WriteSlot};
+use super::storage::apply_order::Applied;
+use super::storage::key_index::KeyPosition;
+use super::storage::logs::LogSlot;
+use super::storage::slab::{Held, WriteSlot};
 use super::write;
 use super::write::{CausalContext, Write};
 use crate::base::key_value::Key;
@@ -35,7 +35,7 @@ impl Map {
     /// replaces, and raises their GC watermarks if their causal contexts are lost. Queues events if
     /// the key's value changes or the key has a concurrent write.
     pub(super) fn insert(&mut self, log: LogSlot, bytes: Box<[u8]>) {
-        let key_pos = self.key_index.find(&self.slab, write::key_of(&bytes));
+        let key_pos = self.writes.find(write::key_of(&bytes));
         self.insert_at(key_pos, log, bytes, None);
     }
 
@@ -58,14 +58,14 @@ impl Map {
         let version = write.version;
         let mut replaced = Replaced::default();
         if let Ok(key_pos) = key_pos {
-            let first = self.key_index.first(key_pos);
-            let siblings = self.slab.siblings(first);
+            let first = self.writes.first(key_pos);
+            let siblings = self.writes.siblings(first);
             let Some(found) = self.replaced_by((origin, log), &write, siblings, moved) else {
                 self.died.record(origin, version);
                 return None;
             };
             replaced = found;
-            self.count_revived_key(first);
+            self.writes.count_revived_key(first);
         }
         let previous = self.changes.is_open().then(|| {
             let key = Key::new(write.key_text()).ok();
@@ -93,7 +93,7 @@ impl Map {
         self.append_applied(Applied::Write(slot));
         self.after_change(watched);
         if let Some((Some(key), old, stamp)) = previous {
-            let first = key_pos.map_or(slot, |key_pos| self.key_index.first(key_pos));
+            let first = key_pos.map_or(slot, |key_pos| self.writes.first(key_pos));
             self.queue_write_events(key, first, old, (origin, stamp), replaced.concurrent);
         }
         Some(slot)
@@ -152,17 +152,13 @@ impl Map {
         let write = Write::parse(&bytes)?;
         let (version, dies) = (write.version, write.dies_at());
         let (has_value, size) = (write.value.is_some(), bytes.len());
-        let slot = self.slab.insert(bytes, log, version)?;
-        match key_pos {
-            Ok(key_pos) => self.key_index.add(&mut self.slab, key_pos, slot),
-            Err(key_pos) => self.key_index.insert(&self.slab, key_pos, slot),
-        }
+        let slot = self.writes.insert(key_pos, bytes, log, version)?;
         self.logs.hold(log);
         if let Some(at) = dies {
             if has_value {
                 self.expiries.insert((at, slot), size);
             } else {
-                self.tombstones.insert(slot, self.slab.get(slot)?);
+                self.garbage.add_tombstone(slot, self.writes.get(slot)?);
             }
         }
         Some(slot)
@@ -183,13 +179,7 @@ impl Map {
     fn append_entry(&mut self, applied: Applied) {
         let position = self.apply_order.push(applied);
         match applied {
-            Applied::Write(slot) => {
-                let held = self.slab.get_mut(slot);
-                debug_assert!(held.is_some(), "a dropped write leaves a gap");
-                if let Some(held) = held {
-                    held.position = position;
-                }
-            }
+            Applied::Write(slot) => self.writes.set_position(slot, position),
             Applied::Frontier(log) => {
                 let before = self.logs.set_position(log, position);
                 self.apply_order.vacate(before);
@@ -207,14 +197,12 @@ impl Map {
     /// Drops a write of the key at `key_pos`. Returns whether it was the key's last write.
     pub(super) fn unlink(&mut self, key_pos: KeyPosition, slot: WriteSlot) -> bool {
         let own = self.logs.slot(self.own);
-        if let Some(held) = self.slab.get(slot)
+        if let Some(held) = self.writes.get(slot)
             && Some(held.log) == own
         {
             self.unpushed.keep(held.version, &held.bytes);
         }
-        let gone = self.key_index.take(&mut self.slab, key_pos, slot);
-        self.drop_write(slot);
-        gone
+        self.drop_write(key_pos, slot)
     }
 
     /// Raises the GC watermark for a collected write. The record of what it replaced is lost, so a
@@ -222,51 +210,50 @@ impl Map {
     pub(super) fn record_collected(&mut self, log: LogSlot, version: u64) {
         if self.logs.raise_gc_watermark(log, version) {
             // The death itself is recorded when the write is dropped.
-            self.epoch = self.epoch.saturating_add(1);
+            self.died.next_epoch();
         }
     }
 
-    fn drop_write(&mut self, slot: WriteSlot) {
+    fn drop_write(&mut self, key_pos: KeyPosition, slot: WriteSlot) -> bool {
         // Neither peers nor the store need to learn of a hidden write: they never saw it, or the
         // commit that hid it has accounted for it.
-        let was_visible = !self.slab.is_hidden(slot);
-        let Some(held) = self.slab.remove(slot) else {
+        let was_visible = !self.writes.is_hidden(slot);
+        let Some((held, was_last)) = self.writes.remove(key_pos, slot) else {
             debug_assert!(false, "a write is dropped once");
-            return;
+            return false;
         };
         if was_visible && let Some(origin) = self.origin_of(&held) {
             self.died.record(origin, held.version);
-            self.record_removal(origin, held.version);
+            let (unstored, source) = self.unstored();
+            unstored.record_removal(source, origin, held.version);
         }
         self.apply_order.vacate(held.position);
         self.logs.release(held.log);
-        self.hiders.remove(&slot);
-        self.losers.remove(slot);
+        self.garbage.remove(slot, &held);
         let write = held.write();
-        match (write.dies_at(), write.value) {
-            (Some(at), Some(_)) => self.expiries.remove((at, slot), held.bytes.len()),
-            (Some(_), None) => self.tombstones.remove(slot, &held),
-            (None, _) => {}
+        if let (Some(at), Some(_)) = (write.dies_at(), write.value) {
+            self.expiries.remove((at, slot), held.bytes.len());
         }
+        was_last
     }
 
     /// Replaces the encoding of a stored write by one with a shorter causal context.
     pub(super) fn rewrite(&mut self, slot: WriteSlot, bytes: Box<[u8]>) {
-        if let Some(held) = self.slab.get(slot)
+        if let Some(held) = self.writes.get(slot)
             && let write = held.write()
             && let (Some(at), Some(_)) = (write.dies_at(), write.value)
         {
             self.expiries
                 .resize((at, slot), held.bytes.len(), bytes.len());
         }
-        self.slab.rewrite(slot, bytes);
+        self.writes.rewrite(slot, bytes);
         self.mark_unstored(slot);
     }
 
     /// Drops the write in a slot and raises its log's GC watermark, because the record of what it
     /// replaced is lost.
     pub(super) fn drop_collected(&mut self, slot: WriteSlot) {
-        if let Some(held) = self.slab.get(slot) {
+        if let Some(held) = self.writes.get(slot) {
             let (log, version) = (held.log, held.version);
             self.discard(slot);
             self.record_collected(log, version);
@@ -275,23 +262,23 @@ impl Map {
 
     /// Drops the write in a slot and queues the resulting change event.
     pub(super) fn discard(&mut self, slot: WriteSlot) {
-        let Some(key) = self.slab.get(slot).map(|held| held.key().to_vec()) else {
+        let Some(key) = self.writes.get(slot).map(|held| held.key().to_vec()) else {
             return;
         };
-        let Ok(key_pos) = self.key_index.find(&self.slab, &key) else {
+        let Ok(key_pos) = self.writes.find(&key) else {
             debug_assert!(false, "the key of a held write is in the index");
             return;
         };
         let previous = self.changes.is_open().then(|| self.first_value(key_pos));
         let author = self
-            .slab
+            .writes
             .get(slot)
             .and_then(|held| Some((self.origin_of(held)?, held.write().stamp)));
         let watched = self.before_change(&key);
         let gone = self.unlink(key_pos, slot);
         self.after_change(watched);
         if !gone {
-            self.record_hider(self.key_index.first(key_pos));
+            self.record_hider(self.writes.first(key_pos));
         }
         if let (Some(old), Some((origin, stamp))) = (previous, author) {
             let new = if gone {

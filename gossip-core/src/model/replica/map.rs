@@ -1,24 +1,25 @@
-//! The state of a replica and its accessors. The sibling modules add the operations.
+//! The components of a replica, and its accessors. The other modules add the operations that span
+//! several components.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
 
-use super::apply_order::ApplyOrder;
 use super::budget::DEFAULT_STEP_BUDGET;
-use super::change_queue::ChangeQueue;
-use super::died::RecentDeaths;
-use super::expiry_index::Expiries;
-use super::key_index::KeyIndex;
-use super::logs::{Frontier, LogSlot, Logs, OriginLog};
-use super::losers::Losers;
-use super::merge::Merge;
-use super::own_log::RetiringLog;
-use super::pruned_origins::PrunedOrigins;
-use super::slab::{Held, Slab, WriteSlot};
-use super::tombstones::Tombstones;
-use super::unpushed::Unpushed;
-use super::unstored::Unstored;
-use super::watch_set::KeyWatches;
+use super::delta::died::RecentDeaths;
+use super::delta::merge::Merge;
+use super::delta::sync_state::SyncState;
+use super::gc::context_trim::ContextTrim;
+use super::gc::expiry_index::Expiries;
+use super::gc::garbage::Garbage;
+use super::gc::pruned_origins::PrunedOrigins;
+use super::local::own_log::RetiringLog;
+use super::push::unpushed::Unpushed;
+use super::storage::apply_order::ApplyOrder;
+use super::storage::logs::{Frontier, LogSlot, Logs, OriginLog};
+use super::storage::slab::{Held, WriteSlot};
+use super::storage::write_table::WriteTable;
+use super::store::unstored::{Source, Unstored};
+use super::watch::change_queue::ChangeQueue;
+use super::watch::watch_set::KeyWatches;
 use super::write::{MAX_CONTEXT_DOTS, Write};
 use crate::base::origin::Origin;
 use crate::base::time::UnixTime;
@@ -29,68 +30,47 @@ use crate::model::member_log::table_hash::HashKey;
 /// Invariants between method calls:
 /// - Every visible write is at or below its log's frontier.
 /// - An origin has a log or is a pruned origin, never both.
-/// - Every held write is in its key's list, at its position in the apply order, and counted by its
-///   log.
-/// - `tombstones` lists the held writes without a value, and `expiries` those with a value and a
-///   TTL.
+/// - Every held write is at its position in the apply order, and counted by its log.
+/// - `garbage` lists the held writes without a value, and `expiries` those with a value that
+///   expires.
 #[derive(Clone, Debug)]
 pub struct Map {
-    pub(super) own: Origin,
+    // The replicated state.
+    pub(super) writes: WriteTable,
     pub(super) logs: Logs,
-    pub(super) slab: Slab,
-    pub(super) key_index: KeyIndex,
-    pub(super) apply_order: ApplyOrder,
-    pub(super) tombstones: Tombstones,
-    pub(super) expiries: Expiries,
-    /// Tombstones and expired values that won over a concurrent value when their key last changed:
-    /// see [`gc`](super::gc).
-    pub(super) hiders: BTreeSet<WriteSlot>,
-    pub(super) losers: Losers,
     pub(super) pruned_origins: PrunedOrigins,
-    /// Whether the replica has removed a log, or adopted the effects of one that it does not keep,
-    /// and has yet to announce that with an empty version in its own log: see
-    /// [`pruned_origins`](super::pruned_origins).
-    pub(super) owes_marker: bool,
-    /// Incremented whenever a GC watermark or the prune stamp rises. A peer that did not need the
-    /// list of live versions in an earlier epoch may need it now.
-    pub(super) epoch: u64,
-    /// The most recently dropped writes.
-    pub(super) died: RecentDeaths,
-    /// Incremented whenever writes die without being recorded in `died`. This invalidates the lists
-    /// of live versions that were built earlier.
-    pub(super) unrecorded_deaths: u64,
-    /// The number of logs removed since the last pass that strips removed writers from causal
-    /// contexts.
-    pub(super) pruned_since_trim: usize,
-    pub(super) max_context: usize,
-    pub(super) wall: UnixTime,
+
+    // Local writes.
+    pub(super) own: Origin,
+    pub(super) retiring: Option<RetiringLog>,
     pub(super) unpushed: Unpushed,
+
+    // Deltas.
+    pub(super) apply_order: ApplyOrder,
+    pub(super) died: RecentDeaths,
+    /// The delta that is being merged.
+    pub(super) merge: Option<Box<Merge>>,
+    pub(super) sync: SyncState,
+
+    // Expiry and collection.
+    /// The time by which reads decide expiry.
+    pub(super) wall: UnixTime,
+    pub(super) expiries: Expiries,
+    pub(super) garbage: Garbage,
+    pub(super) trim: ContextTrim,
+
+    // What the application and the store have yet to see.
     pub(super) changes: ChangeQueue,
     pub(super) watches: KeyWatches,
     pub(super) unstored: Unstored,
+
     /// The number of remote writes applied.
-    pub(super) merged: u64,
+    merged: u64,
     /// The number of atomic batches written locally or applied from pushes.
-    pub(super) atomic_batches: u64,
-    /// The number of tombstones collected.
-    pub(super) collected: u64,
-    pub(super) is_synced: bool,
-    /// Whether the node is running its initial sync.
-    pub(super) is_syncing: bool,
+    atomic_batches: u64,
+    max_context: usize,
     /// The units of work that one [step](super::work) of a long operation may do.
     pub(super) step: usize,
-    /// The delta that is being merged.
-    pub(super) merge: Option<Box<Merge>>,
-    /// How many keys in the index have no visible write.
-    pub(super) hidden_keys: usize,
-    /// How many keys in the index will have no visible write once the merge commits.
-    pub(super) doomed_keys: usize,
-    /// This node's log of an earlier generation, while its writes are being moved to the current
-    /// one.
-    pub(super) retiring: Option<RetiringLog>,
-    /// The slot at which the pass that strips removed writers from causal contexts continues.
-    /// `None` if no pass is running.
-    pub(super) trim_from: Option<WriteSlot>,
 }
 
 impl Map {
@@ -98,38 +78,27 @@ impl Map {
     #[must_use]
     pub fn new(own: Origin, cluster: &str, changes: usize) -> Self {
         Self {
-            own,
+            writes: WriteTable::new(),
             logs: Logs::new(HashKey::of(cluster)),
-            slab: Slab::new(),
-            key_index: KeyIndex::default(),
-            apply_order: ApplyOrder::new(),
-            tombstones: Tombstones::default(),
-            expiries: Expiries::default(),
-            hiders: BTreeSet::new(),
-            losers: Losers::default(),
             pruned_origins: PrunedOrigins::default(),
-            owes_marker: false,
-            epoch: 0,
-            died: RecentDeaths::default(),
-            unrecorded_deaths: 0,
-            pruned_since_trim: 0,
-            max_context: MAX_CONTEXT_DOTS,
-            wall: UnixTime::default(),
+            own,
+            retiring: None,
             unpushed: Unpushed::default(),
+            apply_order: ApplyOrder::new(),
+            died: RecentDeaths::default(),
+            merge: None,
+            sync: SyncState::default(),
+            wall: UnixTime::default(),
+            expiries: Expiries::default(),
+            garbage: Garbage::default(),
+            trim: ContextTrim::default(),
             changes: ChangeQueue::new(changes),
             watches: KeyWatches::default(),
             unstored: Unstored::default(),
             merged: 0,
             atomic_batches: 0,
-            collected: 0,
-            is_synced: false,
-            is_syncing: false,
+            max_context: MAX_CONTEXT_DOTS,
             step: DEFAULT_STEP_BUDGET,
-            merge: None,
-            hidden_keys: 0,
-            doomed_keys: 0,
-            retiring: None,
-            trim_from: None,
         }
     }
 
@@ -137,33 +106,37 @@ impl Map {
     /// synced as the first one.
     #[must_use]
     pub const fn is_synced(&self) -> bool {
-        self.is_synced
+        self.sync.is_synced()
     }
 
     /// Whether this replica answers an [`Ask::Delta`](super::Ask::Delta) even with an empty delta.
     pub(crate) const fn serves_initial_sync(&self) -> bool {
-        self.is_synced || self.is_syncing
+        self.sync.serves_complete_delta()
     }
 
     /// Sets whether the node is running its initial sync, in which it needs complete deltas.
     pub(crate) const fn set_syncing(&mut self, is_syncing: bool) {
-        self.is_syncing = is_syncing;
+        self.sync.set_syncing(is_syncing);
     }
 
     /// Stops marking deltas as synced, because a peer may have more.
     pub(crate) const fn revoke_synced(&mut self) {
-        self.is_synced = false;
+        self.sync.set_synced(false);
     }
 
     /// Declares this replica synced, because no known peer could have more.
     pub const fn set_synced(&mut self) {
-        self.is_synced = true;
+        self.sync.set_synced(true);
     }
 
     /// Sets the maximum number of entries in a causal context that also lists indirectly replaced
     /// writes. Any value is safe; tests vary it.
     pub const fn limit_contexts(&mut self, dots: usize) {
         self.max_context = dots;
+    }
+
+    pub(super) const fn max_context(&self) -> usize {
+        self.max_context
     }
 
     /// The node id and generation under which this replica writes.
@@ -175,13 +148,13 @@ impl Map {
     /// The number of keys, including deleted ones.
     #[must_use]
     pub const fn keys(&self) -> usize {
-        self.key_index.len().saturating_sub(self.hidden_keys)
+        self.writes.keys()
     }
 
     /// The number of held writes, including tombstones.
     #[must_use]
     pub const fn writes(&self) -> usize {
-        self.slab.len()
+        self.writes.slab().len()
     }
 
     /// The number of logs in the version vector.
@@ -199,19 +172,28 @@ impl Map {
     /// The total size of all writes.
     #[must_use]
     pub const fn bytes(&self) -> usize {
-        self.slab.bytes()
+        self.writes.slab().bytes()
     }
 
     /// The total size of the writes without a value: deletes and erased values.
     #[must_use]
     pub const fn dead_bytes(&self) -> usize {
-        self.slab.dead_bytes()
+        self.writes.slab().dead_bytes()
     }
 
     /// The number of remote writes applied.
     #[must_use]
     pub const fn merged(&self) -> u64 {
         self.merged
+    }
+
+    pub(super) const fn count_merged(&mut self, writes: u64) {
+        self.merged = self.merged.saturating_add(writes);
+    }
+
+    /// Counts writes that take effect together, if they are more than one.
+    pub(super) fn count_batch(&mut self, writes: usize) {
+        self.atomic_batches = self.atomic_batches.saturating_add((writes > 1).into());
     }
 
     /// The number of atomic batches written locally or applied from pushes.
@@ -223,7 +205,7 @@ impl Map {
     /// The number of tombstones and expired writes collected.
     #[must_use]
     pub const fn collected(&self) -> u64 {
-        self.collected
+        self.garbage.collected()
     }
 
     /// The writers whose empty logs have been removed but are still remembered, each with the
@@ -278,7 +260,7 @@ impl Map {
 
     /// Every write that is held, with its writer, in no particular order.
     pub fn held(&self) -> impl Iterator<Item = (Origin, Write<'_>)> {
-        self.slab
+        self.writes
             .slots()
             .filter_map(|(_, held)| Some((self.origin_of(held)?, held.write())))
     }
@@ -288,6 +270,25 @@ impl Map {
     #[must_use]
     pub fn is_outdated(&self) -> bool {
         self.rejects_origin(self.own)
+    }
+
+    /// Whether the replica holds a write with a long key or a large value, which release 0.2.0
+    /// cannot decode.
+    #[must_use]
+    pub const fn has_extended_writes(&self) -> bool {
+        self.writes.slab().has_extended()
+    }
+
+    /// The tracker of unstored changes, with the state that it reads.
+    pub(super) fn unstored(&mut self) -> (&mut Unstored, Source<'_>) {
+        let source = Source::new(&self.writes, &self.logs, self.step);
+        (&mut self.unstored, source)
+    }
+
+    /// Records that a write must be saved to the store, because it is new or has changed.
+    pub(super) fn mark_unstored(&mut self, slot: WriteSlot) {
+        let (unstored, source) = self.unstored();
+        unstored.record_write(source, slot);
     }
 
     /// The writer of a held write.
@@ -301,39 +302,33 @@ impl Map {
         self.pruned_origins.may_have_forgotten(origin) && self.logs.slot(origin).is_none()
     }
 
-    /// Makes every outgoing delta transfer decide again whether its peer needs the list of live
-    /// versions, and invalidates existing lists. Call this after garbage collection or log removal
-    /// that `died` does not record.
-    pub(super) const fn begin_epoch(&mut self) {
-        self.epoch = self.epoch.saturating_add(1);
-        self.unrecorded_deaths = self.unrecorded_deaths.saturating_add(1);
-    }
-
     /// Checks the invariants of the whole replica. O(n log n).
     #[cfg(test)]
     pub(super) fn check(&self) {
         self.logs.check();
-        self.slab.check();
-        self.key_index.check(&self.slab);
+        self.writes.check();
         let mut held = alloc::collections::BTreeMap::<LogSlot, u32>::new();
-        let mut tombstones = Tombstones::default();
-        for (slot, write) in self.slab.all_slots() {
+        let mut tombstones = super::gc::tombstones::Tombstones::default();
+        for (slot, write) in self.writes.all_slots() {
             let log = self.logs.at(write.log).unwrap();
-            if !self.slab.is_hidden(slot) {
+            if !self.writes.is_hidden(slot) {
                 let listed = self.logs.slot(log.origin);
                 assert_eq!(listed, Some(write.log), "the log exists");
                 assert!(write.version <= log.frontier, "what is held is known");
             }
             let applied = self.apply_order.at(write.position);
-            assert_eq!(applied, Some(super::apply_order::Applied::Write(slot)));
-            let key_pos = self.key_index.find(&self.slab, write.key()).unwrap();
-            let siblings = self.slab.linked(self.key_index.first(key_pos));
+            assert_eq!(
+                applied,
+                Some(super::storage::apply_order::Applied::Write(slot))
+            );
+            let key_pos = self.writes.find(write.key()).unwrap();
+            let siblings = self.writes.linked(self.writes.first(key_pos));
             assert_eq!(siblings.filter(|(other, _)| *other == slot).count(), 1);
             *held.entry(write.log).or_default() += 1;
             tombstones.insert(slot, write);
         }
-        assert_eq!(tombstones, self.tombstones);
-        self.check_expiries();
+        assert_eq!(&tombstones, self.garbage.tombstones());
+        self.expiries.check(&self.writes);
         let mut risen = 0;
         for log in self.logs.iter() {
             let slot = self.logs.slot(log.origin).unwrap();
@@ -344,12 +339,16 @@ impl Map {
             if log.position > 0 {
                 risen += 1;
                 let applied = self.apply_order.at(log.position);
-                assert_eq!(applied, Some(super::apply_order::Applied::Frontier(slot)));
+                assert_eq!(
+                    applied,
+                    Some(super::storage::apply_order::Applied::Frontier(slot))
+                );
             }
         }
         self.apply_order
-            .check(self.slab.all_slots().count() + risen);
-        let keys: BTreeSet<&[u8]> = self.slab.slots().map(|(_, held)| held.key()).collect();
+            .check(self.writes.all_slots().count() + risen);
+        let keys: alloc::collections::BTreeSet<&[u8]> =
+            self.writes.slots().map(|(_, held)| held.key()).collect();
         assert_eq!(keys.len(), self.keys());
     }
 }

@@ -55,86 +55,68 @@
 //! [`Run`] is a pushed batch of writes, and [`RecentBatches`] buffers batches that arrived early or
 //! that peers may request. None of them depends on nodes, clocks or sockets.
 //!
+//! # Layout
+//!
+//! `Map` is a set of components, each of which keeps its fields private. Operations that span
+//! components are methods of `Map`, in the folder of their responsibility.
+//!
+//! | Module | Responsibility |
+//! |---|---|
+//! | `write`, `insert`, `read` | The CRDT: which write replaces which, and what a read returns |
+//! | `storage` | Writes and logs in memory |
+//! | `local` | This node's writes and its log |
+//! | `push` | Pushed batches |
+//! | `delta` | Requesting, sending, receiving and merging deltas |
+//! | `gc` | Expiry, collection and pruning |
+//! | `watch` | Change events and prefix watches |
+//! | `store` | Persistence |
+//! | `work`, `budget`, `overhead` | Limits on the work per step and the memory per datagram |
+//!
 //! [`LastWriteWins`]: crate::Policy::LastWriteWins
 //! [`KeepSiblings`]: crate::Policy::KeepSiblings
 
-mod apply_order;
 mod budget;
-mod change_queue;
-mod changes;
-mod chunk;
-mod delta_apply;
-mod delta_changes;
-mod delta_codec;
-mod delta_fragments;
-mod delta_receiver;
-mod delta_sender;
-mod delta_snapshot;
-mod died;
-mod expiry;
-mod expiry_index;
+mod delta;
 mod gc;
 mod insert;
-mod key_index;
-mod key_watch;
-mod live_set;
-mod live_set_builder;
-mod logs;
-mod losers;
+mod local;
 mod map;
-mod marks;
-mod merge;
 mod overhead;
-mod own_log;
-mod paged;
-mod prune;
-mod pruned_origins;
-mod pull;
 mod push;
-mod put;
 mod read;
-mod recent_batches;
-mod reopen;
-mod slab;
-mod store_tracking;
-#[cfg(feature = "store")]
-mod stored;
-mod tombstones;
-mod unpushed;
-mod unstored;
-mod version_vector;
-mod watch_set;
+mod storage;
+mod store;
+mod watch;
 mod work;
 mod write;
-mod write_bytes;
 
 #[cfg(test)]
 mod tests;
 
 pub use crate::base::origin::{MAX_CONFLICT_VERSIONS, Origin, Version};
-pub use change_queue::{Conflict, DroppedValue, MapChange, ValueChange};
-pub use chunk::{ChunkEnd, ChunkHead, Cursor, DeltaPiece, LiveSegment, read_chunk};
-pub use delta_codec::EncodedItems;
-pub use delta_receiver::{ApplyLimits, ChunkOutcome, DeltaReceiver};
-pub use delta_sender::{DeltaSender, PullReply};
-pub use logs::Frontier;
+pub use delta::chunk::{ChunkEnd, ChunkHead, Cursor, DeltaPiece, LiveSegment, read_chunk};
+pub use delta::codec::EncodedItems;
+pub use delta::pull::{Ask, Pull, VectorItem, read_pull, write_pull};
+pub use delta::receiver::{ApplyLimits, ChunkOutcome, DeltaReceiver};
+pub use delta::sender::{DeltaSender, PullReply};
+pub use delta::version_vector::ReplicaSummary;
+pub use gc::prune::PruneLimits;
+pub use local::own_log::OwnLog;
+#[cfg(feature = "map")]
+pub(crate) use local::put::Overwrite;
+pub use local::put::Put;
 pub use map::Map;
-pub use own_log::OwnLog;
-#[cfg(all(test, feature = "map", feature = "store"))]
-pub(crate) use paged::accesses;
-pub use prune::PruneLimits;
-pub use pull::{Ask, Pull, VectorItem, read_pull, write_pull};
-pub use push::{Pushed, Run};
+pub use push::recent_batches::{BatchOutcome, RecentBatches, Wanted, read_wanted, write_wanted};
+pub use push::run::{Pushed, Run};
 #[cfg(feature = "map")]
-pub(crate) use put::Overwrite;
-pub use put::Put;
+pub(crate) use push::unpushed::MIN_UNPUSHED_LIMIT;
 pub use read::Reading;
-pub use recent_batches::{BatchOutcome, RecentBatches, Wanted, read_wanted, write_wanted};
+pub use storage::logs::Frontier;
+#[cfg(all(test, feature = "map", feature = "store"))]
+pub(crate) use storage::paged::accesses;
 #[cfg(feature = "store")]
-pub use stored::StoredReplica;
-#[cfg(feature = "map")]
-pub(crate) use unpushed::MIN_UNPUSHED_LIMIT;
-pub use version_vector::ReplicaSummary;
+pub use store::stored::StoredReplica;
+pub use watch::change_queue::{Conflict, DroppedValue, MapChange, ValueChange};
 #[cfg(feature = "std")]
-pub(crate) use watch_set::MAX_CHANGED_KEYS;
+pub(crate) use watch::watch_set::MAX_CHANGED_KEYS;
 pub use write::{CausalContext, ContextDots, Replaces, Write};

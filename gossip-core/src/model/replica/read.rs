@@ -4,9 +4,9 @@ use core::cmp::Reverse;
 
 use smallvec::SmallVec;
 
-use super::key_index::KeyPosition;
 use super::map::Map;
-use super::slab::{NO_SLOT, WriteSlot};
+use super::storage::key_index::KeyPosition;
+use super::storage::slab::{NO_SLOT, WriteSlot};
 use super::write::Write;
 use crate::base::hlc::Stamp;
 use crate::base::key_value::{Policy, Value, parse_count};
@@ -65,9 +65,9 @@ impl Map {
 
     /// The head of the list of a key's writes, if the key has a visible write.
     pub(super) fn first_of(&self, key: &[u8]) -> Option<WriteSlot> {
-        let key_pos = self.key_index.find(&self.slab, key).ok()?;
-        let first = self.key_index.first(key_pos);
-        self.slab.siblings(first).next().map(|_| first)
+        let key_pos = self.writes.find(key).ok()?;
+        let first = self.writes.first(key_pos);
+        self.writes.siblings(first).next().map(|_| first)
     }
 
     /// Whether a key has no value, but its tombstone or expired write is still held.
@@ -91,7 +91,7 @@ impl Map {
     /// allocating.
     pub(super) fn latest_of(&self, first: WriteSlot) -> Option<Reading<'_>> {
         // Nearly every key has one write, and each write reads its key twice for the change event.
-        let only = (self.slab.get_visible(first)).filter(|held| held.next == NO_SLOT);
+        let only = (self.writes.get_visible(first)).filter(|held| held.next == NO_SLOT);
         if let Some(held) = only
             && let write = held.write()
             && write.policy != Policy::Merge
@@ -180,11 +180,11 @@ impl Map {
         prefix: &'a [u8],
         after: &'a [u8],
     ) -> impl Iterator<Item = (&'a str, Option<Reading<'a>>)> + 'a {
-        let (Ok(start) | Err(start)) = self.key_index.find(&self.slab, prefix.max(after));
-        self.key_index
-            .from(start)
+        let (Ok(start) | Err(start)) = self.writes.find(prefix.max(after));
+        self.writes
+            .firsts_from(start)
             .map_while(move |first| {
-                let key = self.slab.get(first)?.key();
+                let key = self.writes.get(first)?.key();
                 key.starts_with(prefix).then_some((key, first))
             })
             .filter(move |(key, _)| *key != after)
@@ -243,13 +243,13 @@ impl Map {
 
     /// The writes of one key from `first` on, each with its writer.
     pub(super) fn writes_of(&self, first: WriteSlot) -> impl Iterator<Item = (Origin, Write<'_>)> {
-        self.slab
+        self.writes
             .siblings(first)
             .filter_map(|(_, held)| Some((self.origin_of(held)?, held.write())))
     }
 
     /// The value that `get` returns for the key at `key_pos`: the total, if it is a counter.
     pub(super) fn first_value(&self, key_pos: KeyPosition) -> Option<Value> {
-        Some(self.latest_of(self.key_index.first(key_pos))?.to_value())
+        Some(self.latest_of(self.writes.first(key_pos))?.to_value())
     }
 }

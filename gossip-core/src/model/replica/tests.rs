@@ -509,8 +509,8 @@ fn a_batch_satisfies_its_internal_dependencies() {
     put(&mut b, 2, "k", "second");
     sync_from(&mut a, &b);
     let text = key("k");
-    let key_pos = a.key_index.find(&a.slab, b"k").unwrap();
-    let dots = a.context_of(a.key_index.first(key_pos), Replaces::Context, |_, _| true);
+    let key_pos = a.writes.find(b"k").unwrap();
+    let dots = a.context_of(a.writes.first(key_pos), Replaces::Context, |_, _| true);
     assert!(
         dots.contains(&(a.own(), 1)),
         "the context names the own log"

@@ -4,7 +4,7 @@
 //! delta is large. The caller then calls [`Map::work`] while [`Map::has_work`] is true.
 
 use super::budget::{Budget, write_cost};
-use super::delta_receiver::ChunkOutcome;
+use super::delta::receiver::ChunkOutcome;
 use super::map::Map;
 
 impl Map {
@@ -20,7 +20,7 @@ impl Map {
     /// Whether [`work`](Self::work) has something to do.
     #[must_use]
     pub const fn has_work(&self) -> bool {
-        self.is_busy() || self.trim_from.is_some()
+        self.is_busy() || self.trim.is_running()
     }
 
     /// Does one bounded step of the long operations in progress. Returns [`ChunkOutcome::Applied`]

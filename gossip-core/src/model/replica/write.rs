@@ -7,7 +7,7 @@ use postcard::{take_from_bytes, to_extend};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
-use super::delta_codec::EncodedItems;
+use super::delta::codec::EncodedItems;
 use crate::base::hlc::Stamp;
 use crate::base::key_value::{
     MAX_KEY, MAX_MAP_KEY, MAX_MAP_VALUE, MAX_VALUE, Policy, is_printable,

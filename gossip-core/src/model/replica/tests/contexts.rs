@@ -6,8 +6,8 @@ use super::*;
 
 /// The dots in the context of the only write of a key.
 fn context(map: &Map, text: &str) -> Vec<(Origin, u64)> {
-    let key_pos = map.key_index.find(&map.slab, text.as_bytes()).unwrap();
-    let mut writes = map.writes_of(map.key_index.first(key_pos));
+    let key_pos = map.writes.find(text.as_bytes()).unwrap();
+    let mut writes = map.writes_of(map.writes.first(key_pos));
     let (_, write) = writes.next().unwrap();
     assert!(writes.next().is_none(), "one write");
     CausalContext(write.context).into_iter().collect()

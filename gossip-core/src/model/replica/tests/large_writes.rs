@@ -3,7 +3,7 @@
 use super::failures::table;
 use super::*;
 use crate::base::key_value::{MAX_MAP_KEY, MAX_MAP_VALUE};
-use crate::model::replica::delta_fragments::MAX_WRITE_BYTES;
+use crate::model::replica::delta::fragments::MAX_WRITE_BYTES;
 
 /// Both ends of a delta, with one chunk per request.
 #[derive(Default)]
@@ -272,6 +272,6 @@ fn unpolled_store_changes_of_large_values_stay_bounded() {
             Put::value(&value, Policy::LastWriteWins),
         );
         a.drop_unpushed();
-        assert!(a.unstored.encoded.bytes() <= 42 << 20, "after {n} writes");
+        assert!(a.unstored.encoded_bytes() <= 42 << 20, "after {n} writes");
     }
 }

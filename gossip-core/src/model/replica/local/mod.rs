@@ -1,0 +1,5 @@
+//! This node's own writes, and the log that holds them.
+
+pub(super) mod own_log;
+pub(super) mod put;
+mod reopen;

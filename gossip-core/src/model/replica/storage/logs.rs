@@ -1,0 +1,475 @@
+//! Per-origin log metadata. Together, the frontiers form the replica's version vector.
+//!
+//! Invariants:
+//! - A log's GC watermark (`floor`) is not above its frontier.
+//! - The hash is the sum of the contributions of all frontiers.
+//! - The index lists every log once, ordered by origin. The exception is an *unlisted* log, which
+//!   is not part of the version vector and only names the origin of hidden writes.
+//! - An empty log (`empty_since`) holds no write.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
+
+use crate::base::growth::reserve_more;
+use crate::base::origin::Origin;
+use crate::base::time::UnixTime;
+use crate::model::member_log::table_hash::HashKey;
+
+/// How far a replica knows one writer's log, and how far it has garbage-collected it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Frontier {
+    /// The writer of the log.
+    pub origin: Origin,
+    /// The latest known version. All versions up to it have been seen, and those that are not held
+    /// have been replaced or garbage-collected.
+    pub frontier: u64,
+    /// The GC watermark: tombstones up to this version may have been collected.
+    pub floor: u64,
+}
+
+/// The metadata of one writer's log. The writes themselves are indexed by key.
+#[derive(Clone, Debug)]
+pub(crate) struct OriginLog {
+    pub(crate) origin: Origin,
+    pub(crate) frontier: u64,
+    pub(crate) floor: u64,
+    /// The number of held writes, including tombstones.
+    pub(crate) held: u32,
+    /// Whether the log is in `Logs::index`, and so part of the version vector.
+    is_listed: bool,
+    /// The position in the replica's sequence of applied changes at which this log's latest version
+    /// last rose, or 0.
+    pub(crate) position: u64,
+    /// When the log was found to have lost its writer and to hold no writes.
+    pub(crate) empty_since: Option<UnixTime>,
+    /// Pairs (version, position in the apply order): all later versions were applied after that
+    /// position. They let a delta skip what the peer already knows.
+    marks: SmallVec<[(u64, u64); 1]>,
+}
+
+/// The maximum number of (version, position) checkpoints per log. Older ones are spaced further
+/// apart.
+const MAX_LOG_MARKS: usize = 32;
+
+impl OriginLog {
+    fn new(origin: Origin) -> Self {
+        Self {
+            origin,
+            frontier: 0,
+            floor: 0,
+            held: 0,
+            is_listed: false,
+            position: 0,
+            empty_since: None,
+            marks: SmallVec::new(),
+        }
+    }
+
+    /// The log's wire form.
+    pub(crate) const fn to_frontier(&self) -> Frontier {
+        Frontier {
+            origin: self.origin,
+            frontier: self.frontier,
+            floor: self.floor,
+        }
+    }
+
+    /// A position in the apply order that precedes every write above `version`.
+    pub(crate) fn applied_after(&self, version: u64) -> u64 {
+        let above = self.marks.partition_point(|(upto, _)| *upto <= version);
+        let mark = above.checked_sub(1).and_then(|at| self.marks.get(at));
+        mark.map_or(0, |(_, position)| *position)
+    }
+
+    /// Records that all versions not known yet are applied after `position`, the latest in the
+    /// apply order. Call this before the log's latest version rises.
+    fn mark(&mut self, position: u64) {
+        debug_assert!(
+            self.marks
+                .last()
+                .is_none_or(|(frontier, at)| *frontier < self.frontier && *at <= position),
+            "a frontier has risen since the last mark"
+        );
+        if self.marks.len() >= MAX_LOG_MARKS {
+            // Keep every second mark of the older half.
+            let mut n = 0_usize;
+            self.marks.retain(|_| {
+                n = n.saturating_add(1);
+                n > MAX_LOG_MARKS.div_euclid(2) || n % 2 == 1
+            });
+        }
+        self.marks.push((self.frontier, position));
+    }
+}
+
+/// A log's index in `Logs`, which is stable while the log exists.
+pub(crate) type LogSlot = u32;
+
+/// The metadata of every writer's log, which together forms the replica's version vector.
+#[derive(Clone, Debug)]
+pub(crate) struct Logs {
+    logs: Vec<OriginLog>,
+    /// Slots whose logs have been removed.
+    free: Vec<LogSlot>,
+    /// The slots of the logs in the version vector, ordered by writer.
+    index: Vec<LogSlot>,
+    hash_key: HashKey,
+    hash: u128,
+    /// The number of logs that have lost their writer and hold no writes.
+    empty: usize,
+    /// The logs that have changed since the last store batch. `None` without a store.
+    touched: Option<BTreeSet<Origin>>,
+}
+
+impl Logs {
+    pub(crate) const fn new(hash_key: HashKey) -> Self {
+        Self {
+            logs: Vec::new(),
+            free: Vec::new(),
+            index: Vec::new(),
+            hash_key,
+            hash: 0,
+            empty: 0,
+            touched: None,
+        }
+    }
+
+    /// Starts tracking changed logs.
+    pub(crate) fn start_tracking(&mut self) {
+        self.touched = Some(BTreeSet::new());
+    }
+
+    /// Takes the logs that were created, changed or removed since the last call.
+    pub(crate) fn take_touched(&mut self) -> BTreeSet<Origin> {
+        self.touched
+            .as_mut()
+            .map(core::mem::take)
+            .unwrap_or_default()
+    }
+
+    fn touch(&mut self, origin: Origin) {
+        // Compiled out without the feature.
+        if cfg!(feature = "store")
+            && let Some(touched) = &mut self.touched
+        {
+            touched.insert(origin);
+        }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.index.len()
+    }
+
+    /// The number of logs that have lost their writer and hold no writes.
+    pub(crate) const fn empty(&self) -> usize {
+        self.empty
+    }
+
+    /// The hash of the version vector.
+    pub(crate) const fn hash(&self) -> u128 {
+        self.hash
+    }
+
+    /// The term that one log, known up to version `frontier`, adds to the version vector's hash.
+    pub(crate) fn contribution(&self, origin: Origin, frontier: u64) -> u128 {
+        self.hash_key
+            .contribution(origin.id, origin.generation, frontier)
+    }
+
+    pub(crate) fn slot(&self, origin: Origin) -> Option<LogSlot> {
+        let at = self.find(origin).ok()?;
+        self.index.get(at).copied()
+    }
+
+    /// Binary-searches the index for a writer.
+    fn find(&self, origin: Origin) -> Result<usize, usize> {
+        let of = |slot: LogSlot| self.at(slot).map(|log| log.origin);
+        self.index
+            .binary_search_by(|slot| of(*slot).cmp(&Some(origin)))
+    }
+
+    pub(crate) fn get(&self, origin: Origin) -> Option<&OriginLog> {
+        self.at(self.slot(origin)?)
+    }
+
+    /// The log in a slot. Slots come from [`slot`](Self::slot) and [`ensure`](Self::ensure).
+    pub(crate) fn at(&self, slot: LogSlot) -> Option<&OriginLog> {
+        let log = self.logs.get(usize::try_from(slot).ok()?);
+        debug_assert!(log.is_some(), "a slot is made with its log");
+        log
+    }
+
+    fn at_mut(&mut self, slot: LogSlot) -> Option<&mut OriginLog> {
+        let log = self.logs.get_mut(usize::try_from(slot).ok()?);
+        debug_assert!(log.is_some(), "a slot is made with its log");
+        log
+    }
+
+    /// The latest known version of a writer's log, or 0 if there is no such log.
+    pub(crate) fn frontier(&self, origin: Origin) -> u64 {
+        self.get(origin).map_or(0, |log| log.frontier)
+    }
+
+    /// The slot of a writer's log, which is created if necessary. `None` if there are too many.
+    pub(crate) fn ensure(&mut self, origin: Origin) -> Option<LogSlot> {
+        if let Some(slot) = self.slot(origin) {
+            return Some(slot);
+        }
+        let slot = self.allocate(origin)?;
+        self.list(slot);
+        Some(slot)
+    }
+
+    /// Creates a log that is not part of the version vector yet. The caller must
+    /// [release](Self::release) it once, whether or not it has [listed](Self::list) it. `None` if
+    /// there are too many logs.
+    pub(crate) fn reserve(&mut self, origin: Origin) -> Option<LogSlot> {
+        let slot = self.allocate(origin)?;
+        self.hold(slot);
+        Some(slot)
+    }
+
+    fn allocate(&mut self, origin: Origin) -> Option<LogSlot> {
+        let log = OriginLog::new(origin);
+        let slot = match self.free.pop() {
+            Some(slot) => {
+                *self.at_mut(slot)? = log;
+                slot
+            }
+            None => {
+                let slot = LogSlot::try_from(self.logs.len()).ok()?;
+                reserve_more(&mut self.logs, 1);
+                self.logs.push(log);
+                slot
+            }
+        };
+        Some(slot)
+    }
+
+    /// Adds a log that was only reserved so far to the version vector.
+    pub(crate) fn list(&mut self, slot: LogSlot) {
+        let Some(log) = self.at_mut(slot) else { return };
+        log.is_listed = true;
+        let origin = log.origin;
+        let Err(index) = self.find(origin) else {
+            debug_assert!(false, "an origin has one listed log");
+            return;
+        };
+        reserve_more(&mut self.index, 1);
+        self.index.insert(index, slot);
+        self.touch(origin);
+    }
+
+    /// Records that a log's next writes are applied after `position`. Call this before applying
+    /// them and before raising the log's latest version.
+    pub(crate) fn mark(&mut self, slot: LogSlot, position: u64) {
+        if let Some(log) = self.at_mut(slot) {
+            log.mark(position);
+        }
+    }
+
+    /// Raises the latest known version of a log and updates the hash. Returns whether it rose.
+    pub(crate) fn raise(&mut self, slot: LogSlot, frontier: u64) -> bool {
+        let Some(log) = self.at(slot) else {
+            return false;
+        };
+        if frontier <= log.frontier {
+            return false;
+        }
+        let (origin, before) = (log.origin, log.frontier);
+        self.hash = self
+            .hash
+            .wrapping_sub(self.contribution(origin, before))
+            .wrapping_add(self.contribution(origin, frontier));
+        if let Some(log) = self.at_mut(slot) {
+            log.frontier = frontier;
+        }
+        self.touch(origin);
+        true
+    }
+
+    /// Raises the version up to which a log may have been garbage-collected. Returns whether it
+    /// rose. While writes are being applied, it may exceed the log's latest version, which rises
+    /// after them.
+    pub(crate) fn raise_gc_watermark(&mut self, slot: LogSlot, floor: u64) -> bool {
+        let Some(log) = self.at_mut(slot) else {
+            return false;
+        };
+        let (origin, rises) = (log.origin, floor > log.floor);
+        log.floor = log.floor.max(floor);
+        if rises {
+            self.touch(origin);
+        }
+        rises
+    }
+
+    /// Records the position in the apply order at which a log's latest version has just risen.
+    /// Returns the previous position, or 0.
+    pub(crate) fn set_position(&mut self, slot: LogSlot, position: u64) -> u64 {
+        self.at_mut(slot).map_or(0, |log| {
+            debug_assert!(log.position < position, "positions only rise");
+            core::mem::replace(&mut log.position, position)
+        })
+    }
+
+    /// Counts one more held write, so the log is no longer empty.
+    pub(crate) fn hold(&mut self, slot: LogSlot) {
+        let Some(log) = self.at_mut(slot) else {
+            return;
+        };
+        log.held = log.held.saturating_add(1);
+        let origin = log.origin;
+        if log.empty_since.take().is_some() {
+            debug_assert!(self.empty > 0, "every empty log is counted");
+            self.empty = self.empty.saturating_sub(1);
+            self.touch(origin);
+        }
+    }
+
+    /// Counts one held write less. A log outside the version vector is freed with its last write.
+    pub(crate) fn release(&mut self, slot: LogSlot) {
+        if let Some(log) = self.at_mut(slot) {
+            debug_assert!(log.held > 0, "every held write is counted");
+            log.held = log.held.saturating_sub(1);
+            if log.held == 0 && !log.is_listed {
+                self.free.push(slot);
+            }
+        }
+    }
+
+    /// Marks a log that has lost its writer as empty, if it holds no writes.
+    pub(crate) fn close(&mut self, origin: Origin, wall: UnixTime) {
+        let Some(slot) = self.slot(origin) else {
+            return;
+        };
+        if let Some(log) = self.at_mut(slot)
+            && log.held == 0
+            && log.empty_since.is_none()
+        {
+            log.empty_since = Some(wall);
+            self.empty = self.empty.saturating_add(1);
+            self.touch(origin);
+        }
+    }
+
+    /// Removes a log that holds no visible write.
+    pub(crate) fn remove(&mut self, origin: Origin) -> Option<OriginLog> {
+        let slot = self.index.remove(self.find(origin).ok()?);
+        self.at_mut(slot)?.is_listed = false;
+        let log = self.at(slot)?.clone();
+        if log.empty_since.is_some() {
+            debug_assert!(self.empty > 0, "every empty log is counted");
+            self.empty = self.empty.saturating_sub(1);
+        }
+        self.hash = self
+            .hash
+            .wrapping_sub(self.contribution(origin, log.frontier));
+        if log.held == 0 {
+            self.free.push(slot);
+        }
+        self.touch(origin);
+        Some(log)
+    }
+
+    /// All logs in the version vector, ordered by writer.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &OriginLog> {
+        self.index.iter().filter_map(|slot| self.at(*slot))
+    }
+
+    /// The logs after a writer, in order.
+    pub(crate) fn after(&self, origin: Option<Origin>) -> impl Iterator<Item = &OriginLog> {
+        let start = origin.map_or(0, |origin| match self.find(origin) {
+            Ok(at) => at.saturating_add(1),
+            Err(at) => at,
+        });
+        let after = self.index.get(start..).unwrap_or_default();
+        after.iter().filter_map(|slot| self.at(*slot))
+    }
+
+    /// Checks the invariants of this module. O(n).
+    #[cfg(test)]
+    pub(crate) fn check(&self) {
+        let sum = |sum: u128, log: &OriginLog| {
+            sum.wrapping_add(self.contribution(log.origin, log.frontier))
+        };
+        assert_eq!(self.iter().fold(0, sum), self.hash);
+        assert!(self.iter().is_sorted_by(|a, b| a.origin < b.origin));
+        let unlisted = self
+            .logs
+            .iter()
+            .filter(|log| !log.is_listed && log.held > 0);
+        let used = self.index.len() + unlisted.count();
+        assert_eq!(used + self.free.len(), self.logs.len());
+        let is_empty = |log: &&OriginLog| log.empty_since.is_some();
+        assert_eq!(self.iter().filter(is_empty).count(), self.empty);
+        assert!(self.iter().filter(is_empty).all(|log| log.held == 0));
+        for log in self.iter() {
+            assert!(log.floor <= log.frontier, "{log:?}");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::hlc::Stamp;
+    use crate::base::identity::{Generation, NodeId};
+
+    fn origin(id: u64) -> Origin {
+        Origin {
+            id: NodeId::from_u64(id),
+            generation: Generation::new(Stamp::from_bits(id)),
+        }
+    }
+
+    #[test]
+    fn removing_a_log_restores_the_hash_and_frees_its_slot() {
+        let mut logs = Logs::new(HashKey::of("test"));
+        let first = logs.ensure(origin(1)).unwrap();
+        logs.raise(first, 7);
+        let hash = logs.hash();
+        let second = logs.ensure(origin(2)).unwrap();
+        assert!(logs.raise(second, 3) && !logs.raise(second, 2));
+        logs.close(origin(2), UnixTime::from_millis(9));
+        assert_eq!((logs.len(), logs.empty()), (2, 1));
+        logs.check();
+        assert_eq!(logs.remove(origin(2)).unwrap().frontier, 3);
+        assert_eq!((logs.hash(), logs.empty()), (hash, 0));
+        assert_eq!(logs.ensure(origin(3)), Some(second));
+        assert_eq!(logs.frontier(origin(3)), 0);
+        logs.check();
+    }
+
+    #[test]
+    fn a_log_that_holds_a_write_again_is_not_empty() {
+        let mut logs = Logs::new(HashKey::of("test"));
+        let slot = logs.ensure(origin(1)).unwrap();
+        logs.close(origin(1), UnixTime::from_millis(9));
+        logs.hold(slot);
+        assert_eq!(logs.empty(), 0);
+        logs.close(origin(1), UnixTime::from_millis(10));
+        assert_eq!(logs.empty(), 0, "it holds a write");
+        logs.release(slot);
+        logs.check();
+    }
+
+    #[test]
+    fn marks_precede_every_later_version() {
+        let mut logs = Logs::new(HashKey::of("test"));
+        let slot = logs.ensure(origin(1)).unwrap();
+        for version in 1..=1000 {
+            logs.mark(slot, version * 10);
+            logs.raise(slot, version);
+        }
+        let log = logs.get(origin(1)).unwrap();
+        assert!(log.marks.len() <= MAX_LOG_MARKS);
+        for known in 0..1000 {
+            // Version `known + 1` was applied after position `(known + 1) * 10`.
+            assert!(log.applied_after(known) <= (known + 1) * 10);
+        }
+        assert_eq!(log.applied_after(999), 10_000);
+    }
+}

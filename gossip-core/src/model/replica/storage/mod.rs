@@ -1,0 +1,10 @@
+//! How writes and logs are held in memory. Nothing here knows about conflicts or replication.
+
+pub(super) mod apply_order;
+pub(super) mod key_index;
+pub(super) mod logs;
+mod marks;
+pub(super) mod paged;
+pub(super) mod slab;
+pub(super) mod write_bytes;
+pub(super) mod write_table;

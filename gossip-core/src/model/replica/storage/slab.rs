@@ -1,0 +1,375 @@
+//! Storage for all writes that a replica holds.
+//!
+//! A write keeps its slot while it is held. The writes of one key form a linked list, whose head is
+//! in the key index. The free slots form another list.
+//!
+//! While a [delta is merged](super::super::delta::apply), the slab holds two versions of the map.
+//! *Hidden* writes are not part of the current version, and *doomed* writes are not part of the
+//! next. Only [`Slab::get`], [`Slab::linked`] and [`Slab::next_siblings`] return hidden writes.
+
+use alloc::boxed::Box;
+
+use super::logs::LogSlot;
+use super::marks::{Marks, Totals};
+use super::paged::Paged;
+use super::write_bytes::WriteBytes;
+use crate::base::hlc::Stamp;
+use crate::base::key_value::{MAX_KEY, MAX_VALUE, Policy};
+use crate::model::replica::write::{Replaces, Write, key_of};
+
+/// A write's index in the slab, which is stable while the write is held.
+pub(crate) type WriteSlot = u32;
+
+/// No slot: the end of a list.
+pub(crate) const NO_SLOT: WriteSlot = WriteSlot::MAX;
+
+/// The exclusive upper bound on slots. The apply order uses the top bit as a tag.
+const MAX: WriteSlot = 1 << 31;
+
+/// A write that the replica stores, with its bookkeeping.
+#[derive(Clone, Debug)]
+pub(crate) struct Held {
+    /// The write in wire format. Empty in a free slot.
+    pub(crate) bytes: WriteBytes,
+    pub(crate) version: u64,
+    /// The write's position in the order in which the replica applied its changes.
+    pub(crate) position: u64,
+    pub(crate) log: LogSlot,
+    /// The next write of the same key. In a free slot, the next free slot.
+    pub(crate) next: WriteSlot,
+}
+
+impl Held {
+    /// Decodes the write, which was validated before it was stored.
+    pub(crate) fn write(&self) -> Write<'_> {
+        let write = Write::parse(&self.bytes);
+        debug_assert!(write.is_some(), "a held write was decoded before");
+        write.unwrap_or(Write {
+            key: &[],
+            stamp: Stamp::ZERO,
+            version: 0,
+            policy: Policy::LastWriteWins,
+            replaces: Replaces::Own,
+            lifetime: None,
+            value: None,
+            context: &[],
+        })
+    }
+
+    pub(crate) fn key(&self) -> &[u8] {
+        key_of(&self.bytes)
+    }
+
+    /// 1 if the write is [extended](Write::is_extended), or else 0. Short ones are not decoded.
+    fn extended(&self) -> usize {
+        let may_be_extended = self.bytes.len() > MAX_VALUE || self.key().len() > MAX_KEY;
+        usize::from(may_be_extended && self.write().is_extended())
+    }
+
+    fn size(&self) -> Totals {
+        let bytes = self.bytes.len();
+        let is_dead = self.write().value.is_none();
+        Totals {
+            writes: 1,
+            bytes,
+            dead: if is_dead { bytes } else { 0 },
+        }
+    }
+}
+
+/// All writes that are held.
+#[derive(Clone, Debug)]
+pub(crate) struct Slab {
+    held: Paged<Held>,
+    free: WriteSlot,
+    /// The number and size of all writes, including those that a merge keeps invisible.
+    totals: Totals,
+    hidden: Marks,
+    doomed: Marks,
+    /// The number of [extended](Write::is_extended) writes, visible or hidden.
+    extended: usize,
+}
+
+impl Slab {
+    pub(crate) fn new() -> Self {
+        Self {
+            held: Paged::new(),
+            free: NO_SLOT,
+            totals: Totals::default(),
+            hidden: Marks::default(),
+            doomed: Marks::default(),
+            extended: 0,
+        }
+    }
+
+    pub(crate) const fn has_extended(&self) -> bool {
+        self.extended > 0
+    }
+
+    const fn visible(&self) -> Totals {
+        self.totals.minus(self.hidden.totals())
+    }
+
+    pub(crate) const fn len(&self) -> usize {
+        self.visible().writes
+    }
+
+    /// The total size of the visible writes.
+    pub(crate) const fn bytes(&self) -> usize {
+        self.visible().bytes
+    }
+
+    /// The total size of all writes, visible or hidden.
+    pub(crate) const fn all_bytes(&self) -> usize {
+        self.totals.bytes
+    }
+
+    /// The total size of the visible writes without a value.
+    pub(crate) const fn dead_bytes(&self) -> usize {
+        self.visible().dead
+    }
+
+    /// The total encoded size (key, value and metadata) that the map's writes will have once the
+    /// running merge [commits](Self::commit), not counting tombstones.
+    pub(crate) const fn next_value_bytes(&self) -> usize {
+        let next = self.totals.minus(self.doomed.totals());
+        next.bytes.saturating_sub(next.dead)
+    }
+
+    /// The number of slots, used or free. It never decreases.
+    pub(crate) fn end(&self) -> WriteSlot {
+        WriteSlot::try_from(self.held.len()).unwrap_or(MAX)
+    }
+
+    /// The write in a slot, unless a merge hides it because it is not committed yet or already
+    /// dropped.
+    pub(crate) fn get_visible(&self, slot: WriteSlot) -> Option<&Held> {
+        self.get(slot).filter(|_| !self.is_hidden(slot))
+    }
+
+    pub(crate) fn get(&self, slot: WriteSlot) -> Option<&Held> {
+        self.held
+            .get(usize::try_from(slot).ok()?)
+            .filter(|held| !held.bytes.is_empty())
+    }
+
+    pub(crate) fn get_mut(&mut self, slot: WriteSlot) -> Option<&mut Held> {
+        self.held
+            .get_mut(usize::try_from(slot).ok()?)
+            .filter(|held| !held.bytes.is_empty())
+    }
+
+    /// Every visible write.
+    pub(crate) fn slots(&self) -> impl Iterator<Item = (WriteSlot, &Held)> {
+        (0..self.end()).filter_map(|slot| Some((slot, self.get_visible(slot)?)))
+    }
+
+    /// Stores a write, without a position in the apply order yet. `None` if the slab is full.
+    pub(crate) fn insert(
+        &mut self,
+        bytes: Box<[u8]>,
+        log: LogSlot,
+        version: u64,
+    ) -> Option<WriteSlot> {
+        debug_assert!(!bytes.is_empty(), "a slot without bytes is free");
+        let held = Held {
+            bytes: bytes.into(),
+            version,
+            position: 0,
+            log,
+            next: NO_SLOT,
+        };
+        let size = held.size();
+        let extended = held.extended();
+        let slot = self.free;
+        let slot = if let Some(entry) = self.held.get_mut(usize::try_from(slot).ok()?) {
+            debug_assert!(entry.bytes.is_empty(), "a free slot holds nothing");
+            self.free = entry.next;
+            *entry = held;
+            slot
+        } else {
+            let slot = WriteSlot::try_from(self.held.len())
+                .ok()
+                .filter(|slot| *slot < MAX)?;
+            self.held.push(held);
+            slot
+        };
+        self.totals = self.totals.plus(size);
+        self.extended = self.extended.saturating_add(extended);
+        Some(slot)
+    }
+
+    /// Replaces the encoding of a held write, for example after its context was trimmed.
+    pub(crate) fn rewrite(&mut self, slot: WriteSlot, bytes: Box<[u8]>) {
+        let Some(held) = self.get_mut(slot) else {
+            debug_assert!(false, "only a held write is rewritten");
+            return;
+        };
+        debug_assert_eq!(held.key(), key_of(&bytes), "a write keeps its key");
+        let (before, was_extended) = (held.size(), held.extended());
+        held.bytes = bytes.into();
+        let (after, is_extended) = (held.size(), held.extended());
+        self.extended = (self.extended.saturating_sub(was_extended)).saturating_add(is_extended);
+        self.totals = self.totals.minus(before).plus(after);
+        for marks in [&mut self.hidden, &mut self.doomed] {
+            if marks.contains(slot) {
+                marks.remove(slot, before);
+                marks.insert(slot, after);
+            }
+        }
+    }
+
+    pub(crate) fn remove(&mut self, slot: WriteSlot) -> Option<Held> {
+        let free = self.free;
+        let entry = self.get_mut(slot)?;
+        let vacant = Held {
+            bytes: Box::<[u8]>::default().into(),
+            version: 0,
+            position: 0,
+            log: 0,
+            next: free,
+        };
+        let held = core::mem::replace(entry, vacant);
+        self.free = slot;
+        let size = held.size();
+        self.totals = self.totals.minus(size);
+        self.extended = self.extended.saturating_sub(held.extended());
+        self.hidden.remove(slot, size);
+        self.doomed.remove(slot, size);
+        Some(held)
+    }
+
+    /// The writes of one key from `first` on, except those that a merge keeps invisible.
+    pub(crate) fn siblings(&self, first: WriteSlot) -> impl Iterator<Item = (WriteSlot, &Held)> {
+        self.linked(first)
+            .filter(|(slot, _)| !self.is_hidden(*slot))
+    }
+
+    /// The writes that one key will have once the running merge [commits](Self::commit).
+    pub(crate) fn next_siblings(
+        &self,
+        first: WriteSlot,
+    ) -> impl Iterator<Item = (WriteSlot, &Held)> {
+        self.linked(first)
+            .filter(|(slot, _)| !self.doomed.contains(*slot))
+    }
+
+    /// The writes of one key, visible or hidden, from `first` on.
+    pub(crate) fn linked(&self, first: WriteSlot) -> impl Iterator<Item = (WriteSlot, &Held)> {
+        let mut next = first;
+        core::iter::from_fn(move || {
+            let slot = next;
+            let held = self.get(slot);
+            debug_assert!(held.is_some() || slot == NO_SLOT, "lists link held writes");
+            next = held?.next;
+            held.map(|held| (slot, held))
+        })
+    }
+
+    /// Makes `next` the write that follows `slot` in the list of their key.
+    pub(super) fn link(&mut self, slot: WriteSlot, next: WriteSlot) {
+        debug_assert_ne!(slot, next, "a list does not run in a circle");
+        let held = self.get_mut(slot);
+        debug_assert!(held.is_some(), "only held writes are linked");
+        if let Some(held) = held {
+            held.next = next;
+        }
+    }
+
+    pub(crate) fn is_hidden(&self, slot: WriteSlot) -> bool {
+        self.hidden.contains(slot)
+    }
+
+    /// The lowest slot with a write that a merge has left invisible to readers.
+    pub(crate) fn first_hidden(&mut self) -> Option<WriteSlot> {
+        self.hidden.first()
+    }
+
+    /// Hides a new write until [`commit`](Self::commit).
+    pub(crate) fn hide(&mut self, slot: WriteSlot) {
+        if let Some(size) = self.get(slot).map(Held::size) {
+            self.hidden.insert(slot, size);
+        }
+    }
+
+    /// Marks a write to become invisible when the running merge [commits](Self::commit).
+    pub(crate) fn doom(&mut self, slot: WriteSlot) {
+        if let Some(size) = self.get_visible(slot).map(Held::size) {
+            self.doomed.insert(slot, size);
+        }
+    }
+
+    /// Makes a merge take effect: hidden writes become visible, and those marked by `doom` become
+    /// hidden. O(1).
+    pub(crate) fn commit(&mut self) {
+        self.hidden = core::mem::take(&mut self.doomed);
+    }
+
+    /// Abandons a merge: no write is dropped, and its new writes stay hidden.
+    pub(crate) fn abort(&mut self) {
+        self.doomed = Marks::default();
+    }
+
+    /// Every write, visible or hidden.
+    #[cfg(test)]
+    pub(crate) fn all_slots(&self) -> impl Iterator<Item = (WriteSlot, &Held)> {
+        (0..self.end()).filter_map(|slot| Some((slot, self.get(slot)?)))
+    }
+
+    /// Checks the counts. O(n).
+    #[cfg(test)]
+    pub(crate) fn check(&self) {
+        let sizes = self.slots().map(|(_, held)| held.size());
+        let extended = self.all_slots().map(|(_, held)| held.extended());
+        assert_eq!(extended.sum::<usize>(), self.extended);
+        assert_eq!(sizes.fold(Totals::default(), Totals::plus), self.visible());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use alloc::vec::Vec;
+
+    fn hold(slab: &mut Slab, key: &[u8], version: u64) -> WriteSlot {
+        let write = Write {
+            key,
+            stamp: Stamp::ZERO,
+            version,
+            policy: Policy::LastWriteWins,
+            replaces: Replaces::Own,
+            lifetime: None,
+            value: None,
+            context: &[],
+        };
+        slab.insert(write.encode(), 0, version).unwrap()
+    }
+
+    #[test]
+    fn freed_slots_are_reused_and_counted() {
+        let mut slab = Slab::new();
+        let slots: Vec<_> = (1..=10).map(|n| hold(&mut slab, b"key", n)).collect();
+        for slot in &slots[3..6] {
+            assert_eq!(slab.remove(*slot).unwrap().key(), b"key");
+            assert!(slab.get(*slot).is_none() && slab.remove(*slot).is_none());
+        }
+        slab.check();
+        assert_eq!(slab.len(), 7);
+        for n in 11..=14 {
+            hold(&mut slab, b"other", n);
+        }
+        slab.check();
+        assert_eq!((slab.len(), slab.held.len()), (11, 11));
+    }
+
+    #[test]
+    fn the_writes_of_a_key_are_linked_in_a_list() {
+        let mut slab = Slab::new();
+        let [a, b, c] = [1, 2, 3].map(|n| hold(&mut slab, b"key", n));
+        slab.link(c, b);
+        slab.link(b, a);
+        let versions: Vec<u64> = slab.siblings(c).map(|(_, held)| held.version).collect();
+        assert_eq!(versions, [3, 2, 1]);
+        assert_eq!(slab.siblings(NO_SLOT).count(), 0);
+    }
+}

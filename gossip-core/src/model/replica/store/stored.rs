@@ -1,0 +1,195 @@
+//! Persisting a replica to a store and restoring it.
+//!
+//! A store batch is built between two inputs, when every frontier is consistent with the writes
+//! that it covers. A store therefore always holds a past state of the replica.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use super::unstored::Unstored;
+use crate::api::store::{Damaged, RecordKey, RestoreError, StoreBatch};
+use crate::base::hlc::Stamp;
+use crate::base::identity::Generation;
+use crate::base::origin::Origin;
+use crate::base::time::UnixTime;
+use crate::base::{codec, fixed};
+use crate::model::replica::gc::pruned_origins::PrunedOrigins;
+use crate::model::replica::map::Map;
+use crate::model::replica::watch::change_queue::ChangeQueue;
+use crate::model::replica::write::{CausalContext, Write};
+
+/// A log as it is stored.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct StoredLog {
+    frontier: u64,
+    floor: u64,
+    /// When the log was found to have lost its writer and to hold no writes, in Unix milliseconds.
+    empty_since: Option<u64>,
+}
+
+/// The header of the store record that lists the removed logs. The writer and last version of each
+/// follow.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct StoredPruned {
+    #[serde(with = "fixed")]
+    prune_stamp: Generation,
+    owes_marker: bool,
+}
+
+/// The decoded map records of a store.
+#[derive(Debug, Default)]
+pub struct StoredReplica {
+    logs: BTreeMap<Origin, StoredLog>,
+    writes: Vec<(Stamp, Origin, Box<[u8]>)>,
+    pruned: Option<(StoredPruned, Vec<(Origin, u64)>)>,
+}
+
+impl StoredReplica {
+    /// Decodes a store's records, skipping those that do not belong to the map.
+    ///
+    /// # Errors
+    /// [`RestoreError::Damaged`] if a record is malformed.
+    pub fn of<'a>(
+        records: impl IntoIterator<Item = (&'a [u8], &'a [u8])>,
+    ) -> Result<Self, RestoreError> {
+        let mut read = Self::default();
+        for (key, value) in records {
+            read.read(RecordKey::decode(key).ok_or(Damaged)?, value)?;
+        }
+        Ok(read)
+    }
+
+    /// Decodes a record, or skips it if it does not belong to the map.
+    pub(crate) fn read(&mut self, key: RecordKey, value: &[u8]) -> Result<(), Damaged> {
+        match key {
+            RecordKey::Log(origin) => {
+                let log = postcard::from_bytes(value).map_err(|_| Damaged)?;
+                self.logs.insert(origin, log);
+            }
+            RecordKey::Write(origin, version) => {
+                let write = Write::decode(value).filter(|write| write.version == version);
+                let stamp = write.ok_or(Damaged)?.stamp;
+                self.writes.push((stamp, origin, value.into()));
+            }
+            RecordKey::Pruned => {
+                let (pruned, mut rest): (_, &[u8]) =
+                    postcard::take_from_bytes(value).map_err(|_| Damaged)?;
+                let mut origins = Vec::new();
+                while !rest.is_empty() {
+                    let origin;
+                    (origin, rest) = postcard::take_from_bytes(rest).map_err(|_| Damaged)?;
+                    origins.push(origin);
+                }
+                self.pruned = Some((pruned, origins));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl Map {
+    /// Loads the stored state into a new, empty replica and starts tracking changes for the store.
+    /// Emits no change events for the restored values. O(n log n).
+    ///
+    /// # Errors
+    /// [`RestoreError::Damaged`] if the records contradict one another.
+    pub fn restore(&mut self, stored: StoredReplica) -> Result<(), RestoreError> {
+        debug_assert!(self.logs() == 0, "the replica is new");
+        let StoredReplica {
+            logs,
+            mut writes,
+            pruned,
+        } = stored;
+        let changes = core::mem::replace(&mut self.changes, ChangeQueue::new(0));
+        for origin in logs.keys() {
+            self.logs.ensure(*origin).ok_or(Damaged)?;
+        }
+        // No stored write replaces another, so any order works. This one approximates the original
+        // apply order.
+        writes.sort_unstable_by_key(|(stamp, origin, _)| (*stamp, *origin));
+        for (_, origin, bytes) in writes {
+            let log = logs.get(&origin).ok_or(Damaged)?;
+            let version = Write::decode(&bytes).map_or(u64::MAX, |write| write.version);
+            if version > log.frontier {
+                return Err(Damaged.into());
+            }
+            let slot = self.logs.slot(origin).ok_or(Damaged)?;
+            self.insert(slot, bytes);
+        }
+        for (origin, log) in logs {
+            let slot = self.logs.slot(origin).ok_or(Damaged)?;
+            self.raise(slot, log.frontier);
+            self.logs
+                .raise_gc_watermark(slot, log.floor.min(log.frontier));
+            if let Some(since) = log.empty_since {
+                self.logs.close(origin, UnixTime::from_millis(since));
+            }
+        }
+        if let Some((pruned, origins)) = pruned {
+            let has_log = |(origin, _): &(Origin, u64)| self.logs.slot(*origin).is_some();
+            if origins.iter().any(has_log) {
+                return Err(Damaged.into());
+            }
+            self.pruned_origins = PrunedOrigins::of(pruned.prune_stamp, origins);
+            self.pruned_origins.set_owes_marker(pruned.owes_marker);
+        }
+        self.changes = changes;
+        self.logs.start_tracking();
+        let frontiers = self.logs.iter().map(|log| (log.origin, log.frontier));
+        let pruned = (
+            self.pruned_origins.revision(),
+            self.pruned_origins.owes_marker(),
+        );
+        self.unstored = Unstored::begin(frontiers.collect(), pruned);
+        Ok(())
+    }
+
+    /// Adds the unstored changes to `batch`. There are none unless this replica was
+    /// [restored](Self::restore). O(changed logs), because large changes are encoded as they
+    /// happen.
+    pub fn poll_store(&mut self, batch: &mut StoreBatch) {
+        let (unstored, source) = self.unstored();
+        batch.chain(unstored.take_records(source));
+        let touched = self.logs.take_touched();
+        for origin in touched {
+            let key = RecordKey::Log(origin);
+            let Some(log) = self.logs.get(origin) else {
+                self.unstored.on_log_stored(origin, None);
+                batch.remove(key);
+                continue;
+            };
+            self.unstored.on_log_stored(origin, Some(log.frontier));
+            batch.put(
+                key,
+                &encode(&StoredLog {
+                    frontier: log.frontier,
+                    floor: log.floor,
+                    empty_since: log.empty_since.map(UnixTime::as_millis),
+                }),
+            );
+        }
+        let pruned = (
+            self.pruned_origins.revision(),
+            self.pruned_origins.owes_marker(),
+        );
+        if self.unstored.update_pruned(pruned) {
+            let mut record = encode(&StoredPruned {
+                prune_stamp: self.pruned_origins.prune_stamp(),
+                owes_marker: self.pruned_origins.owes_marker(),
+            });
+            let origins: Vec<(Origin, u64)> = self.pruned_origins.iter().collect();
+            record.append(&mut CausalContext::encode(&origins));
+            batch.put(RecordKey::Pruned, &record);
+        }
+    }
+}
+
+fn encode(value: &impl Serialize) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    codec::append(&mut bytes, value);
+    bytes
+}

@@ -1,0 +1,182 @@
+//! Deriving change events from the writes that a replica applies and drops.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+use super::change_queue::{Conflict, MapChange, ValueChange};
+use crate::base::hlc::Stamp;
+use crate::base::key_value::{Key, Policy, Value};
+use crate::base::origin::{MAX_CONFLICT_VERSIONS, Origin, Version};
+use crate::model::replica::map::Map;
+use crate::model::replica::storage::slab::WriteSlot;
+use crate::model::replica::write::{Replaces, Write};
+
+/// Whether a write is a covering tombstone (rule M15), which no application has made.
+fn is_covering(write: &Write<'_>) -> bool {
+    write.replaces == Replaces::Context && write.value.is_none()
+}
+
+impl Map {
+    /// Returns the next queued change.
+    pub fn poll_change(&mut self) -> Option<MapChange> {
+        self.changes.pop()
+    }
+
+    /// Queues the events for a new write. `first` heads the list of its key's writes, `old` is the
+    /// previous value, and `concurrent` is whether the key may have writes from other writers.
+    pub(in crate::model::replica) fn queue_write_events(
+        &mut self,
+        key: Key,
+        first: WriteSlot,
+        old: Option<Value>,
+        (origin, stamp): (Origin, Stamp),
+        concurrent: bool,
+    ) {
+        let is_new_cover = |(by, write): (Origin, Write<'_>)| {
+            (by, write.stamp) == (origin, stamp) && is_covering(&write)
+        };
+        if concurrent
+            && !self.writes_of(first).any(is_new_cover)
+            && let Some(conflict) = self.conflict(&key, first)
+        {
+            self.changes.push(MapChange::Conflict(Box::new(conflict)));
+        }
+        let new = self.latest_of(first).map(|reading| reading.to_value());
+        if differs(old.as_ref(), new.as_ref()) {
+            self.push_change(key, old, new, origin, stamp);
+        }
+    }
+
+    /// Queues a value change, unless the key reads as before.
+    pub(in crate::model::replica) fn queue_value_change(
+        &mut self,
+        key: &[u8],
+        old: Option<Value>,
+        new: Option<Value>,
+        origin: Origin,
+        stamp: Stamp,
+    ) {
+        let key = core::str::from_utf8(key).ok().map(Key::new);
+        if let Some(Ok(key)) = key
+            && differs(old.as_ref(), new.as_ref())
+        {
+            self.push_change(key, old, new, origin, stamp);
+        }
+    }
+
+    fn push_change(
+        &mut self,
+        key: Key,
+        old: Option<Value>,
+        new: Option<Value>,
+        origin: Origin,
+        stamp: Stamp,
+    ) {
+        self.changes.push(MapChange::Value(Box::new(ValueChange {
+            key,
+            old,
+            new,
+            writer: origin.id,
+            stamp,
+        })));
+    }
+
+    /// The writes of a key that applications have made. While a delta commits, these include the
+    /// losers that its covering tombstones drop: they may never have met the winner here.
+    fn contenders(&self, first: WriteSlot) -> impl Iterator<Item = (Origin, Write<'_>)> {
+        self.writes.linked(first).filter_map(move |(slot, held)| {
+            let (origin, write) = (self.origin_of(held)?, held.write());
+            let covers = |(by, cover): (Origin, Write<'_>)| {
+                is_covering(&cover) && cover.replaces(by, origin, write.version)
+            };
+            let is_contender = !self.writes.is_hidden(slot)
+                || self.has_lost(first, (write.stamp, origin)) && self.writes_of(first).any(covers);
+            (is_contender && !is_covering(&write)).then_some((origin, write))
+        })
+    }
+
+    /// Whether an application's last-write-wins write of the key is later than `at`.
+    fn has_lost(&self, first: WriteSlot, at: (Stamp, Origin)) -> bool {
+        self.writes_of(first).any(|(origin, write)| {
+            let competes = write.policy == Policy::LastWriteWins && !is_covering(&write);
+            competes && (write.stamp, origin) > at
+        })
+    }
+
+    /// Builds a key's conflict event from its newest winners and losers. `None` if the key's
+    /// writes are all by one writer, all tombstones, or all use `Policy::Merge`.
+    fn conflict(&self, key: &Key, first: WriteSlot) -> Option<Conflict> {
+        let (one, _) = self.contenders(first).next()?;
+        self.contenders(first).find(|(other, _)| *other != one)?;
+        let mut standing = NewestSiblings::default();
+        let mut lost = NewestSiblings::default();
+        let mut winner: Option<Sibling<'_>> = None;
+        let (mut has_value, mut is_conflict) = (false, false);
+        for (origin, mut write) in self.contenders(first) {
+            if self.is_dead(&write) {
+                write.value = None;
+            }
+            has_value |= write.value.is_some();
+            is_conflict |= write.policy != Policy::Merge;
+            let sibling = Sibling { origin, write };
+            if write.policy != Policy::LastWriteWins {
+                standing.add(sibling);
+            } else if winner.is_none_or(|winner| winner.at() < sibling.at()) {
+                winner
+                    .replace(sibling)
+                    .into_iter()
+                    .for_each(|s| lost.add(s));
+            } else {
+                lost.add(sibling);
+            }
+        }
+        winner.into_iter().for_each(|winner| standing.add(winner));
+        (has_value && is_conflict).then(|| Conflict {
+            key: key.clone(),
+            standing: standing.versions(),
+            lost: lost.versions(),
+        })
+    }
+}
+
+/// Whether a key reads differently: its bytes changed, or it became or ceased to be a counter.
+fn differs(old: Option<&Value>, new: Option<&Value>) -> bool {
+    old != new || old.and_then(Value::as_counter) != new.and_then(Value::as_counter)
+}
+
+/// One of the concurrent writes of a key, with its writer.
+#[derive(Clone, Copy)]
+struct Sibling<'a> {
+    origin: Origin,
+    write: Write<'a>,
+}
+
+impl Sibling<'_> {
+    const fn at(&self) -> (Stamp, Origin) {
+        (self.write.stamp, self.origin)
+    }
+}
+
+/// The newest `MAX_CONFLICT_VERSIONS` concurrent writes of a key, newest first.
+#[derive(Default)]
+struct NewestSiblings<'a>(heapless::Vec<Sibling<'a>, MAX_CONFLICT_VERSIONS>);
+
+impl<'a> NewestSiblings<'a> {
+    fn add(&mut self, sibling: Sibling<'a>) {
+        let index = self.0.partition_point(|held| held.at() > sibling.at());
+        if self.0.is_full() && index < MAX_CONFLICT_VERSIONS {
+            self.0.pop();
+        }
+        // Fails only if the list is full of newer siblings.
+        let _ = self.0.insert(index, sibling);
+    }
+
+    fn versions(&self) -> Vec<Version> {
+        let version = |sibling: &Sibling<'_>| Version {
+            writer: sibling.origin.id,
+            stamp: sibling.write.stamp,
+            value: sibling.write.value.and_then(|value| Value::new(value).ok()),
+        };
+        self.0.iter().map(version).collect()
+    }
+}

@@ -1,0 +1,7 @@
+//! Change events and prefix watches.
+
+pub(super) mod change_queue;
+mod changes;
+mod delta_changes;
+pub(super) mod key_watch;
+pub(super) mod watch_set;
