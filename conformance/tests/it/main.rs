@@ -57,6 +57,7 @@ mod scenarios;
 mod security;
 mod settings;
 mod shared_map;
+mod slow_links;
 mod stores;
 mod streams;
 mod swarm;

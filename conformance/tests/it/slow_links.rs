@@ -1,0 +1,331 @@
+//! Map transfers and broadcast repair over slow, long and unequal links.
+//!
+//! Each test prints what it measures; run them with `--include-ignored --nocapture`.
+
+use std::time::Duration;
+
+use conformance::sim::network::{Bandwidth, Delay};
+use conformance::testkit::{Cluster, MILLI, Options, SECOND, host, key};
+use gossip_core::{Config, Event, Status};
+
+/// Link rates in bytes per second.
+const MBIT_100: u64 = 12_500_000;
+const MBIT_1: u64 = 125_000;
+const KBIT_512: u64 = 64_000;
+const KBIT_256: u64 = 32_000;
+const KBIT_200: u64 = 25_000;
+
+/// The maximum ratio of the bytes that all nodes send to the bytes of the values transferred.
+const MAX_OVERHEAD: f64 = 1.3;
+
+/// A number of values of equal size.
+#[derive(Clone, Copy, Debug)]
+struct Values {
+    count: u32,
+    size: u32,
+}
+
+impl Values {
+    const fn new(count: u32, size: u32) -> Self {
+        Self { count, size }
+    }
+
+    fn bytes(self) -> u64 {
+        u64::from(self.count) * u64::from(self.size)
+    }
+
+    /// The time that the values alone take at this rate.
+    fn time_at(self, rate: u64) -> Duration {
+        Duration::from_millis(self.bytes() * 1000 / rate)
+    }
+
+    fn put(self, cluster: &mut Cluster, writer: usize, index: u32) {
+        let value = vec![b'v'; self.size.try_into().unwrap()];
+        cluster.put(writer, &format!("k{}", index % self.count), value);
+    }
+
+    fn put_all(self, cluster: &mut Cluster, writer: usize) {
+        (0..self.count).for_each(|index| self.put(cluster, writer, index));
+    }
+
+    fn are_at(self, cluster: &Cluster, reader: usize) -> bool {
+        let mut indices = (0..self.count).rev();
+        indices.all(|index| has(cluster, reader, &format!("k{index}")))
+    }
+}
+
+fn has(cluster: &Cluster, reader: usize, name: &str) -> bool {
+    cluster.node(reader).get(&key(name)).is_some()
+}
+
+/// Members and one spare host, on 100 Mbit/s links with an RTT of 10 ms. Node 0 is the seed.
+fn members(count: usize) -> Options {
+    Cluster::of(count)
+        .spare(1)
+        .seeds([0])
+        .delay(Delay::constant(5 * MILLI))
+        .bandwidth(0..=count, Bandwidth::symmetric(MBIT_100))
+}
+
+/// Forms a cluster in which every member holds the values.
+fn holding(options: Options, values: Values) -> Cluster {
+    let mut cluster = options.form();
+    values.put_all(&mut cluster, 0);
+    cluster.until(60 * SECOND, |cluster| {
+        (1..cluster.numbers().count() - 1).all(|member| values.are_at(cluster, member))
+    });
+    cluster.pass(5 * SECOND);
+    cluster
+}
+
+/// The time until `is_done` holds, or `None` after three times the bound.
+fn measure(
+    cluster: &mut Cluster,
+    bound: Duration,
+    is_done: impl Fn(&Cluster) -> bool,
+) -> Option<Duration> {
+    let start = cluster.now();
+    while !is_done(cluster) {
+        if cluster.now() - start >= 3 * bound {
+            return None;
+        }
+        cluster.pass(100 * MILLI);
+    }
+    Some(cluster.now() - start)
+}
+
+/// Prints each figure, and fails the test at its end if any was beyond its bound.
+#[derive(Default)]
+struct Figures {
+    failures: Vec<String>,
+}
+
+impl Figures {
+    fn record(&mut self, is_within_bound: bool, line: String) {
+        println!("{line}");
+        if !is_within_bound {
+            self.failures.push(line);
+        }
+    }
+
+    fn time(&mut self, what: &str, took: Option<Duration>, bound: Duration) {
+        let shown = took.map_or("unfinished".to_owned(), |took| format!("{took:.1?}"));
+        let line = format!("{what}: {shown} (at most {bound:.1?})");
+        self.record(took.is_some_and(|took| took <= bound), line);
+    }
+
+    /// Waits for a condition, and records the time taken.
+    fn wait(
+        &mut self,
+        what: &str,
+        cluster: &mut Cluster,
+        bound: Duration,
+        is_done: impl Fn(&Cluster) -> bool,
+    ) {
+        self.time(what, measure(cluster, bound, is_done), bound);
+    }
+
+    fn overhead(&mut self, what: &str, bytes: u64, needed: u64) {
+        let ratio = f64::from(u32::try_from(bytes * 1000 / needed).unwrap()) / 1000.0;
+        let line = format!("{what}: {ratio:.2} times the bytes needed (at most {MAX_OVERHEAD})");
+        self.record(ratio <= MAX_OVERHEAD, line);
+    }
+
+    /// Records whether any member was suspected or marked down.
+    fn liveness(&mut self, what: &str, cluster: &Cluster) {
+        let suspicions = cluster.count_events(|it| matches!(it, Event::MemberSuspected { .. }));
+        let downs = cluster.count_events(|it| matches!(it, Event::MemberDown { .. }));
+        if suspicions + downs > 0 {
+            let line = format!("{what}: {suspicions} suspicions, {downs} members marked down");
+            self.record(false, line);
+        }
+    }
+
+    #[track_caller]
+    fn assert_within_bounds(self) {
+        assert!(self.failures.is_empty(), "{:#?}", self.failures);
+    }
+}
+
+#[test]
+fn a_slow_writer_does_not_delay_writes_between_fast_members() {
+    let mut figures = Figures::default();
+    let bulk = Values::new(1, 1_000_000);
+    let slow = Bandwidth::asymmetric(KBIT_512, MBIT_100);
+    let mut cluster = members(4).bandwidth([3], slow).form();
+    bulk.put_all(&mut cluster, 3);
+    cluster.pass(3 * SECOND);
+    cluster.put(0, "certificate", [b'c'; 4000]);
+    cluster.put(0, "flag", "1");
+    figures.wait("fast writes", &mut cluster, 3 * SECOND, |cluster| {
+        (1..3).all(|it| has(cluster, it, "certificate") && has(cluster, it, "flag"))
+    });
+    // At worst, the slow uplink carries one copy for each member.
+    let bound = (3 * bulk.time_at(KBIT_512)).mul_f64(MAX_OVERHEAD);
+    figures.wait("slow write", &mut cluster, bound, |cluster| {
+        (0..3).all(|it| bulk.are_at(cluster, it))
+    });
+    figures.liveness("slow writer", &cluster);
+    figures.assert_within_bounds();
+}
+
+#[test]
+#[ignore = "long"]
+fn a_newcomer_changes_from_a_slow_source_to_a_fast_one() {
+    let mut figures = Figures::default();
+    // The slow holder is the newcomer's seed, and needs 31 s for the map.
+    let map = Values::new(20, 50_000);
+    for seed in 1..=4 {
+        let mut cluster = holding(members(3).seed(seed), map);
+        cluster.set_bandwidth(0, Bandwidth::asymmetric(KBIT_256, MBIT_100));
+        cluster.start(3);
+        let what = format!("one slow holder of three, seed {seed}");
+        figures.wait(&what, &mut cluster, 8 * SECOND, |it| map.are_at(it, 3));
+        figures.liveness(&what, &cluster);
+    }
+    figures.assert_within_bounds();
+}
+
+/// Syncs a newcomer over 200 kbit/s, and records the time and the traffic.
+fn sync_over_slow_link(figures: &mut Figures, holders: usize, map: Values) {
+    let slow = Bandwidth::symmetric(KBIT_200);
+    let mut cluster = holding(members(holders).bandwidth([holders], slow), map);
+    let before = cluster.traffic().bytes_out;
+    cluster.start(holders);
+    let what = format!("{map:?} from {holders} holders at 200 kbit/s");
+    let bound = map.time_at(KBIT_200).mul_f64(MAX_OVERHEAD) + 5 * SECOND;
+    figures.wait(&what, &mut cluster, bound, |it| map.are_at(it, holders));
+    // Duplicates that are sent after the end count too.
+    cluster.pass(3 * SECOND);
+    figures.overhead(&what, cluster.traffic().bytes_out - before, map.bytes());
+    figures.liveness(&what, &cluster);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_transfer_that_takes_hundreds_of_intervals_finishes() {
+    let mut figures = Figures::default();
+    sync_over_slow_link(&mut figures, 1, Values::new(9, 1_000_000));
+    figures.assert_within_bounds();
+}
+
+#[test]
+fn one_holder_sends_few_duplicates_over_a_slow_link() {
+    let mut figures = Figures::default();
+    sync_over_slow_link(&mut figures, 1, Values::new(1, 500_000));
+    sync_over_slow_link(&mut figures, 1, Values::new(500, 1000));
+    figures.assert_within_bounds();
+}
+
+#[test]
+fn three_holders_send_few_duplicates_over_a_slow_link() {
+    let mut figures = Figures::default();
+    sync_over_slow_link(&mut figures, 3, Values::new(1, 500_000));
+    sync_over_slow_link(&mut figures, 3, Values::new(500, 1000));
+    figures.assert_within_bounds();
+}
+
+#[test]
+fn one_mebibyte_crosses_a_long_path_within_ten_seconds() {
+    let mut figures = Figures::default();
+    let value = Values::new(1, 1 << 20);
+    let options = members(2).config(|config| *config = Config::wan());
+    let mut cluster = (options.seeds([0]).delay(Delay::constant(300 * MILLI))).form();
+    value.put_all(&mut cluster, 0);
+    let what = "1 MiB at 600 ms RTT";
+    figures.wait(what, &mut cluster, 10 * SECOND, |it| value.are_at(it, 1));
+    figures.liveness(what, &cluster);
+    figures.assert_within_bounds();
+}
+
+/// A window that doubles from 10 to 1,024 datagrams carries 5 MB in 10 round trips.
+#[test]
+#[ignore = "long"]
+fn five_megabytes_take_at_most_twenty_round_trips_and_three_intervals() {
+    let mut figures = Figures::default();
+    let map = Values::new(5, 1_000_000);
+    for rtt in [100, 300, 600].map(Duration::from_millis) {
+        let bound = 20 * rtt + 3 * SECOND;
+        let options = members(2).delay(Delay::constant(rtt / 2));
+        let mut cluster = options.form();
+        map.put_all(&mut cluster, 0);
+        let what = format!("5 MB to a member at {rtt:?} RTT");
+        figures.wait(&what, &mut cluster, bound, |it| map.are_at(it, 1));
+        cluster.start(2);
+        let what = format!("5 MB to a newcomer at {rtt:?} RTT");
+        figures.wait(&what, &mut cluster, bound, |it| map.are_at(it, 2));
+        figures.liveness(&what, &cluster);
+    }
+    figures.assert_within_bounds();
+}
+
+/// Interrupts the only source for 20 s when a newcomer has received 60 % of the map.
+fn resumes_after(outage: &str, begin: fn(&mut Cluster), end: fn(&mut Cluster)) {
+    let mut figures = Figures::default();
+    for map in [Values::new(1, 1_000_000), Values::new(1000, 1000)] {
+        let slow = Bandwidth::symmetric(MBIT_1);
+        let mut cluster = holding(members(1).bandwidth([1], slow), map);
+        let what = format!("{map:?} after {outage}");
+        let received = |cluster: &Cluster| cluster.world.host(host(1)).traffic().bytes_in;
+        cluster.start(1);
+        cluster.until(60 * SECOND, |it| received(it) >= map.bytes() * 6 / 10);
+        assert!(!map.are_at(&cluster, 1), "the transfer is still running");
+        figures.liveness(&what, &cluster);
+
+        begin(&mut cluster);
+        cluster.pass(20 * SECOND);
+        end(&mut cluster);
+        let is_up = |cluster: &Cluster| cluster.show(|_, _| Status::Up).is_ok();
+        cluster.until(15 * SECOND, is_up);
+        cluster.take_events();
+
+        let bound = map.time_at(MBIT_1) / 2 + 4 * SECOND;
+        figures.wait(&what, &mut cluster, bound, |it| map.are_at(it, 1));
+        figures.overhead(&what, cluster.traffic().bytes_out, map.bytes());
+        figures.liveness(&what, &cluster);
+    }
+    figures.assert_within_bounds();
+}
+
+#[test]
+fn a_transfer_resumes_after_its_source_was_paused() {
+    resumes_after("a pause", |it| it.pause(0), |it| it.resume(0));
+}
+
+#[test]
+fn a_transfer_resumes_after_its_source_was_cut_off() {
+    resumes_after("a partition", |it| it.cut_off([0]), Cluster::heal);
+}
+
+/// The writes need 180 kB/s, and the link carries 125 kB/s, or the whole map in 3.6 s.
+#[test]
+#[ignore = "long"]
+fn a_member_that_is_slower_than_the_writes_still_sees_newer_states() {
+    const WRITE_PERIOD: Duration = Duration::from_millis(5);
+    let mut figures = Figures::default();
+    let map = Values::new(500, 900);
+    let slow = Bandwidth::symmetric(MBIT_1).with_queue(100 * MILLI);
+    let mut cluster = members(3).bandwidth([2], slow).form();
+    let mut indices = 0..;
+    let mut write_for = |cluster: &mut Cluster, time: Duration| {
+        let end = cluster.now() + time;
+        while cluster.now() < end {
+            map.put(cluster, 0, indices.next().unwrap());
+            cluster.pass(WRITE_PERIOD);
+        }
+    };
+    write_for(&mut cluster, 10 * SECOND);
+    // A transfer that has just begun must end, and then the next one.
+    let bound = 5 * map.time_at(MBIT_1) + 2 * SECOND;
+    for flag in ["first", "second"] {
+        cluster.put(0, flag, "1");
+        let start = cluster.now();
+        while !has(&cluster, 2, flag) && cluster.now() - start < 2 * bound {
+            write_for(&mut cluster, 100 * MILLI);
+        }
+        let took = has(&cluster, 2, flag).then(|| cluster.now() - start);
+        figures.time(&format!("{flag} new key under overwrites"), took, bound);
+    }
+    figures.liveness("overwrites", &cluster);
+    figures.assert_within_bounds();
+}
