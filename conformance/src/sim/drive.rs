@@ -25,7 +25,8 @@ pub struct Sent {
     pub from: HostId,
     /// The receiver.
     pub to: HostId,
-    /// When it reaches the receiver's downlink, or `None` if it is lost before that.
+    /// When it reaches the receiver's downlink, or `None` if it is lost before that or waits in
+    /// the queue of a stream.
     pub arrives: Option<Time>,
     /// The kind of its message: see [`forge::kind`](crate::forge::kind).
     pub kind: Option<u8>,

@@ -14,6 +14,8 @@ pub(crate) enum Due {
     Timer(u32),
     /// A scripted action.
     Action(u32),
+    /// A connection can transmit its next datagram.
+    Stream(u32),
 }
 
 /// An entry of the heap: small and `Copy`, because most of the queue's time goes into moving it.

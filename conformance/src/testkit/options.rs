@@ -16,7 +16,7 @@ const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
 /// A builder for a simulated cluster. [`Cluster::of`] starts with these defaults:
 ///
 /// - `Config::lan()`, and the first three nodes as seeds;
-/// - delays of 1 to 10 ms, unlimited bandwidth, no loss, seed 1;
+/// - datagram links with delays of 1 to 10 ms, unlimited bandwidth, no loss, seed 1;
 /// - one IPv4 address per host, and no NAT;
 /// - one datacenter, and no disks;
 /// - a warm-up of 20 seconds.
@@ -33,6 +33,7 @@ pub struct Options {
     seed: u64,
     delay: Delay,
     loss: f64,
+    has_streams: bool,
     warm_up: Duration,
     disks: Option<Durability>,
 }
@@ -52,6 +53,7 @@ impl Options {
             seed: 1,
             delay: Delay::uniform(MILLI, 10 * MILLI),
             loss: 0.0,
+            has_streams: false,
             warm_up: 20 * SECOND,
             disks: None,
         }
@@ -143,6 +145,12 @@ impl Options {
         self
     }
 
+    /// Connects the hosts with streams, as the `tcp` transport does. See [`World::use_streams`].
+    pub const fn streams(mut self) -> Self {
+        self.has_streams = true;
+        self
+    }
+
     /// Sets how long the cluster runs before the test begins.
     pub const fn warm_up(mut self, time: Duration) -> Self {
         self.warm_up = time;
@@ -184,6 +192,9 @@ impl Options {
             cluster
                 .world
                 .set_stale_dns(host(number), Time::START + lasts);
+        }
+        if self.has_streams {
+            cluster.world.use_streams();
         }
         if self.loss > 0.0 {
             cluster.disturb(Scope::Everywhere, Effect::Loss(self.loss));

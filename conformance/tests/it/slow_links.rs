@@ -187,9 +187,9 @@ fn a_newcomer_changes_from_a_slow_source_to_a_fast_one() {
 }
 
 /// Syncs a newcomer over 200 kbit/s, and records the time and the traffic.
-fn sync_over_slow_link(figures: &mut Figures, holders: usize, map: Values) {
+fn sync_over_slow_link(figures: &mut Figures, options: Options, holders: usize, map: Values) {
     let slow = Bandwidth::symmetric(KBIT_200);
-    let mut cluster = holding(members(holders).bandwidth([holders], slow), map);
+    let mut cluster = holding(options.bandwidth([holders], slow), map);
     let before = cluster.traffic().bytes_out;
     cluster.start(holders);
     let what = format!("{map:?} from {holders} holders at 200 kbit/s");
@@ -205,23 +205,23 @@ fn sync_over_slow_link(figures: &mut Figures, holders: usize, map: Values) {
 #[ignore = "long"]
 fn a_transfer_that_takes_hundreds_of_intervals_finishes() {
     let mut figures = Figures::default();
-    sync_over_slow_link(&mut figures, 1, Values::new(9, 1_000_000));
+    sync_over_slow_link(&mut figures, members(1), 1, Values::new(9, 1_000_000));
     figures.assert_within_bounds();
 }
 
 #[test]
 fn one_holder_sends_few_duplicates_over_a_slow_link() {
     let mut figures = Figures::default();
-    sync_over_slow_link(&mut figures, 1, Values::new(1, 500_000));
-    sync_over_slow_link(&mut figures, 1, Values::new(500, 1000));
+    sync_over_slow_link(&mut figures, members(1), 1, Values::new(1, 500_000));
+    sync_over_slow_link(&mut figures, members(1), 1, Values::new(500, 1000));
     figures.assert_within_bounds();
 }
 
 #[test]
 fn three_holders_send_few_duplicates_over_a_slow_link() {
     let mut figures = Figures::default();
-    sync_over_slow_link(&mut figures, 3, Values::new(1, 500_000));
-    sync_over_slow_link(&mut figures, 3, Values::new(500, 1000));
+    sync_over_slow_link(&mut figures, members(3), 3, Values::new(1, 500_000));
+    sync_over_slow_link(&mut figures, members(3), 3, Values::new(500, 1000));
     figures.assert_within_bounds();
 }
 
@@ -328,4 +328,60 @@ fn a_member_that_is_slower_than_the_writes_still_sees_newer_states() {
     }
     figures.liveness("overwrites", &cluster);
     figures.assert_within_bounds();
+}
+
+#[test]
+fn a_stream_carries_a_transfer_over_a_slow_link_without_duplicates() {
+    let mut figures = Figures::default();
+    sync_over_slow_link(
+        &mut figures,
+        members(3).streams(),
+        3,
+        Values::new(1, 500_000),
+    );
+    figures.assert_within_bounds();
+}
+
+/// Sends 3,000 broadcasts of 1 kB in 6 s. The link of one member needs 24 s for them.
+fn broadcasts_reach_a_slow_member(transport: &str, options: Options) {
+    let mut figures = Figures::default();
+    let broadcasts = Values::new(3000, 1000);
+    let slow = Bandwidth::symmetric(MBIT_1).with_queue(100 * MILLI);
+    let mut cluster = options.bandwidth([3], slow).form();
+    let received = |cluster: &Cluster| cluster.world.host(host(3)).traffic().bytes_in;
+    let (start, before) = (cluster.now(), received(&cluster));
+    for _ in 0..broadcasts.count {
+        cluster.broadcast(0, "topic", [b'b'; 1000]);
+        cluster.pass(2 * MILLI);
+    }
+    let delivered = |cluster: &Cluster| {
+        let at_member = cluster.events().iter().filter(|it| it.by == 3);
+        let count = at_member.filter(|it| matches!(it.event, Event::Broadcast { .. }));
+        u32::try_from(count.count()).unwrap()
+    };
+    // They expire after a minute.
+    while delivered(&cluster) < broadcasts.count && cluster.now() - start < 70 * SECOND {
+        cluster.pass(SECOND);
+    }
+    let count = delivered(&cluster);
+    let what = format!("{count} of 3000 broadcasts over {transport}");
+    let took = (count == broadcasts.count).then(|| cluster.now() - start);
+    // Pushes arrive on two trees until the burst ends, and cannot wait for the slow member.
+    let bound = broadcasts.time_at(MBIT_1).mul_f64(MAX_OVERHEAD) + 10 * SECOND;
+    figures.time(&what, took, bound);
+    println!("{what}: {} bytes received", received(&cluster) - before);
+    figures.liveness(&what, &cluster);
+    figures.assert_within_bounds();
+}
+
+#[test]
+#[ignore = "long"]
+fn broadcast_repair_catches_up_over_slow_datagram_links() {
+    broadcasts_reach_a_slow_member("datagrams", members(4));
+}
+
+#[test]
+#[ignore = "long"]
+fn broadcast_repair_catches_up_over_slow_streams() {
+    broadcasts_reach_a_slow_member("streams", members(4).streams());
 }

@@ -107,6 +107,16 @@ impl AccessLink {
         };
         self.downlink.push(now, length, rate, self.bandwidth.queue)
     }
+
+    /// Like `send`, for a stream, which waits instead of overflowing the queue.
+    pub(crate) fn reserve_uplink(&mut self, now: Time, length: usize) -> Time {
+        self.uplink.reserve(now, length, self.bandwidth.uplink)
+    }
+
+    /// Like `receive`, for a stream.
+    pub(crate) fn reserve_downlink(&mut self, now: Time, length: usize) -> Time {
+        self.downlink.reserve(now, length, self.bandwidth.downlink)
+    }
 }
 
 /// A first-in, first-out queue in front of a line with a limited rate.
@@ -120,6 +130,12 @@ impl TransmitQueue {
     fn push(&mut self, now: Time, length: usize, rate: u64, max_wait: Duration) -> Option<Time> {
         let bytes = count(length).saturating_add(HEADER_BYTES);
         self.push_bytes(now, bytes, rate, max_wait)
+    }
+
+    /// Queues a payload however long it has to wait.
+    fn reserve(&mut self, now: Time, length: usize, rate: Option<u64>) -> Time {
+        let done = rate.and_then(|rate| self.push(now, length, rate, Duration::MAX));
+        done.unwrap_or(now)
     }
 
     /// Returns when the last of these bytes has been transmitted, or `None` if the first would have

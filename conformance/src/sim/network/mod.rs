@@ -8,6 +8,7 @@ mod delay;
 mod endpoint;
 mod fault;
 mod links;
+mod send_queue;
 mod shape;
 
 use core::time::Duration;
@@ -30,6 +31,7 @@ pub use delay::{Delay, Tail};
 pub(crate) use endpoint::Endpoint;
 pub use fault::{Effect, Fault, Scope};
 pub use links::{Links, PATTERNS};
+pub(crate) use send_queue::SendQueue;
 pub use shape::{Nat, Shape, Source, Stack};
 
 /// The caller-chosen id of a fault. It seeds the fault's random stream, so removing one fault does

@@ -140,6 +140,7 @@ impl World {
             }));
         }
         self.inspector.forget(self.now, host);
+        self.reset_connections(id);
         self.broadcasts.end(node_id);
         self.queries.end(node_id);
         self.messages.end(node_id);

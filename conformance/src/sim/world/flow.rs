@@ -215,7 +215,8 @@ impl World {
             let bytes = self.parcels.arena().bytes(slot);
             let length = bytes.len();
             host.traffic.send(length);
-            let departure = host.link.send(now, length);
+            let is_stream = self.connections.is_some();
+            let departure = (!is_stream).then(|| host.link.send(now, length)).flatten();
             let site = host.site;
             self.trace.datagram(now, id, to, bytes);
             let (kind, is_marked) = (forge::kind(bytes), self.marker.scan(bytes));
@@ -248,6 +249,7 @@ impl World {
                 is_marked,
             });
             match delivery {
+                _ if is_stream => self.enqueue(id, parcel),
                 Delivery::Lost => self.parcels.arena_mut().free(slot),
                 Delivery::Once(passage) => self.post(parcel, passage),
                 Delivery::Twice(first, second) => {

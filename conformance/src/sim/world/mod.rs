@@ -2,6 +2,7 @@
 
 mod acts;
 mod flow;
+mod streams;
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -27,6 +28,7 @@ use super::time::{Time, nanos};
 use super::trace::TraceHash;
 use crate::invariant::{Broadcasts, Fate, MapView, Messages, Queries, Truth, View, Violation};
 use crate::num::{narrow, position};
+use streams::Connections;
 
 /// A simulated world. One seed determines everything that happens in it.
 #[derive(Debug)]
@@ -36,6 +38,8 @@ pub struct World {
     queue: Queue,
     parcels: Parcels,
     network: Network,
+    /// `None` unless the hosts use a stream transport.
+    connections: Option<Connections>,
     hosts: Vec<Host>,
     ids: BTreeMap<NodeId, HostId>,
     rng: ChaCha8Rng,
@@ -105,6 +109,7 @@ impl World {
             queue: Queue::default(),
             parcels: Parcels::default(),
             network: Network::new(seeds, delay),
+            connections: None,
             hosts: Vec::new(),
             ids: BTreeMap::new(),
             rng: seeds.rng(Stream::Hosts),
@@ -377,6 +382,10 @@ impl World {
             let stepped = match due {
                 Due::Arrival(parcel) => self.arrive(parcel),
                 Due::Timer(host) => self.on_timer(HostId::new(host)),
+                Due::Stream(connection) => {
+                    self.on_stream_ready(connection);
+                    None
+                }
                 Due::Action(number) => {
                     let action = self.script.get_mut(position(number));
                     action.and_then(Option::take).and_then(|a| self.act(a))

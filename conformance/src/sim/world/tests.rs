@@ -255,3 +255,37 @@ fn a_step_shows_what_was_sent_and_when_it_arrives() {
     }
     assert!(seen > 10, "only {seen} datagrams were seen");
 }
+
+/// The numbers of the direct messages that arrive, of 100 of 1 kB that are sent at once over a
+/// lossy link of 100 kB/s with jitter, and the time of the last arrival.
+fn burst_of_messages(world: &mut World) -> (Vec<u8>, Duration) {
+    world.set_bandwidth(host(1), Bandwidth::symmetric(100_000));
+    let (scope, effect) = (Scope::Everywhere, Effect::Loss(0.1));
+    world.perform(Action::Set(FAULT, Fault { scope, effect }));
+    let (start, to) = (world.now(), host(1).node_id());
+    for number in 0..100 {
+        let message = Command::send(to, key("topic"), value([number; 1000]));
+        let sent = world.ask(host(0), message);
+        assert_eq!(sent, Some(Ok(())));
+    }
+    let (mut numbers, mut last) = (Vec::new(), start);
+    while let Some(step) = world.step(start + 5 * SECOND) {
+        for event in world.events() {
+            if let Event::Message { payload, .. } = event {
+                numbers.push(payload.as_bytes()[0]);
+                last = step.at;
+            }
+        }
+    }
+    (numbers, last.since(start))
+}
+
+#[test]
+fn a_stream_delivers_in_order_at_the_link_rate_what_a_datagram_link_drops() {
+    assert!(burst_of_messages(&mut formed(1, 2)).0.len() < 30);
+    let mut world = formed(1, 2);
+    world.use_streams();
+    let (numbers, took) = burst_of_messages(&mut world);
+    assert_eq!(numbers, Vec::from_iter(0..100));
+    assert!((1100 * MILLI..1400 * MILLI).contains(&took), "{took:?}");
+}
