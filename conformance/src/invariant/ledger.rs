@@ -165,11 +165,17 @@ impl Ledger {
         Some(MissingWrite::AfterConvergence { key, write })
     }
 
+    /// Whether a write is still required and `reads` lacks it.
+    pub(crate) fn is_missing(&self, now: Duration, reads: &Reads, number: usize) -> bool {
+        let is_required = self.writes.get(number).is_some_and(|it| !it.is_waived);
+        is_required && !self.includes(now, reads, number)
+    }
+
     /// The numbers and keys of the writes that are still required and that `reads` lacks.
     fn missing(&self, now: Duration, reads: &Reads) -> impl Iterator<Item = (usize, &Key)> {
         let writes = self.writes.iter().enumerate();
         writes
-            .filter(move |(number, write)| !write.is_waived && !self.includes(now, reads, *number))
+            .filter(move |(number, _)| self.is_missing(now, reads, *number))
             .map(|(number, write)| (number, &write.key))
     }
 

@@ -9,6 +9,7 @@
 //! - [`Maps`]: no map value is lost, resurrected or misreported.
 //! - `Documents`: no node reads a torn value or part of a batch.
 //! - `Ledger`: a synced node has the map, and a successful leave loses no write ([`MissingWrite`]).
+//! - `Progress`: a connected node catches up in a time that suits its links ([`SlowCatchUp`]).
 //! - [`Queries`]: each member answers once or is missing, and each query ends once and in time.
 //! - [`Messages`]: each direct message is delivered at most once, and has one truthful outcome.
 //! - [`Words`]: the events that nodes emit are true.
@@ -23,6 +24,7 @@ mod history;
 mod ledger;
 mod maps;
 mod messages;
+mod progress;
 mod queries;
 mod quiescence;
 pub mod step;
@@ -42,6 +44,8 @@ pub(crate) use ledger::{Change, Departure, Ledger, Reads};
 pub(crate) use maps::Clocks;
 pub use maps::{Held as HeldWrite, MapView, MapViolation, Maps};
 pub use messages::Messages;
+pub use progress::SlowCatchUp;
+pub(crate) use progress::{Conditions, Progress, Replica};
 pub use queries::{Queries, QueryViolation};
 pub use quiescence::{Fate, Truth};
 pub use view::{Attribute, Mark, MemberView, View};

@@ -18,6 +18,14 @@ fn restarts_replacements_and_leaves_lose_no_write_and_finish() {
     assert!(outcomes.iter().any(|it| it.incomplete_leaves > 0));
 }
 
+#[test]
+#[ignore = "long"]
+fn procedures_finish_in_time_on_long_unequal_and_stream_links() {
+    for seed in (Procedure::FIRST_VARIED_SEED..).take(50) {
+        run(&Procedure::draw(seed));
+    }
+}
+
 #[cfg(feature = "encryption")]
 #[test]
 #[ignore = "long"]

@@ -341,7 +341,8 @@ process and clock faults, writes and deletes, departures and returns, and malfor
 faults end, and the cluster gets time to converge. Invariants are checked throughout and at the end.
 
 Each seed also generates an operator procedure, such as a rolling restart, for a second, small cluster \
-on slow links. --procedures runs only those; --base and --only leave them out.
+on slow links. Seeds from 10000 on add long paths, unequal members, small queues and streams. \
+--procedures runs only those; --base and --only leave them out.
 
 A failure prints its seed, a shrunk plan that still fails, the end of the trace and the command that \
 replays it.

@@ -57,6 +57,7 @@ pub(crate) struct Coverage {
     kinds: BTreeMap<ProcedureKind, u64>,
     successful_leaves: u64,
     incomplete_leaves: u64,
+    catch_up_time_used: f64,
 }
 
 impl Coverage {
@@ -64,6 +65,7 @@ impl Coverage {
         *self.kinds.entry(procedure.kind()).or_default() += 1;
         self.successful_leaves += u64::from(outcome.successful_leaves);
         self.incomplete_leaves += u64::from(outcome.incomplete_leaves);
+        self.catch_up_time_used = self.catch_up_time_used.max(outcome.catch_up_time_used);
     }
 
     pub(crate) fn print(&self) {
@@ -73,10 +75,12 @@ impl Coverage {
         let kinds = self.kinds.iter();
         let kinds: Vec<String> = kinds.map(|(kind, n)| format!("{kind} {n}")).collect();
         println!(
-            "seeds by procedure: {}; {} successful leaves, {} incomplete hand-overs",
+            "seeds by procedure: {}; {} successful leaves, {} incomplete hand-overs; the slowest \
+             catch-up used {:.0} % of its time",
             kinds.join(", "),
             self.successful_leaves,
-            self.incomplete_leaves
+            self.incomplete_leaves,
+            100.0 * self.catch_up_time_used
         );
     }
 }

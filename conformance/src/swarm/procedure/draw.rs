@@ -5,19 +5,13 @@ use core::time::Duration;
 use gossip_core::{Config, Dissemination};
 use rand_chacha::ChaCha8Rng;
 
+use super::links::{Demand, Links};
 use super::workload::Load;
-use super::{AMPLE_LEAVE_INTERVALS, HostPlan, Procedure, ProcedureKind, Step};
-use crate::sim::network::{Bandwidth, Delay};
+use super::{AMPLE_LEAVE_INTERVALS, Procedure, ProcedureKind, Step};
 use crate::sim::{HostId, Seeds, TrialStream, between, chance, nanos, pick};
 use crate::swarm::random::choose;
 
 const MILLI: Duration = Duration::from_millis(1);
-
-/// The lowest link rate, in bytes per interval. It leaves room for heartbeats and exchanges.
-const MIN_BYTES_PER_INTERVAL: u64 = 12_000;
-
-/// The smallest queue: eight datagrams. Map transfers crawl through a smaller one.
-const MIN_QUEUE_BYTES: u64 = 8 * 1400;
 
 pub(super) fn procedure(seed: u64) -> Procedure {
     use ProcedureKind::{HolderOutage, RollingReplacement, RollingRestart, ScaleDown};
@@ -41,6 +35,11 @@ pub(super) fn procedure(seed: u64) -> Procedure {
         value_size,
         period: choose(rng, &[None, Some(1), Some(4)]).map(|writes| config.interval / writes),
     };
+    let is_varied = seed >= Procedure::FIRST_VARIED_SEED;
+    if is_varied && chance(rng, 0.15) {
+        // Enough for a window to open on a long path.
+        (load.keys, load.value_size) = (6, 100_000);
+    }
     let mut script = Script {
         seeds: founder_seeds(rng, founders),
         members: (0..founders).map(HostId::at).collect(),
@@ -57,26 +56,17 @@ pub(super) fn procedure(seed: u64) -> Procedure {
     }
     let Script { seeds, steps, .. } = script;
 
-    // The slowest links carry the map in this many intervals.
-    let intervals = *choose(rng, &[3, 8, 20]);
-    let per_interval = (load.map_size() / intervals).max(MIN_BYTES_PER_INTERVAL);
-    if per_interval < 2 * MIN_BYTES_PER_INTERVAL {
-        // Retransmissions fill such a link, and a transfer never catches up with frequent writes.
-        load.period = load.period.map(|_| config.interval);
-    }
-    let rate = per_interval * 1_000_000_000 / nanos(config.interval);
-    let min_queue = Duration::from_nanos(MIN_QUEUE_BYTES * 1_000_000_000 / rate);
-    let queue = min_queue.max(config.interval / *choose(rng, &[1, 2, 5]));
-    let speedups = *choose(rng, &[&[1][..], &[1, 1, 3, 20]]);
-    let hosts = seeds.into_iter().map(|seeds| {
-        let (uplink, downlink) = (choose(rng, speedups), choose(rng, speedups));
-        let bandwidth = Bandwidth::asymmetric(rate * uplink, rate * downlink).with_queue(queue);
-        HostPlan { seeds, bandwidth }
-    });
-    let hosts = hosts.collect();
-    let max_delay = MILLI * *choose(rng, &[1, 10, 20]);
+    let demand = Demand {
+        hosts: seeds.len(),
+        interval: config.interval,
+        map_size: load.map_size(),
+    };
+    let links = match is_varied {
+        true => Links::varied(rng, demand),
+        false => Links::short(rng, demand),
+    };
     let has_stores = chance(rng, 0.4);
-    let loss = *choose(rng, &[0.0, 0.0, 0.02, 0.1]);
+    let links = links.with_loss(rng);
     config.leave_timeout = match chance(rng, 0.15) {
         true => config.interval * *choose(rng, &[0, 2]),
         false => config.interval * AMPLE_LEAVE_INTERVALS,
@@ -85,11 +75,10 @@ pub(super) fn procedure(seed: u64) -> Procedure {
         seed,
         kind,
         config,
-        hosts,
+        seeds,
         founders,
         has_stores,
-        delay: Delay::uniform(max_delay / 2, max_delay),
-        loss,
+        links,
         load,
         steps,
     }
@@ -232,9 +221,22 @@ mod tests {
             let is_match = |it: &Procedure| {
                 it.kind == ProcedureKind::RollingRestart
                     && it.has_stores == has_stores
-                    && it.hosts[0].seeds.is_empty() != has_seeds
+                    && it.seeds[0].is_empty() != has_seeds
             };
             assert!(drawn.iter().any(is_match), "{has_seeds} {has_stores}");
+        }
+    }
+
+    #[test]
+    fn varied_seeds_cover_long_paths_on_both_transports() {
+        let seeds = (Procedure::FIRST_VARIED_SEED..).take(200);
+        let drawn: Vec<Links> = seeds.map(|seed| procedure(seed).links).collect();
+        assert!(drawn.iter().all(|it| it.max_rtt() <= 800 * MILLI));
+        for kind in [(false, false), (false, true), (true, false), (true, true)] {
+            let is_match = |it: &Links| {
+                it.max_rtt() == 800 * MILLI && (it.has_streams, it.distant.is_some()) == kind
+            };
+            assert!(drawn.iter().any(is_match), "{kind:?}");
         }
     }
 }

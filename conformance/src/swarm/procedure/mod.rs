@@ -4,6 +4,7 @@
 //! soon as the nodes report that the previous one is done, while transfers may still be running.
 
 mod draw;
+mod links;
 mod operator;
 mod outcome;
 mod workload;
@@ -16,7 +17,7 @@ use gossip_core::Config;
 use super::outcome::Recording;
 use super::trace_text;
 use crate::sim::HostId;
-use crate::sim::network::{Bandwidth, Delay};
+use links::Links;
 pub use outcome::{ProcedureFailure, ProcedureFinding, ProcedureOutcome};
 use workload::Load;
 
@@ -26,7 +27,8 @@ const AMPLE_LEAVE_INTERVALS: u32 = 300;
 /// A small cluster under writes, and the steps that an operator performs on it.
 ///
 /// A run checks that a synced node has every value that a connected member held when it started,
-/// that a successful leave loses no accepted write, and that every step finishes.
+/// that a successful leave loses no accepted write, that every step finishes, that nodes catch up
+/// in a time that suits their links, and that no connected member is marked down.
 ///
 /// ```
 /// use conformance::swarm::{Procedure, Recording};
@@ -39,12 +41,11 @@ pub struct Procedure {
     kind: ProcedureKind,
     /// The settings of all nodes, except for their seeds.
     config: Config,
-    /// The founding members, followed by the hosts that join later.
-    hosts: Vec<HostPlan>,
+    /// The seed nodes of each host: first of the founding members, then of those that join later.
+    seeds: Vec<Vec<HostId>>,
     founders: usize,
     has_stores: bool,
-    delay: Delay,
-    loss: f64,
+    links: Links,
     load: Load,
     steps: Vec<Step>,
 }
@@ -61,12 +62,6 @@ pub enum ProcedureKind {
     ScaleDown,
     /// The only holder of the map is paused or cut off while newcomers sync, and later leaves.
     HolderOutage,
-}
-
-#[derive(Clone, Debug, PartialEq)]
-struct HostPlan {
-    seeds: Vec<HostId>,
-    bandwidth: Bandwidth,
 }
 
 /// One step of a procedure. The next one starts when it has finished.
@@ -89,6 +84,9 @@ enum Step {
 }
 
 impl Procedure {
+    /// Seeds from this one on draw long paths, unequal members, small queues and stream links.
+    pub const FIRST_VARIED_SEED: u64 = 10_000;
+
     /// Draws a procedure, its cluster, its links and its writes.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
@@ -118,7 +116,7 @@ impl Procedure {
     /// The number of hosts, including those that join later.
     #[must_use]
     pub const fn hosts(&self) -> usize {
-        self.hosts.len()
+        self.seeds.len()
     }
 
     /// Runs the procedure and checks its invariants.
@@ -135,7 +133,7 @@ impl Procedure {
     }
 
     fn with_names(&self, text: &str) -> String {
-        let hosts = (0..self.hosts.len()).map(HostId::at);
+        let hosts = (0..self.hosts()).map(HostId::at);
         trace_text::with_names(text, hosts.map(|host| (host.node_id(), host)))
     }
 }
@@ -173,20 +171,20 @@ impl fmt::Display for Procedure {
         write!(
             f,
             "seed {}: {} of {} nodes {stores} stores, interval {:?}, leave timeout {:?}, {:?}, \
-             delay {}, {:.0} % loss\n      {}",
+             {}\n      {}",
             self.seed,
             self.kind,
             self.founders,
             self.config.interval,
             self.config.leave_timeout,
             self.config.dissemination,
-            self.delay,
-            100.0 * self.loss,
+            self.links,
             self.load,
         )?;
-        for (number, host) in self.hosts.iter().enumerate() {
-            let seeds: Vec<String> = host.seeds.iter().map(ToString::to_string).collect();
-            let (seeds, bandwidth) = (seeds.join(", "), host.bandwidth);
+        let hosts = self.seeds.iter().zip(&self.links.bandwidths);
+        for (number, (seeds, bandwidth)) in hosts.enumerate() {
+            let seeds: Vec<String> = seeds.iter().map(ToString::to_string).collect();
+            let seeds = seeds.join(", ");
             write!(f, "\n      n{number}: seeds [{seeds}], {bandwidth}")?;
         }
         for (number, step) in self.steps.iter().enumerate() {

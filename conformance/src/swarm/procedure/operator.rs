@@ -4,15 +4,15 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use gossip_core::{Command, Event, Node, NodeId, Standing};
+use gossip_core::{Command, Event, Generation, Node, NodeId, Standing, Status};
 use rand_chacha::ChaCha8Rng;
 
 use super::outcome::{ProcedureFailure, ProcedureFinding, ProcedureOutcome};
 use super::workload::{Write, reads};
 use super::{AMPLE_LEAVE_INTERVALS, Procedure, Step};
-use crate::invariant::{Departure, Ledger, MissingWrite, Reads};
+use crate::invariant::{Conditions, Departure, Ledger, MissingWrite, Progress, Reads, Replica};
 use crate::num::count;
-use crate::sim::network::{Effect, Fault, FaultId, Scope};
+use crate::sim::network::{Delay, Effect, Fault, FaultId, Scope};
 use crate::sim::{
     Action, Disk, Durability, Finding, Host, HostId, HostSet, Seeds, Time, TrialStream, World,
 };
@@ -20,14 +20,18 @@ use crate::swarm::outcome::{Line, Recording, panic_message};
 use crate::swarm::random::choose;
 use crate::swarm::trace_text;
 
-/// The intervals within which each wait must end. The slowest links carry the map in 17.
+/// The intervals within which each wait must end. The slowest links carry the map in 20.
 const MAX_WAIT_INTERVALS: u32 = 400;
+
+/// The intervals after an outage in which a member may still be marked down. A vote lasts twelve.
+const OUTAGE_GRACE_INTERVALS: u32 = 15;
 
 /// The time between writes at different nodes that gives the later one the higher stamp.
 const STAMP_GAP: Duration = Duration::from_millis(2);
 
 const LOSS: FaultId = FaultId::new(0);
 const CUT: FaultId = FaultId::new(1);
+const DISTANCE: FaultId = FaultId::new(2);
 
 pub(super) fn run(procedure: &Procedure, recording: Recording) -> ProcedureOutcome {
     let mut operator = Operator::new(procedure, recording);
@@ -40,6 +44,7 @@ pub(super) fn run(procedure: &Procedure, recording: Recording) -> ProcedureOutco
         findings: operator.findings,
         successful_leaves: operator.successful_leaves,
         incomplete_leaves: operator.incomplete_leaves,
+        catch_up_time_used: operator.progress.max_time_used(),
         ended: operator.world.now(),
         steps: operator.world.steps(),
         trace: operator.world.trace_hash(),
@@ -55,6 +60,11 @@ struct Operator<'a> {
     world: World,
     rng: ChaCha8Rng,
     ledger: Ledger,
+    progress: Progress,
+    /// When progress is checked next. Never during an outage.
+    next_check: Time,
+    /// Until when members may be marked down because of an outage.
+    outage_grace_until: Time,
     /// When the next background write is due.
     next_write: Time,
     /// The nodes that reported being synced after their latest input.
@@ -72,10 +82,14 @@ struct Operator<'a> {
 /// The steps.
 impl<'a> Operator<'a> {
     fn new(procedure: &'a Procedure, recording: Recording) -> Self {
-        let mut world = World::new(procedure.seed, procedure.delay);
-        for (number, host) in procedure.hosts.iter().enumerate() {
+        let links = &procedure.links;
+        let mut world = World::new(procedure.seed, links.delay);
+        if links.has_streams {
+            world.use_streams();
+        }
+        for (number, seeds) in procedure.seeds.iter().enumerate() {
             let mut config = procedure.config.clone();
-            config.seeds = host.seeds.iter().map(|seed| seed.address(0)).collect();
+            config.seeds = seeds.iter().map(|seed| seed.address(0)).collect();
             let id = world.add(HostId::at(number).name().as_str(), config);
             let id = id.expect("procedures draw valid configurations");
             if procedure.has_stores {
@@ -87,6 +101,13 @@ impl<'a> Operator<'a> {
             world,
             rng: Seeds::new(procedure.seed).trial_rng(TrialStream::ProcedureWrites),
             ledger: Ledger::default(),
+            progress: Progress::new(Conditions {
+                interval: procedure.config.interval,
+                rtt: links.max_rtt(),
+                loss: links.loss,
+            }),
+            next_check: Time::NEVER,
+            outage_grace_until: Time::START,
             next_write: Time::NEVER,
             synced: BTreeSet::new(),
             is_hand_over_incomplete: false,
@@ -101,10 +122,16 @@ impl<'a> Operator<'a> {
 
     fn play(&mut self) -> Result<(), Stalled> {
         self.form_cluster()?;
-        for (number, host) in self.procedure.hosts.iter().enumerate() {
-            self.world.set_bandwidth(HostId::at(number), host.bandwidth);
+        self.perform_steps()
+    }
+
+    fn perform_steps(&mut self) -> Result<(), Stalled> {
+        let links = &self.procedure.links;
+        for (number, bandwidth) in links.bandwidths.iter().enumerate() {
+            self.world.set_bandwidth(HostId::at(number), *bandwidth);
         }
-        self.set_fault(LOSS, Scope::Everywhere, Effect::Loss(self.procedure.loss));
+        self.set_fault(LOSS, Scope::Everywhere, Effect::Loss(links.loss));
+        self.next_check = self.world.now();
         self.schedule_write();
         let mut steps = self.procedure.steps.as_slice();
         while let [step, later @ ..] = steps {
@@ -119,6 +146,10 @@ impl<'a> Operator<'a> {
 
     /// Starts the founding members and replicates the initial map, on unlimited links.
     fn form_cluster(&mut self) -> Result<(), Stalled> {
+        if let Some((host, delay)) = self.procedure.links.distant {
+            let effect = Effect::Delay(Delay::constant(delay));
+            self.set_fault(DISTANCE, Scope::Around(HostSet::one(host)), effect);
+        }
         let founders: Vec<_> = (0..self.procedure.founders).map(HostId::at).collect();
         for host in &founders {
             self.start(*host);
@@ -149,14 +180,14 @@ impl<'a> Operator<'a> {
             Step::AwaitMembers(host) => return self.wait(host, step, has_members),
             Step::Sleep(time) => self.sleep(time),
             Step::Pause(host, time) => {
-                self.act(Action::Pause(host));
+                self.begin_outage(Action::Pause(host));
                 self.sleep(time);
-                self.act(Action::Resume(host));
+                self.end_outage(Action::Resume(host));
             }
             Step::CutOff(host, time) => {
                 self.cut_off(host);
                 self.sleep(time);
-                self.act(Action::Mend(CUT));
+                self.end_outage(Action::Mend(CUT));
             }
         }
         Ok(())
@@ -206,7 +237,10 @@ impl<'a> Operator<'a> {
         self.act(Action::Command(host, Command::Leave));
         self.wait(host, step, |node| node.standing() == Standing::Left)?;
         self.act(Action::Crash(host));
-        self.act(Action::Mend(CUT));
+        self.progress.on_interruption();
+        if is_cut_off {
+            self.end_outage(Action::Mend(CUT));
+        }
 
         let (now, remaining) = (self.elapsed(), self.all_reads());
         if self.is_hand_over_incomplete {
@@ -252,7 +286,21 @@ impl<'a> Operator<'a> {
     }
 
     fn cut_off(&mut self, host: HostId) {
-        self.set_fault(CUT, Scope::Around(HostSet::one(host)), Effect::Cut);
+        let (scope, effect) = (Scope::Around(HostSet::one(host)), Effect::Cut);
+        self.begin_outage(Action::Set(CUT, Fault { scope, effect }));
+    }
+
+    fn begin_outage(&mut self, action: Action) {
+        (self.next_check, self.outage_grace_until) = (Time::NEVER, Time::NEVER);
+        self.progress.on_interruption();
+        self.act(action);
+    }
+
+    fn end_outage(&mut self, action: Action) {
+        let now = self.world.now();
+        self.next_check = now;
+        self.outage_grace_until = now + self.procedure.config.interval * OUTAGE_GRACE_INTERVALS;
+        self.act(action);
     }
 
     fn set_fault(&mut self, id: FaultId, scope: Scope, effect: Effect) {
@@ -290,6 +338,9 @@ impl Operator<'_> {
 
     /// Runs the next input or background write, or advances time to `until`.
     fn advance(&mut self, until: Time) {
+        if self.world.now() >= self.next_check {
+            self.check_progress();
+        }
         if let Some(step) = self.world.step(until.min(self.next_write)) {
             self.observe(step.host);
         } else if self.world.now() >= self.next_write {
@@ -315,6 +366,8 @@ impl Operator<'_> {
             let (key, change) = (&write.key, write.change);
             self.note(|| format!("{host} accepts write {number} to {key}: {change:?}"));
             self.ledger.on_write(host.node_id(), key.clone(), change);
+            let (uplink, _) = self.procedure.links.rates(host);
+            self.progress.on_write(host.node_id(), uplink, write.size);
         }
         self.observe(host);
     }
@@ -338,6 +391,9 @@ impl Operator<'_> {
         for event in self.world.events().to_vec() {
             self.is_hand_over_incomplete |= matches!(event, Event::HandOverIncomplete { .. });
             self.note(|| format!("  {host} {}", trace_text::event(&event)));
+            if let Event::MemberDown { id, generation, .. } = event {
+                self.check_down(host, id, generation);
+            }
         }
         if !claims_cluster_map(self.world.host(host)) {
             self.synced.remove(&host);
@@ -346,6 +402,42 @@ impl Operator<'_> {
             let reads = self.world.host(host).node().map(reads).unwrap_or_default();
             let missing = (self.ledger).check_synced(self.elapsed(), host.node_id(), &reads);
             self.report_missing(host, missing);
+        }
+    }
+
+    fn check_progress(&mut self) {
+        let replicas = self.running().map(|(host, node)| {
+            let (uplink, downlink) = self.procedure.links.rates(host);
+            let sources = node.members().filter(|member| {
+                let is_live = matches!(member.status(), Status::Up | Status::Suspect);
+                is_live && member.id() != node.id() && is_staying(node)
+            });
+            Replica {
+                id: node.id(),
+                uplink,
+                downlink,
+                reads: reads(node),
+                sources: sources.map(|member| member.id()).collect(),
+            }
+        });
+        let replicas: Vec<Replica> = replicas.collect();
+        self.next_check = self.world.now() + self.procedure.config.interval;
+        if let Some((id, slow)) = self.progress.check(self.elapsed(), &self.ledger, &replicas)
+            && let Some(host) = self.world.host_of(id)
+        {
+            self.report(host, ProcedureFailure::Slow(slow));
+        }
+    }
+
+    /// Reports a verdict against a process that is running, unless an outage explains it.
+    fn check_down(&mut self, observer: HostId, id: NodeId, generation: Generation) {
+        let is_victim =
+            |node: &Node| node.id() == id && node.generation() == generation && is_staying(node);
+        let victim = self.running().find(|(_, node)| is_victim(node));
+        if let Some((member, _)) = victim
+            && self.world.now() >= self.outage_grace_until
+        {
+            self.report(observer, ProcedureFailure::MarkedDown(member));
         }
     }
 
@@ -388,6 +480,10 @@ impl Operator<'_> {
     }
 }
 
+fn is_staying(node: &Node) -> bool {
+    matches!(node.standing(), Standing::Joining | Standing::Up)
+}
+
 /// Whether a node claims to have the cluster's map. One that may start a cluster is synced while it
 /// knows no other member, which says nothing about a cluster that has yet to contact it.
 fn claims_cluster_map(host: &Host) -> bool {
@@ -400,4 +496,40 @@ fn claims_cluster_map(host: &Host) -> bool {
             None => is_ready && !may_start_cluster,
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The failures when a fault that the operator does not know of begins before a burst of writes.
+    fn failures(effect: Effect) -> Vec<ProcedureFailure> {
+        let mut procedure = (1..)
+            .map(Procedure::draw)
+            .find(|it| it.founders == 2)
+            .unwrap();
+        (procedure.load.keys, procedure.load.value_size) = (1, 5000);
+        (procedure.load.period, procedure.links.loss) = (None, 0.0);
+        procedure.steps = vec![Step::Burst(HostId::at(0), 10_000)];
+        let mut operator = Operator::new(&procedure, Recording::Off);
+        assert!(operator.form_cluster().is_ok());
+        operator.set_fault(FaultId::new(99), Scope::Everywhere, effect);
+        let _ = operator.perform_steps();
+        operator.findings.into_iter().map(|it| it.failure).collect()
+    }
+
+    #[test]
+    fn a_transfer_that_stalls_between_live_members_is_reported() {
+        assert_eq!(failures(Effect::Loss(0.0)), []);
+        // Heartbeats pass, but no part of a value does.
+        let found = failures(Effect::Longer(300));
+        assert!(matches!(found[0], ProcedureFailure::Slow(_)), "{found:?}");
+    }
+
+    #[test]
+    fn a_verdict_without_a_known_outage_is_reported() {
+        let found = failures(Effect::Cut);
+        let is_verdict = matches!(found[0], ProcedureFailure::MarkedDown(_));
+        assert!(is_verdict, "{found:?}");
+    }
 }

@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use crate::invariant::{MissingWrite, Violation};
+use crate::invariant::{MissingWrite, SlowCatchUp, Violation};
 use crate::sim::{HostId, Time, TraceHash};
 use crate::swarm::outcome::Line;
 
@@ -16,6 +16,8 @@ pub struct ProcedureOutcome {
     pub successful_leaves: u32,
     /// The number of leaves that reported an incomplete hand-over.
     pub incomplete_leaves: u32,
+    /// The largest fraction of its deadline that a node needed to catch up.
+    pub catch_up_time_used: f64,
     /// The virtual time at the end of the run.
     pub ended: Time,
     /// The number of inputs that nodes handled.
@@ -52,6 +54,10 @@ pub enum ProcedureFailure {
     Invariant(Violation),
     /// The code under test panicked.
     Panic(String),
+    /// A connected node took too long to catch up.
+    Slow(SlowCatchUp),
+    /// A node marked this running, connected member down.
+    MarkedDown(HostId),
 }
 
 impl fmt::Display for ProcedureFinding {
@@ -62,6 +68,13 @@ impl fmt::Display for ProcedureFinding {
             ProcedureFailure::Stalled(wait) => write!(f, "timed out: {wait}"),
             ProcedureFailure::HandOverFailed => {
                 f.write_str("did not finish its hand-over although it had peers and enough time")
+            }
+            ProcedureFailure::Slow(slow) => slow.fmt(f),
+            ProcedureFailure::MarkedDown(member) => {
+                write!(
+                    f,
+                    "marked {member} down although it was running and connected"
+                )
             }
             ProcedureFailure::Invariant(violation) => violation.fmt(f),
             ProcedureFailure::Panic(text) => {

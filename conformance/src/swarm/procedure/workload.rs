@@ -31,7 +31,7 @@ pub(super) struct Load {
 pub(super) struct Write {
     pub(super) key: Key,
     pub(super) change: Change,
-    size: u64,
+    pub(super) size: u64,
 }
 
 impl Load {

@@ -1,0 +1,297 @@
+//! Progress: a connected node catches up in a time that follows from sizes and bandwidths.
+//!
+//! When a node lacks values that members hold, it gets a deadline for all of them:
+//!
+//! - [`TRANSFER_FACTOR`] times their transfer time. The rate for a value is that of the node's
+//!   downlink, or its share of the fastest holder's uplink if that is lower, less the loss rate.
+//!   All other nodes share an uplink equally. Writes accepted later extend the deadline likewise.
+//! - [`ROUND_TRIPS`] round trips and [`INTERVALS`] intervals, and as much again per 10 % of loss.
+
+use core::fmt;
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+
+use gossip_core::NodeId;
+
+use super::ledger::{Ledger, Reads};
+use crate::num::{amount, real};
+
+/// Allows for headers, acknowledgements, other traffic and a transfer that is already running.
+const TRANSFER_FACTOR: f64 = 3.0;
+/// Allows for the requests, slow start and retransmissions of two consecutive transfers.
+const ROUND_TRIPS: u32 = 20;
+/// Allows for finding a source, and for changing to a faster one.
+const INTERVALS: u32 = 10;
+
+/// The properties of a network that all nodes share.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Conditions {
+    pub(crate) interval: Duration,
+    /// The longest round trip, without queueing.
+    pub(crate) rtt: Duration,
+    /// The fraction of datagrams that is lost at random.
+    pub(crate) loss: f64,
+}
+
+/// A running node. Rates are in bytes per second.
+#[derive(Debug)]
+pub(crate) struct Replica {
+    pub(crate) id: NodeId,
+    pub(crate) uplink: u64,
+    pub(crate) downlink: u64,
+    pub(crate) reads: Reads,
+    /// The members that it should catch up with: those it considers live, unless it is leaving.
+    pub(crate) sources: Vec<NodeId>,
+}
+
+/// A node that has missed its deadline for catching up.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SlowCatchUp {
+    /// The bytes of the values that it lacked at first.
+    pub bytes: u64,
+    /// The time that it had for them.
+    pub allowed: Duration,
+    /// The number of a write that it still lacks.
+    pub write: usize,
+}
+
+/// The values that one node is expected to fetch.
+#[derive(Debug)]
+struct Backlog {
+    since: Duration,
+    allowed: Duration,
+    bytes: u64,
+    writes: BTreeSet<usize>,
+    /// The node's downlink rate, and the number of nodes that share each uplink.
+    downlink: u64,
+    receivers: usize,
+}
+
+/// The deadlines of all nodes that are behind.
+#[derive(Debug)]
+pub(crate) struct Progress {
+    conditions: Conditions,
+    /// The size of each write, by its number in the [`Ledger`].
+    sizes: Vec<u64>,
+    backlogs: BTreeMap<NodeId, Backlog>,
+    max_time_used: f64,
+}
+
+impl Progress {
+    pub(crate) const fn new(conditions: Conditions) -> Self {
+        Self {
+            conditions,
+            sizes: Vec::new(),
+            backlogs: BTreeMap::new(),
+            max_time_used: 0.0,
+        }
+    }
+
+    /// The largest fraction of its allowed time that any backlog has lasted.
+    pub(crate) const fn max_time_used(&self) -> f64 {
+        self.max_time_used
+    }
+
+    /// Records an accepted write, which competes with the transfers to all other nodes.
+    pub(crate) fn on_write(&mut self, writer: NodeId, uplink: u64, size: u64) {
+        self.sizes.push(size);
+        for (_, backlog) in self.backlogs.iter_mut().filter(|(id, _)| **id != writer) {
+            backlog.allow(self.conditions, size, uplink);
+        }
+    }
+
+    /// Cancels all deadlines, because a node has stopped or become unreachable.
+    pub(crate) fn on_interruption(&mut self) {
+        self.backlogs.clear();
+    }
+
+    /// Checks the deadlines, and sets one for each node that is behind and has none. Call this
+    /// periodically while the nodes can reach each other.
+    pub(crate) fn check(
+        &mut self,
+        now: Duration,
+        ledger: &Ledger,
+        replicas: &[Replica],
+    ) -> Option<(NodeId, SlowCatchUp)> {
+        for replica in replicas {
+            let earlier = self.backlogs.remove(&replica.id);
+            if replica.sources.is_empty() {
+                continue;
+            }
+            let remaining = earlier.and_then(|mut backlog| {
+                (backlog.writes).retain(|write| ledger.is_missing(now, &replica.reads, *write));
+                (!backlog.writes.is_empty()).then_some(backlog)
+            });
+            let backlog = remaining.unwrap_or_else(|| self.backlog(now, ledger, replica, replicas));
+            let Some(&write) = backlog.writes.first() else {
+                continue;
+            };
+            let (bytes, allowed) = (backlog.bytes, backlog.allowed);
+            let time_used = (now - backlog.since).div_duration_f64(allowed);
+            self.max_time_used = self.max_time_used.max(time_used);
+            if time_used > 1.0 {
+                let slow = SlowCatchUp {
+                    bytes,
+                    allowed,
+                    write,
+                };
+                return Some((replica.id, slow));
+            }
+            self.backlogs.insert(replica.id, backlog);
+        }
+        None
+    }
+
+    /// What a node lacks now, and the time that it has for that.
+    fn backlog(&self, now: Duration, ledger: &Ledger, node: &Replica, all: &[Replica]) -> Backlog {
+        let mut fastest_uplinks = BTreeMap::new();
+        for source in all.iter().filter(|it| node.sources.contains(&it.id)) {
+            for write in source.reads.values() {
+                if ledger.is_missing(now, &node.reads, *write) {
+                    let uplink = fastest_uplinks.entry(*write).or_insert(0);
+                    *uplink = source.uplink.max(*uplink);
+                }
+            }
+        }
+        let conditions = self.conditions;
+        let latency = conditions.rtt * ROUND_TRIPS + conditions.interval * INTERVALS;
+        let mut backlog = Backlog {
+            since: now,
+            allowed: latency.mul_f64(1.0 + 10.0 * conditions.loss),
+            bytes: 0,
+            writes: fastest_uplinks.keys().copied().collect(),
+            downlink: node.downlink,
+            receivers: all.len() - 1,
+        };
+        for (write, uplink) in fastest_uplinks {
+            let size = self.sizes.get(write).copied().unwrap_or(0);
+            backlog.bytes += size;
+            backlog.allow(conditions, size, uplink);
+        }
+        backlog
+    }
+}
+
+impl Backlog {
+    /// Adds the time for a value that comes over this uplink.
+    fn allow(&mut self, conditions: Conditions, size: u64, uplink: u64) {
+        let rate = real(self.downlink).min(real(uplink) / amount(self.receivers));
+        let seconds = real(size) / (rate * (1.0 - conditions.loss));
+        self.allowed += Duration::from_secs_f64(TRANSFER_FACTOR * seconds);
+    }
+}
+
+impl fmt::Display for SlowCatchUp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "did not catch up with {} bytes within {:.1?}, and still lacks write {}",
+            self.bytes, self.allowed, self.write
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariant::Change;
+    use crate::testkit::{MILLI, SECOND, key};
+
+    const HOLDER: NodeId = NodeId::from_u64(1);
+    const READER: NodeId = NodeId::from_u64(2);
+    const RATE: u64 = 10_000;
+
+    /// A reader lacks 100 kB from time 0. It has 30 s for them, plus 12 s for latency.
+    struct Case {
+        progress: Progress,
+        ledger: Ledger,
+        replicas: Vec<Replica>,
+    }
+
+    fn replica(id: NodeId, uplink: u64, reads: Reads, sources: &[NodeId]) -> Replica {
+        let (downlink, sources) = (100 * RATE, sources.to_vec());
+        Replica {
+            id,
+            uplink,
+            downlink,
+            reads,
+            sources,
+        }
+    }
+
+    impl Case {
+        fn new(loss: f64) -> Self {
+            let conditions = Conditions {
+                interval: SECOND,
+                rtt: 100 * MILLI,
+                loss,
+            };
+            let mut case = Self {
+                progress: Progress::new(conditions),
+                ledger: Ledger::default(),
+                replicas: vec![
+                    replica(HOLDER, RATE, Reads::new(), &[READER]),
+                    replica(READER, RATE, Reads::new(), &[HOLDER]),
+                ],
+            };
+            case.write("a", 100_000);
+            case
+        }
+
+        fn write(&mut self, name: &str, size: u64) {
+            let number = self.ledger.next_number();
+            self.replicas[0].reads.insert(key(name), number);
+            self.ledger.on_write(HOLDER, key(name), Change::Put);
+            self.progress.on_write(HOLDER, RATE, size);
+        }
+
+        /// The first of these seconds at which the reader is reported.
+        fn fails_at(&mut self, mut seconds: core::ops::Range<u32>) -> Option<u32> {
+            seconds.find(|second| {
+                let now = SECOND * *second + MILLI * u32::from(*second > 0);
+                let found = self.progress.check(now, &self.ledger, &self.replicas);
+                found.is_some_and(|(node, _)| node == READER)
+            })
+        }
+    }
+
+    #[test]
+    fn a_stalled_node_is_reported_at_its_deadline() {
+        assert_eq!(Case::new(0.0).fails_at(0..100), Some(42));
+    }
+
+    #[test]
+    fn a_node_that_catches_up_in_time_is_not_reported() {
+        let mut case = Case::new(0.0);
+        assert_eq!(case.fails_at(0..42), None);
+        case.replicas[1].reads = case.replicas[0].reads.clone();
+        assert_eq!(case.fails_at(42..200), None);
+    }
+
+    #[test]
+    fn loss_and_concurrent_writes_extend_the_deadline() {
+        assert_eq!(Case::new(0.1).fails_at(0..100), Some(58));
+        let mut case = Case::new(0.0);
+        assert_eq!(case.fails_at(0..10), None);
+        case.write("b", 10_000);
+        assert_eq!(case.fails_at(10..100), Some(45));
+    }
+
+    #[test]
+    fn the_deadline_assumes_a_share_of_the_fastest_holder() {
+        let mut case = Case::new(0.0);
+        let (fast, reads) = (NodeId::from_u64(3), case.replicas[0].reads.clone());
+        case.replicas.push(replica(fast, 20 * RATE, reads, &[]));
+        case.replicas[1].sources.push(fast);
+        assert_eq!(case.fails_at(0..100), Some(15));
+    }
+
+    #[test]
+    fn an_interruption_restarts_the_deadline() {
+        let mut case = Case::new(0.0);
+        assert_eq!(case.fails_at(0..40), None);
+        case.progress.on_interruption();
+        assert_eq!(case.fails_at(40..100), Some(83));
+    }
+}
