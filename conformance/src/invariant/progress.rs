@@ -2,9 +2,10 @@
 //!
 //! When a node lacks values that members hold, it gets a deadline for all of them:
 //!
-//! - [`TRANSFER_FACTOR`] times their transfer time. The rate for a value is that of the node's
-//!   downlink, or its share of the fastest holder's uplink if that is lower, less the loss rate.
-//!   All other nodes share an uplink equally. Writes accepted later extend the deadline likewise.
+//! - [`TRANSFER_FACTOR`] times the transfer time of all values that members store and it does not.
+//!   The rate for a value is that of the node's downlink, or its share of the fastest holder's
+//!   uplink if that is lower, less the loss rate. All other nodes share an uplink equally. Writes
+//!   accepted later extend the deadline likewise.
 //! - [`ROUND_TRIPS`] round trips and [`INTERVALS`] intervals, and as much again per 10 % of loss.
 
 use core::fmt;
@@ -40,6 +41,8 @@ pub(crate) struct Replica {
     pub(crate) uplink: u64,
     pub(crate) downlink: u64,
     pub(crate) reads: Reads,
+    /// The writes whose values it stores, including those that a concurrent write hides.
+    pub(crate) held: BTreeSet<usize>,
     /// The members that it should catch up with: those it considers live, unless it is leaving.
     pub(crate) sources: Vec<NodeId>,
 }
@@ -145,12 +148,13 @@ impl Progress {
 
     /// What a node lacks now, and the time that it has for that.
     fn backlog(&self, now: Duration, ledger: &Ledger, node: &Replica, all: &[Replica]) -> Backlog {
-        let mut fastest_uplinks = BTreeMap::new();
+        let (mut writes, mut fastest_uplinks) = (BTreeSet::new(), BTreeMap::new());
         for source in all.iter().filter(|it| node.sources.contains(&it.id)) {
-            for write in source.reads.values() {
+            for write in source.held.difference(&node.held) {
+                let uplink = fastest_uplinks.entry(*write).or_insert(0);
+                *uplink = source.uplink.max(*uplink);
                 if ledger.is_missing(now, &node.reads, *write) {
-                    let uplink = fastest_uplinks.entry(*write).or_insert(0);
-                    *uplink = source.uplink.max(*uplink);
+                    writes.insert(*write);
                 }
             }
         }
@@ -160,7 +164,7 @@ impl Progress {
             since: now,
             allowed: latency.mul_f64(1.0 + 10.0 * conditions.loss),
             bytes: 0,
-            writes: fastest_uplinks.keys().copied().collect(),
+            writes,
             downlink: node.downlink,
             receivers: all.len() - 1,
         };
@@ -215,6 +219,7 @@ mod tests {
             id,
             uplink,
             downlink,
+            held: reads.values().copied().collect(),
             reads,
             sources,
         }
@@ -242,6 +247,7 @@ mod tests {
         fn write(&mut self, name: &str, size: u64) {
             let number = self.ledger.next_number();
             self.replicas[0].reads.insert(key(name), number);
+            self.replicas[0].held.insert(number);
             self.ledger.on_write(HOLDER, key(name), Change::Put);
             self.progress.on_write(HOLDER, RATE, size);
         }
@@ -285,6 +291,15 @@ mod tests {
         case.replicas.push(replica(fast, 20 * RATE, reads, &[]));
         case.replicas[1].sources.push(fast);
         assert_eq!(case.fails_at(0..100), Some(15));
+    }
+
+    #[test]
+    fn a_value_that_a_concurrent_write_hides_still_needs_its_time() {
+        let mut case = Case::new(0.0);
+        case.write("a", 0);
+        case.replicas[1].reads.insert(key("a"), 1);
+        case.write("b", 0);
+        assert_eq!(case.fails_at(0..100), Some(42));
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //!
 //! Each test prints what it measures; run them with `--include-ignored --nocapture`.
 
+use std::fmt;
 use std::time::Duration;
 
 use conformance::sim::network::{Bandwidth, Delay};
@@ -19,7 +20,7 @@ const KBIT_200: u64 = 25_000;
 const MAX_OVERHEAD: f64 = 1.3;
 
 /// A number of values of equal size.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 struct Values {
     count: u32,
     size: u32,
@@ -51,6 +52,12 @@ impl Values {
     fn are_at(self, cluster: &Cluster, reader: usize) -> bool {
         let mut indices = (0..self.count).rev();
         indices.all(|index| has(cluster, reader, &format!("k{index}")))
+    }
+}
+
+impl fmt::Display for Values {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} x {} bytes", self.count, self.size)
     }
 }
 
@@ -192,7 +199,7 @@ fn sync_over_slow_link(figures: &mut Figures, options: Options, holders: usize, 
     let mut cluster = holding(options.bandwidth([holders], slow), map);
     let before = cluster.traffic().bytes_out;
     cluster.start(holders);
-    let what = format!("{map:?} from {holders} holders at 200 kbit/s");
+    let what = format!("{map} from {holders} holders at 200 kbit/s");
     let bound = map.time_at(KBIT_200).mul_f64(MAX_OVERHEAD) + 5 * SECOND;
     figures.wait(&what, &mut cluster, bound, |it| map.are_at(it, holders));
     // Duplicates that are sent after the end count too.
@@ -265,7 +272,7 @@ fn resumes_after(outage: &str, begin: fn(&mut Cluster), end: fn(&mut Cluster)) {
     for map in [Values::new(1, 1_000_000), Values::new(1000, 1000)] {
         let slow = Bandwidth::symmetric(MBIT_1);
         let mut cluster = holding(members(1).bandwidth([1], slow), map);
-        let what = format!("{map:?} after {outage}");
+        let what = format!("{map} after {outage}");
         let received = |cluster: &Cluster| cluster.world.host(host(1)).traffic().bytes_in;
         cluster.start(1);
         cluster.until(60 * SECOND, |it| received(it) >= map.bytes() * 6 / 10);
@@ -366,7 +373,7 @@ fn broadcasts_reach_a_slow_member(transport: &str, options: Options) {
     let count = delivered(&cluster);
     let what = format!("{count} of 3000 broadcasts over {transport}");
     let took = (count == broadcasts.count).then(|| cluster.now() - start);
-    // Pushes arrive on two trees until the burst ends, and cannot wait for the slow member.
+    // Pushes do not wait for the slow member, so its link is of little use during the burst.
     let bound = broadcasts.time_at(MBIT_1).mul_f64(MAX_OVERHEAD) + 10 * SECOND;
     figures.time(&what, took, bound);
     println!("{what}: {} bytes received", received(&cluster) - before);

@@ -8,7 +8,7 @@ use gossip_core::{Command, Event, Generation, Node, NodeId, Standing, Status};
 use rand_chacha::ChaCha8Rng;
 
 use super::outcome::{ProcedureFailure, ProcedureFinding, ProcedureOutcome};
-use super::workload::{Write, reads};
+use super::workload::{Write, held, reads};
 use super::{AMPLE_LEAVE_INTERVALS, Procedure, Step};
 use crate::invariant::{Conditions, Departure, Ledger, MissingWrite, Progress, Reads, Replica};
 use crate::num::count;
@@ -417,6 +417,7 @@ impl Operator<'_> {
                 uplink,
                 downlink,
                 reads: reads(node),
+                held: held(node),
                 sources: sources.map(|member| member.id()).collect(),
             }
         });

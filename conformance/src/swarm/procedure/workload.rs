@@ -2,6 +2,7 @@
 
 use core::fmt;
 use core::time::Duration;
+use std::collections::BTreeSet;
 
 use gossip_core::{Command, Key, Node, Policy, Value};
 use rand_chacha::ChaCha8Rng;
@@ -94,12 +95,21 @@ impl Write {
 
 /// The writes whose values a node reads.
 pub(super) fn reads(node: &Node) -> Reads {
-    let entries = node.entries("").filter_map(|(key, reading)| {
-        let digits = reading.value.split(|byte| *byte == b' ').next()?;
-        let number = str::from_utf8(digits).ok()?.parse().ok()?;
-        Some((Key::new(key).ok()?, number))
-    });
-    entries.collect()
+    let entries = node.entries("");
+    let read = entries.filter_map(|(key, it)| Some((Key::new(key).ok()?, number(it.value)?)));
+    read.collect()
+}
+
+/// The writes whose values a node stores, whether it reads them or not.
+pub(super) fn held(node: &Node) -> BTreeSet<usize> {
+    let held = node.map().held();
+    held.filter_map(|(_, write)| number(write.value?)).collect()
+}
+
+/// The number of the write that a value came from.
+fn number(value: &[u8]) -> Option<usize> {
+    let digits = value.split(|byte| *byte == b' ').next()?;
+    str::from_utf8(digits).ok()?.parse().ok()
 }
 
 impl fmt::Display for Load {
