@@ -100,6 +100,10 @@ impl DatagramSocket for Registered<UdpSocket> {
     fn mark_drained(&mut self) {
         self.is_readable = false;
     }
+
+    fn socket(&self) -> SockRef<'_> {
+        self.socket.get_ref().into()
+    }
 }
 
 impl Listener for Registered<TcpListener> {

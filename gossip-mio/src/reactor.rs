@@ -220,6 +220,10 @@ impl DatagramSocket for Registered<UdpSocket> {
         self.poll(cx, Direction::Read, |socket| socket.recv_from(buffer))
     }
 
+    fn socket(&self) -> SockRef<'_> {
+        (&self.socket).into()
+    }
+
     fn mark_drained(&mut self) {
         self.set_ready(Direction::Read, false);
     }

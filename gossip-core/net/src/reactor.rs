@@ -51,6 +51,8 @@ pub trait DatagramSocket: Debug + Send {
     /// Records that a short `recvmmsg` has emptied the socket, which saves the call that would
     /// return `WouldBlock`.
     fn mark_drained(&mut self);
+    /// The socket, for options and for sending regardless of readiness.
+    fn socket(&self) -> SockRef<'_>;
 }
 
 /// A registered TCP listener.

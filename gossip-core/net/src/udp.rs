@@ -6,13 +6,15 @@
 mod monitor;
 mod receive;
 mod send;
+mod stall;
 #[cfg(test)]
 mod tests;
 
-use std::io;
+use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Instant;
 
 use gossip_core::adapter::Config;
 use gossip_core::adapter::transport::{Datagrams, Monitor, Transport};
@@ -22,6 +24,7 @@ use socket2::SockRef;
 use self::monitor::UdpMonitor;
 use self::receive::Receiver;
 use self::send::Sender;
+use self::stall::Stall;
 use crate::reactor::{DatagramSocket, Direction, Reactor};
 
 /// A UDP socket as a [`Transport`].
@@ -30,6 +33,8 @@ pub(crate) struct Udp {
     socket: Box<dyn DatagramSocket>,
     local: SocketAddr,
     sender: Sender,
+    /// Set while the send buffer accepts nothing.
+    stall: Option<Stall>,
     receiver: Receiver,
     monitor: Arc<UdpMonitor>,
 }
@@ -52,6 +57,7 @@ impl Udp {
             socket: reactor.udp(socket)?,
             local,
             sender,
+            stall: None,
             receiver,
             monitor: Arc::new(monitor),
         })
@@ -69,7 +75,24 @@ impl Transport for Udp {
         datagrams: &Datagrams,
     ) -> Poll<io::Result<usize>> {
         let send = &mut |socket: SockRef<'_>| self.sender.send(&socket, datagrams);
-        self.socket.poll_io(cx, Direction::Write, send)
+        let result = match self.socket.poll_io(cx, Direction::Write, send) {
+            Poll::Ready(result) => result,
+            // A socket becomes writable only once half of its buffer is free.
+            Poll::Pending => send(self.socket.socket()),
+        };
+        match (result, datagrams.get(0)) {
+            (Err(error), Some((to, payload))) if error.kind() == ErrorKind::WouldBlock => {
+                let now = Instant::now();
+                let stall = self.stall.get_or_insert_with(|| Stall::new(now));
+                let result = stall.poll_send(now, &self.socket.socket(), to, payload);
+                result.map_ok(|()| 1)
+            }
+            (result, _) => {
+                // An error, such as a missing route, says nothing about the buffer.
+                self.stall.take_if(|_| result.is_ok());
+                Poll::Ready(result)
+            }
+        }
     }
 
     fn poll_receive(
@@ -77,7 +100,15 @@ impl Transport for Udp {
         cx: &mut Context<'_>,
         datagrams: &mut Datagrams,
     ) -> Poll<io::Result<()>> {
-        self.receiver.poll_receive(cx, &mut *self.socket, datagrams)
+        let result = self.receiver.poll_receive(cx, &mut *self.socket, datagrams);
+        if let Some(stall) = &mut self.stall {
+            stall.on_receive(Instant::now(), datagrams.iter().map(|(from, _)| from));
+        }
+        result
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.stall.as_ref()?.deadline()
     }
 
     fn monitor(&self) -> Option<Arc<dyn Monitor>> {

@@ -53,6 +53,9 @@ impl DatagramSocket for Polled {
         to_poll(self.0.recv_from(buffer))
     }
     fn mark_drained(&mut self) {}
+    fn socket(&self) -> SockRef<'_> {
+        (&self.0).into()
+    }
 }
 
 fn open(address: &str, change: impl FnOnce(&mut Config)) -> io::Result<Udp> {
@@ -178,4 +181,79 @@ fn the_size_of_the_receive_buffer_and_its_overflow_are_reported() {
 
     let huge = open("127.0.0.1:0", |config| config.receive_buffer = usize::MAX).unwrap();
     assert!(stats(&huge).receive_buffer >= stats(&other).receive_buffer);
+}
+
+/// Runs the current test again in a network namespace, on a link where no other host answers and
+/// address resolution outlasts the test.
+#[cfg(target_os = "linux")]
+fn rerun_on_a_dead_link(marker: &str) {
+    let script = "PATH=$PATH:/usr/sbin:/sbin
+        ip link add eth0 type veth peer name eth1
+        ip address add 10.0.0.1/24 dev eth0
+        for link in lo eth0 eth1; do ip link set $link up; done
+        echo 600000 > /proc/sys/net/ipv4/neigh/eth0/retrans_time_ms
+        exec \"$0\" --include-ignored --exact \"$1\"";
+    let output = std::process::Command::new("unshare")
+        .args(["--map-root-user", "--net", "sh", "-ec", script])
+        .arg(std::env::current_exe().unwrap())
+        .arg(std::thread::current().name().unwrap())
+        .env(marker, "1")
+        .output()
+        .unwrap();
+    let [report, errors] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
+    assert!(report.contains("ok. 1 passed"), "{report}{errors}");
+}
+
+/// Offers one datagram until the transport takes or refuses it.
+#[cfg(target_os = "linux")]
+fn is_sent(udp: &mut Udp, to: SocketAddr, size: usize) -> bool {
+    let mut batch = Datagrams::new();
+    batch.push(to, &vec![0; size]);
+    loop {
+        match udp.poll_send(&mut Context::from_waker(Waker::noop()), &batch) {
+            Poll::Ready(result) => return result.is_ok(),
+            Poll::Pending => {
+                let deadline = udp.deadline().expect("the wait for the buffer is bounded");
+                std::thread::sleep(deadline.saturating_duration_since(Instant::now()));
+            }
+        }
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+#[ignore = "requires namespaces"]
+fn dead_hosts_on_the_link_do_not_block_datagrams_to_live_ones() {
+    const MARKER: &str = "ON_A_DEAD_LINK";
+    if std::env::var_os(MARKER).is_none() {
+        return rerun_on_a_dead_link(MARKER);
+    }
+    let dead = |n: u8| SocketAddr::from(([10, 0, 0, 10 + n % 10], 7946));
+    let mut udp = open("10.0.0.1:0", |_| {}).unwrap();
+    let mut live = open("10.0.0.1:0", |_| {}).unwrap();
+    // Linux's usual default, which its usual limit allows to double.
+    udp.socket.socket().set_send_buffer_size(106_496).unwrap();
+    let normal = udp.socket.socket().send_buffer_size().unwrap();
+    assert!((0..200).any(|n| !is_sent(&mut udp, dead(n), 1200)));
+    udp.stall.as_mut().unwrap().max_buffer_bytes = 2 * normal;
+    let flood = |udp: &mut Udp| {
+        for (n, size) in (0..=u8::MAX).flat_map(|n| [(n, 1200), (n, 40), (n, 40), (n, 40)]) {
+            is_sent(udp, dead(n), size);
+        }
+    };
+
+    flood(&mut udp);
+    assert!(is_sent(&mut udp, live.local, 40));
+    assert_eq!(receive(&mut live, 1), [vec![0; 40]]);
+
+    // A host that responds gets datagrams of any size.
+    assert!(is_sent(&mut live, udp.local, 40));
+    receive(&mut udp, 1);
+    flood(&mut udp);
+    for size in [1200, 40].repeat(20) {
+        assert!(is_sent(&mut udp, live.local, size));
+        assert_eq!(receive(&mut live, 1), [vec![0; size]]);
+    }
+    assert_eq!(udp.socket.socket().send_buffer_size().unwrap(), normal);
+    assert_eq!(udp.deadline(), None);
 }
