@@ -5,6 +5,7 @@
 
 mod action;
 mod addressing;
+mod black_hole;
 mod connection;
 mod fallback;
 mod frame;

@@ -144,7 +144,7 @@ impl Tcp {
         while let Some(action) = self.pool.poll_action(now) {
             match action {
                 Action::Connect { id, to } => {
-                    if let Err(error) = self.connect(id, to) {
+                    if let Err(error) = self.connect(now, id, to) {
                         self.on_connect_failed(now, id, to, &error);
                     }
                 }
@@ -175,8 +175,14 @@ impl Tcp {
         }
     }
 
-    fn connect(&mut self, id: ConnectionId, to: SocketAddr) -> io::Result<()> {
-        let stream = socket::dial(self.local, self.addresses.outgoing(to))?;
+    fn connect(&mut self, now: Instant, id: ConnectionId, to: SocketAddr) -> io::Result<()> {
+        let max_segment = self.pool.max_segment(now, id);
+        let stream = socket::dial(self.local, self.addresses.outgoing(to), max_segment)?;
+        if let Some(bytes) = max_segment {
+            log_limited!(info, self.logger, now, "socket",
+                "the path may drop large packets, connecting with small segments",
+                peer = %to, bytes = bytes);
+        }
         self.register(id, stream, to, Phase::Connecting)
     }
 

@@ -52,6 +52,8 @@ pub(super) struct Peer {
     /// Set if this is the socket address of an inbound connection. The number recognises later
     /// connections of the same process.
     pub(super) alias: Option<u64>,
+    /// When a connection last failed as if the path dropped large packets.
+    pub(super) black_hole_at: Option<Instant>,
     pub(super) last_sent: Option<Instant>,
     /// Since when a datagram has been sent in every interval.
     active_since: Instant,
@@ -74,6 +76,7 @@ impl Peer {
             ticket: 0,
             instance: None,
             alias: None,
+            black_hole_at: None,
             last_sent: None,
             active_since: now,
             last_used: now,

@@ -330,9 +330,13 @@ impl Pool {
             let remote = connection.remote;
             self.actions.push_back(Action::Close { id, remote, reason });
         }
+        let is_black_hole = self.suggests_black_hole(now, &connection, reason);
         let Some(peer) = self.peers.get_mut(&connection.name) else {
             return;
         };
+        if is_black_hole {
+            peer.black_hole_at = Some(now);
+        }
         peer.unlist(id);
         if peer.dial == Some(id) {
             self.on_dial_failed(now, connection.name, reason);

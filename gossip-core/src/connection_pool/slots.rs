@@ -182,7 +182,7 @@ impl Pool {
         })
     }
 
-    fn failures(&self, connection: &Connection) -> u32 {
+    pub(super) fn failures(&self, connection: &Connection) -> u32 {
         let peer = self.peers.get(&connection.name);
         peer.map_or(0, |peer| peer.failures)
     }

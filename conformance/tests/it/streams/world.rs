@@ -47,6 +47,8 @@ pub(super) struct Host {
     pub(super) reports: Vec<Action>,
     pub(super) closes: Vec<CloseReason>,
     pub(super) peak_outbound: usize,
+    /// The segment limit of the last connection that it dialled.
+    pub(super) max_segment: Option<u32>,
     pool: Option<Pool>,
     /// The socket of each connection, and whether it is outbound.
     sockets: BTreeMap<ConnectionId, (usize, bool)>,
@@ -379,6 +381,7 @@ impl World {
             has_acted = true;
             match action {
                 Action::Connect { id, to } => {
+                    host.max_segment = pool.max_segment(now, id);
                     let socket = self.network.connect(index, to);
                     host.sockets.insert(id, (socket, true));
                     self.connections.insert(socket, id);

@@ -33,7 +33,11 @@ pub(crate) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
 }
 
 /// Starts a nonblocking connect on behalf of the listener at `local`.
-pub(super) fn dial(local: SocketAddr, to: SocketAddr) -> io::Result<TcpStream> {
+pub(super) fn dial(
+    local: SocketAddr,
+    to: SocketAddr,
+    max_segment: Option<u32>,
+) -> io::Result<TcpStream> {
     if local.is_ipv4() && to.is_ipv6() {
         let reason = "the node is bound to an IPv4 address";
         return Err(io::Error::new(ErrorKind::AddrNotAvailable, reason));
@@ -41,6 +45,9 @@ pub(super) fn dial(local: SocketAddr, to: SocketAddr) -> io::Result<TcpStream> {
     let socket = create(local)?;
     socket.set_nonblocking(true)?;
     tune(&SockRef::from(&socket))?;
+    if let Some(bytes) = max_segment {
+        limit_segments(&socket, bytes);
+    }
     if needs_source(local, to) {
         let mut source = local;
         source.set_port(0);
@@ -49,6 +56,15 @@ pub(super) fn dial(local: SocketAddr, to: SocketAddr) -> io::Result<TcpStream> {
     start_connect(&socket, to)?;
     Ok(socket.into())
 }
+
+/// Sets `TCP_MAXSEG`. If the system refuses, the connection is still worth trying.
+#[cfg(all(unix, not(target_os = "redox")))]
+fn limit_segments(socket: &Socket, bytes: u32) {
+    let _ = socket.set_tcp_mss(bytes);
+}
+
+#[cfg(not(all(unix, not(target_os = "redox"))))]
+const fn limit_segments(_: &Socket, _: u32) {}
 
 /// Sets the options of a connection.
 pub(super) fn tune(socket: &SockRef<'_>) -> io::Result<()> {
@@ -113,9 +129,20 @@ mod tests {
     fn a_connection_comes_from_the_bound_ip_without_delay() {
         let peer = TcpListener::bind("127.0.0.1:0").unwrap();
         let local = address("127.0.0.2:1");
-        let stream = dial(local, peer.local_addr().unwrap()).unwrap();
+        let stream = dial(local, peer.local_addr().unwrap(), None).unwrap();
         assert_eq!(peer.accept().unwrap().1.ip(), local.ip());
         assert!(stream.nodelay().unwrap());
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_segment_limit_applies_in_both_directions() {
+        let peer = TcpListener::bind("127.0.0.1:0").unwrap();
+        let to = peer.local_addr().unwrap();
+        let dialled = dial(address("127.0.0.1:1"), to, Some(500)).unwrap();
+        for stream in [peer.accept().unwrap().0, dialled] {
+            assert!(SockRef::from(&stream).tcp_mss().unwrap() <= 500);
+        }
     }
 
     #[test]
