@@ -70,8 +70,10 @@ impl Node {
             Message::Pong { token } => Some(token),
             _ => datagram.found.echo,
         };
-        if let Some((coordinates, token)) = self.coordinates.as_mut().zip(token) {
-            coordinates.on_response(&self.env, datagram.sender, token);
+        if let Some((coordinates, token)) = self.coordinates.as_mut().zip(token)
+            && self.local.standing() == Standing::Up
+        {
+            coordinates.on_response(&self.env, &mut self.effects, datagram.sender, token);
         }
     }
 }

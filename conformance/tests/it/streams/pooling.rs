@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use gossip_core::connection_pool::{CloseReason, preamble};
-use gossip_core::{Command, Key, QueryId, Targets, Value};
+use gossip_core::{Command, Config, Key, Node, QueryId, Targets, Value};
 
 use super::world::{MILLISECOND, SECOND, TCP, World, address};
 
@@ -296,4 +296,73 @@ fn the_window_grows_to_fill_a_long_path() {
     }
     // The initial window would carry about 250 of them.
     assert!(world.hosts[1].received.len() > 1600);
+}
+
+/// Sends a datagram from host 0 to host 1 every second.
+fn send_heartbeats(world: &mut World, seconds: u32) {
+    for _ in 0..seconds {
+        world.send(0, address(1), b"heartbeat");
+        world.pass(SECOND);
+    }
+}
+
+/// The segment limit with which host 0 replaces its connections to host 1.
+fn next_segment_limit(world: &mut World) -> Option<u32> {
+    world.reset(0);
+    reach(world, 0, 1);
+    world.hosts[0].max_segment
+}
+
+#[test]
+fn a_stall_lowers_the_segment_size_only_if_the_peer_was_reachable() {
+    let mut world = World::pools(2);
+    send_heartbeats(&mut world, 2);
+    world.link(1).is_cut = true;
+    send_heartbeats(&mut world, 12);
+    world.link(1).is_cut = false;
+    assert_eq!(next_segment_limit(&mut world), None, "after a partition");
+
+    world.network.filter_established(1);
+    world.power_off(1);
+    world.start(1);
+    send_heartbeats(&mut world, 8);
+    assert_eq!(next_segment_limit(&mut world), None, "after a restart");
+
+    world.network.filter_established(1);
+    send_heartbeats(&mut world, 8);
+    assert_eq!(next_segment_limit(&mut world), Some(500));
+    send_heartbeats(&mut world, 600);
+    assert_eq!(next_segment_limit(&mut world), None, "ten minutes later");
+}
+
+#[test]
+fn a_handshake_timeout_lowers_the_segment_size() {
+    let mut world = World::pools(2);
+    world.link(0).is_reading = false;
+    send_heartbeats(&mut world, 7);
+    assert_eq!(world.hosts[0].closes, [CloseReason::HandshakeTimeout]);
+    assert_eq!(world.hosts[0].max_segment, Some(500));
+}
+
+#[test]
+#[ignore = "long"]
+fn coordinates_exclude_connection_setup() {
+    let mut world = World::new(3, &[TCP; 14]);
+    for host in 0..14 {
+        let mut config = Config::lan();
+        (config.coordinates, config.neighbours) = (true, 2);
+        world.hosts[host].config = Some(config);
+        world.hosts[host].limits.max_outbound = 4;
+        world.link(host).latency = 10 * MILLISECOND;
+    }
+    let mut world = world.form();
+    world.pass(50 * SECOND);
+    let ids: Vec<_> = world.nodes().map(Node::id).collect();
+    let viewer = world.nodes().next().unwrap();
+    let pairs = (0..14).flat_map(|a| (0..a).map(move |b| (a, b)));
+    let estimates = pairs.map(|(a, b)| viewer.estimate_rtt(ids[a], ids[b]).unwrap());
+    let mut estimates: Vec<_> = estimates.collect();
+    estimates.sort_unstable();
+    let (median, rtt) = (estimates[estimates.len() / 2], 40 * MILLISECOND);
+    assert!(median.abs_diff(rtt) < rtt / 5, "{median:?}");
 }

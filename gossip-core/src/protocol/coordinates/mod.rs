@@ -16,11 +16,11 @@ use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
 use crate::base::rng::{below, duration_below};
 use crate::base::time::Instant;
-use crate::context::{Effects, Env, Members, Outgoing};
+use crate::context::{Effects, Env, Members};
 use crate::model::member_log::attribute::COORDINATE;
 use crate::model::membership::datacenter::DatacenterId;
 use crate::model::membership::{Record, Table};
-use peer::{Peer, RESAMPLE_INTERVALS};
+use peer::{Peer, RESAMPLE_INTERVALS, Sampling};
 use vivaldi::{MAX_SPRINGS, Spring, Springs, first_coordinate};
 
 /// With several datacenters, the number of peers in this one, and the number in all others.
@@ -29,8 +29,8 @@ const PEERS_PER_GROUP: usize = MAX_SPRINGS / 2;
 /// The maximum number of members examined to find one new peer.
 const PEER_SEARCH_MEMBERS: usize = 64;
 
-/// The maximum number of RTT pings per round.
-const MAX_SAMPLES_PER_ROUND: usize = 4;
+/// The maximum number of RTT samples begun per round.
+const MAX_SAMPLES_PER_ROUND: u8 = 4;
 
 /// The minimum number of intervals between two fits of the coordinate.
 const MIN_FIT_INTERVALS: u32 = 4;
@@ -54,6 +54,8 @@ pub(crate) fn coordinate_of(record: &Record) -> Option<Coordinate> {
 #[derive(Debug, Default)]
 pub(crate) struct Coordinates {
     peers: heapless::Vec<Peer, MAX_SPRINGS>,
+    /// The number of samples that may still begin in this round.
+    samples_left: u8,
     /// When the coordinate is fitted next. `None` before the first round.
     next_fit: Option<Instant>,
     /// When a peer is next replaced, so that members that joined later are measured too.
@@ -69,13 +71,8 @@ impl Coordinates {
     pub(crate) fn on_round(&mut self, env: &Env, members: &mut Members, effects: &mut Effects) {
         self.drop_peers(env, &members.table, &mut effects.rng);
         self.add_peers(env, &members.table, &mut effects.rng);
-        let due = self.peers.iter_mut().filter(|peer| peer.is_due(env.now));
-        for peer in due.take(MAX_SAMPLES_PER_ROUND) {
-            // Odd tokens and 0 have meanings of their own in failure detection (rule F4a).
-            let (to, token) = (peer.origin.id, (effects.rng.next_u32() & !1).max(2));
-            peer.on_ping_sent(env.now, token);
-            effects.send(Outgoing::Ping { to, token });
-        }
+        self.samples_left = MAX_SAMPLES_PER_ROUND;
+        self.begin_sample(env, effects);
         let live = u32::try_from(members.table.live_len()).unwrap_or(u32::MAX);
         if self.take_fit_due(env, live, &mut effects.rng)
             && self.has_budget(env, live)
@@ -87,9 +84,30 @@ impl Coordinates {
     }
 
     /// Handles a token that `sender` has echoed.
-    pub(crate) fn on_response(&mut self, env: &Env, sender: Origin, token: u32) {
+    pub(crate) fn on_response(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        sender: Origin,
+        token: u32,
+    ) {
         if let Some(peer) = self.peers.iter_mut().find(|peer| peer.origin == sender) {
-            peer.on_response(env, token);
+            match peer.on_response(env, token) {
+                Some(Sampling::Unfinished) => peer.ping(env.now, effects),
+                Some(Sampling::Finished) => self.begin_sample(env, effects),
+                None => {}
+            }
+        }
+    }
+
+    /// Pings the next peer that is due. Samples follow one another, because concurrent ones would
+    /// take each other's connections where those are scarce.
+    fn begin_sample(&mut self, env: &Env, effects: &mut Effects) {
+        if let Some(left) = self.samples_left.checked_sub(1)
+            && let Some(peer) = self.peers.iter_mut().find(|peer| peer.is_due(env.now))
+        {
+            self.samples_left = left;
+            peer.ping(env.now, effects);
         }
     }
 

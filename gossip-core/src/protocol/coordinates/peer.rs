@@ -3,15 +3,21 @@
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use rand_core::Rng;
+
 use crate::base::origin::Origin;
-use crate::base::time::Instant;
-use crate::context::Env;
+use crate::base::time::{Instant, part};
+use crate::context::{Effects, Env, Outgoing};
 
 /// The number of recent samples whose median is the RTT.
 const RTT_WINDOW: usize = 5;
 
 /// The number of samples before the RTT is used, so that one delayed response cannot decide it.
 const MIN_RTT_SAMPLES: usize = 3;
+
+/// The maximum number of consecutive pings whose shortest round trip is one sample. The first may
+/// wait for a connection, a TLS handshake or address resolution, in either direction.
+const MAX_PINGS_PER_SAMPLE: u8 = 3;
 
 /// The intervals between two samples of a peer whose RTT is stable.
 pub(super) const RESAMPLE_INTERVALS: u32 = 64;
@@ -22,6 +28,14 @@ const SAMPLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of consecutive lost pings after which a peer is replaced.
 const MAX_LOST_SAMPLES: u8 = 5;
 
+/// The state of a sample after a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Sampling {
+    /// It needs another ping.
+    Unfinished,
+    Finished,
+}
+
 /// A member whose RTT this node measures.
 #[derive(Debug)]
 pub(super) struct Peer {
@@ -31,6 +45,8 @@ pub(super) struct Peer {
     samples: heapless::Vec<Duration, RTT_WINDOW>,
     /// The token and send time of the unanswered ping.
     pending: Option<(u32, Instant)>,
+    /// The number of responses for the unfinished sample, and their shortest round trip.
+    partial: Option<(u8, Duration)>,
     lost: u8,
     next_ping: Instant,
 }
@@ -42,6 +58,7 @@ impl Peer {
             address,
             samples: heapless::Vec::new(),
             pending: None,
+            partial: None,
             lost: 0,
             next_ping: Instant::ORIGIN,
         }
@@ -70,8 +87,11 @@ impl Peer {
         self.pending.is_none() && self.next_ping <= now
     }
 
-    pub(super) const fn on_ping_sent(&mut self, now: Instant, token: u32) {
+    pub(super) fn ping(&mut self, now: Instant, effects: &mut Effects) {
+        // Odd tokens and 0 have meanings of their own in failure detection (rule F4a).
+        let (to, token) = (self.origin.id, (effects.rng.next_u32() & !1).max(2));
         self.pending = Some((token, now));
+        effects.send(Outgoing::Ping { to, token });
     }
 
     /// Forgets the unanswered ping, without counting it as lost.
@@ -79,27 +99,36 @@ impl Peer {
         self.pending = None;
     }
 
-    /// Takes a sample if `token` is that of the unanswered ping.
-    pub(super) fn on_response(&mut self, env: &Env, token: u32) {
+    /// Measures a round trip if `token` is that of the unanswered ping.
+    pub(super) fn on_response(&mut self, env: &Env, token: u32) -> Option<Sampling> {
         self.expire(env.now);
-        let Some((_, sent)) = self.pending.take_if(|(pending, _)| *pending == token) else {
-            return;
-        };
-        let sample = env.now.saturating_since(sent);
+        let (_, sent) = self.pending.take_if(|(pending, _)| *pending == token)?;
         self.lost = 0;
+        let (responses, shortest) = self.partial.take().unwrap_or((0, Duration::MAX));
+        let responses = responses.saturating_add(1);
+        let sample = shortest.min(env.now.saturating_since(sent));
+        if responses < MAX_PINGS_PER_SAMPLE && !self.expects(sample) {
+            self.partial = Some((responses, sample));
+            return Some(Sampling::Unfinished);
+        }
         if self.samples.is_full() {
             self.samples.remove(0);
         }
         let pushed = self.samples.push(sample);
         debug_assert!(pushed.is_ok(), "the oldest sample was removed");
         // A surprising sample is repeated in the next round, so that a route change shows quickly.
-        let is_expected = |(rtt, jitter): (Duration, Duration)| {
-            let tolerance = rtt.checked_div(4).unwrap_or_default();
-            sample.abs_diff(rtt) <= tolerance.saturating_add(jitter.saturating_mul(2))
+        self.next_ping = match self.expects(sample) {
+            true => env.in_intervals(RESAMPLE_INTERVALS),
+            false => env.now.saturating_add(part(env.config.interval, 2)),
         };
-        if self.rtt_and_jitter().is_some_and(is_expected) {
-            self.next_ping = env.in_intervals(RESAMPLE_INTERVALS);
-        }
+        Some(Sampling::Finished)
+    }
+
+    /// Whether the RTT is known and `sample` is close to it.
+    fn expects(&self, sample: Duration) -> bool {
+        self.rtt_and_jitter().is_some_and(|(rtt, jitter)| {
+            sample.abs_diff(rtt) <= part(rtt, 4).saturating_add(jitter.saturating_mul(2))
+        })
     }
 }
 

@@ -7,6 +7,7 @@ use rand_core::SeedableRng;
 
 use super::*;
 use crate::api::coordinate::MAX_COMPONENT_MICROS;
+use crate::context::Outgoing;
 use crate::protocol::testing::{Context, OWN, at, context, generation};
 
 const MS: Duration = Duration::from_millis(1);
@@ -48,9 +49,13 @@ impl Pair {
     fn round(&mut self) -> Option<u32> {
         self.rounds += 1;
         let cx = &mut self.cx;
-        cx.env.now = at(1000 * self.rounds);
+        cx.env.now = cx.env.now.max(at(1000 * self.rounds));
         (self.coordinates).on_round(&cx.env, &mut cx.members, &mut cx.effects);
-        match cx.effects.drain_messages().collect::<Vec<_>>()[..] {
+        self.ping()
+    }
+
+    fn ping(&mut self) -> Option<u32> {
+        match self.cx.effects.drain_messages().collect::<Vec<_>>()[..] {
             [] => None,
             [Outgoing::Ping { token, .. }] => Some(token),
             ref other => panic!("{other:?}"),
@@ -58,14 +63,17 @@ impl Pair {
     }
 
     fn respond(&mut self, token: u32, after: Duration) {
-        self.cx.env.now = self.cx.env.now.saturating_add(after);
-        self.coordinates.on_response(&self.cx.env, self.peer, token);
+        let cx = &mut self.cx;
+        cx.env.now = cx.env.now.saturating_add(after);
+        (self.coordinates).on_response(&cx.env, &mut cx.effects, self.peer, token);
     }
 
     fn run(&mut self, rounds: u64, mut rtt: impl FnMut(u64) -> Duration) {
         for _ in 0..rounds {
-            if let Some(token) = self.round() {
+            let mut ping = self.round();
+            while let Some(token) = ping {
                 self.respond(token, rtt(self.rounds));
+                ping = self.ping();
             }
         }
     }
@@ -90,6 +98,18 @@ fn isolated_delayed_responses_do_not_move_the_coordinate() {
     });
     assert_close(pair.estimate().unwrap(), 20 * MS);
     assert_eq!(pair.version(), before + 1);
+}
+
+#[test]
+fn a_slow_first_response_of_every_round_is_not_a_sample() {
+    let (mut pair, mut connected) = (Pair::new(), 0);
+    pair.run(500, |round| {
+        match core::mem::replace(&mut connected, round) == round {
+            true => 20 * MS,
+            false => 80 * MS,
+        }
+    });
+    assert_close(pair.estimate().unwrap(), 20 * MS);
 }
 
 #[test]
