@@ -20,5 +20,7 @@
 
 #[cfg(feature = "map")]
 pub use crate::api::forecast::CapacityForecast;
+#[cfg(feature = "map")]
+pub use crate::api::transfer::Transfer;
 pub use crate::base::origin::{MAX_CONFLICT_VERSIONS, Origin, Version};
 pub use crate::model::replica::Reading;

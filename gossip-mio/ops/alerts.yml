@@ -100,6 +100,14 @@ groups:
           summary: "The nodes of {{ $labels.job }} have {{ $value }} different shared maps that are not converging"
           description: "Check connectivity with gossip reach, compare gossip ls on several nodes, and check that max_map matches on all of them."
 
+      - alert: GossipMapLags
+        expr: gossip_map_lag_seconds > 30
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The shared map of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind"
+          description: "Follow the transfer with gossip status. If the lag keeps growing, lower the write rate or give the node more bandwidth."
+
       - alert: GossipUnsettled
         expr: gossip_unsettled_seconds > 30
         for: 1m

@@ -86,6 +86,21 @@ tests:
               description: "Check connectivity with gossip reach, compare gossip ls on several nodes, and check that max_map matches on all of them."
       - { eval_time: 10m, alertname: GossipNotUp }
 
+  - name: one node falls behind, and another catches up
+    interval: 15s
+    input_series:
+      - { series: 'gossip_map_lag_seconds{job="g", instance="a"}', values: "0+15x20" }
+      - { series: 'gossip_map_lag_seconds{job="g", instance="b"}', values: "0+15x4 0x15" }
+    alert_rule_test:
+      - { eval_time: 1m, alertname: GossipMapLags }
+      - eval_time: 3m
+        alertname: GossipMapLags
+        exp_alerts:
+          - exp_labels: { job: g, instance: a, severity: warning }
+            exp_annotations:
+              summary: "The shared map of a is 3m 0s behind"
+              description: "Follow the transfer with gossip status. If the lag keeps growing, lower the write rate or give the node more bandwidth."
+
   - name: one of three nodes does not return after an outage, and another does not converge
     interval: 15s
     input_series:

@@ -97,6 +97,12 @@ pub struct Metrics {
     /// [`Event::MapOverflow`](crate::Event::MapOverflow).
     #[cfg(feature = "map")]
     pub map_overflow_peers: u64,
+    /// Gauge: [`Node::map_lag`](crate::Node::map_lag) in milliseconds.
+    #[cfg(feature = "map")]
+    pub map_lag_ms: u64,
+    /// Gauge: bytes received of the map deltas in progress.
+    #[cfg(feature = "map")]
+    pub map_transfer_bytes: u64,
     /// Tombstones of the shared map that were collected.
     #[cfg(feature = "map")]
     pub map_tombstones_collected: u64,

@@ -14,3 +14,5 @@ pub(crate) mod metrics;
 pub(crate) mod seed;
 #[cfg(feature = "store")]
 pub(crate) mod store;
+#[cfg(feature = "map")]
+pub(crate) mod transfer;

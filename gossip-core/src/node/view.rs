@@ -7,6 +7,8 @@ use core::net::{Ipv4Addr, SocketAddr};
 use super::machine::Node;
 use crate::api::config::SettingsDigest;
 use crate::api::metrics::Metrics;
+#[cfg(feature = "map")]
+use crate::api::transfer::Transfer;
 use crate::base::identity::{Generation, Name, NodeId};
 use crate::base::key_value::Key;
 use crate::base::time::UnixTime;
@@ -414,6 +416,10 @@ impl Node {
             #[cfg(feature = "map")]
             map_overflow_peers: gauge(self.shared_map.overflow_peers()),
             #[cfg(feature = "map")]
+            map_lag_ms: u64::try_from(self.map_lag().as_millis()).unwrap_or(u64::MAX),
+            #[cfg(feature = "map")]
+            map_transfer_bytes: gauge(self.map_transfers().map(|it| it.bytes).sum()),
+            #[cfg(feature = "map")]
             map_tombstones_collected: self.shared_map.map().collected(),
             #[cfg(feature = "broadcast-channel")]
             broadcast_bytes: gauge(self.channel.bytes()),
@@ -470,6 +476,21 @@ impl Node {
     #[must_use]
     pub fn missing_map_holders(&self) -> &[NodeId] {
         self.shared_map.missing_holders()
+    }
+
+    /// The replication lag: for how long this node has known of map writes that it still lacks.
+    /// It is updated once per interval, and does not affect [`readiness`](Self::readiness).
+    ///
+    /// A node that is cut off knows of no new writes, so zero does not prove that it is up to date.
+    #[must_use]
+    #[doc(alias = "behind", alias = "staleness")]
+    pub const fn map_lag(&self) -> core::time::Duration {
+        self.shared_map.lag()
+    }
+
+    /// The deltas of the shared map that this node is receiving.
+    pub fn map_transfers(&self) -> impl Iterator<Item = Transfer> {
+        self.shared_map.transfers(self.env.now)
     }
 
     /// The 128-bit hash of the shared map. Nodes with equal maps have equal hashes.

@@ -63,6 +63,9 @@ fn summary(status: &Value) -> Vec<(&'static str, String, Tone)> {
     if let Some(message) = stall(status) {
         line("sync", message, Tone::Bad);
     }
+    if let Some(message) = crate::output::lag::describe(status) {
+        line("map lag", message, Tone::Doubt);
+    }
     line("address", field("address"), Tone::Plain);
     for (label, message, tone) in transport(status) {
         line(label, message, tone);

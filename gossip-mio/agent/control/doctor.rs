@@ -102,6 +102,7 @@ impl Control {
             clocks(&members, &replies),
             data::check_state_size(&members, settings.max_state),
             data::map_capacity(&metrics, settings.max_map),
+            self.check_lag(&members, &replies),
             self.check_persistence(metrics.map_keys, &members, &replies),
             check_traffic(&metrics, self.started.elapsed()),
             self.check_encryption()?,

@@ -15,7 +15,7 @@ use super::router::{Answer, Refusal};
 use super::views::Census;
 use crate::base::parse;
 use crate::output::json::{joined, timed};
-use crate::output::map;
+use crate::output::{lag, map};
 use crate::services::seeds;
 use crate::settings::ready::Ready;
 
@@ -241,6 +241,14 @@ impl Control {
                 name: "map_holders",
                 verdict: Verdict::Crit,
                 message,
+            });
+        }
+        // A lagging agent stays ready: under heavy writes, all agents could lag at once.
+        if let Some(lag) = lag::describe(&self.handle.read(lag::fields)) {
+            checks.push(CheckResult {
+                name: "map_lag",
+                verdict: Verdict::Warn,
+                message: format!("replication is {lag}"),
             });
         }
         if let Some(reason) = self.handle.faults().store {

@@ -12,8 +12,8 @@ use super::filter::MemberFilter;
 use super::http::Request;
 use super::router::{Refusal, id_of};
 use crate::output::json::{joined, timed};
-use crate::output::map;
 use crate::output::report::UNRESOLVED_REMEDY;
+use crate::output::{lag, map};
 use crate::services::diagnosis::Silent;
 use crate::services::fallback::{self, Peer};
 use crate::services::tls;
@@ -104,7 +104,7 @@ impl Control {
                 "clock_ahead_ms": metrics.clock_ahead_ms,
                 "outdated": outdated(node),
             });
-            (own, Census::of(node))
+            (joined(own, lag::fields(node)), Census::of(node))
         });
         let troubled = census.named.iter().map(|(id, name, status)| {
             json!({ "id": id, "name": name, "status": status, "since_ms": self.changed(*id) })

@@ -472,8 +472,9 @@ impl Peers {
 
     /// The answer to `Question::Health`, which reveals diverged member tables and clock skew.
     pub(crate) fn health(&self) -> Value {
-        let table = self.handle.read(|node| node.table_hash());
+        let (table, lag) = self.handle.read(|node| (node.table_hash(), node.map_lag()));
         json!({
+            "map_lag_ms": u64::try_from(lag.as_millis()).unwrap_or(u64::MAX),
             "table": format!("{table:032x}"),
             "wall_ms": millis(SystemTime::now()),
             "version": env!("CARGO_PKG_VERSION"),

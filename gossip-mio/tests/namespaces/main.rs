@@ -56,6 +56,8 @@ const TESTS: &[Test] = &[
     ("rolling_restart_with_stores", &[SHAPING], || procedures::restart(Disk)),
     ("forty_agents_over_tcp", &[FILTER], transports::forty_agents),
     ("udp_outage_of_one_node_in_ten", &[FILTER], transports::udp_outage),
+    ("low_path_mtu_over_tcp", &[FILTER], transports::low_path_mtu),
+    ("lag_behind_a_slow_link", &[SHAPING], transports::lag),
     ("rolling_change_of_transport", &[], transports::rolling_change),
     ("flat_network_over_tcp", &[FILTER], || transports::flat_network(Tcp)),
     ("flat_network_with_auto_without_udp", &[FILTER], || transports::flat_network(AutoWithoutUdp)),

@@ -1,4 +1,5 @@
-//! Clusters on networks that drop UDP, and the connection limit of a cluster over TCP.
+//! Clusters on networks that drop UDP, drop large packets or are slow, and the connection limit of
+//! a cluster over TCP.
 
 use std::collections::{HashMap, HashSet};
 
@@ -204,4 +205,59 @@ pub(crate) fn rolling_change() {
             });
         }
     }
+}
+
+/// The path carries nothing larger than a UDP datagram with 512 bytes of payload, and sends no ICMP
+/// errors.
+pub(crate) fn low_path_mtu() {
+    let (peers, host) = two_hosts();
+    for side in [&peers, &host] {
+        // Without offload, packets on the link have their real size.
+        side.run("ip link set eth0 gso_max_segs 1");
+        side.sysctl("ipv4/tcp_mtu_probing", 0);
+        side.drop_incoming("ip length gt 540");
+    }
+    let holder = Agent::start(&peers, "holder", "--transport tcp --bind 10.0.0.1:7946");
+    holder.write_map();
+    let flags = "--transport tcp --bind 10.0.0.2:7946 --seed 10.0.0.1:7946";
+    let newcomer = Agent::start(&host, "newcomer", flags);
+    until("the map arrives", || {
+        newcomer.json("ls").as_array().unwrap().len() == holder.json("ls").as_array().unwrap().len()
+    });
+}
+
+/// A member that fetches a large value over a slow link reports its lag, and stays ready.
+pub(crate) fn lag() {
+    let (peers, host) = two_hosts();
+    let writer = Agent::start(&peers, "writer", "--interval 1s --bind 10.0.0.1:7946");
+    let flags = "--interval 1s --bind 10.0.0.2:7946 --seed 10.0.0.1:7946";
+    let reader = Agent::start(&host, "reader", flags);
+    reader.await_ready();
+    until("large values are allowed", || {
+        writer.json("status")["members"]["up"] == 2
+    });
+    // The queue is short, so that heartbeats arrive in time.
+    peers.run("tc qdisc add dev eth0 root tbf rate 300kbit burst 4kb latency 300ms");
+    writer.request("POST /v1/raw/large", &"x".repeat(1_000_000));
+    until("the check warns and shows progress", || {
+        let check = reader.stdout("check");
+        check.starts_with("WARN") && check.contains("s behind") && check.contains("kB from writer")
+    });
+    assert_eq!(reader.json("status")["ready"], true);
+    assert!(reader.stdout("status").contains("s behind"));
+    assert!(reader.metric("gossip_map_lag_seconds") > 5.0);
+    until("the metrics show progress", || {
+        reader.metric("gossip_map_transfer_bytes") > 0.0
+    });
+    until("the writer's doctor names the reader", || {
+        let findings = writer.json("doctor");
+        let mut findings = findings.as_array().unwrap().iter();
+        findings.any(|one| one["check"] == "lag" && one["value"].to_string().contains("reader"))
+    });
+
+    peers.run("tc qdisc delete dev eth0 root");
+    until("the lag ends", || {
+        reader.metric("gossip_map_lag_seconds") == 0.0
+    });
+    assert!(reader.succeeds("get large"));
 }

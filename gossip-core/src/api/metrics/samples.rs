@@ -137,6 +137,10 @@ impl Metrics {
             #[cfg(feature = "map")]
             map_overflow_peers,
             #[cfg(feature = "map")]
+            map_lag_ms,
+            #[cfg(feature = "map")]
+            map_transfer_bytes,
+            #[cfg(feature = "map")]
             map_tombstones_collected,
             #[cfg(feature = "map")]
             map_conflicts,
@@ -231,6 +235,10 @@ impl Metrics {
             gauge("gossip_map_loser_bytes", "Bytes of shared map values that lost to a concurrent write and are not freed yet.", map_loser_bytes),
             #[cfg(feature = "map")]
             gauge("gossip_map_overflow_peers", "Peers whose writes are refused because the shared map would exceed four times max_map.", map_overflow_peers),
+            #[cfg(feature = "map")]
+            Sample::gauge("gossip_map_lag_seconds", "Time for which this node has known of map writes that it still lacks.", float(map_lag_ms) / 1000.0),
+            #[cfg(feature = "map")]
+            gauge("gossip_map_transfer_bytes", "Bytes received of the map deltas in progress.", map_transfer_bytes),
             #[cfg(feature = "map")]
             counter("gossip_map_tombstones_collected_total", "Map tombstones garbage collected.", map_tombstones_collected),
             #[cfg(feature = "map")]

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use super::dispatch::Incoming;
 use super::first_sync::FirstSync;
 use super::hand_over::MapHandOver;
+use super::lag::Lag;
 use super::limits::{max_bytes_with_pushes, refuse_stamp};
 use super::offers::Offers;
 use super::push_budget::{PUSH_PERIOD, PushBudget};
@@ -51,6 +52,7 @@ pub(crate) struct SharedMap {
     pub(super) first_sync: FirstSync,
     pub(super) hand_over: MapHandOver,
     pub(super) waits: ReplicationWaits,
+    pub(super) lag: Lag,
     stepping: Stepping,
     /// Scratch space for encoding a batch.
     buffer: Vec<u8>,
@@ -73,6 +75,7 @@ impl SharedMap {
             first_sync: FirstSync::default(),
             hand_over: MapHandOver::default(),
             waits: ReplicationWaits::default(),
+            lag: Lag::default(),
             stepping: Stepping::default(),
             buffer: Vec::new(),
         }
@@ -197,6 +200,7 @@ impl SharedMap {
         }
         self.emit_changes(effects);
         self.count_sync_round(members);
+        self.measure_lag(env.now);
     }
 
     /// Handles the retransmission timeout of the delta in progress.

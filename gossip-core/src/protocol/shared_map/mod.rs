@@ -11,6 +11,7 @@
 //! - `first_sync` decides when this node has its cluster's map, from `sync_evidence` about the
 //!   members in `sync_peers`, and `syncing` connects it to the messages;
 //! - `confirming` learns what peers hold, for `hand_over` and `replication_waits`;
+//! - `lag` measures how far this node is behind;
 //! - `stepping` schedules the steps of long operations, such as merging a large delta;
 //! - `encoding` encodes the messages;
 //! - `limits` derives the size limits from the configuration;
@@ -37,6 +38,7 @@ pub(crate) mod encoding;
 mod exchange;
 mod first_sync;
 mod hand_over;
+mod lag;
 mod limits;
 mod machine;
 mod offers;

@@ -108,6 +108,12 @@ impl Receiving {
         self.receiver.peer().is_some()
     }
 
+    /// The sender, the bytes received and the start of each delta in progress.
+    pub(super) fn progress(&self) -> impl Iterator<Item = (Origin, usize, Instant)> {
+        let sender = self.receiver.peer().into_iter();
+        sender.map(|sender| (sender, self.receiver.bytes(), self.began))
+    }
+
     /// Whether the delta in progress carries a large write of this writer.
     pub(super) fn is_fetching_large(&self, origin: Origin) -> bool {
         self.is_busy() && self.large_writer == Some(origin)

@@ -1,0 +1,166 @@
+//! Replication lag: the time since this node first knew of a version that it still lacks.
+//!
+//! It is only reported, and no decision of the protocol depends on it.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use super::machine::SharedMap;
+use crate::api::transfer::Transfer;
+use crate::base::origin::Origin;
+use crate::base::time::Instant;
+use crate::model::replica::Wanted;
+
+/// The maximum number of witnesses. The oldest are kept, because they determine the lag.
+const MAX_LAG_WITNESSES: usize = 64;
+
+/// The number of rounds for which a witness is kept while its version is not reported missing and
+/// no transfer runs. Its only holder may have failed, or it may never have existed.
+const MAX_UNCONFIRMED_ROUNDS: u8 = 5;
+
+/// A version that this node lacks.
+#[derive(Debug)]
+struct Witness {
+    origin: Origin,
+    version: u64,
+    since: Instant,
+    unconfirmed_rounds: u8,
+}
+
+/// Measures the lag once per round.
+#[derive(Debug, Default)]
+pub(super) struct Lag {
+    /// Oldest first. With only one, the lag of a node that stays behind would restart from zero
+    /// whenever that one is reached.
+    witnesses: Vec<Witness>,
+    current: Duration,
+}
+
+impl Lag {
+    /// `missing` is sorted by origin and version. `transfer` is the start of the oldest delta in
+    /// progress, and `known` returns the latest applied version of a log.
+    fn on_round(
+        &mut self,
+        now: Instant,
+        missing: &[Wanted],
+        transfer: Option<Instant>,
+        known: impl Fn(Origin) -> u64,
+    ) {
+        self.witnesses.retain_mut(|witness| {
+            let confirms = |it: &Wanted| it.origin == witness.origin && it.upto >= witness.version;
+            witness.unconfirmed_rounds = match transfer.is_some() || missing.iter().any(confirms) {
+                true => 0,
+                false => witness.unconfirmed_rounds.saturating_add(1),
+            };
+            known(witness.origin) < witness.version
+                && witness.unconfirmed_rounds <= MAX_UNCONFIRMED_ROUNDS
+        });
+        let logs = missing.chunk_by(|one, other| one.origin == other.origin);
+        for latest in logs.filter_map(<[Wanted]>::last) {
+            let covers = |it: &Witness| it.origin == latest.origin && it.version >= latest.upto;
+            if self.witnesses.len() < MAX_LAG_WITNESSES && !self.witnesses.iter().any(covers) {
+                self.witnesses.push(Witness {
+                    origin: latest.origin,
+                    version: latest.upto,
+                    since: now,
+                    unconfirmed_rounds: 0,
+                });
+            }
+        }
+        let oldest = self.witnesses.first().map(|witness| witness.since);
+        let since = oldest.into_iter().chain(transfer).min();
+        self.current = since.map_or(Duration::ZERO, |since| now.saturating_since(since));
+    }
+}
+
+impl SharedMap {
+    /// Updates the lag, once per round.
+    pub(super) fn measure_lag(&mut self, now: Instant) {
+        let missing = self.repair.batches.missing(&self.map);
+        let transfer = self.receiving.progress().map(|(.., began)| began).min();
+        self.lag
+            .on_round(now, &missing, transfer, |origin| self.map.frontier(origin));
+    }
+
+    /// The lag as of the last round.
+    pub(crate) const fn lag(&self) -> Duration {
+        self.lag.current
+    }
+
+    /// The deltas that are being received.
+    pub(crate) fn transfers(&self, now: Instant) -> impl Iterator<Item = Transfer> {
+        let progress = self.receiving.progress();
+        progress.map(move |(sender, bytes, began)| Transfer {
+            from: sender.id,
+            bytes,
+            elapsed: now.saturating_since(began),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::identity::{Generation, NodeId};
+    use crate::protocol::testing::at;
+
+    fn wanted(writer: u64, after: u64, upto: u64) -> Wanted {
+        let origin = Origin {
+            id: NodeId::from_u64(writer),
+            generation: Generation::ZERO,
+        };
+        Wanted {
+            origin,
+            after,
+            upto,
+        }
+    }
+
+    /// Runs the round at `second`, and returns the lag in seconds.
+    fn round(lag: &mut Lag, second: u64, missing: &[Wanted], known: u64) -> u64 {
+        lag.on_round(at(1000 * second), missing, None, |_| known);
+        lag.current.as_secs()
+    }
+
+    #[test]
+    fn a_node_that_stays_behind_reports_a_steady_lag() {
+        for behind in [1, 10] {
+            let mut lag = Lag::default();
+            for second in 1..200_u64 {
+                let known = second.saturating_sub(behind);
+                let measured = round(&mut lag, second, &[wanted(1, known, second)], known);
+                assert_eq!(measured, second.min(behind) - 1);
+            }
+            assert_eq!(round(&mut lag, 200, &[], 200), 0);
+        }
+    }
+
+    #[test]
+    fn a_version_that_nobody_has_is_forgotten_while_others_are_missing() {
+        let mut lag = Lag::default();
+        round(&mut lag, 0, &[wanted(1, 0, u64::MAX)], 0);
+        let lags = (1..8).map(|n| round(&mut lag, n, &[wanted(1, n, n + 1)], n));
+        assert_eq!(lags.collect::<Vec<_>>(), [1, 2, 3, 4, 5, 0, 0]);
+    }
+
+    #[test]
+    fn the_lag_continues_across_restarted_transfers() {
+        let mut lag = Lag::default();
+        round(&mut lag, 0, &[wanted(1, 0, 9)], 0);
+        for second in 1..=30 {
+            let now = at(1000 * second);
+            lag.on_round(now, &[], (second % 3 > 0).then_some(now), |_| 0);
+        }
+        assert_eq!(lag.current.as_secs(), 30);
+    }
+
+    #[test]
+    fn witnesses_are_bounded_and_the_oldest_stays() {
+        let mut lag = Lag::default();
+        for second in 0..100 {
+            let missing: Vec<_> = (0..10).map(|n| wanted(n, 0, second + 1)).collect();
+            assert_eq!(round(&mut lag, second, &missing, 0), second);
+        }
+        assert_eq!(lag.witnesses.len(), MAX_LAG_WITNESSES);
+    }
+}
