@@ -95,7 +95,7 @@ impl Coordinates {
             match peer.on_response(env, token) {
                 Some(Sampling::Unfinished) => peer.ping(env.now, effects),
                 Some(Sampling::Finished) => self.begin_sample(env, effects),
-                None => {}
+                Some(Sampling::FinishedAfterSetup) | None => {}
             }
         }
     }

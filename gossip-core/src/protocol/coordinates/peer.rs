@@ -17,7 +17,10 @@ const MIN_RTT_SAMPLES: usize = 3;
 
 /// The maximum number of consecutive pings whose shortest round trip is one sample. The first may
 /// wait for a connection, a TLS handshake or address resolution, in either direction.
-const MAX_PINGS_PER_SAMPLE: u8 = 3;
+const MAX_PINGS_PER_SAMPLE: usize = 3;
+
+/// A round trip has included setup if it exceeds the shortest by half of that and by this much.
+const MIN_SETUP_TIME: Duration = Duration::from_millis(5);
 
 /// The intervals between two samples of a peer whose RTT is stable.
 pub(super) const RESAMPLE_INTERVALS: u32 = 64;
@@ -34,6 +37,8 @@ pub(super) enum Sampling {
     /// It needs another ping.
     Unfinished,
     Finished,
+    /// It has probably cost a connection, so no other should follow in this round.
+    FinishedAfterSetup,
 }
 
 /// A member whose RTT this node measures.
@@ -45,8 +50,8 @@ pub(super) struct Peer {
     samples: heapless::Vec<Duration, RTT_WINDOW>,
     /// The token and send time of the unanswered ping.
     pending: Option<(u32, Instant)>,
-    /// The number of responses for the unfinished sample, and their shortest round trip.
-    partial: Option<(u8, Duration)>,
+    /// The round trips of the unfinished sample.
+    round_trips: heapless::Vec<Duration, MAX_PINGS_PER_SAMPLE>,
     lost: u8,
     next_ping: Instant,
 }
@@ -58,7 +63,7 @@ impl Peer {
             address,
             samples: heapless::Vec::new(),
             pending: None,
-            partial: None,
+            round_trips: heapless::Vec::new(),
             lost: 0,
             next_ping: Instant::ORIGIN,
         }
@@ -104,13 +109,15 @@ impl Peer {
         self.expire(env.now);
         let (_, sent) = self.pending.take_if(|(pending, _)| *pending == token)?;
         self.lost = 0;
-        let (responses, shortest) = self.partial.take().unwrap_or((0, Duration::MAX));
-        let responses = responses.saturating_add(1);
-        let sample = shortest.min(env.now.saturating_since(sent));
-        if responses < MAX_PINGS_PER_SAMPLE && !self.expects(sample) {
-            self.partial = Some((responses, sample));
+        let pushed = self.round_trips.push(env.now.saturating_since(sent));
+        debug_assert!(pushed.is_ok(), "a full sample is finished");
+        let sample = *self.round_trips.iter().min()?;
+        if !self.round_trips.is_full() && !self.expects(sample) {
             return Some(Sampling::Unfinished);
         }
+        let limit = sample.saturating_add(part(sample, 2).max(MIN_SETUP_TIME));
+        let had_setup = self.round_trips.iter().any(|time| *time > limit);
+        self.round_trips.clear();
         if self.samples.is_full() {
             self.samples.remove(0);
         }
@@ -121,7 +128,10 @@ impl Peer {
             true => env.in_intervals(RESAMPLE_INTERVALS),
             false => env.now.saturating_add(part(env.config.interval, 2)),
         };
-        Some(Sampling::Finished)
+        Some(match had_setup {
+            true => Sampling::FinishedAfterSetup,
+            false => Sampling::Finished,
+        })
     }
 
     /// Whether the RTT is known and `sample` is close to it.
