@@ -164,6 +164,10 @@ fn removing_a_sender_delivers_the_broadcasts_behind_a_gap() {
     cluster.pass(5 * SECOND);
     for receiver in 1..3 {
         assert_eq!(received(&cluster, receiver), (vec![2], vec![(1, 1)]));
+        // Node 2 learns of the removal from node 1. On both, the broadcasts come first.
+        let mut events = cluster.events().iter().filter(|it| it.by == receiver);
+        assert!(events.any(|it| matches!(it.event, Event::Broadcast { .. })));
+        assert!(events.any(|it| matches!(it.event, Event::MemberRemoved { .. })));
     }
 }
 

@@ -21,7 +21,7 @@ use crate::protocol::anti_entropy::{AntiEntropy, DeltaOutcome};
 use crate::protocol::dissemination::Arrived;
 use crate::protocol::dissemination::datagrams::PushedDelta;
 use crate::protocol::failure::own_votes::{LogChange, VoteLists};
-use crate::protocol::member_events::{Attributes, emit_attributes, emit_status};
+use crate::protocol::member_events::{Attributes, emit_attributes, emit_removed, emit_status};
 #[cfg(feature = "std")]
 use crate::protocol::trust::admission::addresses_in;
 use crate::protocol::trust::admission::{has_new_address, is_admitted};
@@ -250,6 +250,9 @@ impl Node {
         #[cfg(feature = "broadcast-channel")]
         if change.is_removed {
             self.channel.on_removed(env, effects, id);
+        }
+        if let Some(name) = change.removed_name.clone() {
+            emit_removed(members, effects, id, name);
         }
         #[cfg(feature = "store")]
         self.local.stop_awaiting(env, members, effects, id);

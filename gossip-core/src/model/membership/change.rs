@@ -1,7 +1,7 @@
 //! The description of a change to a member.
 
 use super::member::MemberState;
-use crate::base::identity::NodeId;
+use crate::base::identity::{Name, NodeId};
 use crate::model::member_log::log::Log;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -20,6 +20,8 @@ pub(crate) struct MemberChange {
     pub(crate) restarted: bool,
     /// Whether the new log marks the member as removed.
     pub(crate) is_removed: bool,
+    /// The member's name, if this delta removed it.
+    pub(crate) removed_name: Option<Name>,
     /// The member's last address, if this delta removed it while it was down.
     pub(crate) address_when_removed: Option<SocketAddr>,
     /// The member's current failure votes against other members, encoded.

@@ -12,7 +12,6 @@ use crate::model::member_log::log::{CompleteDelta, Log};
 use crate::model::membership::change::MemberChange;
 use crate::model::membership::observers::is_near;
 use crate::model::membership::{MemberState, Record};
-use crate::protocol::member_events::emit_removed;
 
 /// Applies a complete delta about another member to the table.
 pub(super) fn apply(
@@ -61,9 +60,6 @@ pub(super) fn apply(
         changed || (is_new || moved) && is_near(&members.table, env.own_id, id, k);
     effects.stale.verdicts |= changed;
     let is_removed_now = changed && is_removed && !is_new;
-    if is_removed_now {
-        emit_removed(members, effects, id, name);
-    }
     Some(MemberChange {
         id,
         old,
@@ -71,6 +67,7 @@ pub(super) fn apply(
         is_new,
         restarted,
         is_removed,
+        removed_name: is_removed_now.then_some(name),
         address_when_removed: down_at.filter(|_| is_removed_now),
         votes,
     })
@@ -105,7 +102,7 @@ mod tests {
     use crate::api::event::Event;
     use crate::model::member_log::attribute::STATUS;
     use crate::model::membership::Reported;
-    use crate::protocol::member_events::{Attributes, emit_attributes, emit_status};
+    use crate::protocol::member_events::{Attributes, emit_attributes, emit_removed, emit_status};
     use crate::protocol::testing::{Context, address, context, generation, log_of};
 
     /// Applies a log and returns the resulting events.
@@ -119,6 +116,9 @@ mod tests {
             &log.delta_after(0),
         )
         .unwrap();
+        if let Some(name) = change.removed_name.clone() {
+            emit_removed(&mut context.members, &mut context.effects, id, name);
+        }
         if emit_status(
             &context.env,
             &mut context.members,
