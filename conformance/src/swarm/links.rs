@@ -32,6 +32,12 @@ pub(super) fn draw(seed: u64, config: &Config) -> Option<Links> {
     (is_drawn && keeps).then_some(links)
 }
 
+/// Whether the last step has removed a member.
+pub(super) fn has_removal(world: &World) -> bool {
+    let mut events = world.events().iter();
+    events.any(|event| matches!(event, Event::MemberRemoved { .. }))
+}
+
 /// A finding for each status change among the events of a step.
 pub(super) fn changes(world: &World, step: Step) -> Vec<Finding> {
     let about = world.events().iter().filter_map(|event| {

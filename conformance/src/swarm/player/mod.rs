@@ -215,14 +215,27 @@ impl Player {
             self.world.perform(Action::Set(id, fault));
         }
         let interval = plan.config.interval;
-        let settled = self.world.now() + interval.saturating_mul(links::SETTLE_INTERVALS);
-        let end = settled + interval.saturating_mul(links::STABLE_INTERVALS);
+        let settling = interval.saturating_mul(links::SETTLE_INTERVALS);
+        let stable = interval.saturating_mul(links::STABLE_INTERVALS);
+        let mut settled = self.world.now() + settling;
+        let (mut first_removal, mut has_resettled) = (None, false);
         let mut writer = 0;
-        while self.world.now() < end {
-            let next = end.min(self.world.now() + interval);
+        while self.world.now() < settled + stable {
+            let next = (settled + stable).min(self.world.now() + interval);
             while let Some(step) = self.step(next) {
-                if step.at >= settled {
-                    self.findings.extend(links::changes(&self.world, step));
+                if links::has_removal(&self.world) {
+                    first_removal.get_or_insert(step.at);
+                }
+                if step.at < settled {
+                    continue;
+                }
+                let changes = links::changes(&self.world, step);
+                match first_removal.filter(|_| !changes.is_empty() && !has_resettled) {
+                    // The early removal of a dead member may change views once (rule F50).
+                    Some(at) if step.at < at + settling => {
+                        (settled, has_resettled) = (at + settling, true);
+                    }
+                    _ => self.findings.extend(changes),
                 }
             }
             if !self.findings.is_empty() {
