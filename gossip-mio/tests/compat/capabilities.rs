@@ -180,7 +180,7 @@ fn a_released_agent_that_joins_too_late_is_reported_and_not_flooded() {
     assert!(bytes < 200_000.0, "the old member received {bytes} bytes");
     old.stop();
     // It may only be rebooting, so it counts until it is forgotten.
-    let id = gossip_mio::gossip_core::NodeId::of(&"old".parse().unwrap());
+    let id = gossip_core::NodeId::of(&"old".parse().unwrap());
     assert!(node.command(put("larger", 2000)).is_err());
     eventually("the old member to be forgotten", || {
         node.command(Command::Forget { id }).ok()
