@@ -40,6 +40,10 @@ pub mod message {
     pub const DIRECT: u8 = 14;
     /// A message of the broadcast channel.
     pub const BROADCASTS: u8 = 15;
+    /// A numbered datagram of a flow.
+    pub const FLOW: u8 = 16;
+    /// The acknowledgement of numbered datagrams.
+    pub const FLOW_ACK: u8 = 17;
 }
 
 /// The kinds of items in exchanges and pushes, in the order in which the core declares them.
@@ -78,8 +82,10 @@ pub mod item {
     /// A heartbeat counter, in an exchange's opening message (SYN) that is sent in place of that
     /// heartbeat.
     pub const BEAT: u8 = 15;
+    /// A notice that the sender is receiving a map delta.
+    pub const MAP_BUSY: u8 = 16;
     /// The first unassigned kind.
-    pub const UNKNOWN: u8 = 16;
+    pub const UNKNOWN: u8 = 17;
 }
 
 /// The kinds of entries in a `MAP_TOLD` item.

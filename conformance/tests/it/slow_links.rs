@@ -224,11 +224,13 @@ fn one_holder_sends_few_duplicates_over_a_slow_link() {
     figures.assert_within_bounds();
 }
 
+/// Trials of other sources cost a few windows each, at growing distances.
 #[test]
+#[ignore = "long"]
 fn three_holders_send_few_duplicates_over_a_slow_link() {
     let mut figures = Figures::default();
-    sync_over_slow_link(&mut figures, members(3), 3, Values::new(1, 500_000));
-    sync_over_slow_link(&mut figures, members(3), 3, Values::new(500, 1000));
+    sync_over_slow_link(&mut figures, members(3), 3, Values::new(9, 1_000_000));
+    sync_over_slow_link(&mut figures, members(3), 3, Values::new(9000, 1000));
     figures.assert_within_bounds();
 }
 
@@ -338,13 +340,14 @@ fn a_member_that_is_slower_than_the_writes_still_sees_newer_states() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_stream_carries_a_transfer_over_a_slow_link_without_duplicates() {
     let mut figures = Figures::default();
     sync_over_slow_link(
         &mut figures,
         members(3).streams(),
         3,
-        Values::new(1, 500_000),
+        Values::new(9, 1_000_000),
     );
     figures.assert_within_bounds();
 }

@@ -35,6 +35,9 @@ const NO_MAP_BIT: u8 = 0x20;
 /// [`Capability`], because no command needs it.
 pub(crate) const STREAM_ENDS_BIT: u8 = 0x40;
 
+/// The bit by which a member declares that it acknowledges the datagrams of a flow.
+pub(crate) const FLOWS_BIT: u8 = 0x80;
+
 impl Capability {
     /// All capabilities that this version knows.
     pub const ALL: &[Self] = &[
@@ -74,7 +77,11 @@ impl Capability {
     /// The set that this build advertises.
     pub(crate) fn own_set() -> [u8; 1] {
         let built = Self::ALL.iter().filter(|it| it.is_built());
-        let declared = if cfg!(feature = "map") { 0 } else { NO_MAP_BIT };
+        let declared = if cfg!(feature = "map") {
+            FLOWS_BIT
+        } else {
+            NO_MAP_BIT
+        };
         let ends = if cfg!(feature = "broadcast-channel") {
             STREAM_ENDS_BIT
         } else {

@@ -27,8 +27,14 @@ impl RttEstimator {
         self.smoothed
     }
 
+    /// The mean deviation of the samples.
+    #[cfg(feature = "map")]
+    pub(crate) const fn deviation(&self) -> Duration {
+        self.deviation
+    }
+
     /// The retransmission timeout: the smoothed RTT plus four deviations.
-    #[cfg(any(test, feature = "queries", feature = "messages"))]
+    #[cfg(any(test, feature = "map", feature = "queries", feature = "messages"))]
     pub(crate) const fn timeout(&self) -> Duration {
         self.smoothed
             .saturating_add(self.deviation.saturating_mul(4))

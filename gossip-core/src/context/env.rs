@@ -113,6 +113,13 @@ impl Env {
         self.max_datagram().saturating_sub(ENTRY_OVERHEAD_BYTES)
     }
 
+    /// A number of intervals for a timeout that has to outlast the queues of a link, which do not
+    /// shrink with the interval: each counts as at least a second.
+    #[cfg(feature = "map")]
+    pub(crate) fn link_intervals(&self, count: u32) -> Duration {
+        self.intervals(count).max(Duration::from_secs(count.into()))
+    }
+
     /// The maximum combined size of entries that share a regular datagram.
     pub(crate) fn max_batch_bytes(&self) -> usize {
         debug_assert!(self.fill_bytes() > ENTRY_OVERHEAD_BYTES);

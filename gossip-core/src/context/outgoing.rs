@@ -26,6 +26,8 @@ use crate::model::replica::{Run, VectorItem, Wanted};
 use crate::wire::broadcast::BroadcastHead;
 #[cfg(feature = "messages")]
 use crate::wire::direct::DirectHead;
+#[cfg(feature = "map")]
+use crate::wire::flow::FlowAck;
 use crate::wire::message::ModeTag;
 #[cfg(any(feature = "map", feature = "broadcast-channel"))]
 use alloc::sync::Arc;
@@ -63,6 +65,9 @@ pub(crate) enum Outgoing {
     /// A message about the shared map.
     #[cfg(feature = "map")]
     Map(MapOutgoing),
+    /// The acknowledgement of datagrams in a flow.
+    #[cfg(feature = "map")]
+    FlowAck { to: Receiver, ack: FlowAck },
     /// A query request or response.
     #[cfg(feature = "queries")]
     Query(QueryOutgoing),
@@ -99,7 +104,7 @@ impl Outgoing {
             | Self::PathProbe(_)
             | Self::Push { .. } => false,
             #[cfg(feature = "map")]
-            Self::Map(_) => false,
+            Self::Map(_) | Self::FlowAck { .. } => false,
             #[cfg(feature = "queries")]
             Self::Query(_) => false,
             #[cfg(feature = "messages")]
@@ -125,6 +130,8 @@ impl Outgoing {
             Self::Push { delegation, .. } => Receiver::Member(delegation.to),
             #[cfg(feature = "map")]
             Self::Map(message) => message.receiver(),
+            #[cfg(feature = "map")]
+            Self::FlowAck { to, .. } => *to,
             #[cfg(feature = "queries")]
             Self::Query(message) => message.receiver(),
             #[cfg(feature = "messages")]
@@ -143,6 +150,8 @@ impl Outgoing {
             | Self::Answer(_) => true,
             #[cfg(feature = "map")]
             Self::Map(message) => !matches!(message, MapOutgoing::Push { .. }),
+            #[cfg(feature = "map")]
+            Self::FlowAck { .. } => false,
             #[cfg(feature = "queries")]
             Self::Query(_) => true,
             #[cfg(feature = "messages")]
@@ -165,7 +174,7 @@ impl Outgoing {
         match self {
             Self::Answer(_) | Self::PathProbe(_) => true,
             #[cfg(feature = "map")]
-            Self::Map(_) => true,
+            Self::Map(_) | Self::FlowAck { .. } => true,
             #[cfg(feature = "queries")]
             Self::Query(_) => true,
             #[cfg(feature = "messages")]
@@ -328,6 +337,14 @@ pub(crate) enum MapOutgoing {
         after: Option<Origin>,
         ask: bool,
     },
+    /// A request to pause the pushes of a writer, whose log this node has up to `upto`.
+    PausePushes {
+        to: NodeId,
+        writer: Origin,
+        upto: u64,
+    },
+    /// A request to stop sending a delta.
+    Cancel { to: Receiver, session: u32 },
     /// A request for the receiver's version vector.
     VectorRequest { to: Receiver },
     /// Write batches for a member to forward to one id range. The first `sent` have already been
@@ -361,9 +378,11 @@ impl MapOutgoing {
             Self::Chunks { to, .. }
             | Self::Pull { to, .. }
             | Self::Vector { to, .. }
+            | Self::Cancel { to, .. }
             | Self::VectorRequest { to }
             | Self::Want { to, .. }
             | Self::Batches { to, .. } => *to,
+            Self::PausePushes { to, .. } => Receiver::Member(*to),
             Self::Push { delegation, .. } | Self::Advertise { delegation, .. } => {
                 Receiver::Member(delegation.to)
             }

@@ -33,6 +33,8 @@ pub(crate) enum Timer {
     Missing,
     /// A missing chunk of a map delta counts as lost.
     Gap,
+    /// A flow may send again, or one of its datagrams counts as lost.
+    Flow,
     /// No map write batch has arrived for a while, so the latest ones are advertised.
     AdvertiseBatches,
     /// Repair requests for missing map writes are due.
@@ -53,7 +55,7 @@ pub(crate) enum Timer {
     Flush,
 }
 
-const TIMER_COUNT: usize = 21;
+const TIMER_COUNT: usize = 22;
 
 impl Timer {
     /// All timers, in the order in which those due at the same time run.
@@ -70,6 +72,7 @@ impl Timer {
         Self::Healing,
         Self::Missing,
         Self::Gap,
+        Self::Flow,
         Self::AdvertiseBatches,
         Self::Repair,
         Self::Relocation,
@@ -150,9 +153,9 @@ mod tests {
                 Some(Instant::from_nanos(100 - u64::try_from(n).unwrap())),
             );
         }
-        assert_eq!(timers.next(), Some(Instant::from_nanos(80)));
+        assert_eq!(timers.next(), Some(Instant::from_nanos(79)));
         timers.advance(Timer::Round, Instant::from_nanos(500));
-        assert_eq!(timers.next(), Some(Instant::from_nanos(80)));
+        assert_eq!(timers.next(), Some(Instant::from_nanos(79)));
         timers.advance(Timer::Round, Instant::from_nanos(3));
         assert!(!timers.take_due(Timer::Round, Instant::from_nanos(2)));
         assert!(timers.take_due(Timer::Round, Instant::from_nanos(3)));

@@ -55,6 +55,13 @@ impl Node {
             let (votes, logged) = (self.failure.votes(), &self.local.broadcasts);
             let message = (source.sender.id, head, parts);
             (self.channel).on_message(env, members, effects, votes, logged, message);
+            #[cfg(feature = "map")]
+            {
+                if self.is_response_unfinished(datagram) {
+                    self.channel.await_rest(&self.env, parts);
+                }
+                self.acknowledge(source, to, datagram);
+            }
         } else if self.authorize(source, Action::RequestBroadcasts) {
             (self.channel).on_request(&mut self.effects, (to, source.sender.id), parts);
         }

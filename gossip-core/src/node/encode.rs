@@ -6,6 +6,7 @@
 use core::net::SocketAddr;
 
 use super::machine::Node;
+use super::outbox::Body;
 use crate::base::time::Instant;
 use crate::context::{Outgoing, PathProbe, Receiver, add, count};
 use crate::protocol::anti_entropy::encoding::Syn;
@@ -41,45 +42,78 @@ impl Node {
         buffer: &'b mut [u8],
     ) -> Option<Transmit<'b>> {
         let now = now.max(self.env.now);
+        let body = self.poll_outbox(now, buffer);
+        // Bulk data goes last, so that it delays no heartbeat.
+        #[cfg(feature = "map")]
+        let body = body.or_else(|| self.poll_flows(now, buffer));
+        let body = body?;
+        let (to, sender) = self.members.locate(body.receiver)?;
+        #[cfg(feature = "encryption")]
+        let sender = sender.or_else(|| self.keys.seed_at(to));
+        let (buffer, is_liveness_proof) =
+            (buffer.get_mut(..body.max)?, body.receiver.proves_liveness());
+        let payload = self
+            .framing
+            .seal(buffer, body.len, sender, is_liveness_proof)?;
+        if body.is_repeated {
+            let (now, interval) = (self.env.now, self.env.config.interval);
+            self.path_mtu.record_sent(now, interval, to, payload.len());
+        }
+        let metrics = &mut self.effects.metrics;
+        count(&mut metrics.datagrams_out);
+        add(&mut metrics.bytes_out, payload.len());
+        if body.is_liveness {
+            add(&mut metrics.liveness_bytes_out, payload.len());
+        }
+        Some(Transmit { to, payload })
+    }
+
+    /// Encodes the body of the next queued message.
+    fn poll_outbox(&mut self, now: Instant, buffer: &mut [u8]) -> Option<Body> {
         // A message produces no datagram if its receiver is gone or it has become obsolete.
         loop {
             let message = self.outbox.pop()?;
-            let Some((to, sender)) = self.members.locate(message.receiver()) else {
+            let receiver = message.receiver();
+            let Some((to, _)) = self.members.locate(receiver) else {
                 continue;
             };
+            #[cfg(feature = "map")]
+            if let Outgoing::Map(message) = &message
+                && (self.shared_map).withholds(&self.env, &self.members, message)
+            {
+                continue;
+            }
             if matches!(message, Outgoing::Syn { .. }) {
                 self.trust.on_syn_sent(to);
             }
             let Lengths { fill, max } = self.lengths(to, &message);
             let max = max.min(buffer.len());
-            let is_liveness_proof = message.receiver().proves_liveness();
-            let is_liveness = message.is_liveness();
-            let is_repeated = message.is_repeated();
+            let (is_liveness, is_repeated) = (message.is_liveness(), message.is_repeated());
+            let described = |len| Body {
+                receiver,
+                len,
+                max,
+                is_liveness,
+                is_repeated,
+            };
             let body = self.framing.body(buffer.get_mut(..max)?);
             let frame = max.saturating_sub(body.len());
             let fill = fill.saturating_sub(frame);
             let space = Space { buffer: body, fill };
+            #[cfg(feature = "map")]
+            if let Some(flow) = self.flow_for(&message) {
+                match self.begin_flow(now, flow, message, space) {
+                    Some(len) => return Some(described(len)),
+                    None => continue,
+                }
+            }
             let Some((len, rest)) = self.write_message(now, message, space) else {
                 continue;
             };
             if let Some(message) = rest {
                 self.outbox.push(message);
             }
-            #[cfg(feature = "encryption")]
-            let sender = sender.or_else(|| self.keys.seed_at(to));
-            let buffer = buffer.get_mut(..max)?;
-            let payload = self.framing.seal(buffer, len, sender, is_liveness_proof)?;
-            if is_repeated {
-                let (now, interval) = (self.env.now, self.env.config.interval);
-                self.path_mtu.record_sent(now, interval, to, payload.len());
-            }
-            let metrics = &mut self.effects.metrics;
-            count(&mut metrics.datagrams_out);
-            add(&mut metrics.bytes_out, payload.len());
-            if is_liveness {
-                add(&mut metrics.liveness_bytes_out, payload.len());
-            }
-            return Some(Transmit { to, payload });
+            return Some(described(len));
         }
     }
 
@@ -101,7 +135,7 @@ impl Node {
     }
 
     /// Writes as much of a message as one datagram holds.
-    fn write_message(
+    pub(super) fn write_message(
         &mut self,
         now: Instant,
         message: Outgoing,
@@ -145,6 +179,8 @@ impl Node {
                 let written = self.shared_map.write_message(&self.env, message, space);
                 return written.map(|(len, rest)| (len, rest.map(Outgoing::Map)));
             }
+            #[cfg(feature = "map")]
+            Outgoing::FlowAck { ack, .. } => bare(Message::FlowAck(ack), space)?,
             #[cfg(feature = "queries")]
             Outgoing::Query(message) => {
                 (self.queries).write_message(&self.env, now, &message, space)?

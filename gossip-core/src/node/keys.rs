@@ -106,7 +106,10 @@ impl Node {
             // These are shorter than a ping, so a challenge would amplify.
             Message::Heartbeat { .. } | Message::Pong { .. } => {}
             // These are retransmitted anyway.
-            Message::Ask { .. } | Message::Answer { .. } => {}
+            Message::Ask { .. }
+            | Message::Answer { .. }
+            | Message::Flow(_)
+            | Message::FlowAck(_) => {}
             // Their sender learns of a restart by gossip, and then fails its messages.
             Message::QueryRefusal { .. } | Message::Direct(_) => {}
             Message::Exchange(_)

@@ -48,6 +48,8 @@ use crate::protocol::coordinates::Coordinates;
 use crate::protocol::direct::Direct;
 use crate::protocol::dissemination::Push;
 use crate::protocol::failure::Failure;
+#[cfg(feature = "map")]
+use crate::protocol::flow::{Acknowledgements, Flows};
 use crate::protocol::local::{Local, attributes, settings};
 use crate::protocol::path_mtu::PathMtu;
 #[cfg(feature = "queries")]
@@ -92,6 +94,10 @@ pub struct Node {
     pub(super) confirm_attempts: u32,
     #[cfg(feature = "map")]
     pub(super) shared_map: Box<SharedMap>,
+    #[cfg(feature = "map")]
+    pub(super) flows: Flows,
+    #[cfg(feature = "map")]
+    pub(super) acks: Acknowledgements,
     #[cfg(feature = "queries")]
     pub(super) queries: Box<Queries>,
     #[cfg(feature = "messages")]
@@ -170,6 +176,10 @@ impl Node {
             confirm_attempts: 0,
             #[cfg(feature = "map")]
             shared_map: Box::new(SharedMap::new(own, generation, &config)),
+            #[cfg(feature = "map")]
+            flows: Flows::default(),
+            #[cfg(feature = "map")]
+            acks: Acknowledgements::default(),
             #[cfg(feature = "queries")]
             queries: Box::default(),
             #[cfg(feature = "messages")]
@@ -337,6 +347,7 @@ impl Node {
             Timer::Healing => self.anti_entropy.on_healing_due(env, members, effects),
             Timer::Missing => self.push.repair.on_due(env, members, effects),
             Timer::Relocation => self.anti_entropy.relocations.on_due(env, effects),
+            Timer::Flow => self.on_flows_due(),
             Timer::AdvertiseBatches | Timer::Gap | Timer::Repair => self.on_map_timer(timer),
             #[cfg(feature = "queries")]
             Timer::Query => self.queries.requester.on_due(env, effects),

@@ -5,11 +5,12 @@ use crate::api::command::{Command, CommandError};
 use crate::api::forecast::CapacityForecast;
 use crate::base::capability::Capability;
 use crate::base::memory_budget::MemoryBudget;
-use crate::context::Timer;
+use crate::context::{Receiver, Timer};
 use crate::model::membership::Record;
-use crate::protocol::shared_map::{Incoming, Peer};
+use crate::protocol::shared_map::{FlowAction, Incoming, Peer, Streaming};
 use crate::protocol::trust::{Action, Source};
 use crate::wire::datagram::{Datagram, Encoder};
+use crate::wire::message::Message;
 
 impl Node {
     /// Checks that a [`Command::Put`] or [`Command::Add`] would fit in `max_map` after the commands
@@ -50,16 +51,30 @@ impl Node {
             origin: source.sender,
             address: source.address,
             awaits_vector: self.outbox.holds_vector_for(source.address),
+            streaming: (self.flows.get(source.sender))
+                .filter(|_| matches!(datagram.message, Message::MapPull | Message::Exchange(_)))
+                .and_then(|flow| Streaming::of(self.env.now, flow)),
         };
         let incoming = Incoming {
             peer,
             datagram,
             budget,
+            is_unfinished: self.is_response_unfinished(datagram),
         };
         let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
         let votes = self.failure.votes();
-        self.shared_map
-            .on_message(env, members, effects, votes, incoming);
+        match (self.shared_map).on_message(env, members, effects, votes, incoming) {
+            FlowAction::Acknowledge => {
+                let to = Receiver::Peer(source.address, source.sender);
+                self.acknowledge(source, to, datagram);
+            }
+            FlowAction::StopStream => {
+                if let Some(flow) = self.flows.get_mut(source.sender) {
+                    flow.stop_stream();
+                }
+            }
+            FlowAction::Nothing => {}
+        }
     }
 
     pub(super) fn on_map_timer(&mut self, timer: Timer) {
@@ -79,6 +94,6 @@ impl Node {
 
     /// Adds the map's digest to a SYN.
     pub(super) fn write_map_digest(&self, encoder: &mut Encoder<'_>) {
-        self.shared_map.write_summary(encoder);
+        self.shared_map.write_summary(&self.env, encoder);
     }
 }

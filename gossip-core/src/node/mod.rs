@@ -25,6 +25,7 @@
 //! | [`outbox`], [`events`] | the bounded output queues |
 //! | [`view`], [`snapshot`], [`readiness`], [`capabilities`] | the read API |
 //! | `map`, `no_map` | routing to the shared map, with and without the feature `map` |
+//! | `flows` | routing bulk responses through flows (feature `map`) |
 //! | `broadcasts`, `no_channel` | routing broadcasts, with and without the feature `broadcast-channel` |
 //! | `queries` | routing to the query component (feature `queries`) |
 //! | `messages` | routing to the direct message component (feature `messages`) |
@@ -55,6 +56,8 @@ mod coordinates;
 mod encode;
 mod events;
 mod exchange;
+#[cfg(feature = "map")]
+mod flows;
 #[cfg(feature = "std")]
 mod hosting;
 #[cfg(feature = "encryption")]

@@ -2,13 +2,19 @@
 
 use super::machine::Node;
 use crate::base::memory_budget::MemoryBudget;
+use crate::base::origin::Origin;
 use crate::context::Timer;
 use crate::protocol::trust::Source;
 use crate::wire::datagram::{Datagram, Encoder};
+use crate::wire::flow::FlowAck;
 
 #[allow(clippy::unused_self, reason = "the signatures are those of `map`")]
 impl Node {
     pub(super) const fn on_map_message(&self, _: Source, _: &Datagram<'_>, _: &mut MemoryBudget) {}
+
+    pub(super) const fn on_flow_ack(&self, _: Origin, _: FlowAck) {}
+
+    pub(super) const fn on_flows_due(&self) {}
 
     pub(super) const fn on_map_timer(&self, _: Timer) {}
 

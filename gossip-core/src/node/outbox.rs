@@ -10,9 +10,20 @@ use alloc::collections::VecDeque;
 
 #[cfg(feature = "map")]
 use crate::context::MapOutgoing;
-use crate::context::Outgoing;
+use crate::context::{Outgoing, Receiver};
 #[cfg(feature = "map")]
 use core::net::SocketAddr;
+
+/// An encoded body that is ready to be framed.
+pub(super) struct Body {
+    pub(super) receiver: Receiver,
+    pub(super) len: usize,
+    /// The largest datagram on the path to the receiver.
+    pub(super) max: usize,
+    pub(super) is_liveness: bool,
+    /// Whether it may be a repetition, which is a sign of a low path MTU.
+    pub(super) is_repeated: bool,
+}
 
 /// The queue.
 #[derive(Debug)]
@@ -72,7 +83,7 @@ impl Outbox {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::context::{Answer, Receiver};
+    use crate::context::Answer;
     use crate::wire::message::ModeTag;
     use std::vec::Vec;
 

@@ -150,6 +150,9 @@ impl Node {
             Message::MapPull | Message::MapChunk | Message::MapWant | Message::MapRuns => {
                 self.on_map_message(source, &datagram, &mut budget)
             }
+            Message::FlowAck(ack) => self.on_flow_ack(sender, ack),
+            // Decoding replaces it with the message that it carries.
+            Message::Flow(_) => {}
             Message::Ask { .. } | Message::Answer { .. } | Message::QueryRefusal { .. } => {
                 // Without the feature, these kinds are dropped as unknown when decoding.
                 #[cfg(feature = "queries")]
@@ -210,7 +213,9 @@ impl Node {
             | Message::MapPull
             | Message::MapChunk
             | Message::MapWant
-            | Message::MapRuns => count(&mut effects.metrics.dropped.own),
+            | Message::MapRuns
+            | Message::Flow(_)
+            | Message::FlowAck(_) => count(&mut effects.metrics.dropped.own),
             Message::Ask { .. }
             | Message::Answer { .. }
             | Message::QueryRefusal { .. }
@@ -256,7 +261,9 @@ pub(super) const fn sign_of(datagram: &Datagram<'_>) -> Sign {
         Message::Heartbeat { .. }
         | Message::Pong { token: 0 }
         | Message::MapChunk
-        | Message::MapRuns => Sign::Hearing,
+        | Message::MapRuns
+        | Message::Flow(_)
+        | Message::FlowAck(_) => Sign::Hearing,
         Message::Pong { .. } => Sign::Answer,
         Message::Exchange(_) if datagram.beat().is_some() => Sign::Hearing,
         // A SYN that echoes the token of a ping is the answer to that ping.

@@ -7,6 +7,8 @@ use crate::base::identity::{Generation, NodeId};
 use crate::base::logging::log_limited;
 use crate::context::{Stale, Timer};
 use crate::model::member_log::log::Log;
+#[cfg(feature = "map")]
+use crate::protocol::flow::Flows;
 use crate::protocol::local::{Standing, raise_generation};
 use crate::protocol::member_events::ReportKind;
 use crate::protocol::member_events::emit_attributes;
@@ -136,7 +138,11 @@ impl Node {
         self.keys.add_generation(self.env.sender());
         self.push.reset();
         #[cfg(feature = "map")]
-        self.shared_map.reopen(self.env.generation);
+        {
+            self.shared_map.reopen(self.env.generation);
+            // Their retained datagrams name the earlier generation.
+            self.flows = Flows::default();
+        }
     }
 
     /// Moves the recorded messages and events to their queues, in order.

@@ -45,6 +45,7 @@ impl Node {
         #[cfg(feature = "coordinates")]
         self.on_coordinates_round();
         self.maintain();
+        self.on_flows_due();
         #[cfg(feature = "map")]
         self.shared_map.maintain(
             &self.env,

@@ -13,6 +13,8 @@ pub(crate) mod coordinates;
 pub(crate) mod direct;
 pub(crate) mod dissemination;
 pub(crate) mod failure;
+#[cfg(feature = "map")]
+pub(crate) mod flow;
 pub(crate) mod local;
 pub(crate) mod member_events;
 pub(crate) mod path_mtu;

@@ -55,7 +55,7 @@ fn body_of(body: &[u8]) -> Vec<Part> {
         .into();
     }
     let (sender, rest) = codec::take::<Origin>(body).unwrap();
-    let (message, rest) = codec::take::<Message>(rest).unwrap();
+    let (mut message, mut rest) = codec::take::<Message>(rest).unwrap();
     let head = |name, part: Part| part.named(name);
     let list = |name: &str, parts| Part::list("", parts).named(name);
     let mut parts = [
@@ -63,6 +63,10 @@ fn body_of(body: &[u8]) -> Vec<Part> {
         trace(&message).named("message"),
     ]
     .to_vec();
+    if let Message::Flow(_) = message {
+        (message, rest) = codec::take::<Message>(rest).unwrap();
+        parts.push(trace(&message).named("message"));
+    }
     match message {
         Message::Exchange(_) | Message::Push(_) | Message::MapRuns => {
             parts.push(list("items", sequence::<Item<'_>>(rest)));
@@ -96,6 +100,8 @@ fn body_of(body: &[u8]) -> Vec<Part> {
         | Message::Pong { .. }
         | Message::QueryRefusal { .. }
         | Message::Direct(_)
+        | Message::Flow(_)
+        | Message::FlowAck(_)
         | Message::NameClaim { .. } => assert!(rest.is_empty()),
     }
     parts

@@ -29,6 +29,7 @@ use crate::model::replica::{
 use crate::protocol::anti_entropy::filter::bits_of;
 use crate::wire::broadcast::{BroadcastHead, BroadcastPart};
 use crate::wire::direct::{DirectHead, SessionId};
+use crate::wire::flow::{FlowAck, FlowHead};
 use crate::wire::frame::{self, ClusterTag, FRAME_HEADER_BYTES, FRAME_TRAILER_BYTES};
 use crate::wire::message::{
     Delta, ExchangeHead, Extent, Hint, Item, MapSummary, Message, ModeTag, PushHead, Resume, Split,
@@ -501,13 +502,35 @@ pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
             "map-runs",
             from_a(Message::MapRuns, &[encoded(&Item::MapRun(run))]),
         ),
+        (
+            "flow",
+            from_a(
+                Message::Flow(FlowHead {
+                    number: 1000,
+                    wants_ack: true,
+                    has_more: false,
+                }),
+                &[encoded(&Message::MapRuns), encoded(&Item::MapRun(run))],
+            ),
+        ),
+        (
+            "flow-ack",
+            from_a(
+                Message::FlowAck(FlowAck {
+                    number: 1000,
+                    earlier: 0b1101,
+                }),
+                &[],
+            ),
+        ),
     ]
     .into()
 }
 
 /// Examples of the remaining types and variants, which no datagram contains.
 pub(super) fn others() -> Vec<Part> {
-    let mut parts = [trace(&vote()), trace(&body()), trace(&over())].to_vec();
+    let busy = trace(&Item::MapBusy(&[]));
+    let mut parts = [busy, trace(&vote()), trace(&body()), trace(&over())].to_vec();
     parts.push(trace(&Message::Heartbeat { counter: 1 }));
     let (from, to) = (Some(a()), Some(b()));
     parts.push(trace(&VectorItem::Complete(from, to)));

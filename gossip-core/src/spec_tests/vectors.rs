@@ -45,7 +45,8 @@ fn datagram_decoding_matches_the_vectors() {
         .map(|(name, bytes)| json!({ "name": name, "bytes": hex(bytes), "says": datagram(bytes).value }))
         .partition(|vector| {
             let name = vector["name"].as_str().unwrap();
-            name == "query-refusal" || name.starts_with("direct-") || name.starts_with("broadcast-")
+            let prefixes = ["query-refusal", "direct-", "broadcast-", "flow"];
+            prefixes.iter().any(|prefix| name.starts_with(prefix))
         });
     let ping = from_a(Message::Ping { token: 5 }, &[]);
     let changed = |at: usize, to: u8| {

@@ -10,8 +10,9 @@
 
 use postcard::take_from_bytes;
 
-use super::broadcast::Parts;
+use super::broadcast::{BroadcastHead, Parts};
 use super::direct::DirectHead;
+use super::flow::FlowHead;
 use super::message::{
     HAS_MAP, HINT_BYTES, Hint, ITEM_KINDS, Item, MapSummary, Message, is_known, read_beat,
     read_clock,
@@ -52,6 +53,8 @@ pub(crate) struct Found {
     /// Whether the sender included a Bloom filter of its member logs. It then expects a reply, even
     /// if it lacks nothing.
     pub(crate) filter: bool,
+    /// The header of the flow that has carried the message.
+    pub(crate) flow: Option<FlowHead>,
     /// The counter of a piggybacked heartbeat.
     beat: Option<u64>,
 }
@@ -68,7 +71,7 @@ pub(crate) enum DecodeError {
 }
 
 /// The encoded size of an [`Origin`], which is also the maximum size of a heartbeat.
-const SENDER: usize = 16;
+pub(crate) const SENDER_BYTES: usize = 16;
 
 /// What identifies the sender of a body that omits the sender field to save space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,7 +91,7 @@ pub(crate) fn write_heartbeat(buffer: &mut [u8], sender: Origin, counter: u64) -
     let fits = writer.put(&counter);
     let len = HINT_BYTES.saturating_add(writer.len());
     debug_assert!(
-        !fits || TICKET_BYTES < len && len <= SENDER,
+        !fits || TICKET_BYTES < len && len <= SENDER_BYTES,
         "a heartbeat is recognised by its length"
     );
     fits.then_some(len)
@@ -109,7 +112,7 @@ impl<'a> Datagram<'a> {
         body: &'a [u8],
         recognise: impl FnOnce(Short) -> Option<Origin>,
     ) -> Result<Self, DecodeError> {
-        if body.len() > SENDER {
+        if body.len() > SENDER_BYTES {
             return Self::decode(body);
         }
         #[cfg(feature = "queries")]
@@ -136,10 +139,17 @@ impl<'a> Datagram<'a> {
     /// Decodes and validates a body that is not in a short form.
     pub(crate) fn decode(body: &'a [u8]) -> Result<Self, DecodeError> {
         let (sender, rest): (Origin, _) = codec::take(body).ok_or(DecodeError::Malformed)?;
-        if rest.first().is_some_and(|kind| !is_known(*kind)) {
-            return Err(DecodeError::Unknown);
+        let (flow, (message, rest)) = match take_message(rest)? {
+            (Message::Flow(head), rest) => (Some(head), take_message(rest)?),
+            plain => (None, plain),
+        };
+        let is_bulk = matches!(
+            message,
+            Message::MapChunk | Message::MapRuns | Message::Broadcasts(BroadcastHead::Response)
+        );
+        if flow.is_some() && !is_bulk {
+            return Err(DecodeError::Malformed);
         }
-        let (message, rest) = codec::take(rest).ok_or(DecodeError::Malformed)?;
         let items = Items(rest);
         let nothing = Found::default();
         let found = match message {
@@ -152,7 +162,9 @@ impl<'a> Datagram<'a> {
             Message::Heartbeat { .. }
             | Message::Ping { .. }
             | Message::Pong { .. }
-            | Message::NameClaim { .. } => rest.is_empty().then_some(nothing),
+            | Message::NameClaim { .. }
+            | Message::FlowAck(_) => rest.is_empty().then_some(nothing),
+            Message::Flow(_) => None,
             Message::PathProbe { .. } => rest.iter().all(|byte| *byte == 0).then_some(nothing),
             Message::Ask { .. } | Message::Direct(DirectHead::Data { .. }) => {
                 read_query(rest).map(|_| nothing)
@@ -169,9 +181,20 @@ impl<'a> Datagram<'a> {
             sender,
             message,
             items,
-            found: found.ok_or(DecodeError::Malformed)?,
+            found: Found {
+                flow,
+                ..found.ok_or(DecodeError::Malformed)?
+            },
         })
     }
+}
+
+/// Decodes a message of a known kind, and returns it with the remaining bytes.
+fn take_message(bytes: &[u8]) -> Result<(Message, &[u8]), DecodeError> {
+    if bytes.first().is_some_and(|kind| !is_known(*kind)) {
+        return Err(DecodeError::Unknown);
+    }
+    codec::take(bytes).ok_or(DecodeError::Malformed)
 }
 
 /// Decodes the topic and payload of a query or a direct message.
@@ -267,6 +290,15 @@ impl<'b> Space<'b> {
     pub(crate) const fn all(buffer: &'b mut [u8]) -> Self {
         let fill = buffer.len();
         Self { buffer, fill }
+    }
+
+    /// The same space, for a shorter time.
+    #[cfg(feature = "map")]
+    pub(crate) const fn reborrow(&mut self) -> Space<'_> {
+        Space {
+            buffer: self.buffer,
+            fill: self.fill,
+        }
     }
 }
 

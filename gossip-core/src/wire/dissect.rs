@@ -146,7 +146,10 @@ impl<'a> Dissection<'a> {
                 codec::append(&mut body, &counter);
             }
             Message::Answer { ticket } if self.is_short() => body.extend(ticket.0),
-            _ => codec::append(&mut body, &(sender, message)),
+            _ => match self.datagram.found.flow {
+                Some(head) => codec::append(&mut body, &(sender, Message::Flow(head), message)),
+                None => codec::append(&mut body, &(sender, message)),
+            },
         }
         match message {
             Message::MapPull => {
@@ -189,6 +192,8 @@ impl<'a> Dissection<'a> {
             | Message::Ping { .. }
             | Message::Pong { .. }
             | Message::QueryRefusal { .. }
+            | Message::Flow(_)
+            | Message::FlowAck(_)
             | Message::NameClaim { .. } => {}
         }
         let len = body.len();

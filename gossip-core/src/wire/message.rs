@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::broadcast::BroadcastHead;
 use super::direct::DirectHead;
+use super::flow::{FlowAck, FlowHead};
 use crate::api::config::Mode;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::query_id::Ticket;
@@ -90,6 +91,11 @@ pub(crate) enum Message {
     Direct(DirectHead),
     /// A message of the broadcast channel. Its parts follow.
     Broadcasts(BroadcastHead),
+    /// The header of a datagram in a flow. A chunk or a repair response follows. A decoded datagram
+    /// has that message instead.
+    Flow(FlowHead),
+    /// The acknowledgement of datagrams in a flow.
+    FlowAck(FlowAck),
 }
 
 /// Whether this build has the shared map. Without it, map items are skipped unparsed.
@@ -102,7 +108,7 @@ pub(super) const HAS_MAP: bool = cfg!(feature = "map");
 pub(super) const fn is_known(kind: u8) -> bool {
     match kind {
         1..=5 | 10 => true,
-        6..=9 => HAS_MAP,
+        6..=9 | 16 | 17 => HAS_MAP,
         11..=13 => cfg!(feature = "queries"),
         14 => cfg!(feature = "messages"),
         15 => cfg!(feature = "broadcast-channel"),
@@ -112,7 +118,7 @@ pub(super) const fn is_known(kind: u8) -> bool {
 
 /// The number of item kinds that this version knows. All versions know the first eleven. Later
 /// kinds, up to 127, are length-prefixed.
-pub(crate) const ITEM_KINDS: u8 = 16;
+pub(crate) const ITEM_KINDS: u8 = 17;
 
 /// The header of one step of an exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -217,6 +223,9 @@ pub(crate) enum Item<'a> {
     Filter(#[serde(serialize_with = "codec::bytes")] &'a [u8]),
     /// A heartbeat piggybacked on a SYN: its little-endian counter, without trailing zero bytes.
     Beat(#[serde(serialize_with = "codec::bytes")] &'a [u8]),
+    /// The sender is receiving a map delta. In a SYN, it wants no other; in a push, it wants no
+    /// pushes of the writers that follow. The payload is unused.
+    MapBusy(#[serde(serialize_with = "codec::bytes")] &'a [u8]),
 }
 
 /// The payload of an [`Item::Beat`], given the counter's little-endian bytes.
@@ -263,6 +272,7 @@ impl Item<'_> {
             | Self::Removed(_)
             | Self::Echo(_)
             | Self::Full(_)
+            | Self::MapBusy(_)
             | Self::Filter(_)
             | Self::MapSummary(_)
             | Self::MapTold(_) => true,
@@ -363,6 +373,7 @@ mod tests {
     fn has_feature(message: &Message) -> bool {
         match message {
             Message::MapPull | Message::MapChunk | Message::MapWant | Message::MapRuns => HAS_MAP,
+            Message::Flow(_) | Message::FlowAck(_) => HAS_MAP,
             Message::Ask { .. } | Message::Answer { .. } | Message::QueryRefusal { .. } => {
                 cfg!(feature = "queries")
             }

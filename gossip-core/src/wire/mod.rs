@@ -21,6 +21,7 @@ pub(crate) mod direct;
 pub(crate) mod dissect;
 #[cfg(feature = "encryption")]
 pub(crate) mod encryption;
+pub(crate) mod flow;
 pub(crate) mod frame;
 pub(crate) mod framing;
 pub(crate) mod message;

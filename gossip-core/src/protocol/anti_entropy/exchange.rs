@@ -141,6 +141,7 @@ impl AntiEntropy {
             | Item::Echo(_)
             | Item::Prove(_)
             | Item::Beat(_)
+            | Item::MapBusy(_)
             | Item::Clock(_) => {}
         }
     }

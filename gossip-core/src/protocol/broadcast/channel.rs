@@ -328,6 +328,16 @@ impl Channel {
         self.finish_input(env, effects, quota);
     }
 
+    /// Postpones the requests for the streams in a response, because a flow is delivering its rest.
+    #[cfg(feature = "map")]
+    pub(crate) fn await_rest(&mut self, env: &Env, parts: Parts<'_>) {
+        for part in parts {
+            if let Numbered::Position { origin, .. } = part {
+                self.repair.await_rest(env, origin);
+            }
+        }
+    }
+
     /// Applies a peer's report of a stream's end (rule B17). Returns whether the stream is open.
     fn on_end(
         &mut self,

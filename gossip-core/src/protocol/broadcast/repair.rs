@@ -79,6 +79,13 @@ impl Repair {
         self.pending.retain(|retry| retry.key() != sender);
     }
 
+    #[cfg(feature = "map")]
+    pub(super) fn await_rest(&mut self, env: &Env, sender: Origin) {
+        if let Some(retry) = self.pending.get_mut(sender) {
+            retry.await_rest(env);
+        }
+    }
+
     pub(super) fn on_response(&mut self, env: &Env, from: NodeId) {
         self.timing.on_answer(env, from);
     }

@@ -123,6 +123,21 @@ impl<K: Copy, V> Retry<K, V> {
         to
     }
 
+    /// Delays the next attempt while a flow delivers the rest of a response (rule J4).
+    #[cfg(feature = "map")]
+    pub(crate) fn await_rest(&mut self, env: &Env) {
+        self.postpone(
+            env.now
+                .saturating_add(env.config.interval.checked_div(2).unwrap_or_default()),
+        );
+    }
+
+    /// Sets the time of the next attempt.
+    #[cfg(feature = "map")]
+    pub(crate) const fn reschedule(&mut self, at: Instant) {
+        self.next = at;
+    }
+
     /// Delays the next attempt until at least `until`.
     #[cfg(any(test, feature = "map"))]
     pub(crate) fn postpone(&mut self, until: Instant) {

@@ -11,6 +11,8 @@ use crate::base::backoff::Backoff;
 use crate::base::identity::NodeId;
 use crate::base::rtt::RttEstimator;
 use crate::base::time::Instant;
+#[cfg(feature = "map")]
+use crate::base::time::part;
 use crate::context::{Effects, Env, Members};
 use crate::model::membership::peers::sample;
 use crate::model::membership::{MemberState, Record};
@@ -94,6 +96,20 @@ impl RepairTiming {
             self.rtt.update(rtt);
             self.rtt.raise_to(MIN_REPAIR_RTT);
         }
+    }
+
+    /// Raises the RTT estimate after a response that brought nothing new and was not awaited. Its
+    /// request was repeated too early, which also made the last sample too low.
+    #[cfg(feature = "map")]
+    pub(crate) fn on_duplicate(&mut self, env: &Env) {
+        let rtt = self.rtt.smoothed();
+        (self.rtt).raise_to(rtt.saturating_add(part(rtt, 4)).min(env.config.interval));
+    }
+
+    /// Whether a response of this peer would answer the last request.
+    #[cfg(feature = "map")]
+    pub(crate) fn awaits(&self, from: NodeId) -> bool {
+        self.last.is_some_and(|(to, _)| to == from)
     }
 
     /// The timeout for a response.

@@ -1,7 +1,8 @@
 //! The entry points for messages and timers.
 
+use super::fetch::Delivery;
 use super::machine::SharedMap;
-use super::sending::Peer;
+use super::sending::{FlowAction, Peer};
 use crate::base::memory_budget::MemoryBudget;
 use crate::context::{Effects, Env, Members, Timer};
 use crate::protocol::failure::votes::Votes;
@@ -14,6 +15,8 @@ pub(crate) struct Incoming<'a> {
     pub(crate) datagram: &'a Datagram<'a>,
     /// The remaining memory budget of the datagram (rule T13).
     pub(crate) budget: &'a mut MemoryBudget,
+    /// Whether a flow is about to deliver more of the same response.
+    pub(crate) is_unfinished: bool,
 }
 
 impl SharedMap {
@@ -25,8 +28,10 @@ impl SharedMap {
         effects: &mut Effects,
         votes: &Votes,
         mut incoming: Incoming<'_>,
-    ) {
+    ) -> FlowAction {
         let (peer, datagram) = (incoming.peer, incoming.datagram);
+        self.receiving.on_heard(peer.origin);
+        let mut action = FlowAction::Nothing;
         let items = datagram.items;
         match datagram.message {
             Message::Exchange(head) if head.is_syn() => {
@@ -37,13 +42,23 @@ impl SharedMap {
                 self.on_offer(env, members, head.segment, &incoming)
             }
             Message::Push(head) => self.on_push(env, members, effects, votes, head, &mut incoming),
-            Message::MapPull => self.on_pull(env, members, effects, peer, items),
-            Message::MapChunk => self.on_chunk(env, members, effects, peer, items),
+            Message::MapPull => action = self.on_pull(env, members, effects, peer, items),
+            Message::MapChunk => {
+                let delivery = datagram
+                    .found
+                    .flow
+                    .map_or(Delivery::Window, |_| Delivery::Flow);
+                action = self.on_chunk(env, members, effects, (peer, delivery), items);
+            }
             Message::MapWant => self.on_want(env, members, effects, peer, items),
-            Message::MapRuns => self.on_batches(env, members, effects, votes, &mut incoming),
+            Message::MapRuns => {
+                self.on_batches(env, members, effects, votes, &mut incoming);
+                action = FlowAction::Acknowledge;
+            }
             _ => {}
         }
         self.spread(env, members, effects, votes);
+        action
     }
 
     /// Handles one of the map's timers.

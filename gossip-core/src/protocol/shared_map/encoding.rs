@@ -3,9 +3,11 @@
 use alloc::sync::Arc;
 
 use super::machine::SharedMap;
+use super::pushing::PRIMARY_TREE;
 use super::sending::Postponed;
 use crate::context::{Env, MapOutgoing, Receiver, SharedBatch};
-use crate::model::replica::{ChunkEnd, write_pull, write_wanted};
+use crate::model::membership::segment::Segment;
+use crate::model::replica::{ChunkEnd, Pull, VectorItem, write_pull, write_wanted};
 use crate::wire::datagram::{Encoder, Space};
 use crate::wire::message::{Item, Message, PushHead};
 
@@ -70,6 +72,15 @@ impl SharedMap {
                 });
                 Some((head.saturating_add(len), rest))
             }
+            MapOutgoing::Cancel { session, .. } => {
+                let pull = Pull {
+                    session,
+                    ..self.map.pull(false)
+                };
+                let (head, buffer) = Encoder::split(space, sender, Message::MapPull)?;
+                let (len, _) = write_pull(&pull, &[], buffer)?;
+                Some((head.saturating_add(len), None))
+            }
             MapOutgoing::VectorRequest { .. } => {
                 let (head, buffer) = Encoder::split(space, sender, Message::MapPull)?;
                 let (len, _) = write_pull(&self.vector_request(), &[], buffer)?;
@@ -115,6 +126,16 @@ impl SharedMap {
                 for advertised in advertised {
                     encoder.item(&Item::MapTold(advertised));
                 }
+                Some((encoder.len(), None))
+            }
+            MapOutgoing::PausePushes { to, writer, upto } => {
+                let push = PushHead {
+                    tree: PRIMARY_TREE,
+                    segment: Segment::only(to),
+                };
+                let mut encoder = Encoder::new(space, sender, Message::Push(push))?;
+                encoder.item(&Item::MapBusy(&[]));
+                encoder.item(&Item::MapTold(VectorItem::Frontier(writer, upto)));
                 Some((encoder.len(), None))
             }
             MapOutgoing::Want { wanted, .. } => {

@@ -3,12 +3,17 @@
 use smallvec::SmallVec;
 
 use super::confirming::is_vector_request;
+use super::fetch::Delivery;
 use super::hand_over::Share;
 use super::machine::SharedMap;
-use super::sending::{Peer, summary_of};
+use super::receiving::Receipt;
+use super::sending::{FlowAction, Peer, summary_of};
+use super::sources::Purpose;
+use super::streaming::is_cancellation;
 use crate::api::config::Mode;
+use crate::base::codec;
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing};
-use crate::model::replica::{Ask, Pull, VectorItem, read_pull};
+use crate::model::replica::{Ask, ChunkHead, Pull, VectorItem, read_pull};
 use crate::wire::datagram::{Encoder, Items};
 use crate::wire::message::{Item, MapSummary, ModeTag};
 
@@ -29,7 +34,10 @@ enum Window {
 
 impl SharedMap {
     /// Adds the map's digest to a SYN.
-    pub(crate) fn write_summary(&self, encoder: &mut Encoder<'_>) {
+    pub(crate) fn write_summary(&self, env: &Env, encoder: &mut Encoder<'_>) {
+        if !self.receiving.admits(env, Purpose::AntiEntropy) {
+            encoder.item(&Item::MapBusy(&[]));
+        }
         self.sending.write_summary(&self.map, encoder);
     }
 
@@ -56,6 +64,7 @@ impl SharedMap {
         if self.agrees(advertised) {
             return;
         }
+        let is_busy = { items }.any(|item| matches!(item, Item::MapBusy(_)));
         let frontiers: SmallVec<[VectorItem; 16]> = items
             .filter_map(|item| match item {
                 Item::MapTold(advertised) => Some(advertised),
@@ -67,7 +76,7 @@ impl SharedMap {
             ModeTag::Push => (false, true),
             ModeTag::Pull => (true, false),
         };
-        let pull = summary_of(advertised).to_pull(may_send);
+        let pull = summary_of(advertised).to_pull(may_send && !is_busy);
         // Send only one datagram: several nodes may answer the peer, and it continues with just
         // one.
         let request = DeltaRequest {
@@ -83,16 +92,25 @@ impl SharedMap {
         env: &Env,
         members: &Members,
         effects: &mut Effects,
-        peer: Peer,
+        mut peer: Peer,
         items: Items<'_>,
-    ) {
+    ) -> FlowAction {
         let Some((pull, advertised)) = read_pull(items.bytes()) else {
-            return;
+            return FlowAction::Nothing;
         };
+        let action = if peer.streaming.take_if(|it| it.is_ended_by(&pull)).is_some() {
+            self.sending.sessions.release(peer.origin);
+            FlowAction::StopStream
+        } else {
+            FlowAction::Nothing
+        };
+        if is_cancellation(&pull) || peer.streaming.is_some_and(|it| it.answers(&pull)) {
+            return action;
+        }
         let advertised: SmallVec<[VectorItem; 64]> = advertised.collect();
         if is_vector_request(&pull) && self.hand_over.has_begun() {
             // The requester would count on this node to stay.
-            return;
+            return action;
         }
         let hash = u128::from_le_bytes(pull.hash);
         self.on_peer_vector(members, peer.origin, hash, advertised.iter().copied());
@@ -113,6 +131,7 @@ impl SharedMap {
             Window::Adaptive(share),
             may_request,
         );
+        action
     }
 
     fn answer_pull(
@@ -133,7 +152,8 @@ impl SharedMap {
         let may_request = may_request && !self.map.is_busy();
         let may_request = may_request && !self.receiving.avoids(env, peer.origin);
         let may_request = may_request && !self.offers.awaits_other_than(env.now, peer.origin.id);
-        let pull = &self.sending.admit(env.now, *pull);
+        let pull = self.defer_to_stream(peer, *pull);
+        let pull = &self.sending.admit(env.now, pull);
         let sessions = &mut self.sending.sessions;
         let reply = sessions.on_pull(&self.map, peer.origin, pull, advertised.iter().copied());
         if reply.resumed == Some(false) && !self.offers.is_empty() {
@@ -164,7 +184,7 @@ impl SharedMap {
             effects.send(Outgoing::Map(MapOutgoing::Vector {
                 to: peer.receiver(),
                 after: None,
-                ask: may_request && !self.receiving.is_busy(),
+                ask: may_request && self.receiving.may_begin(env, peer.origin),
             }));
         }
     }
@@ -208,21 +228,32 @@ impl SharedMap {
         env: &Env,
         members: &Members,
         effects: &mut Effects,
-        peer: Peer,
+        (peer, delivery): (Peer, Delivery),
         items: Items<'_>,
-    ) {
-        self.observe_chunk(members, peer.origin, items.bytes());
+    ) -> FlowAction {
+        let chunk = items.bytes();
+        self.observe_chunk(members, peer.origin, chunk);
         if self.map.is_busy() || self.sending.sessions.is_rebuilding() {
-            return;
+            return FlowAction::Nothing;
         }
         let before = self.map.latest_position();
-        self.receiving
-            .on_chunk(env, members, effects, &mut self.map, peer, items.bytes());
+        let from = (peer, delivery);
+        let receipt = (self.receiving).on_chunk(env, members, effects, &mut self.map, from, chunk);
         self.receiving.watch(effects, self.repair.timing.timeout());
         if self.map.latest_position() != before && !self.map.is_busy() {
             self.repair.batches.release_all(&mut self.map);
             self.reclaim.enforce_limit(env, &mut self.map);
         }
         self.emit_changes(effects);
+        if (receipt, delivery) == (Receipt::Unwanted, Delivery::Flow)
+            && let Some((ChunkHead { session, .. }, _)) = codec::take(chunk)
+        {
+            let to = peer.receiver();
+            effects.send(Outgoing::Map(MapOutgoing::Cancel { to, session }));
+        }
+        match receipt {
+            Receipt::Accepted => FlowAction::Acknowledge,
+            Receipt::Deferred | Receipt::Unwanted => FlowAction::Nothing,
+        }
     }
 }

@@ -62,7 +62,7 @@ impl Preferred {
 
 /// A peer's share of the link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Share {
+pub(crate) enum Share {
     /// What flow control and the sharing among large transfers allow.
     Normal,
     /// All that flow control allows.

@@ -9,12 +9,14 @@ use super::lag::Lag;
 use super::limits::{max_bytes_with_pushes, refuse_stamp};
 use super::offers::Offers;
 use super::push_budget::{PUSH_PERIOD, PushBudget};
+use super::push_pauses::PushPauses;
 use super::pushing::{PRIMARY_TREE, Pushing};
 use super::receiving::{MAX_PULL_FRONTIERS, Receiving};
 use super::reclaim::Reclaim;
 use super::repair::Repair;
 use super::replication_waits::ReplicationWaits;
 use super::sending::{Peer, Sending};
+use super::sources::Purpose;
 use super::stepping::{Stepping, settle_allocator};
 use super::upkeep::{Upkeep, keep_own_log_open};
 use crate::api::config::Config;
@@ -28,7 +30,9 @@ use crate::base::time::{Instant, UnixTime};
 use crate::context::{Effects, Env, Members, Receiver, SharedBatch, Timer, count};
 #[cfg(feature = "store")]
 use crate::model::replica::StoredReplica;
-use crate::model::replica::{BatchOutcome, Map, OwnLog, Pushed, Run, Wanted, read_wanted};
+use crate::model::replica::{
+    BatchOutcome, Map, OwnLog, Pushed, Run, VectorItem, Wanted, read_wanted,
+};
 use crate::protocol::clock_skew::ClockSkew;
 use crate::protocol::dissemination::trees::served;
 use crate::protocol::failure::votes::Votes;
@@ -44,6 +48,7 @@ pub(crate) struct SharedMap {
     pub(super) repair: Repair,
     pushing: Pushing,
     pub(super) push_budget: PushBudget,
+    pub(super) pauses: PushPauses,
     pub(super) offers: Offers,
     /// The count of writes that were left out of the pushes, as of the last offer.
     pub(super) offered_skips: u64,
@@ -68,6 +73,7 @@ impl SharedMap {
             repair: Repair::default(),
             pushing: Pushing::default(),
             push_budget: PushBudget::default(),
+            pauses: PushPauses::default(),
             offers: Offers::default(),
             offered_skips: 0,
             upkeep: Upkeep::default(),
@@ -161,12 +167,13 @@ impl SharedMap {
             && let Some((to, Some(sender))) = members.locate(Receiver::Member(member))
         {
             let recent = self.sending.recent(&self.map, MAX_PULL_FRONTIERS);
-            self.receiving.ask(env, effects, to, sender, recent);
+            self.receiving
+                .ask(env, effects, (to, sender), Purpose::AntiEntropy, recent);
         }
     }
 
     /// Runs one round: resumes a stalled delta, expires values and collects garbage. `max_retries`
-    /// is as in [`Receiving::resume_stalled`].
+    /// is as in [`Receiving::on_round`].
     pub(crate) fn maintain(
         &mut self,
         env: &Env,
@@ -179,7 +186,7 @@ impl SharedMap {
         self.repair.begin_round(&mut self.map);
         if !self.map.is_busy() {
             self.receiving
-                .resume_stalled(env, members, effects, max_retries);
+                .on_round(env, members, effects, &self.map, max_retries);
         }
         self.receiving.overflow.on_round(env.now);
         self.waits.on_round(members);
@@ -344,6 +351,7 @@ impl SharedMap {
         head: PushHead,
         incoming: &mut Incoming<'_>,
     ) {
+        let (by, mut is_pause) = (incoming.peer.origin.id, false);
         for item in incoming.datagram.items {
             match item {
                 Item::MapRun(batch) => {
@@ -352,9 +360,15 @@ impl SharedMap {
                     if outcome.is_first && env.is_eager() {
                         self.serve(env, members, effects, votes, head, &batch);
                     }
+                    if matches!(outcome.pushed, Pushed::Early(..)) {
+                        self.pause_pushes(env, effects, by, batch.origin);
+                    }
+                }
+                Item::MapBusy(_) => is_pause = true,
+                Item::MapTold(VectorItem::Frontier(writer, _)) if is_pause => {
+                    self.pauses.grant(env, members, incoming.peer, writer);
                 }
                 Item::MapTold(advertised) => {
-                    let by = incoming.peer.origin.id;
                     self.repair
                         .record_advertised(env, effects, &self.map, advertised, by);
                 }
@@ -363,6 +377,16 @@ impl SharedMap {
         }
         self.pushing.forward_when_due(env, members, effects, votes);
         self.emit_changes(effects);
+    }
+
+    /// Asks the sender of an early batch for a pause, if a slow delta carries that writer's log.
+    fn pause_pushes(&mut self, env: &Env, effects: &mut Effects, by: NodeId, writer: Origin) {
+        if !self.pauses.has_requested(env.now, by, writer)
+            && self.receiving.is_catching_up(env, &self.map, writer)
+        {
+            let held = (writer, self.map.frontier(writer));
+            self.pauses.request(env, effects, by, held);
+        }
     }
 
     /// Handles the response to a repair request. Forwards the new batches that were written within
@@ -376,6 +400,7 @@ impl SharedMap {
         incoming: &mut Incoming<'_>,
     ) {
         let peer = incoming.peer;
+        let mut is_duplicate = !self.repair.timing.awaits(peer.origin.id);
         self.repair.timing.on_answer(env, peer.origin.id);
         let segment = served(env, members, PRIMARY_TREE).filter(|_| env.is_eager());
         let head = segment.map(|segment| PushHead {
@@ -385,8 +410,10 @@ impl SharedMap {
         for item in incoming.datagram.items {
             let Item::MapRun(batch) = item else { continue };
             let outcome = self.on_batch(env, members, effects, incoming, &batch, None);
-            if outcome.pushed == Pushed::Applied {
-                self.repair.on_response_progress(env, batch.origin);
+            is_duplicate &= !outcome.is_new;
+            let is_numbered = incoming.datagram.found.flow.is_some();
+            if outcome.pushed == Pushed::Applied || is_numbered {
+                (self.repair).on_response(env, effects, batch.origin, incoming.is_unfinished);
             }
             let forward_head = head.filter(|_| outcome.is_new && is_fresh(env, &batch));
             if let Some(head) = forward_head {
@@ -395,6 +422,9 @@ impl SharedMap {
                     .mark_forwarded(batch.origin, batch.upto, PRIMARY_TREE);
                 self.serve(env, members, effects, votes, head, &batch);
             }
+        }
+        if is_duplicate && incoming.datagram.found.flow.is_none() {
+            self.repair.timing.on_duplicate(env);
         }
         self.pushing.forward_when_due(env, members, effects, votes);
         self.emit_changes(effects);
@@ -491,8 +521,11 @@ impl SharedMap {
 
     /// Handles the repair timer.
     pub(super) fn on_repair_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        let is_syncing = self.receiving.is_busy() && !self.first_sync.is_synced();
         let is_expected = |wanted: Wanted| {
-            self.offers.expects(wanted) || self.receiving.is_fetching_large(wanted.origin)
+            is_syncing
+                || self.offers.expects(wanted)
+                || self.receiving.carries(&self.map, wanted.origin)
         };
         if let Some(member) = self
             .repair

@@ -26,8 +26,8 @@
 //!   peer that missed only recent writes gets batches; any other gets a delta.
 //! - If the advertised frontiers do not account for the peer's hash, the node sends its full
 //!   version vector, which may take several datagrams.
-//! - A delta is requested from one peer at a time, in windows of datagrams that adapt to loss and
-//!   latency.
+//! - A delta travels in a flow, or in requested windows if a peer has no flows. While one is slow,
+//!   other peers are tried too.
 //! - New writes travel down a push tree. Lost ones are requested by version range.
 
 mod clock_quorum;
@@ -36,6 +36,7 @@ mod confirming;
 mod dispatch;
 pub(crate) mod encoding;
 mod exchange;
+mod fetch;
 mod first_sync;
 mod hand_over;
 mod lag;
@@ -44,14 +45,17 @@ mod machine;
 mod offers;
 mod overflow;
 mod push_budget;
+mod push_pauses;
 mod pushing;
 mod receiving;
 mod reclaim;
 mod repair;
 mod replication_waits;
 mod sending;
+mod sources;
 mod spreading;
 mod stepping;
+mod streaming;
 mod sync_evidence;
 mod sync_peers;
 mod syncing;
@@ -59,6 +63,7 @@ mod upkeep;
 
 pub(crate) use commands::NewValue;
 pub(crate) use dispatch::Incoming;
+pub(crate) use hand_over::Share;
 pub(crate) use machine::SharedMap;
 pub use replication_waits::ReplicationWait;
-pub(crate) use sending::Peer;
+pub(crate) use sending::{FlowAction, Peer, Streaming};

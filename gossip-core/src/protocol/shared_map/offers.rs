@@ -221,17 +221,20 @@ impl Offers {
         }
     }
 
-    /// Returns the request that is due, and sets the timer for the next. Call this only while no
-    /// delta is in progress. `timeout` is the time that a local member may take to respond.
+    /// Returns the request that is due, and sets the timer for the next. `timeout` is the time
+    /// that a local member may take to respond. `is_underway` says whether a delta in progress comes
+    /// from a source or carries a writer's versions.
     pub(super) fn poll_request(
         &mut self,
         env: &Env,
         members: &Members,
         effects: &mut Effects,
         timeout: Duration,
+        is_underway: impl Fn(NodeId, Origin) -> bool,
     ) -> Option<DueRequest> {
+        let needs_request = |it: &Offer| it.needs_request() && !is_underway(it.source, it.origin);
         self.request.take_if(|request| request.until <= env.now);
-        let is_due = |offer: &&mut Offer| offer.needs_request() && offer.retry_at <= env.now;
+        let is_due = |offer: &&mut Offer| offer.retry_at <= env.now && needs_request(offer);
         let due = self.offers.iter_mut().find(is_due);
         let due = due.filter(|_| self.request.is_none()).map(|offer| {
             let (origin, is_retry) = (offer.origin, offer.tries > 0);
@@ -248,7 +251,7 @@ impl Offers {
             self.request = Some(Request { origin, to, until });
             DueRequest { to, is_retry }
         });
-        let lacking = self.offers.iter().filter(|offer| offer.needs_request());
+        let lacking = self.offers.iter().filter(|offer| needs_request(offer));
         if let Some(next) = lacking.map(|offer| offer.retry_at).min() {
             let next = self.request.map_or(next, |request| next.max(request.until));
             effects.timers.advance(Timer::Flush, next);

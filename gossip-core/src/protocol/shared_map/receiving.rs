@@ -1,57 +1,39 @@
-//! Fetching deltas: from one peer at a time, with retransmission requests for lost chunks.
+//! Fetching deltas: requests, incoming chunks, and recovery from loss and stalls.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use super::fetch::{Delivery, Fetch, MAX_REORDERED_CHUNKS};
 use super::limits::{limits, refuse_stamp};
 use super::overflow::Overflow;
 use super::sending::{LARGE_TRANSFER_OFFSET, Peer};
+use super::sources::{Purpose, Sources};
 use super::upkeep::keep_own_log_open;
-use crate::base::backoff::Backoff;
 use crate::base::bounded::Bounded;
+use crate::base::codec;
 use crate::base::hlc::Stamp;
 use crate::base::identity::NodeId;
 use crate::base::logging::log;
 use crate::base::origin::Origin;
-use crate::base::rtt::{RttEstimator, moving_average};
-use crate::base::time::{Instant, nanos, part};
+use crate::base::rtt::RttEstimator;
+use crate::base::time::{Instant, part};
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, Receiver, Timer, count};
 use crate::model::membership::{MemberState, Record};
 use crate::model::replica::{
-    ChunkEnd, ChunkHead, ChunkOutcome, DeltaPiece, DeltaReceiver, Map, OwnLog, Pull, VectorItem,
-    Write, read_chunk,
+    ChunkEnd, ChunkHead, ChunkOutcome, DeltaPiece, Map, OwnLog, Pull, VectorItem, read_chunk,
 };
-use crate::protocol::dissemination::timing::REPAIR_GRACE;
 
 /// The maximum number of version vector entries in a request. If more differ, the full vector is
 /// sent.
 pub(super) const MAX_PULL_FRONTIERS: usize = 24;
 
-/// The number of intervals after which a delta is abandoned even if it is progressing, unless it
-/// has delivered [`MIN_DELTA_BYTES_PER_INTERVAL`] bytes per interval. Other peers may have updates
-/// too.
-const MAX_SLOW_DELTA_INTERVALS: u32 = 300;
-const MIN_DELTA_BYTES_PER_INTERVAL: usize = 32 * 1024;
-
-/// The backoff of the retransmission timeout.
-const CHUNK_BACKOFF: Backoff = Backoff {
-    attempts_per_doubling: 1,
-    max_doublings: 4,
-};
-
-/// The minimum retransmission timeout, as a multiple of the average gap between chunks. On a slow
-/// link this exceeds the RTT.
-const CHUNK_GAP_FACTOR: u32 = 4;
-
-/// The number of retransmission requests in a large transfer after which they repeat the version
-/// vector.
-const MAX_BARE_RETRANSMISSIONS: u32 = 2;
-/// About the size of a delta's first window.
-const FIRST_WINDOW_BYTES: usize = 16 * 1024;
-
-/// The maximum number of buffered out-of-order chunks: one full window.
-const MAX_REORDERED_CHUNKS: usize = 64;
+/// The intervals without progress after which a delta no longer holds up others, and after which
+/// it is dropped.
+const SUSPEND_AFTER_INTERVALS: u32 = 2;
+const MAX_STALLED_INTERVALS: u32 = 300;
+/// The minimum number of requests that a sender may ignore before its delta is dropped.
+const MIN_IGNORED_REQUESTS: u32 = 8;
 
 /// The number of intervals for which a peer is avoided after its delta was too large. Its next
 /// delta would most likely be the same.
@@ -59,41 +41,46 @@ const AVOID_PEER_INTERVALS: u32 = 10;
 /// The maximum number of peers that are avoided at once.
 const MAX_AVOIDED_PEERS: usize = 16;
 
-/// Requests deltas, from one peer at a time, and requests their lost chunks again.
+/// A chunk that has overtaken the first chunk of its delta.
+#[derive(Debug)]
+struct EarlyChunk {
+    peer: Origin,
+    head: ChunkHead,
+    bytes: Vec<u8>,
+    delivery: Delivery,
+    arrived: Instant,
+}
+
+/// What has become of a chunk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Receipt {
+    /// It was used or buffered, or is a duplicate.
+    Accepted,
+    /// It is needed, but cannot be taken now.
+    Deferred,
+    /// Its delta is not wanted.
+    Unwanted,
+}
+
+/// Requests deltas and receives them.
 #[derive(Debug, Default)]
 pub(super) struct Receiving {
-    receiver: DeltaReceiver,
-    /// When the delta's first chunk arrived.
-    began: Instant,
-    /// When the delta last grew.
-    progress: Instant,
-    /// The number of rounds in which the delta was found stalled since it last grew.
-    tries: u32,
-    /// When a chunk last arrived or was requested again.
-    heard_at: Instant,
-    /// The number of retransmission requests since the delta last grew.
-    retransmissions: u32,
-    /// Whether the last chunk of a window has arrived out of order, with no request sent since.
-    is_window_over: bool,
-    /// The smoothed gap between two chunks.
-    spacing: Duration,
-    /// When the outstanding request was sent.
-    requested_at: Option<Instant>,
+    sources: Sources,
+    early: Vec<EarlyChunk>,
+    /// The receiver and the time of the outstanding request.
+    requested: Option<(Origin, Instant)>,
     /// The smoothed time from a request to its first chunk.
     rtt: RttEstimator,
     /// When this node last answered a peer's delta request with a request of its own, if no delta
     /// has been applied since.
     counter_requested_at: Option<Instant>,
-    /// The out-of-order chunks, with their senders.
-    ahead: Vec<(Origin, ChunkHead, Vec<u8>)>,
     /// The peers whose deltas were too large, with the time until which each is avoided. Oldest
     /// first.
     avoided_peers: Bounded<(Origin, Instant), MAX_AVOIDED_PEERS>,
     pub(super) overflow: Overflow,
-    /// The sender of the last delta that took several steps to merge.
-    merging: Option<Origin>,
-    /// The writer of the latest large write in the delta that is being received or merged.
-    large_writer: Option<Origin>,
+    /// The sender of the last delta that took several steps to merge, and the writer of its latest
+    /// large write.
+    merging: Option<(Origin, Option<Origin>)>,
     /// The writer of a large write that has just been applied, and the delta's sender.
     large_arrival: Option<(Origin, NodeId)>,
     /// The sender of a delta that has just been applied.
@@ -102,26 +89,45 @@ pub(super) struct Receiving {
     skewed: Option<Origin>,
 }
 
+/// Views and notifications.
 impl Receiving {
-    /// Whether a delta is in progress.
+    /// Whether a delta is in progress and not suspended.
     pub(super) fn is_busy(&self) -> bool {
-        self.receiver.peer().is_some()
+        self.sources.active().next().is_some()
     }
 
-    /// The sender, the bytes received and the start of each delta in progress.
-    pub(super) fn progress(&self) -> impl Iterator<Item = (Origin, usize, Instant)> {
-        let sender = self.receiver.peer().into_iter();
-        sender.map(|sender| (sender, self.receiver.bytes(), self.began))
+    /// Whether a delta from a further peer may begin.
+    pub(super) fn admits(&self, env: &Env, purpose: Purpose) -> bool {
+        self.sources.admits(env, purpose, self.rtt.smoothed())
     }
 
-    /// Whether the delta in progress carries a large write of this writer.
-    pub(super) fn is_fetching_large(&self, origin: Origin) -> bool {
-        self.is_busy() && self.large_writer == Some(origin)
+    /// Whether a delta in progress [carries](Fetch::carries) this writer's log.
+    pub(super) fn carries(&self, map: &Map, writer: Origin) -> bool {
+        self.sources
+            .active()
+            .any(|fetch| fetch.carries(map, writer))
     }
 
-    /// Whether the delta in progress comes from this peer and carries a large write.
+    /// Whether a delta carries writes of this writer, and has run for half an interval.
+    pub(super) fn is_catching_up(&self, env: &Env, map: &Map, writer: Origin) -> bool {
+        let since = env.now.saturating_sub(part(env.config.interval, 2));
+        self.sources.active().any(|fetch| fetch.began <= since) && self.carries(map, writer)
+    }
+
+    /// Whether a delta in progress comes from this peer and carries a large write.
     pub(super) fn is_fetching_large_from(&self, peer: Origin) -> bool {
-        self.receiver.peer() == Some(peer) && self.large_writer.is_some()
+        (self.sources.get(peer)).is_some_and(|fetch| fetch.large_writer.is_some())
+    }
+
+    /// Whether a delta in progress comes from `source` or carries writes of `writer`.
+    pub(super) fn is_fetching(&self, map: &Map, source: NodeId, writer: Origin) -> bool {
+        let mut peers = self.sources.active().filter_map(Fetch::peer);
+        peers.any(|peer| peer.id == source) || self.carries(map, writer)
+    }
+
+    /// The sender, the received bytes and the start of each delta in progress.
+    pub(super) fn progress(&self) -> impl Iterator<Item = (Origin, usize, Instant)> {
+        (self.sources.iter()).filter_map(|it| Some((it.peer()?, it.receiver.bytes(), it.began)))
     }
 
     pub(super) const fn has_large_arrival(&self) -> bool {
@@ -148,36 +154,50 @@ impl Receiving {
         min.max(self.rtt.smoothed().saturating_mul(2))
     }
 
-    /// Drops the delta in progress.
+    /// Drops the deltas in progress.
     pub(super) fn discard(&mut self) {
-        self.receiver.discard();
+        self.sources.discard_all();
     }
 
+    /// Whether dropped deltas wait to be freed.
+    pub(super) fn has_work(&self) -> bool {
+        self.sources.has_work()
+    }
+
+    /// Frees a part of the dropped deltas.
+    pub(super) fn work(&mut self) {
+        self.sources.work();
+    }
+}
+
+/// Requests.
+impl Receiving {
     /// The request that resumes or starts a delta from `peer`.
     pub(super) fn pull(&self, map: &Map, peer: Origin) -> Pull {
-        self.receiver.pull(map, peer)
+        let fetch = self.sources.get(peer);
+        fetch.map_or_else(|| map.pull(true), |fetch| fetch.receiver.pull(map, peer))
     }
 
-    /// Requests a delta from a peer or, if `advertised` is empty, more of the one in progress. Does
-    /// nothing while another delta is in progress, because its sender would abandon that one. A
+    /// Requests a delta from a peer or, if `advertised` is empty, more of the one in progress. A
     /// request for a stalled delta may repeat the version vector entries, because the sender may
     /// have forgotten the session.
     pub(super) fn ask(
         &mut self,
         env: &Env,
         effects: &mut Effects,
-        to: SocketAddr,
-        peer: Origin,
+        (to, peer): (SocketAddr, Origin),
+        purpose: Purpose,
         advertised: Vec<VectorItem>,
     ) {
-        if !self.may_request(env, peer, &advertised) {
+        if !self.may_request(env, peer, purpose, &advertised) {
             return;
         }
-        if !self.is_busy() {
+        if self.sources.get(peer).is_none() {
             // An earlier request may have gone unanswered, so it must not yield an RTT sample.
-            self.requested_at = None;
+            self.requested = None;
+            self.sources.forget_refusals(peer);
         }
-        self.record_request(env.now);
+        self.record_request(env.now, peer);
         let to = Receiver::Peer(to, peer);
         effects.send(Outgoing::Map(if advertised.len() > MAX_PULL_FRONTIERS {
             MapOutgoing::Vector {
@@ -194,22 +214,37 @@ impl Receiving {
         }));
     }
 
-    fn record_request(&mut self, now: Instant) {
-        self.is_window_over = false;
-        self.requested_at.get_or_insert(now);
+    fn record_request(&mut self, now: Instant, peer: Origin) {
+        let fetch = self.sources.get_mut(peer);
+        // A chunk may answer any copy of a repeated request, or none in a flow (Karn's algorithm).
+        let is_ambiguous = fetch.is_some_and(|fetch| {
+            fetch.is_window_over = false;
+            fetch.is_stalled || fetch.delivery == Delivery::Flow
+        });
+        self.requested
+            .take_if(|(to, _)| *to == peer && is_ambiguous);
+        if !is_ambiguous {
+            self.requested.get_or_insert((peer, now));
+        }
     }
 
-    /// Whether the sender of a large write may have dropped the session. It does so first with a
-    /// session that has needed only one window.
-    fn may_be_forgotten(&self) -> bool {
-        self.large_writer.is_some()
-            && (self.retransmissions >= MAX_BARE_RETRANSMISSIONS
-                || self.receiver.bytes() < FIRST_WINDOW_BYTES)
+    fn may_request(
+        &self,
+        env: &Env,
+        peer: Origin,
+        purpose: Purpose,
+        advertised: &[VectorItem],
+    ) -> bool {
+        let is_allowed = match self.sources.get(peer) {
+            Some(fetch) => fetch.is_stalled || advertised.is_empty(),
+            None => self.admits(env, purpose),
+        };
+        is_allowed && !self.avoids(env, peer)
     }
 
-    fn may_request(&self, env: &Env, peer: Origin, advertised: &[VectorItem]) -> bool {
-        let continues = |busy| busy == peer && (advertised.is_empty() || self.tries > 0);
-        self.receiver.peer().is_none_or(continues) && !self.avoids(env, peer)
+    /// Whether anti-entropy may request a new delta from this peer.
+    pub(super) fn may_begin(&self, env: &Env, peer: Origin) -> bool {
+        self.sources.get(peer).is_none() && self.admits(env, Purpose::AntiEntropy)
     }
 
     /// Whether a peer is currently avoided because its delta was too large.
@@ -242,13 +277,17 @@ impl Receiving {
         let pause = part(env.config.interval, 2);
         let is_over = |requested| env.now.saturating_since(requested) >= pause;
         if self.counter_requested_at.is_none_or(is_over)
-            && self.may_request(env, peer.origin, &advertised)
+            && self.may_request(env, peer.origin, Purpose::AntiEntropy, &advertised)
         {
             self.counter_requested_at = Some(env.now);
-            self.ask(env, effects, peer.address, peer.origin, advertised);
+            let to = (peer.address, peer.origin);
+            self.ask(env, effects, to, Purpose::AntiEntropy, advertised);
         }
     }
+}
 
+/// Chunks.
+impl Receiving {
     /// Handles a chunk, then the buffered chunks that it unblocks.
     pub(super) fn on_chunk(
         &mut self,
@@ -256,119 +295,190 @@ impl Receiving {
         members: &Members,
         effects: &mut Effects,
         map: &mut Map,
-        peer: Peer,
+        (peer, delivery): (Peer, Delivery),
         chunk: &[u8],
-    ) {
-        self.take_chunk(env, members, effects, map, peer, chunk);
-        while let Some(next) = self.next_ahead() {
-            let (.., chunk) = self.ahead.swap_remove(next);
-            self.take_chunk(env, members, effects, map, peer, &chunk);
+    ) -> Receipt {
+        let Some((head, _)) = codec::take::<ChunkHead>(chunk) else {
+            return Receipt::Deferred;
+        };
+        // Keep freeing ahead of staging, even if the caller is late with `work`.
+        self.sources.work();
+        let mut fetch = match self.sources.take(peer.origin, head.session) {
+            Some(fetch) => fetch,
+            None => match self.begin(env, (peer.origin, delivery), head, chunk) {
+                Ok(fetch) => fetch,
+                Err(receipt) => return receipt,
+            },
+        };
+        let mut receipt = Receipt::Accepted;
+        if head.receiver == env.sender() && fetch.receiver.is_ahead(peer.origin, &head) {
+            self.sample_rtt(env.now, peer.origin);
+            fetch.on_chunk(env.now);
+            fetch.delivery = delivery;
+            if !fetch.keep_ahead(head, chunk) {
+                receipt = Receipt::Deferred;
+            }
         }
-        let Self {
-            receiver, ahead, ..
-        } = self;
-        if receiver.peer().is_some() {
-            ahead.retain(|(of, head, _)| receiver.is_ahead(*of, head));
+        let mut buffered = None;
+        let mut needs_request = false;
+        loop {
+            let next = buffered.as_deref().unwrap_or(chunk);
+            let chunk = (peer.origin, delivery, next);
+            needs_request |= self.take_chunk(env, members, effects, map, &mut fetch, chunk);
+            buffered = fetch.next_ahead();
+            if buffered.is_none() {
+                break;
+            }
         }
-        if ahead.is_empty() {
-            *ahead = Vec::new();
+        let max_bytes = limits(env, members, 0).bytes;
+        self.sources.put(env, fetch, max_bytes);
+        if needs_request {
+            let to = (peer.address, peer.origin);
+            self.ask(env, effects, to, Purpose::AntiEntropy, Vec::new());
         }
+        self.sources.compare(env, map);
+        receipt
     }
 
-    /// The index of a buffered chunk that continues the delta.
-    fn next_ahead(&self) -> Option<usize> {
-        let of = self.receiver.peer()?;
-        let mut ahead = self.ahead.iter();
-        ahead.position(|(peer, head, _)| *peer == of && self.receiver.continues_with(head))
+    /// Decides whether a chunk that belongs to no delta in progress starts one.
+    fn begin(
+        &mut self,
+        env: &Env,
+        (peer, delivery): (Origin, Delivery),
+        head: ChunkHead,
+        chunk: &[u8],
+    ) -> Result<Fetch, Receipt> {
+        if head.after.is_beginning() && head.end.is_complete() {
+            return Ok(Fetch::new(env.now));
+        }
+        if let Some(ended) = self.sources.end_of(peer, &head) {
+            if ended.completed_as_of.is_some_and(|last| head.as_of <= last) {
+                return Err(Receipt::Accepted);
+            }
+            // Part of it was refused, even if its beginning arrives later.
+            if delivery == Delivery::Flow && ended.completed_as_of.is_none() {
+                return Err(Receipt::Unwanted);
+            }
+        }
+        // A single chunk that asks for a request answers a SYN.
+        let purpose = match head.end == ChunkEnd::Pause && head.after.is_beginning() {
+            true => Purpose::AntiEntropy,
+            false => Purpose::Requested,
+        };
+        if head.receiver != env.sender()
+            || self.avoids(env, peer)
+            || self.sources.get(peer).is_some()
+            || !self.admits(env, purpose)
+        {
+            if delivery == Delivery::Flow {
+                self.sources.record_end(env, peer, head.session, None);
+            }
+            return Err(Receipt::Unwanted);
+        }
+        if !head.after.is_beginning() {
+            self.sample_rtt(env.now, peer);
+            if self.early.len() >= MAX_REORDERED_CHUNKS {
+                return Err(Receipt::Deferred);
+            }
+            self.early.push(EarlyChunk {
+                peer,
+                head,
+                bytes: chunk.to_vec(),
+                delivery,
+                arrived: env.now,
+            });
+            return Err(Receipt::Accepted);
+        }
+        self.sources.forget_end(peer, head.session);
+        let mut fetch = self.sources.begin(env, self.rtt.smoothed());
+        let is_of_delta = |it: &mut EarlyChunk| (it.peer, it.head.session) == (peer, head.session);
+        for early in self.early.extract_if(.., is_of_delta) {
+            fetch.keep_ahead(early.head, &early.bytes);
+        }
+        Ok(fetch)
     }
 
+    /// Adds a chunk to a delta if it continues it. Returns whether the next must be requested.
     fn take_chunk(
         &mut self,
         env: &Env,
         members: &Members,
         effects: &mut Effects,
         map: &mut Map,
-        peer: Peer,
-        chunk: &[u8],
-    ) {
+        fetch: &mut Fetch,
+        (peer, delivery, chunk): (Origin, Delivery, &[u8]),
+    ) -> bool {
         let Some((head, pieces)) = read_chunk(chunk) else {
-            return;
+            return false;
         };
-        let is_whole = head.after.is_beginning() && head.end.is_complete();
-        if !is_whole && self.avoids(env, peer.origin) {
-            return;
-        }
-        let limits = limits(env, members, chunk.len());
-        let me = env.sender();
-        // Other chunks may also overtake the first chunk of a delta.
-        let is_ahead = if self.is_busy() {
-            self.receiver.is_ahead(peer.origin, &head)
-        } else {
-            !head.after.is_beginning()
-        };
-        if head.receiver == me && is_ahead {
-            self.is_window_over |= head.end != ChunkEnd::More;
-            self.sample_rtt(env.now);
-            self.record_chunk(env.now);
-            return self.keep_ahead(peer.origin, head, chunk);
-        }
-        let before = map.merged();
-        let makes_progress = head.after != head.upto;
-        let begins = !self.is_busy();
+        let (before, limits) = (map.merged(), limits(env, members, chunk.len()));
         let last = (head.upto.offset > 0).then(|| pieces.clone().last());
-        if begins {
-            self.large_writer = None;
-        }
-        let outcome = self
-            .receiver
-            .accept(map, me, peer.origin, &head, pieces, limits);
+        let outcome = (fetch.receiver).accept(map, env.sender(), peer, &head, pieces, limits);
         count_merged(effects, map, before);
         if let (ChunkOutcome::Kept | ChunkOutcome::Ask, Some(Some(piece))) = (outcome, last)
             && let DeltaPiece::Write {
                 origin,
                 total,
                 offset,
-                bytes,
+                ..
             } = piece
             && total > LARGE_TRANSFER_OFFSET
         {
-            let is_held = |version| version <= map.frontier(origin);
-            if offset == 0 && Write::version_in(bytes).is_some_and(is_held) {
+            fetch.large_writer = Some(origin);
+            if offset == 0 && fetch.is_redundant(map) {
                 // The delta answers a request from before this write arrived (rule M6g).
-                return self.receiver.discard();
+                fetch.receiver.discard();
             }
-            self.large_writer = Some(origin);
         }
+        if delivery == Delivery::Flow && fetch.peer().is_none() {
+            let is_complete = matches!(
+                outcome,
+                ChunkOutcome::Merging | ChunkOutcome::Applied { .. }
+            );
+            let as_of = is_complete.then_some(head.as_of);
+            self.sources.record_end(env, peer, head.session, as_of);
+        }
+        // Empty chunks are not progress, so a peer cannot use them to block requests to others.
+        let makes_progress = head.after != head.upto && fetch.peer().is_some();
         match outcome {
-            ChunkOutcome::Kept if makes_progress => self.record_progress(env, begins),
-            ChunkOutcome::Ask if makes_progress => {
-                self.record_progress(env, begins);
-                self.ask(env, effects, peer.address, peer.origin, Vec::new());
+            ChunkOutcome::Kept | ChunkOutcome::Ask if makes_progress => {
+                self.sample_rtt(env.now, peer);
+                fetch.on_progress(env.now);
+                let needs_request = outcome == ChunkOutcome::Ask;
+                fetch.delivery = if needs_request {
+                    Delivery::Window
+                } else {
+                    delivery
+                };
+                return needs_request;
             }
-            // Empty chunks are not progress, so a peer cannot use them to block requests to others.
-            ChunkOutcome::Kept | ChunkOutcome::Ask => {}
-            ChunkOutcome::Merging => self.merging = Some(peer.origin),
+            ChunkOutcome::Merging => self.merging = Some((peer, fetch.large_writer)),
             ChunkOutcome::Applied { latest, own } => {
-                self.on_applied(env, effects, map, peer.origin, latest, own);
+                self.on_applied(env, effects, map, (peer, fetch.large_writer), latest, own);
             }
             ChunkOutcome::TooFarAhead(origin, stamp) => {
-                self.skewed = Some(peer.origin);
+                self.skewed = Some(peer);
                 refuse_stamp(env, members, effects, origin.id, stamp);
             }
-            ChunkOutcome::TooLarge => self.avoid(env, effects, peer.origin),
-            ChunkOutcome::Unrelated | ChunkOutcome::Outdated | ChunkOutcome::Inconsistent => {}
+            ChunkOutcome::TooLarge => self.avoid(env, effects, peer),
+            ChunkOutcome::Kept
+            | ChunkOutcome::Ask
+            | ChunkOutcome::Unrelated
+            | ChunkOutcome::Outdated
+            | ChunkOutcome::Inconsistent => {}
         }
+        false
     }
 
     /// Runs the next step of the map's long operations, such as merging a received delta.
     pub(super) fn merge(&mut self, env: &Env, effects: &mut Effects, map: &mut Map) {
         let before = map.merged();
         match (map.work(), self.merging) {
-            (Some(ChunkOutcome::Applied { latest, own }), Some(peer)) => {
+            (Some(ChunkOutcome::Applied { latest, own }), Some(source)) => {
                 count_merged(effects, map, before);
-                self.on_applied(env, effects, map, peer, latest, own);
+                self.on_applied(env, effects, map, source, latest, own);
             }
-            (Some(ChunkOutcome::TooLarge), Some(peer)) => self.avoid(env, effects, peer),
+            (Some(ChunkOutcome::TooLarge), Some((peer, _))) => self.avoid(env, effects, peer),
             (outcome, _) => debug_assert_eq!(outcome, None, "a merge begins with a chunk"),
         }
     }
@@ -378,164 +488,144 @@ impl Receiving {
         env: &Env,
         effects: &mut Effects,
         map: &mut Map,
-        peer: Origin,
+        (peer, large_writer): (Origin, Option<Origin>),
         latest: Stamp,
         own: OwnLog,
     ) {
         self.overflow.on_applied(peer.id);
         self.counter_requested_at = None;
         self.applied = Some(peer);
-        if !self.is_busy()
-            && let Some(writer) = self.large_writer.take()
-        {
+        if let Some(writer) = large_writer {
             self.large_arrival = Some((writer, peer.id));
         }
+        self.sources.discard(env, |fetch| fetch.is_redundant(map));
         count(&mut effects.metrics.map_deltas_applied);
         log!(debug, effects.logger, "repair", "applied a map delta", peer = %peer.id);
         let _ = effects.hlc.observe(&env.clock, env.now, latest);
         keep_own_log_open(env, effects, map, own);
     }
 
-    /// Whether dropped deltas wait to be freed.
-    pub(super) const fn has_work(&self) -> bool {
-        self.receiver.has_work()
-    }
-
-    /// Frees a part of the dropped deltas.
-    pub(super) fn work(&mut self) {
-        self.receiver.work();
-    }
-
-    /// Buffers a chunk that has overtaken others, which may be late or lost.
-    fn keep_ahead(&mut self, of: Origin, head: ChunkHead, chunk: &[u8]) {
-        let chunk_id = (of, head.session, head.after);
-        let is_same = |of, known: &ChunkHead| (of, known.session, known.after) == chunk_id;
-        // Of two chunks at one position, keep the later: the earlier may be stale by now.
-        self.ahead
-            .retain(|(of, known, _)| !is_same(*of, known) || known.as_of >= head.as_of);
-        let is_new = (self.ahead.iter()).all(|(of, known, _)| !is_same(*of, known));
-        if is_new && self.ahead.len() < MAX_REORDERED_CHUNKS {
-            self.ahead.push((of, head, chunk.to_vec()));
-        }
-    }
-
     /// Takes an RTT sample if the chunk answers a request. Loss can only inflate a sample.
-    fn sample_rtt(&mut self, now: Instant) {
-        if let Some(requested_at) = self.requested_at.take() {
+    fn sample_rtt(&mut self, now: Instant, peer: Origin) {
+        if let Some((_, requested_at)) = self.requested.take_if(|(to, _)| *to == peer) {
             self.rtt
                 .update_with_upper_bound(now.saturating_since(requested_at));
         }
     }
+}
 
-    fn record_progress(&mut self, env: &Env, begins: bool) {
-        self.sample_rtt(env.now);
-        self.progress = env.now;
-        self.tries = 0;
-        if begins {
-            self.began = env.now;
-            self.spacing = Duration::ZERO;
-        } else {
-            self.record_chunk(env.now);
-        }
-        (self.heard_at, self.retransmissions) = (env.now, 0);
-    }
-
-    /// Records when a chunk arrived, in order or not. This postpones retransmission: while chunks
-    /// keep arriving, the missing ones may too.
-    fn record_chunk(&mut self, now: Instant) {
-        if self.retransmissions == 0 {
-            let since = now.saturating_since(self.heard_at);
-            self.spacing = moving_average(self.spacing, since);
-        }
-        self.heard_at = now;
-    }
-
+/// Loss and stalls.
+impl Receiving {
     /// Sets the retransmission timer.
     pub(super) fn watch(&mut self, effects: &mut Effects, timeout: Duration) {
-        let due = self.is_busy().then(|| self.retransmit_at(timeout));
-        effects.timers.set(Timer::Gap, due);
+        let (rtt, timeout) = (self.rtt.smoothed(), self.timeout(timeout));
+        let due = (self.sources.iter()).filter_map(|fetch| fetch.retransmit_at(rtt, timeout));
+        effects.timers.set(Timer::Gap, due.min());
     }
 
-    /// The retransmission deadline, with exponential backoff.
-    fn retransmit_at(&self, timeout: Duration) -> Instant {
-        // After the end of a window, only reordered chunks can still arrive (RFC 8985, 6.2).
-        let timeout = match self.is_window_over {
-            true => REPAIR_GRACE.max(part(self.rtt.smoothed(), 4)),
-            false => self.timeout(timeout),
-        };
-        let timeout = timeout.max(self.spacing.saturating_mul(CHUNK_GAP_FACTOR));
-        let pause = CHUNK_BACKOFF.delay(timeout, self.retransmissions);
-        self.heard_at.saturating_add(pause)
-    }
-
-    /// Handles the retransmission timeout by requesting the delta again from its cursor. A gap does
+    /// Handles the retransmission timeout by requesting a delta again from its cursor. A gap does
     /// not trigger this immediately, because each request draws a whole window of datagrams.
     pub(super) fn on_gap_due(
         &mut self,
         env: &Env,
         members: &Members,
         effects: &mut Effects,
-        timeout: Duration,
+        min_timeout: Duration,
     ) {
-        let Some(peer) = self.receiver.peer() else {
-            return;
-        };
-        if env.now >= self.retransmit_at(timeout) {
-            let to = members.table.get(peer.id).and_then(Record::address);
-            match to {
-                Some(to) if self.may_be_forgotten() => {
-                    self.record_request(env.now);
+        let (rtt, timeout) = (self.rtt.smoothed(), self.timeout(min_timeout));
+        let is_due =
+            |it: &&mut Fetch| (it.retransmit_at(rtt, timeout)).is_some_and(|at| at <= env.now);
+        let due: Vec<(Origin, bool)> = (self.sources.iter_mut().filter(is_due))
+            .filter_map(|fetch| Some((fetch.peer()?, fetch.on_retransmission(env.now))))
+            .collect();
+        for (peer, may_be_forgotten) in due {
+            match members.table.get(peer.id).and_then(Record::address) {
+                Some(to) if may_be_forgotten => {
+                    self.record_request(env.now, peer);
                     effects.send(Outgoing::Map(MapOutgoing::Vector {
                         to: Receiver::Peer(to, peer),
                         after: None,
                         ask: true,
                     }));
                 }
-                Some(to) => self.ask(env, effects, to, peer, Vec::new()),
+                Some(to) => self.ask(env, effects, (to, peer), Purpose::AntiEntropy, Vec::new()),
                 None => {}
             }
-            self.retransmissions = self.retransmissions.saturating_add(1);
-            self.heard_at = env.now;
         }
-        self.watch(effects, timeout);
+        self.watch(effects, min_timeout);
     }
 
-    /// Requests a stalled delta again. `max_retries` is the number of unanswered requests that the
-    /// measured loss rate could explain. The delta is dropped if
-    /// - its sender is gone,
-    /// - more than `max_retries` requests have gone unanswered, or
-    /// - it takes far too long.
-    pub(super) fn resume_stalled(
+    /// Records that a peer is running and reachable.
+    pub(super) fn on_heard(&mut self, peer: Origin) {
+        if let Some(fetch) = self.sources.get_mut(peer) {
+            fetch.is_heard = true;
+        }
+    }
+
+    /// Requests the stalled deltas again (rule M8). `max_retries` is the number of unanswered
+    /// requests that the measured loss rate could explain.
+    pub(super) fn on_round(
         &mut self,
         env: &Env,
         members: &Members,
         effects: &mut Effects,
+        map: &Map,
         max_retries: Option<u32>,
     ) {
-        let Some(peer) = self.receiver.peer() else {
-            // Drop leftover chunks of deltas that have ended or never started.
-            self.ahead = Vec::new();
-            return;
+        self.sources.on_round(env.now);
+        let patience = self.timeout(Duration::ZERO).saturating_mul(2);
+        let suspend_after = env.link_intervals(SUSPEND_AFTER_INTERVALS).max(patience);
+        let is_old = |it: &mut EarlyChunk| match it.delivery {
+            Delivery::Window => true,
+            Delivery::Flow => env.now.saturating_since(it.arrived) > suspend_after,
         };
-        let age = env.now.saturating_since(self.began);
-        let intervals = nanos(age).div_euclid(nanos(env.config.interval).max(1));
-        let intervals = usize::try_from(intervals).unwrap_or(usize::MAX);
-        let is_slow =
-            self.receiver.bytes() < intervals.saturating_mul(MIN_DELTA_BYTES_PER_INTERVAL);
-        if age > env.intervals(MAX_SLOW_DELTA_INTERVALS) && is_slow {
-            return self.receiver.discard();
+        for early in self.early.extract_if(.., is_old) {
+            if early.delivery == Delivery::Flow {
+                // It was acknowledged, so its delta can no longer complete.
+                (self.sources).record_end(env, early.peer, early.head.session, None);
+            }
         }
-        let stalled: Duration = env.now.saturating_since(self.progress);
-        if stalled < part(env.config.interval, 2) {
-            return;
+        self.early.shrink_to_fit();
+        let mut stalled = Vec::new();
+        for fetch in self.sources.iter_mut() {
+            let waited = env.now.saturating_since(fetch.progress);
+            let is_heard = core::mem::take(&mut fetch.is_heard);
+            fetch.is_stalled = waited
+                >= match fetch.delivery {
+                    Delivery::Window => part(env.config.interval, 2),
+                    Delivery::Flow => env.link_intervals(1).max(patience),
+                };
+            let sender = fetch.peer().and_then(|peer| members.table.get(peer.id));
+            let is_live = sender.is_some_and(|record| record.state() == MemberState::Live);
+            fetch.is_stalled |= !is_live && waited >= part(env.config.interval, 2);
+            fetch.is_suspended = waited >= suspend_after || fetch.is_stalled && !is_live;
+            if fetch.is_stalled {
+                fetch.ignored_requests = fetch.ignored_requests.saturating_add(is_heard.into());
+                stalled.extend(fetch.peer());
+            }
         }
-        self.tries = self.tries.saturating_add(1);
-        let max_retries = max_retries.unwrap_or(u32::MAX);
-        let is_alive = |record: &&Record| record.state() == MemberState::Live;
-        let record = members.table.get(peer.id).filter(is_alive);
-        match record.and_then(Record::address) {
-            Some(to) if self.tries <= max_retries => self.ask(env, effects, to, peer, Vec::new()),
-            _ => self.receiver.discard(),
+        let max_retries = max_retries.unwrap_or(u32::MAX).max(MIN_IGNORED_REQUESTS);
+        self.sources.discard(env, |fetch| {
+            let may_return = |peer: Origin| {
+                members.table.get(peer.id).is_some_and(|record| {
+                    matches!(record.state(), MemberState::Live | MemberState::Down)
+                        && record.log().generation() <= peer.generation
+                })
+            };
+            fetch.is_stalled
+                && (!fetch.peer().is_some_and(may_return)
+                    || fetch.ignored_requests > max_retries
+                    || env.now.saturating_since(fetch.progress)
+                        > env.intervals(MAX_STALLED_INTERVALS)
+                    || fetch.is_redundant(map))
+        });
+        stalled.retain(|peer| self.sources.get(*peer).is_some());
+        for peer in stalled {
+            let is_alive = |record: &&Record| record.state() == MemberState::Live;
+            let record = members.table.get(peer.id).filter(is_alive);
+            if let Some(to) = record.and_then(Record::address) {
+                self.ask(env, effects, (to, peer), Purpose::AntiEntropy, Vec::new());
+            }
         }
     }
 }

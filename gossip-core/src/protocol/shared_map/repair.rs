@@ -272,16 +272,26 @@ impl Repair {
         has_any
     }
 
-    /// Postpones an origin's next request while a response is making progress on it. On a slow
-    /// link, a response takes longer than an RTT.
-    pub(super) fn on_response_progress(&mut self, env: &Env, origin: Origin) {
+    /// Restarts the timer of an origin's next request, because a response is making progress on it
+    /// or has more to deliver. On a slow link, a response takes longer than an RTT.
+    pub(super) fn on_response(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        origin: Origin,
+        is_unfinished: bool,
+    ) {
         if let Some(pending) = self
             .pending
             .get_mut(origin)
             .filter(|pending| pending.tries > 0)
         {
             let next = self.timing.next(env, pending.tries);
-            pending.postpone(next);
+            pending.reschedule(next);
+            effects.timers.advance(Timer::Repair, next);
+            if is_unfinished {
+                pending.await_rest(env);
+            }
         }
     }
 }

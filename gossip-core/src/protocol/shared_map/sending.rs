@@ -8,7 +8,10 @@ use crate::base::bounded::Bounded;
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, nanos, part};
 use crate::context::{Effects, MapOutgoing, Outgoing, Receiver};
-use crate::model::replica::{Ask, ChunkEnd, DeltaSender, Map, Pull, ReplicaSummary, VectorItem};
+use crate::model::replica::{
+    Ask, ChunkEnd, Cursor, DeltaSender, Map, Pull, ReplicaSummary, VectorItem,
+};
+use crate::protocol::flow::Flow;
 use crate::wire::datagram::Encoder;
 use crate::wire::message::{Item, MapSummary};
 
@@ -27,6 +30,8 @@ pub(crate) struct Peer {
     pub(crate) awaits_vector: bool,
     /// Whether the map holds a write that this peer cannot decode (rule M6h).
     pub(crate) is_outdated: bool,
+    /// The delta that this peer is receiving. Set only for requests and SYNs.
+    pub(crate) streaming: Option<Streaming>,
 }
 
 impl Peer {
@@ -34,6 +39,56 @@ impl Peer {
     pub(super) fn receiver(&self) -> Receiver {
         Receiver::Peer(self.address, self.origin)
     }
+}
+
+/// The delta that a flow is delivering to a peer.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Streaming {
+    pub(super) session: u32,
+    /// The part of the stream that is encoded but not acknowledged, if any.
+    retained: Option<(Cursor, Cursor)>,
+    /// Whether all of it has had time to arrive.
+    is_sent: bool,
+}
+
+impl Streaming {
+    pub(crate) fn of(now: Instant, flow: &Flow) -> Option<Self> {
+        let stream = flow.stream?;
+        Some(Self {
+            session: stream.session,
+            retained: flow.oldest_chunk().map(|oldest| (oldest, stream.next)),
+            is_sent: flow.has_sent_stream(now),
+        })
+    }
+
+    /// Whether a request shows that the rest of the delta is of no use to the peer.
+    pub(super) fn is_ended_by(&self, pull: &Pull) -> bool {
+        match (pull.session, pull.ask) {
+            (0, Ask::Nothing) => false,
+            // The request for the next delta may overtake the last acknowledgement.
+            (0, Ask::News | Ask::Delta) => self.is_sent,
+            (session, Ask::Nothing) => session == self.session,
+            (_, Ask::News | Ask::Delta) => !self.answers(pull),
+        }
+    }
+
+    /// Whether the flow will deliver what a request to resume asks for.
+    pub(super) fn answers(&self, pull: &Pull) -> bool {
+        let covers = |(from, to): (Cursor, Cursor)| {
+            (from.sort_key()..=to.sort_key()).contains(&pull.cursor.sort_key())
+        };
+        pull.session == self.session && self.retained.is_some_and(covers)
+    }
+}
+
+/// What a message means for the flows to and from its sender.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FlowAction {
+    Nothing,
+    /// The datagram need not be retransmitted.
+    Acknowledge,
+    /// The delta that the sender is being sent is of no use to it.
+    StopStream,
 }
 
 /// Advertises the map's digest and serves deltas to peers, with flow control.
@@ -59,7 +114,7 @@ pub(super) struct Postponed {
     pub(super) left: u32,
 }
 
-/// The flow control window: the number of chunks sent in response to one request (rule M6c).
+/// The number of chunks sent in response to one request of a peer that has no flow (rule M6c).
 ///
 /// It grows by a quarter if the previous window arrived in full and the next request is quick:
 /// within [`QUICK_REQUEST_TIME`], or 1.5 times the fastest so far. It therefore holds little more
@@ -176,8 +231,7 @@ impl Sending {
     /// Tracks the large transfers. Call this after a session has written a chunk.
     pub(super) fn on_chunk_sent(&mut self, now: Instant, session: (Origin, u32), end: ChunkEnd) {
         let (peer, _) = session;
-        let is_large =
-            end == ChunkEnd::Pause && self.sessions.offset(session) > LARGE_TRANSFER_OFFSET;
+        let is_large = !end.is_complete() && self.sessions.offset(session) > LARGE_TRANSFER_OFFSET;
         if is_large || end.is_complete() {
             self.large_transfers.retain(|(other, _)| *other != peer);
         }

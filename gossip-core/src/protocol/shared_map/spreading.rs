@@ -6,6 +6,7 @@ use super::dispatch::Incoming;
 use super::machine::SharedMap;
 use super::offers::{DueRequest, is_local};
 use super::receiving::MAX_PULL_FRONTIERS;
+use super::sources::Purpose;
 use crate::context::{Effects, Env, Members, Receiver};
 use crate::model::membership::segment::Segment;
 use crate::model::replica::VectorItem;
@@ -66,15 +67,18 @@ impl SharedMap {
             return;
         }
         self.offers.forward(env, members, effects, votes, &self.map);
-        if self.receiving.is_busy() {
+        if !self.receiving.admits(env, Purpose::Requested) {
             return;
         }
         let timeout = self.receiving.timeout(self.repair.timing.timeout());
-        if let Some(request) = self.offers.poll_request(env, members, effects, timeout)
+        let is_underway = |source, writer| self.receiving.is_fetching(&self.map, source, writer);
+        if let Some(request) =
+            (self.offers).poll_request(env, members, effects, timeout, is_underway)
             && let Some((to, Some(peer))) = members.locate(Receiver::Member(request.to))
         {
             let frontiers = self.frontiers_for(request);
-            self.receiving.ask(env, effects, to, peer, frontiers);
+            self.receiving
+                .ask(env, effects, (to, peer), Purpose::Requested, frontiers);
         }
     }
 

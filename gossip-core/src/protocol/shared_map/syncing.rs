@@ -2,6 +2,7 @@
 
 use super::machine::SharedMap;
 use super::sending::summary_of;
+use super::sources::Purpose;
 use super::sync_evidence::Dot;
 use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
@@ -57,7 +58,7 @@ impl SharedMap {
             self.first_sync.on_covered(peer);
         }
         let sources = (self.first_sync).review(env, members, effects, &mut self.map);
-        if !self.is_transferring() {
+        if self.receiving.admits(env, Purpose::AntiEntropy) {
             for member in sources {
                 self.request_delta(env, members, effects, member);
             }

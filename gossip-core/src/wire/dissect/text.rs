@@ -108,6 +108,9 @@ impl fmt::Display for Dissection<'_> {
         let sender = self.datagram.sender;
         let from = format!("from {} ({})", sender.id, sender.generation);
         let items = self.datagram.items.bytes();
+        if let Some(head) = self.datagram.found.flow {
+            write!(f, "flow datagram {}: ", head.number)?;
+        }
         match self.datagram.message {
             Message::Heartbeat { counter } => {
                 let (id, generation_bits) = (
@@ -187,6 +190,14 @@ impl fmt::Display for Dissection<'_> {
                     head.tree, head.segment
                 )?;
                 AllItems(items).try_for_each(|item| fmt::Display::fmt(&item, f))
+            }
+            Message::Flow(_) => Ok(()),
+            Message::FlowAck(ack) => {
+                let (number, earlier) = (ack.number, ack.earlier);
+                write!(
+                    f,
+                    "flow acknowledgement {from}: {number}, earlier {earlier:#x}"
+                )
             }
             Message::MapPull => {
                 write!(f, "map pull {from}")?;
@@ -307,6 +318,7 @@ impl fmt::Display for AnyItem<'_> {
                 write!(f, "\n  has removed the receiver at generation {generation}")
             }
             Self::Known(Item::Echo(token)) => write!(f, "\n  echoes {token:08x}"),
+            Self::Known(Item::MapBusy(_)) => write!(f, "\n  receiving a map delta"),
             Self::Known(Item::Beat(bytes)) => {
                 write!(
                     f,

@@ -38,6 +38,11 @@ pub struct Cursor {
 }
 
 impl Cursor {
+    /// Orders the positions of one stream.
+    pub(crate) const fn sort_key(&self) -> (u32, u32, u64, u32) {
+        (self.live_set, self.segments, self.position, self.offset)
+    }
+
     /// Whether nothing of the stream has been sent before this position.
     #[must_use]
     pub fn is_beginning(&self) -> bool {

@@ -95,6 +95,11 @@ impl Reassembly {
         self.len
     }
 
+    /// The writer and the first bytes of the unfinished write.
+    pub(super) fn start(&self) -> Option<(Origin, &[u8])> {
+        Some((self.write?.0, self.blocks.first()?))
+    }
+
     /// Adds a fragment. One at offset 0 discards an unfinished write, which the sender dropped.
     pub(crate) fn add(
         &mut self,

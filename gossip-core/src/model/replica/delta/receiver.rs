@@ -3,7 +3,7 @@
 //! A partial delta may declare versions dead whose replacements have not arrived yet, so nothing is
 //! applied or visible before the last chunk.
 //!
-//! One delta is staged at a time, and it may be discarded at any moment. Chunks are accepted in
+//! A receiver stages one delta at a time, and it may be discarded at any moment. Chunks are accepted in
 //! stream order. Only the original sender can resume a delta, because each replica has its own
 //! apply order.
 
@@ -23,6 +23,9 @@ use crate::model::replica::map::Map;
 use crate::model::replica::overhead;
 use crate::model::replica::storage::logs::Frontier;
 use crate::model::replica::write::Write;
+
+/// The maximum number of whole writes in a [sample](DeltaReceiver::sample).
+const SAMPLED_WRITES: usize = 64;
 
 /// The result of accepting a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,13 +108,40 @@ impl DeltaReceiver {
         self.delta.as_ref().map(|delta| delta.peer)
     }
 
+    /// The session number of the partly received delta.
+    #[must_use]
+    pub fn session(&self) -> Option<u32> {
+        self.delta.as_ref().map(|delta| delta.session)
+    }
+
+    /// The sender's position when it built the last accepted chunk.
+    #[must_use]
+    pub fn as_of(&self) -> u64 {
+        self.delta.as_ref().map_or(0, |delta| delta.as_of)
+    }
+
+    /// Some received writes: the unfinished one, the last, and others at even distances. Yields the
+    /// writer and the version of each, and the bytes of the delta that it stands for.
+    pub fn sample(&self) -> impl Iterator<Item = (Origin, u64, usize)> {
+        self.delta.iter().flat_map(|delta| {
+            let (writes, fragments) = (&delta.content.writes, &delta.fragments);
+            let step = writes.len().div_ceil(SAMPLED_WRITES).max(1);
+            let whole = (0..writes.len()).rev().step_by(step).filter_map(move |at| {
+                let (origin, bytes) = writes.get(at)?;
+                Some((*origin, &**bytes, bytes.len().saturating_mul(step)))
+            });
+            let unfinished = (fragments.start()).map(|(origin, it)| (origin, it, fragments.len()));
+            (unfinished.into_iter().chain(whole))
+                .filter_map(|(origin, bytes, size)| Some((origin, Write::version_in(bytes)?, size)))
+        })
+    }
+
     /// Whether a chunk belongs to the partly received delta but has overtaken earlier chunks.
     #[must_use]
     pub fn is_ahead(&self, peer: Origin, head: &ChunkHead) -> bool {
-        let sort_key = |at: &Cursor| (at.live_set, at.segments, at.position, at.offset);
         self.delta.as_ref().is_some_and(|delta| {
             (delta.peer, delta.session) == (peer, head.session)
-                && sort_key(&delta.cursor) < sort_key(&head.after)
+                && delta.cursor.sort_key() < head.after.sort_key()
                 && head.as_of >= delta.as_of
                 && !delta.continues_with(head)
         })

@@ -62,6 +62,8 @@ pub struct DeltaSender {
     was_interrupted: bool,
     /// Obsolete lists of live versions that are too large to free at once.
     dropped: Vec<LiveSetBuilder>,
+    /// The sessions that are being streamed, least recently used first.
+    protected: Vec<(Origin, u32)>,
 }
 
 #[derive(Clone, Debug)]
@@ -134,7 +136,15 @@ impl DeltaSender {
             return self.serve(map, pull, session, Some(has_all), None);
         }
         // A digest must not restart a session whose snapshot the peer is still fetching.
-        let may_restart = |session: &Session| !session.is_resumed || session.snapshot.is_none();
+        let streamed = self
+            .protected
+            .iter()
+            .find(|(other, _)| *other == peer)
+            .copied();
+        let may_restart = |session: &Session| {
+            (!session.is_resumed || session.snapshot.is_none())
+                && streamed != Some((peer, session.number))
+        };
         if pull.session == 0
             && let Some(mut session) = self.take_session(|session| {
                 is_same(session) && session.is_known() && may_restart(session)
@@ -187,6 +197,21 @@ impl DeltaSender {
         self.conclude(map, pull, session)
     }
 
+    /// Protects a session from being evicted, and from being restarted by a digest, while its chunks
+    /// are sent without further requests. This replaces the peer's earlier protected session.
+    pub fn protect(&mut self, session: (Origin, u32)) {
+        self.release(session.0);
+        if self.protected.len() >= MAX_DELTA_SESSIONS {
+            self.protected.remove(0);
+        }
+        self.protected.push(session);
+    }
+
+    /// Ends the protection of a peer's session.
+    pub fn release(&mut self, peer: Origin) {
+        self.protected.retain(|(other, _)| *other != peer);
+    }
+
     /// Releases the snapshots of idle sessions, which may hold large writes that the map has
     /// dropped. Call this once per round.
     pub fn on_round(&mut self) {
@@ -204,7 +229,10 @@ impl DeltaSender {
     /// Inserts a session as the most recently used, evicting another if necessary.
     fn keep(&mut self, map: &Map, session: Session) {
         // Requests for other deltas must not evict a large transfer, so each kind has its own limits.
-        let is_of_kind = |other: &Session| other.is_large_transfer() == session.is_large_transfer();
+        let is_free = |other: &Session| !self.protected.contains(&(other.peer, other.number));
+        let is_of_kind = |other: &Session| {
+            other.is_large_transfer() == session.is_large_transfer() && is_free(other)
+        };
         let is_of_peer = |other: &Session| other.peer == session.peer && is_of_kind(other);
         let of_peer = self.sessions.iter().filter(|other| is_of_peer(other));
         let evicted = if of_peer.count() >= MAX_DELTA_SESSIONS_PER_PEER {
@@ -218,7 +246,9 @@ impl DeltaSender {
             spare.map(|(at, _)| at).filter(|_| is_full)
         };
         // A session changes its kind when it takes or releases a snapshot.
-        let evicted = evicted.or((self.sessions.len() >= 2 * MAX_DELTA_SESSIONS).then_some(0));
+        let is_full = self.sessions.len() >= 2 * MAX_DELTA_SESSIONS;
+        let oldest = || self.sessions.iter().position(is_free).unwrap_or(0);
+        let evicted = evicted.or_else(|| is_full.then(oldest));
         if let Some(evicted) = evicted {
             self.dropped.push(self.sessions.remove(evicted).live_set);
             self.free_dropped(&mut map.budget());

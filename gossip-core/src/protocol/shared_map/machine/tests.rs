@@ -125,6 +125,7 @@ impl Side {
             address: self.context.env.address,
             awaits_vector: false,
             is_outdated: false,
+            streaming: None,
         }
     }
 
@@ -173,6 +174,7 @@ impl Side {
             peer,
             datagram: &datagram,
             budget: &mut MemoryBudget::of(body.len()),
+            is_unfinished: false,
         };
         let (env, members, effects) = (&context.env, &context.members, &mut context.effects);
         map.on_message(env, members, effects, &Votes::default(), incoming);
@@ -186,7 +188,7 @@ impl Side {
         let head = Message::Push(PushHead { tree, segment });
         let mut encoder =
             Encoder::new(Space::all(&mut body), other.context.env.sender(), head).unwrap();
-        other.map.write_summary(&mut encoder);
+        other.map.write_summary(&other.context.env, &mut encoder);
         let len = encoder.len();
         let datagram = Datagram::decode(&body[..len]).unwrap();
         let advertised = datagram.found.map;
@@ -527,21 +529,36 @@ fn an_unanswered_request_yields_no_rtt_sample() {
 }
 
 #[test]
-fn a_stalled_delta_is_retried_then_abandoned() {
+fn a_stalled_delta_is_kept_while_its_sender_is_silent() {
     let (mut a, mut b) = pair(|_| ());
     begin_delta(&mut a, &mut b);
     b.maintain(Some(1));
     assert!(b.messages().is_empty(), "it has only just begun");
-    b.wait(INTERVAL_MS / 2);
-    b.maintain(Some(1));
-    assert!(matches!(b.messages()[..], [MapOutgoing::Pull { .. }]));
-    assert!(b.map.receiving.is_busy());
-    b.maintain(Some(1));
-    assert!(!b.map.receiving.is_busy() && b.messages().is_empty());
+    for _ in 0..20 {
+        b.wait(INTERVAL_MS);
+        b.maintain(Some(1));
+        assert!(matches!(b.messages()[..], [MapOutgoing::Pull { .. }]));
+    }
+    assert!(!b.map.receiving.is_busy(), "it holds up no other delta");
+    assert_ne!(b.map.receiving.pull(&b.map.map, a.peer().origin).session, 0);
 }
 
 #[test]
-fn only_one_delta_is_requested_at_a_time() {
+fn a_stalled_delta_is_abandoned_if_its_sender_ignores_the_requests() {
+    let (mut a, mut b) = pair(|_| ());
+    begin_delta(&mut a, &mut b);
+    let requests = (0..20).map(|_| {
+        b.wait(INTERVAL_MS);
+        b.map.receiving.on_heard(a.peer().origin);
+        b.maintain(Some(1));
+        b.messages().len()
+    });
+    assert_eq!(requests.sum::<usize>(), 8);
+    assert_eq!(b.map.receiving.pull(&b.map.map, a.peer().origin).session, 0);
+}
+
+#[test]
+fn a_second_source_is_tried_only_while_a_delta_is_slow() {
     let (mut a, mut b) = pair(|_| ());
     begin_delta(&mut a, &mut b);
     let (mut c, _) = pair(|_| ());
@@ -553,6 +570,9 @@ fn only_one_delta_is_requested_at_a_time() {
     b.receive_summary(&c, ModeTag::PushPull);
     let asks = |message: &MapOutgoing| matches!(message, MapOutgoing::Pull { .. });
     assert!(!b.messages().iter().any(asks));
+    b.wait(2 * INTERVAL_MS);
+    b.receive_summary(&c, ModeTag::PushPull);
+    assert!(b.messages().iter().any(asks));
 }
 
 #[test]

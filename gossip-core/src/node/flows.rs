@@ -1,0 +1,236 @@
+//! Routes bulk responses through [flows](crate::protocol::flow), and their acknowledgements.
+
+use alloc::vec::Vec;
+
+use super::machine::Node;
+use super::outbox::Body;
+use crate::base::codec::Writer;
+use crate::base::origin::Origin;
+use crate::base::time::Instant;
+use crate::context::{MapOutgoing, Outgoing, Receiver};
+use crate::model::replica::Cursor;
+use crate::protocol::flow::{Lane, Payload, Stream, has_flows};
+use crate::protocol::path_mtu::Lengths;
+use crate::protocol::shared_map::Share;
+use crate::protocol::trust::{Action, Source};
+#[cfg(feature = "broadcast-channel")]
+use crate::wire::broadcast::BroadcastHead;
+use crate::wire::datagram::{Datagram, SENDER_BYTES, Space};
+use crate::wire::flow::{FLOW_HEADER_BYTES, FlowAck};
+use crate::wire::message::Message;
+
+/// The number of chunks that are encoded for each one sent while a delta chases new writes (rule
+/// J8).
+const CHUNKS_ENCODED_AHEAD: usize = 64;
+
+/// The lane of a response that may need several datagrams.
+fn lane_of(message: &Outgoing) -> Option<Lane> {
+    match message {
+        Outgoing::Map(MapOutgoing::Chunks { left, .. }) if *left > 1 => Some(Lane::Delta),
+        Outgoing::Map(MapOutgoing::Batches { .. }) => Some(Lane::Batches),
+        #[cfg(feature = "broadcast-channel")]
+        Outgoing::Broadcasts(message) if message.head == BroadcastHead::Response => {
+            Some(Lane::Broadcasts)
+        }
+        _ => None,
+    }
+}
+
+/// A space that leaves room for the header of a flow.
+fn without_header(space: Space<'_>) -> Option<Space<'_>> {
+    let len = space.buffer.len().checked_sub(FLOW_HEADER_BYTES)?;
+    Some(Space {
+        buffer: space.buffer.get_mut(..len)?,
+        fill: space.fill.saturating_sub(FLOW_HEADER_BYTES),
+    })
+}
+
+/// Sending.
+impl Node {
+    /// The peer and the lane of a message that a flow delivers, unless it fits one datagram.
+    pub(super) fn flow_for(&self, message: &Outgoing) -> Option<(Origin, Lane)> {
+        let lane = lane_of(message)?;
+        let peer = self.members.locate(message.receiver())?.1?;
+        let is_busy = self.flows.get(peer).is_some_and(|flow| flow.is_busy(lane));
+        let is_possible = has_flows(&self.members, peer) && !self.local.has_left();
+        (is_busy || is_possible && self.flows.has_capacity(peer, lane)).then_some((peer, lane))
+    }
+
+    /// Starts a response. Returns its length if it fits one datagram, which then needs no flow. A
+    /// response is dropped while the previous one is being delivered, since it would repeat that one
+    /// (rule J4).
+    pub(super) fn begin_flow(
+        &mut self,
+        now: Instant,
+        (peer, lane): (Origin, Lane),
+        message: Outgoing,
+        space: Space<'_>,
+    ) -> Option<usize> {
+        if self.flows.get(peer).is_some_and(|flow| flow.is_busy(lane)) {
+            return None;
+        }
+        let to = (peer, message.receiver());
+        let space = without_header(space)?;
+        if let Outgoing::Map(MapOutgoing::Chunks { session, .. }) = message {
+            let mut stream = Stream::new(session.1);
+            let first = (self.shared_map).write_stream(&self.env, peer, &mut stream, space);
+            if stream.is_encoded {
+                return first.map(|chunk| chunk.body.len());
+            }
+            let flow = self.flows.open(now, &mut self.effects, to)?;
+            flow.stream = Some(stream);
+            first.into_iter().for_each(|chunk| flow.push(chunk));
+            return None;
+        }
+        let (payload, rest) = self.write_repair(now, lane, message, space)?;
+        let Some(rest) = rest else {
+            return Some(payload.body.len());
+        };
+        let flow = self.flows.open(now, &mut self.effects, to)?;
+        flow.push(payload);
+        flow.repairs.push_back((lane, rest));
+        None
+    }
+
+    fn write_repair(
+        &mut self,
+        now: Instant,
+        lane: Lane,
+        message: Outgoing,
+        mut space: Space<'_>,
+    ) -> Option<(Payload, Option<Outgoing>)> {
+        let (len, rest) = self.write_message(now, message, space.reborrow())?;
+        let payload = Payload {
+            lane,
+            body: space.buffer.get(..len)?.into(),
+            after: Cursor::default(),
+        };
+        Some((payload, rest))
+    }
+
+    /// Encodes the body of the next datagram that a flow may send.
+    pub(super) fn poll_flows(&mut self, now: Instant, buffer: &mut [u8]) -> Option<Body> {
+        if self.flows.len() == 0 || self.local.has_left() {
+            return None;
+        }
+        for _ in 0..self.flows.len() {
+            let Some(flow) = self.flows.rotate().filter(|flow| flow.is_open(now)) else {
+                continue;
+            };
+            let (peer, to, is_repeated) = (flow.peer, flow.to, flow.is_probing());
+            let Some((address, _)) = self.members.locate(to) else {
+                continue;
+            };
+            let Lengths { fill, max } = self.path_mtu.limits(&self.env, address);
+            let max = max.min(buffer.len());
+            let body = self.framing.body(buffer.get_mut(..max)?);
+            let fill = fill.saturating_sub(max.saturating_sub(body.len()));
+            let mut space = Space { buffer: body, fill };
+            self.encode_for_flow(now, peer, without_header(space.reborrow())?);
+            let flow = self.flows.get_mut(peer)?;
+            let Some((head, payload)) = flow.poll_send(now) else {
+                continue;
+            };
+            let (sender, message) = payload.split_at_checked(SENDER_BYTES)?;
+            let (start, rest) = space.buffer.split_at_mut_checked(sender.len())?;
+            start.copy_from_slice(sender);
+            Writer::new(rest).put(&Message::Flow(head));
+            let len = payload.len().saturating_add(FLOW_HEADER_BYTES);
+            let start = sender.len().saturating_add(FLOW_HEADER_BYTES);
+            let Some(rest) = space.buffer.get_mut(start..len) else {
+                // The path MTU has fallen. The peer's next request draws smaller datagrams.
+                self.flows.remove(peer);
+                continue;
+            };
+            rest.copy_from_slice(message);
+            self.flows.set_timer(now, &self.env, &mut self.effects);
+            return Some(Body {
+                receiver: to,
+                len,
+                max,
+                is_liveness: false,
+                is_repeated,
+            });
+        }
+        self.flows.set_timer(now, &self.env, &mut self.effects);
+        None
+    }
+
+    /// Gives a flow its next new datagram. Repairs and the delta take turns.
+    fn encode_for_flow(&mut self, now: Instant, peer: Origin, mut space: Space<'_>) -> Option<()> {
+        let may_encode_ahead = self.flows.may_encode_ahead();
+        let flow = self.flows.get_mut(peer).filter(|flow| flow.wants_new())?;
+        let next = flow.next_lane();
+        if next.is_none_or(|lane| lane == Lane::Delta) && !flow.is_turn_of_delta() {
+            while let Some((lane, message)) = self.flows.get_mut(peer)?.repairs.pop_front() {
+                if let Some((payload, rest)) =
+                    self.write_repair(now, lane, message, space.reborrow())
+                {
+                    let flow = self.flows.get_mut(peer)?;
+                    flow.push(payload);
+                    flow.repairs.extend(rest.map(|rest| (lane, rest)));
+                    return Some(());
+                }
+            }
+        }
+        let flow = self.flows.get_mut(peer)?;
+        let mut stream = flow.stream?;
+        let wanted = match stream.is_chasing && may_encode_ahead {
+            true => CHUNKS_ENCODED_AHEAD,
+            false => usize::from(next.is_none()),
+        };
+        let write =
+            |_| (self.shared_map).write_stream(&self.env, peer, &mut stream, space.reborrow());
+        let chunks: Vec<Payload> = (0..wanted).map_while(write).collect();
+        chunks.into_iter().for_each(|chunk| flow.push(chunk));
+        flow.stream = Some(stream);
+        flow.release();
+        Some(())
+    }
+
+    /// Handles a peer's acknowledgement.
+    pub(super) fn on_flow_ack(&mut self, peer: Origin, ack: FlowAck) {
+        let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
+        let streams = self.flows.streams();
+        let Some(flow) = self.flows.get_mut(peer) else {
+            return;
+        };
+        if flow.has_timed_out(env) {
+            // This process was paused, so the acknowledgement says nothing about the path.
+            return self.flows.remove(peer);
+        }
+        let has_loss = flow.on_ack(env.now, ack);
+        if flow.stream.is_some() {
+            match self.shared_map.on_stream_ack(env, members, peer, has_loss) {
+                Share::Normal => flow.limit_window(u32::MAX, streams),
+                Share::Whole => flow.limit_window(u32::MAX, 1),
+                Share::AtMost(chunks) => flow.limit_window(chunks, 1),
+            }
+        }
+        self.flows.set_timer(env.now, env, effects);
+    }
+
+    /// Handles the timer of the flows, and drops those that have timed out.
+    pub(super) fn on_flows_due(&mut self) {
+        self.flows.on_timeout(&self.env, &mut self.effects);
+    }
+}
+
+/// Receiving.
+impl Node {
+    /// Whether the datagram's flow is about to deliver more of the same response.
+    pub(super) fn is_response_unfinished(&self, datagram: &Datagram<'_>) -> bool {
+        let head = datagram.found.flow;
+        head.is_some_and(|head| head.has_more && self.acks.is_latest(datagram.sender, head))
+    }
+
+    /// Acknowledges a datagram that has been accepted, if it is numbered.
+    pub(super) fn acknowledge(&mut self, source: Source, to: Receiver, datagram: &Datagram<'_>) {
+        if let Some(head) = datagram.found.flow
+            && self.authorize(source, Action::Respond)
+            && let Some(ack) = self.acks.on_accepted(source.sender, head)
+        {
+            self.effects.send(Outgoing::FlowAck { to, ack });
+        }
+    }
+}

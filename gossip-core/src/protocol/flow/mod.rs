@@ -1,0 +1,24 @@
+//! Flows: reliable, congestion-controlled delivery of responses that take several datagrams (rules
+//! J1 to J8).
+//!
+//! A node has at most one flow to each peer. It carries a map delta, repaired write batches and
+//! repaired broadcasts, which share one window. The flow numbers each datagram, retains it until it
+//! is acknowledged, and retransmits it if it is lost. It does not restore the order.
+//!
+//! A flow is an optimisation, and may be dropped at any time: the receiver then repeats its request.
+//!
+//! | Module | Responsibility |
+//! |---|---|
+//! | `congestion` | the window and pacing |
+//! | `sender` | one flow: retained datagrams, loss detection and probes |
+//! | `table` | all flows of a node, and their limits |
+//! | `receiver` | acknowledgements |
+
+mod congestion;
+mod receiver;
+mod sender;
+mod table;
+
+pub(crate) use receiver::Acknowledgements;
+pub(crate) use sender::{Flow, Lane, MAX_UNACKED_DATAGRAMS, Payload, Stream};
+pub(crate) use table::{Flows, has_flows};

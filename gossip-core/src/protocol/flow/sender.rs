@@ -1,0 +1,560 @@
+//! One flow: its responses, retained datagrams, loss detection and probes (rules J3 and J4).
+//!
+//! Invariants:
+//! - `in_flight` counts the datagrams of `sent` that are neither acknowledged nor lost, and `lost`
+//!   those that wait for retransmission.
+//! - `sent` holds at most [`MAX_UNACKED_DATAGRAMS`], and does not start with an acknowledged one. A
+//!   receiver therefore needs to buffer no more than that behind a gap.
+
+use alloc::boxed::Box;
+use alloc::collections::VecDeque;
+use core::time::Duration;
+
+use super::congestion::{Acked, Congestion, MAX_WINDOW};
+use crate::base::backoff::Backoff;
+use crate::base::origin::Origin;
+use crate::base::time::Instant;
+use crate::context::{Env, Outgoing, Receiver};
+use crate::model::replica::Cursor;
+use crate::wire::flow::{FlowAck, FlowHead};
+
+/// The maximum number of datagrams from the oldest unacknowledged one to the latest.
+pub(crate) const MAX_UNACKED_DATAGRAMS: usize = 1024;
+/// The maximum size of those datagrams, which matters only if they are unusually large.
+const MAX_UNACKED_BYTES: usize = 2 << 20;
+
+/// The number of acknowledgements that the sender requests per window, and the largest distance
+/// between two.
+const ACKS_PER_WINDOW: u32 = 8;
+const MAX_ACK_SPACING: u32 = 16;
+
+const PROBE_BACKOFF: Backoff = Backoff {
+    attempts_per_doubling: 2,
+    max_doublings: 16,
+};
+/// The delay at which the backoff ends, unless the probe timeout is longer.
+const MAX_PROBE_DELAY: Duration = Duration::from_millis(500);
+/// The number of consecutive probe timeouts that count as persistent congestion.
+const PERSISTENT_CONGESTION_TIMEOUTS: u32 = 6;
+/// The number of intervals, and of probe timeouts, without an acknowledgement that end a flow.
+const FLOW_TIMEOUT: u32 = 4;
+
+/// The kind of a response. A flow carries one of each at a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lane {
+    Batches,
+    #[cfg(feature = "broadcast-channel")]
+    Broadcasts,
+    Delta,
+}
+
+/// An encoded body without the flow's header.
+#[derive(Debug)]
+pub(crate) struct Payload {
+    pub(crate) lane: Lane,
+    pub(crate) body: Box<[u8]>,
+    /// Where a chunk of a delta begins.
+    pub(crate) after: Cursor,
+}
+
+/// The delta that a flow carries.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Stream {
+    pub(crate) session: u32,
+    /// Where the next chunk begins.
+    pub(crate) next: Cursor,
+    /// The sender's latest position when it encoded the first chunk.
+    pub(crate) first_as_of: Option<u64>,
+    /// Whether the stream has reached writes that are newer than its first chunk.
+    pub(crate) is_chasing: bool,
+    /// Whether the last chunk has been encoded.
+    pub(crate) is_encoded: bool,
+}
+
+impl Stream {
+    pub(crate) fn new(session: u32) -> Self {
+        Self {
+            session,
+            next: Cursor::default(),
+            first_as_of: None,
+            is_chasing: false,
+            is_encoded: false,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fate {
+    InFlight,
+    Lost,
+    Acked,
+}
+
+#[derive(Debug)]
+struct Sent {
+    payload: Payload,
+    /// The number and the time of its latest transmission.
+    number: u32,
+    at: Instant,
+    fate: Fate,
+}
+
+/// The sending end of a flow.
+#[derive(Debug)]
+pub(crate) struct Flow {
+    pub(crate) peer: Origin,
+    pub(crate) to: Receiver,
+    /// The delta, until all of it is acknowledged.
+    pub(crate) stream: Option<Stream>,
+    /// The parts of repair responses that are not encoded yet, at most one per lane.
+    pub(crate) repairs: VecDeque<(Lane, Outgoing)>,
+    /// A limit on the window, beyond congestion control.
+    max_window: u32,
+    unsent: VecDeque<Payload>,
+    unsent_bytes: usize,
+    sent: VecDeque<Sent>,
+    sent_bytes: usize,
+    in_flight: u32,
+    lost: u32,
+    congestion: Congestion,
+    next_number: u32,
+    /// The highest acknowledged number.
+    acked: Option<u32>,
+    /// The datagrams since the last request for an acknowledgement.
+    unrequested: u32,
+    sent_at: Instant,
+    /// When a datagram was last acknowledged, or the flow last became busy.
+    heard_at: Instant,
+    /// When the next datagram counts as lost.
+    loss_at: Option<Instant>,
+    /// The probe timeouts since the last acknowledgement.
+    timeouts: u32,
+    /// The number of datagrams that may exceed the window after a probe timeout.
+    probes: u32,
+}
+
+/// Whether `number` was sent before `other`.
+const fn precedes(number: u32, other: u32) -> bool {
+    other.wrapping_sub(number).cast_signed() > 0
+}
+
+impl Flow {
+    /// A flow whose numbers start at `first`, which must be random.
+    pub(super) fn new(
+        now: Instant,
+        (peer, to): (Origin, Receiver),
+        first: u32,
+        window: u32,
+    ) -> Self {
+        Self {
+            peer,
+            to,
+            stream: None,
+            repairs: VecDeque::new(),
+            max_window: MAX_WINDOW,
+            unsent: VecDeque::new(),
+            unsent_bytes: 0,
+            sent: VecDeque::new(),
+            sent_bytes: 0,
+            in_flight: 0,
+            lost: 0,
+            congestion: Congestion::new(now, window),
+            next_number: first,
+            acked: None,
+            unrequested: 0,
+            sent_at: now,
+            heard_at: now,
+            loss_at: None,
+            timeouts: 0,
+            probes: 0,
+        }
+    }
+
+    /// Whether there is nothing to encode, send or retransmit.
+    pub(super) fn is_idle(&self) -> bool {
+        self.stream.is_none()
+            && self.repairs.is_empty()
+            && self.unsent.is_empty()
+            && self.sent.is_empty()
+    }
+
+    /// Whether the flow has ended, because it has been idle or unacknowledged for too long.
+    pub(crate) fn has_timed_out(&self, env: &Env) -> bool {
+        let patience = env
+            .link_intervals(1)
+            .saturating_add(self.congestion.probe_timeout());
+        env.now.saturating_since(self.heard_at) > patience.saturating_mul(FLOW_TIMEOUT)
+    }
+
+    /// Records that a response begins.
+    pub(super) fn on_response(&mut self, now: Instant, to: Receiver) {
+        self.to = to;
+        if self.is_idle() {
+            (self.heard_at, self.timeouts, self.max_window) = (now, 0, MAX_WINDOW);
+        }
+    }
+
+    /// The size of the datagrams that were encoded ahead of the window.
+    pub(super) const fn unsent_bytes(&self) -> usize {
+        self.unsent_bytes
+    }
+
+    fn unacked(&self) -> impl Iterator<Item = &Payload> {
+        let sent = self.sent.iter().filter(|sent| sent.fate != Fate::Acked);
+        sent.map(|sent| &sent.payload).chain(&self.unsent)
+    }
+
+    /// Whether a response of this kind is being delivered.
+    pub(crate) fn is_busy(&self, lane: Lane) -> bool {
+        match lane {
+            Lane::Delta => self.stream.is_some(),
+            _ => self.has_unsent(lane) || self.unacked().any(|payload| payload.lane == lane),
+        }
+    }
+
+    /// Whether more of a response is waiting for its first transmission.
+    fn has_unsent(&self, lane: Lane) -> bool {
+        match lane {
+            Lane::Delta => {
+                self.stream.is_some_and(|stream| !stream.is_encoded)
+                    || self.unsent.back().is_some_and(|last| last.lane == lane)
+            }
+            _ => self.repairs.iter().any(|(other, _)| *other == lane),
+        }
+    }
+
+    /// Whether the whole delta has had time to arrive, so that only acknowledgements may be missing.
+    pub(crate) fn has_sent_stream(&self, now: Instant) -> bool {
+        let last = self
+            .sent
+            .iter()
+            .rfind(|sent| sent.payload.lane == Lane::Delta);
+        !self.has_unsent(Lane::Delta)
+            && last.is_some_and(|last| now.saturating_since(last.at) >= self.congestion.base_rtt())
+    }
+
+    /// Where the oldest unacknowledged chunk of the delta begins.
+    pub(crate) fn oldest_chunk(&self) -> Option<Cursor> {
+        let chunk = self.unacked().find(|payload| payload.lane == Lane::Delta);
+        chunk.map(|chunk| chunk.after)
+    }
+
+    /// Drops the delta and its datagrams.
+    pub(crate) fn stop_stream(&mut self) {
+        self.stream = None;
+        self.unsent.retain(|payload| payload.lane != Lane::Delta);
+        self.unsent_bytes = self.unsent.iter().map(|payload| payload.body.len()).sum();
+        self.sent.retain(|sent| sent.payload.lane != Lane::Delta);
+        self.sent_bytes = self.sent.iter().map(|sent| sent.payload.body.len()).sum();
+        let count = |fate| self.sent.iter().filter(|sent| sent.fate == fate).count();
+        self.in_flight = u32::try_from(count(Fate::InFlight)).unwrap_or(u32::MAX);
+        self.lost = u32::try_from(count(Fate::Lost)).unwrap_or(u32::MAX);
+        self.release();
+    }
+
+    /// Queues a datagram. A repair overtakes the chunks that were encoded ahead.
+    pub(crate) fn push(&mut self, payload: Payload) {
+        self.unsent_bytes = self.unsent_bytes.saturating_add(payload.body.len());
+        match payload.lane {
+            Lane::Delta => self.unsent.push_back(payload),
+            _ => self.unsent.push_front(payload),
+        }
+    }
+
+    /// The lane of the queued datagram that is sent first.
+    pub(crate) fn next_lane(&self) -> Option<Lane> {
+        self.unsent.front().map(|payload| payload.lane)
+    }
+
+    /// Whether the delta goes before a repair, which it does after one.
+    pub(crate) fn is_turn_of_delta(&self) -> bool {
+        let is_repair = |sent: &Sent| sent.payload.lane != Lane::Delta;
+        self.has_unsent(Lane::Delta) && self.sent.back().is_some_and(is_repair)
+    }
+
+    /// Limits the window to `limit`, and to its share among `streams` deltas.
+    pub(crate) fn limit_window(&mut self, limit: u32, streams: u32) {
+        self.max_window = limit.min(self.congestion.limit(streams));
+    }
+
+    fn window(&self, now: Instant) -> u32 {
+        self.congestion.window(now).min(self.max_window)
+    }
+
+    /// Whether a datagram may be sent now.
+    pub(crate) fn is_open(&self, now: Instant) -> bool {
+        let is_allowed = self.in_flight < self.window(now) && self.congestion.next_send() <= now;
+        !self.is_idle() && (self.probes > 0 || is_allowed)
+    }
+
+    /// Whether the latest datagrams have gone unacknowledged, as they do above the path MTU.
+    pub(crate) const fn is_probing(&self) -> bool {
+        self.timeouts > 0
+    }
+
+    fn may_send_new(&self) -> bool {
+        self.sent.len() < MAX_UNACKED_DATAGRAMS && self.sent_bytes < MAX_UNACKED_BYTES
+    }
+
+    /// Whether [`poll_send`](Self::poll_send) would send a queued datagram.
+    pub(crate) fn wants_new(&self) -> bool {
+        self.lost == 0 && self.may_send_new()
+    }
+
+    /// Numbers the next datagram: a lost one, or else a new one. A probe repeats the oldest in
+    /// flight only if there is neither, because a stream transport would queue both copies. Call
+    /// this only if the flow [is open](Self::is_open).
+    pub(crate) fn poll_send(&mut self, now: Instant) -> Option<(FlowHead, &[u8])> {
+        let is_probe = self.probes > 0;
+        let at = if self.lost > 0 {
+            self.lost = self.lost.saturating_sub(1);
+            self.sent.iter().position(|sent| sent.fate == Fate::Lost)?
+        } else if self.may_send_new()
+            && let Some(payload) = self.unsent.pop_front()
+        {
+            self.unsent_bytes = self.unsent_bytes.saturating_sub(payload.body.len());
+            self.sent_bytes = self.sent_bytes.saturating_add(payload.body.len());
+            self.sent.push_back(Sent {
+                payload,
+                number: 0,
+                at: now,
+                fate: Fate::Lost,
+            });
+            self.sent.len().saturating_sub(1)
+        } else {
+            let in_flight = self.sent.iter().enumerate();
+            let oldest = (in_flight.filter(|(_, sent)| is_probe && sent.fate == Fate::InFlight))
+                .min_by_key(|(_, sent)| sent.at);
+            let Some((at, _)) = oldest else {
+                self.probes = 0;
+                return None;
+            };
+            self.in_flight = self.in_flight.saturating_sub(1);
+            at
+        };
+        self.in_flight = self.in_flight.saturating_add(1);
+        self.probes = self.probes.saturating_sub(1);
+        self.sent_at = now;
+        self.congestion.on_sent(now);
+        let head = self.next_head(now, self.sent.get(at)?.payload.lane, is_probe);
+        let sent = self.sent.get_mut(at)?;
+        (sent.number, sent.at, sent.fate) = (head.number, now, Fate::InFlight);
+        Some((head, &sent.payload.body))
+    }
+
+    fn next_head(&mut self, now: Instant, lane: Lane, is_probe: bool) -> FlowHead {
+        let (number, window, has_more) =
+            (self.next_number, self.window(now), self.has_unsent(lane));
+        self.next_number = number.wrapping_add(1);
+        self.unrequested = self.unrequested.saturating_add(1);
+        let spacing = (window.div_euclid(ACKS_PER_WINDOW)).clamp(2, MAX_ACK_SPACING);
+        let wants_ack = is_probe
+            || !has_more
+            || !self.may_send_new()
+            || self.unrequested >= spacing.min(window.div_euclid(2));
+        if wants_ack {
+            self.unrequested = 0;
+        }
+        FlowHead {
+            number,
+            wants_ack,
+            has_more,
+        }
+    }
+
+    /// Handles an acknowledgement. Returns whether it shows that a datagram was lost.
+    pub(crate) fn on_ack(&mut self, now: Instant, ack: FlowAck) -> bool {
+        let in_flight = self.in_flight;
+        let mut acked: Option<Acked> = None;
+        let is_new = |sent: &&mut Sent| sent.fate != Fate::Acked && ack.covers(sent.number);
+        for sent in self.sent.iter_mut().filter(is_new) {
+            let counter = match core::mem::replace(&mut sent.fate, Fate::Acked) {
+                Fate::Lost => &mut self.lost,
+                _ => &mut self.in_flight,
+            };
+            *counter = counter.saturating_sub(1);
+            if self.acked.is_none_or(|acked| precedes(acked, sent.number)) {
+                self.acked = Some(sent.number);
+            }
+            acked = Some(Acked {
+                count: acked.map_or(1, |it| it.count.saturating_add(1)),
+                oldest: acked.map_or(sent.at, |it| it.oldest.min(sent.at)),
+                newest: acked.map_or(sent.at, |it| it.newest.max(sent.at)),
+            });
+        }
+        let Some(acked) = acked else { return false };
+        (self.heard_at, self.timeouts, self.probes) = (now, 0, 0);
+        self.congestion.on_acked(now, acked, in_flight);
+        self.release();
+        self.detect_loss(now)
+    }
+
+    /// Frees the leading acknowledged datagrams, and ends a delta that is complete.
+    pub(crate) fn release(&mut self) {
+        while self
+            .sent
+            .front()
+            .is_some_and(|sent| sent.fate == Fate::Acked)
+        {
+            let bytes = self.sent.pop_front().map_or(0, |it| it.payload.body.len());
+            self.sent_bytes = self.sent_bytes.saturating_sub(bytes);
+        }
+        if self.stream.is_some_and(|stream| stream.is_encoded) && self.oldest_chunk().is_none() {
+            self.stream = None;
+        }
+        if self.is_idle() {
+            (self.sent, self.unsent) = (VecDeque::new(), VecDeque::new());
+            (self.loss_at, self.probes) = (None, 0);
+        }
+    }
+
+    /// Marks the datagrams that a later one has overtaken for too long (RFC 9002, 6.1).
+    fn detect_loss(&mut self, now: Instant) -> bool {
+        let (delay, before) = (self.congestion.loss_delay(), self.lost);
+        self.loss_at = None;
+        let is_overtaken = |sent: &&mut Sent| {
+            sent.fate == Fate::InFlight && self.acked.is_some_and(|it| precedes(sent.number, it))
+        };
+        for sent in self.sent.iter_mut().filter(is_overtaken) {
+            let due = sent.at.saturating_add(delay);
+            if due > now {
+                self.loss_at = Some(self.loss_at.map_or(due, |other| other.min(due)));
+                continue;
+            }
+            sent.fate = Fate::Lost;
+            self.in_flight = self.in_flight.saturating_sub(1);
+            self.lost = self.lost.saturating_add(1);
+            self.congestion.on_lost(now, sent.at);
+        }
+        self.lost > before
+    }
+
+    /// When the flow probes, unless an acknowledgement arrives first.
+    fn probe_at(&self) -> Option<Instant> {
+        let timeout = self.congestion.probe_timeout();
+        let delay = PROBE_BACKOFF.delay(timeout, self.timeouts);
+        let delay = delay.min(MAX_PROBE_DELAY.max(timeout.saturating_mul(2)));
+        let since = self.sent_at.max(self.heard_at);
+        (self.in_flight > 0 && self.probes == 0).then(|| since.saturating_add(delay))
+    }
+
+    /// Handles the loss and probe timers.
+    pub(super) fn on_timeout(&mut self, env: &Env) {
+        if self.loss_at.is_some_and(|at| at <= env.now) {
+            self.detect_loss(env.now);
+        }
+        if self.probe_at().is_some_and(|at| at <= env.now) {
+            self.timeouts = self.timeouts.saturating_add(1);
+            self.probes = if self.congestion.has_rtt() { 2 } else { 1 };
+            if self.timeouts == PERSISTENT_CONGESTION_TIMEOUTS && self.congestion.has_rtt() {
+                self.congestion.on_persistent_congestion();
+            }
+        }
+    }
+
+    /// The next time after `now` at which the flow has something to do.
+    pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
+        let has_room = !self.is_idle() && self.in_flight < self.window(now);
+        let paced = Some(self.congestion.next_send()).filter(|at| has_room && *at > now);
+        let deadlines = [paced, self.loss_at, self.probe_at()];
+        deadlines.into_iter().flatten().min()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec::Vec;
+
+    use super::*;
+    use crate::protocol::testing::{at, context};
+    use crate::wire::datagram::tests::SENDER;
+
+    /// A flow with a window of 10, whose numbers wrap around after the second datagram.
+    fn flow(datagrams: u8) -> Flow {
+        let to = (SENDER, Receiver::Member(SENDER.id));
+        let mut flow = Flow::new(at(0), to, u32::MAX - 1, 10);
+        flow.stream = Some(Stream {
+            is_encoded: true,
+            ..Stream::new(1)
+        });
+        (0..datagrams).for_each(|body| flow.push(payload(body)));
+        flow
+    }
+
+    fn payload(body: u8) -> Payload {
+        Payload {
+            lane: Lane::Delta,
+            body: Box::new([body]),
+            after: Cursor::default(),
+        }
+    }
+
+    /// The number and the content of each datagram that may be sent.
+    fn send(flow: &mut Flow, now: u64) -> Vec<(u32, u8)> {
+        let next = || {
+            let (head, body) = flow.is_open(at(now)).then(|| flow.poll_send(at(now)))??;
+            Some((head.number, body[0]))
+        };
+        core::iter::from_fn(next).collect()
+    }
+
+    fn time_out(flow: &mut Flow, now: u64) {
+        let mut context = context(|_| ());
+        context.env.now = at(now);
+        flow.on_timeout(&context.env);
+    }
+
+    fn ack(flow: &mut Flow, now: u64, number: u32, earlier: u64) {
+        flow.on_ack(at(now), FlowAck { number, earlier });
+    }
+
+    #[test]
+    fn only_the_lost_datagram_is_retransmitted_and_under_a_new_number() {
+        let flow = &mut flow(4);
+        assert_eq!(send(flow, 0).len(), 4);
+        ack(flow, 20, 1, 0b101);
+        assert_eq!(send(flow, 20), [], "it may only be reordered");
+        time_out(flow, 40);
+        assert_eq!(send(flow, 40), [(2, 1)]);
+        assert!(flow.is_busy(Lane::Delta));
+        ack(flow, 60, 2, 0);
+        assert!(flow.is_idle());
+    }
+
+    #[test]
+    fn a_probe_carries_new_data_if_there_is_any() {
+        let flow = &mut flow(11);
+        assert_eq!(send(flow, 0).len(), 10);
+        time_out(flow, 99);
+        assert_eq!(send(flow, 99), []);
+        time_out(flow, 100);
+        assert_eq!(send(flow, 100), [(8, 10)]);
+        time_out(flow, 200);
+        assert_eq!(send(flow, 200), [(9, 0)]);
+    }
+
+    #[test]
+    fn a_gap_stops_new_datagrams_at_the_limit_of_the_receiver() {
+        let flow = &mut flow(1);
+        for _ in 0..2 * MAX_UNACKED_DATAGRAMS {
+            flow.push(payload(1));
+        }
+        let mut delivered = 0;
+        for now in (0..100_000).step_by(10) {
+            time_out(flow, now);
+            for (number, _) in send(flow, now).into_iter().filter(|(_, body)| *body == 1) {
+                ack(flow, now + 5, number, 0);
+                delivered += 1;
+            }
+        }
+        assert_eq!(delivered, MAX_UNACKED_DATAGRAMS - 1);
+    }
+
+    #[test]
+    fn an_acknowledgement_of_numbers_that_were_never_sent_opens_no_window() {
+        let flow = &mut flow(20);
+        send(flow, 0);
+        ack(flow, 10, 500, u64::MAX);
+        assert_eq!(send(flow, 10), []);
+    }
+}

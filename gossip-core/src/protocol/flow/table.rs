@@ -1,0 +1,119 @@
+//! The flows of a node, and the limits that they share (rule J7).
+
+use alloc::collections::VecDeque;
+
+use rand_core::Rng;
+
+use super::congestion::{INITIAL_WINDOW, MIN_INITIAL_WINDOW};
+use super::sender::{Flow, Lane};
+use crate::base::capability::FLOWS_BIT;
+use crate::base::origin::Origin;
+use crate::base::time::Instant;
+use crate::context::{Effects, Env, Members, Receiver, Timer};
+use crate::model::member_log::attribute::CAPABILITIES;
+
+/// The maximum number of flows, and of those that carry a delta. Further responses are sent
+/// without a flow.
+const MAX_FLOWS: usize = 32;
+const MAX_STREAMS: u32 = 8;
+
+/// The maximum size of the chunks that all flows have encoded ahead of their windows.
+const MAX_ENCODED_AHEAD_BYTES: usize = 16 << 20;
+
+/// Whether this generation of a member acknowledges numbered datagrams.
+pub(crate) fn has_flows(members: &Members, peer: Origin) -> bool {
+    let log = members.table.get(peer.id).map(|record| record.log());
+    let log = log.filter(|log| log.generation() == peer.generation);
+    let set = log.and_then(|log| log.get(CAPABILITIES)?.first());
+    set.is_some_and(|byte| byte & FLOWS_BIT != 0)
+}
+
+/// The outgoing flows, in the order in which they take turns.
+#[derive(Debug, Default)]
+pub(crate) struct Flows(VecDeque<Flow>);
+
+impl Flows {
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(crate) fn get(&self, peer: Origin) -> Option<&Flow> {
+        self.0.iter().find(|flow| flow.peer == peer)
+    }
+
+    pub(crate) fn get_mut(&mut self, peer: Origin) -> Option<&mut Flow> {
+        self.0.iter_mut().find(|flow| flow.peer == peer)
+    }
+
+    /// The number of flows that carry a delta.
+    pub(crate) fn streams(&self) -> u32 {
+        self.0
+            .iter()
+            .map(|flow| u32::from(flow.stream.is_some()))
+            .sum()
+    }
+
+    /// Whether a response to this peer can have a flow.
+    pub(crate) fn has_capacity(&self, peer: Origin, lane: Lane) -> bool {
+        let is_usable = |flow: &Flow| flow.peer == peer || flow.is_idle();
+        (lane != Lane::Delta || self.streams() < MAX_STREAMS)
+            && (self.0.len() < MAX_FLOWS || self.0.iter().any(is_usable))
+    }
+
+    /// Whether chunks may be encoded before they can be sent.
+    pub(crate) fn may_encode_ahead(&self) -> bool {
+        self.0.iter().map(Flow::unsent_bytes).sum::<usize>() < MAX_ENCODED_AHEAD_BYTES
+    }
+
+    /// The flow for a new response, which must have [capacity](Self::has_capacity).
+    pub(crate) fn open(
+        &mut self,
+        now: Instant,
+        effects: &mut Effects,
+        (peer, to): (Origin, Receiver),
+    ) -> Option<&mut Flow> {
+        if self.get(peer).is_none() {
+            if self.0.len() >= MAX_FLOWS {
+                self.0.remove(self.0.iter().position(Flow::is_idle)?);
+            }
+            // Flows that start together share this node's uplink.
+            let busy = self.0.iter().filter(|flow| !flow.is_idle()).count();
+            let sharing = u32::try_from(busy).unwrap_or(u32::MAX).saturating_add(1);
+            let window = INITIAL_WINDOW.div_ceil(sharing).max(MIN_INITIAL_WINDOW);
+            let first = effects.rng.next_u32();
+            self.0.push_back(Flow::new(now, (peer, to), first, window));
+        }
+        let flow = self.get_mut(peer)?;
+        flow.on_response(now, to);
+        Some(flow)
+    }
+
+    /// Ends the turn of the first flow, and returns it.
+    pub(crate) fn rotate(&mut self) -> Option<&mut Flow> {
+        if !self.0.is_empty() {
+            self.0.rotate_left(1);
+        }
+        self.0.back_mut()
+    }
+
+    pub(crate) fn remove(&mut self, peer: Origin) {
+        self.0.retain(|flow| flow.peer != peer);
+    }
+
+    /// Drops the flows that have timed out, and runs the timers of the others.
+    pub(crate) fn on_timeout(&mut self, env: &Env, effects: &mut Effects) {
+        self.0.retain(|flow| !flow.has_timed_out(env));
+        if self.0.is_empty() {
+            *self = Self::default();
+        }
+        self.0.iter_mut().for_each(|flow| flow.on_timeout(env));
+        self.set_timer(env.now, env, effects);
+    }
+
+    /// Sets the timer to the earliest deadline of any flow.
+    pub(crate) fn set_timer(&self, now: Instant, env: &Env, effects: &mut Effects) {
+        let deadlines = self.0.iter().filter_map(|flow| flow.deadline(now));
+        let next = deadlines.min().map(|next| next.max(env.next_instant()));
+        effects.timers.set(Timer::Flow, next);
+    }
+}

@@ -1,0 +1,247 @@
+//! One delta that is being received: its chunks, its speed and its retransmission timer.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use crate::base::backoff::Backoff;
+use crate::base::origin::Origin;
+use crate::base::rtt::moving_average;
+use crate::base::time::{Instant, nanos, part};
+use crate::model::replica::{ChunkEnd, ChunkHead, DeltaReceiver, Map};
+use crate::protocol::dissemination::timing::REPAIR_GRACE;
+use crate::protocol::flow::MAX_UNACKED_DATAGRAMS;
+
+/// The backoff of the retransmission timeout.
+const CHUNK_BACKOFF: Backoff = Backoff {
+    attempts_per_doubling: 1,
+    max_doublings: 4,
+};
+
+/// The minimum retransmission timeout, as a multiple of the average gap between chunks. On a slow
+/// link this exceeds the RTT.
+const CHUNK_GAP_FACTOR: u32 = 4;
+
+/// How much longer the receiver of a flow waits. The sender retransmits, so a request helps only if
+/// the flow has ended.
+const FLOW_TIMEOUT_FACTOR: u32 = 2;
+
+/// The number of retransmission requests in a large transfer after which they repeat the version
+/// vector.
+const MAX_BARE_RETRANSMISSIONS: u32 = 2;
+/// About the size of a delta's first window.
+const FIRST_WINDOW_BYTES: usize = 16 * 1024;
+
+/// The maximum number of buffered chunks that did not come in a flow: one full window.
+pub(super) const MAX_REORDERED_CHUNKS: usize = 64;
+/// The maximum size of the buffered chunks of one delta. A flow's sender stays below it.
+const MAX_REORDERED_BYTES: usize = 3 << 20;
+
+/// How a chunk has travelled.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Delivery {
+    /// In response to a request. The receiver requests it again if it is lost.
+    #[default]
+    Window,
+    /// In a flow, whose sender retransmits it.
+    Flow,
+}
+
+/// A buffered chunk's position in the apply order, then in the live set.
+type ChunkKey = (u64, u32, u32, u32);
+
+const fn key_of(head: &ChunkHead) -> ChunkKey {
+    let after = head.after;
+    (after.position, after.offset, after.live_set, after.segments)
+}
+
+/// What a delta has to achieve if it duplicates another.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Trial {
+    /// The speed at which deltas arrived before it began, in bytes per second.
+    pub(super) rival_speed: u64,
+    /// When its slow start should be over.
+    pub(super) ends_at: Instant,
+    /// When it is next compared with the others.
+    pub(super) compare_at: Instant,
+}
+
+/// A delta that is being received.
+#[derive(Debug, Default)]
+pub(super) struct Fetch {
+    pub(super) receiver: DeltaReceiver,
+    pub(super) delivery: Delivery,
+    /// When its first chunk arrived.
+    pub(super) began: Instant,
+    /// When it last grew.
+    pub(super) progress: Instant,
+    /// Whether it has been requested again since then.
+    pub(super) is_stalled: bool,
+    /// Whether it has stalled for so long that it no longer holds up other deltas.
+    pub(super) is_suspended: bool,
+    /// The number of rounds of the stall in which its sender was heard.
+    pub(super) ignored_requests: u32,
+    /// Whether its sender was heard in this round.
+    pub(super) is_heard: bool,
+    /// The writer of its latest large write.
+    pub(super) large_writer: Option<Origin>,
+    pub(super) trial: Trial,
+    /// Its size at the start of the last two rounds, earlier first.
+    marks: [(Instant, usize); 2],
+    /// When a chunk last arrived or was requested again.
+    heard_at: Instant,
+    /// The number of retransmission requests since it last grew.
+    retransmissions: u32,
+    /// Whether the last chunk of a window has arrived out of order, with no request sent since.
+    pub(super) is_window_over: bool,
+    /// The smoothed gap between two chunks.
+    spacing: Duration,
+    /// The chunks that have overtaken others, and their size.
+    ahead: BTreeMap<ChunkKey, (ChunkHead, Vec<u8>)>,
+    ahead_bytes: usize,
+}
+
+impl Fetch {
+    pub(super) fn new(now: Instant) -> Self {
+        Self {
+            began: now,
+            progress: now,
+            heard_at: now,
+            marks: [(now, 0); 2],
+            ..Self::default()
+        }
+    }
+
+    /// The sender. `None` if the delta has ended and only waits to be freed.
+    pub(super) fn peer(&self) -> Option<Origin> {
+        self.receiver.peer()
+    }
+
+    pub(super) fn is_active(&self) -> bool {
+        self.peer().is_some() && !self.is_suspended
+    }
+
+    /// Drops the buffered chunks of a delta that has ended.
+    pub(super) fn clear(&mut self) {
+        (self.ahead, self.ahead_bytes) = (BTreeMap::new(), 0);
+    }
+
+    pub(super) fn on_round(&mut self, now: Instant) {
+        let [_, last] = self.marks;
+        self.marks = [last, (now, self.receiver.bytes())];
+    }
+
+    /// The bytes per second over the last one to two rounds.
+    pub(super) fn speed(&self, now: Instant) -> u64 {
+        let [(since, before), _] = self.marks;
+        let bytes = u64::try_from(self.receiver.bytes().saturating_sub(before)).unwrap_or(u64::MAX);
+        let elapsed = nanos(now.saturating_since(since));
+        (bytes.saturating_mul(1_000_000_000).checked_div(elapsed)).unwrap_or(0)
+    }
+
+    /// The writers of a sample of the received writes that the map lacks.
+    pub(super) fn needed_writers<'a>(&'a self, map: &'a Map) -> impl Iterator<Item = Origin> + 'a {
+        let dots = self.receiver.sample();
+        dots.filter_map(|(origin, version, _)| (map.frontier(origin) < version).then_some(origin))
+    }
+
+    /// Whether it carries more of a writer's log than repair would bring quickly. A slow delta that
+    /// carries only a little must not hold that writer's pushes up.
+    pub(super) fn carries(&self, map: &Map, writer: Origin) -> bool {
+        let held = map.frontier(writer);
+        let needed = (self.receiver.sample()).filter(|it| it.0 == writer && held < it.1);
+        self.large_writer == Some(writer)
+            || needed.map(|(.., bytes)| bytes).sum::<usize>() >= FIRST_WINDOW_BYTES
+    }
+
+    /// Whether the received writes have reached the map by another way.
+    pub(super) fn is_redundant(&self, map: &Map) -> bool {
+        self.receiver.sample().next().is_some() && self.needed_writers(map).next().is_none()
+    }
+
+    /// Buffers a chunk that has overtaken others. Returns `false` if there is no room.
+    pub(super) fn keep_ahead(&mut self, head: ChunkHead, chunk: &[u8]) -> bool {
+        self.is_window_over |= head.end != ChunkEnd::More;
+        let limit = match self.delivery {
+            Delivery::Window => MAX_REORDERED_CHUNKS,
+            Delivery::Flow => MAX_UNACKED_DATAGRAMS,
+        };
+        // Of two chunks at one position, keep the later: the earlier may be stale by now.
+        match self.ahead.get(&key_of(&head)) {
+            Some((known, _)) if known.as_of >= head.as_of => return true,
+            _ => self.take_ahead(key_of(&head)),
+        };
+        let has_room = self.ahead.len() < limit && self.ahead_bytes < MAX_REORDERED_BYTES;
+        if has_room {
+            self.ahead_bytes = self.ahead_bytes.saturating_add(chunk.len());
+            self.ahead.insert(key_of(&head), (head, chunk.to_vec()));
+        }
+        has_room
+    }
+
+    fn take_ahead(&mut self, key: ChunkKey) -> Option<Vec<u8>> {
+        let (_, chunk) = self.ahead.remove(&key)?;
+        self.ahead_bytes = self.ahead_bytes.saturating_sub(chunk.len());
+        Some(chunk)
+    }
+
+    /// Takes the buffered chunk that continues the delta, and drops those that it has passed.
+    pub(super) fn next_ahead(&mut self) -> Option<Vec<u8>> {
+        let peer = self.peer()?;
+        loop {
+            let (&first, (head, _)) = self.ahead.first_key_value()?;
+            if self.receiver.continues_with(head) && head.as_of >= self.receiver.as_of() {
+                return self.take_ahead(first);
+            }
+            if self.receiver.is_ahead(peer, head) {
+                // A rebuilt live set restarts at the same position.
+                let mut same = (self.ahead.iter()).take_while(|(key, _)| key.0 == first.0);
+                let (&key, _) = same.find(|(_, (head, _))| self.receiver.continues_with(head))?;
+                return self.take_ahead(key);
+            }
+            self.take_ahead(first);
+        }
+    }
+
+    /// Records that the delta has grown.
+    pub(super) fn on_progress(&mut self, now: Instant) {
+        self.on_chunk(now);
+        (self.progress, self.retransmissions, self.ignored_requests) = (now, 0, 0);
+        (self.is_stalled, self.is_suspended) = (false, false);
+    }
+
+    /// Records when a chunk arrived, in order or not. This postpones retransmission: while chunks
+    /// keep arriving, the missing ones may too.
+    pub(super) fn on_chunk(&mut self, now: Instant) {
+        if self.retransmissions == 0 {
+            let since = now.saturating_since(self.heard_at);
+            self.spacing = moving_average(self.spacing, since);
+        }
+        self.heard_at = now;
+    }
+
+    /// When to request a missing chunk again, with exponential backoff. `None` if the delta is not
+    /// active.
+    pub(super) fn retransmit_at(&self, rtt: Duration, timeout: Duration) -> Option<Instant> {
+        let timeout = match (self.delivery, self.is_window_over) {
+            (Delivery::Flow, _) => timeout.saturating_mul(FLOW_TIMEOUT_FACTOR),
+            // After the end of a window, only reordered chunks can still arrive (RFC 8985, 6.2).
+            (Delivery::Window, true) => REPAIR_GRACE.max(part(rtt, 4)),
+            (Delivery::Window, false) => timeout,
+        };
+        let timeout = timeout.max(self.spacing.saturating_mul(CHUNK_GAP_FACTOR));
+        let pause = CHUNK_BACKOFF.delay(timeout, self.retransmissions);
+        self.is_active()
+            .then(|| self.heard_at.saturating_add(pause))
+    }
+
+    /// Records a retransmission request. Returns whether the sender of a large write may have
+    /// dropped the session. It does so first with a session that has needed only one window.
+    pub(super) fn on_retransmission(&mut self, now: Instant) -> bool {
+        let may_be_forgotten = self.large_writer.is_some()
+            && (self.retransmissions >= MAX_BARE_RETRANSMISSIONS
+                || self.receiver.bytes() < FIRST_WINDOW_BYTES);
+        (self.retransmissions, self.heard_at) = (self.retransmissions.saturating_add(1), now);
+        may_be_forgotten
+    }
+}

@@ -1,0 +1,285 @@
+//! The deltas in progress: when another source is tried, and when a delta is dropped (rule M6i).
+//!
+//! A second source helps if the first is slow or lacks a write. If this node's own link is the
+//! bottleneck, it only duplicates the transfer. The two cases look alike in advance, so the node
+//! tries a source briefly, keeps it if it is faster or brings other writes, and otherwise backs off.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use super::fetch::{Delivery, Fetch, Trial};
+use crate::base::backoff::Backoff;
+use crate::base::bounded::Bounded;
+use crate::base::origin::Origin;
+use crate::base::time::{Instant, part};
+use crate::context::Env;
+use crate::model::replica::{ChunkHead, Map};
+
+/// The maximum number of deltas in progress, each from another peer.
+const MAX_FETCHES: usize = 4;
+
+/// The intervals for which the deltas in progress must have run before anti-entropy tries another
+/// source.
+const TRIAL_AFTER_INTERVALS: u32 = 2;
+/// The RTTs that a delta gets to reach its speed.
+const TRIAL_RTTS: u32 = 8;
+/// How much faster a duplicate must be. A small gain proves nothing: a flow that starts later
+/// mistakes the existing queue for the base RTT, and takes bandwidth from the earlier one.
+const TRIAL_SPEEDUP: u64 = 3;
+/// The pause after trials that only duplicated a transfer.
+const TRIAL_BACKOFF: Backoff = Backoff {
+    attempts_per_doubling: 1,
+    max_doublings: 5,
+};
+
+/// The peak speed falls by this fraction per round, because the link may have become slower.
+const PEAK_FADE_ROUNDS: u64 = 8;
+
+/// The number of ended deltas that are remembered, and for how many intervals.
+const MAX_ENDED: usize = 16;
+const ENDED_INTERVALS: u32 = 4;
+
+/// Why a delta would begin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// The peer's map differs.
+    AntiEntropy,
+    /// The peer has offered a write that no delta in progress carries, or was asked for a delta.
+    Requested,
+}
+
+/// A delta of a flow that has ended here, and whose chunks may still arrive.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Ended {
+    peer: Origin,
+    session: u32,
+    /// The sender's position in its last chunk, if the delta was complete.
+    pub(super) completed_as_of: Option<u64>,
+    until: Instant,
+}
+
+/// See the [module](self).
+#[derive(Debug, Default)]
+pub(super) struct Sources {
+    /// The deltas in progress, and ended ones that are too large to free at once.
+    fetches: Vec<Fetch>,
+    ended: Bounded<Ended, MAX_ENDED>,
+    /// The trials that have failed since the node last had no delta in progress.
+    failed_trials: u32,
+    next_trial: Instant,
+    /// The highest recent speed of all deltas together, in bytes per second.
+    peak_speed: u64,
+}
+
+impl Sources {
+    /// The deltas in progress, suspended ones included.
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Fetch> {
+        self.fetches.iter().filter(|fetch| fetch.peer().is_some())
+    }
+
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Fetch> {
+        (self.fetches.iter_mut()).filter(|fetch| fetch.peer().is_some())
+    }
+
+    pub(super) fn active(&self) -> impl Iterator<Item = &Fetch> {
+        self.fetches.iter().filter(|fetch| fetch.is_active())
+    }
+
+    pub(super) fn get(&self, peer: Origin) -> Option<&Fetch> {
+        self.iter().find(|fetch| fetch.peer() == Some(peer))
+    }
+
+    pub(super) fn get_mut(&mut self, peer: Origin) -> Option<&mut Fetch> {
+        self.iter_mut().find(|fetch| fetch.peer() == Some(peer))
+    }
+
+    /// Whether a delta from a further peer may begin. `rtt` is the time that a request takes.
+    pub(super) fn admits(&self, env: &Env, purpose: Purpose, rtt: Duration) -> bool {
+        let min_age = match purpose {
+            Purpose::AntiEntropy => {
+                (env.link_intervals(TRIAL_AFTER_INTERVALS)).max(rtt.saturating_mul(2 * TRIAL_RTTS))
+            }
+            Purpose::Requested => part(env.config.interval, 4),
+        };
+        let is_slow = |fetch: &Fetch| {
+            env.now.saturating_since(fetch.began) >= min_age && env.now >= self.next_trial
+        };
+        self.active().count() < MAX_FETCHES && self.active().all(is_slow)
+    }
+
+    /// Removes a peer's delta, to be [put back](Self::put) after a chunk.
+    pub(super) fn take(&mut self, peer: Origin, session: u32) -> Option<Fetch> {
+        let is_match =
+            |it: &Fetch| it.peer() == Some(peer) && it.receiver.session() == Some(session);
+        Some(self.fetches.remove(self.fetches.iter().position(is_match)?))
+    }
+
+    /// A delta that begins now, and has to outrun the others if it duplicates them.
+    pub(super) fn begin(&mut self, env: &Env, rtt: Duration) -> Fetch {
+        let rival_speed = if self.active().count() > 0 {
+            self.peak_speed.max(self.speed(env.now))
+        } else {
+            (self.failed_trials, self.next_trial, self.peak_speed) = (0, env.now, 0);
+            // Once a later delta has overtaken it, the first has no chance.
+            u64::MAX
+        };
+        let mut fetch = Fetch::new(env.now);
+        fetch.trial = Trial {
+            rival_speed,
+            ends_at: env.now.saturating_add(rtt.saturating_mul(TRIAL_RTTS)),
+            compare_at: env.now.saturating_add(part(env.config.interval, 2)),
+        };
+        fetch
+    }
+
+    fn speed(&self, now: Instant) -> u64 {
+        (self.active()).fold(0, |sum, fetch| sum.saturating_add(fetch.speed(now)))
+    }
+
+    /// Keeps a delta, and drops the smallest ones while they are too many or exceed `max_bytes`.
+    pub(super) fn put(&mut self, env: &Env, mut fetch: Fetch, max_bytes: usize) {
+        if fetch.peer().is_none() {
+            fetch.clear();
+        }
+        self.fetches.push(fetch);
+        loop {
+            let count = self.iter().count();
+            let bytes: usize = self.iter().map(|fetch| fetch.receiver.bytes()).sum();
+            let is_over = count > MAX_FETCHES || count > 1 && bytes > max_bytes;
+            let smallest = (self.iter()).min_by_key(|it| (it.is_active(), it.receiver.bytes()));
+            match smallest.and_then(Fetch::peer).filter(|_| is_over) {
+                Some(peer) => self.discard(env, |fetch| fetch.peer() == Some(peer)),
+                None => return self.remove_freed(),
+            }
+        }
+    }
+
+    /// Drops the deltas that match.
+    pub(super) fn discard(&mut self, env: &Env, mut matches: impl FnMut(&Fetch) -> bool) {
+        for at in 0..self.fetches.len() {
+            if let Some(fetch) = self.fetches.get_mut(at)
+                && let (Some(peer), Some(session)) = (fetch.peer(), fetch.receiver.session())
+                && matches(fetch)
+            {
+                fetch.receiver.discard();
+                fetch.clear();
+                if fetch.delivery == Delivery::Flow {
+                    self.record_end(env, peer, session, None);
+                }
+            }
+        }
+        self.remove_freed();
+    }
+
+    /// Drops all deltas, which were built for an earlier generation of this node.
+    pub(super) fn discard_all(&mut self) {
+        for fetch in &mut self.fetches {
+            fetch.receiver.discard();
+            fetch.clear();
+        }
+    }
+
+    /// Judges a trial that is due. One that duplicates a larger delta postpones further trials, and
+    /// is dropped unless it is promising.
+    pub(super) fn compare(&mut self, env: &Env, map: &Map) {
+        let due = self.iter_mut().find(|it| it.trial.compare_at <= env.now);
+        let due = due.and_then(|fetch| {
+            fetch.trial.compare_at = env.now.saturating_add(part(env.config.interval, 4));
+            Some((fetch.trial, fetch.peer()?))
+        });
+        let Some((trial, peer)) = due.filter(|(_, peer)| self.is_duplicate(map, *peer)) else {
+            return;
+        };
+        if !self.is_promising(env.now, peer, trial) {
+            self.discard(env, |fetch| fetch.peer() == Some(peer));
+            self.failed_trials = self.failed_trials.saturating_add(1);
+        }
+        let pause = TRIAL_BACKOFF.delay(
+            env.link_intervals(TRIAL_AFTER_INTERVALS),
+            self.failed_trials,
+        );
+        self.next_trial = env.now.saturating_add(pause);
+    }
+
+    /// Whether a larger delta shares a writer with that of this peer, and that of its large write.
+    fn is_duplicate(&self, map: &Map, peer: Origin) -> bool {
+        self.get(peer).is_some_and(|fetch| {
+            let bytes = fetch.receiver.bytes();
+            let mut larger = self.active().filter(|it| it.receiver.bytes() > bytes);
+            larger.any(|larger| {
+                let writers: Vec<Origin> = larger.needed_writers(map).collect();
+                fetch.needed_writers(map).any(|it| writers.contains(&it))
+                    && (fetch.large_writer).is_none_or(|it| writers.contains(&it))
+            })
+        })
+    }
+
+    /// Whether a peer's delta is clearly faster, or is still speeding up and slows no other down.
+    fn is_promising(&self, now: Instant, peer: Origin, trial: Trial) -> bool {
+        let speed = self.get(peer).map_or(0, |fetch| fetch.speed(now));
+        let others = self.speed(now).saturating_sub(speed);
+        let is_harmless = others.saturating_mul(4) >= trial.rival_speed.saturating_mul(3);
+        speed >= trial.rival_speed.saturating_mul(TRIAL_SPEEDUP)
+            || is_harmless && now < trial.ends_at
+    }
+
+    /// Remembers that a flow's delta has ended.
+    pub(super) fn record_end(
+        &mut self,
+        env: &Env,
+        peer: Origin,
+        session: u32,
+        completed_as_of: Option<u64>,
+    ) {
+        self.forget_end(peer, session);
+        self.ended.push(Ended {
+            peer,
+            session,
+            completed_as_of,
+            until: env.now.saturating_add(env.link_intervals(ENDED_INTERVALS)),
+        });
+    }
+
+    pub(super) fn forget_end(&mut self, peer: Origin, session: u32) {
+        (self.ended).retain(|it| (it.peer, it.session) != (peer, session));
+    }
+
+    /// Forgets the dropped deltas of a peer that is asked again, since it may reuse their sessions.
+    pub(super) fn forget_refusals(&mut self, peer: Origin) {
+        (self.ended).retain(|it| it.peer != peer || it.completed_as_of.is_some());
+    }
+
+    /// How the delta of this chunk has ended, if it has.
+    pub(super) fn end_of(&self, peer: Origin, head: &ChunkHead) -> Option<Ended> {
+        let is_match = |it: &&Ended| (it.peer, it.session) == (peer, head.session);
+        self.ended.iter().find(is_match).copied()
+    }
+
+    pub(super) fn on_round(&mut self, now: Instant) {
+        let faded = self
+            .peak_speed
+            .saturating_sub(self.peak_speed.div_ceil(PEAK_FADE_ROUNDS));
+        self.peak_speed = faded.max(self.speed(now));
+        self.iter_mut().for_each(|fetch| fetch.on_round(now));
+        self.ended.retain(|ended| now < ended.until);
+        self.ended.shrink_to_fit();
+        self.fetches.shrink_to_fit();
+    }
+
+    /// Whether dropped deltas wait to be freed.
+    pub(super) fn has_work(&self) -> bool {
+        self.fetches.iter().any(|fetch| fetch.receiver.has_work())
+    }
+
+    /// Frees a part of the dropped deltas.
+    pub(super) fn work(&mut self) {
+        if let Some(fetch) = self.fetches.iter_mut().find(|it| it.receiver.has_work()) {
+            fetch.receiver.work();
+        }
+        self.remove_freed();
+    }
+
+    fn remove_freed(&mut self) {
+        (self.fetches).retain(|fetch| fetch.peer().is_some() || fetch.receiver.has_work());
+    }
+}

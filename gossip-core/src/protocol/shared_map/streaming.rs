@@ -1,0 +1,89 @@
+//! Deltas that a [flow](crate::protocol::flow) delivers, and the pushes that compete with them.
+
+use super::hand_over::Share;
+use super::machine::SharedMap;
+use super::sending::{LARGE_TRANSFER_OFFSET, Peer};
+use crate::base::codec;
+use crate::base::origin::Origin;
+use crate::context::{Env, MapOutgoing, Members};
+use crate::model::replica::{Ask, ChunkHead, Pull};
+use crate::protocol::flow::{Lane, Payload, Stream};
+use crate::wire::datagram::{Encoder, Space};
+use crate::wire::message::Message;
+
+/// Whether a request tells its receiver to stop sending a delta.
+pub(super) fn is_cancellation(pull: &Pull) -> bool {
+    pull.session != 0 && pull.ask == Ask::Nothing
+}
+
+impl SharedMap {
+    /// Encodes the next chunk of a stream. `None` if the stream has to wait or has ended, which it
+    /// also does if its session is gone.
+    pub(crate) fn write_stream(
+        &mut self,
+        env: &Env,
+        peer: Origin,
+        stream: &mut Stream,
+        mut space: Space<'_>,
+    ) -> Option<Payload> {
+        if stream.is_encoded {
+            return None;
+        }
+        let (session, sessions) = ((peer, stream.session), &mut self.sending.sessions);
+        sessions.protect(session);
+        let (start, buffer) = Encoder::split(space.reborrow(), env.sender(), Message::MapChunk)?;
+        let written = sessions.write_chunk(&self.map, session, false, buffer);
+        stream.is_encoded = match written {
+            Some((_, end)) => end.is_complete(),
+            None => !sessions.must_wait(&self.map, session),
+        };
+        if stream.is_encoded {
+            sessions.release(peer);
+        }
+        let (len, end) = written?;
+        let (head, _): (ChunkHead, _) = codec::take(buffer)?;
+        self.sending.on_chunk_sent(env.now, session, end);
+        let first_as_of = *stream.first_as_of.get_or_insert(head.as_of);
+        // A snapshot holds large writes without copying them (rule M6e).
+        stream.is_chasing =
+            head.upto.position > first_as_of && head.upto.offset <= LARGE_TRANSFER_OFFSET;
+        stream.next = head.upto;
+        Some(Payload {
+            lane: Lane::Delta,
+            body: space.buffer.get(..start.saturating_add(len))?.into(),
+            after: head.after,
+        })
+    }
+
+    /// Handles an acknowledgement from the receiver of a stream. Returns its share of the link.
+    pub(crate) fn on_stream_ack(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        peer: Origin,
+        has_loss: bool,
+    ) -> Share {
+        if has_loss {
+            // A peer requests no batches that a delta carries, so lost chunks are its only signal.
+            self.push_budget.on_congestion(env.now);
+        }
+        self.hand_over.on_window_request(env, members, peer)
+    }
+
+    /// Whether a message is a push that its receiver has asked not to get.
+    pub(crate) fn withholds(&self, env: &Env, members: &Members, message: &MapOutgoing) -> bool {
+        self.pauses.withholds(env, members, message)
+    }
+
+    /// Keeps a request for a new delta from disturbing the one that its sender is receiving.
+    pub(super) fn defer_to_stream(&mut self, peer: Peer, pull: Pull) -> Pull {
+        let Some(streaming) = peer.streaming.filter(|_| pull.session == 0) else {
+            return pull;
+        };
+        (self.sending.sessions).protect((peer.origin, streaming.session));
+        Pull {
+            ask: Ask::Nothing,
+            ..pull
+        }
+    }
+}
