@@ -200,6 +200,11 @@ impl File {
                     scopes.pop();
                     next
                 }
+                // A visibility is not an import.
+                ["pub", "(", "in", rest @ ..] => {
+                    let end = rest.iter().position(|token| *token == ")");
+                    rest.split_at(end.unwrap_or(0)).1
+                }
                 // A const generic parameter is not a constant.
                 ["<" | ",", "const", rest @ ..] => rest,
                 ["const", name, ":", ..] if *name != "_" && !scopes.contains(&None) => {
@@ -478,6 +483,7 @@ fn comments_literals_and_test_code_are_ignored() {
         "#[cfg(all(test, unix))] #[inline] fn f() -> Result<u8, crate::Alias> { crate::node::f() }",
         "mod inner { use super::super::node::Node; }",
         "use crate::C;",
+        "pub(in crate::node) fn f() {}",
     ] {
         assert_eq!(example(code).layer_violations(LAYERS), [""; 0], "{code}");
     }
