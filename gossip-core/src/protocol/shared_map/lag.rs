@@ -5,8 +5,6 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::machine::SharedMap;
-use crate::api::transfer::Transfer;
 use crate::base::origin::Origin;
 use crate::base::time::Instant;
 use crate::model::replica::Wanted;
@@ -33,13 +31,13 @@ pub(super) struct Lag {
     /// Oldest first. With only one, the lag of a node that stays behind would restart from zero
     /// whenever that one is reached.
     witnesses: Vec<Witness>,
-    current: Duration,
+    pub(super) current: Duration,
 }
 
 impl Lag {
     /// `missing` is sorted by origin and version. `transfer` is the start of the oldest delta in
     /// progress, and `known` returns the latest applied version of a log.
-    fn on_round(
+    pub(super) fn on_round(
         &mut self,
         now: Instant,
         missing: &[Wanted],
@@ -70,31 +68,6 @@ impl Lag {
         let oldest = self.witnesses.first().map(|witness| witness.since);
         let since = oldest.into_iter().chain(transfer).min();
         self.current = since.map_or(Duration::ZERO, |since| now.saturating_since(since));
-    }
-}
-
-impl SharedMap {
-    /// Updates the lag, once per round.
-    pub(super) fn measure_lag(&mut self, now: Instant) {
-        let missing = self.repair.batches.missing(&self.map);
-        let transfer = self.receiving.progress().map(|(.., began)| began).min();
-        self.lag
-            .on_round(now, &missing, transfer, |origin| self.map.frontier(origin));
-    }
-
-    /// The lag as of the last round.
-    pub(crate) const fn lag(&self) -> Duration {
-        self.lag.current
-    }
-
-    /// The deltas that are being received.
-    pub(crate) fn transfers(&self, now: Instant) -> impl Iterator<Item = Transfer> {
-        let progress = self.receiving.progress();
-        progress.map(move |(sender, bytes, began)| Transfer {
-            from: sender.id,
-            bytes,
-            elapsed: now.saturating_since(began),
-        })
     }
 }
 

@@ -1,6 +1,7 @@
 //! The map component, which routes each input to the part that handles it.
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use super::dispatch::Incoming;
 use super::first_sync::FirstSync;
@@ -22,6 +23,7 @@ use super::upkeep::{Upkeep, keep_own_log_open};
 use crate::api::config::Config;
 #[cfg(feature = "store")]
 use crate::api::store::{RestoreError, StoreBatch};
+use crate::api::transfer::Transfer;
 use crate::base::capability::Capability;
 use crate::base::hlc::Stamp;
 use crate::base::identity::{Generation, NodeId};
@@ -57,7 +59,7 @@ pub(crate) struct SharedMap {
     pub(super) first_sync: FirstSync,
     pub(super) hand_over: MapHandOver,
     pub(super) waits: ReplicationWaits,
-    pub(super) lag: Lag,
+    lag: Lag,
     stepping: Stepping,
     /// Scratch space for encoding a batch.
     buffer: Vec<u8>,
@@ -214,6 +216,32 @@ impl SharedMap {
     pub(super) fn on_gap_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         self.receiving
             .on_gap_due(env, members, effects, self.repair.timing.timeout());
+    }
+}
+
+/// Lag.
+impl SharedMap {
+    /// Updates the lag, once per round.
+    fn measure_lag(&mut self, now: Instant) {
+        let missing = self.repair.batches.missing(&self.map);
+        let transfer = self.receiving.progress().map(|(.., began)| began).min();
+        self.lag
+            .on_round(now, &missing, transfer, |origin| self.map.frontier(origin));
+    }
+
+    /// The lag as of the last round.
+    pub(crate) const fn lag(&self) -> Duration {
+        self.lag.current
+    }
+
+    /// The deltas that are being received.
+    pub(crate) fn transfers(&self, now: Instant) -> impl Iterator<Item = Transfer> {
+        let progress = self.receiving.progress();
+        progress.map(move |(sender, bytes, began)| Transfer {
+            from: sender.id,
+            bytes,
+            elapsed: now.saturating_since(began),
+        })
     }
 }
 

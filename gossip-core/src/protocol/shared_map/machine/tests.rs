@@ -3,7 +3,6 @@
 use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
-use core::time::Duration;
 use std::{format, vec};
 
 use super::*;
