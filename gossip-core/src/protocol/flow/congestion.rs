@@ -16,9 +16,12 @@ pub(super) const MIN_INITIAL_WINDOW: u32 = 4;
 const MIN_WINDOW: u32 = 2;
 /// The largest window: about 2 MB/s at an RTT of 600 ms.
 pub(super) const MAX_WINDOW: u32 = 1024;
-/// The largest window per millisecond of base RTT, which a node's deltas share. It keeps the queue
-/// on a short path well below the target delay: 40 datagrams take 4 ms at 100 Mbit/s.
+/// The largest window per millisecond of base RTT. It keeps the queue on a short path well below
+/// the target delay: 40 datagrams take 4 ms at 100 Mbit/s.
 const MAX_WINDOW_PER_MILLI: u32 = 40;
+/// The same for several deltas together. They usually spread one value down a tree, in which a push
+/// waits at every level.
+const SHARED_WINDOW_PER_MILLI: u32 = 28;
 /// The window below which loss without queueing delay is taken to be random.
 const RANDOM_LOSS_WINDOW: u32 = 16;
 /// The number of recent datagrams over which the loss rate is measured. A rate above a third is not
@@ -257,9 +260,11 @@ impl Congestion {
     /// The largest window of one of `sharing` flows on a path like this one.
     pub(super) fn limit(&self, sharing: u32) -> u32 {
         let base = u32::try_from(millis(self.base)).unwrap_or(u32::MAX).max(1);
-        let share = base
-            .saturating_mul(MAX_WINDOW_PER_MILLI)
-            .checked_div(sharing);
+        let per_milli = match sharing {
+            1 => MAX_WINDOW_PER_MILLI,
+            _ => SHARED_WINDOW_PER_MILLI,
+        };
+        let share = base.saturating_mul(per_milli).checked_div(sharing);
         share.unwrap_or(u32::MAX).clamp(MIN_WINDOW, MAX_WINDOW)
     }
 }

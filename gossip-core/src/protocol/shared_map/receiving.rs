@@ -111,7 +111,8 @@ impl Receiving {
     /// Whether a delta carries writes of this writer, and has run for half an interval.
     pub(super) fn is_catching_up(&self, env: &Env, map: &Map, writer: Origin) -> bool {
         let since = env.now.saturating_sub(part(env.config.interval, 2));
-        self.sources.active().any(|fetch| fetch.began <= since) && self.carries(map, writer)
+        let mut slow = self.sources.active().filter(|fetch| fetch.began <= since);
+        slow.any(|fetch| fetch.needed_writers(map).any(|origin| origin == writer))
     }
 
     /// Whether a delta in progress comes from this peer and carries a large write.
