@@ -141,7 +141,11 @@ impl Sources {
         if fetch.peer().is_none() {
             fetch.clear();
         }
-        self.fetches.push(fetch);
+        if fetch.peer().is_some() || fetch.receiver.has_work() {
+            // One datagram may start a delta, so it must not pay for several (rule M13).
+            self.fetches.reserve_exact(1);
+            self.fetches.push(fetch);
+        }
         loop {
             let count = self.iter().count();
             let bytes: usize = self.iter().map(|fetch| fetch.receiver.bytes()).sum();
