@@ -21,6 +21,9 @@ const MAX_FETCHES: usize = 4;
 /// The intervals for which the deltas in progress must have run before anti-entropy tries another
 /// source.
 const TRIAL_AFTER_INTERVALS: u32 = 2;
+/// The same in absolute time, because a shorter interval does not make a link reach its speed
+/// sooner.
+const MIN_TRIAL_AGE: Duration = Duration::from_secs(1);
 /// The RTTs that a delta gets to reach its speed.
 const TRIAL_RTTS: u32 = 8;
 /// How much faster a duplicate must be. A small gain proves nothing: a flow that starts later
@@ -96,9 +99,9 @@ impl Sources {
     /// Whether a delta from a further peer may begin. `rtt` is the time that a request takes.
     pub(super) fn admits(&self, env: &Env, purpose: Purpose, rtt: Duration) -> bool {
         let min_age = match purpose {
-            Purpose::AntiEntropy => {
-                (env.link_intervals(TRIAL_AFTER_INTERVALS)).max(rtt.saturating_mul(2 * TRIAL_RTTS))
-            }
+            Purpose::AntiEntropy => (env.intervals(TRIAL_AFTER_INTERVALS))
+                .max(MIN_TRIAL_AGE)
+                .max(rtt.saturating_mul(2 * TRIAL_RTTS)),
             Purpose::Requested => part(env.config.interval, 4),
         };
         let is_slow = |fetch: &Fetch| {
