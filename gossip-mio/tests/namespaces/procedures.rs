@@ -258,9 +258,10 @@ pub(crate) fn rollback_past_a_large_value() {
         cluster.agents[n].run(WAIT);
     };
 
-    // The wait passes although the agent has no key. The hash check stops the rollback.
+    // The wait passes although the agent lacks keys; it has the small ones only if they are still
+    // among the recent batches (rule M6h). The hash check stops the rollback.
     start_without_store(&mut cluster, 2);
-    assert_eq!(previews(&cluster.agents[2]).len(), 0);
+    assert!(!previews(&cluster.agents[2]).contains_key("large"));
     assert_ne!(hash(&cluster.agents[2]), hash(&cluster.agents[0]));
 
     cluster.agents[0].run("delete large");
