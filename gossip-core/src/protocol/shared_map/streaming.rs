@@ -11,7 +11,7 @@ use crate::protocol::flow::{Lane, Payload, Stream};
 use crate::wire::datagram::{Encoder, Space};
 use crate::wire::message::Message;
 
-/// Whether a request tells its receiver to stop sending a delta.
+/// Whether a request cancels a delta.
 pub(super) fn is_cancellation(pull: &Pull) -> bool {
     pull.session != 0 && pull.ask == Ask::Nothing
 }
