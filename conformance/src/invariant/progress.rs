@@ -4,8 +4,8 @@
 //!
 //! - [`TRANSFER_FACTOR`] times the transfer time of all values that members store and it does not.
 //!   The rate for a value is that of the node's downlink, or its share of the fastest holder's
-//!   uplink if that is lower, less the loss rate. All other nodes share an uplink equally. Writes
-//!   accepted later extend the deadline likewise.
+//!   uplink if that is lower, less the loss rate. All other nodes share an uplink equally,
+//!   including those that start meanwhile. Writes accepted later extend the deadline likewise.
 //! - [`ROUND_TRIPS`] round trips and [`INTERVALS`] intervals, and as much again per 10 % of loss.
 
 use core::fmt;
@@ -45,6 +45,8 @@ pub(crate) struct Replica {
     pub(crate) held: BTreeSet<usize>,
     /// The members that it should catch up with: those it considers live, unless it is leaving.
     pub(crate) sources: Vec<NodeId>,
+    /// Whether it is leaving. Its values then compete with the others, but have no deadline.
+    pub(crate) is_leaving: bool,
 }
 
 /// A node that has missed its deadline for catching up.
@@ -63,9 +65,10 @@ pub struct SlowCatchUp {
 #[derive(Debug)]
 struct Backlog {
     since: Duration,
-    allowed: Duration,
     bytes: u64,
     writes: BTreeSet<usize>,
+    /// The bytes that have to pass an uplink, by its rate.
+    transfers: BTreeMap<u64, u64>,
     /// The node's downlink rate, and the number of nodes that share each uplink.
     downlink: u64,
     receivers: usize,
@@ -100,7 +103,7 @@ impl Progress {
     pub(crate) fn on_write(&mut self, writer: NodeId, uplink: u64, size: u64) {
         self.sizes.push(size);
         for (_, backlog) in self.backlogs.iter_mut().filter(|(id, _)| **id != writer) {
-            backlog.allow(self.conditions, size, uplink);
+            backlog.allow(size, uplink);
         }
     }
 
@@ -126,11 +129,13 @@ impl Progress {
                 (backlog.writes).retain(|write| ledger.is_missing(now, &replica.reads, *write));
                 (!backlog.writes.is_empty()).then_some(backlog)
             });
-            let backlog = remaining.unwrap_or_else(|| self.backlog(now, ledger, replica, replicas));
+            let new = || self.backlog(now, ledger, replica, replicas);
+            let mut backlog = remaining.unwrap_or_else(new);
+            backlog.receivers = backlog.receivers.max(replicas.len() - 1);
             let Some(&write) = backlog.writes.first() else {
                 continue;
             };
-            let (bytes, allowed) = (backlog.bytes, backlog.allowed);
+            let (bytes, allowed) = (backlog.bytes, backlog.allowed(self.conditions));
             let time_used = (now - backlog.since).div_duration_f64(allowed);
             self.max_time_used = self.max_time_used.max(time_used);
             if time_used > 1.0 {
@@ -149,29 +154,31 @@ impl Progress {
     /// What a node lacks now, and the time that it has for that.
     fn backlog(&self, now: Duration, ledger: &Ledger, node: &Replica, all: &[Replica]) -> Backlog {
         let (mut writes, mut fastest_uplinks) = (BTreeSet::new(), BTreeMap::new());
-        for source in all.iter().filter(|it| node.sources.contains(&it.id)) {
+        for source in all {
+            let is_source = node.sources.contains(&source.id);
+            if !is_source && !source.is_leaving {
+                continue;
+            }
             for write in source.held.difference(&node.held) {
                 let uplink = fastest_uplinks.entry(*write).or_insert(0);
                 *uplink = source.uplink.max(*uplink);
-                if ledger.is_missing(now, &node.reads, *write) {
+                if is_source && ledger.is_missing(now, &node.reads, *write) {
                     writes.insert(*write);
                 }
             }
         }
-        let conditions = self.conditions;
-        let latency = conditions.rtt * ROUND_TRIPS + conditions.interval * INTERVALS;
         let mut backlog = Backlog {
             since: now,
-            allowed: latency.mul_f64(1.0 + 10.0 * conditions.loss),
             bytes: 0,
             writes,
+            transfers: BTreeMap::new(),
             downlink: node.downlink,
             receivers: all.len() - 1,
         };
         for (write, uplink) in fastest_uplinks {
             let size = self.sizes.get(write).copied().unwrap_or(0);
             backlog.bytes += size;
-            backlog.allow(conditions, size, uplink);
+            backlog.allow(size, uplink);
         }
         backlog
     }
@@ -179,10 +186,18 @@ impl Progress {
 
 impl Backlog {
     /// Adds the time for a value that comes over this uplink.
-    fn allow(&mut self, conditions: Conditions, size: u64, uplink: u64) {
-        let rate = real(self.downlink).min(real(uplink) / amount(self.receivers));
-        let seconds = real(size) / (rate * (1.0 - conditions.loss));
-        self.allowed += Duration::from_secs_f64(TRANSFER_FACTOR * seconds);
+    fn allow(&mut self, size: u64, uplink: u64) {
+        *self.transfers.entry(uplink).or_default() += size;
+    }
+
+    fn allowed(&self, conditions: Conditions) -> Duration {
+        let seconds = self.transfers.iter().map(|(uplink, size)| {
+            let rate = real(self.downlink).min(real(*uplink) / amount(self.receivers));
+            real(*size) / (rate * (1.0 - conditions.loss))
+        });
+        let latency = conditions.rtt * ROUND_TRIPS + conditions.interval * INTERVALS;
+        latency.mul_f64(1.0 + 10.0 * conditions.loss)
+            + Duration::from_secs_f64(TRANSFER_FACTOR * seconds.sum::<f64>())
     }
 }
 
@@ -222,6 +237,7 @@ mod tests {
             held: reads.values().copied().collect(),
             reads,
             sources,
+            is_leaving: false,
         }
     }
 
@@ -300,6 +316,14 @@ mod tests {
         case.replicas[1].reads.insert(key("a"), 1);
         case.write("b", 0);
         assert_eq!(case.fails_at(0..100), Some(42));
+    }
+
+    #[test]
+    fn a_node_that_starts_meanwhile_takes_its_share_of_the_uplink() {
+        let mut case = Case::new(0.0);
+        assert_eq!(case.fails_at(0..10), None);
+        (case.replicas).push(replica(NodeId::from_u64(3), RATE, Reads::new(), &[]));
+        assert_eq!(case.fails_at(10..100), Some(72));
     }
 
     #[test]

@@ -27,7 +27,8 @@ fn sample_datagrams(number: usize, grain: usize) -> (Loopback, Vec<Vec<u8>>) {
             0,
             Command::send_acked(MessageId(1), to, topic, Value::default(), SECOND),
         );
-        cluster.pass(SECOND);
+        cluster.put(0, "large", &"v".repeat(1500));
+        cluster.pass(3 * SECOND);
         cluster
     };
     let quiet = written(Dissemination::Periodic);
@@ -51,6 +52,8 @@ fn sample_datagrams(number: usize, grain: usize) -> (Loopback, Vec<Vec<u8>>) {
         message::MAP_PULL,
         message::MAP_CHUNK,
         message::DIRECT,
+        message::FLOW,
+        message::FLOW_ACK,
     ];
     assert_eq!(seen, BTreeSet::from(expected));
     (cluster, kinds)

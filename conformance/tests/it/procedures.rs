@@ -26,6 +26,23 @@ fn procedures_finish_in_time_on_long_unequal_and_stream_links() {
     }
 }
 
+/// Each of these depends on one mechanism.
+#[cfg(feature = "encryption")]
+#[test]
+#[ignore = "long"]
+fn procedures_that_strain_one_mechanism_finish_in_time() {
+    // A stream that misses the receiver's cursor, a delta that has become mostly redundant, and
+    // random loss on a long path.
+    for seed in [10_723, 10_526, 10_950] {
+        run(&Procedure::draw(seed));
+    }
+    // Compaction during a delta, a queue far longer than the probe timeout, a hand-over on a
+    // saturated uplink, and a fast source that loses datagrams.
+    for seed in [11_570, 11_592, 11_686, 11_701] {
+        run(&Procedure::draw(seed).encrypted());
+    }
+}
+
 #[cfg(feature = "encryption")]
 #[test]
 #[ignore = "long"]

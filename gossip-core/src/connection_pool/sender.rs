@@ -24,6 +24,9 @@ const PING_SPACING_BYTES: usize = MIN_STREAM_WINDOW;
 const PING_SPACING: Duration = Duration::from_millis(250);
 /// The minimum time for which a ping must be unanswered before the connection is replaced.
 const MIN_OVERDUE_TIME: Duration = Duration::from_millis(400);
+/// The same before the first RTT sample (RFC 1122, 4.2.3.1). An accepted connection opens at once,
+/// so its setup time says nothing about the path.
+const INITIAL_OVERDUE_TIME: Duration = Duration::from_secs(3);
 /// The transmission time allowed for each byte ahead of a ping, which is that of a slow link.
 const TIME_PER_BYTE: Duration = Duration::from_micros(30);
 /// How many bytes may bypass the backlog between two acknowledgements.
@@ -131,11 +134,8 @@ impl Sender {
     pub(super) fn is_overdue(&self, now: Instant, setup: Duration) -> bool {
         self.marks.front().is_some_and(|mark| {
             let bytes = u32::try_from(mark.bytes).unwrap_or(u32::MAX);
-            let usual = self
-                .rtt
-                .timeout()
-                .max(setup.saturating_mul(2))
-                .max(MIN_OVERDUE_TIME);
+            let min = (self.min_rtt).map_or(INITIAL_OVERDUE_TIME, |_| MIN_OVERDUE_TIME);
+            let usual = self.rtt.timeout().max(setup.saturating_mul(2)).max(min);
             now.saturating_since(self.progress)
                 > usual.saturating_add(TIME_PER_BYTE.saturating_mul(bytes))
         })

@@ -102,7 +102,7 @@ impl Node {
             return;
         }
         #[cfg(feature = "map")]
-        self.shared_map.request_vectors(env, members, effects);
+        (self.shared_map).request_vectors(env, members, effects, &self.flows);
         let delay = RETRY_BACKOFF.delay(RETRY_DELAY, self.confirm_attempts);
         let delay = delay.min(part(env.config.interval, 4));
         self.confirm_attempts = self.confirm_attempts.saturating_add(1);

@@ -201,7 +201,8 @@ impl Node {
         }
         let has_loss = flow.on_ack(env.now, ack);
         if flow.stream.is_some() {
-            match self.shared_map.on_stream_ack(env, members, peer, has_loss) {
+            let timeout = flow.probe_timeout().saturating_mul(2);
+            match (self.shared_map).on_stream_ack(env, members, peer, has_loss, timeout) {
                 Share::Normal => flow.limit_window(u32::MAX, streams),
                 Share::Whole => flow.limit_window(u32::MAX, 1),
                 Share::AtMost(chunks) => flow.limit_window(chunks, 1),

@@ -7,10 +7,18 @@ use crate::base::capability::Capability;
 use crate::base::memory_budget::MemoryBudget;
 use crate::context::{Receiver, Timer};
 use crate::model::membership::Record;
+use crate::model::replica::{Pull, read_pull};
 use crate::protocol::shared_map::{FlowAction, Incoming, Peer, Streaming};
 use crate::protocol::trust::{Action, Source};
 use crate::wire::datagram::{Datagram, Encoder};
 use crate::wire::message::Message;
+
+/// The header of a delta request.
+fn request_in(datagram: &Datagram<'_>) -> Option<Pull> {
+    let is_request = matches!(datagram.message, Message::MapPull);
+    let (pull, _) = read_pull(datagram.items.bytes()).filter(|_| is_request)?;
+    Some(pull)
+}
 
 impl Node {
     /// Checks that a [`Command::Put`] or [`Command::Add`] would fit in `max_map` after the commands
@@ -53,7 +61,7 @@ impl Node {
             awaits_vector: self.outbox.holds_vector_for(source.address),
             streaming: (self.flows.get(source.sender))
                 .filter(|_| matches!(datagram.message, Message::MapPull | Message::Exchange(_)))
-                .and_then(|flow| Streaming::of(self.env.now, flow)),
+                .and_then(|flow| Streaming::of(self.env.now, flow, request_in(datagram))),
         };
         let incoming = Incoming {
             peer,

@@ -419,6 +419,7 @@ impl Operator<'_> {
                 reads: reads(node),
                 held: held(node),
                 sources: sources.map(|member| member.id()).collect(),
+                is_leaving: !is_staying(node),
             }
         });
         let replicas: Vec<Replica> = replicas.collect();

@@ -205,6 +205,23 @@ fn a_half_open_connection_is_replaced() {
 }
 
 #[test]
+fn connections_over_a_long_path_are_not_replaced() {
+    for one_way in [200, 300, 400] {
+        let mut world = World::pools(2);
+        world.link(1).latency = one_way * MILLISECOND;
+        reach(&mut world, 0, 1);
+        for _ in 0..200 {
+            world.send(0, address(1), b"request");
+            world.send(1, address(0), b"response");
+            world.pass(50 * MILLISECOND);
+        }
+        for host in &world.hosts {
+            assert_eq!(host.closes, [], "{one_way} ms one way");
+        }
+    }
+}
+
+#[test]
 fn a_firewall_that_loses_its_state_marks_nobody_down() {
     let mut world = World::new(9, &[TCP; 6]).form();
     world.pass(30 * SECOND);

@@ -176,6 +176,11 @@ impl Map {
         }
     }
 
+    /// Sets whether a delta is being sent. Compacting the apply order would make it repeat writes.
+    pub(crate) const fn defer_compaction(&mut self, is_deferred: bool) {
+        self.apply_order.is_being_read = is_deferred;
+    }
+
     fn append_entry(&mut self, applied: Applied) {
         let position = self.apply_order.push(applied);
         match applied {

@@ -2,7 +2,7 @@
 //!
 //! It is the NewReno controller of RFC 9002, which also yields to queueing delay, as LEDBAT does
 //! (RFC 6817). Delay is the only signal over TCP and behind a deep queue, and heartbeats wait in the
-//! same queue.
+//! same queue. Loss without delay may be random, and is treated as in TCP Westwood.
 
 use core::time::Duration;
 
@@ -22,8 +22,12 @@ const MAX_WINDOW_PER_MILLI: u32 = 40;
 /// The same for several deltas together. They usually spread one value down a tree, in which a push
 /// waits at every level.
 const SHARED_WINDOW_PER_MILLI: u32 = 28;
-/// The window below which loss without queueing delay is taken to be random.
+/// The window that loss without queueing delay does not reduce.
 const RANDOM_LOSS_WINDOW: u32 = 16;
+/// The number of recent losses without queueing delay that end slow start, as in BBR.
+const SLOW_START_LOSSES: u32 = 6;
+/// The RTTs without loss after which the window grows multiplicatively again, as in BBR.
+const PROBE_AGAIN_RTTS: u32 = 8;
 /// The number of recent datagrams over which the loss rate is measured. A rate above a third is not
 /// taken to be random: a short queue overflows before it causes any delay.
 const LOSS_RATE_DATAGRAMS: u32 = 64;
@@ -71,6 +75,9 @@ pub(super) struct Congestion {
     /// The recent datagrams that were acknowledged, and those that were lost.
     delivered: u32,
     lost: u32,
+    lost_at: Instant,
+    /// Since when the queueing delay has exceeded its target.
+    delayed_since: Option<Instant>,
     /// When the window was last reduced. Datagrams sent until then do not change it again.
     reduced_at: Option<Instant>,
     rtt: Option<RttEstimator>,
@@ -92,6 +99,8 @@ impl Congestion {
             has_met_target: false,
             delivered: 0,
             lost: 0,
+            lost_at: now,
+            delayed_since: None,
             reduced_at: None,
             rtt: None,
             latest: [Duration::ZERO; DELAY_FILTER_SAMPLES],
@@ -153,7 +162,14 @@ impl Congestion {
             return;
         }
         let (delay, target) = (self.queueing_delay(), self.target_delay());
-        if delay > target {
+        if delay <= target {
+            self.delayed_since = None;
+        } else {
+            // A stream transport also delays datagrams while it retransmits or paces. Unlike a
+            // queue, that passes (RFC 8289, 3.1).
+            if acked.newest < *self.delayed_since.get_or_insert(now) {
+                return;
+            }
             // The window that would leave a queue of the target length.
             let (wanted, current) = (
                 self.base.saturating_add(target),
@@ -164,6 +180,10 @@ impl Congestion {
             self.has_met_target = true;
             return self.reduce(now, u32::try_from(scaled).unwrap_or(u32::MAX));
         }
+        let calm = self.base.saturating_mul(PROBE_AGAIN_RTTS);
+        if self.threshold < MAX_WINDOW && now.saturating_since(self.lost_at) > calm {
+            (self.threshold, self.has_met_target) = (MAX_WINDOW, true);
+        }
         // A window that is not used says nothing about the path (RFC 9002, 7.8).
         if in_flight.saturating_mul(2) >= self.window {
             self.grow(acked.count, delay);
@@ -173,16 +193,23 @@ impl Congestion {
     /// Handles the loss of a datagram that was sent at `sent_at`.
     pub(super) fn on_lost(&mut self, now: Instant, sent_at: Instant) {
         self.count(0, 1);
+        self.lost_at = now;
         if !self.is_current(sent_at) {
             return;
         }
         let is_queueing = self.queueing_delay() > part(self.target_delay(), 2);
-        let is_random = !is_queueing && self.lost.saturating_mul(2) <= self.delivered;
-        let floor = if is_random { RANDOM_LOSS_WINDOW } else { 0 };
-        if self.window > floor {
-            self.reduce(now, floor);
+        if is_queueing || self.lost.saturating_mul(2) > self.delivered {
+            self.reduce(now, 0);
+            self.threshold = self.window;
+            return;
         }
-        self.threshold = self.window.max(floor);
+        // What the path delivers per base RTT, as in TCP Westwood.
+        if self.window > RANDOM_LOSS_WINDOW {
+            self.window = self.window.saturating_sub(1);
+        }
+        if self.lost >= SLOW_START_LOSSES {
+            self.threshold = self.threshold.min(self.window.max(RANDOM_LOSS_WINDOW));
+        }
     }
 
     /// Starts over after nothing has been acknowledged for long (RFC 9002, 7.6).
@@ -334,21 +361,42 @@ mod tests {
     }
 
     #[test]
-    fn loss_halves_the_window_once_per_round_trip() {
+    fn loss_with_queueing_delay_halves_the_window_once_per_round_trip() {
         let mut path = Path::new();
         assert_eq!([(); 3].map(|()| path.round_trip(50)), [20, 40, 80]);
-        let sent = at(path.now);
-        assert_eq!(path.lose(), 40);
+        let (window, sent) = (path.round_trip(72), at(path.now));
+        assert_eq!(path.lose(), window / 2);
         path.congestion.on_lost(at(path.now + 5), sent);
-        assert_eq!(path.window(), 40);
-        assert_eq!(path.round_trip(50), 41);
+        assert_eq!(path.window(), window / 2);
+        assert_eq!(path.round_trip(50), window / 2 + 1);
+    }
+
+    #[test]
+    fn loss_without_delay_costs_one_datagram_and_ends_slow_start_only_if_frequent() {
+        let mut path = Path::new();
+        assert_eq!([(); 2].map(|()| path.round_trip(50)), [20, 40]);
+        assert_eq!((path.lose(), path.round_trip(50)), (39, 78));
+        assert_eq!([(); 6].map(|()| path.lose())[5], 72);
+        let windows = [(); 9].map(|()| path.round_trip(50));
+        assert_eq!(windows[..7], [73, 74, 75, 76, 77, 78, 79]);
+        assert!(windows[8] > 110, "the flow probes again: {windows:?}");
+    }
+
+    #[test]
+    fn a_delay_that_passes_within_a_round_trip_does_not_reduce_the_window() {
+        let mut path = Path::new();
+        assert_eq!([(); 3].map(|()| path.round_trip(600)), [20, 40, 80]);
+        let window = path.round_trip(1200);
+        assert!(window >= 80 && path.round_trip(600) > window);
+        let window = path.round_trip(1200);
+        assert!(path.round_trip(1200) < window);
     }
 
     #[test]
     fn only_loss_with_queueing_delay_reduces_a_small_window() {
         let mut path = Path::new();
         path.round_trip(50);
-        assert_eq!([(); 3].map(|()| path.lose()), [16; 3]);
+        assert_eq!([(); 3].map(|()| path.lose()), [19, 18, 17]);
         for _ in 0..3 {
             path.round_trip(72);
         }

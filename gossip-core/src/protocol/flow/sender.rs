@@ -96,7 +96,18 @@ struct Sent {
     /// The number and the time of its latest transmission.
     number: u32,
     at: Instant,
+    /// The same for its first. If the RTT exceeds the probe timeout, only that one is acknowledged
+    /// in time.
+    first: Option<(u32, Instant)>,
     fate: Fate,
+}
+
+impl Sent {
+    /// The number and the time of the transmission that an acknowledgement covers.
+    fn covered_by(&self, ack: FlowAck) -> Option<(u32, Instant)> {
+        let mut transmissions = [(self.number, self.at)].into_iter().chain(self.first);
+        transmissions.find(|(number, _)| self.fate != Fate::Acked && ack.covers(*number))
+    }
 }
 
 /// The sending end of a flow.
@@ -233,10 +244,15 @@ impl Flow {
             && last.is_some_and(|last| now.saturating_since(last.at) >= self.congestion.base_rtt())
     }
 
-    /// Where the oldest unacknowledged chunk of the delta begins.
-    pub(crate) fn oldest_chunk(&self) -> Option<Cursor> {
-        let chunk = self.unacked().find(|payload| payload.lane == Lane::Delta);
-        chunk.map(|chunk| chunk.after)
+    /// Where the unacknowledged chunks of the delta begin.
+    pub(crate) fn unacked_chunks(&self) -> impl Iterator<Item = Cursor> {
+        let chunks = self.unacked().filter(|payload| payload.lane == Lane::Delta);
+        chunks.map(|chunk| chunk.after)
+    }
+
+    /// The time without an acknowledgement after which the flow probes.
+    pub(crate) fn probe_timeout(&self) -> Duration {
+        self.congestion.probe_timeout()
     }
 
     /// Drops the delta and its datagrams.
@@ -318,6 +334,7 @@ impl Flow {
                 payload,
                 number: 0,
                 at: now,
+                first: None,
                 fate: Fate::Lost,
             });
             self.sent.len().saturating_sub(1)
@@ -339,6 +356,7 @@ impl Flow {
         let head = self.next_head(now, self.sent.get(at)?.payload.lane, is_probe);
         let sent = self.sent.get_mut(at)?;
         (sent.number, sent.at, sent.fate) = (head.number, now, Fate::InFlight);
+        sent.first.get_or_insert((head.number, now));
         Some((head, &sent.payload.body))
     }
 
@@ -366,20 +384,22 @@ impl Flow {
     pub(crate) fn on_ack(&mut self, now: Instant, ack: FlowAck) -> bool {
         let in_flight = self.in_flight;
         let mut acked: Option<Acked> = None;
-        let is_new = |sent: &&mut Sent| sent.fate != Fate::Acked && ack.covers(sent.number);
-        for sent in self.sent.iter_mut().filter(is_new) {
+        for sent in &mut self.sent {
+            let Some((number, at)) = sent.covered_by(ack) else {
+                continue;
+            };
             let counter = match core::mem::replace(&mut sent.fate, Fate::Acked) {
                 Fate::Lost => &mut self.lost,
                 _ => &mut self.in_flight,
             };
             *counter = counter.saturating_sub(1);
-            if self.acked.is_none_or(|acked| precedes(acked, sent.number)) {
-                self.acked = Some(sent.number);
+            if self.acked.is_none_or(|acked| precedes(acked, number)) {
+                self.acked = Some(number);
             }
             acked = Some(Acked {
                 count: acked.map_or(1, |it| it.count.saturating_add(1)),
-                oldest: acked.map_or(sent.at, |it| it.oldest.min(sent.at)),
-                newest: acked.map_or(sent.at, |it| it.newest.max(sent.at)),
+                oldest: acked.map_or(at, |it| it.oldest.min(at)),
+                newest: acked.map_or(at, |it| it.newest.max(at)),
             });
         }
         let Some(acked) = acked else { return false };
@@ -399,7 +419,8 @@ impl Flow {
             let bytes = self.sent.pop_front().map_or(0, |it| it.payload.body.len());
             self.sent_bytes = self.sent_bytes.saturating_sub(bytes);
         }
-        if self.stream.is_some_and(|stream| stream.is_encoded) && self.oldest_chunk().is_none() {
+        let is_encoded = self.stream.is_some_and(|stream| stream.is_encoded);
+        if is_encoded && self.unacked_chunks().next().is_none() {
             self.stream = None;
         }
         if self.is_idle() {
@@ -531,6 +552,19 @@ mod tests {
         assert_eq!(send(flow, 100), [(8, 10)]);
         time_out(flow, 200);
         assert_eq!(send(flow, 200), [(9, 0)]);
+    }
+
+    #[test]
+    fn a_late_acknowledgement_counts_although_a_probe_has_repeated_its_datagram() {
+        let flow = &mut flow(1);
+        let first = send(flow, 0)[0].0;
+        for now in (100..2000).step_by(100) {
+            time_out(flow, now);
+            send(flow, now);
+        }
+        ack(flow, 2000, first, 0);
+        assert!(flow.is_idle());
+        assert_eq!(flow.congestion.base_rtt(), Duration::from_secs(2));
     }
 
     #[test]

@@ -7,6 +7,7 @@ use rand_core::Rng;
 use super::congestion::{INITIAL_WINDOW, MIN_INITIAL_WINDOW};
 use super::sender::{Flow, Lane};
 use crate::base::capability::FLOWS_BIT;
+use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
 use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members, Receiver, Timer};
@@ -51,6 +52,10 @@ impl Flows {
             .iter()
             .map(|flow| u32::from(flow.stream.is_some()))
             .sum()
+    }
+
+    pub(crate) fn is_streaming_to(&self, peer: NodeId) -> bool {
+        (self.0.iter()).any(|flow| flow.peer.id == peer && flow.stream.is_some())
     }
 
     /// Whether a response to this peer can have a flow.

@@ -9,6 +9,7 @@ use crate::base::origin::Origin;
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, Receiver};
 use crate::model::membership::Record;
 use crate::model::replica::{Pull, ReplicaSummary, VectorItem};
+use crate::protocol::flow::Flows;
 use crate::protocol::local::departure::Holding;
 use crate::wire::datagram::Datagram;
 use crate::wire::message::Item;
@@ -30,10 +31,21 @@ impl SharedMap {
         ReplicaSummary { hash, ..summary }.to_pull(false)
     }
 
-    /// Asks some of the members whose confirmation is missing for their version vectors.
-    pub(crate) fn request_vectors(&self, env: &Env, members: &Members, effects: &mut Effects) {
+    /// Asks some of the members whose confirmation is missing for their version vectors. A hand-over
+    /// leaves out those that are being sent a delta, since the requests would only slow it down.
+    pub(crate) fn request_vectors(
+        &self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        flows: &Flows,
+    ) {
         let peers = match self.hand_over.is_pending(env, members, &self.map) {
-            true => self.hand_over.peers_to_ask(env, members, effects),
+            true => {
+                let mut peers = self.hand_over.peers_to_ask(env, members, effects);
+                peers.retain(|peer| !flows.is_streaming_to(*peer));
+                peers
+            }
             false => (self.waits).peers_to_ask(env, members, effects, &self.map),
         };
         for peer in peers {

@@ -9,6 +9,7 @@ use crate::context::{Env, MapOutgoing, Receiver, SharedBatch};
 use crate::model::membership::segment::Segment;
 use crate::model::replica::{ChunkEnd, Pull, VectorItem, write_pull, write_wanted};
 use crate::wire::datagram::{Encoder, Space};
+use crate::wire::flow::FLOW_HEADER_BYTES;
 use crate::wire::message::{Item, Message, PushHead};
 
 impl SharedMap {
@@ -23,6 +24,9 @@ impl SharedMap {
         match message {
             MapOutgoing::Chunks { to, session, left } => {
                 let (head, buffer) = Encoder::split(space, sender, Message::MapChunk)?;
+                // A flow that repeats these chunks then ends its own at the same positions.
+                let len = buffer.len().saturating_sub(FLOW_HEADER_BYTES);
+                let buffer = buffer.get_mut(..len)?;
                 let last = left <= 1;
                 let sessions = &mut self.sending.sessions;
                 let written = sessions.write_chunk(&self.map, session, last, buffer);
@@ -30,7 +34,7 @@ impl SharedMap {
                     self.sending.postpone(Postponed { to, session, left });
                 }
                 let (len, end) = written?;
-                self.sending.on_chunk_sent(env.now, session, end);
+                self.on_chunk_sent(env, session, end);
                 let left = left.saturating_sub(1);
                 let rest = MapOutgoing::Chunks { to, session, left };
                 let rest = (end == ChunkEnd::More).then_some(rest);

@@ -1,5 +1,7 @@
 //! Anti-entropy for the map: digests in SYNs, delta requests and their responses.
 
+use core::time::Duration;
+
 use smallvec::SmallVec;
 
 use super::confirming::is_vector_request;
@@ -116,7 +118,7 @@ impl SharedMap {
         self.on_peer_vector(members, peer.origin, hash, advertised.iter().copied());
         let share = match pull.session {
             0 => Share::Normal,
-            _ => self.hand_over.on_window_request(env, members, peer.origin),
+            _ => (self.hand_over).on_window_request(env, members, peer.origin, Duration::ZERO),
         };
         let may_request = env.config.mode == Mode::PushPull || pull.ask == Ask::Nothing;
         let request = DeltaRequest {

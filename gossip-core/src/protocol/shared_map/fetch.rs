@@ -32,6 +32,10 @@ const MAX_BARE_RETRANSMISSIONS: u32 = 2;
 /// About the size of a delta's first window.
 const FIRST_WINDOW_BYTES: usize = 16 * 1024;
 
+/// The ratio of bytes that the map already holds to bytes that it needs, from which a delta is
+/// dropped.
+const REDUNDANCY: usize = 8;
+
 /// The maximum number of buffered chunks that did not come in a flow: one full window.
 pub(super) const MAX_REORDERED_CHUNKS: usize = 64;
 /// The maximum size of the buffered chunks of one delta. A flow's sender stays below it.
@@ -94,6 +98,8 @@ pub(super) struct Fetch {
     retransmissions: u32,
     /// Whether the last chunk of a window has arrived out of order, with no request sent since.
     pub(super) is_window_over: bool,
+    /// Whether a flow has been asked to continue from the cursor since the delta last grew.
+    is_redirected: bool,
     /// The smoothed gap between two chunks.
     spacing: Duration,
     /// The chunks that have overtaken others, and their size.
@@ -126,15 +132,26 @@ impl Fetch {
         (self.ahead, self.ahead_bytes) = (BTreeMap::new(), 0);
     }
 
+    /// The received bytes, including those behind a gap.
+    fn bytes(&self) -> usize {
+        self.receiver.bytes().saturating_add(self.ahead_bytes)
+    }
+
+    /// Whether more of it has arrived during the last one to two rounds.
+    pub(super) fn is_advancing(&self) -> bool {
+        let [(_, before), _] = self.marks;
+        self.delivery == Delivery::Flow && self.bytes() > before
+    }
+
     pub(super) fn on_round(&mut self, now: Instant) {
         let [_, last] = self.marks;
-        self.marks = [last, (now, self.receiver.bytes())];
+        self.marks = [last, (now, self.bytes())];
     }
 
     /// The bytes per second over the last one to two rounds.
     pub(super) fn speed(&self, now: Instant) -> u64 {
         let [(since, before), _] = self.marks;
-        let bytes = u64::try_from(self.receiver.bytes().saturating_sub(before)).unwrap_or(u64::MAX);
+        let bytes = u64::try_from(self.bytes().saturating_sub(before)).unwrap_or(u64::MAX);
         let elapsed = nanos(now.saturating_since(since));
         (bytes.saturating_mul(1_000_000_000).checked_div(elapsed)).unwrap_or(0)
     }
@@ -154,9 +171,18 @@ impl Fetch {
             || needed.map(|(.., bytes)| bytes).sum::<usize>() >= FIRST_WINDOW_BYTES
     }
 
-    /// Whether the received writes have reached the map by another way.
+    /// Whether the received writes have reached the map by another way, except for a few that a new
+    /// request would bring sooner.
     pub(super) fn is_redundant(&self, map: &Map) -> bool {
-        self.receiver.sample().next().is_some() && self.needed_writers(map).next().is_none()
+        let (mut held, mut needed) = (0_usize, 0_usize);
+        for (origin, version, bytes) in self.receiver.sample() {
+            match map.frontier(origin) < version {
+                true => needed = needed.saturating_add(bytes),
+                false => held = held.saturating_add(bytes),
+            }
+        }
+        let is_mostly_held = held >= FIRST_WINDOW_BYTES.max(needed.saturating_mul(REDUNDANCY));
+        is_mostly_held || held > 0 && needed == 0
     }
 
     /// Buffers a chunk that has overtaken others. Returns `false` if there is no room.
@@ -207,7 +233,12 @@ impl Fetch {
     pub(super) fn on_progress(&mut self, now: Instant) {
         self.on_chunk(now);
         (self.progress, self.retransmissions, self.ignored_requests) = (now, 0, 0);
-        (self.is_stalled, self.is_suspended) = (false, false);
+        (self.is_stalled, self.is_suspended, self.is_redirected) = (false, false, false);
+    }
+
+    /// Returns whether a flow's chunk is the first to show that the flow misses the cursor.
+    pub(super) fn on_bypass(&mut self, head: &ChunkHead) -> bool {
+        self.receiver.is_bypassed_by(head) && !core::mem::replace(&mut self.is_redirected, true)
     }
 
     /// Records when a chunk arrived, in order or not. This postpones retransmission: while chunks

@@ -2,6 +2,7 @@
 //! peer gets the bandwidth (rules N5a and M25a).
 
 use alloc::collections::BTreeMap;
+use core::time::Duration;
 
 use smallvec::SmallVec;
 
@@ -49,14 +50,15 @@ struct LogState {
 #[derive(Clone, Copy, Debug)]
 struct Preferred {
     peer: Origin,
-    requested_at: Instant,
-    /// The number of requests by other peers since then.
+    /// When its next request or acknowledgement is overdue.
+    overdue_at: Instant,
+    /// The number of requests by other peers since its last one.
     overtaken: u32,
 }
 
 impl Preferred {
     fn is_fetching(&self, env: &Env) -> bool {
-        env.now.saturating_since(self.requested_at) < part(env.config.interval, 4)
+        env.now < self.overdue_at
     }
 }
 
@@ -132,12 +134,14 @@ impl MapHandOver {
         peers
     }
 
-    /// Decides a peer's share of the link when it requests the next window of a delta.
+    /// Decides a peer's share of the link when it requests the next window of a delta. `timeout` is
+    /// the time that its next request may take, as far as that is known.
     pub(super) fn on_window_request(
         &mut self,
         env: &Env,
         members: &Members,
         peer: Origin,
+        timeout: Duration,
     ) -> Share {
         if !self.is_active() {
             return Share::Normal;
@@ -154,7 +158,7 @@ impl MapHandOver {
             _ if is_staying => {
                 self.preferred = Some(Preferred {
                     peer,
-                    requested_at: env.now,
+                    overdue_at: (env.now).saturating_add(timeout.max(part(env.config.interval, 4))),
                     overtaken: 0,
                 });
                 Share::Whole

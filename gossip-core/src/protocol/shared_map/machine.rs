@@ -185,6 +185,7 @@ impl SharedMap {
         max_retries: Option<u32>,
     ) {
         self.sending.begin_round(&self.map);
+        (self.map).defer_compaction(env.now < self.sending.transfers_until);
         self.repair.begin_round(&mut self.map);
         if !self.map.is_busy() {
             self.receiving

@@ -321,7 +321,7 @@ impl Receiving {
             }
         }
         let mut buffered = None;
-        let mut needs_request = false;
+        let mut needs_request = delivery == Delivery::Flow && fetch.on_bypass(&head);
         loop {
             let next = buffered.as_deref().unwrap_or(chunk);
             let chunk = (peer.origin, delivery, next);
@@ -599,9 +599,11 @@ impl Receiving {
             let sender = fetch.peer().and_then(|peer| members.table.get(peer.id));
             let is_live = sender.is_some_and(|record| record.state() == MemberState::Live);
             fetch.is_stalled |= !is_live && waited >= part(env.config.interval, 2);
-            fetch.is_suspended = waited >= suspend_after || fetch.is_stalled && !is_live;
+            let is_idle = !fetch.is_advancing();
+            fetch.is_suspended = waited >= suspend_after && is_idle || fetch.is_stalled && !is_live;
             if fetch.is_stalled {
-                fetch.ignored_requests = fetch.ignored_requests.saturating_add(is_heard.into());
+                let is_ignored = is_heard && is_idle;
+                fetch.ignored_requests = fetch.ignored_requests.saturating_add(is_ignored.into());
                 stalled.extend(fetch.peer());
             }
         }

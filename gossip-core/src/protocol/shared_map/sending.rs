@@ -8,9 +8,7 @@ use crate::base::bounded::Bounded;
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, nanos, part};
 use crate::context::{Effects, MapOutgoing, Outgoing, Receiver};
-use crate::model::replica::{
-    Ask, ChunkEnd, Cursor, DeltaSender, Map, Pull, ReplicaSummary, VectorItem,
-};
+use crate::model::replica::{Ask, ChunkEnd, DeltaSender, Map, Pull, ReplicaSummary, VectorItem};
 use crate::protocol::flow::Flow;
 use crate::wire::datagram::Encoder;
 use crate::wire::message::{Item, MapSummary};
@@ -45,18 +43,22 @@ impl Peer {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Streaming {
     pub(super) session: u32,
-    /// The part of the stream that is encoded but not acknowledged, if any.
-    retained: Option<(Cursor, Cursor)>,
+    /// Whether a chunk that is still to be delivered continues from the cursor in the peer's request.
+    has_requested_chunk: bool,
     /// Whether all of it has had time to arrive.
     is_sent: bool,
 }
 
 impl Streaming {
-    pub(crate) fn of(now: Instant, flow: &Flow) -> Option<Self> {
+    /// `request` is the header of the peer's message, if that is a delta request.
+    pub(crate) fn of(now: Instant, flow: &Flow, request: Option<Pull>) -> Option<Self> {
         let stream = flow.stream?;
+        let mut chunks = (flow.unacked_chunks()).chain((!stream.is_encoded).then_some(stream.next));
+        let resumed = request.filter(|pull| pull.session == stream.session);
         Some(Self {
             session: stream.session,
-            retained: flow.oldest_chunk().map(|oldest| (oldest, stream.next)),
+            has_requested_chunk: resumed
+                .is_some_and(|pull| chunks.any(|after| pull.cursor.is_continued_at(&after))),
             is_sent: flow.has_sent_stream(now),
         })
     }
@@ -73,11 +75,8 @@ impl Streaming {
     }
 
     /// Whether the flow will deliver what a request to resume asks for.
-    pub(super) fn answers(&self, pull: &Pull) -> bool {
-        let covers = |(from, to): (Cursor, Cursor)| {
-            (from.sort_key()..=to.sort_key()).contains(&pull.cursor.sort_key())
-        };
-        pull.session == self.session && self.retained.is_some_and(covers)
+    pub(super) const fn answers(&self, pull: &Pull) -> bool {
+        pull.session == self.session && self.has_requested_chunk
     }
 }
 
@@ -104,6 +103,8 @@ pub(super) struct Sending {
     postponed: Bounded<Postponed, MAX_CHUNK_WINDOWS>,
     /// The peers that are fetching a large write, each with the time of its last window.
     large_transfers: Bounded<(Origin, Instant), MAX_CHUNK_WINDOWS>,
+    /// Until when a delta may be in progress.
+    pub(super) transfers_until: Instant,
 }
 
 /// A window of chunks that cannot be written yet.

@@ -70,7 +70,7 @@ pub(super) struct Sources {
     /// The trials that have failed since the node last had no delta in progress.
     failed_trials: u32,
     next_trial: Instant,
-    /// The highest recent speed of all deltas together, in bytes per second.
+    /// The highest recent speed of the largest delta, in bytes per second.
     peak_speed: u64,
 }
 
@@ -266,7 +266,8 @@ impl Sources {
         let faded = self
             .peak_speed
             .saturating_sub(self.peak_speed.div_ceil(PEAK_FADE_ROUNDS));
-        self.peak_speed = faded.max(self.speed(now));
+        let largest = self.active().max_by_key(|fetch| fetch.receiver.bytes());
+        self.peak_speed = faded.max(largest.map_or(0, |fetch| fetch.speed(now)));
         self.iter_mut().for_each(|fetch| fetch.on_round(now));
         self.ended.retain(|ended| now < ended.until);
         self.ended.shrink_to_fit();

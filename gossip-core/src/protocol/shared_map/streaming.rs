@@ -1,15 +1,20 @@
 //! Deltas that a [flow](crate::protocol::flow) delivers, and the pushes that compete with them.
 
+use core::time::Duration;
+
 use super::hand_over::Share;
 use super::machine::SharedMap;
 use super::sending::{LARGE_TRANSFER_OFFSET, Peer};
 use crate::base::codec;
 use crate::base::origin::Origin;
 use crate::context::{Env, MapOutgoing, Members};
-use crate::model::replica::{Ask, ChunkHead, Pull};
+use crate::model::replica::{Ask, ChunkEnd, ChunkHead, Pull};
 use crate::protocol::flow::{Lane, Payload, Stream};
 use crate::wire::datagram::{Encoder, Space};
 use crate::wire::message::Message;
+
+/// The intervals without a chunk after which no delta is taken to be in progress.
+const TRANSFER_PAUSE: u32 = 4;
 
 /// Whether a request cancels a delta.
 pub(super) fn is_cancellation(pull: &Pull) -> bool {
@@ -42,7 +47,7 @@ impl SharedMap {
         }
         let (len, end) = written?;
         let (head, _): (ChunkHead, _) = codec::take(buffer)?;
-        self.sending.on_chunk_sent(env.now, session, end);
+        self.on_chunk_sent(env, session, end);
         let first_as_of = *stream.first_as_of.get_or_insert(head.as_of);
         // A snapshot holds large writes without copying them (rule M6e).
         stream.is_chasing =
@@ -55,19 +60,31 @@ impl SharedMap {
         })
     }
 
-    /// Handles an acknowledgement from the receiver of a stream. Returns its share of the link.
+    pub(super) fn on_chunk_sent(&mut self, env: &Env, session: (Origin, u32), end: ChunkEnd) {
+        self.sending.on_chunk_sent(env.now, session, end);
+        if !end.is_complete() {
+            self.sending.transfers_until =
+                env.now.saturating_add(env.link_intervals(TRANSFER_PAUSE));
+            self.map.defer_compaction(true);
+        }
+    }
+
+    /// Handles an acknowledgement from the receiver of a stream, whose next one is due within
+    /// `timeout`. Returns its share of the link.
     pub(crate) fn on_stream_ack(
         &mut self,
         env: &Env,
         members: &Members,
         peer: Origin,
         has_loss: bool,
+        timeout: Duration,
     ) -> Share {
         if has_loss {
             // A peer requests no batches that a delta carries, so lost chunks are its only signal.
             self.push_budget.on_congestion(env.now);
         }
-        self.hand_over.on_window_request(env, members, peer)
+        self.hand_over
+            .on_window_request(env, members, peer, timeout)
     }
 
     /// Whether a message is a push that its receiver has asked not to get.

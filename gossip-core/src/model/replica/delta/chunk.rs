@@ -43,6 +43,22 @@ impl Cursor {
         (self.live_set, self.segments, self.position, self.offset)
     }
 
+    /// The position in the sender's writes, whatever the state of the live set.
+    pub(crate) const fn in_writes(&self) -> (u64, u32) {
+        (self.position, self.offset)
+    }
+
+    /// Whether a chunk that begins at `next` continues the stream from here: exactly, or except
+    /// that it begins a rebuilt live set.
+    pub(crate) fn is_continued_at(&self, next: &Self) -> bool {
+        self == next || self.in_writes() == next.in_writes() && self.is_rebuilt_at(next)
+    }
+
+    /// Whether a chunk that begins at `next` begins a rebuilt live set.
+    pub(crate) const fn is_rebuilt_at(&self, next: &Self) -> bool {
+        next.live_set > self.live_set && next.segments == 0
+    }
+
     /// Whether nothing of the stream has been sent before this position.
     #[must_use]
     pub fn is_beginning(&self) -> bool {

@@ -155,6 +155,17 @@ impl DeltaReceiver {
             .is_some_and(|delta| delta.session == head.session && delta.continues_with(head))
     }
 
+    /// Whether the stream of a chunk passes the cursor without continuing from it, so that none of
+    /// its further chunks can be used. That happens when the sender has answered an earlier request.
+    #[must_use]
+    pub(crate) fn is_bypassed_by(&self, head: &ChunkHead) -> bool {
+        self.delta.as_ref().is_some_and(|delta| {
+            let (at, after) = (delta.cursor.in_writes(), head.after.in_writes());
+            let has_other_live_set = head.after.live_set > delta.cursor.live_set;
+            after < at && (at < head.upto.in_writes() || has_other_live_set)
+        })
+    }
+
     /// The size of the partly received delta, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
@@ -232,7 +243,7 @@ impl DeltaReceiver {
             self.delta = Some(delta);
             return ChunkOutcome::Unrelated;
         }
-        if delta.has_new_live_set(head) {
+        if delta.cursor.is_rebuilt_at(&head.after) {
             self.free(delta.take_live_set());
         }
         if let Err(refused) = delta.add(head, pieces, limits) {
@@ -283,18 +294,8 @@ impl StagedDelta {
         }
     }
 
-    /// Whether a chunk starts where the previous one ended, or does so except that it restarts the
-    /// sender's list of live versions.
     fn continues_with(&self, head: &ChunkHead) -> bool {
-        let (at, after) = (&self.cursor, &head.after);
-        let is_same = (after.live_set, after.segments) == (at.live_set, at.segments);
-        (after.position, after.offset) == (at.position, at.offset)
-            && (is_same || self.has_new_live_set(head))
-    }
-
-    /// Whether a chunk begins a rebuilt list of the sender's live versions.
-    const fn has_new_live_set(&self, head: &ChunkHead) -> bool {
-        head.after.live_set > self.cursor.live_set && head.after.segments == 0
+        self.cursor.is_continued_at(&head.after)
     }
 
     /// Takes the list of live versions received so far, which is obsolete because the sender has

@@ -3,7 +3,7 @@
 //! Positions increase monotonically from 1. When a write dies or a frontier rises again, its old
 //! position becomes a gap. While gaps outnumber entries, each append also moves the two oldest
 //! entries to the end. A reader that resumes from a position therefore misses nothing, but may see
-//! an entry twice.
+//! an entry twice. To keep that rare, many more gaps are tolerated while a delta is being sent.
 //!
 //! Invariants:
 //! - The entries occupy consecutive positions, starting at `base`.
@@ -31,6 +31,11 @@ const FRONTIER_TAG: u32 = 1 << 31;
 
 /// The maximum number of gaps that one call drops from the front.
 const MAX_DROPPED_GAPS: usize = 64;
+
+/// The gaps that are tolerated while a delta is being sent: per entry, and in addition. A gap takes
+/// four bytes.
+const GAPS_PER_ENTRY_WHILE_READ: usize = 4;
+const GAPS_WHILE_READ: usize = 1 << 16;
 
 /// The number of positions, including gaps, that `backwards` scans.
 const MAX_RECENT_POSITIONS: usize = 4096;
@@ -67,6 +72,8 @@ pub(crate) struct ApplyOrder {
     base: u64,
     entries: Paged<Packed>,
     gaps: usize,
+    /// Whether a delta is being sent, which would have to repeat every entry that moves.
+    pub(crate) is_being_read: bool,
 }
 
 impl ApplyOrder {
@@ -75,6 +82,7 @@ impl ApplyOrder {
             base: 1,
             entries: Paged::new(),
             gaps: 0,
+            is_being_read: false,
         }
     }
 
@@ -112,7 +120,7 @@ impl ApplyOrder {
             let live = self.entries.len().saturating_sub(self.gaps);
             match first.unpack() {
                 None => self.gaps = self.gaps.saturating_sub(1),
-                Some(_) if self.gaps <= live.saturating_add(64) => return None,
+                Some(_) if self.gaps <= self.tolerated_gaps(live) => return None,
                 Some(_) => {}
             }
             let popped = self.entries.pop();
@@ -122,6 +130,15 @@ impl ApplyOrder {
             }
         }
         None
+    }
+
+    const fn tolerated_gaps(&self, live: usize) -> usize {
+        match self.is_being_read {
+            true => {
+                (live.saturating_mul(GAPS_PER_ENTRY_WHILE_READ)).saturating_add(GAPS_WHILE_READ)
+            }
+            false => live.saturating_add(64),
+        }
     }
 
     /// Iterates over the positions after `position`, yielding `None` for gaps. Any value is safe,
