@@ -31,14 +31,14 @@ fn procedures_finish_in_time_on_long_unequal_and_stream_links() {
 #[test]
 #[ignore = "long"]
 fn procedures_that_strain_one_mechanism_finish_in_time() {
-    // A stream that misses the receiver's cursor, a delta that has become mostly redundant, and
-    // random loss on a long path.
-    for seed in [10_723, 10_526, 10_950] {
+    // A stream that misses the receiver's cursor, a delta that has become mostly redundant, random
+    // loss on a long path, and a dropped delta whose source is asked again.
+    for seed in [10_723, 10_526, 10_950, 10_441] {
         run(&Procedure::draw(seed));
     }
     // Compaction during a delta, a queue far longer than the probe timeout, a hand-over on a
     // saturated uplink, and a fast source that loses datagrams.
-    for seed in [11_570, 11_592, 11_686, 11_701] {
+    for seed in [11_570, 11_405, 11_592, 11_686, 11_701] {
         run(&Procedure::draw(seed).encrypted());
     }
 }

@@ -76,6 +76,11 @@ impl Node {
                 let to = Receiver::Peer(source.address, source.sender);
                 self.acknowledge(source, to, datagram);
             }
+            FlowAction::KeepStream => {
+                if let Some(flow) = self.flows.get_mut(source.sender) {
+                    flow.on_awaited(self.env.now);
+                }
+            }
             FlowAction::StopStream => {
                 if let Some(flow) = self.flows.get_mut(source.sender) {
                     flow.stop_stream();

@@ -32,8 +32,15 @@ const PROBE_BACKOFF: Backoff = Backoff {
     attempts_per_doubling: 2,
     max_doublings: 16,
 };
-/// The delay at which the backoff ends, unless the probe timeout is longer.
+/// The delay at which the backoff rests, unless the probe timeout is longer. Most silences are due
+/// to loss, which frequent probes overcome.
 const MAX_PROBE_DELAY: Duration = Duration::from_millis(500);
+/// The probe timeouts after which it rises again, because the probes may only lengthen a queue.
+const FREQUENT_PROBES: u32 = 8;
+const LATE_PROBE_BACKOFF: Backoff = Backoff {
+    attempts_per_doubling: 1,
+    max_doublings: 3,
+};
 /// The number of consecutive probe timeouts that count as persistent congestion.
 const PERSISTENT_CONGESTION_TIMEOUTS: u32 = 6;
 /// The number of intervals, and of probe timeouts, without an acknowledgement that end a flow.
@@ -136,6 +143,8 @@ pub(crate) struct Flow {
     sent_at: Instant,
     /// When a datagram was last acknowledged, or the flow last became busy.
     heard_at: Instant,
+    /// When the peer last showed otherwise that it waits for the flow.
+    awaited_at: Instant,
     /// When the next datagram counts as lost.
     loss_at: Option<Instant>,
     /// The probe timeouts since the last acknowledgement.
@@ -175,6 +184,7 @@ impl Flow {
             unrequested: 0,
             sent_at: now,
             heard_at: now,
+            awaited_at: now,
             loss_at: None,
             timeouts: 0,
             probes: 0,
@@ -194,7 +204,14 @@ impl Flow {
         let patience = env
             .link_intervals(1)
             .saturating_add(self.congestion.probe_timeout());
-        env.now.saturating_since(self.heard_at) > patience.saturating_mul(FLOW_TIMEOUT)
+        let silence = env.now.saturating_since(self.heard_at.max(self.awaited_at));
+        silence > patience.saturating_mul(FLOW_TIMEOUT)
+    }
+
+    /// Keeps the flow, because the peer still waits for it. A new flow would repeat the datagrams
+    /// that are queued on the way, and could not use their acknowledgements.
+    pub(crate) const fn on_awaited(&mut self, now: Instant) {
+        self.awaited_at = now;
     }
 
     /// Records that a response begins.
@@ -402,7 +419,10 @@ impl Flow {
                 newest: acked.map_or(at, |it| it.newest.max(at)),
             });
         }
-        let Some(acked) = acked else { return false };
+        let Some(acked) = acked else {
+            self.on_awaited(now);
+            return false;
+        };
         (self.heard_at, self.timeouts, self.probes) = (now, 0, 0);
         self.congestion.on_acked(now, acked, in_flight);
         self.release();
@@ -454,7 +474,9 @@ impl Flow {
     fn probe_at(&self) -> Option<Instant> {
         let timeout = self.congestion.probe_timeout();
         let delay = PROBE_BACKOFF.delay(timeout, self.timeouts);
-        let delay = delay.min(MAX_PROBE_DELAY.max(timeout.saturating_mul(2)));
+        let late = self.timeouts.saturating_sub(FREQUENT_PROBES);
+        let max = LATE_PROBE_BACKOFF.delay(MAX_PROBE_DELAY, late);
+        let delay = delay.min(max.max(timeout.saturating_mul(2)));
         let since = self.sent_at.max(self.heard_at);
         (self.in_flight > 0 && self.probes == 0).then(|| since.saturating_add(delay))
     }

@@ -5,10 +5,9 @@ use core::time::Duration;
 use smallvec::SmallVec;
 
 use super::confirming::is_vector_request;
-use super::fetch::Delivery;
+use super::fetch::{Delivery, Receipt};
 use super::hand_over::Share;
 use super::machine::SharedMap;
-use super::receiving::Receipt;
 use super::sending::{FlowAction, Peer, summary_of};
 use super::sources::Purpose;
 use super::streaming::is_cancellation;
@@ -106,8 +105,11 @@ impl SharedMap {
         } else {
             FlowAction::Nothing
         };
-        if is_cancellation(&pull) || peer.streaming.is_some_and(|it| it.answers(&pull)) {
+        if is_cancellation(&pull) {
             return action;
+        }
+        if peer.streaming.is_some_and(|it| it.answers(&pull)) {
+            return FlowAction::KeepStream;
         }
         let advertised: SmallVec<[VectorItem; 64]> = advertised.collect();
         if is_vector_request(&pull) && self.hand_over.has_begun() {

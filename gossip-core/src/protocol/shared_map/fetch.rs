@@ -51,6 +51,17 @@ pub(super) enum Delivery {
     Flow,
 }
 
+/// What has become of a chunk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Receipt {
+    /// It was used or buffered, or is a duplicate.
+    Accepted,
+    /// It is needed, but cannot be taken now.
+    Deferred,
+    /// Its delta is not wanted.
+    Unwanted,
+}
+
 /// A buffered chunk's position in the apply order, then in the live set.
 type ChunkKey = (u64, u32, u32, u32);
 

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use super::fetch::{Delivery, Fetch, MAX_REORDERED_CHUNKS};
+use super::fetch::{Delivery, Fetch, MAX_REORDERED_CHUNKS, Receipt};
 use super::limits::{limits, refuse_stamp};
 use super::overflow::Overflow;
 use super::sending::{LARGE_TRANSFER_OFFSET, Peer};
@@ -49,17 +49,6 @@ struct EarlyChunk {
     bytes: Vec<u8>,
     delivery: Delivery,
     arrived: Instant,
-}
-
-/// What has become of a chunk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Receipt {
-    /// It was used or buffered, or is a duplicate.
-    Accepted,
-    /// It is needed, but cannot be taken now.
-    Deferred,
-    /// Its delta is not wanted.
-    Unwanted,
 }
 
 /// Requests deltas and receives them.
@@ -196,7 +185,7 @@ impl Receiving {
         if self.sources.get(peer).is_none() {
             // An earlier request may have gone unanswered, so it must not yield an RTT sample.
             self.requested = None;
-            self.sources.forget_refusals(peer);
+            self.sources.on_request(env.now, peer);
         }
         self.record_request(env.now, peer);
         let to = Receiver::Peer(to, peer);
@@ -356,9 +345,9 @@ impl Receiving {
             if ended.completed_as_of.is_some_and(|last| head.as_of <= last) {
                 return Err(Receipt::Accepted);
             }
-            // Part of it was refused, even if its beginning arrives later.
             if delivery == Delivery::Flow && ended.completed_as_of.is_none() {
-                return Err(Receipt::Unwanted);
+                let timeout = self.timeout(part(env.config.interval, 4));
+                ended.admit(env.now, &head, timeout)?;
             }
         }
         // A single chunk that asks for a request answers a SYN.

@@ -86,6 +86,8 @@ pub(crate) enum FlowAction {
     Nothing,
     /// The datagram need not be retransmitted.
     Acknowledge,
+    /// The sender waits for a part of its delta that is on the way.
+    KeepStream,
     /// The delta that the sender is being sent is of no use to it.
     StopStream,
 }

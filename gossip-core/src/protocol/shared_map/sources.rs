@@ -7,7 +7,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::fetch::{Delivery, Fetch, Trial};
+use super::fetch::{Delivery, Fetch, Receipt, Trial};
 use crate::base::backoff::Backoff;
 use crate::base::bounded::Bounded;
 use crate::base::origin::Origin;
@@ -58,7 +58,26 @@ pub(super) struct Ended {
     session: u32,
     /// The sender's position in its last chunk, if the delta was complete.
     pub(super) completed_as_of: Option<u64>,
+    /// When its sender was first asked for a new delta, which may reuse the session.
+    asked_again_at: Option<Instant>,
     until: Instant,
+}
+
+impl Ended {
+    /// Admits a chunk of a dropped delta's session only if it begins a delta that was requested
+    /// since. For `timeout` after that request, other chunks may have overtaken such a beginning.
+    pub(super) fn admit(
+        &self,
+        now: Instant,
+        head: &ChunkHead,
+        timeout: Duration,
+    ) -> Result<(), Receipt> {
+        match self.asked_again_at {
+            Some(_) if head.after.is_beginning() => Ok(()),
+            Some(at) if now.saturating_since(at) < timeout => Err(Receipt::Deferred),
+            _ => Err(Receipt::Unwanted),
+        }
+    }
 }
 
 /// See the [module](self).
@@ -243,6 +262,7 @@ impl Sources {
             peer,
             session,
             completed_as_of,
+            asked_again_at: None,
             until: env.now.saturating_add(env.link_intervals(ENDED_INTERVALS)),
         });
     }
@@ -251,9 +271,11 @@ impl Sources {
         (self.ended).retain(|it| (it.peer, it.session) != (peer, session));
     }
 
-    /// Forgets the dropped deltas of a peer that is asked again, since it may reuse their sessions.
-    pub(super) fn forget_refusals(&mut self, peer: Origin) {
-        (self.ended).retain(|it| it.peer != peer || it.completed_as_of.is_some());
+    /// Records that a peer is asked for a new delta.
+    pub(super) fn on_request(&mut self, now: Instant, peer: Origin) {
+        for ended in self.ended.iter_mut().filter(|it| it.peer == peer) {
+            ended.asked_again_at.get_or_insert(now);
+        }
     }
 
     /// How the delta of this chunk has ended, if it has.
