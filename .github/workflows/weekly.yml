@@ -26,3 +26,25 @@ jobs:
           fetch-depth: 0
       - run: cargo install --locked cargo-semver-checks
       - run: .ci/compat api
+  features:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: .ci/features --apart
+  map:
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: cargo build --locked --profile checked -p gossip-conformance --bin map
+      # Each range of seeds adds features of the map: see docs/internals/testing.md.
+      - run: |
+          target/checked/map --schedules 10000
+          target/checked/map --schedules 10000 --seed 1099511627776
+          target/checked/map --schedules 10000 --seed 17592186044416
+          target/checked/map --schedules 2000 --seed 35184372088832

@@ -24,7 +24,9 @@ launch() {
 
 if [ "$MODE" = long ]; then
   export CARGO_INSTALL_ROOT=$SCRATCH CARGO_TARGET_DIR=$BUILD_CACHE/manual
-  export CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_DEBUG=0 CARGO_PROFILE_DEV_DEBUG=0
+  export CARGO_PROFILE_DEV_DEBUG=0
+  # Cargo sets these for the test. The build script of ring would run again because of them.
+  unset CARGO_MANIFEST_DIR "${!CARGO_PKG_@}"
   PATH=$SCRATCH/bin:$PATH
 else
   PATH=$(dirname "$BUILT_AGENT"):$PATH
@@ -37,6 +39,8 @@ cargo() {
     *": test --workspace --all-features") ;;
     *": run -p gossip-mio --features cli -- "*) launch "$BUILT_AGENT" "${@:7}" ;;
     *": run -p gossip-mio --example join -- "*) launch MANUAL_EXAMPLE=join "$BUILT_EXAMPLES" "${@:7}" ;;
+    # With the `dev` profile, CI can supply the dependencies that it has already compiled.
+    "long: install "*) launch cargo "$@" --debug ;;
     long:*) launch cargo "$@" ;;
     *": install "* | *": add "* | *": build") ;;
     *": new service") mkdir -p service/src ;;
