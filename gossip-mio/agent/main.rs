@@ -8,10 +8,14 @@ mod client;
 mod control;
 mod daemon;
 mod help;
+#[cfg(unix)]
+mod http;
 mod output;
 #[cfg(test)]
 #[cfg(unix)]
 mod reference;
+#[cfg(unix)]
+mod server;
 mod services;
 mod settings;
 mod storage;

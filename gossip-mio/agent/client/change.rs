@@ -11,7 +11,7 @@ use super::print::{display_value, items, part, text};
 use crate::base::failure::Failure;
 use crate::base::parse;
 use crate::client::options::ClientOptions;
-use crate::control::http::HTTP_TIMEOUT;
+use crate::http::message::HTTP_TIMEOUT;
 use crate::output::printable::plain;
 use crate::output::report::print_diagnostic;
 

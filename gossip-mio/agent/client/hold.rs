@@ -14,7 +14,7 @@ use crate::base::failure::Failure;
 use crate::base::parse;
 use crate::client::options::ClientOptions;
 use crate::control::hand_over::MAX_REPLICATION_TIMEOUT;
-use crate::control::http::HTTP_TIMEOUT;
+use crate::http::message::HTTP_TIMEOUT;
 use crate::output::report::Tone;
 
 /// The interval at which conditions are polled.

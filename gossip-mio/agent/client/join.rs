@@ -10,7 +10,7 @@ use super::hold::WAIT_POLL_INTERVAL;
 use super::print::{items, part, text};
 use crate::base::failure::Failure;
 use crate::client::options::ClientOptions;
-use crate::control::http::HTTP_TIMEOUT;
+use crate::http::message::HTTP_TIMEOUT;
 use crate::output::report::Tone;
 
 /// How long `gossip join` waits to learn whether the seeds answer, unless `--wait` is given. The

@@ -14,8 +14,8 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
 use crate::base::failure::Failure;
-use crate::control::http::{self, Persistence};
-use crate::control::socket;
+use crate::http::message::{self, Persistence};
+use crate::server::socket;
 
 /// The minimum timeout of a bulk write. The agent waits up to a minute for its disk.
 const MIN_BULK_TIMEOUT: Duration = Duration::from_secs(120);
@@ -82,7 +82,7 @@ impl Link {
             .take();
         match idle.map(|stream| self.fetch_on(stream, target)) {
             Some(Ok(response)) => Ok(response),
-            Some(Err(e)) if http::is_timeout(&e) => Err(e),
+            Some(Err(e)) if message::is_timeout(&e) => Err(e),
             // The agent may close an idle connection at any time.
             Some(Err(_)) | None => self.fetch_on(self.connect()?, target),
         }
@@ -90,7 +90,7 @@ impl Link {
 
     fn fetch_on(&self, mut stream: UnixStream, target: &str) -> io::Result<(u16, Value)> {
         let route = ("GET", target);
-        let sent = http::ask(&mut stream, route, &[], Persistence::KeepAlive, &mut |_| {});
+        let sent = message::ask(&mut stream, route, &[], Persistence::KeepAlive, &mut |_| {});
         let head = response_to(sent, &mut stream)?;
         let length = head.length.and_then(|length| u64::try_from(length).ok());
         let body = Cursor::new(head.body).chain(&stream);
@@ -214,7 +214,7 @@ impl Link {
         on_sent: &mut dyn FnMut(usize),
     ) -> io::Result<(u16, Option<usize>, Stream)> {
         let mut stream = self.connect()?;
-        let sent = http::ask(&mut stream, route, body, Persistence::Close, on_sent);
+        let sent = message::ask(&mut stream, route, body, Persistence::Close, on_sent);
         let head = response_to(sent, &mut stream)?;
         let body = BufReader::new(Cursor::new(head.body).chain(stream));
         Ok((head.status, head.length, body))
@@ -231,7 +231,7 @@ impl Link {
     /// Converts an I/O error on the connection into a failure with a remedy.
     pub(crate) fn broken(&self, error: &io::Error) -> Failure {
         let path = self.path.display();
-        Failure::NoAgent(match http::is_timeout(error) {
+        Failure::NoAgent(match message::is_timeout(error) {
             true => format!(
                 "the agent at {path} did not respond within {:?}: check whether it is suspended, or raise --timeout",
                 self.timeout
@@ -244,11 +244,11 @@ impl Link {
 }
 
 /// Reads the head of the response, given the result of sending the request.
-fn response_to(sent: io::Result<()>, stream: &mut UnixStream) -> io::Result<http::ResponseHead> {
+fn response_to(sent: io::Result<()>, stream: &mut UnixStream) -> io::Result<message::ResponseHead> {
     match sent {
         // An agent that refuses a request may close the connection without reading all of it.
         Err(e) if e.kind() != io::ErrorKind::BrokenPipe => Err(e),
-        _ => http::answered(stream),
+        _ => message::answered(stream),
     }
 }
 

@@ -14,7 +14,7 @@ use super::print::{count, part, text};
 use super::progress::Progress;
 use crate::base::failure::Failure;
 use crate::base::records::{INCOMPLETE_MARKER, RecordReader};
-use crate::control::http;
+use crate::http::message;
 use crate::output::report::print_diagnostic;
 
 /// Write the shared map to standard output as JSON Lines
@@ -91,7 +91,7 @@ impl Export {
         let mut progress = Progress::beside_output();
         let mut lines = 0;
         loop {
-            let chunk = http::read_chunk(&mut body).map_err(|error| {
+            let chunk = message::read_chunk(&mut body).map_err(|error| {
                 let cause = link.broken(&error);
                 Failure::NoAgent(format!("the export is incomplete, because {cause}"))
             })?;

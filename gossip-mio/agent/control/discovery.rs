@@ -9,9 +9,9 @@ use serde_json::{Map, Value, json};
 
 use super::Control;
 use super::filter::MemberFilter;
-use super::http::Request;
-use super::router::{Refusal, wrong};
 use crate::base::parse;
+use crate::http::message::Request;
+use crate::http::refusal::{Refusal, wrong};
 use crate::output::printable::{plain, plain_bytes};
 
 /// The limits on the `where` parameters, which are matched against every member.

@@ -16,8 +16,8 @@ use gossip_mio::gossip_core::{
 use serde_json::{Value, json};
 
 use super::Control;
-use super::router::Refusal;
 use crate::base::{protocol, version};
+use crate::http::refusal::Refusal;
 use crate::output::json::timed;
 use crate::output::report::UNRESOLVED_REMEDY;
 use crate::services::diagnosis::rejected;

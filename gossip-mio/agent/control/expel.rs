@@ -7,8 +7,9 @@ use gossip_mio::gossip_core::{Command, CommandError, Name, NodeId, Status, Targe
 use serde_json::{Value, json};
 
 use super::Control;
-use super::http::Request;
-use super::router::{Refusal, object, unknown_member, wrong};
+use super::router::{object, unknown_member};
+use crate::http::message::Request;
+use crate::http::refusal::{Refusal, wrong};
 use crate::output::json::timed;
 use crate::services::peers::{PEER_QUERY_TIMEOUT, Question};
 

@@ -3,9 +3,9 @@
 use serde_json::Value;
 use wildmatch::WildMatch;
 
-use super::http::Request;
-use super::router::{Refusal, wrong};
 use crate::base::parse;
+use crate::http::message::Request;
+use crate::http::refusal::{Refusal, wrong};
 use crate::output::json::display_value;
 
 /// The statuses that a filter accepts. The last two are Serf's.

@@ -7,20 +7,20 @@ use std::thread::{self, Thread};
 /// Admits one thread at a time. Unlike a `Mutex` it is fair, so a client that sends requests in a
 /// loop cannot starve another.
 #[derive(Debug, Default)]
-pub(super) struct Gate {
+pub(crate) struct Gate {
     /// The first thread has its turn, and the others are parked.
     queue: Mutex<VecDeque<Thread>>,
 }
 
 /// Holds the gate until it is dropped.
-pub(super) struct Turn<'a>(&'a Gate);
+pub(crate) struct Turn<'a>(&'a Gate);
 
 impl Gate {
     fn queue(&self) -> MutexGuard<'_, VecDeque<Thread>> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn enter(&self) -> Turn<'_> {
+    pub(crate) fn enter(&self) -> Turn<'_> {
         self.wait();
         Turn(self)
     }

@@ -9,8 +9,9 @@ use gossip_mio::{HandOver, Node, NotReplicated};
 use serde_json::{Map, Value, json};
 
 use super::Control;
-use super::http::Request;
-use super::router::{Answer, Refusal, object, wrong};
+use super::router::{Answer, object};
+use crate::http::message::Request;
+use crate::http::refusal::{Refusal, wrong};
 use crate::output::json::timed;
 
 /// The interval at which a leave's outcome is polled.

@@ -10,10 +10,11 @@ use gossip_mio::gossip_core::{Readiness, Standing, Status};
 use serde_json::{Value, json};
 
 use super::Control;
-use super::http::Request;
-use super::router::{Answer, Refusal};
+use super::router::Answer;
 use super::views::Census;
 use crate::base::parse;
+use crate::http::message::Request;
+use crate::http::refusal::Refusal;
 use crate::output::json::{joined, timed};
 use crate::output::{lag, map};
 use crate::services::seeds;

@@ -14,8 +14,9 @@ use serde_json::{Value, json};
 
 use super::Control;
 use super::map::{expires_ms, export_lines, now_ms};
-use super::router::{BULK_FLUSH_TIMEOUT, Refusal, wrong};
+use super::router::BULK_FLUSH_TIMEOUT;
 use crate::base::records::{Expiry, Record, RecordLine, RecordReader};
+use crate::http::refusal::{Refusal, wrong};
 use crate::output::json::timed;
 use crate::output::map;
 
@@ -39,7 +40,7 @@ const MAX_ADJUSTED_COUNT: u64 = 1 << 60;
 
 /// An import that has been read and checked.
 #[derive(Default)]
-pub(super) struct ImportPlan<'a> {
+pub(crate) struct ImportPlan<'a> {
     /// The records to write, in order, each with the bytes by which it enlarges its key's values.
     writes: Vec<(isize, Record)>,
     unchanged: usize,
@@ -59,7 +60,7 @@ enum Effect {
 
 impl Control {
     /// Reads an import and checks every line against the node, without writing anything.
-    pub(super) fn plan_import(&self, input: impl BufRead) -> Result<ImportPlan<'_>, Refusal> {
+    pub(crate) fn plan_import(&self, input: impl BufRead) -> Result<ImportPlan<'_>, Refusal> {
         let exclusive = match self.importing.try_lock() {
             Ok(guard) => guard,
             Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
@@ -111,7 +112,7 @@ impl Control {
     }
 
     /// Writes a checked import. It can still fail if the map or the cluster has changed since.
-    pub(super) fn import(
+    pub(crate) fn import(
         &self,
         mut plan: ImportPlan<'_>,
         mut report: impl FnMut(Value),

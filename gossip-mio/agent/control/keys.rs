@@ -8,8 +8,9 @@ use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 use super::Control;
-use super::http::Request;
-use super::router::{Refusal, object, wrong};
+use super::router::object;
+use crate::http::message::Request;
+use crate::http::refusal::{Refusal, wrong};
 use crate::output::json::timed;
 use crate::services::peers::{PEER_QUERY_TIMEOUT, Question};
 use crate::storage::keys::{Change, Consent};

@@ -9,9 +9,9 @@ use gossip_mio::gossip_core::{self, Key, MAX_VALUE, Name, Node, NodeId, Policy, 
 use serde_json::{Value, json};
 
 use super::Control;
-use super::http::Request;
-use super::router::{Refusal, wrong};
 use crate::base::records::RecordLine;
+use crate::http::message::Request;
+use crate::http::refusal::{Refusal, wrong};
 use crate::output::json::timed;
 use crate::output::map;
 use crate::output::printable::preview;
@@ -108,7 +108,7 @@ impl Control {
 
     /// Passes the keys with a prefix to `write` as JSON Lines, one page at a time. The last page is
     /// empty.
-    pub(super) fn export(
+    pub(crate) fn export(
         &self,
         plan: &ExportPlan,
         mut write: impl FnMut(&[u8]) -> io::Result<()>,

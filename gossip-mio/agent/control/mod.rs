@@ -1,40 +1,24 @@
-//! The agent's HTTP/1.1 and JSON API, served on the control socket and read-only over TCP.
+//! The routes of the agent's JSON API.
 //!
-//! [`socket`] locates the control socket, and [`tcp`] authorises TCP clients. [`server`] accepts
-//! connections within the limits of [`slots`], and a thread of the [`pool`] runs [`exchange`] on
-//! each. [`head`], [`body`] and [`response`] implement the message format on a [`connection`].
-//! [`router`] maps a request to a response without any I/O, using [`views`], [`map`], [`metrics`]
-//! and [`health`]. [`page`] serves the status page. All of them access the node through its
-//! [`Handle`], so the node never waits for a client.
+//! [`router`] maps a request to a response, using [`views`], [`map`], [`metrics`], [`health`] and
+//! the other modules. None of them reads or writes a client's connection, so tests call them
+//! directly. They access the node through its [`Handle`], so the node never waits for a client.
 
-mod body;
-mod connection;
 mod discovery;
 mod doctor;
-mod exchange;
 mod expel;
 pub(crate) mod filter;
 mod gate;
 pub(crate) mod hand_over;
-mod head;
 pub(crate) mod health;
-pub(crate) mod http;
 mod import;
 mod keys;
-mod map;
+pub(crate) mod map;
 mod metrics;
-mod page;
-mod pool;
 mod reach;
-mod response;
 mod rotation;
 pub(crate) mod router;
-pub(crate) mod routes;
 mod rtt;
-pub(crate) mod server;
-mod slots;
-pub(crate) mod socket;
-pub(crate) mod tcp;
 mod views;
 
 use std::net::SocketAddr;
@@ -55,7 +39,7 @@ use crate::services::reload::Reload;
 pub(crate) struct Control {
     handle: Handle,
     peers: Arc<Peers>,
-    journal: Arc<Journal>,
+    pub(crate) journal: Arc<Journal>,
     diagnosis: Arc<Diagnosis>,
     config: Config,
     encrypts: bool,
@@ -63,11 +47,11 @@ pub(crate) struct Control {
     /// The id of the latest query.
     queries: AtomicU64,
     /// Held while an expensive response is computed, so that only one is computed at a time.
-    gate: Gate,
+    pub(crate) gate: Gate,
     /// Held during an import.
     importing: Mutex<()>,
     /// The address of the TCP listener.
-    http: Option<SocketAddr>,
+    pub(crate) http: Option<SocketAddr>,
     /// Reloads the configuration file.
     reload: Option<Arc<Reload>>,
     /// Whether the agent removes its store after leaving.

@@ -9,8 +9,9 @@ use gossip_mio::gossip_core::{Name, NodeId, Status, Targets};
 use serde_json::{Value, json};
 
 use super::Control;
-use super::http::Request;
-use super::router::{Refusal, id_of, object, wrong};
+use super::router::{id_of, object};
+use crate::http::message::Request;
+use crate::http::refusal::{Refusal, wrong};
 use crate::output::json::timed;
 use crate::output::report::rounded;
 use crate::services::peers::{PEER_QUERY_TIMEOUT, Peers, Question, Reply, Unreached, takes_part};

@@ -13,18 +13,20 @@ use gossip_mio::gossip_core::{
 };
 use serde_json::{Map, Value, json};
 
-use super::http::{BodyLimit, MAX_BODY_BYTES, Request};
 use super::map::ExportPlan;
-use super::{Control, metrics, routes};
+use super::{Control, metrics};
 use crate::base::parse;
 use crate::base::records::MAX_IMPORT_BYTES;
+use crate::http::message::{BodyLimit, MAX_BODY_BYTES, Request};
+use crate::http::refusal::{Refusal, wrong};
+use crate::http::routes;
 use crate::output::json::{joined, timed};
 use crate::output::map;
 use crate::services::diagnosis::Outcome;
 use crate::services::journal::EventFilter;
 
 /// The commands that are passed to the node as they are.
-pub(super) const ACCEPTED_COMMANDS: [&str; 9] = [
+pub(crate) const ACCEPTED_COMMANDS: [&str; 9] = [
     "set",
     "unset",
     "set_many",
@@ -47,7 +49,7 @@ const MAX_PUT_BODY_BYTES: usize = 8 << 20;
 const MAX_BATCH_BODY_BYTES: usize = 32 << 20;
 
 /// The body limit of a request on the control socket.
-pub(super) fn body_limit(request: &Request) -> BodyLimit {
+pub(crate) fn body_limit(request: &Request) -> BodyLimit {
     let route = request.path.get(1).filter(|_| request.method == "POST");
     BodyLimit::Buffered(match route.map(String::as_str) {
         Some("import") => return BodyLimit::Streamed(MAX_IMPORT_BYTES),
@@ -79,47 +81,6 @@ pub(crate) enum Answer {
     Refused(Refusal),
 }
 
-/// An error response.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Refusal {
-    pub(crate) status: u16,
-    /// The message, in the form `problem: remedy`. The remedy is optional.
-    sentence: String,
-}
-
-impl Refusal {
-    pub(crate) fn new(status: u16, sentence: impl Into<String>) -> Self {
-        let sentence = sentence.into();
-        Self { status, sentence }
-    }
-
-    /// Names the line of an import that caused the error.
-    pub(super) fn at_line(self, line: usize) -> Self {
-        Self::new(self.status, format!("line {line}, {}", self.sentence))
-    }
-
-    /// Says what had happened before the error.
-    pub(super) fn after(self, context: &str) -> Self {
-        Self::new(self.status, format!("{context}; {}", self.sentence))
-    }
-
-    pub(crate) fn value(&self) -> Value {
-        // A single word before a colon, such as a file name, is not a message by itself.
-        let splits = self
-            .sentence
-            .match_indices(' ')
-            .map(|(at, _)| self.sentence.split_at(at));
-        let split = splits.skip(1).find_map(|(error, remedy)| {
-            Some((error.strip_suffix(':')?, remedy.strip_prefix(' ')?))
-        });
-        let (error, remedy) = match split {
-            Some((error, remedy)) => (error, Some(remedy)),
-            None => (self.sentence.as_str(), None),
-        };
-        timed(json!({ "error": error, "remedy": remedy }))
-    }
-}
-
 impl From<Refusal> for Answer {
     fn from(refusal: Refusal) -> Self {
         Self::Refused(refusal)
@@ -149,11 +110,6 @@ impl From<CommandError> for Refusal {
         };
         Self::new(status, sentence)
     }
-}
-
-/// A 400 Bad Request error.
-pub(super) fn wrong(sentence: impl ToString) -> Refusal {
-    Refusal::new(400, sentence.to_string())
 }
 
 /// The error for a request that matches no route.

@@ -7,8 +7,9 @@ use gossip_mio::gossip_core::{NodeId, Status, Targets};
 use serde_json::{Value, json};
 
 use super::Control;
-use super::http::Request;
-use super::router::{Refusal, id_of, wrong};
+use super::router::id_of;
+use crate::http::message::Request;
+use crate::http::refusal::{Refusal, wrong};
 use crate::output::json::timed;
 use crate::output::report::rounded;
 use crate::services::peers::Question;

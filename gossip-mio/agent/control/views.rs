@@ -9,8 +9,9 @@ use serde_json::{Map, Value, json};
 
 use super::Control;
 use super::filter::MemberFilter;
-use super::http::Request;
-use super::router::{Refusal, id_of};
+use super::router::id_of;
+use crate::http::message::Request;
+use crate::http::refusal::Refusal;
 use crate::output::json::{joined, timed};
 use crate::output::report::UNRESOLVED_REMEDY;
 use crate::output::{lag, map};

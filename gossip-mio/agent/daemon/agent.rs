@@ -19,9 +19,10 @@ use super::{help, lines};
 use super::{signals::ServiceSignals, systemd};
 use crate::base::failure::Failure;
 #[cfg(unix)]
-use crate::control::{Control, server::Listener, socket};
+use crate::control::Control;
 use crate::output::log;
 use crate::output::report::print_diagnostic;
+use crate::server::{listener::Listener, socket};
 use crate::services::diagnosis::Diagnosis;
 use crate::services::peers::Peers;
 #[cfg(unix)]

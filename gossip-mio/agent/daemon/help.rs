@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use super::lines::STDIN_HELP;
 #[cfg(unix)]
-use crate::control::routes::ROUTES;
+use crate::http::routes::ROUTES;
 use crate::output::schema;
 
 /// The text after the options of `gossip agent --help`.

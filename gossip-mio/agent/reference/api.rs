@@ -8,9 +8,9 @@ use serde_json::Value;
 
 use super::{check, codes, markdown, table};
 use crate::control::Control;
-use crate::control::http::Request;
 use crate::control::router::Answer;
-use crate::control::routes::ROUTES;
+use crate::http::message::Request;
+use crate::http::routes::ROUTES;
 use crate::output::schema;
 use crate::services::peers::Peers;
 use crate::services::reload::Reload;

@@ -1,4 +1,6 @@
-//! The inputs of the broadcast channel: commands, messages, log changes and time.
+//! The inputs of the broadcast channel: commands, messages and time.
+
+mod log_changes;
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -14,7 +16,6 @@ use super::sending::Sending;
 use super::stream::Stream;
 use super::streams::{Streams, delivery_quota, live_sender};
 use crate::api::command::CommandError;
-use crate::api::event::Event;
 use crate::base::capability::Capability;
 use crate::base::codec;
 use crate::base::identity::NodeId;
@@ -22,16 +23,14 @@ use crate::base::key_value::{Key, Value};
 use crate::base::origin::Origin;
 use crate::base::time::Instant;
 use crate::context::{BroadcastItem, Effects, Env, Members, Receiver, Timer};
-use crate::model::member_log::attribute::CHANNEL_MARKER;
 use crate::model::member_log::broadcast::BroadcastNumber;
 use crate::model::member_log::log::Log;
 use crate::model::membership::MemberState;
-use crate::model::membership::change::MemberChange;
 use crate::model::membership::segment::Segment;
 use crate::protocol::dissemination::relay::{Payload, Relay};
 use crate::protocol::dissemination::trees::{bridge_delegations, remote_delegations};
 use crate::protocol::failure::votes::Votes;
-use crate::protocol::local::broadcast::{Broadcast, Broadcasts, held_in};
+use crate::protocol::local::broadcast::{Broadcast, Broadcasts};
 use crate::protocol::local::departure::Holding;
 use crate::wire::broadcast::{BroadcastHead, Numbered, Parts, StreamEnd, read_content};
 use crate::wire::message::PushHead;
@@ -428,137 +427,6 @@ impl Channel {
             let items = items.into_iter().map(|(_, item)| item);
             self.relay.hold(env, members, effects, votes, head, items);
             self.relay.forward_when_due(env, members, effects, votes);
-        }
-    }
-
-    /// Follows the marker in a member's changed log. Call it before the log path processes the
-    /// change, and [`Self::on_logged`] afterwards.
-    pub(crate) fn on_log_change(
-        &mut self,
-        env: &Env,
-        members: &Members,
-        effects: &mut Effects,
-        logged: &Broadcasts,
-        change: &MemberChange,
-    ) {
-        let id = change.id;
-        let Some(record) = members.table.get(id).filter(|_| !change.is_removed) else {
-            return;
-        };
-        let marker = marker_in(env, record.log());
-        let origin = Origin {
-            id,
-            generation: marker.incarnation_start,
-        };
-        self.streams.set_current(env, effects, origin);
-        if change.restarted {
-            self.retain_replaced_log(env, effects, logged, origin, &change.old);
-        }
-        let is_first = self.streams.get(origin).is_none();
-        let is_joining = members.is_joining(env) || !members.is_learned;
-        if is_first {
-            // The log path needs a stream only to report broadcasts that have expired unseen.
-            let has_gap = !is_joining
-                && change.was != MemberState::Removed
-                && marker.dropped > delivered_from(logged, origin, &change.old);
-            if !has_gap && record.log().get(CHANNEL_MARKER).is_none() {
-                return;
-            }
-            self.open(env, logged, origin, &change.old);
-        }
-        let is_backlog = is_first && is_joining;
-        let is_new = self.streams.change(origin, |stream| {
-            let is_new = stream.on_marker(env.now, &marker);
-            if is_backlog {
-                stream.mark_backlog(marker.last);
-            }
-            is_new
-        });
-        if is_new == Some(true) {
-            self.repair.on_marker(origin);
-        }
-    }
-
-    /// Keeps the broadcasts in the log of a process that `current` has replaced, if that process
-    /// had no stream yet.
-    fn retain_replaced_log(
-        &mut self,
-        env: &Env,
-        effects: &mut Effects,
-        logged: &Broadcasts,
-        current: Origin,
-        old: &Log,
-    ) {
-        let delivered = logged.position(current.id, old);
-        let origin = Origin {
-            generation: delivered.incarnation_start,
-            ..current
-        };
-        if delivered.number == 0
-            || origin == current
-            || self.streams.get(origin).is_some()
-            || !(self.streams).open_superseded(env, effects, origin, delivered.number)
-        {
-            return;
-        }
-        let now = env.clock.wall(env.now).as_millis();
-        self.streams.change(origin, |stream| {
-            for (body, it) in held_in(old).filter(|(_, it)| {
-                it.incarnation_start == origin.generation && it.number <= delivered.number
-            }) {
-                let left = Duration::from_millis(body.until.saturating_sub(now));
-                let expires = env.now.saturating_add(left.min(env.config.broadcast_ttl));
-                stream.hold(it.number, &encode_content(it.name, it.payload), expires);
-            }
-            let oldest = stream
-                .after(0)
-                .next()
-                .map(|(number, _)| number.saturating_sub(1));
-            let end = StreamEnd {
-                expired: oldest.unwrap_or(delivered.number),
-                ..stream.known_end(env.now)
-            };
-            stream.on_end(env.now, &end);
-        });
-        self.streams.enforce_budget(env, effects);
-    }
-
-    /// Delivers the broadcasts of a member's log in the order of its stream (rule B13).
-    pub(crate) fn on_logged(
-        &mut self,
-        env: &Env,
-        effects: &mut Effects,
-        id: NodeId,
-        events: Vec<Event>,
-    ) {
-        let expires = env.now.saturating_add(env.config.broadcast_ttl);
-        let current = self.streams.of_member(id).map(|it| it.incarnation_start);
-        for event in events {
-            match event {
-                Event::Broadcast {
-                    incarnation_start,
-                    number,
-                    name,
-                    payload,
-                    ..
-                } if current == Some(incarnation_start) => {
-                    let content = encode_content(name.as_str(), payload.as_bytes());
-                    let origin = Origin {
-                        id,
-                        generation: incarnation_start,
-                    };
-                    (self.streams)
-                        .change(origin, |stream| stream.insert(number, &content, expires));
-                }
-                event => effects.emit(event),
-            }
-        }
-        if let Some(generation) = current {
-            let (origin, mut quota) = (Origin { id, generation }, self.quota(env));
-            self.streams.deliver(env, effects, origin, &mut quota);
-            // The peer that passed on the log is unknown, so a random one is asked first.
-            self.request_if_behind(env, origin, env.own_id);
-            self.finish_input(env, effects, quota);
         }
     }
 

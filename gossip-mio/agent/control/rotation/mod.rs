@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 use super::Control;
-use super::router::{Refusal, wrong};
+use crate::http::refusal::{Refusal, wrong};
 use crate::output::json::timed;
 use crate::services::key_changes::{
     ChangeRequest, ChangeResult, KeyReport, live_hash, must_confirm,

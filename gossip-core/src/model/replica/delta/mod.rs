@@ -11,6 +11,7 @@ pub(super) mod merge;
 pub(super) mod pull;
 pub(super) mod receiver;
 pub(super) mod sender;
+mod session;
 mod snapshot;
 pub(super) mod sync_state;
 pub(super) mod version_vector;

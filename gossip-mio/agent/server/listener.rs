@@ -12,12 +12,13 @@ use std::{io, thread};
 
 use socket2::Socket;
 
-use super::connection::Connection;
 use super::exchange::{self, Service};
-use super::http::HTTP_TIMEOUT;
-use super::pool::Pool;
-use super::slots::Slots;
-use super::{Control, tcp};
+use super::tcp;
+use crate::control::Control;
+use crate::http::connection::Connection;
+use crate::http::message::HTTP_TIMEOUT;
+use crate::http::pool::Pool;
+use crate::http::slots::Slots;
 use crate::settings::http::Guard;
 
 /// The connection limit. It is per listener, so TCP clients cannot exhaust the control socket.

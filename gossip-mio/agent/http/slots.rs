@@ -24,7 +24,7 @@ const EVICTION_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// What a connection is doing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Phase {
+pub(crate) enum Phase {
     /// It is between two requests.
     Idle,
     /// It is reading a request or writing a response, at the client's pace.
@@ -60,7 +60,7 @@ impl Occupant {
 
 /// The open connections of a listener.
 #[derive(Debug)]
-pub(super) struct Slots {
+pub(crate) struct Slots {
     capacity: usize,
     table: Mutex<Table>,
     freed: Condvar,
@@ -100,7 +100,7 @@ impl Table {
 }
 
 impl Slots {
-    pub(super) fn new(capacity: usize) -> Arc<Self> {
+    pub(crate) fn new(capacity: usize) -> Arc<Self> {
         Arc::new(Self {
             capacity,
             table: Mutex::default(),
@@ -110,7 +110,7 @@ impl Slots {
     }
 
     /// Takes a free slot, or returns the socket.
-    pub(super) fn try_admit(self: &Arc<Self>, socket: Socket) -> Result<Slot, Socket> {
+    pub(crate) fn try_admit(self: &Arc<Self>, socket: Socket) -> Result<Slot, Socket> {
         let mut table = lock(&self.table);
         if table.occupants.len() >= self.capacity {
             return Err(socket);
@@ -124,7 +124,7 @@ impl Slots {
     }
 
     /// Waits for a slot. Returns the socket if all connections keep working.
-    pub(super) fn admit(self: &Arc<Self>, socket: Socket) -> Result<Slot, Socket> {
+    pub(crate) fn admit(self: &Arc<Self>, socket: Socket) -> Result<Slot, Socket> {
         let mut table = lock(&self.table);
         while table.occupants.len() >= self.capacity {
             self.is_contended.store(true, Ordering::Relaxed);
@@ -142,7 +142,7 @@ impl Slots {
     }
 
     /// Closes idle connections, and waits until the others have ended or the deadline has passed.
-    pub(super) fn drain(&self, deadline: Instant) {
+    pub(crate) fn drain(&self, deadline: Instant) {
         let mut table = lock(&self.table);
         while !table.occupants.is_empty() && Instant::now() < deadline {
             self.is_contended.store(true, Ordering::Relaxed);
@@ -163,19 +163,19 @@ impl Slots {
 /// A connection's socket and its place in [`Slots`]. Dropping it frees the slot before it closes
 /// the socket, so that the client can reconnect at once.
 #[derive(Debug)]
-pub(super) struct Slot {
+pub(crate) struct Slot {
     slots: Arc<Slots>,
     occupant: Arc<Occupant>,
 }
 
 impl Slot {
-    pub(super) fn socket(&self) -> &Socket {
+    pub(crate) fn socket(&self) -> &Socket {
         &self.occupant.socket
     }
 
     /// Starts a phase. This fails after an eviction, so a request that cannot be answered is not
     /// processed.
-    pub(super) fn enter(&self, next: Phase) -> io::Result<()> {
+    pub(crate) fn enter(&self, next: Phase) -> io::Result<()> {
         let mut phase = lock(&self.occupant.phase);
         if phase.0 == Phase::Evicted {
             return Err(ErrorKind::ConnectionAborted.into());
@@ -185,7 +185,7 @@ impl Slot {
     }
 
     /// Whether the connection should close after its current response.
-    pub(super) fn is_contended(&self) -> bool {
+    pub(crate) fn is_contended(&self) -> bool {
         self.slots.is_contended.load(Ordering::Relaxed)
     }
 }

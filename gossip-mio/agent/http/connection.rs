@@ -5,8 +5,8 @@ use std::net::Shutdown;
 use std::time::{Duration, Instant};
 
 use super::head::Head;
-use super::http::{HTTP_TIMEOUT, MAX_BODY_BYTES, MAX_HEAD_BYTES, is_timeout};
-use super::router::{Refusal, wrong};
+use super::message::{HTTP_TIMEOUT, MAX_BODY_BYTES, MAX_HEAD_BYTES, is_timeout};
+use super::refusal::{Refusal, wrong};
 use super::slots::{Phase, Slot};
 
 /// How long a connection may be idle between requests. It exceeds the 90 s of Go's client, so that
@@ -20,8 +20,8 @@ const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
 const READ_BUFFER_BYTES: usize = 2 * MAX_HEAD_BYTES;
 
 /// The server's end of a connection.
-pub(super) struct Connection {
-    pub(super) slot: Slot,
+pub(crate) struct Connection {
+    pub(crate) slot: Slot,
     buffer: Vec<u8>,
     /// The part of `buffer` that has been received and not consumed.
     start: usize,
@@ -31,7 +31,7 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn new(slot: Slot) -> Self {
+    pub(crate) fn new(slot: Slot) -> Self {
         Self {
             slot,
             buffer: vec![0; READ_BUFFER_BYTES],
@@ -41,11 +41,11 @@ impl Connection {
         }
     }
 
-    pub(super) fn buffered(&self) -> &[u8] {
+    pub(crate) fn buffered(&self) -> &[u8] {
         self.buffer.get(self.start..self.end).unwrap_or_default()
     }
 
-    pub(super) fn consume(&mut self, bytes: usize) {
+    pub(crate) fn consume(&mut self, bytes: usize) {
         self.start += bytes;
     }
 
@@ -76,7 +76,7 @@ impl Connection {
     }
 
     /// Receives more of a request. Without a deadline, only a pause times out.
-    pub(super) fn receive(&mut self, deadline: Option<Instant>) -> Result<(), Refusal> {
+    pub(crate) fn receive(&mut self, deadline: Option<Instant>) -> Result<(), Refusal> {
         let timeout = deadline.map_or(HTTP_TIMEOUT, time_until);
         self.fill(timeout).map_err(|e| match e.kind() {
             ErrorKind::UnexpectedEof => wrong("the request is truncated"),
@@ -88,7 +88,7 @@ impl Connection {
     }
 
     /// Waits for the first byte of a further request.
-    pub(super) fn await_request(&mut self) -> io::Result<()> {
+    pub(crate) fn await_request(&mut self) -> io::Result<()> {
         self.slot.enter(Phase::Idle)?;
         if self.buffered().is_empty() {
             self.fill(IDLE_TIMEOUT)?;
@@ -101,7 +101,7 @@ impl Connection {
     }
 
     /// Reads the request line and headers. Returns `None` if the client closes without a request.
-    pub(super) fn read_head(&mut self, deadline: Instant) -> Result<Option<Head>, Refusal> {
+    pub(crate) fn read_head(&mut self, deadline: Instant) -> Result<Option<Head>, Refusal> {
         let mut seen = 0_usize;
         loop {
             let bytes = self.buffered();
@@ -128,12 +128,12 @@ impl Connection {
         }
     }
 
-    pub(super) fn write(&self, bytes: &[u8]) -> io::Result<()> {
+    pub(crate) fn write(&self, bytes: &[u8]) -> io::Result<()> {
         self.slot.socket().write_all(bytes)
     }
 
     /// Writes a head and its body, with one system call if the body is small.
-    pub(super) fn write_both(&self, mut head: Vec<u8>, body: &[u8]) -> io::Result<()> {
+    pub(crate) fn write_both(&self, mut head: Vec<u8>, body: &[u8]) -> io::Result<()> {
         let (first, rest) = body.split_at(body.len().min(MAX_BODY_BYTES));
         head.extend_from_slice(first);
         self.write(&head)?;
@@ -141,7 +141,7 @@ impl Connection {
     }
 
     /// Ends the output, and discards what the client is still sending.
-    pub(super) fn linger(&mut self) {
+    pub(crate) fn linger(&mut self) {
         let deadline = Instant::now() + LINGER_TIMEOUT;
         // The client may have disconnected.
         let _ = self.slot.socket().shutdown(Shutdown::Write);
@@ -152,7 +152,7 @@ impl Connection {
     }
 
     /// Whether the client has closed the connection. Discards input.
-    pub(super) fn is_disconnected(&self) -> bool {
+    pub(crate) fn is_disconnected(&self) -> bool {
         let mut socket = self.slot.socket();
         let read = socket
             .set_nonblocking(true)
@@ -172,15 +172,15 @@ fn has_blank_line(bytes: &[u8]) -> bool {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+pub(crate) mod tests {
     use std::os::fd::OwnedFd;
     use std::os::unix::net::UnixDatagram;
 
     use super::*;
-    use crate::control::slots::Slots;
+    use crate::http::slots::Slots;
 
     /// A connection on which each read returns `step` bytes of the text, and then the end.
-    pub(in crate::control) fn receiving(text: &str, step: usize) -> Connection {
+    pub(in crate::http) fn receiving(text: &str, step: usize) -> Connection {
         let (server, client) = UnixDatagram::pair().unwrap();
         let text = text.to_owned();
         std::thread::spawn(move || {

@@ -10,8 +10,8 @@ use std::time::Duration;
 use rustix::net::sockopt;
 use subtle::ConstantTimeEq;
 
-use super::http::Request;
-use super::router::Refusal;
+use crate::http::message::Request;
+use crate::http::refusal::Refusal;
 use crate::settings::http::Guard;
 
 /// Enables TCP keepalive, so that a vanished client frees its slot in two minutes instead of the

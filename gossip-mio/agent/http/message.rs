@@ -8,13 +8,13 @@ use percent_encoding::percent_decode_str;
 use super::routes;
 
 /// The maximum size of the request line and headers, in bytes.
-pub(super) const MAX_HEAD_BYTES: usize = 8 * 1024;
+pub(crate) const MAX_HEAD_BYTES: usize = 8 * 1024;
 
 /// The maximum size of a request body on most routes, in bytes.
 pub(crate) const MAX_BODY_BYTES: usize = 64 * 1024;
 
 /// The maximum number of headers in a request or response.
-pub(super) const MAX_HEADERS: usize = 64;
+pub(crate) const MAX_HEADERS: usize = 64;
 
 /// The timeout for reading a request and for writing a response.
 pub(crate) const HTTP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -77,7 +77,7 @@ impl Request {
     }
 
     /// Whether the request is for a probe or the status page, which are cheap and need no token.
-    pub(super) fn is_probe_or_page(&self) -> bool {
+    pub(crate) fn is_probe_or_page(&self) -> bool {
         matches!(self.path.as_slice(), [one] if ["livez", "readyz", ""].contains(&one.as_str()))
     }
 

@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use super::connection::Connection;
 use super::head::{Framing, Head};
-use super::http::{BodyLimit, MAX_HEAD_BYTES};
-use super::router::{Refusal, wrong};
+use super::message::{BodyLimit, MAX_HEAD_BYTES};
+use super::refusal::{Refusal, wrong};
 use super::slots::Phase;
 
 /// What follows the data that is being read.
@@ -18,7 +18,7 @@ enum Next {
 }
 
 /// The body of the current request of a connection.
-pub(super) struct Body<'a> {
+pub(crate) struct Body<'a> {
     connection: &'a mut Connection,
     /// The unread bytes of the body or of its current chunk.
     remaining: usize,
@@ -32,12 +32,12 @@ pub(super) struct Body<'a> {
     deadline: Option<Instant>,
     owes_continue: bool,
     /// The cause of the error that `read` has returned.
-    pub(super) failure: Option<Refusal>,
+    pub(crate) failure: Option<Refusal>,
 }
 
 impl<'a> Body<'a> {
     /// Refuses a length beyond the limit before anything is read.
-    pub(super) fn new(
+    pub(crate) fn new(
         connection: &'a mut Connection,
         head: &Head,
         limit: BodyLimit,
@@ -65,7 +65,7 @@ impl<'a> Body<'a> {
         Ok(body)
     }
 
-    pub(super) fn read_all(&mut self) -> Result<Vec<u8>, Refusal> {
+    pub(crate) fn read_all(&mut self) -> Result<Vec<u8>, Refusal> {
         let mut all = Vec::new();
         while self.take_data(usize::MAX, |data| all.extend_from_slice(data))? > 0 {}
         Ok(all)
@@ -73,7 +73,7 @@ impl<'a> Body<'a> {
 
     /// Skips the rest, unless the client still waits for permission to send it. Returns whether the
     /// connection is at the start of the next request.
-    pub(super) fn discard(&mut self) -> io::Result<bool> {
+    pub(crate) fn discard(&mut self) -> io::Result<bool> {
         self.connection.slot.enter(Phase::Transferring)?;
         Ok(!self.owes_continue && io::copy(self, &mut io::sink()).is_ok())
     }
@@ -202,8 +202,8 @@ impl Read for Body<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::control::connection::tests::receiving;
-    use crate::control::http::HTTP_TIMEOUT;
+    use crate::http::connection::tests::receiving;
+    use crate::http::message::HTTP_TIMEOUT;
 
     const CHUNKED: &str = "POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n";
 

@@ -12,7 +12,7 @@ type Job = Box<dyn FnOnce() + Send>;
 
 /// Starts every job at once, on an idle thread if there is one. The caller limits the jobs.
 #[derive(Default)]
-pub(super) struct Pool {
+pub(crate) struct Pool {
     state: Mutex<PoolState>,
     queued: Condvar,
 }
@@ -29,7 +29,7 @@ impl Pool {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn run(self: &Arc<Self>, job: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    pub(crate) fn run(self: &Arc<Self>, job: impl FnOnce() + Send + 'static) -> io::Result<()> {
         let mut state = self.lock();
         if state.jobs.len() < state.idle_threads {
             state.jobs.push_back(Box::new(job));

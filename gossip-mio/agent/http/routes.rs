@@ -55,7 +55,7 @@ impl Route {
 }
 
 /// Whether a path, given without its leading slash, ends in a key.
-pub(super) fn has_key(path: &str) -> bool {
+pub(crate) fn has_key(path: &str) -> bool {
     let prefixes = ROUTES
         .iter()
         .map(|route| route.path.trim_start_matches('/'));
@@ -65,7 +65,7 @@ pub(super) fn has_key(path: &str) -> bool {
 }
 
 /// The methods that a path supports.
-pub(super) fn methods(path: &[String]) -> Vec<&'static str> {
+pub(crate) fn methods(path: &[String]) -> Vec<&'static str> {
     let has = |method| {
         ROUTES
             .iter()
@@ -161,7 +161,7 @@ mod tests {
                 .to_vec(),
             _ => vec![route],
         };
-        include_str!("router.rs")
+        include_str!("../control/router.rs")
             .lines()
             .filter_map(arm)
             .flat_map(expand)

@@ -5,7 +5,7 @@
 
 use std::io;
 
-use super::response::Response;
+use crate::http::response::Response;
 
 /// The page's HTML. Scripts and styles need a random nonce, so injected markup cannot run.
 const PAGE_HTML: &str = include_str!("page.html");

@@ -5,32 +5,32 @@ use std::borrow::Cow;
 use httparse::Header;
 use percent_encoding::percent_decode_str;
 
-use super::http::{MAX_HEADERS, Persistence, Request};
-use super::router::{Refusal, wrong};
+use super::message::{MAX_HEADERS, Persistence, Request};
+use super::refusal::{Refusal, wrong};
 
 /// How the end of a request's body is found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Framing {
+pub(crate) enum Framing {
     Length(u64),
     Chunked,
 }
 
 /// A request whose body has not been read.
 #[derive(Debug)]
-pub(super) struct Head {
-    pub(super) request: Request,
-    pub(super) framing: Framing,
-    pub(super) persistence: Persistence,
-    pub(super) is_http_10: bool,
+pub(crate) struct Head {
+    pub(crate) request: Request,
+    pub(crate) framing: Framing,
+    pub(crate) persistence: Persistence,
+    pub(crate) is_http_10: bool,
     /// Whether the request is a `HEAD`.
-    pub(super) omits_body: bool,
+    pub(crate) omits_body: bool,
     /// Whether the client waits for `100 Continue` before it sends the body.
-    pub(super) expects_continue: bool,
+    pub(crate) expects_continue: bool,
 }
 
 impl Head {
     /// Returns the head and its length, or `None` if it is incomplete.
-    pub(super) fn parse(bytes: &[u8]) -> Result<Option<(Self, usize)>, Refusal> {
+    pub(crate) fn parse(bytes: &[u8]) -> Result<Option<(Self, usize)>, Refusal> {
         let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
         let mut parsed = httparse::Request::new(&mut headers);
         let httparse::Status::Complete(length) = parsed.parse(bytes).map_err(malformed)? else {

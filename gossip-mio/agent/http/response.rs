@@ -7,8 +7,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use httpdate::HttpDate;
 use serde_json::Value;
 
-use super::http::Persistence;
-use super::router::Refusal;
+use super::message::Persistence;
+use super::refusal::Refusal;
 use crate::output::printable::escaped;
 
 /// The Unix time of the year 10000, from which on `HttpDate` panics.
@@ -16,7 +16,7 @@ const MAX_DATE_SECONDS: u64 = 253_402_300_800;
 
 /// How the end of a response's body is marked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Delimiter {
+pub(crate) enum Delimiter {
     Length,
     Chunks,
     Close,
@@ -24,15 +24,15 @@ pub(super) enum Delimiter {
 
 /// A response, or the beginning of a streamed one.
 #[derive(Debug)]
-pub(super) struct Response {
-    pub(super) status: u16,
+pub(crate) struct Response {
+    pub(crate) status: u16,
     /// The content type, optionally followed by more header lines.
     headers: Cow<'static, str>,
-    pub(super) body: Vec<u8>,
+    pub(crate) body: Vec<u8>,
 }
 
 impl Response {
-    pub(super) fn new(status: u16, headers: impl Into<Cow<'static, str>>, body: Vec<u8>) -> Self {
+    pub(crate) fn new(status: u16, headers: impl Into<Cow<'static, str>>, body: Vec<u8>) -> Self {
         let headers = headers.into();
         Self {
             status,
@@ -41,17 +41,17 @@ impl Response {
         }
     }
 
-    pub(super) fn json(status: u16, value: &Value) -> Self {
+    pub(crate) fn json(status: u16, value: &Value) -> Self {
         Self::new(status, "application/json", json_line(value))
     }
 
-    pub(super) fn with_header(mut self, name: &str, value: &str) -> Self {
+    pub(crate) fn with_header(mut self, name: &str, value: &str) -> Self {
         self.headers.to_mut().extend(["\r\n", name, ": ", value]);
         self
     }
 
     /// The status line and the headers.
-    pub(super) fn head(&self, delimiter: Delimiter, persistence: Persistence) -> Vec<u8> {
+    pub(crate) fn head(&self, delimiter: Delimiter, persistence: Persistence) -> Vec<u8> {
         let (status, reason, headers) = (self.status, reason(self.status), &self.headers);
         // Most responses are small enough to be appended without growing this.
         let mut head = String::with_capacity(512);
@@ -91,7 +91,7 @@ impl From<Refusal> for Response {
     }
 }
 
-pub(super) fn json_line(value: &Value) -> Vec<u8> {
+pub(crate) fn json_line(value: &Value) -> Vec<u8> {
     // A `Value` always serialises.
     let mut line = escaped(&serde_json::to_string(value).unwrap_or_default()).into_bytes();
     line.push(b'\n');

@@ -1,0 +1,290 @@
+//! One outgoing delta transfer: what the peer is known to hold, and the chunks that it is sent.
+
+use super::chunk::{ChunkEnd, ChunkHead, Cursor};
+use super::codec::DeltaWriter;
+use super::live_set::push_died;
+use super::live_set_builder::LiveSetBuilder;
+use super::pull::{Ask, VectorItem};
+use super::snapshot::{DeltaSnapshot, SenderState, StreamEntry};
+use super::version_vector::VersionVector;
+use crate::base::origin::Origin;
+use crate::model::replica::budget::{Budget, SCAN_COST};
+use crate::model::replica::map::Map;
+use crate::model::replica::overhead;
+
+/// One outgoing transfer.
+#[derive(Clone, Debug)]
+pub(super) struct Session {
+    pub(super) peer: Origin,
+    pub(super) number: u32,
+    /// The peer's version vector, as far as it has been reconstructed.
+    pub(super) vector: VersionVector,
+    /// The hash of the peer's version vector. `vector` matches it once the peer has sent enough
+    /// entries.
+    pub(super) hash: [u8; 16],
+    pub(super) basis: DeathEvidence,
+    /// The list of live versions that the peer needs before any writes, followed by the versions
+    /// dropped since it was built.
+    pub(super) live_set: LiveSetBuilder,
+    /// Whether the session has a list of live versions of which no chunk has been written yet.
+    pub(super) has_unsent_live_set: bool,
+    pub(super) cursor: Cursor,
+    /// The rest of the stream, once it has reached a large write near its end.
+    pub(super) snapshot: Option<DeltaSnapshot>,
+    /// Whether the peer has named this session in a request, and so has staged some of its chunks.
+    pub(super) is_resumed: bool,
+}
+
+/// How the peer learns which of its writes have been deleted or replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DeathEvidence {
+    /// It is not decided yet whether the peer needs a list of live versions.
+    Unknown,
+    /// From the causal contexts of the writes that it is sent, because it has missed nothing that
+    /// was garbage-collected. Valid while `Map::epoch` equals `epoch`.
+    Contexts { epoch: u64 },
+    /// From a list of all live versions, which was built with `parts` parts.
+    LiveSet {
+        parts: usize,
+        /// The map's counter [`Map::unrecorded_deaths`](Map) when the list was built. The list is
+        /// obsolete once that changes.
+        unrecorded_deaths: u64,
+        /// The number of dropped writes that the map had recorded when the list was last updated.
+        died: u64,
+    },
+}
+
+/// A list of live versions is rebuilt once the appended parts, which report writes dropped since,
+/// outnumber both this and its original parts.
+const MAX_DEATH_PARTS: usize = 256;
+
+impl Session {
+    /// Whether the peer needs several windows to fetch a snapshot.
+    pub(super) const fn is_large_transfer(&self) -> bool {
+        self.is_resumed && self.snapshot.is_some()
+    }
+
+    /// Whether the whole delta has fit the first window, so that the session is probably finished.
+    pub(super) fn has_sent_snapshot_at_once(&self) -> bool {
+        let is_sent = |snapshot: &DeltaSnapshot| self.cursor.position >= snapshot.state.as_of;
+        !self.is_resumed && self.snapshot.as_ref().is_some_and(is_sent)
+    }
+
+    /// Whether to respond to the peer's request with a delta.
+    pub(super) fn should_serve(&self, map: &Map, request: Ask) -> bool {
+        let has_updates = || map.has_updates_for(&self.vector);
+        match request {
+            Ask::Nothing => false,
+            Ask::News => has_updates(),
+            Ask::Delta => map.serves_initial_sync() || has_updates(),
+        }
+    }
+
+    /// Whether `vector` has the hash that the peer advertised, and so is the peer's version vector.
+    pub(super) fn is_known(&self) -> bool {
+        self.vector.hash().to_le_bytes() == self.hash
+    }
+
+    /// Adds the entries of a further request to a version vector that is still unknown.
+    ///
+    /// The vector started as a copy of the map's, which may have changed since. A peer that sends
+    /// only the entries that differ refers to the current one, so that is tried as a base too.
+    pub(super) fn learn_more(
+        &mut self,
+        map: &Map,
+        advertised: impl Iterator<Item = VectorItem> + Clone,
+    ) {
+        self.vector.learn(map, advertised.clone());
+        let is_part = (advertised.clone()).any(|item| matches!(item, VectorItem::Complete(..)));
+        if self.is_known() || is_part {
+            return;
+        }
+        let mut current = VersionVector::of(map);
+        current.learn(map, advertised);
+        if current.hash().to_le_bytes() == self.hash {
+            self.vector = current;
+        }
+    }
+
+    /// Whether this is the given session, and it is ready to write chunks.
+    pub(super) fn serves(&self, peer: Origin, number: u32) -> bool {
+        (self.peer, self.number) == (peer, number) && self.is_known()
+    }
+
+    /// Whether the peer needs a list of live versions and the session has no usable one. Appends
+    /// the recently dropped writes to a usable one.
+    pub(super) fn needs_new_live_set(&mut self, map: &Map) -> bool {
+        debug_assert!(self.is_known(), "the vector is the peer's");
+        if self.snapshot.is_some() {
+            // Later deaths are not part of the state at which the delta ends.
+            return false;
+        }
+        if self.basis
+            == (DeathEvidence::Contexts {
+                epoch: map.died.epoch(),
+            })
+            || self.add_deaths(map)
+        {
+            return false;
+        }
+        // A peer that holds part of an earlier live set would mistake it for the whole (rule M8).
+        let is_needed = self.cursor.live_set > 0 || map.needs_live_set(&self.vector);
+        if !is_needed {
+            self.basis = DeathEvidence::Contexts {
+                epoch: map.died.epoch(),
+            };
+        }
+        is_needed
+    }
+
+    /// Appends the writes dropped since the last call to the list of live versions. Returns `false`
+    /// if there is no such list, or if it must be rebuilt.
+    pub(super) fn add_deaths(&mut self, map: &Map) -> bool {
+        let DeathEvidence::LiveSet {
+            parts,
+            unrecorded_deaths,
+            died,
+        } = &mut self.basis
+        else {
+            return false;
+        };
+        let is_short = self.live_set.is_building()
+            || self.live_set.parts.len() <= parts.saturating_add(MAX_DEATH_PARTS.max(*parts));
+        let is_current = *unrecorded_deaths == map.died.unrecorded() && is_short;
+        let Some(dots) = map.died.after(*died).filter(|_| is_current) else {
+            return false;
+        };
+        push_died(&mut self.live_set.parts, dots);
+        *died = map.died.count();
+        true
+    }
+
+    pub(super) fn take_live_set(&mut self) -> LiveSetBuilder {
+        (self.basis, self.has_unsent_live_set) = (DeathEvidence::Unknown, false);
+        core::mem::take(&mut self.live_set)
+    }
+
+    /// Continues building the session's list of live versions, if it is unfinished.
+    pub(super) fn build_live_set(&mut self, map: &Map, budget: &mut Budget) {
+        if self.live_set.is_building()
+            && let DeathEvidence::LiveSet { parts, .. } = &mut self.basis
+        {
+            self.live_set.build(map, budget);
+            *parts = self.live_set.parts.len();
+        }
+    }
+
+    /// Moves the stream to the position that the peer requests. Resends the list of live versions
+    /// from its start if that position refers to a different list.
+    pub(super) fn seek(&mut self, cursor: Cursor) {
+        let live_set = self.cursor.live_set;
+        self.snapshot.take_if(|snapshot| !snapshot.covers(cursor));
+        self.cursor = cursor;
+        if cursor.live_set != live_set {
+            self.cursor.live_set = live_set;
+            self.cursor.segments = 0;
+        }
+    }
+
+    pub(super) fn write_chunk(
+        &mut self,
+        map: &Map,
+        last: bool,
+        buffer: &mut [u8],
+    ) -> Option<(usize, ChunkEnd)> {
+        let after = self.cursor;
+        let mut writer = DeltaWriter::new(buffer);
+        let state = (self.snapshot.as_ref()).map_or_else(|| SenderState::of(map), |of| of.state);
+        let (session, receiver) = (self.number, self.peer);
+        let head = |upto, end| ChunkHead {
+            session,
+            receiver,
+            after,
+            upto,
+            as_of: state.as_of,
+            prune_stamp: state.prune_stamp,
+            end,
+        };
+        if !writer.parts.put(&head(after, ChunkEnd::More)) {
+            return None;
+        }
+        let mut cursor = after;
+        let done = self.write_live_set(&mut cursor, &mut writer)
+            && self.write_changes(map, &mut cursor, &mut writer);
+        let end = match (done, last) {
+            (true, _) => state.end,
+            (false, true) => ChunkEnd::Pause,
+            (false, false) => ChunkEnd::More,
+        };
+        writer.parts.rewrite(&head(cursor, end));
+        let len = writer.parts.len();
+        self.cursor = cursor;
+        Some((len, end))
+    }
+
+    /// Encodes the unsent parts of the list of live versions. Returns whether all of them fit.
+    fn write_live_set(&self, cursor: &mut Cursor, writer: &mut DeltaWriter<'_>) -> bool {
+        let sent = usize::try_from(cursor.segments).unwrap_or(usize::MAX);
+        for segment in self.live_set.parts.iter_from(sent) {
+            if !writer.put_with_overhead(&segment.piece(), overhead::LIVE_SET_PART_OVERHEAD_BYTES) {
+                return false;
+            }
+            cursor.segments = cursor.segments.saturating_add(1);
+        }
+        true
+    }
+
+    /// Encodes the writes and log versions that the peer lacks, from `cursor` on, in the order in
+    /// which this replica applied them. Returns whether the stream has caught up.
+    ///
+    /// The scan is bounded, so a chunk may be short or empty if the peer knows many entries.
+    fn write_changes(
+        &mut self,
+        map: &Map,
+        cursor: &mut Cursor,
+        writer: &mut DeltaWriter<'_>,
+    ) -> bool {
+        let empty = writer.parts.remaining();
+        if let Some(snapshot) = &mut self.snapshot {
+            return snapshot.write(cursor, empty, writer);
+        }
+        let start = self.start(map).max(cursor.position);
+        if start > cursor.position {
+            (cursor.position, cursor.offset) = (start, 0);
+        }
+        let mut budget = map.budget();
+        for (position, applied) in map.apply_order.after(cursor.position) {
+            if !budget.has_remaining() {
+                return false;
+            }
+            budget.spend(SCAN_COST);
+            let entry = applied.and_then(|applied| StreamEntry::of(map, &self.vector, applied));
+            let Some(entry) = entry else {
+                (cursor.position, cursor.offset) = (position, 0);
+                continue;
+            };
+            if entry.is_large()
+                && let Some(snapshot) = DeltaSnapshot::take(map, &self.vector, cursor.position)
+            {
+                return self.snapshot.insert(snapshot).write(cursor, empty, writer);
+            }
+            if !entry.write(position, cursor, empty, writer) {
+                return false;
+            }
+        }
+        (cursor.position, cursor.offset) = (map.apply_order.latest(), 0);
+        true
+    }
+
+    /// The position in the apply order before the first entry that the peer does not know.
+    fn start(&self, map: &Map) -> u64 {
+        map.logs
+            .iter()
+            .filter_map(|log| {
+                let known = self.vector.frontier(log.origin);
+                (known < log.frontier).then(|| log.applied_after(known))
+            })
+            .min()
+            .unwrap_or_else(|| map.apply_order.latest())
+    }
+}
