@@ -11,7 +11,8 @@ use futures_lite::StreamExt;
 use gossip_async_std::gossip_core::{self, Event};
 use gossip_async_std::{Config, spawn};
 
-/// The decoy comes first and has the seed's address, so it gets datagrams without a scope.
+/// The first interface is a decoy with the seed's link-local address. A datagram that is sent
+/// without a scope id goes there, and is lost.
 const SETUP: &str = "
     echo 1 >/proc/sys/net/ipv6/bindv6only
     for link in decoy eth; do

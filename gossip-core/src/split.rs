@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn exactly_one_side_survives() {
+    fn exactly_one_side_of_a_partition_survives() {
         let splits: [(&[u64], &[u64]); 5] = [
             (&[1, 2, 3], &[4, 5]),
             (&[1], &[2, 3]),

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn no_revision_or_a_whole_one_passes() {
+    fn an_absent_or_complete_document_passes_the_check() {
         assert_eq!(check([None; 3]), None);
         assert_eq!(check([Some("a0"), Some("a1"), Some("a2")]), None);
         assert_eq!(check([Some("b0"), Some("b1"), None]), None);

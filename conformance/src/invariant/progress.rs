@@ -206,7 +206,7 @@ mod tests {
     const READER: NodeId = NodeId::from_u64(2);
     const RATE: u64 = 10_000;
 
-    /// A reader lacks 100 kB from time 0. It has 30 s for them, plus 12 s for latency.
+    /// A reader that lacks 100 kB at time 0. Its deadline is 30 s of transfer plus 12 s of latency.
     struct Case {
         progress: Progress,
         ledger: Ledger,

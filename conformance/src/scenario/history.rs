@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn all_kinds_of_acts_are_drawn() {
+    fn random_histories_cover_every_kind_of_action() {
         let acts = (0..100).flat_map(|seed| drawn(seed, 10).acts);
         let kinds: BTreeSet<u8> = acts
             .map(|(_, act)| match act {

@@ -104,7 +104,7 @@ impl Migration {
 }
 
 #[test]
-fn five_nodes_follow_a_schema_within_three_rounds_and_know_that_all_do() {
+fn five_nodes_learn_a_new_schema_within_three_rounds_and_then_detect_agreement() {
     for seed in 1..=20 {
         let cluster = formed(seed, 5, Dissemination::Periodic);
         let (known, agreed) = Migration::play(cluster, 5).took();
@@ -114,7 +114,7 @@ fn five_nodes_follow_a_schema_within_three_rounds_and_know_that_all_do() {
 }
 
 #[test]
-fn five_nodes_follow_a_schema_at_once_with_eager_push() {
+fn five_nodes_learn_a_new_schema_immediately_with_eager_push() {
     for seed in 1..=20 {
         let cluster = formed(seed, 5, Dissemination::Eager);
         let (known, agreed) = Migration::play(cluster, 5).took();

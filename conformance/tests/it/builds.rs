@@ -166,7 +166,7 @@ fn replay(listener: usize, sent: &[Sent]) -> (Node, Vec<Event>) {
 }
 
 #[test]
-fn a_cluster_of_an_earlier_build_is_understood() {
+fn recorded_traffic_of_an_earlier_build_is_understood() {
     let ours = version(&step(&mut start(1), 1, NODES[1].1));
     let mut sent = read(&fs::read_to_string(FILE).unwrap_or_default());
     if version(&sent) != ours && env::var_os("GOSSIP_WRITE").is_some() {

@@ -101,7 +101,7 @@ fn nodes_that_start_together_are_soon_synced() {
 }
 
 #[test]
-fn a_node_announces_itself_once_it_knows_as_many_as_it_expects() {
+fn a_node_joins_only_once_it_knows_the_expected_number_of_members() {
     let options = Cluster::of(1).spare(2).config(|config| config.expect = 3);
     let mut cluster = options.start();
     cluster.pass(MINUTE);

@@ -122,7 +122,7 @@ fn replicas_read_the_same_after_one_of_them_collects_a_tombstone_early() {
 
 #[test]
 #[ignore = "long"]
-fn few_nodes_replace_a_tombstone_that_hides_a_value() {
+fn only_a_few_nodes_write_a_new_tombstone_to_free_a_hidden_value() {
     let mut cluster = Cluster::of(50).form();
     cluster.put(0, "k", "first");
     cluster.pass(SECOND);
@@ -233,7 +233,7 @@ fn values_that_lost_a_conflict_do_not_fill_the_map() {
 }
 
 #[test]
-fn a_few_losers_stay_but_do_not_count_against_the_limit() {
+fn a_few_values_that_lost_a_conflict_stay_but_do_not_count_against_the_limit() {
     let fitting = |writers: usize| {
         let mut cluster = small(2);
         (0..writers).for_each(|node| cluster.put(node, "k", "x".repeat(800)));

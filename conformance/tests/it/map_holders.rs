@@ -125,7 +125,7 @@ fn newcomers_wait_for_a_paused_holder_without_a_timeout() {
 }
 
 #[test]
-fn a_node_that_never_met_the_holder_waits_with_those_that_did() {
+fn a_newcomer_stays_unready_while_its_peers_wait_for_a_crashed_map_holder() {
     let mut cluster = cluster(1, 1, None);
     start_transfers(&mut cluster, &[1]);
     cluster.crash(0);

@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newcomer_with_a_full_list_of_votes_fits_its_own_datagram() {
+    fn a_datagrams_memory_budget_covers_a_new_member_with_a_full_vote_list() {
         // Each vote takes at least 19 bytes on the wire: two 8-byte ids and three short numbers.
         let (votes, on_the_wire) = (32, 19);
         assert!(

@@ -48,7 +48,7 @@ mod tests {
     use rand_chacha::rand_core::SeedableRng;
 
     #[test]
-    fn below_is_uniform() {
+    fn random_numbers_below_a_bound_are_uniform() {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
         let mut counts = [0; 7];
         for _ in 0..70_000 {
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn jitter_stays_within_one_part() {
+    fn jitter_stays_within_the_given_fraction() {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
         for _ in 0..1000 {
             let drawn = jitter(&mut rng, Duration::from_millis(1000), 50);

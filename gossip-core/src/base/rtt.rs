@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn an_upper_bound_lowers_the_rtt_immediately_and_raises_it_slowly() {
+    fn a_sample_that_is_only_an_upper_bound_lowers_the_rtt_at_once_but_raises_it_slowly() {
         let mut rtt = RttEstimator::default();
         for (sample, expected) in [(80, 80), (160, 90), (20, 20)] {
             rtt.update_with_upper_bound(ms(sample));

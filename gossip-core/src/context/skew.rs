@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_is_reported_again_after_a_quiet_time() {
+    fn clock_skew_is_reported_again_only_after_the_quiet_period() {
         let mut reports = SkewReports::default();
         let at = |seconds: u64| Instant::from_nanos(seconds * 1_000_000_000);
         let quiet = Duration::from_secs(60);

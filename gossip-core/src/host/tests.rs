@@ -87,7 +87,8 @@ impl Storage for FullDisk {
     }
 }
 
-/// A node whose seed never answers, so it keeps joining and has no events and no agreement.
+/// A node whose seed never answers. It stays in the joining state, in which it emits no events and
+/// reports no agreement.
 fn joining(store: Option<Box<dyn Storage>>) -> (Owner, EventStream, Driver) {
     let mut config = Config::new("a", "10.0.0.1:7946".parse().unwrap());
     config.node.seeds = vec!["10.0.0.2:7946".parse().unwrap()];

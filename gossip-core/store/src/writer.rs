@@ -248,7 +248,7 @@ mod tests {
 
     /// Simulates a hung disk while the same keys are overwritten until compaction is due.
     #[test]
-    fn appending_leaves_the_settling_to_another_thread() {
+    fn another_thread_compacts_the_pending_writes_while_the_disk_hangs() {
         let identity = Identity::new("a", "127.0.0.1:1".parse().unwrap()).unwrap();
         let (now, wall) = (Instant::ORIGIN, UnixTime::from_millis(1 << 40));
         let records: [(&[u8], &[u8]); 0] = [];

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_thread_that_steps_aside_gets_its_turn_back() {
+    fn a_thread_releases_the_lock_for_a_blocking_call_and_then_regains_it() {
         let gate = Gate::default();
         let holders = || gate.queue().len();
         assert_eq!((gate.aside(holders), holders()), (0, 0));

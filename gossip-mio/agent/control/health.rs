@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn ready_section_adds_conditions() {
+    fn the_ready_section_of_the_config_adds_readiness_conditions() {
         for (members, not_isolated, is_isolated, expected) in [
             (0, false, true, Verdict::Ok),
             (2, false, false, Verdict::Ok),
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_members_and_divergence_fail_on_request() {
+    fn missing_members_and_divergence_fail_the_check_only_if_limits_are_given() {
         let minute = Duration::from_secs(60);
         let seen = ReadinessInputs {
             standing: Standing::Up,
@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn a_loop_hangs_after_ten_seconds_and_five_intervals() {
+    fn the_event_loop_check_fails_once_a_stall_exceeds_ten_seconds_and_five_intervals() {
         let seconds = Duration::from_secs;
         for (is_running, last_turn, interval, expected) in [
             (true, 10, 1, Verdict::Ok),

@@ -365,7 +365,7 @@ b_total 3
     }
 
     #[test]
-    fn hash_is_exact_as_a_number() {
+    fn the_hash_metric_is_exact_as_a_floating_point_number() {
         let hash = u128::MAX - (1 << 80);
         assert_eq!(first_48_bits(hash), 281_474_976_710_654.0);
         for whole in [79_592_191_037_385.0, 281_474_976_710_654.0] {

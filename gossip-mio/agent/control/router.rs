@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_as_a_value_gets_advice() {
+    fn a_json_number_as_a_value_is_refused_with_advice_to_quote_it() {
         let form = object(br#"{"key": "n", "value": 1}"#).unwrap();
         let refusal = read("put", form).unwrap_err().value().to_string();
         assert!(refusal.contains("put it in quotes"), "{refusal}");

@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_span_has_one_unit() {
+    fn durations_and_sizes_are_printed_with_one_unit() {
         let spans = [0, 119, 180, 7200, 200_000].map(span);
         assert_eq!(spans, ["0s", "119s", "3m", "2h", "2d"]);
         let amounts = [0.0, 999.0, 1024.0, 64e6].map(amount);

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unseen_change_takes_the_earliest_reported_time() {
+    fn a_status_change_before_this_node_started_takes_the_earliest_time_that_peers_report() {
         let second = |at| UNIX_EPOCH + Duration::from_secs(at);
         let [a, b] = ["a", "b"].map(|name| NodeId::of(&Name::new(name).unwrap()));
         let mut since = Since::default();

@@ -307,7 +307,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_share_the_runs_of_a_common_side() {
+    fn table_rows_with_the_same_setup_share_their_benchmark_runs() {
         let is_rate = |line: &&Line| matches!(line.row, Row::Rate | Row::Tcp);
         let lines: Vec<&Line> = LINES.iter().filter(is_rate).collect();
         let all = plan(&lines, |_| true);

@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_good_start_needs_two_probes() {
+    fn the_search_needs_two_probes_if_it_starts_near_the_limit() {
         assert_eq!(search(50_000, 10, 52_000), (50_000, 2));
         assert_eq!(search(50_000, 10, 48_000), (45_455, 2));
     }

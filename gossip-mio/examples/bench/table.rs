@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ratio_needs_both_sides() {
+    fn a_ratio_is_missing_without_a_nonzero_baseline() {
         assert_eq!(ratio(&[9.0, 3.0, 1.0], &[2.0]), "1.50×");
         assert_eq!(ratio(&[3.0], &[]), MISSING);
         assert_eq!(ratio(&[3.0], &[0.0]), MISSING);

@@ -176,7 +176,8 @@ fn the_ipv6_wildcard_is_dual_stack_whatever_the_system_default() {
 #[test]
 #[ignore = "requires namespaces"]
 fn link_local_addresses_work() {
-    // The decoy comes first and has the seed's address, so it gets datagrams without a scope.
+    // The first interface is a decoy with the seed's link-local address. A datagram that is sent
+    // without a scope id goes there, and is lost.
     let setup = "
         for link in decoy eth; do
           ip link add ${link}0 type veth peer name ${link}1

@@ -66,7 +66,7 @@ fn the_client_of_the_release_controls_a_current_agent() {
 
 #[test]
 #[ignore = "needs the agent of a release: run .ci/compat"]
-fn the_listings_are_true_of_the_release() {
+fn the_recorded_metrics_and_requests_match_the_released_agent() {
     let release = Subject::released();
     let series = Cluster::start(&release.program).metric_series();
     if let Some(dir) = record_into() {

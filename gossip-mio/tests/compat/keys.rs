@@ -9,7 +9,7 @@ use crate::release::{current_agent, released_agent};
 
 #[test]
 #[ignore = "needs the agent of a release: run .ci/compat"]
-fn a_released_member_prevents_a_cluster_wide_key_change() {
+fn a_member_of_an_older_release_prevents_a_cluster_wide_key_change() {
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path();
     let key = "0a".repeat(32);

@@ -27,7 +27,7 @@ fn config_keys_are_still_read() {
 
 #[test]
 #[ignore = "needs the agent of a release: run .ci/compat"]
-fn the_listings_are_true_of_the_release_and_complete() {
+fn the_recorded_options_match_the_released_agent_and_are_complete() {
     let release = Subject::released();
     check_commands(&release);
     check_variables(&release);

@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_is_delayed_until_the_queue_is_full_and_then_dropped() {
+    fn a_burst_is_queued_and_its_excess_is_dropped() {
         let mut link = link(Bandwidth::symmetric(100_000).with_queue(25 * MILLI));
         let burst = [(); 5].map(|()| link.send(at(0), LENGTH));
         assert_eq!(

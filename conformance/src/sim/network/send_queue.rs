@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_datagram_overtakes_all_but_those_in_the_socket() {
+    fn a_short_datagram_overtakes_queued_ones_that_have_not_reached_the_socket() {
         let (mut queue, _) = filled(18);
         queue.push(Time::START, 99, MAX_URGENT_BYTES, |_| {});
         let expected: Vec<u32> = (0..16).chain([99, 16, 17]).collect();

@@ -528,7 +528,7 @@ mod tests {
     }
 
     #[test]
-    fn a_verdict_without_a_known_outage_is_reported() {
+    fn a_member_that_is_marked_down_without_a_planned_outage_is_reported() {
         let found = failures(Effect::Cut);
         let is_verdict = matches!(found[0], ProcedureFailure::MarkedDown(_));
         assert!(is_verdict, "{found:?}");

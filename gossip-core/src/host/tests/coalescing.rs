@@ -42,7 +42,7 @@ impl Sleeper {
 const STEP: Duration = Duration::from_micros(50);
 
 #[test]
-fn a_stream_of_writes_takes_one_turn_per_period_and_no_wakeups() {
+fn continuous_writes_are_coalesced_and_rarely_wake_the_event_loop() {
     let (host, _events, mut sleeper) = Sleeper::start();
     for _ in 0..2000 {
         host.command(put()).unwrap();
@@ -58,7 +58,7 @@ fn a_stream_of_writes_takes_one_turn_per_period_and_no_wakeups() {
 }
 
 #[test]
-fn after_a_stream_the_loop_sleeps_and_a_lone_write_wakes_it() {
+fn the_event_loop_sleeps_after_continuous_writes_and_a_single_write_wakes_it() {
     let (host, _events, mut sleeper) = Sleeper::start();
     for _ in 0..200 {
         host.command(put()).unwrap();
@@ -87,7 +87,7 @@ fn a_coalesced_write_wakes_local_consumers_at_once() {
 }
 
 #[test]
-fn a_write_during_a_turn_gets_another_turn_even_if_a_read_runs_its_timer() {
+fn a_write_during_an_event_loop_iteration_schedules_another_even_after_a_read() {
     let (host, _events, mut sleeper) = Sleeper::start();
     host.command(put()).unwrap();
     sleeper.advance(Duration::ZERO);

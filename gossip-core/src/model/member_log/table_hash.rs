@@ -117,7 +117,7 @@ mod tests {
     use crate::base::hlc::Stamp;
 
     #[test]
-    fn the_contribution_depends_on_origin_generation_frontier_and_cluster() {
+    fn a_logs_hash_depends_on_its_origin_generation_frontier_and_cluster() {
         let key = HashKey::of("c");
         let generation = |bits| Generation::new(Stamp::from_bits(bits));
         let base = key.contribution(NodeId::from_u64(1), generation(1), 1);

@@ -408,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn a_datacenter_with_non_bridge_members_is_not_small() {
+    fn a_datacenter_counts_as_small_only_while_all_its_members_are_bridges() {
         let mut all = datacenters([(1, 1), (1, 2), (1, 3), (2, 9)]);
         assert!(all.is_small(DatacenterId(1)));
         let datacenter = DatacenterId(1);

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn the_near_members_are_the_neighbours() {
+    fn is_near_agrees_with_the_list_of_neighbours() {
         let table = table(0..20);
         for own in 0..20 {
             let around = neighbours(&table, NodeId::from_u64(own), 4);

@@ -119,7 +119,7 @@ mod tests {
     use std::vec::Vec;
 
     #[test]
-    fn the_parts_tile_the_region() {
+    fn subregions_cover_their_region_without_gaps_or_overlap() {
         let mut regions = std::vec![Region::ALL];
         for _ in 0..13 {
             let region = regions[regions.len() / 2];

@@ -223,7 +223,7 @@ fn a_key_is_a_counter_only_if_all_its_values_are_subtotals() {
 }
 
 #[test]
-fn integers_that_were_put_read_as_written_until_a_replica_adds() {
+fn an_integer_that_was_put_is_not_read_as_a_counter_until_a_replica_adds_to_it() {
     let port = Put::value(b"5432", Policy::Merge);
     let (mut a, mut b, mut c) = (map(1), map(2), map(3));
     a.put(at(100), &key("X"), port);
@@ -575,7 +575,7 @@ fn future_tombstones_are_collected_under_pressure() {
 
 /// The hash covers only the frontiers, so it does not change when a peer forgets pruned origins.
 #[test]
-fn a_higher_prune_stamp_triggers_a_request_despite_a_session() {
+fn a_peers_higher_prune_stamp_triggers_a_request_even_during_a_transfer() {
     let (mut a, mut b) = (map(1), map(2));
     let mut writer = Map::new(origin(3, 2_000), "", 1000);
     put(&mut writer, 3_000, "k", "v");

@@ -166,7 +166,7 @@ fn among_others(name: &str, port: u16, first: u64) -> Node {
 }
 
 #[test]
-fn stranger_sends_its_log_with_the_echo() {
+fn an_unknown_node_answers_a_challenge_with_its_own_log() {
     let (mut a, mut b) = (among_others("a", 1, 1), among_others("b", 2, 1000));
     let now = Instant::from_nanos(1);
     set_seeds(&mut a, now, &[2]);

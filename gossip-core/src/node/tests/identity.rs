@@ -184,7 +184,7 @@ fn a_member_that_restarts_at_another_address_at_once_is_found_there() {
 
 /// The claim is forged, or replayed from another incarnation.
 #[test]
-fn unechoed_name_claim_stops_no_node() {
+fn a_name_claim_from_an_unvalidated_address_stops_no_node() {
     let mut nodes = std::vec![node(), node_with_seed("b", 2, 1)];
     play(&mut nodes, 0, 5_000);
     let sender = Origin {

@@ -294,7 +294,7 @@ proptest! {
 
 /// A node that is pinged by a peer that it has just contacted answers with a SYN.
 #[test]
-fn a_syn_that_echoes_a_token_is_an_answer() {
+fn a_syn_that_echoes_a_token_proves_that_its_sender_can_receive() {
     let sender = Origin {
         id: NodeId::from_u64(7),
         generation: generation_after(0),

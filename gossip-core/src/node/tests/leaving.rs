@@ -4,7 +4,7 @@ use super::*;
 use crate::node::Standing;
 
 #[test]
-fn leaving_ends_in_silence() {
+fn a_node_that_has_left_refuses_writes_and_has_no_timers() {
     let mut node = node();
     events(&mut node);
     node.handle_command(at(1), Command::Leave).unwrap();

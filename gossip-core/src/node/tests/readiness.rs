@@ -45,7 +45,7 @@ fn a_bootstrap_node_waits_for_its_seeds_and_for_the_expected_members() {
 }
 
 #[test]
-fn a_seed_name_stands_for_its_lowest_address_once_it_resolves() {
+fn the_lowest_address_of_the_first_seed_name_may_start_a_cluster() {
     let other_family: SocketAddr = "[fd00::1]:1".parse().unwrap();
     let dual_stack = "[::]:2".parse().unwrap();
     for (first, expected) in [

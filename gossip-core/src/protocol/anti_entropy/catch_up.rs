@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn large_gain_triggers_another_exchange() {
+    fn catch_up_continues_while_exchanges_bring_much_new_data() {
         let (mut context, mut catch_up) = node(20);
         let mut peer = address(2);
         for _ in 0..5 {

@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn healing_waits_are_rate_limited() {
+    fn only_one_wait_for_a_partition_to_heal_runs_at_a_time() {
         // In push mode, no catch-up can block the next wait.
         let mut context = context(|config| config.mode = crate::Mode::Push);
         let mut sync = AntiEntropy::default();

@@ -85,7 +85,7 @@ fn a_generation_too_far_ahead_is_refused() {
 
 /// Otherwise a node would not forward it in a tree in which it had forwarded the older one.
 #[test]
-fn newer_log_resets_the_forwarded_trees() {
+fn an_updated_log_is_forwarded_again_on_every_push_tree() {
     let mut context = context(|_| {});
     let mut log = log_of(generation(), 2, Declared::Up);
     accept(&mut context, &whole(&log));

@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn narrows_if_recent_changes_are_none_or_too_many() {
+    fn hash_regions_are_compared_if_there_are_no_or_too_many_recent_changes() {
         let mut context = context(|_| ());
         assert_eq!(explained(&context), (Vec::new(), 1));
         for member in 0..u16::try_from(MAX_RECENT_CHANGES).unwrap() {

@@ -146,7 +146,7 @@ mod tests {
     use crate::wire::broadcast::BroadcastPart;
 
     #[test]
-    fn returned_broadcasts_confirm_only_up_to_the_first_gap() {
+    fn a_peer_confirms_broadcasts_only_up_to_the_first_one_that_it_lacks() {
         let context = context(|_| ());
         let (content, mut confirmation) = (b"\x01tx", Confirmation::default());
         let mut own = Stream::new(at(0), Generation::ZERO, 0);

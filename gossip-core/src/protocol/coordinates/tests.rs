@@ -148,7 +148,7 @@ fn an_unstable_network_cannot_exceed_the_publication_budget() {
 }
 
 #[test]
-fn a_few_false_coordinates_exert_no_force() {
+fn a_few_false_peer_coordinates_do_not_move_the_local_one() {
     let truth = on_axis(0, 5000);
     let honest: Vec<_> = (0..10).map(|n| on_axis(n % 8, -9000)).collect();
     let mut springs = Springs::default();
@@ -177,7 +177,7 @@ proptest! {
     })]
 
     #[test]
-    fn any_springs_give_a_valid_coordinate(
+    fn any_rtt_samples_give_a_valid_coordinate(
         inputs in prop::collection::vec((0..8_usize, -1..=1_i32, 0..24_u32, 0..34_u32, any::<bool>()), 1..=24),
     ) {
         let mut springs = Springs::default();

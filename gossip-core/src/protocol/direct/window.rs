@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_window_agrees_with_a_set_of_all_delivered_numbers() {
+    fn the_duplicate_window_matches_a_set_of_all_delivered_numbers() {
         let rng = &mut ChaCha8Rng::seed_from_u64(1);
         for (start, reach) in [(0, 3), (0, 40), (7, 1100), (u64::MAX - 5000, 40)] {
             let (mut window, mut model) = (Window::default(), BTreeMap::new());

@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn wide_segment_merges_into_a_waiting_narrow_one() {
+    fn a_pending_push_to_part_of_the_ring_is_merged_with_one_to_the_whole_ring() {
         let mut relay = Relay::default();
         let narrow = Segment::only(NodeId::from_u64(7));
         relay.add(at(0), 0, narrow, [1]);

@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn an_attempt_schedules_the_next_and_postponing_never_advances_it() {
+    fn a_retry_schedules_the_next_attempt_and_postponing_never_makes_it_earlier() {
         let mut context = context(|_| ());
         let (by, writer) = (context.learn(2), context.learn(3));
         let (env, timing) = (&context.env, RepairTiming::default());

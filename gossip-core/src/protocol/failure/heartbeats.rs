@@ -546,7 +546,7 @@ mod tests {
     use crate::protocol::testing::{Context, context, generation};
 
     #[test]
-    fn hint_resolves_to_matching_generation() {
+    fn a_heartbeats_short_sender_id_resolves_to_the_matching_generation() {
         let mut context = context(|_| ());
         context.learn(1);
         // This id has the same prefix as the first, but the member started slightly later.

@@ -267,7 +267,7 @@ fn an_observed_member_that_answers_is_probed_no_further() {
 /// A neighbour with no recorded contact might not exist, so this node would back off from it once
 /// it is down (rule N12a).
 #[test]
-fn a_neighbour_that_was_heard_once_is_known_to_exist() {
+fn the_first_contact_with_a_neighbour_is_recorded() {
     for sign in [Sign::Hearing, Sign::Sending] {
         let (mut failure, mut context) = machine(|_| {});
         let id = context.learn(7);
@@ -286,7 +286,7 @@ fn a_neighbour_that_was_heard_once_is_known_to_exist() {
 }
 
 #[test]
-fn inference_follows_from_votes_by_and_against_a_member() {
+fn votes_by_and_against_a_member_determine_how_it_is_probed() {
     let (mut failure, mut context) = machine(|_| {});
     let [voter, accused] = [7, 8].map(id);
     context.learn(8);
@@ -635,7 +635,7 @@ fn member_is_probed_when_half_its_observers_are_down() {
 
 /// Otherwise no member would appear to be a safer relay for the failure than the dead one.
 #[test]
-fn void_votes_of_down_author_do_not_exclude_relays() {
+fn refuted_votes_of_a_down_member_do_not_exclude_their_subjects_as_relays() {
     let (mut failure, mut context) = machine(|_| ());
     let votes = [2, 3].map(|number| {
         context.learn(number);

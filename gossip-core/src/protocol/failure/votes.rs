@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn next_effective_yields_delayed_votes_in_order() {
+    fn delayed_votes_take_effect_in_order_of_time() {
         let mut votes = Votes::default();
         let at = |n: u64| Instant::from_nanos(2000 + n);
         let late = [vote(3, 1), vote(1, 1), vote(2, 1)];

@@ -54,7 +54,7 @@ fn drain_effects(context: &mut Context) -> (Vec<SocketAddr>, Vec<Event>) {
 }
 
 #[test]
-fn a_node_is_up_since_the_time_that_its_peers_show() {
+fn a_nodes_join_time_follows_the_clocks_of_its_peers() {
     let mut context = context(|_| {});
     let peer = context.learn(2);
     let Context {
@@ -434,7 +434,7 @@ fn newer_own_log_from_this_address_raises_the_generation() {
 }
 
 #[test]
-fn own_log_from_a_silent_address_raises_the_generation() {
+fn a_newer_copy_of_the_own_log_raises_the_generation_if_its_address_stays_silent() {
     let (mut local, mut context) = up();
     let remembered = started_after(1_000);
     serve_own_log(&mut local, &mut context, remembered, 2);
@@ -492,7 +492,7 @@ fn same_generation_from_another_address_is_raised_only_if_ahead() {
 }
 
 #[test]
-fn older_node_answers_each_claim_and_reports_once() {
+fn the_older_node_in_a_name_conflict_answers_each_claim_and_reports_once() {
     let (mut local, mut context) = up();
     let younger = started_after(1_000);
     let contested = Event::NameContested {
@@ -522,7 +522,7 @@ fn older_node_answers_each_claim_and_reports_once() {
 }
 
 #[test]
-fn younger_node_claims_once_more_and_stops() {
+fn the_younger_node_in_a_name_conflict_repeats_its_claim_and_stops() {
     let (mut local, mut context) = up();
     context.env.incarnation_start = started_after(1_000);
     let claim = local.on_name_claim(

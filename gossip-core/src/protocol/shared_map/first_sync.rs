@@ -423,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_with_a_basis_needs_the_maps_of_a_sample_of_members() {
+    fn a_node_that_has_the_map_still_needs_deltas_from_a_sample_of_members() {
         let mut node = Syncing::among(1..=20);
         node.map.set_synced();
         let sample = node.round();

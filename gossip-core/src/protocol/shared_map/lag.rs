@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn witnesses_are_bounded_and_the_oldest_stays() {
+    fn lag_tracking_is_bounded_and_keeps_the_oldest_missing_version() {
         let mut lag = Lag::default();
         for second in 0..100 {
             let missing: Vec<_> = (0..10).map(|n| wanted(n, 0, second + 1)).collect();

@@ -90,7 +90,7 @@ fn only_opening_creates_missing_directories() {
 }
 
 #[test]
-fn follow_polls_once_per_pace_unless_caught_up() {
+fn a_node_is_polled_for_changes_once_per_write_interval_unless_forced() {
     let folder = tempfile::tempdir().unwrap();
     let pace = Duration::from_secs(3600);
     let mut store = Store::open(folder.path().join("a.redb"), pace).unwrap();

@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_is_the_cause_only_if_the_transport_has_no_other_way() {
+    fn a_closed_port_is_the_diagnosis_only_if_the_transport_has_no_alternative() {
         use Port::{Blocked, Closed, Open, Quiet};
         use TransportKind::{Auto, Tcp, Udp};
         for (transport, udp, tcp, expected) in [

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sender_is_logged_once_and_changing_senders_once_a_minute() {
+    fn a_rejected_sender_is_logged_once_and_varying_senders_once_a_minute() {
         assert_eq!(refused_lines(|_| 2), 1);
         assert_eq!(refused_lines(|second| 2 + second), 5);
     }

@@ -88,7 +88,7 @@ mod tests {
     use std::vec::Vec;
 
     #[test]
-    fn later_deaths_are_returned_unless_evicted() {
+    fn recently_dropped_writes_can_be_listed_until_they_are_evicted() {
         let origin = Origin {
             id: NodeId::from_u64(1),
             generation: Generation::new(Stamp::from_bits(1)),

@@ -457,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn marks_precede_every_later_version() {
+    fn the_recorded_apply_position_never_skips_an_unknown_version() {
         let mut logs = Logs::new(HashKey::of("test"));
         let slot = logs.ensure(origin(1)).unwrap();
         for version in 1..=1000 {

@@ -82,7 +82,7 @@ fn dropping_writes_by_live_set_raises_the_watermark() {
 }
 
 #[test]
-fn a_write_replaces_some_of_many_siblings_and_later_ones_the_rest() {
+fn successive_writes_replace_more_siblings_than_one_datagram_can_list() {
     let mut maps: Vec<Map> = (0..100).map(map).collect();
     for (time, map) in (1..).zip(&mut maps) {
         put(map, time, "k", "at once");

@@ -351,7 +351,7 @@ fn a_started_live_set_is_completed_even_if_no_longer_needed() {
     let mut stream = Stream::default();
     let chunk = stream.ask(&target, &source, table(&target));
     assert_eq!(stream.take(&mut target, &source, &chunk), ChunkOutcome::Ask);
-    // The receiver passes the GC watermark through another peer, and advertises that.
+    // Another peer brings the receiver beyond the GC watermark, which its next request shows.
     sync_from(&mut target, &third);
     put(&mut third, 7_001, "new", "v");
     sync_from(&mut source, &third);

@@ -231,7 +231,7 @@ fn a_watch_or_filter_that_is_set_during_a_merge_resynchronises_at_the_commit() {
 
 #[test]
 #[ignore = "long"]
-fn a_new_own_log_aborts_a_merge_without_a_trace() {
+fn reopening_the_local_log_aborts_a_merge_and_leaves_the_map_unchanged() {
     for seed in 0..12 {
         let (rng, time) = (&mut ChaCha8Rng::seed_from_u64(seed), &mut 10);
         let (mut receiver, mut sender) = diverged(rng, time);

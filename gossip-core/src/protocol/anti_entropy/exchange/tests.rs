@@ -36,7 +36,7 @@ fn member(context: &mut Context) -> Origin {
 }
 
 #[test]
-fn only_a_bare_want_is_a_repair_request() {
+fn only_a_log_request_outside_an_exchange_counts_as_a_repair_request() {
     let mut context = context(|_| ());
     let (sync, id) = (sync(), context.learn(1));
     let mut asks = |number, item: Item<'_>| {
@@ -123,7 +123,7 @@ fn response_budget_limits_a_mass_join() {
 }
 
 #[test]
-fn large_cluster_narrows_only_from_the_first_two_steps() {
+fn a_large_cluster_splits_hash_regions_only_in_the_first_two_exchange_steps() {
     let explains = |members: u16| {
         let mut context = context(|_| ());
         for member in 1..=members {

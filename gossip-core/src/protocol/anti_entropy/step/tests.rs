@@ -54,7 +54,7 @@ fn mode_decides_who_sends_and_who_requests() {
 }
 
 #[test]
-fn a_difference_is_explained_once_every_differing_log_is_listed() {
+fn a_hash_difference_is_resolved_once_every_differing_log_is_listed() {
     let mut ours = context(|_| ());
     let mut theirs = context(|_| ());
     for member in [1, 2] {
@@ -232,7 +232,7 @@ fn clock_is_sent_to_strangers_and_skewed_members() {
 }
 
 #[test]
-fn last_step_determines_catch_up_progress() {
+fn catch_up_progress_is_derived_from_the_final_step_of_an_exchange() {
     let mut context = context(|_| ());
     (1..=100).for_each(|member| _ = context.learn(member));
     let progress = |extent, new, hash, full, has_requests: bool| {

@@ -145,7 +145,7 @@ fn only_gaps_before_the_first_delivery_count_as_backlog() {
 }
 
 #[test]
-fn a_joining_node_reports_the_gap_before_what_an_ended_stream_holds() {
+fn a_joining_node_reports_the_missing_broadcasts_of_an_ended_stream() {
     let mut stream = stream();
     stream.on_marker(at(0), &marker(1, 4));
     stream.mark_backlog(4);

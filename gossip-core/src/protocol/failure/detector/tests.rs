@@ -49,7 +49,7 @@ const STABLE: [u64; 10] = [0, 1000, 2000, 3000, 4000, 5000, 6000, 7000, 8000, 90
 const VARIABLE: [u64; 9] = [0, 1200, 2800, 3500, 5100, 6800, 7300, 9000, 10_500];
 
 #[test]
-fn same_silence_convicts_only_on_a_stable_link() {
+fn the_same_heartbeat_gap_marks_a_member_down_only_on_a_stable_link() {
     let detector = detector(PhiModel::StudentT, 0.0);
     let stable = observed(&STABLE);
     let variable = observed(&VARIABLE);
@@ -93,7 +93,7 @@ fn before_the_first_sample_the_prior_decides() {
 }
 
 #[test]
-fn on_a_regular_link_the_deadline_only_ever_falls() {
+fn the_failure_deadline_never_grows_while_heartbeats_are_regular() {
     for model in MODELS {
         let deadlines = deadlines(&lan(model), &[1000; 64]);
         for (n, pair) in deadlines.windows(2).enumerate() {

@@ -71,7 +71,7 @@ fn a_silent_neighbour_is_suspected_probed_and_found_silent() {
 }
 
 #[test]
-fn counter_jump_restarts_counting() {
+fn a_jump_of_the_heartbeat_counter_is_not_counted_as_loss() {
     let mut observation = after(70);
     let silence = suspicion(&observation).saturating_since(at(69.0));
     assert_eq!(beat(&mut observation, 69.5, u64::MAX).1, Beat::Jumped);

@@ -60,7 +60,7 @@ fn phi_meets_every_reference_vector() {
 }
 
 #[test]
-fn the_median_is_at_log_2() {
+fn phi_is_log10_of_2_at_the_median_interval() {
     for n in [2, 3, 8, 64, 1000] {
         for model in [PhiModel::StudentT, PhiModel::Normal] {
             assert!((phi(model, n, 1.0, 0.1, 1.0) - 2.0_f64.log10()).abs() < 1e-15);

@@ -141,7 +141,7 @@ fn a_sweep_is_paced_and_probes_every_member() {
 }
 
 #[test]
-fn pings_per_turn_grow_with_loss_up_to_half() {
+fn the_ping_rate_grows_with_the_pings_that_loss_requires_up_to_a_limit() {
     for (required_pings, pings) in [(5, 5), (18, 18), (40, 20), (41, 5), (200, 5)] {
         let turn = take_turn(&mut probing(0..100), at(0), Some(required_pings));
         assert_eq!(turn.ping.len(), pings);
@@ -171,7 +171,7 @@ fn probing(members: core::ops::Range<usize>) -> Probes {
 }
 
 #[test]
-fn after_a_silent_sample_one_ping_per_member_suffices() {
+fn once_a_sample_of_members_is_silent_one_ping_per_remaining_member_suffices() {
     let few = PROBE_SAMPLE_MEMBERS * 5 / PINGS_PER_TURN;
     let sampled = turns(&mut probing(0..PROBE_SAMPLE_MEMBERS), |_| Inference::None);
     assert!((few..few + 10).contains(&sampled));
@@ -307,7 +307,7 @@ fn silence_of_a_down_member_is_not_inferred() {
 }
 
 #[test]
-fn probes_start_at_the_successors_and_finish_first() {
+fn probing_starts_with_the_ring_successors_and_finishes_them_first() {
     let mut probes = probing(0..100);
     let own = NodeId::from_u64(95);
     let mut first = || {
@@ -346,7 +346,7 @@ fn pings_sent_before_healing_do_not_count() {
 }
 
 #[test]
-fn independent_members_are_pinged_last() {
+fn down_members_and_recent_voters_are_pinged_last() {
     let (own, last) = (NodeId::from_u64(0), NodeId::from_u64(50));
     let mut probes = Probes::default();
     (1..=50).for_each(|n| probes.start(NodeId::from_u64(n), Instant::ORIGIN));

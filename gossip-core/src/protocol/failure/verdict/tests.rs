@@ -232,7 +232,7 @@ fn a_down_member_does_not_count_as_a_witness() {
 }
 
 #[test]
-fn the_clearest_case_is_decided_first() {
+fn the_verdict_with_the_strongest_majority_is_decided_first() {
     // Two degraded members vote against 20. The majority depends on their votes.
     let scene = Scene::new(40).votes([16, 17, 18, 21, 22], 20);
     assert_eq!(scene.verdict(20), Some(Verdict::Down), "5 of 8");
@@ -393,7 +393,7 @@ fn down_by_the_rule(evidence: &Evidence<'_>, contested: &[NodeId]) -> BTreeSet<N
 
 proptest! {
     #[test]
-    fn counting_each_case_once_gives_the_same_verdicts(
+    fn caching_vote_counts_does_not_change_the_verdicts(
         members in 2_u64..24,
         votes in proptest::collection::vec((1_u64..24, 1_u64..24), 0..120),
         probed in proptest::collection::vec(1_u64..24, 0..6),
