@@ -23,7 +23,7 @@ const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Set attributes of the agent atomically
 #[derive(Args, Debug)]
 pub(crate) struct Set {
-    /// One or more KEY=VALUE, or KEY VALUE
+    /// One or more KEY=VALUE, or KEY VALUE if the value contains no =
     #[arg(
         required = true,
         value_name = "KEY=VALUE",
@@ -49,7 +49,7 @@ pub(crate) struct Unset {
 /// Send a message to all members
 #[derive(Args, Debug)]
 pub(crate) struct Broadcast {
-    /// The topic and the payload, as TOPIC=TEXT or TOPIC TEXT
+    /// The topic and the payload, as TOPIC=TEXT, or as TOPIC TEXT if the text contains no =
     #[arg(
         required = true,
         value_name = "TOPIC=TEXT",

@@ -137,7 +137,12 @@ fn the_configuration_page_is_up_to_date() {
         flags.extend(flag.and_then(|flag| flag.get_long()));
         let variable = flag.and_then(|flag| flag.get_env()?.to_str());
         let given = variable.map(|variable| format!("`--{long}`<br>`{variable}`"));
-        let (given, default) = (given.unwrap_or_default(), shown(default));
+        let given = given.unwrap_or_default();
+        // A default that is computed at startup is described only by the flag's help.
+        let computed = flag.and_then(|flag| cli::description(flag).1);
+        let default = computed
+            .filter(|_| default.is_null())
+            .unwrap_or_else(|| shown(default));
         let field = key
             .trim_start_matches("protocol.")
             .split('.')
