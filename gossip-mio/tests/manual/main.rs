@@ -1,4 +1,5 @@
-//! Runs the commands and programs of the README and the getting-started page.
+//! Runs the commands and programs of the README, the getting-started page and the procedures
+//! for nodes and backups.
 //!
 //! Each page becomes one shell script, with free ports and private control sockets. A line that
 //! ends in `# prints TEXT` is retried until its output contains the text.
@@ -22,16 +23,18 @@ use std::{env, fs};
 use libtest_mimic::{Arguments, Failed, Trial};
 
 /// The ports that the pages use.
-const PORTS: [&str; 3] = [":7946", ":7947", ":7948"];
+const PORTS: [&str; 5] = [":7946", ":7947", ":7948", ":7949", ":7950"];
 
 /// The agent names that the pages use.
-const AGENTS: [&str; 3] = ["a", "b", "c"];
+const AGENTS: [&str; 4] = ["a", "b", "c", "d"];
+
+const GETTING_STARTED: &str = "docs/getting-started.md";
 
 #[derive(Clone, Copy)]
 struct Page {
     path: &'static str,
     /// The source of the program that the page lists.
-    example: &'static str,
+    example: Option<&'static str>,
     start: Start,
 }
 
@@ -40,18 +43,30 @@ struct Page {
 enum Start {
     Checkout,
     EmptyDirectory,
+    /// An empty directory, after starting the three nodes of the getting-started page.
+    Cluster,
 }
 
-const PAGES: [Page; 2] = [
+const PAGES: [Page; 4] = [
     Page {
         path: "README.md",
-        example: include_str!("../../examples/join.rs"),
+        example: Some(include_str!("../../examples/join.rs")),
         start: Start::Checkout,
     },
     Page {
-        path: "docs/getting-started.md",
-        example: include_str!("../../examples/service.rs"),
+        path: GETTING_STARTED,
+        example: Some(include_str!("../../examples/service.rs")),
         start: Start::EmptyDirectory,
+    },
+    Page {
+        path: "docs/operations/nodes.md",
+        example: None,
+        start: Start::Cluster,
+    },
+    Page {
+        path: "docs/operations/backup.md",
+        example: None,
+        start: Start::Cluster,
     },
 ];
 
@@ -63,10 +78,14 @@ fn main() -> Result<(), Box<dyn Error>> {
         _ => {}
     }
     let trials = PAGES.into_iter().flat_map(|page| {
-        [
+        let long = format!("long::{}", page.path);
+        if matches!(page.start, Start::Cluster) {
+            // A procedure compiles nothing, but waits for seconds at the default interval.
+            return vec![Trial::test(long, move || run(page, "quick")).with_ignored_flag(true)];
+        }
+        vec![
             Trial::test(page.path, move || run(page, "quick")).with_ignored_flag(!cfg!(unix)),
-            Trial::test(format!("long::{}", page.path), move || run(page, "long"))
-                .with_ignored_flag(true),
+            Trial::test(long, move || run(page, "long")).with_ignored_flag(true),
         ]
     });
     libtest_mimic::run(&Arguments::from_args(), trials.collect()).exit()
@@ -75,7 +94,13 @@ fn main() -> Result<(), Box<dyn Error>> {
 fn run(page: Page, mode: &str) -> Result<(), Failed> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let scratch = tempfile::tempdir()?;
-    let script = isolate(script(page, &fs::read_to_string(root.join(page.path))?));
+    let mut text = fs::read_to_string(root.join(page.path))?;
+    if matches!(page.start, Start::Cluster) {
+        let guide = fs::read_to_string(root.join(GETTING_STARTED))?;
+        let (_, section) = guide.split_once("## Start three nodes").unwrap();
+        text.insert_str(0, section.split_once("\n## ").unwrap().0);
+    }
+    let script = isolate(script(page, &text));
     // A file, unlike a pipe, does not make this process wait for the script's background jobs.
     let log_path = scratch.path().join("log");
     let log = fs::File::create(&log_path)?;
@@ -83,7 +108,7 @@ fn run(page: Page, mode: &str) -> Result<(), Failed> {
         .args(["-c", &[include_str!("prelude.sh"), &script].concat()])
         .current_dir(match page.start {
             Start::Checkout => root,
-            Start::EmptyDirectory => scratch.path(),
+            Start::EmptyDirectory | Start::Cluster => scratch.path(),
         })
         .env_remove("GOSSIP_SOCKET")
         .env("MODE", mode)
@@ -110,7 +135,7 @@ fn script(page: Page, text: &str) -> String {
         match block.split_once('\n').unwrap() {
             ("sh", code) => commands.extend(code.lines().map(command)),
             ("rust", code) => {
-                let (_header, program) = page.example.split_once("\n\n").unwrap();
+                let (_header, program) = page.example.unwrap().split_once("\n\n").unwrap();
                 assert_eq!(code, program.replace("pub(crate) ", ""));
                 if matches!(page.start, Start::EmptyDirectory) {
                     commands.push(format!("cat > src/main.rs <<'END'\n{code}END"));
@@ -140,9 +165,13 @@ fn isolate(mut script: String) -> String {
     for name in AGENTS {
         let socket = format!("--socket \"$SCRATCH/{name}.sock\"");
         let named = format!("--name {name} ");
-        script = script
-            .replace(&format!("--agent {name}"), &socket)
-            .replace(&named, &format!("{named}{socket} "));
+        let lines = script.lines().map(|line| match line.contains("--socket") {
+            true => line.to_owned(),
+            false => line
+                .replace(&format!("--agent {name}"), &socket)
+                .replace(&named, &format!("{named}{socket} ")),
+        });
+        script = lines.collect::<Vec<_>>().join("\n");
     }
     assert!(!script.contains("--agent"), "add the name to AGENTS");
     script
