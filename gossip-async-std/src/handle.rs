@@ -10,9 +10,8 @@ use futures_lite::future::or;
 use gossip_core::Event;
 use gossip_core::adapter::transport::Transport;
 use gossip_core::adapter::{Config, SpawnError};
-use gossip_core::host::{EventStream, Host};
+use gossip_core::host::Host;
 use gossip_net::Tls;
-use gossip_net::host::{Endpoint, Owner, Setup};
 #[cfg(feature = "store")]
 use gossip_store::Store;
 
@@ -43,32 +42,29 @@ pub async fn restore(config: Config, store: Store) -> Result<(Handle, Events), S
 /// Starts a node with a bound socket, a custom transport or a store.
 #[derive(Debug)]
 #[must_use]
-pub struct Builder(Setup);
+pub struct Builder(gossip_net::Builder);
 
 impl Builder {
     /// Prepares the node that [`spawn`] would start.
     pub const fn new(config: Config) -> Self {
-        Self(Setup::new(config))
+        Self(gossip_net::Builder::new(config))
     }
 
     /// Uses a UDP socket that is already bound, instead of `Config::bind` or a custom transport.
     /// The node makes it nonblocking and keeps its buffer sizes. It must not be connected.
-    pub fn socket(mut self, socket: UdpSocket) -> Self {
-        self.0.endpoint = Endpoint::Socket(socket);
-        self
+    pub fn socket(self, socket: UdpSocket) -> Self {
+        Self(self.0.socket(socket))
     }
 
     /// Uses a custom transport, instead of `Config::bind` or a socket.
-    pub fn transport(mut self, transport: impl Transport + 'static) -> Self {
-        self.0.endpoint = Endpoint::custom(transport);
-        self
+    pub fn transport(self, transport: impl Transport + 'static) -> Self {
+        Self(self.0.transport(transport))
     }
 
     /// Restores the node from `store` and saves its changes there, like [`restore`].
     #[cfg(feature = "store")]
-    pub fn store(mut self, store: Store) -> Self {
-        self.0.store = Some(Box::new(store));
-        self
+    pub fn store(self, store: Store) -> Self {
+        Self(self.0.store(store))
     }
 
     /// Starts the node.
@@ -76,14 +72,22 @@ impl Builder {
     /// # Errors
     /// [`SpawnError`] gives the cause and the remedy. Nothing is left running.
     pub async fn spawn(self) -> Result<(Handle, Events), SpawnError> {
-        let (owner, events) = task::spawn(self.0).await?;
-        Ok((Handle(owner), Events(events)))
+        let (handle, events) = task::spawn(self.0).await?;
+        Ok((Handle(handle), Events(events)))
     }
 }
 
 /// A handle to a running node, usable from any task or thread. Clones refer to the same node.
+///
+/// It converts into a [`gossip_net::Handle`], for a service that also runs elsewhere.
 #[derive(Clone, Debug)]
-pub struct Handle(Owner);
+pub struct Handle(gossip_net::Handle);
+
+impl From<Handle> for gossip_net::Handle {
+    fn from(handle: Handle) -> Self {
+        handle.0
+    }
+}
 
 impl Handle {
     gossip_core::handle_methods!(async);
@@ -96,7 +100,7 @@ impl Handle {
     }
 
     fn host(&self) -> &Host {
-        &self.0
+        self.0.host()
     }
 
     /// Runs `future`. Returns `None` if `timeout` elapses or the node ends first.
@@ -114,12 +118,12 @@ gossip_core::stream_types!(async);
 
 /// A node's events, as a stream that ends when the node has stopped.
 #[derive(Debug)]
-pub struct Events(EventStream);
+pub struct Events(gossip_net::Events);
 
 impl Stream for Events {
     type Item = Event;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Event>> {
-        self.0.poll_next(cx)
+        self.0.poll_event(cx)
     }
 }

@@ -46,6 +46,7 @@ mod reactor;
 mod task;
 
 pub use gossip_core;
+pub use gossip_net;
 
 #[cfg(feature = "json")]
 pub use gossip_core::JsonError;

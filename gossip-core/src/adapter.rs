@@ -3,10 +3,12 @@
 //! - [`Config`]: the settings for starting a node;
 //! - [`SpawnError`]: the reason why it could not be started;
 //! - [`Faults`]: non-fatal failures of its socket, resolver and store;
+//! - [`Clock`]: the source of its time;
 //! - [`transport`]: the interface for custom transports, and an in-memory network;
 //! - [`Durations`]: histograms of event loop lag and of [`Convergence`] times.
 
 mod advertise;
+pub(crate) mod clock;
 pub(crate) mod convergence;
 pub(crate) mod durations;
 pub(crate) mod faults;
@@ -19,6 +21,7 @@ pub mod transport;
 pub(crate) mod write_error;
 
 pub use advertise::{AdvertiseError, AdvertisedHost};
+pub use clock::Clock;
 pub use convergence::Convergence;
 pub use durations::Durations;
 pub use faults::Faults;
@@ -34,7 +37,7 @@ pub use transport::{TransportKind, TransportStats};
 pub use write_error::WriteError;
 
 pub use crate::connection_pool::{StreamLimits, StreamStatistics};
-pub use crate::host::{Counter, MapView, SharedSet};
+pub use crate::host::{Counter, MapView, Next, SharedSet};
 // The paths of these modules in release 0.3.0.
 #[doc(hidden)]
 pub use crate::{connection_pool as stream, host};

@@ -1,5 +1,5 @@
-//! A node behind a lock, with its consumers and waiters: all that `gossip-mio` and
-//! `gossip-async-std` share besides the public types of [`adapter`](crate::adapter).
+//! A node behind a lock, with its consumers and waiters. `gossip-net` builds its `Handle` and its
+//! `EventLoop` on it, which are the supported way to drive a node.
 //!
 //! **Not covered by the compatibility promise.** This module may change in any release, so its
 //! users pin the exact version of this crate. The types that `adapter` re-exports are covered.
@@ -44,6 +44,7 @@ use alloc::sync::Arc;
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use crate::adapter::clock::Clock;
 use crate::adapter::durations::Durations;
 use crate::adapter::faults::Faults;
 use crate::adapter::spawn::{Config, SpawnError};
@@ -51,13 +52,15 @@ use crate::adapter::transport::TransportStats;
 use crate::api::command::{Command, CommandError};
 use crate::base::key_value::Key;
 use crate::node::Node;
+use router::Router;
+use state::NodeClock;
 
 pub use driver::{Driver, Next};
 pub use hand_over::Replication;
 pub use map_view::{Counter, MapView};
 pub use messages::{MessageSource, SendWait};
 pub use owner::Owner;
-pub use platform::{Clock, Network, Storage};
+pub use platform::{Network, Storage};
 pub use prefix_watch::PrefixSource;
 pub use pump::Pump;
 #[cfg(feature = "json")]
@@ -75,17 +78,24 @@ pub fn start(
     config: &Config,
     local: SocketAddr,
     random: [u8; 32],
-    clock: Clock,
+    clock: Arc<dyn Clock>,
     network: Box<dyn Network>,
     mut store: Option<Box<dyn Storage>>,
 ) -> Result<(Owner, EventStream, Driver), SpawnError> {
     // Restoring takes time, and the node's origin must be the moment at which `wall` was read.
-    let (origin, wall) = ((clock.monotonic)(), (clock.wall)().into());
+    let (origin, wall) = (clock.now(), clock.wall().into());
     let node = match &mut store {
         Some(store) => config.restore(local, random, wall, store.take_records())?,
         None => config.node(local, random, wall)?,
     };
-    let host = Host::new(node, network, store.map(Arc::from), local, clock, origin);
+    let (clock, router) = (
+        NodeClock {
+            source: clock,
+            origin,
+        },
+        Router::new(&random),
+    );
+    let host = Host::new(node, network, store.map(Arc::from), local, clock, router);
     let owner = Owner::new(host.clone());
     Ok((owner.clone(), EventStream::new(owner), Driver::new(host)))
 }
@@ -157,6 +167,12 @@ impl Host {
         state.poll_seeds();
         state.request_turn();
         Ok(())
+    }
+
+    /// The node's clocks.
+    #[must_use]
+    pub fn clock(&self) -> &dyn Clock {
+        &*self.clock.source
     }
 
     /// The non-fatal failures so far.

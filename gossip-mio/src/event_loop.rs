@@ -1,4 +1,4 @@
-//! The node's thread: a mio event loop that runs a [`Pump`].
+//! The node's thread: a mio poller that runs an [`EventLoop`].
 
 use std::io::{self, ErrorKind};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -8,10 +8,7 @@ use std::task::{Context, Wake, Waker};
 use std::thread;
 use std::time::Duration;
 
-use gossip_core::adapter::SpawnError;
-use gossip_core::host::{EventStream, Next, Pump};
-use gossip_net::host::{Owner, Setup};
-use gossip_net::reactor::Reactor;
+use gossip_net::{Builder, EventLoop, Handle, Next, SpawnError};
 use mio::{Events, Poll};
 
 use crate::reactor::{MioReactor, WAKER};
@@ -20,30 +17,27 @@ use crate::reactor::{MioReactor, WAKER};
 const MAX_EVENTS_PER_TURN: usize = 128;
 
 /// Starts the thread, which runs until the node has left, is stopped or loses its transport.
-pub(crate) fn spawn(setup: Setup) -> Result<(Owner, EventStream), SpawnError> {
-    let event_loop = EventLoop::new().map_err(SpawnError::System)?;
-    let reactor: Arc<dyn Reactor> = Arc::new(event_loop.reactor.clone());
-    let node = gossip_net::host::start(setup, &reactor)?;
-    drop(reactor);
-    let mut pump = node.pump;
+pub(crate) fn spawn(builder: Builder) -> Result<(Handle, gossip_net::Events), SpawnError> {
+    let poller = Poller::new().map_err(SpawnError::System)?;
+    let (handle, events, mut event_loop) = builder.reactor(poller.reactor.clone()).start()?;
     let run = move || {
         // The store is saved even after a panic in this library or in a custom transport.
-        let outcome = catch_unwind(AssertUnwindSafe(|| event_loop.run(&mut pump)))
+        let outcome = catch_unwind(AssertUnwindSafe(|| poller.run(&mut event_loop)))
             .unwrap_or_else(|_| Err(io::Error::other("the node's thread panicked")));
-        pump.finish(outcome);
+        event_loop.finish(outcome);
     };
     let thread = thread::Builder::new().name("gossip".to_owned());
     thread.spawn(run).map_err(SpawnError::System)?;
-    Ok((node.owner, node.events))
+    Ok((handle, events))
 }
 
-struct EventLoop {
+struct Poller {
     poll: Poll,
     reactor: MioReactor,
     alarm: Arc<Alarm>,
 }
 
-impl EventLoop {
+impl Poller {
     fn new() -> io::Result<Self> {
         let poll = Poll::new()?;
         let alarm = Alarm {
@@ -57,10 +51,10 @@ impl EventLoop {
         })
     }
 
-    fn run(mut self, pump: &mut Pump) -> io::Result<()> {
+    fn run(mut self, event_loop: &mut EventLoop) -> io::Result<()> {
         let mut events = Events::with_capacity(MAX_EVENTS_PER_TURN);
         let waker = Waker::from(Arc::clone(&self.alarm));
-        while let Next::Wait(mut timeout) = pump.turn(&mut Context::from_waker(&waker))? {
+        while let Next::Wait(mut timeout) = event_loop.turn(&mut Context::from_waker(&waker))? {
             if timeout != Some(Duration::ZERO) && !self.alarm.try_sleep() {
                 timeout = Some(Duration::ZERO);
             }

@@ -8,9 +8,8 @@ use std::time::Duration;
 use gossip_core::Event;
 use gossip_core::adapter::transport::Transport;
 use gossip_core::adapter::{Config, SpawnError};
-use gossip_core::host::{EventStream, Host};
+use gossip_core::host::Host;
 use gossip_net::Tls;
-use gossip_net::host::{Endpoint, Owner, Setup};
 #[cfg(feature = "store")]
 use gossip_store::Store;
 
@@ -41,32 +40,29 @@ pub fn restore(config: Config, store: Store) -> Result<(Handle, Events), SpawnEr
 /// Starts a node with a bound socket, a custom transport or a store.
 #[derive(Debug)]
 #[must_use]
-pub struct Builder(Setup);
+pub struct Builder(gossip_net::Builder);
 
 impl Builder {
     /// Prepares the node that [`spawn`] would start.
     pub const fn new(config: Config) -> Self {
-        Self(Setup::new(config))
+        Self(gossip_net::Builder::new(config))
     }
 
     /// Uses a UDP socket that is already bound, instead of `Config::bind` or a custom transport.
     /// The node makes it nonblocking and keeps its buffer sizes. It must not be connected.
-    pub fn socket(mut self, socket: UdpSocket) -> Self {
-        self.0.endpoint = Endpoint::Socket(socket);
-        self
+    pub fn socket(self, socket: UdpSocket) -> Self {
+        Self(self.0.socket(socket))
     }
 
     /// Uses a custom transport, instead of `Config::bind` or a socket.
-    pub fn transport(mut self, transport: impl Transport + 'static) -> Self {
-        self.0.endpoint = Endpoint::custom(transport);
-        self
+    pub fn transport(self, transport: impl Transport + 'static) -> Self {
+        Self(self.0.transport(transport))
     }
 
     /// Restores the node from `store` and saves its changes there, like [`restore`].
     #[cfg(feature = "store")]
-    pub fn store(mut self, store: Store) -> Self {
-        self.0.store = Some(Box::new(store));
-        self
+    pub fn store(self, store: Store) -> Self {
+        Self(self.0.store(store))
     }
 
     /// Starts the node.
@@ -74,14 +70,22 @@ impl Builder {
     /// # Errors
     /// [`SpawnError`] gives the cause and the remedy. Nothing is left running.
     pub fn spawn(self) -> Result<(Handle, Events), SpawnError> {
-        let (owner, events) = event_loop::spawn(self.0)?;
-        Ok((Handle(owner), Events(events)))
+        let (handle, events) = event_loop::spawn(self.0)?;
+        Ok((Handle(handle), Events(events)))
     }
 }
 
 /// A handle to a running node, usable from any thread. Clones refer to the same node.
+///
+/// It converts into a [`gossip_net::Handle`], for a service that also runs elsewhere.
 #[derive(Clone, Debug)]
-pub struct Handle(pub(crate) Owner);
+pub struct Handle(pub(crate) gossip_net::Handle);
+
+impl From<Handle> for gossip_net::Handle {
+    fn from(handle: Handle) -> Self {
+        handle.0
+    }
+}
 
 impl Handle {
     gossip_core::handle_methods!(blocking);
@@ -94,7 +98,7 @@ impl Handle {
     }
 
     fn host(&self) -> &Host {
-        &self.0
+        self.0.host()
     }
 
     fn within<T>(&self, timeout: Duration, future: impl Future<Output = T>) -> Option<T> {
@@ -106,7 +110,7 @@ gossip_core::stream_types!(blocking);
 
 /// A node's events, as a blocking iterator that ends when the node has stopped.
 #[derive(Debug)]
-pub struct Events(pub(crate) EventStream);
+pub struct Events(pub(crate) gossip_net::Events);
 
 impl Events {
     /// Returns the next event without waiting.
@@ -114,7 +118,7 @@ impl Events {
     /// # Errors
     /// [`NoEvent`] says whether more events can follow.
     pub fn try_next(&mut self) -> Result<Event, NoEvent> {
-        match self.0.try_next() {
+        match self.0.poll_now() {
             Poll::Ready(event) => event.ok_or(NoEvent::Ended),
             Poll::Pending => Err(NoEvent::Yet),
         }
@@ -130,7 +134,7 @@ impl Events {
             Err(NoEvent::Yet) if !timeout.is_zero() => {}
             result => return result,
         }
-        let event = park::block_on(timeout, poll_fn(|cx| self.0.poll_next(cx)));
+        let event = park::block_on(timeout, poll_fn(|cx| self.0.poll_event(cx)));
         event.ok_or(NoEvent::Yet)?.ok_or(NoEvent::Ended)
     }
 }

@@ -56,6 +56,7 @@ mod park;
 mod reactor;
 
 pub use gossip_core;
+pub use gossip_net;
 
 #[cfg(feature = "json")]
 pub use gossip_core::JsonError;

@@ -43,8 +43,7 @@ use std::time::Duration;
 use futures_core::Stream;
 use gossip_core::Event;
 use gossip_core::adapter::transport::Transport;
-use gossip_core::host::{EventStream, Host};
-use gossip_net::host::Owner;
+use gossip_core::host::Host;
 
 pub use crate::{
     Answer, Config, Faults, LeaveError, MapUpdate, MemberFilter, Message, NoAgreement, NotReady,
@@ -69,6 +68,10 @@ pub async fn spawn(config: Config) -> Result<(Handle, Events), SpawnError> {
 }
 
 /// Starts a node from its store, like [`crate::restore`].
+///
+/// Its first poll blocks while the map is rebuilt, for a time proportional to the store's size.
+/// Beside other tasks, call [`crate::restore`] on a thread that may block and convert its results
+/// with `into()`.
 ///
 /// # Errors
 /// As [`crate::restore`].
@@ -117,12 +120,20 @@ impl Builder {
 }
 
 /// A handle to a running node, usable from any task or thread. Clones refer to the same node.
+///
+/// It converts into a [`gossip_net::Handle`], for a service that also runs elsewhere.
 #[derive(Clone, Debug)]
-pub struct Handle(Owner);
+pub struct Handle(gossip_net::Handle);
 
 impl From<crate::Handle> for Handle {
     fn from(handle: crate::Handle) -> Self {
         Self(handle.0)
+    }
+}
+
+impl From<Handle> for gossip_net::Handle {
+    fn from(handle: Handle) -> Self {
+        handle.0
     }
 }
 
@@ -137,7 +148,7 @@ impl Handle {
     }
 
     fn host(&self) -> &Host {
-        &self.0
+        self.0.host()
     }
 
     async fn within<T>(&self, timeout: Duration, future: impl Future<Output = T>) -> Option<T> {
@@ -149,7 +160,7 @@ gossip_core::stream_types!(async);
 
 /// A node's events, as a stream that ends when the node has stopped.
 #[derive(Debug)]
-pub struct Events(EventStream);
+pub struct Events(gossip_net::Events);
 
 impl From<crate::Events> for Events {
     fn from(events: crate::Events) -> Self {
@@ -161,7 +172,7 @@ impl Stream for Events {
     type Item = Event;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Event>> {
-        self.0.poll_next(cx)
+        self.0.poll_event(cx)
     }
 }
 

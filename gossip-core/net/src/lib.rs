@@ -1,26 +1,34 @@
-//! Socket binding, address detection and seed resolution for adapters of [`gossip_core`].
+//! The part of a running [`gossip_core`] node that does not depend on a runtime: its handle, its
+//! event loop, the UDP, TCP and TLS transports, and seed resolution.
 //!
-//! [`bind`] turns an adapter's [`Config`] into a socket, an [`AddressMap`] for the addresses of its
-//! datagrams, and a [`Resolver`] for the event loop to poll.
+//! A service needs only [`Handle`]. An adapter or a custom loop creates a node with [`Builder`], and
+//! runs its [`EventLoop`]. This one uses tokio's timer and an in-memory network:
 //!
 //! ```
-//! use gossip_core::Instant;
-//! use gossip_core::adapter::{Config, Faults};
+//! use gossip_net::transport::MemoryNetwork;
+//! use gossip_net::{Builder, Config};
 //!
-//! let mut config = Config::new("a", "127.0.0.1:0".parse()?);
-//! config.seeds = vec!["127.0.0.2".to_owned()];
-//! let mut bound = gossip_net::bind(&config)?;
-//! let wall = std::time::SystemTime::now().into();
-//! let mut node = bound.config.node(bound.local, [7; 32], wall)?;
+//! # tokio::runtime::Builder::new_current_thread().enable_time().build()?.block_on(async {
+//! let address = "10.0.0.1:7946".parse()?;
+//! let transport = MemoryNetwork::new().bind(address)?;
+//! let builder = Builder::new(Config::new("a", address)).transport(transport);
+//! let (node, _, event_loop) = builder.start()?;
+//! tokio::spawn(event_loop.run(tokio::time::sleep));
 //!
-//! // In every turn of the event loop:
-//! let deadline = bound.resolver.poll(Instant::ORIGIN, &mut node, &mut Faults::default());
-//! assert_eq!((node.seeds(), deadline), (&["127.0.0.2:7946".parse()?][..], None));
+//! node.wait_ready(std::time::Duration::from_secs(10)).await?;
+//! node.map().put("color", "blue")?;
+//! node.leave_and_wait().await?;
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! # })?;
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
+//! A loop that drives a bare [`Node`] can still use [`bind`] for its socket and its seeds.
+//!
 //! # Features
 //!
+//! - `json`: typed values in the shared map.
+//! - `store`: persistence, with `gossip-store`.
 //! - `srv`: seeds that are DNS SRV names, such as `_gossip._udp.example`.
 //! - `tls`: mutual TLS over TCP, with rustls and ring.
 //! - `tracing`: logging under the targets `gossip::seed` and `gossip::socket`.
@@ -28,14 +36,15 @@
 
 mod advertise;
 mod auto;
+mod builder;
 mod builtin;
-#[doc(hidden)]
-pub mod host;
+mod event_loop;
+mod handle;
 mod interfaces;
 mod lookup;
 mod mapping;
+mod network;
 mod placement;
-#[doc(hidden)]
 pub mod reactor;
 mod resolver;
 mod socket;
@@ -47,8 +56,28 @@ mod udp;
 
 use std::net::{SocketAddr, UdpSocket};
 
-use gossip_core::adapter::{Config, SpawnError};
+pub use gossip_core;
+#[cfg(feature = "json")]
+pub use gossip_core::JsonError;
+pub use gossip_core::adapter::{
+    Answer, Clock, Config, Counter, Durations, Faults, LeaveError, MapUpdate, MapView,
+    MemberFilter, Message, Next, NoAgreement, NotReady, NotReplicated, Query, QueryOutcome,
+    SendError, SharedSet, SpawnError, StreamLimits, StreamStatistics, TlsCause, TlsError,
+    TlsFailure, TlsFiles, TlsStatus, TransportKind, TransportStats, WriteError, transport,
+};
+pub use gossip_core::{
+    AtomicBatch, BatchOperation, Command, CommandError, Event, HandOver, Key, KeyError, Member,
+    MemberSnapshot, Metrics, Name, Node, NodeId, Policy, Readiness, Severity, Status, Targets,
+    Unconfirmed, Value, ValueError,
+};
+#[cfg(feature = "store")]
+pub use gossip_store::{NotStored, OpenError, Store};
 
+pub use builder::Builder;
+pub use event_loop::EventLoop;
+pub use handle::{
+    Answers, Events, Handle, MemberWatch, Messages, PrefixWatch, Queries, Subscription,
+};
 pub use interfaces::parse_address;
 pub use lookup::resolve;
 pub use mapping::AddressMap;
@@ -72,12 +101,35 @@ pub struct Bound {
 }
 
 /// Binds a UDP socket, whatever `config.transport` is, and chooses the address to advertise. Blocks
-/// while it resolves `config.advertise_host`.
+/// while it resolves `config.advertise_host`. For TCP and TLS, use [`Builder`].
+///
+/// ```
+/// use gossip_core::Instant;
+/// use gossip_net::{Config, Faults};
+///
+/// let mut config = Config::new("a", "127.0.0.1:0".parse()?);
+/// config.seeds = vec!["127.0.0.2".to_owned()];
+/// let mut bound = gossip_net::bind(&config)?;
+/// let wall = std::time::SystemTime::now().into();
+/// let mut node = bound.config.node(bound.local, [7; 32], wall)?;
+///
+/// // In every turn of the event loop:
+/// let deadline = bound.resolver.poll(Instant::ORIGIN, &mut node, &mut Faults::default());
+/// assert_eq!((node.seeds(), deadline), (&["127.0.0.2:7946".parse()?][..], None));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 ///
 /// # Errors
-/// [`SpawnError`] if a seed is malformed, the address cannot be bound, or there is no unambiguous
-/// address to advertise.
+/// [`SpawnError`] if `config.tls` is set, a seed is malformed, the address cannot be bound, or there
+/// is no unambiguous address to advertise.
 pub fn bind(config: &Config) -> Result<Bound, SpawnError> {
+    if config.tls.is_some() {
+        return Err(SpawnError::Transport(
+            "tls is set, but gossip_net::bind opens a plaintext UDP socket: use \
+             gossip_net::Builder or an adapter, or unset tls"
+                .to_owned(),
+        ));
+    }
     config.seeds()?;
     let address = config.bind;
     let refused = |source| SpawnError::Bind { address, source };
@@ -91,4 +143,27 @@ pub fn bind(config: &Config) -> Result<Bound, SpawnError> {
         addresses: placement.addresses,
         resolver: placement.resolver,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config() -> Config {
+        Config::new("a", "127.0.0.1:0".parse().unwrap())
+    }
+
+    #[test]
+    fn a_plaintext_socket_is_refused_if_tls_is_set() {
+        let mut config = config();
+        config.transport = TransportKind::Tcp;
+        config.tls = Some(TlsFiles::new("ca", "cert", "key"));
+        assert!(bind(&config).unwrap_err().to_string().contains("plaintext"));
+    }
+
+    #[test]
+    fn a_node_needs_a_reactor_or_a_transport() {
+        let error = Builder::new(config()).start().unwrap_err();
+        assert!(error.to_string().contains("Builder::reactor"), "{error}");
+    }
 }

@@ -1,6 +1,7 @@
 //! The readiness of sockets, which each adapter supplies from its runtime.
 //!
-//! **Not covered by the compatibility promise.** It serves `gossip-mio` and `gossip-async-std`.
+//! Implement [`Reactor`] and pass it to [`Builder::reactor`](crate::Builder::reactor), and the node
+//! has the built-in UDP, TCP and TLS transports.
 //!
 //! Every `poll_*` method either does its I/O or stores the context's waker for that socket and
 //! direction. A socket that is known not to be ready costs no system call. A waker is woken only

@@ -24,7 +24,7 @@ use crate::node::Standing;
 /// flood of datagrams.
 #[derive(Debug)]
 pub struct Driver {
-    host: Host,
+    pub(super) host: Host,
     waiter: Waiter,
     send_buffer: Vec<u8>,
     /// The deadline that the previous turn set.
@@ -37,8 +37,9 @@ pub struct Driver {
 
 /// What the event loop does after a turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Next {
-    /// Wait for input, with this timeout if there is one.
+    /// Wait until the waker is woken, or at most for this time. Zero means that work remains.
     Wait(Option<Duration>),
     /// Exit, because the node has left or was stopped.
     Exit,

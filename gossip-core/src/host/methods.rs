@@ -309,7 +309,7 @@ macro_rules! handle_methods {
         /// its departure. See [`Command::Leave`](gossip_core::Command::Leave).
         /// [`Handle::leave_and_wait`] also returns the outcome.
         ///
-        /// To rejoin, wait for [`Handle::join`] and call [`spawn`] again with the same
+        /// To rejoin, wait for [`Handle::join`] and start the node again with the same
         /// [`Config`](crate::Config). Peers see the same member, but the handle is a new one, so a
         /// program that shares its handle should keep it behind a lock.
         ///

@@ -1,4 +1,4 @@
-//! What an adapter supplies to a host: clocks, name resolution and storage.
+//! What an adapter supplies to a host: name resolution and storage.
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -7,22 +7,12 @@ use core::fmt::Debug;
 use core::net::SocketAddr;
 use core::task::{Context, Poll, Waker};
 use core::time::Duration;
-use std::time::SystemTime;
 
 use crate::adapter::faults::Faults;
 use crate::adapter::spawn::SpawnError;
 use crate::adapter::transport::Monitor;
 use crate::base::time::Instant;
 use crate::node::Node;
-
-/// The clocks that a host reads.
-#[derive(Clone, Copy, Debug)]
-pub struct Clock {
-    /// The monotonic clock, normally [`std::time::Instant::now`].
-    pub monotonic: fn() -> std::time::Instant,
-    /// The wall clock, normally [`SystemTime::now`].
-    pub wall: fn() -> SystemTime,
-}
 
 /// Name resolution and address translation. Called with the node locked, so it must never block.
 pub trait Network: Debug + Send {

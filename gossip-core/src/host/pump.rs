@@ -8,7 +8,6 @@ use std::io::{self, ErrorKind};
 use std::time::Instant;
 
 use super::driver::{Driver, Next};
-use super::platform::Clock;
 use crate::adapter::transport::{Datagrams, Transport};
 
 /// The datagrams and errors handled per turn, so that a flood delays neither timers nor handles.
@@ -40,7 +39,6 @@ pub struct Pump {
     // The transport is dropped first, so that its address is free when the node has ended.
     transport: Box<dyn Transport>,
     driver: Driver,
-    clock: Clock,
     inbound: Datagrams,
     /// The batch being sent. While the transport refuses it, later datagrams stay in the node.
     outbound: Datagrams,
@@ -61,11 +59,10 @@ type Retry = Option<Duration>;
 impl Pump {
     /// Connects a node to its transport.
     #[must_use]
-    pub fn new(driver: Driver, transport: Box<dyn Transport>, clock: Clock) -> Self {
+    pub fn new(driver: Driver, transport: Box<dyn Transport>) -> Self {
         Self {
             transport,
             driver,
-            clock,
             inbound: Datagrams::new(),
             outbound: Datagrams::new(),
             is_offered: false,
@@ -96,7 +93,7 @@ impl Pump {
                 Ok(self.wait([timeout, receive, send, work.then_some(Duration::ZERO)]))
             }
             Next::Exit if self.driver.is_running() => {
-                let now = (self.clock.monotonic)();
+                let now = self.driver.host.clock().now();
                 let deadline = now.checked_add(FINAL_FLUSH_TIMEOUT).unwrap_or(now);
                 self.flush_deadline = Some(deadline);
                 Ok(self.flush(cx, deadline))
@@ -205,7 +202,7 @@ impl Pump {
     fn flush(&mut self, cx: &mut Context<'_>, deadline: Instant) -> Next {
         let send = self.transmit(cx);
         let is_sent = send.is_none() && self.outbound.is_empty();
-        let remaining = deadline.saturating_duration_since((self.clock.monotonic)());
+        let remaining = deadline.saturating_duration_since(self.driver.host.clock().now());
         if (is_sent && self.transport.poll_flush(cx).is_ready()) || remaining.is_zero() {
             return Next::Exit;
         }
@@ -215,7 +212,7 @@ impl Pump {
     /// The wait until the earliest of `delays` and the transport's deadline.
     fn wait<const N: usize>(&self, delays: [Option<Duration>; N]) -> Next {
         let transport = self.transport.deadline().map(|deadline| {
-            let delay = deadline.saturating_duration_since((self.clock.monotonic)());
+            let delay = deadline.saturating_duration_since(self.driver.host.clock().now());
             delay.max(MIN_TRANSPORT_WAIT)
         });
         Next::Wait(delays.into_iter().flatten().chain(transport).min())

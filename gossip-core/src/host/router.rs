@@ -6,8 +6,8 @@
 //! Without such consumers, events go straight to the node's queue.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
-use core::hash::BuildHasher;
-use std::hash::RandomState;
+
+use siphasher::sip::SipHasher13;
 
 use super::waiters::{WaiterId, Waiters};
 use crate::adapter::items::{Answer, Query, QueryOutcome};
@@ -36,7 +36,7 @@ pub(super) struct Router {
     /// The topic of each receiver of direct messages.
     receivers: BTreeMap<WaiterId, Key>,
     sends: BTreeMap<MessageId, PendingSend>,
-    ids: RandomState,
+    first_id: u64,
 }
 
 #[derive(Debug)]
@@ -61,10 +61,18 @@ struct Topic {
 }
 
 impl Router {
+    /// `random` is the node's seed, so that a simulated run repeats exactly.
+    pub(super) fn new(random: &[u8; 32]) -> Self {
+        Self {
+            first_id: SipHasher13::new().hash(random),
+            ..Self::default()
+        }
+    }
+
     /// An id for a consumer's query or message. It is random, so that it cannot be expected to
     /// equal one that the application chooses for a command.
-    pub(super) fn random_id(&self, consumer: WaiterId) -> u64 {
-        self.ids.hash_one(consumer)
+    pub(super) const fn random_id(&self, consumer: WaiterId) -> u64 {
+        self.first_id.wrapping_add(consumer.0)
     }
 
     pub(super) fn subscribe(&mut self, node: &mut Node, id: WaiterId) {

@@ -11,9 +11,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use super::coalescing::Coalescer;
 use super::leases::{Lease, Leased, Readers};
 use super::member_views::MemberViews;
-use super::platform::{Clock, Network, Storage};
+use super::platform::{Network, Storage};
 use super::router::Router;
 use super::waiters::{Interest, Released, WaiterId, Waiters};
+use crate::adapter::clock::Clock;
 use crate::adapter::convergence::Convergence;
 use crate::adapter::durations::Durations;
 use crate::adapter::faults::Faults;
@@ -26,20 +27,20 @@ use crate::node::Node;
 pub struct Host {
     state: Arc<Mutex<State>>,
     readers: Arc<Readers<Node>>,
-    clock: NodeClock,
+    pub(super) clock: NodeClock,
     local: SocketAddr,
 }
 
 /// The host's clocks, and the moment from which the node counts time.
-#[derive(Clone, Copy, Debug)]
-struct NodeClock {
-    source: Clock,
-    origin: std::time::Instant,
+#[derive(Clone, Debug)]
+pub(super) struct NodeClock {
+    pub(super) source: Arc<dyn Clock>,
+    pub(super) origin: std::time::Instant,
 }
 
 impl NodeClock {
     fn now(&self) -> Instant {
-        Instant::from_origin((self.source.monotonic)().saturating_duration_since(self.origin))
+        Instant::from_origin(self.source.now().saturating_duration_since(self.origin))
     }
 }
 
@@ -82,14 +83,10 @@ impl Host {
         network: Box<dyn Network>,
         store: Option<Arc<dyn Storage>>,
         local: SocketAddr,
-        clock: Clock,
-        origin: std::time::Instant,
+        clock: NodeClock,
+        router: Router,
     ) -> Self {
         let (node, readers) = Leased::new(node);
-        let clock = NodeClock {
-            source: clock,
-            origin,
-        };
         let state = Arc::new(Mutex::new(State {
             node,
             phase: Phase::Running,
@@ -100,11 +97,11 @@ impl Host {
             network,
             store,
             waiters: Waiters::default(),
-            router: Router::default(),
+            router,
             member_views: MemberViews::default(),
             needs_turn: false,
             coalescer: Coalescer::default(),
-            clock,
+            clock: clock.clone(),
             last_wall: None,
         }));
         let waker = Arc::new(TurnWaker(Arc::downgrade(&state)));
@@ -199,7 +196,7 @@ impl State {
     /// Passes the wall clock to the node. It may have been stepped, and it keeps running during a
     /// suspend, when the monotonic clock does not.
     pub(super) fn update_wall_clock(&mut self, now: Instant) {
-        let wall = (self.clock.source.wall)().into();
+        let wall = self.clock.source.wall().into();
         // The wall clock counts milliseconds, so most commands of a burst have nothing to update.
         if self.last_wall.replace(wall) == Some(wall) && self.node.wall_at(now) == wall {
             return;

@@ -25,7 +25,22 @@ thread_local! {
     static ELAPSED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
-const CLOCK: Clock = Clock {
+#[derive(Debug)]
+struct ManualClock {
+    monotonic: fn() -> std::time::Instant,
+    wall: fn() -> SystemTime,
+}
+
+impl Clock for ManualClock {
+    fn now(&self) -> std::time::Instant {
+        (self.monotonic)()
+    }
+    fn wall(&self) -> SystemTime {
+        (self.wall)()
+    }
+}
+
+const CLOCK: ManualClock = ManualClock {
     monotonic: || {
         static ORIGIN: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
         *ORIGIN + ELAPSED.get()
@@ -97,7 +112,7 @@ fn joining(store: Option<Box<dyn Storage>>) -> (Owner, EventStream, Driver) {
         &config,
         config.bind,
         [1; 32],
-        CLOCK,
+        Arc::new(CLOCK),
         Box::new(NoNames),
         store,
     )
@@ -349,8 +364,15 @@ fn a_prefix_watch_overtakes_a_writer_of_large_values() {
     let mut config = Config::new("a", "10.0.0.1:7946".parse().unwrap());
     config.node.bootstrap = true;
     let network = Box::new(NoNames);
-    let (host, _events, mut driver) =
-        start(&config, config.bind, [1; 32], CLOCK, network, None).unwrap();
+    let (host, _events, mut driver) = start(
+        &config,
+        config.bind,
+        [1; 32],
+        Arc::new(CLOCK),
+        network,
+        None,
+    )
+    .unwrap();
     ELAPSED.set(Duration::from_secs(5));
     turn(&mut driver);
     let (mut watch, wakeups) = (host.watch_prefix("k"), Arc::default());

@@ -10,7 +10,7 @@ macro_rules! stream_methods {
         ///
         /// Each subscription has its own queue of `event_queue` events and 16 MiB of payload. If
         /// it overflows, only this subscription receives `Event::Lagged` or `Event::MapLagged`.
-        /// The [`Events`] returned by [`spawn`] may be left unread or dropped.
+        /// The node's own [`Events`] may be left unread or dropped.
         ///
         /// [`Handle::watch_map`] applies to subscriptions too. They receive neither the events
         /// that [`Handle::query`] and [`Handle::queries`] consume, nor direct messages and their

@@ -57,7 +57,7 @@ fn pumped() -> (Owner, Scripted, Pump) {
         flush: Poll::Ready(()),
         offered: Vec::new(),
     })));
-    let pump = Pump::new(driver, Box::new(transport.clone()), CLOCK);
+    let pump = Pump::new(driver, Box::new(transport.clone()));
     (host, transport, pump)
 }
 

@@ -20,11 +20,19 @@ fn get(host: &Host, key: &str) -> Option<String> {
     Some(MapView::new(host).get(key)?.as_str()?.into())
 }
 
-fn bootstrapped(clock: Clock) -> (Owner, Driver) {
+fn bootstrapped(clock: ManualClock) -> (Owner, Driver) {
     let mut config = Config::new("a", "10.0.0.1:7946".parse().unwrap());
     config.node.bootstrap = true;
     let network = Box::new(NoNames);
-    let (host, _, mut driver) = start(&config, config.bind, [1; 32], clock, network, None).unwrap();
+    let (host, _, mut driver) = start(
+        &config,
+        config.bind,
+        [1; 32],
+        Arc::new(clock),
+        network,
+        None,
+    )
+    .unwrap();
     ELAPSED.set(Duration::from_secs(5));
     turn(&mut driver);
     (host, driver)
@@ -165,7 +173,7 @@ fn a_write_follows_a_clock_step_within_the_same_millisecond() {
         static STEP: Cell<Duration> = const { Cell::new(Duration::ZERO) };
     }
     let wall = || (CLOCK.wall)() + STEP.get();
-    let (host, _driver) = bootstrapped(Clock { wall, ..CLOCK });
+    let (host, _driver) = bootstrapped(ManualClock { wall, ..CLOCK });
     for step in [0, 0, 3600] {
         STEP.set(Duration::from_secs(step));
         put_at(&host, "k", "v");

@@ -1,0 +1,233 @@
+//! Creates a node, its handle and its event loop.
+
+use std::fmt;
+use std::net::UdpSocket;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Instant, SystemTime};
+
+use gossip_core::adapter::transport::Transport;
+use gossip_core::adapter::{Clock, Config, SpawnError, TlsError, TransportKind};
+use gossip_core::host::{self, Pump, Storage};
+
+use crate::builtin;
+use crate::event_loop::EventLoop;
+use crate::handle::{Events, Handle};
+use crate::network::{HostMonitor, SystemNetwork};
+use crate::placement::{self, Placement};
+use crate::reactor::Reactor;
+use crate::tls::Tls;
+
+/// Creates a node whose event loop the caller runs.
+///
+/// The node needs either a [`reactor`](Self::reactor), for the built-in UDP, TCP and TLS
+/// transports, or a [`transport`](Self::transport) of its own. It uses the system's clocks and
+/// random bytes unless it is given others.
+#[derive(Debug)]
+#[must_use]
+pub struct Builder {
+    config: Config,
+    endpoint: Endpoint,
+    reactor: Option<Arc<dyn Reactor>>,
+    store: Option<Box<dyn Storage>>,
+    clock: Option<Arc<dyn Clock>>,
+    seed: Option<Seed>,
+}
+
+/// Where a node sends and receives.
+enum Endpoint {
+    /// A built-in transport at `Config::bind`.
+    Bind,
+    /// A built-in transport on the application's socket.
+    Socket(UdpSocket),
+    /// The application's transport. The mutex keeps the futures of the async adapters `Sync`.
+    Custom(Mutex<Box<dyn Transport>>),
+}
+
+impl fmt::Debug for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Bind => f.write_str("Bind"),
+            Self::Socket(socket) => socket.fmt(f),
+            Self::Custom(_) => f.write_str("Custom"),
+        }
+    }
+}
+
+/// A node's random bytes, which must not appear in logs.
+struct Seed([u8; 32]);
+
+impl fmt::Debug for Seed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Seed")
+    }
+}
+
+#[derive(Debug)]
+struct SystemClock;
+
+impl Clock for SystemClock {
+    fn now(&self) -> Instant {
+        Instant::now()
+    }
+
+    fn wall(&self) -> SystemTime {
+        SystemTime::now()
+    }
+}
+
+impl Builder {
+    /// Prepares a node without a store.
+    pub const fn new(config: Config) -> Self {
+        Self {
+            config,
+            endpoint: Endpoint::Bind,
+            reactor: None,
+            store: None,
+            clock: None,
+            seed: None,
+        }
+    }
+
+    /// Registers the sockets of the built-in transport that `Config::transport` selects with a
+    /// runtime.
+    pub fn reactor(mut self, reactor: impl Reactor + 'static) -> Self {
+        self.reactor = Some(Arc::new(reactor));
+        self
+    }
+
+    /// Uses a UDP socket that is already bound, instead of `Config::bind` or a custom transport.
+    /// The node makes it nonblocking and keeps its buffer sizes. It must not be connected.
+    pub fn socket(mut self, socket: UdpSocket) -> Self {
+        self.endpoint = Endpoint::Socket(socket);
+        self
+    }
+
+    /// Uses a custom transport, instead of `Config::bind` or a socket.
+    pub fn transport(mut self, transport: impl Transport + 'static) -> Self {
+        self.endpoint = Endpoint::Custom(Mutex::new(Box::new(transport)));
+        self
+    }
+
+    /// Restores the node from `store`, and saves its changes there in the background.
+    #[cfg(feature = "store")]
+    pub fn store(self, store: gossip_store::Store) -> Self {
+        self.storage(store)
+    }
+
+    /// Uses the simulator's disk. Not covered by the compatibility promise.
+    #[doc(hidden)]
+    pub fn storage(mut self, storage: impl Storage + 'static) -> Self {
+        self.store = Some(Box::new(storage));
+        self
+    }
+
+    /// Replaces the system's clocks. Virtual time also needs a custom
+    /// [`transport`](Self::transport), because the built-in ones run in real time.
+    pub fn clock(mut self, clock: impl Clock + 'static) -> Self {
+        self.clock = Some(Arc::new(clock));
+        self
+    }
+
+    /// Replaces the system's random bytes, so that a simulated run repeats exactly.
+    ///
+    /// They must differ for every node and every start. In production they must also be secret,
+    /// because nonces and address challenges are derived from them.
+    pub const fn random(mut self, bytes: [u8; 32]) -> Self {
+        self.seed = Some(Seed(bytes));
+        self
+    }
+
+    /// Whether [`start`](Self::start) resolves a name, reads files or restores a store. An async
+    /// runtime then calls it on a thread that may block.
+    #[must_use]
+    pub const fn may_block(&self) -> bool {
+        self.config.advertise_host.is_some() || self.config.tls.is_some() || self.store.is_some()
+    }
+
+    /// Opens the transport and creates the node. It begins to join once its [`EventLoop`] runs.
+    ///
+    /// # Errors
+    /// [`SpawnError`] gives the cause and the remedy. Nothing is left open.
+    pub fn start(self) -> Result<(Handle, Events, EventLoop), SpawnError> {
+        let mut config = self.config;
+        config.seeds()?;
+        let kind = (!matches!(self.endpoint, Endpoint::Custom(_))).then_some(config.transport);
+        if config.tls.is_some() && kind != Some(TransportKind::Tcp) {
+            return Err(TlsError::NeedsTcp.into());
+        }
+        let invalid = |message| SpawnError::Transport(format!("invalid stream limits: {message}"));
+        config.streams.validate().map_err(invalid)?;
+        let tls = config.tls.as_ref();
+        let tls = tls.map(|it| Tls::start(it, &config.name)).transpose()?;
+        let reactor = self.reactor.as_ref();
+        let (transport, placement) = match self.endpoint {
+            Endpoint::Bind => open_builtin(&config, None, tls.clone(), reactor)?,
+            Endpoint::Socket(socket) => {
+                // The application has chosen the size, possibly with privileges that it has dropped.
+                config.receive_buffer = 0;
+                open_builtin(&config, Some(socket), tls.clone(), reactor)?
+            }
+            Endpoint::Custom(transport) => {
+                let transport = transport
+                    .into_inner()
+                    .unwrap_or_else(PoisonError::into_inner);
+                open_custom(&config, transport)?
+            }
+        };
+        let random = self.seed.map_or_else(system_random, |seed| Ok(seed.0))?;
+        let clock = self.clock.unwrap_or_else(|| Arc::new(SystemClock));
+        let network = Box::new(SystemNetwork {
+            resolver: placement.resolver,
+            addresses: placement.addresses,
+            monitor: Arc::new(HostMonitor {
+                kind,
+                transport: transport.monitor(),
+            }),
+        });
+        let (config, local) = (&placement.config, placement.local);
+        let (owner, events, driver) =
+            host::start(config, local, random, clock, network, self.store)?;
+        let event_loop = EventLoop(Pump::new(driver, transport));
+        Ok((Handle { owner, tls }, Events(events), event_loop))
+    }
+}
+
+fn system_random() -> Result<[u8; 32], SpawnError> {
+    let mut bytes = [0; 32];
+    getrandom::fill(&mut bytes).map_err(|error| SpawnError::System(error.into()))?;
+    Ok(bytes)
+}
+
+fn open_builtin(
+    config: &Config,
+    socket: Option<UdpSocket>,
+    tls: Option<Tls>,
+    reactor: Option<&Arc<dyn Reactor>>,
+) -> Result<(Box<dyn Transport>, Placement), SpawnError> {
+    let reactor = reactor.ok_or_else(|| {
+        let remedy = "call Builder::reactor or Builder::transport";
+        SpawnError::Transport(format!("the node has no way to send and receive: {remedy}"))
+    })?;
+    let sockets = builtin::bind(config, socket)?;
+    let local = sockets.local_addr().map_err(SpawnError::System)?;
+    let placement = placement::choose(config, local, sockets.is_ipv6_only())?;
+    Ok((sockets.open(&placement, tls, reactor)?, placement))
+}
+
+fn open_custom(
+    config: &Config,
+    transport: Box<dyn Transport>,
+) -> Result<(Box<dyn Transport>, Placement), SpawnError> {
+    if config.transport != TransportKind::default() {
+        return Err(SpawnError::Transport(format!(
+            "a custom transport cannot be combined with transport = {}: remove one of them",
+            config.transport
+        )));
+    }
+    let local = transport.local_addr().map_err(|error| {
+        SpawnError::Transport(format!(
+            "the custom transport has no local address: {error}"
+        ))
+    })?;
+    Ok((transport, placement::choose(config, local, false)?))
+}

@@ -1,0 +1,100 @@
+//! The async handle that does not depend on a runtime.
+
+use std::future::pending;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant, SystemTime};
+
+use futures_core::Stream;
+use gossip_core::host::{EventStream, Host, Owner};
+use gossip_core::{CommandError, Event};
+
+use crate::tls::Tls;
+
+/// A handle to a running node, usable from any task or thread. Clones refer to the same node.
+///
+/// Write a service against this type: the handle of every adapter converts into it with `into()`,
+/// and the simulator hands it out. Its futures are cancel-safe and need no particular runtime. The
+/// service runs in virtual time if it also takes its time from the handle, with
+/// [`sleep`](Self::sleep), [`timeout`](Self::timeout), [`now`](Self::now) and
+/// [`system_time`](Self::system_time).
+#[derive(Clone, Debug)]
+pub struct Handle {
+    pub(crate) owner: Owner,
+    pub(crate) tls: Option<Tls>,
+}
+
+impl Handle {
+    gossip_core::handle_methods!(async);
+
+    /// The node's TLS credentials, to reload them or read their status. `None` without
+    /// [`Config::tls`](crate::Config::tls).
+    #[must_use]
+    pub const fn tls(&self) -> Option<&Tls> {
+        self.tls.as_ref()
+    }
+
+    /// Waits for a time on the node's clock.
+    ///
+    /// # Errors
+    /// [`CommandError::Stopped`] as soon as the node has stopped, which ends a periodic task.
+    pub async fn sleep(&self, time: Duration) -> Result<(), CommandError> {
+        self.within(time, pending::<()>()).await;
+        self.is_running().then_some(()).ok_or(CommandError::Stopped)
+    }
+
+    /// Runs a future for at most a time on the node's clock. Returns `None` if that time elapses or
+    /// the node stops first.
+    pub async fn timeout<T>(&self, time: Duration, future: impl Future<Output = T>) -> Option<T> {
+        self.within(time, future).await
+    }
+
+    /// The node's monotonic time.
+    #[must_use]
+    pub fn now(&self) -> Instant {
+        self.owner.clock().now()
+    }
+
+    /// The node's wall-clock time.
+    #[must_use]
+    pub fn system_time(&self) -> SystemTime {
+        self.owner.clock().wall()
+    }
+
+    /// Serves the handle types of this project's adapters. Not covered by the compatibility promise.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn host(&self) -> &Host {
+        &self.owner
+    }
+
+    async fn within<T>(&self, timeout: Duration, future: impl Future<Output = T>) -> Option<T> {
+        self.owner.timeout(timeout, future).await
+    }
+}
+
+gossip_core::stream_types!(async);
+
+/// A node's events, as a stream that ends when the node has stopped. It keeps the node running.
+#[derive(Debug)]
+pub struct Events(pub(crate) EventStream);
+
+impl Events {
+    /// Polls for the next event without registering a waker.
+    pub fn poll_now(&mut self) -> Poll<Option<Event>> {
+        self.0.try_next()
+    }
+
+    /// Polls for the next event, like [`Stream::poll_next`] but without pinning.
+    pub fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Option<Event>> {
+        self.0.poll_next(cx)
+    }
+}
+
+impl Stream for Events {
+    type Item = Event;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Event>> {
+        self.poll_event(cx)
+    }
+}

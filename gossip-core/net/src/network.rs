@@ -1,0 +1,67 @@
+//! The resolver, the address translation and the transport's statistics, as a host uses them.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::task::Waker;
+
+use gossip_core::adapter::transport::Monitor;
+use gossip_core::adapter::{Faults, SpawnError, TransportKind, TransportStats};
+use gossip_core::host::Network;
+use gossip_core::{Instant, Node};
+
+use crate::mapping::AddressMap;
+use crate::resolver::Resolver;
+
+/// Adds the kind of the transport to its own statistics.
+#[derive(Debug)]
+pub(crate) struct HostMonitor {
+    pub(crate) kind: Option<TransportKind>,
+    pub(crate) transport: Option<Arc<dyn Monitor>>,
+}
+
+impl Monitor for HostMonitor {
+    fn report(&self, stats: &mut TransportStats) {
+        if let Some(transport) = &self.transport {
+            transport.report(stats);
+        }
+        stats.kind = self.kind;
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct SystemNetwork {
+    pub(crate) resolver: Resolver,
+    pub(crate) addresses: AddressMap,
+    pub(crate) monitor: Arc<dyn Monitor>,
+}
+
+impl Network for SystemNetwork {
+    fn set_waker(&mut self, waker: Waker) {
+        self.resolver.set_waker(waker);
+    }
+
+    fn set_seeds(&mut self, seeds: &[String]) -> Result<(), SpawnError> {
+        self.resolver.set_seeds(seeds)
+    }
+
+    fn poll_seeds(
+        &mut self,
+        now: Instant,
+        node: &mut Node,
+        faults: &mut Faults,
+    ) -> Option<Instant> {
+        self.resolver.poll(now, node, faults)
+    }
+
+    fn outgoing(&self, to: SocketAddr) -> SocketAddr {
+        self.addresses.outgoing(to)
+    }
+
+    fn incoming(&self, from: SocketAddr) -> SocketAddr {
+        self.addresses.incoming(from)
+    }
+
+    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
+        Some(Arc::clone(&self.monitor))
+    }
+}
