@@ -37,8 +37,8 @@ fn procedures_that_strain_one_mechanism_finish_in_time() {
         run(&Procedure::draw(seed));
     }
     // Compaction during a delta, a queue far longer than the probe timeout, a hand-over on a
-    // saturated uplink, and a fast source that loses datagrams.
-    for seed in [11_570, 11_405, 11_592, 11_686, 11_701] {
+    // saturated uplink, a fast source that loses datagrams, and a source that was paused.
+    for seed in [11_570, 11_405, 11_592, 11_686, 11_701, 11_748] {
         run(&Procedure::draw(seed).encrypted());
     }
 }

@@ -191,14 +191,11 @@ impl Node {
     /// Handles a peer's acknowledgement.
     pub(super) fn on_flow_ack(&mut self, peer: Origin, ack: FlowAck) {
         let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
+        self.flows.expire(env, peer);
         let streams = self.flows.streams();
         let Some(flow) = self.flows.get_mut(peer) else {
             return;
         };
-        if flow.has_timed_out(env) {
-            // This process was paused, so the acknowledgement says nothing about the path.
-            return self.flows.remove(peer);
-        }
         let has_loss = flow.on_ack(env.now, ack);
         if flow.stream.is_some() {
             let timeout = flow.probe_timeout().saturating_mul(2);

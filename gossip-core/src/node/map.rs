@@ -52,6 +52,7 @@ impl Node {
         if required.is_some_and(|action| !self.authorize(source, action)) {
             return;
         }
+        self.flows.expire(&self.env, source.sender);
         let lacks = |record: &Record| record.lacks(Capability::LargeWrites);
         let peer = Peer {
             is_outdated: self.shared_map.map().has_extended_writes()

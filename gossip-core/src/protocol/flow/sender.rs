@@ -200,7 +200,7 @@ impl Flow {
     }
 
     /// Whether the flow has ended, because it has been idle or unacknowledged for too long.
-    pub(crate) fn has_timed_out(&self, env: &Env) -> bool {
+    pub(super) fn has_timed_out(&self, env: &Env) -> bool {
         let patience = env
             .link_intervals(1)
             .saturating_add(self.congestion.probe_timeout());

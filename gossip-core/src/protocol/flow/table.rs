@@ -105,6 +105,13 @@ impl Flows {
         self.0.retain(|flow| flow.peer != peer);
     }
 
+    /// Drops a peer's flow if it has timed out although its timer has not run, because this process
+    /// was paused. The messages that have waited meanwhile say nothing about the path.
+    pub(crate) fn expire(&mut self, env: &Env, peer: Origin) {
+        self.0
+            .retain(|flow| flow.peer != peer || !flow.has_timed_out(env));
+    }
+
     /// Drops the flows that have timed out, and runs the timers of the others.
     pub(crate) fn on_timeout(&mut self, env: &Env, effects: &mut Effects) {
         self.0.retain(|flow| !flow.has_timed_out(env));
