@@ -1,7 +1,8 @@
 #![doc = include_str!("../README.md")]
 //! # Modules
 //!
-//! - [`testkit`]: ready-made clusters for tests. Start here.
+//! - `service`: runs and fuzzes an async service that uses a handle. Start here.
+//! - [`testkit`]: ready-made clusters for code that uses a bare node.
 //! - [`sim`]: a deterministic simulator that drives real nodes through their public API in virtual
 //!   time, with network, clock and host faults.
 //! - [`invariant`]: the protocol's invariants, as checks over plain data.
@@ -21,6 +22,8 @@ mod num;
 #[doc(hidden)]
 pub mod pipe;
 pub mod scenario;
+#[cfg(feature = "service")]
+pub mod service;
 pub mod sim;
 pub mod stats;
 pub mod suite;

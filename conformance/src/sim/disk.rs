@@ -63,6 +63,12 @@ impl Disk {
         self.write(self.unsynced.len().saturating_sub(kept));
     }
 
+    /// Makes all batches durable.
+    #[cfg(feature = "service")]
+    pub(crate) fn sync(&mut self) {
+        self.write(self.unsynced.len());
+    }
+
     fn write(&mut self, batches: usize) {
         for batch in self.unsynced.drain(..batches) {
             for (key, value) in batch.iter() {

@@ -134,6 +134,8 @@ fn script(page: Page, text: &str) -> String {
     for block in text.split("```").skip(1).step_by(2) {
         match block.split_once('\n').unwrap() {
             ("sh", code) => commands.extend(code.lines().map(command)),
+            // Excerpts are compared with their sources by the test of the documents.
+            ("rust", code) if !code.contains("fn main") => {}
             ("rust", code) => {
                 let (_header, program) = page.example.unwrap().split_once("\n\n").unwrap();
                 assert_eq!(code, program.replace("pub(crate) ", ""));

@@ -1,0 +1,83 @@
+//! A single-threaded executor that polls its ready tasks in a seeded random order.
+
+use core::pin::Pin;
+use core::task::{Context, Waker};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::task::Wake;
+
+use rand_chacha::ChaCha8Rng;
+
+use super::platform::lock;
+use crate::sim::pick;
+
+pub(super) type Task = Pin<Box<dyn Future<Output = ()>>>;
+
+/// A task's node, and its number among all tasks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct TaskId(usize, u64);
+
+pub(super) struct Executor {
+    tasks: BTreeMap<TaskId, (Task, Waker)>,
+    ready: Arc<Mutex<BTreeSet<TaskId>>>,
+    /// The nodes whose tasks are not polled.
+    pub(super) paused: BTreeSet<usize>,
+    spawned: u64,
+    rng: ChaCha8Rng,
+}
+
+struct TaskWaker(TaskId, Arc<Mutex<BTreeSet<TaskId>>>);
+
+impl Wake for TaskWaker {
+    fn wake(self: Arc<Self>) {
+        lock(&self.1).insert(self.0);
+    }
+}
+
+impl Executor {
+    pub(super) fn new(rng: ChaCha8Rng) -> Self {
+        Self {
+            tasks: BTreeMap::new(),
+            ready: Arc::default(),
+            paused: BTreeSet::new(),
+            spawned: 0,
+            rng,
+        }
+    }
+
+    pub(super) fn spawn(&mut self, node: usize, task: Task) -> TaskId {
+        self.spawned += 1;
+        let id = TaskId(node, self.spawned);
+        let waker = Waker::from(Arc::new(TaskWaker(id, Arc::clone(&self.ready))));
+        waker.wake_by_ref();
+        self.tasks.insert(id, (task, waker));
+        id
+    }
+
+    pub(super) fn is_running(&self, task: TaskId) -> bool {
+        self.tasks.contains_key(&task)
+    }
+
+    /// Drops the tasks of a node.
+    pub(super) fn kill(&mut self, node: usize) {
+        self.tasks.retain(|id, _| id.0 != node);
+        self.paused.remove(&node);
+    }
+
+    /// Polls one ready task. Returns `None` if there is none.
+    pub(super) fn poll_one(&mut self) -> Option<()> {
+        let id = {
+            let mut ready = lock(&self.ready);
+            let mut runnable = ready.iter().filter(|id| !self.paused.contains(&id.0));
+            let count = Some(runnable.clone().count()).filter(|count| *count > 0)?;
+            let id = *runnable.nth(pick(&mut self.rng, count))?;
+            ready.take(&id)?
+        };
+        if let Some((task, waker)) = self.tasks.get_mut(&id)
+            && (task.as_mut().poll(&mut Context::from_waker(waker))).is_ready()
+        {
+            self.tasks.remove(&id);
+        }
+        Some(())
+    }
+}

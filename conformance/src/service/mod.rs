@@ -1,0 +1,39 @@
+//! Runs an async service on simulated nodes, in virtual time.
+//!
+//! A service is an async function of a [`Handle`], the same that it gets from an adapter. A
+//! [`Simulation`] runs one instance per node on a single thread. Its seed determines the network,
+//! the nodes' random bytes and the order in which tasks run, so a run repeats exactly. [`fuzz`]
+//! lets a fuzzer choose the faults.
+//!
+//! ```
+//! use conformance::service::{Handle, Simulation};
+//! use std::time::Duration;
+//!
+//! async fn count_seconds(node: Handle) {
+//!     while node.sleep(Duration::from_secs(1)).await.is_ok() {
+//!         node.counter("seconds").increment(1).unwrap();
+//!     }
+//! }
+//!
+//! let mut cluster = Simulation::of(3).seed(7).start(count_seconds);
+//! cluster.cut_off([0]);
+//! cluster.pass(Duration::from_millis(20_500));
+//! assert_eq!(cluster.handle(0).counter("seconds").get(), 20);
+//! assert_eq!(cluster.handle(1).counter("seconds").get(), 40);
+//! ```
+//!
+//! The service must take its time from the handle, and must not depend on threads, sockets, a
+//! particular runtime or the iteration order of a `HashMap`.
+
+mod executor;
+mod fuzzing;
+mod options;
+mod platform;
+mod simulation;
+#[cfg(test)]
+mod tests;
+
+pub use fuzzing::fuzz;
+pub use gossip_net::Handle;
+pub use options::Options;
+pub use simulation::Simulation;

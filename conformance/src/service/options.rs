@@ -1,0 +1,59 @@
+//! The settings of a simulation.
+
+use core::time::Duration;
+
+use gossip_core::Config;
+
+use crate::sim::Durability;
+use crate::sim::network::Delay;
+
+/// The settings of a [`Simulation`](super::Simulation).
+///
+/// By default the nodes are named `n0`, `n1` and so on, use [`Config::lan`] with the first three as
+/// seeds, and have no disks. The one-way delay is 1 to 10 ms, and the seed is 1.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Options {
+    pub(super) configs: Vec<Config>,
+    pub(super) seed: u64,
+    pub(super) delay: Delay,
+    pub(super) disks: Option<Durability>,
+}
+
+impl Options {
+    pub(super) fn of(nodes: usize) -> Self {
+        Self {
+            configs: vec![Config::lan(); nodes],
+            seed: 1,
+            delay: Delay::uniform(Duration::from_millis(1), Duration::from_millis(10)),
+            disks: None,
+        }
+    }
+
+    /// Changes the settings of each node, which is given by its number. A node whose seeds stay
+    /// empty gets the default ones.
+    pub fn each(mut self, change: impl Fn(usize, &mut Config)) -> Self {
+        for (number, config) in self.configs.iter_mut().enumerate() {
+            change(number, config);
+        }
+        self
+    }
+
+    /// Sets the seed, which determines the whole run.
+    pub const fn seed(mut self, seed: u64) -> Self {
+        self.seed = seed;
+        self
+    }
+
+    /// Sets the one-way delay of all datagrams.
+    pub const fn delay(mut self, delay: Delay) -> Self {
+        self.delay = delay;
+        self
+    }
+
+    /// Gives each node a store, from which it restarts.
+    pub const fn disks(mut self, durability: Durability) -> Self {
+        self.disks = Some(durability);
+        self
+    }
+}

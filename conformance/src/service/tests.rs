@@ -1,0 +1,134 @@
+use core::cell::Cell;
+use core::time::Duration;
+use std::rc::Rc;
+
+use futures_lite::future::yield_now;
+use rand::{Rng, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+
+use super::*;
+use crate::sim::Durability;
+use crate::testkit::{MILLI, SECOND};
+
+fn idle(options: Options) -> Simulation {
+    let mut cluster = options.start(|_| async {});
+    cluster.until(30 * SECOND, Simulation::is_converged);
+    cluster
+}
+
+#[test]
+fn a_handle_sleeps_for_exactly_the_virtual_time() {
+    let mut cluster = idle(Simulation::of(1));
+    let node = cluster.handle(0);
+    let (start, wall) = (node.now(), node.system_time());
+    let time = Duration::from_millis(12_345);
+    assert_eq!(cluster.block_on(20 * SECOND, node.sleep(time)), Ok(()));
+    assert_eq!(node.now() - start, time);
+    cluster.set_clock(0, 1000);
+    assert_eq!(node.system_time(), wall + time + SECOND);
+    cluster.crash(0);
+    assert!(cluster.block_on(SECOND, node.sleep(time)).is_err());
+}
+
+#[test]
+fn a_paused_or_crashed_node_runs_no_task() {
+    let ticks = Rc::new(Cell::new(0));
+    let counted = Rc::clone(&ticks);
+    let mut cluster = Simulation::of(1).start(move |node| {
+        let ticks = Rc::clone(&counted);
+        async move {
+            while node.sleep(SECOND).await.is_ok() {
+                ticks.set(ticks.get() + 1);
+            }
+        }
+    });
+    let faults = [
+        Simulation::resume,
+        Simulation::pause,
+        Simulation::resume,
+        Simulation::crash,
+        Simulation::restart,
+    ];
+    let counts = faults.map(|fault| {
+        fault(&mut cluster, 0);
+        cluster.pass(2500 * MILLI);
+        ticks.take()
+    });
+    assert_eq!(counts, [2, 0, 3, 0, 2]);
+}
+
+#[test]
+fn a_node_restarts_from_its_disk_without_the_writes_since_its_last_turn() {
+    let mut cluster = idle(Simulation::of(1).disks(Durability::Synced));
+    cluster.handle(0).map().put("saved", "1").unwrap();
+    cluster.pass(10 * MILLI);
+    cluster.handle(0).map().put("unsaved", "1").unwrap();
+    cluster.restart(0);
+    let node = cluster.handle(0);
+    assert!(node.map().get("saved").is_some() && node.map().get("unsaved").is_none());
+}
+
+#[test]
+fn a_partition_holds_writes_back_until_it_heals() {
+    let mut cluster = idle(Simulation::of(3));
+    cluster.cut_off([0]);
+    cluster.handle(0).map().put("key", "1").unwrap();
+    cluster.pass(10 * SECOND);
+    assert!(!cluster.is_converged() && cluster.handle(1).map().get("key").is_none());
+    cluster.heal();
+    cluster.until(30 * SECOND, Simulation::is_converged);
+    assert!(cluster.handle(1).map().get("key").is_some());
+}
+
+#[test]
+#[should_panic = "a task never waits"]
+#[ignore = "long"]
+fn a_task_that_never_waits_is_reported() {
+    let spin = |_| async {
+        loop {
+            yield_now().await;
+        }
+    };
+    Simulation::of(1).start(spin).pass(SECOND);
+}
+
+#[test]
+#[should_panic = "did not complete within 1s"]
+fn a_future_that_does_not_complete_is_reported() {
+    idle(Simulation::of(1)).block_on(SECOND, core::future::pending::<()>());
+}
+
+/// Whether the clients' increments all count after the faults that `input` describes.
+fn keeps_increments(input: &[u8], increment: fn(&Handle) -> bool) -> (bool, Simulation) {
+    let accepted = Rc::new(Cell::new(0));
+    let client = |node: Handle, _| {
+        let accepted = Rc::clone(&accepted);
+        async move { accepted.set(accepted.get() + i64::from(increment(&node))) }
+    };
+    let options = Simulation::of(4).disks(Durability::Synced);
+    let cluster = fuzz(input, options, |_| async {}, client);
+    assert!(cluster.is_converged(), "{input:?}");
+    (total(&cluster.handle(0)) == accepted.get(), cluster)
+}
+
+fn total(node: &Handle) -> i64 {
+    let value = node.map().get("total");
+    value.map_or(0, |it| it.as_str().unwrap().parse().unwrap())
+}
+
+#[test]
+#[ignore = "long"]
+fn random_inputs_repeat_exactly_and_expose_a_lost_update() {
+    let add = |node: &Handle| node.counter("total").increment(1).is_ok();
+    let put = |node: &Handle| node.map().put("total", (total(node) + 1).to_string()).is_ok();
+    let mut exposed = 0;
+    for seed in 0..20 {
+        let mut input = vec![0; 10 * usize::from(seed)];
+        ChaCha8Rng::from_seed([seed; 32]).fill_bytes(&mut input);
+        let (first, second) = (keeps_increments(&input, add), keeps_increments(&input, add));
+        assert!(first.0, "{input:?}");
+        assert_eq!(first.1.trace_hash(), second.1.trace_hash());
+        exposed += u32::from(!keeps_increments(&input, put).0);
+    }
+    assert!(exposed > 0);
+}
