@@ -48,8 +48,6 @@ mod task;
 pub use gossip_core;
 pub use gossip_net;
 
-#[cfg(feature = "json")]
-pub use gossip_core::JsonError;
 #[cfg(feature = "encryption")]
 pub use gossip_core::SecretKey;
 pub use gossip_core::adapter::{Counter, MapView, SharedSet, WriteError};
@@ -57,22 +55,26 @@ pub use gossip_core::adapter::{
     StreamLimits, StreamStatistics, TlsCause, TlsError, TlsFailure, TlsFiles, TlsStatus,
     TransportKind, TransportStats, transport,
 };
+pub use gossip_core::placement::Ring;
 pub use gossip_core::{
     AtomicBatch, BatchOperation, Command, CommandError, Event, HandOver, Key, KeyError, Member,
     MemberSnapshot, Metrics, Name, Node, NodeId, Policy, Readiness, Severity, Status, Targets,
     Unconfirmed, Value, ValueError,
 };
+#[cfg(feature = "json")]
+pub use gossip_core::{JsonError, adapter::JsonWatch};
 pub use gossip_net::Tls;
 
 pub use gossip_core::adapter::{
-    Answer, Config, Durations, Faults, LeaveError, MapUpdate, MemberFilter, Message, NoAgreement,
-    NotReady, NotReplicated, Query, QueryOutcome, SendError, SpawnError,
+    Answer, Config, Durations, Faults, LeaveError, MapCopy, MapUpdate, MapWatch, MemberFilter,
+    Message, NoAgreement, NotReady, NotReplicated, Query, QueryOutcome, RequestError, SendError,
+    SpawnError,
 };
 #[cfg(feature = "store")]
 pub use gossip_store::{NotStored, OpenError, Store};
 #[cfg(feature = "store")]
 pub use handle::restore;
 pub use handle::{
-    Answers, Builder, Events, Handle, MemberWatch, Messages, PrefixWatch, Queries, Subscription,
-    spawn,
+    Answers, Builder, Events, Handle, MemberWatch, Messages, PrefixWatch, Queries, RingWatch,
+    Subscription, spawn,
 };

@@ -26,8 +26,8 @@ pub use convergence::Convergence;
 pub use durations::Durations;
 pub use faults::Faults;
 pub use items::{
-    Answer, LeaveError, MapUpdate, MemberFilter, Message, NotReady, NotReplicated, Query,
-    QueryOutcome, SendError,
+    Answer, LeaveError, MapCopy, MapUpdate, MemberFilter, Message, NoEvent, NotReady,
+    NotReplicated, Query, QueryOutcome, RequestError, SendError,
 };
 pub use paging::{read_bounded_page, read_page};
 pub use reads::{NoAgreement, agreed, entries, get, holds_value, page};
@@ -37,7 +37,9 @@ pub use transport::{TransportKind, TransportStats};
 pub use write_error::WriteError;
 
 pub use crate::connection_pool::{StreamLimits, StreamStatistics};
-pub use crate::host::{Counter, MapView, Next, SharedSet};
+#[cfg(feature = "json")]
+pub use crate::host::JsonWatch;
+pub use crate::host::{Blocking, Counter, MapView, MapWatch, Next, SharedSet};
 // The paths of these modules in release 0.3.0.
 #[doc(hidden)]
 pub use crate::{connection_pool as stream, host};

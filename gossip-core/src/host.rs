@@ -19,16 +19,22 @@
 mod coalescing;
 mod driver;
 mod hand_over;
+#[cfg(feature = "json")]
+mod json_watch;
 mod leases;
 mod map_view;
+mod map_watches;
 mod member_views;
 mod messages;
 mod methods;
 mod owner;
+mod park;
 mod platform;
 mod prefix_delete;
 mod prefix_watch;
 mod pump;
+mod requests;
+mod ring_watch;
 mod router;
 mod shared_set;
 mod sources;
@@ -58,11 +64,16 @@ use state::NodeClock;
 pub use driver::{Driver, Next};
 pub use hand_over::Replication;
 pub use map_view::{Counter, MapView};
+#[cfg(feature = "json")]
+pub use map_watches::JsonWatch;
+pub use map_watches::{Blocking, MapWatch};
 pub use messages::{MessageSource, SendWait};
 pub use owner::Owner;
+pub use park::block_on;
 pub use platform::{Network, Storage};
 pub use prefix_watch::PrefixSource;
 pub use pump::Pump;
+pub use ring_watch::RingSource;
 #[cfg(feature = "json")]
 pub use serde::{Serialize, de::DeserializeOwned};
 pub use shared_set::SharedSet;
@@ -107,7 +118,13 @@ impl Host {
     /// # Errors
     /// As [`Node::handle_command`], or [`CommandError::Stopped`].
     pub fn command(&self, command: Command) -> Result<(), CommandError> {
-        self.lock().command(command)
+        let mut state = self.lock();
+        match command {
+            Command::Answer { token, payload } if token.asker == state.node.id() => {
+                state.answer_own(token, payload)
+            }
+            command => state.command(command),
+        }
     }
 
     /// Deletes a map key, and returns whether the node held a value for it.

@@ -231,6 +231,18 @@ impl Ring {
         self.owners(key, 1).first().copied()
     }
 
+    /// As [`Ring::owner`], for a string key.
+    #[must_use]
+    pub fn owner_of(&self, key: impl AsRef<str>) -> Option<NodeId> {
+        self.owner(key.as_ref().as_bytes())
+    }
+
+    /// Whether a member owns keys. O(log n).
+    #[must_use]
+    pub fn contains(&self, id: NodeId) -> bool {
+        (self.owners.binary_search_by_key(&id, |owner| owner.id)).is_ok()
+    }
+
     /// The `n` owners of a key in order of preference, or all members if there are fewer.
     ///
     /// Owners are spread over as many datacenters as possible, then over as many zones as possible,

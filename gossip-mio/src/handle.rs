@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use gossip_core::Event;
 use gossip_core::adapter::transport::Transport;
-use gossip_core::adapter::{Config, SpawnError};
-use gossip_core::host::Host;
+use gossip_core::adapter::{Config, NoEvent, SpawnError};
+use gossip_core::host::{Host, block_on};
 use gossip_net::Tls;
 #[cfg(feature = "store")]
 use gossip_store::Store;
 
-use crate::{event_loop, park};
+use crate::event_loop;
 
 /// Starts a node on its own thread. It begins to join immediately.
 ///
@@ -102,7 +102,7 @@ impl Handle {
     }
 
     fn within<T>(&self, timeout: Duration, future: impl Future<Output = T>) -> Option<T> {
-        park::block_on(timeout, future)
+        block_on(timeout, future)
     }
 }
 
@@ -134,7 +134,7 @@ impl Events {
             Err(NoEvent::Yet) if !timeout.is_zero() => {}
             result => return result,
         }
-        let event = park::block_on(timeout, poll_fn(|cx| self.0.poll_event(cx)));
+        let event = block_on(timeout, poll_fn(|cx| self.0.poll_event(cx)));
         event.ok_or(NoEvent::Yet)?.ok_or(NoEvent::Ended)
     }
 }
@@ -145,15 +145,4 @@ impl Iterator for Events {
     fn next(&mut self) -> Option<Event> {
         self.next_timeout(Duration::MAX).ok()
     }
-}
-
-/// The reason why no event or other item was returned.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NoEvent {
-    /// No event is available yet.
-    #[error("no event is available yet")]
-    Yet,
-    /// The node has stopped or the query is done, and everything has been consumed.
-    #[error("the node has stopped and will emit no more events")]
-    Ended,
 }

@@ -52,14 +52,11 @@ mod event_loop;
 mod handle;
 #[cfg(feature = "async")]
 pub mod nonblocking;
-mod park;
 mod reactor;
 
 pub use gossip_core;
 pub use gossip_net;
 
-#[cfg(feature = "json")]
-pub use gossip_core::JsonError;
 #[cfg(feature = "encryption")]
 pub use gossip_core::SecretKey;
 pub use gossip_core::adapter::{Counter, MapView, SharedSet, WriteError};
@@ -67,22 +64,26 @@ pub use gossip_core::adapter::{
     StreamLimits, StreamStatistics, TlsCause, TlsError, TlsFailure, TlsFiles, TlsStatus,
     TransportKind, TransportStats, transport,
 };
+pub use gossip_core::placement::Ring;
 pub use gossip_core::{
     AtomicBatch, BatchOperation, Command, CommandError, Event, HandOver, Key, KeyError, Member,
     MemberSnapshot, Metrics, Name, Node, NodeId, Policy, Readiness, Severity, Status, Targets,
     Unconfirmed, Value, ValueError,
 };
+#[cfg(feature = "json")]
+pub use gossip_core::{JsonError, adapter::JsonWatch};
 pub use gossip_net::Tls;
 
 pub use gossip_core::adapter::{
-    Answer, Config, Durations, Faults, LeaveError, MapUpdate, MemberFilter, Message, NoAgreement,
-    NotReady, NotReplicated, Query, QueryOutcome, SendError, SpawnError,
+    Answer, Blocking, Config, Durations, Faults, LeaveError, MapCopy, MapUpdate, MapWatch,
+    MemberFilter, Message, NoAgreement, NoEvent, NotReady, NotReplicated, Query, QueryOutcome,
+    RequestError, SendError, SpawnError,
 };
 #[cfg(feature = "store")]
 pub use gossip_store::{NotStored, OpenError, Store};
 #[cfg(feature = "store")]
 pub use handle::restore;
 pub use handle::{
-    Answers, Builder, Events, Handle, MemberWatch, Messages, NoEvent, PrefixWatch, Queries,
+    Answers, Builder, Events, Handle, MemberWatch, Messages, PrefixWatch, Queries, RingWatch,
     Subscription, spawn,
 };

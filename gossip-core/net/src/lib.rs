@@ -57,26 +57,28 @@ mod udp;
 use std::net::{SocketAddr, UdpSocket};
 
 pub use gossip_core;
-#[cfg(feature = "json")]
-pub use gossip_core::JsonError;
 pub use gossip_core::adapter::{
-    Answer, Clock, Config, Counter, Durations, Faults, LeaveError, MapUpdate, MapView,
-    MemberFilter, Message, Next, NoAgreement, NotReady, NotReplicated, Query, QueryOutcome,
-    SendError, SharedSet, SpawnError, StreamLimits, StreamStatistics, TlsCause, TlsError,
-    TlsFailure, TlsFiles, TlsStatus, TransportKind, TransportStats, WriteError, transport,
+    Answer, Clock, Config, Counter, Durations, Faults, LeaveError, MapCopy, MapUpdate, MapView,
+    MapWatch, MemberFilter, Message, Next, NoAgreement, NotReady, NotReplicated, Query,
+    QueryOutcome, RequestError, SendError, SharedSet, SpawnError, StreamLimits, StreamStatistics,
+    TlsCause, TlsError, TlsFailure, TlsFiles, TlsStatus, TransportKind, TransportStats, WriteError,
+    transport,
 };
+pub use gossip_core::placement::Ring;
 pub use gossip_core::{
     AtomicBatch, BatchOperation, Command, CommandError, Event, HandOver, Key, KeyError, Member,
     MemberSnapshot, Metrics, Name, Node, NodeId, Policy, Readiness, Severity, Status, Targets,
     Unconfirmed, Value, ValueError,
 };
+#[cfg(feature = "json")]
+pub use gossip_core::{JsonError, adapter::JsonWatch};
 #[cfg(feature = "store")]
 pub use gossip_store::{NotStored, OpenError, Store};
 
 pub use builder::Builder;
 pub use event_loop::EventLoop;
 pub use handle::{
-    Answers, Events, Handle, MemberWatch, Messages, PrefixWatch, Queries, Subscription,
+    Answers, Events, Handle, MemberWatch, Messages, PrefixWatch, Queries, RingWatch, Subscription,
 };
 pub use interfaces::parse_address;
 pub use lookup::resolve;

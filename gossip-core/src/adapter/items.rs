@@ -3,6 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::ops::{Deref, DerefMut};
 
 use crate::api::command::CommandError;
 use crate::api::message::SendFailure;
@@ -81,7 +82,7 @@ pub enum MapUpdate {
 }
 
 impl MapUpdate {
-    /// Updates a copy of the watched entries.
+    /// Updates a copy of the watched entries. A [`MapCopy`] is one that can be read by string.
     pub fn apply_to(self, entries: &mut BTreeMap<Key, Value>) {
         match self {
             Self::Snapshot(snapshot) => *entries = snapshot,
@@ -97,7 +98,48 @@ impl MapUpdate {
     }
 }
 
-/// A query from another member. Pass its token to the handle's `answer`.
+/// A local copy of the entries that a prefix watch follows, readable by string.
+///
+/// ```
+/// # use gossip_core::adapter::{MapCopy, MapUpdate};
+/// # let update = MapUpdate::Snapshot([("config/app".parse()?, "on".parse()?)].into());
+/// let mut copy = MapCopy::default();
+/// update.apply_to(&mut copy);
+/// assert_eq!(copy.get("config/app").unwrap(), "on");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MapCopy(BTreeMap<Key, Value>);
+
+impl MapCopy {
+    /// The value of a key.
+    #[must_use]
+    pub fn get(&self, key: impl AsRef<str>) -> Option<&Value> {
+        self.0.get(&Key::new(key.as_ref()).ok()?)
+    }
+
+    /// Whether a key has a value.
+    #[must_use]
+    pub fn contains_key(&self, key: impl AsRef<str>) -> bool {
+        self.get(key).is_some()
+    }
+}
+
+impl Deref for MapCopy {
+    type Target = BTreeMap<Key, Value>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
+}
+
+impl DerefMut for MapCopy {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut self.0
+    }
+}
+
+/// A query from a member. Pass its token to the handle's `answer`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Query {
@@ -162,6 +204,36 @@ pub enum SendError {
     /// An acknowledged message was not confirmed. It may still have been delivered.
     #[error(transparent)]
     Failed(#[from] SendFailure),
+}
+
+/// The reason why a request has no answer.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RequestError {
+    /// This node did not send the request, or stopped while it waited.
+    #[error(transparent)]
+    Send(#[from] SendError),
+    /// The member is unknown or not up. If it went down during the wait, it may have served the
+    /// request.
+    #[error("the member is not up: send the request to another member")]
+    NotUp,
+    /// The member refused the request. If it lost its answer to an overload, it has served it.
+    #[error("the member is overloaded or does not serve the topic: retry later")]
+    Refused,
+    /// The timeout elapsed. The member may have served the request, or may still do so.
+    #[error("the member did not answer in time: check that it serves the topic, or wait longer")]
+    TimedOut,
+}
+
+/// The reason why no event or other item was returned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NoEvent {
+    /// No event is available yet.
+    #[error("no event is available yet")]
+    Yet,
+    /// The node has stopped or the query is done, and everything has been consumed.
+    #[error("the node has stopped and will emit no more events")]
+    Ended,
 }
 
 /// The reason why a wait for readiness ended before the node was ready.

@@ -1,16 +1,28 @@
 //! Access to the shared map and its counters by string keys.
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
+#[cfg(feature = "json")]
+use serde::{Serialize, de::DeserializeOwned};
+
+use super::map_watches::MapWatch;
 use super::state::Host;
+#[cfg(feature = "json")]
+use super::{json_watch::JsonSource, map_watches::JsonWatch};
+use crate::adapter::paging::read_page;
+use crate::adapter::reads::entries;
 use crate::adapter::write_error::WriteError;
 use crate::api::command::Command;
-use crate::base::key_value::{Key, KeyError, Value};
+use crate::base::key_value::{Key, KeyError, Policy, Value};
+#[cfg(feature = "json")]
+use crate::json::JsonError;
 
 /// The shared map with strings as keys, returned by `Handle::map`.
 ///
-/// Writes report a string that is not a valid [`Key`]. Reads find no value under it. For counters,
-/// use `Handle::counter`.
+/// No method waits for the network, and reads from several threads run in parallel. Writes fail
+/// with a [`WriteError`], which includes a string that is not a valid [`Key`]. Reads find no value
+/// under such a string.
 #[derive(Clone, Copy, Debug)]
 pub struct MapView<'a> {
     host: &'a Host,
@@ -41,6 +53,31 @@ impl<'a> MapView<'a> {
         Ok(self.host.command(put)?)
     }
 
+    /// Writes a key that expires after `ttl`, with last-write-wins. Write it again to renew it.
+    ///
+    /// # Errors
+    /// As [`MapView::put`].
+    pub fn put_with_ttl(
+        &self,
+        key: impl AsRef<str>,
+        value: impl Into<Vec<u8>>,
+        ttl: Duration,
+    ) -> Result<(), WriteError> {
+        Ok(self.host.command(Command::Put {
+            key: Key::new(key.as_ref())?,
+            value: Value::new(value)?,
+            policy: Policy::LastWriteWins,
+            lifetime: Some(ttl),
+        })?)
+    }
+
+    /// The time until the value of a key expires. `None` if the key has no value or the value has
+    /// no TTL.
+    #[must_use]
+    pub fn ttl(&self, key: impl AsRef<str>) -> Option<Duration> {
+        self.host.ttl(&Key::new(key.as_ref()).ok()?)
+    }
+
     /// Deletes a key, and returns whether this node held a value for it. A write that this node has
     /// not received yet is unaffected.
     ///
@@ -50,9 +87,113 @@ impl<'a> MapView<'a> {
     pub fn delete(&self, key: impl AsRef<str>) -> Result<bool, WriteError> {
         Ok(self.host.delete(Key::new(key.as_ref())?)?)
     }
+
+    /// The values of several keys at one instant, in the order of `keys`.
+    #[must_use]
+    #[doc(alias = "mget")]
+    pub fn get_many(&self, keys: &[impl AsRef<str>]) -> Vec<Option<Value>> {
+        let keys: Vec<&str> = keys.iter().map(AsRef::as_ref).collect();
+        self.host.read_map(|node| {
+            let get = |key| Some(node.get_str(key)?.to_value());
+            keys.into_iter().map(get).collect()
+        })
+    }
+
+    /// The entries whose keys start with `prefix`, in key order and at one instant.
+    ///
+    /// Writes and the event loop wait while they are copied, so use [`MapView::page`] for a large
+    /// map.
+    #[must_use]
+    #[doc(alias = "list", alias = "scan")]
+    pub fn entries(&self, prefix: impl AsRef<str>) -> Vec<(Key, Value)> {
+        let prefix = prefix.as_ref();
+        self.host.read_map(|node| entries(node, prefix))
+    }
+
+    /// The first `limit` entries whose keys start with `prefix` and sort after `after`.
+    ///
+    /// Pass `""` for the first page, and the last key of a page for the next one. Concurrent
+    /// writes may or may not be included.
+    #[must_use]
+    pub fn page(
+        &self,
+        prefix: impl AsRef<str>,
+        after: impl AsRef<str>,
+        limit: usize,
+    ) -> Vec<(Key, Value)> {
+        read_page(
+            |view| self.host.read_map(view),
+            (prefix.as_ref(), after.as_ref()),
+            limit,
+            |_, key, reading| Some((Key::new(key).ok()?, reading.to_value())),
+        )
+    }
+
+    /// Watches the keys that start with `prefix`, or all keys if it is empty.
+    ///
+    /// The watch yields a [snapshot](crate::adapter::MapUpdate::Snapshot), then the
+    /// [changes](crate::adapter::MapUpdate::Changes) since the previous item, including TTL expiry.
+    /// Each item brings the consumer to a state that the map had at one instant. A key that is
+    /// written repeatedly between two items appears once, with its latest value.
+    ///
+    /// If more than 4,096 keys under the prefix change between two items, the next item is a new
+    /// snapshot. Snapshots are read in pages, so a large one does not stall the node.
+    #[must_use]
+    #[doc(alias = "watch")]
+    pub fn watch_prefix(&self, prefix: impl AsRef<str>) -> MapWatch {
+        MapWatch(self.host.watch_prefix(prefix.as_ref()))
+    }
+
+    /// The counter under a key: `counter("hits").increment(1)`. A counter needs no creation, and
+    /// starts at 0.
+    #[must_use]
+    pub fn counter(&self, key: impl AsRef<str>) -> Counter<'a> {
+        Counter::new(self.host, key.as_ref())
+    }
 }
 
-/// A counter in the shared map, returned by `Handle::counter`. Concurrent increments on different
+/// JSON documents. A [`JsonError`] is a [`WriteError`] or a failure to encode or decode.
+#[cfg(feature = "json")]
+impl MapView<'_> {
+    /// Writes a document as JSON, with last-write-wins and no TTL. For other writes, use
+    /// [`Value::from_json`].
+    ///
+    /// # Errors
+    /// As [`Value::from_json`] and [`MapView::put`].
+    #[doc(alias = "set_json")]
+    pub fn put_json<T: Serialize + ?Sized>(
+        &self,
+        key: impl AsRef<str>,
+        document: &T,
+    ) -> Result<(), JsonError> {
+        let put = Command::put(Key::new(key.as_ref())?, Value::from_json(document)?);
+        Ok(self.host.command(put)?)
+    }
+
+    /// Reads a key as JSON. `None` if it has no value.
+    ///
+    /// # Errors
+    /// [`JsonError`] if the key is invalid, or its value does not decode as `T`.
+    pub fn get_json<T: DeserializeOwned>(
+        &self,
+        key: impl AsRef<str>,
+    ) -> Result<Option<T>, JsonError> {
+        let value = self.get(Key::new(key.as_ref())?);
+        value.map(|value| value.parse_json()).transpose()
+    }
+
+    /// Watches a document: yields the current result of [`MapView::get_json`], and then the latest
+    /// one whenever the value differs. A slow consumer skips intermediate values.
+    ///
+    /// A value that does not decode yields an error, and the watch continues. An invalid key yields
+    /// an error, and the watch ends.
+    #[must_use]
+    pub fn watch_json<T: DeserializeOwned>(&self, key: impl AsRef<str>) -> JsonWatch<T> {
+        JsonWatch(JsonSource::new(self.host, key.as_ref()))
+    }
+}
+
+/// A counter in the shared map, returned by [`MapView::counter`]. Concurrent increments on different
 /// nodes all count. See [`Command::Add`].
 #[derive(Clone, Debug)]
 #[doc(alias = "PnCounter")]

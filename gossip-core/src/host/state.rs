@@ -1,6 +1,7 @@
 //! The node's lock and the state behind it.
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 use alloc::sync::{Arc, Weak};
 use alloc::task::Wake;
 use core::net::SocketAddr;
@@ -19,6 +20,8 @@ use crate::adapter::convergence::Convergence;
 use crate::adapter::durations::Durations;
 use crate::adapter::faults::Faults;
 use crate::api::command::{Command, CommandError};
+use crate::base::key_value::Value;
+use crate::base::query_id::Ticket;
 use crate::base::time::{Instant, UnixTime};
 use crate::node::Node;
 
@@ -59,6 +62,8 @@ pub(super) struct State {
     pub(super) waiters: Waiters,
     pub(super) router: Router,
     pub(super) member_views: MemberViews,
+    /// The open requests of this node to itself.
+    pub(super) own_requests: BTreeMap<Ticket, OwnRequest>,
     /// Whether the event loop has been given work since its current turn began.
     pub(super) needs_turn: bool,
     pub(super) coalescer: Coalescer,
@@ -66,6 +71,12 @@ pub(super) struct State {
     clock: NodeClock,
     /// The wall-clock time that was last passed to the node.
     last_wall: Option<UnixTime>,
+}
+
+#[derive(Debug)]
+pub(super) struct OwnRequest {
+    pub(super) requester: WaiterId,
+    pub(super) answer: Option<Value>,
 }
 
 #[derive(Debug)]
@@ -99,6 +110,7 @@ impl Host {
             waiters: Waiters::default(),
             router,
             member_views: MemberViews::default(),
+            own_requests: BTreeMap::new(),
             needs_turn: false,
             coalescer: Coalescer::default(),
             clock: clock.clone(),

@@ -50,6 +50,14 @@ impl Node {
         self.events.push(event);
     }
 
+    /// Emits an event of the host, which is diverted like the node's own.
+    pub(crate) fn emit_event(&mut self, event: Event) {
+        match &mut self.diverted {
+            Some(diverted) => diverted.push(event),
+            None => self.queue_event(event),
+        }
+    }
+
     /// The capacity of the event queue.
     pub(crate) fn event_capacity(&self) -> usize {
         usize::from(self.env.config.event_queue)

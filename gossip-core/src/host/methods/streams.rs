@@ -49,6 +49,26 @@ macro_rules! stream_methods {
             MemberWatch(self.host().watch_members(filter))
         }
 
+        /// The placement ring of the members that are up and match a filter.
+        /// [`owner_of`](crate::Ring::owner_of) gives the member that owns a key.
+        ///
+        /// Each call builds a ring, in O(n log n). To look up many keys, keep the ring that
+        /// [`Handle::watch_ring`] last yielded.
+        #[must_use]
+        pub fn ring(&self, filter: $crate::adapter::MemberFilter) -> $crate::placement::Ring {
+            self.host().ring(&filter)
+        }
+
+        /// Watches [`Handle::ring`]: yields the current ring, and then the latest one whenever it
+        /// differs. A slow consumer skips intermediate rings.
+        ///
+        /// Nodes learn of a change at different times, so a key can briefly have two owners or
+        /// none. See [`placement`](gossip_core::placement).
+        #[must_use]
+        pub fn watch_ring(&self, filter: $crate::adapter::MemberFilter) -> RingWatch {
+            RingWatch(self.host().watch_ring(filter))
+        }
+
         /// Watches the keys of the shared map that start with `prefix`, or all keys if it is empty.
         ///
         /// The watch yields a [snapshot](crate::MapUpdate::Snapshot), then the
@@ -76,6 +96,27 @@ macro_rules! stream_methods {
         ) -> Result<(), $crate::adapter::NotReady> {
             let ready = self.within(timeout, self.host().ready())$(.$await)?;
             ready.unwrap_or_else(|| self.host().check_ready())
+        }
+
+        /// Sends a request to one member and returns its answer. The member serves it with
+        /// [`Handle::queries`] and [`Handle::answer`], even if it is this node.
+        ///
+        /// The request is retransmitted until `timeout`, which is at most one minute, and is served
+        /// at most once. It has the limits of [`Handle::query`]. Abandoning the wait cancels it.
+        ///
+        /// # Errors
+        /// [`RequestError`](crate::RequestError) says why there is no answer.
+        #[doc(alias = "call", alias = "rpc")]
+        pub $($async)? fn request(
+            &self,
+            to: $crate::NodeId,
+            topic: impl AsRef<str>,
+            payload: impl Into<Vec<u8>>,
+            timeout: ::std::time::Duration,
+        ) -> Result<$crate::Value, $crate::adapter::RequestError> {
+            let request = self.host().request(to, topic.as_ref(), payload.into(), timeout);
+            let mut request = ::std::pin::pin!(request);
+            $crate::handle_methods!(@complete $mode self request.as_mut())
         }
 
         /// Sends a request to other members, and returns their answers as they arrive. See
@@ -129,7 +170,7 @@ macro_rules! stream_methods {
 /// promise.
 ///
 /// Invoke it in the handle's module. With `blocking` the types are iterators, and need `NoEvent`
-/// and `park::block_on` in scope. With `async` they are streams, and need `Stream`.
+/// in scope. With `async` they are streams, and need `Stream`.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! stream_types {
@@ -145,6 +186,10 @@ macro_rules! stream_types {
             /// [`Handle::members`] reads the list without a watch.
             #[doc(alias = "borrow", alias = "changed")]
             MemberWatch(MemberSource) -> Vec<$crate::MemberSnapshot>
+        }
+        $crate::stream_types! { @type $mode
+            /// The latest placement ring, whenever it changes. See [`Handle::watch_ring`].
+            RingWatch(RingSource) -> $crate::placement::Ring
         }
         $crate::stream_types! { @type $mode
             /// A snapshot of part of the shared map, then its changes. See
@@ -216,7 +261,7 @@ macro_rules! stream_types {
                 let next = ::std::future::poll_fn(|cx| {
                     $crate::host::Source::poll_next(&mut self.0, Some(cx.waker()))
                 });
-                park::block_on(timeout, next).ok_or(NoEvent::Yet)?.ok_or(NoEvent::Ended)
+                $crate::host::block_on(timeout, next).ok_or(NoEvent::Yet)?.ok_or(NoEvent::Ended)
             }
         }
 

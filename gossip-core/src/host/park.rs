@@ -1,13 +1,15 @@
 //! Runs a future on the calling thread.
 
-use std::pin::pin;
-use std::sync::Arc;
-use std::task::{Context, Poll, Wake, Waker};
+use alloc::sync::Arc;
+use alloc::task::Wake;
+use core::pin::pin;
+use core::task::{Context, Poll, Waker};
+use core::time::Duration;
 use std::thread::{self, Thread};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// Blocks until `future` completes. Returns `None` if `timeout` elapses first.
-pub(crate) fn block_on<T>(timeout: Duration, future: impl Future<Output = T>) -> Option<T> {
+pub fn block_on<T>(timeout: Duration, future: impl Future<Output = T>) -> Option<T> {
     let deadline = Instant::now().checked_add(timeout);
     let waker = Waker::from(Arc::new(Unpark(thread::current())));
     let mut future = pin!(future);

@@ -1,0 +1,66 @@
+//! The source of a watch of one JSON document.
+
+use core::marker::PhantomData;
+use core::task::{Poll, Waker};
+
+use serde::de::DeserializeOwned;
+
+use super::sources::{Source, poll_item};
+use super::state::Host;
+use super::waiters::Interest;
+use super::waits::Waiter;
+use crate::base::key_value::{Key, KeyError, Value};
+use crate::json::JsonError;
+
+/// The source of a `JsonWatch`.
+#[derive(Debug)]
+pub(super) struct JsonSource<T> {
+    waiter: Waiter,
+    /// `None` once an invalid key has been reported.
+    key: Option<Result<Key, KeyError>>,
+    /// The value that was last yielded, or `None` before the first item.
+    yielded: Option<Option<Value>>,
+    document: PhantomData<fn() -> T>,
+}
+
+impl<T> JsonSource<T> {
+    pub(super) fn new(host: &Host, key: &str) -> Self {
+        Self {
+            waiter: Waiter::new(host, Interest::Item),
+            key: Some(Key::new(key)),
+            yielded: None,
+            document: PhantomData,
+        }
+    }
+}
+
+impl<T: DeserializeOwned> Source for JsonSource<T> {
+    type Item = Result<Option<T>, JsonError>;
+
+    fn poll_next(&mut self, waker: Option<&Waker>) -> Poll<Option<Self::Item>> {
+        let Some(Ok(key)) = &self.key else {
+            let error = self.key.take().and_then(Result::err);
+            return Poll::Ready(error.map(|error| Err(error.into())));
+        };
+        let id = self.waiter.id().0;
+        let changed = poll_item(&self.waiter, waker, |state| {
+            // The prefix watch only wakes this one. Renewing it discards the changes of longer keys
+            // without copying their values.
+            state.node.remove_watch(id);
+            state.node.add_watch(id, key.as_str());
+            let value = state.node.get(key).map(|reading| reading.to_value());
+            (self.yielded.as_ref() != Some(&value)).then_some(value)
+        });
+        changed.map(|changed| {
+            let value = self.yielded.insert(changed?);
+            Some(value.as_ref().map(Value::parse_json).transpose())
+        })
+    }
+}
+
+impl<T> Drop for JsonSource<T> {
+    fn drop(&mut self) {
+        let id = self.waiter.id().0;
+        self.waiter.lock().node.remove_watch(id);
+    }
+}

@@ -1,0 +1,98 @@
+//! The watches of a [`MapView`](super::MapView).
+//!
+//! Blocking and async handles share that type, so its watches serve both. They are streams, and
+//! convert into iterators: a type that was both would make `next()` ambiguous.
+
+use core::future::poll_fn;
+use core::pin::Pin;
+use core::task::{Context, Poll};
+use core::time::Duration;
+
+use futures_core::Stream;
+#[cfg(feature = "json")]
+use serde::de::DeserializeOwned;
+
+#[cfg(feature = "json")]
+use super::json_watch::JsonSource;
+use super::park::block_on;
+use super::prefix_watch::PrefixSource;
+use super::sources::Source;
+use crate::adapter::items::{MapUpdate, NoEvent};
+#[cfg(feature = "json")]
+use crate::json::JsonError;
+
+/// A snapshot of part of the shared map, then its changes. See
+/// [`MapView::watch_prefix`](super::MapView::watch_prefix).
+///
+/// It is a [`Stream`]. In blocking code, use a `for` loop or `into_iter()`. It does not keep the
+/// node running, and ends when the node stops. Abandoning a wait for an item loses nothing.
+#[derive(Debug)]
+pub struct MapWatch(pub(super) PrefixSource);
+
+impl Stream for MapWatch {
+    type Item = MapUpdate;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<MapUpdate>> {
+        self.0.poll_next(Some(cx.waker()))
+    }
+}
+
+impl IntoIterator for MapWatch {
+    type Item = MapUpdate;
+    type IntoIter = Blocking<Self>;
+
+    fn into_iter(self) -> Blocking<Self> {
+        Blocking(self)
+    }
+}
+
+/// A JSON document in the shared map, whenever it changes. See
+/// [`MapView::watch_json`](super::MapView::watch_json).
+///
+/// It is a [`Stream`], and converts into an iterator like a [`MapWatch`].
+#[cfg(feature = "json")]
+#[derive(Debug)]
+pub struct JsonWatch<T>(pub(super) JsonSource<T>);
+
+#[cfg(feature = "json")]
+impl<T: DeserializeOwned> Stream for JsonWatch<T> {
+    type Item = Result<Option<T>, JsonError>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.0.poll_next(Some(cx.waker()))
+    }
+}
+
+#[cfg(feature = "json")]
+impl<T: DeserializeOwned> IntoIterator for JsonWatch<T> {
+    type Item = Result<Option<T>, JsonError>;
+    type IntoIter = Blocking<Self>;
+
+    fn into_iter(self) -> Blocking<Self> {
+        Blocking(self)
+    }
+}
+
+/// A watch of the shared map as an iterator, which blocks its thread until the next item.
+#[derive(Debug)]
+pub struct Blocking<W>(W);
+
+impl<W: Stream + Unpin> Blocking<W> {
+    /// Waits up to `timeout`, in real time, for the next item.
+    ///
+    /// # Errors
+    /// [`NoEvent`] says whether more items can follow.
+    pub fn next_timeout(&mut self, timeout: Duration) -> Result<W::Item, NoEvent> {
+        let next = poll_fn(|cx| Pin::new(&mut self.0).poll_next(cx));
+        let item = block_on(timeout, next).ok_or(NoEvent::Yet)?;
+        item.ok_or(NoEvent::Ended)
+    }
+}
+
+impl<W: Stream + Unpin> Iterator for Blocking<W> {
+    type Item = W::Item;
+
+    fn next(&mut self) -> Option<W::Item> {
+        self.next_timeout(Duration::MAX).ok()
+    }
+}

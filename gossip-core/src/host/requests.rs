@@ -1,0 +1,138 @@
+//! A query with one target and one answer.
+//!
+//! The protocol never queries the node itself, so the host keeps such requests. They reach the
+//! application as the same event, and their answers arrive as the same command.
+
+use alloc::vec;
+use alloc::vec::Vec;
+use core::future::poll_fn;
+use core::task::Poll;
+use core::time::Duration;
+
+use super::sources::Source;
+use super::state::{Host, OwnRequest, State};
+use super::waiters::Interest;
+use super::waits::Waiter;
+use crate::adapter::items::{RequestError, SendError};
+use crate::api::command::{Command, CommandError};
+use crate::api::event::Event;
+use crate::base::identity::NodeId;
+use crate::base::key_value::{Key, Value};
+use crate::base::query_id::{AnswerToken, MAX_QUERIES, MAX_QUERY_TIMEOUT, Targets, Ticket};
+use crate::node::{Node, Status};
+
+impl State {
+    /// Applies an answer whose token names this node as the requester.
+    pub(super) fn answer_own(
+        &mut self,
+        token: AnswerToken,
+        payload: Value,
+    ) -> Result<(), CommandError> {
+        // The node checks the answer like any other, and then finds that it has no such request.
+        let answer = payload.clone();
+        match self.command(Command::Answer { token, payload }) {
+            Err(CommandError::QuestionOver) => {}
+            result => return result,
+        }
+        let request = self.own_requests.get_mut(&token.ticket);
+        let request = request.filter(|request| request.answer.is_none());
+        let request = request.ok_or(CommandError::QuestionOver)?;
+        request.answer = Some(answer);
+        self.waiters.wake_one(request.requester);
+        Ok(())
+    }
+}
+
+/// A request of a node to itself, which is closed when this is dropped.
+struct OwnRequestWait {
+    waiter: Waiter,
+    ticket: Ticket,
+}
+
+impl OwnRequestWait {
+    fn begin(host: &Host, name: Key, payload: Value) -> Result<Self, CommandError> {
+        let waiter = Waiter::new(host, Interest::Item);
+        let mut state = host.lock();
+        if state.own_requests.len() >= MAX_QUERIES {
+            return Err(CommandError::TooManyQueries);
+        }
+        let (from, requester) = (state.node.id(), waiter.id());
+        let [a, b, c, d, e, f, ..] = state.router.random_id(requester).to_le_bytes();
+        let (ticket, answer) = (Ticket([a, b, c, d, e, f]), None);
+        (state.own_requests).insert(ticket, OwnRequest { requester, answer });
+        state.node.emit_event(Event::Query {
+            from,
+            token: AnswerToken {
+                asker: from,
+                ticket,
+            },
+            name,
+            payload,
+        });
+        state.request_turn();
+        Ok(Self { waiter, ticket })
+    }
+
+    async fn answer(&self) -> Value {
+        let check = |state: &mut State| {
+            let request = state.own_requests.get(&self.ticket);
+            let answer = request.and_then(|request| request.answer.clone());
+            answer.map_or(Poll::Pending, Poll::Ready)
+        };
+        self.waiter.until(check).await
+    }
+}
+
+impl Drop for OwnRequestWait {
+    fn drop(&mut self) {
+        self.waiter.lock().own_requests.remove(&self.ticket);
+    }
+}
+
+impl Host {
+    /// Sends a request to one member, which may be this node, and waits for the answer.
+    ///
+    /// # Errors
+    /// The reason why there is no answer.
+    pub async fn request(
+        &self,
+        to: NodeId,
+        topic: &str,
+        payload: Vec<u8>,
+        timeout: Duration,
+    ) -> Result<Value, RequestError> {
+        let own_payload = (to == self.read_map(Node::id)).then(|| payload.clone());
+        // A query to the node itself ends at once, but it applies the same limits.
+        let mut answers = self.query(Targets::Members(vec![to]), topic, payload, timeout)?;
+        let answer = if let Some(payload) = own_payload {
+            let wait = self.begin_own_request(topic, payload)?;
+            (self.timeout(timeout.min(MAX_QUERY_TIMEOUT), wait.answer())).await
+        } else {
+            poll_fn(|cx| answers.poll_next(Some(cx.waker())))
+                .await
+                .map(|answer| answer.payload)
+        };
+        answer.ok_or_else(|| {
+            let state = self.lock();
+            let status = state.node.member(to).map(|member| member.status());
+            match status {
+                _ if (answers.outcome()).is_some_and(|it| !it.overloaded.is_empty()) => {
+                    RequestError::Refused
+                }
+                _ if !state.is_running() => SendError::from(CommandError::Stopped).into(),
+                Some(Status::Up | Status::Suspect) => RequestError::TimedOut,
+                _ if to == state.node.id() => RequestError::TimedOut,
+                _ => RequestError::NotUp,
+            }
+        })
+    }
+
+    fn begin_own_request(
+        &self,
+        topic: &str,
+        payload: Vec<u8>,
+    ) -> Result<OwnRequestWait, SendError> {
+        let (name, payload) = (Key::new(topic)?, Value::new(payload)?);
+        Ok(OwnRequestWait::begin(self, name, payload)?)
+    }
+}
