@@ -41,7 +41,10 @@ fn run(seed: u64, minutes: usize) -> Simulation {
     // A view whose answer was lost has been counted, but not confirmed.
     let counted = service::views(&cluster.handle(0), "home");
     assert!(confirmed > 0, "no view was confirmed");
-    assert!(counted >= confirmed, "{counted} of {confirmed} views remain");
+    assert!(
+        counted >= confirmed,
+        "{counted} of {confirmed} views remain"
+    );
     cluster
 }
 

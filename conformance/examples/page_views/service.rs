@@ -29,14 +29,14 @@ pub(crate) async fn serve(node: Handle) {
 }
 
 fn count(node: &Handle, page: &str) -> Result<i64> {
-    node.counter(format!("views/{page}")).increment(1)?;
+    node.map().counter(format!("views/{page}")).increment(1)?;
     Ok(views(node, page))
 }
 
 /// Records a view of a page at its owner, and returns the total.
 pub(crate) async fn view(node: &Handle, page: &str) -> Result<i64> {
     let ring = node.ring(MemberFilter::up());
-    let owner = ring.owner(page).ok_or("no member is up")?;
+    let owner = ring.owner_of(page).ok_or("no member is up")?;
     let answer = node.request(owner, TOPIC, page, REQUEST_TIMEOUT).await?;
     Ok(answer.as_str().unwrap_or_default().parse()?)
 }
@@ -62,8 +62,10 @@ pub(crate) async fn check_totals(nodes: &[Handle]) -> Result<()> {
     }
     let total = i64::try_from(nodes.len())?;
     for node in nodes {
-        let mut changes = node.watch_prefix("views/");
-        (changes.find(|_| PAGES.iter().all(|page| views(node, page) == total)).await)
+        let mut changes = node.map().watch_prefix("views/");
+        (changes
+            .find(|_| PAGES.iter().all(|page| views(node, page) == total))
+            .await)
             .ok_or("the node has stopped")?;
     }
     Ok(())

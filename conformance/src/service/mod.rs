@@ -11,15 +11,15 @@
 //!
 //! async fn count_seconds(node: Handle) {
 //!     while node.sleep(Duration::from_secs(1)).await.is_ok() {
-//!         node.counter("seconds").increment(1).unwrap();
+//!         node.map().counter("seconds").increment(1).unwrap();
 //!     }
 //! }
 //!
 //! let mut cluster = Simulation::of(3).seed(7).start(count_seconds);
 //! cluster.cut_off([0]);
 //! cluster.pass(Duration::from_millis(20_500));
-//! assert_eq!(cluster.handle(0).counter("seconds").get(), 20);
-//! assert_eq!(cluster.handle(1).counter("seconds").get(), 40);
+//! assert_eq!(cluster.handle(0).map().counter("seconds").get(), 20);
+//! assert_eq!(cluster.handle(1).map().counter("seconds").get(), 40);
 //! ```
 //!
 //! The service must take its time from the handle, and must not depend on threads, sockets, a

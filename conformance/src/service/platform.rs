@@ -252,7 +252,10 @@ impl Store {
 impl Storage for Store {
     fn take_records(&mut self) -> Vec<(Vec<u8>, Vec<u8>)> {
         let disk = lock(&self.disk);
-        (disk.records().map(|(key, value)| (key.into(), value.into()))).collect()
+        (disk
+            .records()
+            .map(|(key, value)| (key.into(), value.into())))
+        .collect()
     }
 
     fn follow(&self, node: &mut Node) -> Option<Duration> {

@@ -146,7 +146,9 @@ impl Simulation {
             let up = members.filter(|member| member.status == Status::Up);
             let mut up: Vec<_> = up.map(|member| member.id).collect();
             up.sort_unstable();
-            handle.readiness().is_ready() && up == ids && running.first().map(map) == Some(map(handle))
+            handle.readiness().is_ready()
+                && up == ids
+                && running.first().map(map) == Some(map(handle))
         })
     }
 
@@ -201,7 +203,8 @@ impl Simulation {
         let waker = Waker::from(Arc::clone(&woken));
         loop {
             if woken.0.swap(false, Relaxed) {
-                if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
+                if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker))
+                {
                     return output;
                 }
                 self.count_poll();

@@ -119,8 +119,12 @@ fn total(node: &Handle) -> i64 {
 #[test]
 #[ignore = "long"]
 fn random_inputs_repeat_exactly_and_expose_a_lost_update() {
-    let add = |node: &Handle| node.counter("total").increment(1).is_ok();
-    let put = |node: &Handle| node.map().put("total", (total(node) + 1).to_string()).is_ok();
+    let add = |node: &Handle| node.map().counter("total").increment(1).is_ok();
+    let put = |node: &Handle| {
+        node.map()
+            .put("total", (total(node) + 1).to_string())
+            .is_ok()
+    };
     let mut exposed = 0;
     for seed in 0..20 {
         let mut input = vec![0; 10 * usize::from(seed)];
