@@ -97,6 +97,8 @@ impl Node {
             self.shared_map.on_joined();
         }
         #[cfg(feature = "map")]
+        (self.shared_map).set_awaits_table(self.local.awaits_table(&self.env));
+        #[cfg(feature = "map")]
         self.shared_map
             .review_sync(&self.env, &self.members, &mut self.effects);
         let vote_counts_at = self.failure.next_effective_vote(now);

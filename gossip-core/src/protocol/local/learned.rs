@@ -73,6 +73,12 @@ impl Local {
         }
     }
 
+    /// Whether this node has never known all members that a peer knows, and may not start a cluster.
+    #[cfg(feature = "map")]
+    pub(crate) fn awaits_table(&self, env: &Env) -> bool {
+        !self.learning.has_peer_table && !self.readiness.may_start_cluster(env)
+    }
+
     /// Records that this node knows all members that a peer knows.
     pub(super) const fn on_peer_table(&mut self) {
         self.learning.has_peer_table = true;

@@ -115,7 +115,7 @@ impl Tracker {
         self.may_start_cluster(env) && seeds.all(|seed| self.is_own(env, *seed))
     }
 
-    fn may_start_cluster(&self, env: &Env) -> bool {
+    pub(super) fn may_start_cluster(&self, env: &Env) -> bool {
         let config = &env.config;
         let is_own = |seed| self.is_own(env, seed);
         config.bootstrap

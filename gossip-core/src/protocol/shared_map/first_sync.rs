@@ -83,6 +83,8 @@ pub(super) struct FirstSync {
     /// Whether the application has declared the map synced.
     is_forced: bool,
     has_emitted: bool,
+    /// Whether the node may know only a part of its cluster, and may not start one itself.
+    awaits_table: bool,
     /// The unavailable members that have been reported, in id order.
     missing: Vec<NodeId>,
 }
@@ -127,6 +129,11 @@ impl FirstSync {
         map.set_syncing(true);
         (self.phase, self.idle_rounds, self.had_basis) = (Phase::Syncing, 0, false);
         (self.is_stale, self.should_request) = (true, true);
+    }
+
+    /// Sets whether the node has yet to learn a peer's whole member table.
+    pub(super) const fn set_awaits_table(&mut self, awaits: bool) {
+        self.is_stale |= core::mem::replace(&mut self.awaits_table, awaits) != awaits;
     }
 
     /// Ends the sync whatever is missing.
@@ -246,7 +253,9 @@ impl FirstSync {
         }
         let is_blocked = !sources.is_empty() || !missing.is_empty();
         add(&mut sources, self.uncovered_sample(env, members));
-        if !is_blocked && (sources.is_empty() || has_timed_out) {
+        // The members that it knows may all be new, and a member that it does not may have the map.
+        let may_miss_holder = !has_basis && self.awaits_table && members.table.live_len() > 1;
+        if !is_blocked && (sources.is_empty() && !may_miss_holder || has_timed_out) {
             self.finish(effects, map, synced_phase(members));
             return Sources::new();
         }

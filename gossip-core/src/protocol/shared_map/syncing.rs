@@ -33,6 +33,11 @@ impl SharedMap {
         self.first_sync.begin(&mut self.map);
     }
 
+    /// Sets whether the node has yet to learn a peer's whole member table.
+    pub(crate) const fn set_awaits_table(&mut self, awaits: bool) {
+        self.first_sync.set_awaits_table(awaits);
+    }
+
     /// Declares the map synced, whatever is missing.
     pub(crate) fn mark_synced(&mut self) {
         self.first_sync.force();
