@@ -11,7 +11,7 @@ use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::time_provider::TimeProvider;
 use rustls::version::TLS13;
-use rustls::{ClientConfig, Error, RootCertStore, ServerConfig};
+use rustls::{ClientConfig, Error, NamedGroup, RootCertStore, ServerConfig};
 
 use super::verifier::{Role, Verifier};
 use super::{cause, pem};
@@ -76,11 +76,12 @@ impl Credentials {
         let valid_from = verifier.valid_from(&own.cert);
 
         let own = Arc::new(SingleCertAndKey::from(own));
-        let mut client = ClientConfig::builder_with_details(provider.clone(), clock.clone())
-            .with_protocol_versions(&[&TLS13])
-            .map_err(system)?
-            .with_root_certificates(roots)
-            .with_client_cert_resolver(own.clone());
+        let mut client =
+            ClientConfig::builder_with_details(client_provider().into(), clock.clone())
+                .with_protocol_versions(&[&TLS13])
+                .map_err(system)?
+                .with_root_certificates(roots)
+                .with_client_cert_resolver(own.clone());
         let mut server = ServerConfig::builder_with_details(provider, clock.clone())
             .with_protocol_versions(&[&TLS13])
             .map_err(system)?
@@ -107,6 +108,15 @@ impl Credentials {
 )]
 pub(super) fn provider() -> CryptoProvider {
     ring::default_provider()
+}
+
+/// Offers no P-384 key exchange, which is much slower than X25519. A rustls server chooses P-384
+/// whenever it is offered, so listing it last would only add a round trip. This node's server still
+/// accepts it, because release 0.3.0 sends a key share only for that group.
+fn client_provider() -> CryptoProvider {
+    let mut provider = provider();
+    (provider.kx_groups).retain(|group| group.name() != NamedGroup::secp384r1);
+    provider
 }
 
 fn name(files: &TlsFiles) -> Result<Option<ServerName<'static>>, TlsError> {

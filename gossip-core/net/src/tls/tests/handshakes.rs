@@ -5,7 +5,7 @@ use rustls::client::{ResolvesClientCert, Resumption};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{ClientConfig, ClientConnection, HandshakeKind, SignatureScheme};
+use rustls::{ClientConfig, ClientConnection, HandshakeKind, NamedGroup, SignatureScheme};
 
 use super::*;
 
@@ -148,6 +148,31 @@ fn a_client_needs_a_certificate_for_client_authentication() {
         assert_eq!(server.received.is_empty(), expected.is_some());
         assert_eq!(causes(&node), Vec::from_iter(expected));
     }
+}
+
+#[test]
+fn nodes_negotiate_x25519_and_accept_p384_without_a_retry() {
+    let ca = Ca::new("ca");
+    let node = Disk::of(&ca).start();
+    let negotiate = |config: &ClientConfig| {
+        let (client, server) = visit(config, &node);
+        assert_eq!(server.received, b"a greeting");
+        assert_eq!(client.handshake_kind(), Some(HandshakeKind::Full));
+        client.negotiated_key_exchange_group().unwrap().name()
+    };
+    let own = node.0.credentials().client.clone();
+    assert_eq!(negotiate(&own), NamedGroup::X25519);
+
+    let mut provider = crate::tls::credentials::provider();
+    (provider.kx_groups).sort_by_key(|it| it.name() != NamedGroup::secp384r1);
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add(ca.0.der().clone()).unwrap();
+    let older = ClientConfig::builder_with_details(provider.into(), own.time_provider.clone())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots)
+        .with_client_cert_resolver(own.client_auth_cert_resolver.clone());
+    assert_eq!(negotiate(&older), NamedGroup::secp384r1);
 }
 
 #[test]
