@@ -200,7 +200,7 @@ pub enum SpawnError {
 fn bind_message(address: &SocketAddr, source: &io::Error) -> String {
     match source.kind() {
         ErrorKind::AddrInUse => format!(
-            "address {address} is in use: stop the program that uses it, or bind another port (0 picks a free one)"
+            "address {address} is in use: stop the node or program that uses it and wait until it has exited, or bind another port (0 picks a free one)"
         ),
         ErrorKind::AddrNotAvailable => {
             format!("{address} is not a local address: bind a local one, and advertise {address}")

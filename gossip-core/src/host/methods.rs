@@ -29,7 +29,9 @@ macro_rules! handle_methods {
         $store.wait($batch, $timeout)
     };
     (@stored nonblocking $handle:ident $store:ident $batch:ident $timeout:ident) => {
-        $handle.within($timeout, ::std::future::poll_fn(|cx| $store.poll_stored(cx, $batch))).await
+        $handle.within($timeout, ::std::future::poll_fn(|cx| $store.poll_stored(cx, $batch)))
+            .await
+            .flatten()
     };
 
     // Runs a future that has no timeout.

@@ -50,8 +50,8 @@ pub trait Storage: Debug + Send + Sync {
     fn catch_up(&self, node: &mut Node) -> u64;
     /// Blocks until a batch is durable. Returns `None` if `timeout` elapses first.
     fn wait(&self, batch: u64, timeout: Duration) -> Option<()>;
-    /// Polls whether a batch is durable.
-    fn poll_stored(&self, cx: &Context<'_>, batch: u64) -> Poll<()>;
+    /// Polls whether a batch is durable. Returns `None` if it never will be.
+    fn poll_stored(&self, cx: &Context<'_>, batch: u64) -> Poll<Option<()>>;
     /// The error of the latest commit, if it failed.
     fn failure(&self) -> Option<String>;
     /// Commits the queued batches and closes the store. Blocks on the disk, and returns the error

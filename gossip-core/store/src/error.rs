@@ -7,8 +7,8 @@ use std::path::PathBuf;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
-    /// Another process has the store open.
-    #[error("{} is open in another process: stop that process, or use a different store", .0.display())]
+    /// Another process has the store open, or a node of this process that has not finished stopping.
+    #[error("{} is open in another process, or in a node of this one: stop it and wait until it has exited, or use a different store", .0.display())]
     Locked(PathBuf),
     /// The file is corrupt, or is not a store.
     #[error("{} is not a sound store ({why}): restore a backup, or remove it so that the node fetches the map from its peers", path.display())]
@@ -47,7 +47,8 @@ fn remedy(error: &io::Error) -> &'static str {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NotStored {
-    /// The timeout elapsed, and the batch is still queued. Holds the error if commits are failing.
+    /// The timeout elapsed, and the batch is still queued, or the store has closed without it.
+    /// Holds the error if commits are failing.
     #[error("not on the disk yet{}", .0.as_ref().map(|why| format!(": {why}")).unwrap_or_default())]
     Late(Option<String>),
     /// The node has no store, or has stopped.

@@ -27,8 +27,8 @@ impl Storage for Store {
         self.wait(batch, timeout).ok()
     }
 
-    fn poll_stored(&self, cx: &Context<'_>, batch: u64) -> Poll<()> {
-        self.poll_stored(cx, batch)
+    fn poll_stored(&self, cx: &Context<'_>, batch: u64) -> Poll<Option<()>> {
+        self.poll_durable(cx, batch).map(Result::ok)
     }
 
     fn failure(&self) -> Option<String> {

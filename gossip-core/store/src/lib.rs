@@ -33,7 +33,7 @@
 //! # Guarantees
 //!
 //! - The file holds a prefix of the batches, and each batch is atomic.
-//! - A batch is *acknowledged* once [`Store::wait`] or [`Store::poll_stored`] reports it. After a
+//! - A batch is *acknowledged* once [`Store::wait`] or [`Store::poll_durable`] reports it. After a
 //!   crash or power loss at any point, including creation and compaction, the store opens with
 //!   every acknowledged batch. This assumes that the disk honours `fsync`.
 //! - Corruption that affects an acknowledged batch is reported as [`OpenError::Damaged`], never
@@ -193,15 +193,30 @@ impl Store {
     /// Blocks until batch `number` and all earlier batches are durable.
     ///
     /// # Errors
-    /// [`NotStored::Late`] if `timeout` elapses first.
+    /// [`NotStored::Late`] if `timeout` elapses first, or the store has closed without the batch.
     pub fn wait(&self, number: u64, timeout: Duration) -> Result<(), NotStored> {
         self.writer.wait(number, timeout)
     }
 
     /// Polls whether batch `number` and all earlier batches are durable. If not, the task is woken
     /// after the next commit attempt.
+    ///
+    /// # Errors
+    /// [`NotStored::Late`] if the store has closed without the batch.
+    pub fn poll_durable(&self, context: &Context<'_>, number: u64) -> Poll<Result<(), NotStored>> {
+        self.writer.poll_durable(context, number)
+    }
+
+    /// As [`poll_durable`](Self::poll_durable), but stays pending forever instead of failing.
+    #[deprecated(
+        since = "0.4.0",
+        note = "use `poll_durable`, which also reports a lost batch"
+    )]
     pub fn poll_stored(&self, context: &Context<'_>, number: u64) -> Poll<()> {
-        self.writer.poll_stored(context, number)
+        match self.poll_durable(context, number) {
+            Poll::Ready(Ok(())) => Poll::Ready(()),
+            Poll::Ready(Err(_)) | Poll::Pending => Poll::Pending,
+        }
     }
 
     /// The error of the latest commit, if it failed. The batches stay in memory, and the commit is

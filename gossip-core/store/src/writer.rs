@@ -56,9 +56,13 @@ struct ShutdownGuard<'a>(&'a Writer);
 
 impl Drop for ShutdownGuard<'_> {
     fn drop(&mut self) {
-        self.0.lock().has_ended = true;
+        let mut state = self.0.lock();
+        state.has_ended = true;
+        let tasks = std::mem::take(&mut state.tasks);
+        drop(state);
         self.0.wake_compactor.notify_one();
         self.0.written.notify_all();
+        tasks.into_iter().for_each(Waker::wake);
     }
 }
 
@@ -122,10 +126,17 @@ impl Writer {
         Ok(())
     }
 
-    pub(crate) fn poll_stored(&self, context: &Context<'_>, number: u64) -> Poll<()> {
+    pub(crate) fn poll_durable(
+        &self,
+        context: &Context<'_>,
+        number: u64,
+    ) -> Poll<Result<(), NotStored>> {
         let mut state = self.lock();
         if state.stored >= number {
-            return Poll::Ready(());
+            return Poll::Ready(Ok(()));
+        }
+        if state.has_ended {
+            return Poll::Ready(Err(NotStored::Late(state.failure.clone())));
         }
         let waker = context.waker();
         if !state.tasks.iter().any(|known| known.will_wake(waker)) {
@@ -231,6 +242,10 @@ impl Writer {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::task::Wake;
+
     use gossip_core::{Command, Config, Identity, Instant, Key, Node, UnixTime, Value};
 
     use super::*;
@@ -244,6 +259,24 @@ mod tests {
             drop(ShutdownGuard(&writer));
             assert!(matches!(waiting.join(), Ok(Err(NotStored::Late(_)))));
         });
+    }
+
+    #[test]
+    fn a_poll_for_a_batch_that_was_never_stored_ends_with_the_writer() {
+        struct Task(AtomicBool);
+        impl Wake for Task {
+            fn wake(self: Arc<Self>) {
+                self.0.store(true, Ordering::SeqCst);
+            }
+        }
+        let (writer, task) = (Writer::default(), Arc::new(Task(false.into())));
+        let (number, waker) = (writer.append(StoreBatch::default()), task.clone().into());
+        let poll = |number| writer.poll_durable(&Context::from_waker(&waker), number);
+        assert!(poll(number).is_pending());
+        drop(ShutdownGuard(&writer));
+        assert!(task.0.load(Ordering::SeqCst));
+        assert_eq!(poll(number), Poll::Ready(Err(NotStored::Late(None))));
+        assert_eq!(poll(number - 1), Poll::Ready(Ok(())));
     }
 
     /// Simulates a hung disk while the same keys are overwritten until compaction is due.
