@@ -20,6 +20,7 @@ mod coalescing;
 mod driver;
 mod hand_over;
 mod leases;
+mod lock;
 mod map_view;
 mod member_views;
 mod messages;
@@ -42,7 +43,9 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::sync::Arc;
 use core::net::SocketAddr;
+use core::panic::AssertUnwindSafe;
 use core::time::Duration;
+use std::panic::{catch_unwind, resume_unwind};
 
 use crate::adapter::clock::Clock;
 use crate::adapter::durations::Durations;
@@ -121,15 +124,22 @@ impl Host {
         Ok(existed)
     }
 
-    /// Calls `view` with the node locked.
+    /// Calls `view` with the node locked and its time updated, which waits for map reads.
     pub fn read<R>(&self, view: impl FnOnce(&Node) -> R) -> R {
         let mut state = self.lock();
         if state.is_running() {
-            // Views such as phi depend on the time, which the node learns only from its inputs.
             let now = state.now();
-            state.node.handle_timeout(now);
+            match state.node.next_expiry_check() {
+                // The event loop is late, so this read runs the timer that hides expired values.
+                Some(due) if due <= now => state.node.handle_timeout(now),
+                // Views such as phi depend on the time.
+                _ => state.node.set_time(now),
+            }
         }
-        view(&state.node)
+        // A view cannot change the node, so its panic affects only its caller.
+        let result = catch_unwind(AssertUnwindSafe(|| view(&state.node)));
+        drop(state);
+        result.unwrap_or_else(|panic| resume_unwind(panic))
     }
 
     /// Calls `view` in parallel with other such calls. Writers wait until it returns.
@@ -142,7 +152,6 @@ impl Host {
         {
             return view(node);
         }
-        // The event loop is late, so this read runs the timer that hides expired values.
         drop(lease);
         self.read(view)
     }

@@ -520,10 +520,11 @@ pub enum CommandError {
     /// The member is down or has left, or its state has not arrived yet.
     #[error("member {0} is not up: wait until it is, or choose another member")]
     MemberNotUp(NodeId),
-    /// This node has [`MAX_PENDING_MESSAGES`] pending messages, or the message is for this node and
-    /// its topic's queue is full or has no consumer.
+    /// This node has [`MAX_PENDING_MESSAGES`] pending messages, the member or its topic has used
+    /// its share of them, or the message is for this node and its topic's queue is full or has no
+    /// consumer.
     #[error(
-        "too many pending messages (at most {MAX_PENDING_MESSAGES}, or 1024 to this node itself): consume events, and wait until some finish"
+        "too many pending messages (at most {MAX_PENDING_MESSAGES}, half of that for one topic of a member, or 1024 to this node itself): consume events, and wait until some finish"
     )]
     TooManyMessages,
     /// This node was built without direct messages.

@@ -191,7 +191,8 @@ pub enum Event {
         /// The targets that did not answer: they were not up, went down, left or timed out.
         missing: Vec<NodeId>,
     },
-    /// A target refused one of this node's queries because it is overloaded. It is not asked again,
+    /// A target refused one of this node's queries because it is overloaded or has no consumer for
+    /// the topic. It is not asked again,
     /// and [`Event::QueryDone`] lists it as missing. Version 0.2.0 stays silent instead.
     ///
     /// Its handler may have run: a target also refuses a retransmission if it has had to discard

@@ -10,6 +10,7 @@ use core::time::Duration;
 use std::io;
 use std::panic::catch_unwind;
 
+use super::lock::Caller;
 use super::state::{Host, Phase, State};
 use super::waiters::Interest;
 use super::waits::Waiter;
@@ -46,7 +47,8 @@ pub enum Next {
 }
 
 impl Driver {
-    pub(super) fn new(host: Host) -> Self {
+    pub(super) fn new(mut host: Host) -> Self {
+        host.caller = Caller::EventLoop;
         let max_datagram = host.lock().node.max_datagram();
         Self {
             waiter: Waiter::new(&host, Interest::Work),
@@ -202,7 +204,9 @@ impl Driver {
         let lost = store.and_then(|store| store.close());
         let mut state = self.host.lock();
         state.faults.store = lost;
-        state.phase = Phase::Ended(outcome.err().map(Arc::new));
+        let panic = || io::Error::other("a call on one of the node's handles panicked");
+        let error = outcome.err().or_else(|| state.has_panicked.then(panic));
+        state.phase = Phase::Ended(error.map(Arc::new));
         state.waiters.wake(|_| true);
         let state = &mut *state;
         let logger = state.node.logger();

@@ -4,8 +4,10 @@ use alloc::sync::Arc;
 use core::ops::Deref;
 
 use super::state::Host;
+use crate::node::Standing;
 
-/// A [`Host`] that keeps the node running. The node stops when the last clone is dropped.
+/// A [`Host`] that keeps the node running. The node stops when the last clone is dropped, unless
+/// it is leaving.
 #[derive(Clone, Debug)]
 pub struct Owner(Arc<StopOnDrop>);
 
@@ -28,6 +30,10 @@ struct StopOnDrop(Host);
 
 impl Drop for StopOnDrop {
     fn drop(&mut self) {
-        self.0.stop();
+        let mut state = self.0.lock();
+        // The event loop exits by itself when a leave ends, which `leave_timeout` bounds.
+        if !matches!(state.node.standing(), Standing::Leaving | Standing::Left) {
+            state.stop();
+        }
     }
 }

@@ -77,7 +77,7 @@ impl Host {
         let mut deletion = PrefixDeletion::new(prefix);
         let pages = waiter.until(|state| match deletion.delete_page(state) {
             Ok(false) => {
-                // The lock is not fair, so the next page waits for a turn of the event loop.
+                // The event loop may share this thread, so the next page waits for its turn.
                 state.request_turn();
                 Poll::Pending
             }

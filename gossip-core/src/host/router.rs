@@ -9,6 +9,7 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use siphasher::sip::SipHasher13;
 
+use super::leases::Leased;
 use super::waiters::{WaiterId, Waiters};
 use crate::adapter::items::{Answer, Query, QueryOutcome};
 use crate::api::event::Event;
@@ -37,6 +38,10 @@ pub(super) struct Router {
     receivers: BTreeMap<WaiterId, Key>,
     sends: BTreeMap<MessageId, PendingSend>,
     first_id: u64,
+    /// Whether the node's own event queue has lost its consumer.
+    is_queue_closed: bool,
+    /// Whether the consumers of queries have changed since the node last learned their topics.
+    is_served_stale: bool,
 }
 
 #[derive(Debug)]
@@ -78,6 +83,7 @@ impl Router {
     pub(super) fn subscribe(&mut self, node: &mut Node, id: WaiterId) {
         let queue = Events::with_byte_limit(node.event_capacity(), MAX_SUBSCRIPTION_BYTES);
         self.subscriptions.insert(id, queue);
+        self.is_served_stale = true;
         node.divert_events();
     }
 
@@ -89,6 +95,19 @@ impl Router {
     pub(super) fn unsubscribe(&mut self, id: WaiterId) {
         self.subscriptions.remove(&id);
         self.broadcast_topics.remove(&id);
+        self.is_served_stale = true;
+    }
+
+    /// Records that nothing reads the node's own event queue any more.
+    pub(super) fn close_queue(&mut self, node: &mut Node) {
+        (self.is_queue_closed, self.is_served_stale) = (true, true);
+        node.close_message_events();
+    }
+
+    /// The only topics whose queries have a consumer. `None` if one reads all events.
+    fn served_topics(&self) -> Option<BTreeSet<Key>> {
+        let has_subscriber = self.subscriptions.len() > self.broadcast_topics.len();
+        (self.is_queue_closed && !has_subscriber).then(|| self.topics.keys().cloned().collect())
     }
 
     pub(super) fn next_event(&mut self, id: WaiterId) -> Option<Event> {
@@ -120,17 +139,24 @@ impl Router {
 
     pub(super) fn serve(&mut self, node: &mut Node, topic: Key, id: WaiterId) {
         self.topics.entry(topic).or_default().servers.insert(id);
+        self.is_served_stale = true;
         node.divert_events();
     }
 
-    /// Removes a server. The last one of a topic returns its unread queries to the node's queue.
+    /// Removes a server. The last one of a topic returns its unread queries to the node's queue,
+    /// or gives them up if nothing reads that.
     pub(super) fn stop_serving(&mut self, node: &mut Node, topic: &Key, id: WaiterId) {
         let is_last = self.topics.get_mut(topic).is_some_and(|topic| {
             topic.servers.remove(&id);
             topic.servers.is_empty()
         });
         if is_last && let Some(topic) = self.topics.remove(topic) {
+            self.is_served_stale = true;
             for query in topic.queries {
+                if self.is_queue_closed {
+                    node.abandon_request(query.token);
+                    continue;
+                }
                 node.queue_event(Event::Query {
                     from: query.from,
                     token: query.token,
@@ -180,9 +206,15 @@ impl Router {
         self.sends.remove(&message);
     }
 
-    /// Distributes the events that the node has diverted, and wakes their consumers.
-    pub(super) fn route(&mut self, node: &mut Node, waiters: &mut Waiters) {
-        while let Some((message, outcome)) = node.poll_claimed_outcome() {
+    /// Distributes the events that the node has diverted, and wakes their consumers. It borrows
+    /// the node mutably, which waits for map reads, only if there is something to do.
+    pub(super) fn route(&mut self, node: &mut Leased<Node>, waiters: &mut Waiters) {
+        if core::mem::take(&mut self.is_served_stale) && self.is_queue_closed {
+            node.set_served_topics(self.served_topics());
+        }
+        while node.has_claimed_outcome()
+            && let Some((message, outcome)) = node.poll_claimed_outcome()
+        {
             if let Some(send) = self.sends.get_mut(&message) {
                 send.outcome = Some(outcome);
                 waiters.wake_one(send.sender);
@@ -191,7 +223,8 @@ impl Router {
         if !node.is_diverting() {
             return;
         }
-        for event in node.take_diverted() {
+        let events = node.has_diverted().then(|| node.take_diverted());
+        for event in events.into_iter().flatten() {
             let Some(event) = self.claim(event, waiters) else {
                 continue;
             };

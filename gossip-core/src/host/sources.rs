@@ -161,7 +161,7 @@ impl Host {
     /// # Errors
     /// The topic is not a valid key.
     pub fn broadcasts(&self, topic: &str) -> Result<EventSource, KeyError> {
-        let topic = Key::new(topic)?;
+        let topic = Key::parse_short(topic)?;
         let waiter = Waiter::new(self, Interest::Item);
         let state = &mut *self.lock();
         (state.router).subscribe_to_broadcasts(&mut state.node, waiter.id(), topic);

@@ -5,11 +5,13 @@ use alloc::sync::{Arc, Weak};
 use alloc::task::Wake;
 use core::net::SocketAddr;
 use core::ops::{Deref, DerefMut};
-use std::io;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use core::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::MutexGuard;
+use std::{io, thread};
 
 use super::coalescing::Coalescer;
 use super::leases::{Lease, Leased, Readers};
+use super::lock::{Caller, PriorityLock};
 use super::member_views::MemberViews;
 use super::platform::{Network, Storage};
 use super::router::Router;
@@ -25,7 +27,8 @@ use crate::node::Node;
 /// A shared reference to a node. Unlike an [`Owner`](super::Owner), it does not keep it running.
 #[derive(Clone, Debug)]
 pub struct Host {
-    state: Arc<Mutex<State>>,
+    state: Arc<PriorityLock<State>>,
+    pub(super) caller: Caller,
     readers: Arc<Readers<Node>>,
     pub(super) clock: NodeClock,
     local: SocketAddr,
@@ -38,6 +41,10 @@ pub(super) struct NodeClock {
     pub(super) origin: std::time::Instant,
 }
 
+// Handles are unwind safe, and a clock is only read.
+impl UnwindSafe for NodeClock {}
+impl RefUnwindSafe for NodeClock {}
+
 impl NodeClock {
     fn now(&self) -> Instant {
         Instant::from_origin(self.source.now().saturating_duration_since(self.origin))
@@ -49,6 +56,8 @@ pub(super) struct State {
     /// Mutable access waits for the map reads in progress.
     pub(super) node: Leased<Node>,
     pub(super) phase: Phase,
+    /// Whether a panic under the lock may have left the node inconsistent.
+    pub(super) has_panicked: bool,
     pub(super) faults: Faults,
     pub(super) last_turn: Instant,
     pub(super) lag: Durations,
@@ -87,9 +96,10 @@ impl Host {
         router: Router,
     ) -> Self {
         let (node, readers) = Leased::new(node);
-        let state = Arc::new(Mutex::new(State {
+        let state = Arc::new(PriorityLock::new(State {
             node,
             phase: Phase::Running,
+            has_panicked: false,
             faults: Faults::default(),
             last_turn: Instant::ORIGIN,
             lag: Durations::default(),
@@ -105,9 +115,12 @@ impl Host {
             last_wall: None,
         }));
         let waker = Arc::new(TurnWaker(Arc::downgrade(&state)));
-        Guard::new(&state).network.set_waker(waker.into());
+        Guard::new(&state, Caller::Handle)
+            .network
+            .set_waker(waker.into());
         Self {
             state,
+            caller: Caller::Handle,
             readers,
             clock,
             local,
@@ -121,14 +134,14 @@ impl Host {
     }
 
     pub(super) fn lock(&self) -> Guard<'_> {
-        Guard::new(&self.state)
+        Guard::new(&self.state, self.caller)
     }
 
     /// Shared access to the node. Locking it while holding the lease deadlocks.
     pub(super) fn lease(&self) -> Lease<'_, Node> {
         self.readers.current().unwrap_or_else(|| {
-            // Dropping a `Guard` would access the node mutably, and so wait for this lease.
-            let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+            // Dropping a `Guard` may access the node mutably, and so wait for this lease.
+            let mut state = self.state.lock(self.caller);
             self.readers.renew(&mut state.node)
         })
     }
@@ -150,10 +163,12 @@ impl Host {
 
     #[cfg(test)]
     pub(super) fn is_locked(&self) -> bool {
-        matches!(
-            self.state.try_lock(),
-            Err(std::sync::TryLockError::WouldBlock)
-        )
+        self.state.try_lock().is_none()
+    }
+
+    #[cfg(test)]
+    pub(super) fn is_event_loop_waiting(&self) -> bool {
+        self.state.is_event_loop_waiting()
     }
 }
 
@@ -247,30 +262,34 @@ impl State {
 
 /// A waker that makes the event loop run again. The reference is weak because the state owns this
 /// waker.
-struct TurnWaker(Weak<Mutex<State>>);
+struct TurnWaker(Weak<PriorityLock<State>>);
 
 impl Wake for TurnWaker {
     fn wake(self: Arc<Self>) {
         if let Some(state) = self.0.upgrade() {
-            Guard::new(&state).request_turn();
+            Guard::new(&state, Caller::Handle).request_turn();
         }
     }
 }
 
 /// The lock guard of the [`State`]. It routes new events before unlocking, and wakes or drops the
 /// wakers that were removed under the lock only after unlocking.
+///
+/// A panic while it is held stops the node, which must not gossip half-applied state.
 pub(super) struct Guard<'a> {
     // Fields are dropped in this order.
     state: MutexGuard<'a, State>,
     released: Released,
+    /// Whether the lock was taken by a destructor during an unrelated panic.
+    was_panicking: bool,
 }
 
 impl<'a> Guard<'a> {
-    /// Ignores poisoning, so that a panic in a closure passed to `read` affects only its caller.
-    fn new(state: &'a Mutex<State>) -> Self {
+    fn new(state: &'a PriorityLock<State>, caller: Caller) -> Self {
         Self {
-            state: state.lock().unwrap_or_else(PoisonError::into_inner),
+            state: state.lock(caller),
             released: Released::default(),
+            was_panicking: thread::panicking(),
         }
     }
 }
@@ -292,7 +311,12 @@ impl DerefMut for Guard<'_> {
 impl Drop for Guard<'_> {
     fn drop(&mut self) {
         let state = &mut *self.state;
-        state.router.route(&mut state.node, &mut state.waiters);
+        if thread::panicking() && !self.was_panicking {
+            state.has_panicked = true;
+            state.stop();
+        } else {
+            state.router.route(&mut state.node, &mut state.waiters);
+        }
         self.released = state.waiters.take_released();
     }
 }

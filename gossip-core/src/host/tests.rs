@@ -3,7 +3,9 @@
 mod reads;
 
 mod coalescing;
+mod failures;
 mod pump;
+mod queries;
 
 use alloc::vec::Vec;
 use core::cell::Cell;
@@ -88,7 +90,7 @@ impl Storage for FullDisk {
     fn wait(&self, _: u64, _: Duration) -> Option<()> {
         None
     }
-    fn poll_stored(&self, _: &Context<'_>, _: u64) -> Poll<()> {
+    fn poll_stored(&self, _: &Context<'_>, _: u64) -> Poll<Option<()>> {
         Poll::Pending
     }
     fn failure(&self) -> Option<String> {

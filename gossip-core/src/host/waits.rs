@@ -105,7 +105,8 @@ impl EventStream {
 
 impl Drop for EventStream {
     fn drop(&mut self) {
-        self.owner.lock().node.close_message_events();
+        let state = &mut *self.owner.lock();
+        state.router.close_queue(&mut state.node);
     }
 }
 

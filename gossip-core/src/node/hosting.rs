@@ -1,6 +1,7 @@
 //! What the [host](crate::host) needs from a node, beyond its public API, in order to serve several
 //! consumers. Each method is one operation: none hands out a component.
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use super::machine::Node;
@@ -8,7 +9,7 @@ use crate::api::event::Event;
 use crate::api::message::{MessageId, SendFailure};
 use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, Value};
-use crate::base::query_id::QueryId;
+use crate::base::query_id::{AnswerToken, QueryId};
 use crate::base::time::{Instant, UnixTime};
 use crate::context::Timer;
 pub(crate) use crate::model::replica::MAX_CHANGED_KEYS;
@@ -30,6 +31,10 @@ impl Node {
 
     pub(crate) const fn is_diverting(&self) -> bool {
         self.diverted.is_some()
+    }
+
+    pub(crate) fn has_diverted(&self) -> bool {
+        self.diverted.as_ref().is_some_and(|it| !it.is_empty())
     }
 
     /// Queues new events directly again.
@@ -80,6 +85,17 @@ impl Node {
         (deltas, self.atomic_batches())
     }
 
+    /// Moves the time that views see forward. It runs no timer, and leaves the detection of a pause
+    /// to the next input.
+    pub(crate) fn set_time(&mut self, now: Instant) {
+        self.env.now = self.env.now.max(now);
+    }
+
+    #[cfg(test)]
+    pub(crate) const fn time(&self) -> Instant {
+        self.env.now
+    }
+
     /// What the node takes the wall clock to read at `now`.
     pub(crate) fn wall_at(&self, now: Instant) -> UnixTime {
         self.env.clock.wall(now)
@@ -93,6 +109,16 @@ impl Node {
     /// Ends an open query without an event.
     pub(crate) fn cancel_query(&mut self, id: QueryId) {
         self.queries.requester.cancel(&mut self.effects, id);
+    }
+
+    /// Refuses the queries of all other topics. `None` accepts every topic.
+    pub(crate) fn set_served_topics(&mut self, topics: Option<BTreeSet<Key>>) {
+        self.queries.responder.set_served(topics);
+    }
+
+    /// Gives up an incoming query that no consumer will read.
+    pub(crate) fn abandon_request(&mut self, token: AnswerToken) {
+        self.queries.responder.abandon(token);
     }
 }
 
@@ -151,6 +177,10 @@ impl Node {
     /// Ends the claim on a message that was refused.
     pub(crate) fn release_outcome(&mut self, message: MessageId) {
         self.direct.sender.unclaim(message);
+    }
+
+    pub(crate) fn has_claimed_outcome(&self) -> bool {
+        self.direct.sender.has_claimed()
     }
 
     pub(crate) fn poll_claimed_outcome(&mut self) -> Option<(MessageId, Result<(), SendFailure>)> {

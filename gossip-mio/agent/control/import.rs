@@ -5,7 +5,6 @@
 use std::collections::HashMap;
 use std::io::BufRead;
 use std::sync::{MutexGuard, TryLockError};
-use std::thread;
 use std::time::{Duration, Instant};
 
 use gossip_mio::gossip_core::map::{CapacityForecast, Reading};
@@ -19,12 +18,6 @@ use crate::base::records::{Expiry, Record, RecordLine, RecordReader};
 use crate::http::refusal::{Refusal, wrong};
 use crate::output::json::timed;
 use crate::output::map;
-
-/// The number of keys between two pauses.
-const KEYS_PER_PAUSE: usize = 256;
-
-/// The node's lock is not fair, so a loop that never pauses could keep the event loop waiting.
-const PAUSE: Duration = Duration::from_micros(200);
 
 /// The minimum time between two progress reports.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
@@ -137,9 +130,6 @@ impl Control {
                 Refusal::from(error).at_line(line).after(&context)
             })?;
             written += 1;
-            if written.is_multiple_of(KEYS_PER_PAUSE) {
-                thread::sleep(PAUSE);
-            }
             if reported.elapsed() >= PROGRESS_INTERVAL {
                 reported = Instant::now();
                 report(json!({ "done": written, "total": total }));

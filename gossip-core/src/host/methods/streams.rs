@@ -102,7 +102,8 @@ macro_rules! stream_methods {
         /// Respond to each with [`Handle::answer`].
         ///
         /// If there are several receivers for a topic, each query goes to one of them. When the
-        /// last is dropped, unread and later queries go to [`Events`] again.
+        /// last is dropped, unread and later queries go to [`Events`] again. Once that is
+        /// dropped, the node refuses topics that have neither a receiver nor a subscription.
         ///
         /// # Errors
         /// The topic is not a valid key.

@@ -181,3 +181,40 @@ fn a_write_follows_a_clock_step_within_the_same_millisecond() {
         assert_eq!(stamp.time(), wall().into());
     }
 }
+
+#[test]
+fn calls_that_change_nothing_keep_the_leases() {
+    let (host, _driver) = bootstrapped(CLOCK);
+    let _subscription = host.subscribe();
+    get(&host, "k");
+    assert!(host.is_running() && host.check_ready().is_ok());
+    let _ = (host.faults(), host.lag(), host.last_turn());
+    assert!(host.has_lease());
+}
+
+#[test]
+fn a_read_sees_the_current_time_and_leaves_the_timers_to_the_event_loop() {
+    let (host, _driver) = bootstrapped(CLOCK);
+    let due = host.read(Node::poll_timeout).unwrap();
+    ELAPSED.set(ELAPSED.get() + due.saturating_since(host.now()));
+    assert_eq!(host.read(Node::poll_timeout), Some(due));
+    assert_eq!(host.read(Node::time), due);
+}
+
+#[test]
+fn a_waiting_event_loop_goes_before_later_calls() {
+    let (host, mut driver) = bootstrapped(CLOCK);
+    for _ in 0..10 {
+        let mut state = host.lock();
+        state.request_turn();
+        thread::scope(|scope| {
+            scope.spawn(|| driver.begin_turn());
+            let started = std::time::Instant::now();
+            while !host.is_event_loop_waiting() && started.elapsed() < HANG_TIMEOUT {
+                thread::yield_now();
+            }
+            drop(state);
+            assert!(!host.lock().needs_turn);
+        });
+    }
+}

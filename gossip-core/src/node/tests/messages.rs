@@ -286,7 +286,7 @@ fn the_capabilities_do_not_count_against_max_state() {
 fn pending_messages_are_bounded_and_all_fail_when_the_node_leaves() {
     let [mut node, peer] = pair();
     let to = peer.id();
-    for number in (0..).take(MAX_PENDING_MESSAGES) {
+    for number in (0..).take(MAX_PENDING_MESSAGES / 2) {
         node.handle_command(at(FORMED), acked(number, to)).unwrap();
     }
     let refused = node.handle_command(at(FORMED), acked(0, to));
@@ -297,8 +297,31 @@ fn pending_messages_are_bounded_and_all_fail_when_the_node_leaves() {
     assert_eq!(outcomes(&events(&mut node)), [], "half the timeout remains");
     node.handle_timeout(at(FORMED + 500));
     let outcomes = outcomes(&events(&mut node));
-    assert_eq!(outcomes.len(), MAX_PENDING_MESSAGES);
+    assert_eq!(outcomes.len(), MAX_PENDING_MESSAGES / 2);
     assert!(outcomes.iter().all(|(_, it)| *it == Err(SendFailure::Left)));
+}
+
+#[test]
+fn a_stalled_member_or_topic_leaves_capacity_for_the_others() {
+    let mut nodes = [
+        node_with("a", 1, |_| {}),
+        node_with_seed("b", 2, 1),
+        node_with_seed("c", 3, 1),
+    ];
+    play(&mut nodes, 0, FORMED);
+    let [mut node, b, c] = nodes;
+    let fill = |node: &mut Node, now, to: &Node, topic| {
+        let send = acked_on(Key::new(topic).unwrap(), 0, to.id());
+        (0..)
+            .take_while(|_| node.handle_command(at(now), send.clone()).is_ok())
+            .count()
+    };
+    let flows = [(&b, "stalled"), (&b, "other"), (&c, "stalled")];
+    let accepted = flows.map(|(to, topic)| fill(&mut node, FORMED, to, topic));
+    assert_eq!(accepted, [8192, 2731, 2731]);
+    node.handle_timeout(at(FORMED + 2000));
+    events(&mut node);
+    assert_eq!(fill(&mut node, FORMED + 2000, &b, "stalled"), 8192);
 }
 
 #[test]
@@ -400,7 +423,7 @@ fn an_overloaded_responder_refuses_a_query_if_the_requester_understands_that() {
         let [a, b] = number.to_le_bytes();
         let mut body = Vec::new();
         crate::base::codec::append(&mut body, &sender);
-        body.extend([11, a, b, 0, 0, 0, 0, 100, 1, b'q']);
+        body.extend([11, a, b, 0, 0, 0, 0, 100, 3, b'j', b'o', b'b']);
         framed(&body)
     };
     for number in 0..1024 {

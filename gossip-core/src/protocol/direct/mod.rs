@@ -6,6 +6,7 @@
 //! | Module | Responsibility |
 //! |---|---|
 //! | [`sender`] | All outgoing messages: limits, deadlines, pacing and outcomes |
+//! | [`shares`] | The part of the limit that one member or topic may use |
 //! | [`channel`] | The messages to one member: session, numbering and retransmission |
 //! | [`stalls`] | The messages that one member has refused, and their backoff |
 //! | [`inbox`] | Incoming messages: sessions, delivery and receipts |
@@ -27,6 +28,7 @@ mod channel;
 mod inbox;
 mod output;
 mod sender;
+mod shares;
 mod stalls;
 mod window;
 

@@ -9,6 +9,7 @@ use rand_core::Rng;
 use super::channel::{Channel, Step};
 use super::inbox::Inbox;
 use super::output::transmit;
+use super::shares::Shares;
 use crate::api::command::CommandError;
 use crate::api::event::Event;
 use crate::api::message::{MAX_PENDING_MESSAGES, MessageId, SendFailure};
@@ -55,6 +56,7 @@ pub(crate) struct Sender {
     /// The number of messages accepted or refused so far. It exceeds every message number used.
     next_serial: u64,
     pending: BTreeMap<u64, Pending>,
+    shares: Shares,
     /// The deadline and serial number of each pending message.
     deadlines: BTreeSet<(Instant, u64)>,
     channels: BTreeMap<NodeId, Channel>,
@@ -146,9 +148,9 @@ impl Sender {
         }
         let generation = check_receiver(members, to)?;
         let is_local = to == env.own_id;
-        if self.pending.len().saturating_add(self.outcomes.len()) >= MAX_PENDING_MESSAGES
-            || is_local && !inbox.has_capacity(&topic)
-        {
+        let used = self.pending.len().saturating_add(self.outcomes.len());
+        let free = MAX_PENDING_MESSAGES.saturating_sub(used);
+        if !self.shares.admits(to, &topic, free) || is_local && !inbox.has_capacity(&topic) {
             return Err(CommandError::TooManyMessages);
         }
         count(&mut effects.metrics.messages_sent);
@@ -163,6 +165,7 @@ impl Sender {
         self.next_serial = serial.saturating_add(1);
         let timeout = ack.map_or(BEST_EFFORT_TIMEOUT, |(_, it)| it.min(MAX_MESSAGE_TIMEOUT));
         let deadline = env.now.saturating_add(timeout);
+        self.shares.add(to, &topic);
         let pending = Pending {
             to,
             topic,
@@ -346,6 +349,7 @@ impl Sender {
         outcome: Result<(), SendFailure>,
     ) -> Option<NodeId> {
         let message = self.pending.remove(&serial)?;
+        self.shares.remove(message.to, &message.topic);
         self.deadlines.remove(&(message.deadline, serial));
         if let Some(channel) = self.channels.get_mut(&message.to) {
             channel.remove(&message.topic, serial, message.number);
@@ -424,6 +428,11 @@ impl Sender {
     #[cfg(feature = "std")]
     pub(crate) fn unclaim(&mut self, id: MessageId) {
         self.claimed.remove(&id);
+    }
+
+    #[cfg(feature = "std")]
+    pub(crate) const fn has_claimed(&self) -> bool {
+        !self.claimed_outcomes.is_empty()
     }
 
     #[cfg(feature = "std")]

@@ -98,11 +98,12 @@ impl Queries {
         let Source { address, sender } = source;
         self.deferred.remove(sender, request.ticket);
         let ticket = request.ticket;
-        if !self.responder.admit(env, sender, ticket)
+        if !self.responder.admit(env, sender, &request)
             || self.responder.has_lost_answer(env.now, sender, ticket)
         {
             log_limited!(warn, effects.logger, env.now, "message",
-                "refused a query because too many are open", peer = %sender.id);
+                "refused a query because too many are open or its topic has no consumer",
+                peer = %sender.id, topic = %request.name);
             count(&mut effects.metrics.questions_refused);
             // An older requester would count the refusal as an unknown message.
             let record = members.table.get(sender.id);

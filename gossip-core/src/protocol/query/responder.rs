@@ -5,9 +5,10 @@
 //! the request a little later, when no duplicate can still be in flight.
 //!
 //! Under load, requests that have expired or whose answer has been sent are *retired*: only their
-//! tickets are kept. An answer that waits to be sent is neither retired nor evicted.
+//! tickets are kept. An answer that waits to be sent is neither retired nor evicted. If that frees no
+//! slot, a request displaces an unanswered one of a busier topic or requester.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -42,6 +43,8 @@ pub(crate) struct Responder {
     retired: BTreeMap<(NodeId, Ticket), Instant>,
     /// When an answer was last given or requested again.
     answered_at: Option<Instant>,
+    /// The only topics that have a consumer. `None` if the application reads all queries.
+    served: Option<BTreeSet<Key>>,
 }
 
 #[derive(Debug)]
@@ -50,6 +53,7 @@ struct ReceivedRequest {
     requester: Origin,
     address: SocketAddr,
     ticket: Ticket,
+    topic: Key,
     /// The size of its topic and payload, in bytes.
     size: usize,
     /// The deadline for the answer.
@@ -67,7 +71,7 @@ enum AnswerState {
     Unsent(Value),
     /// The answer has been sent, and is kept for retransmissions.
     Cached(Value),
-    /// The answer has been evicted or has expired.
+    /// The answer has been evicted or has expired, or there will be none.
     Dropped,
 }
 
@@ -92,15 +96,27 @@ pub(crate) struct Reply {
 }
 
 impl Responder {
-    /// Makes room for a request if it is new. Returns `false` if this node is overloaded.
-    pub(crate) fn admit(&mut self, env: &Env, requester: Origin, ticket: Ticket) -> bool {
-        if self.deadline(requester, ticket).is_some() {
+    /// Makes room for a request if it is new. Returns `false` if this node is overloaded, or the
+    /// topic has no consumer.
+    pub(crate) fn admit(
+        &mut self,
+        env: &Env,
+        requester: Origin,
+        incoming: &QueryRequest<'_>,
+    ) -> bool {
+        if self.deadline(requester, incoming.ticket).is_some() {
             return true;
+        }
+        let topic = &incoming.name;
+        if self.served.as_ref().is_some_and(|it| !it.contains(topic)) {
+            return false;
         }
         self.forget(env);
         if self.requests.len() >= MAX_REMEMBERED_REQUESTS
             && self.retired.len() < MAX_RETIRED_REQUESTS
-            && let Some(oldest) = self.next_to_retire()
+            && let Some(oldest) = self
+                .next_to_retire()
+                .or_else(|| self.next_to_displace(requester.id, topic))
         {
             let request = self.requests.remove(oldest);
             self.retired
@@ -114,6 +130,49 @@ impl Responder {
         let answers = || self.requests.iter().map(|request| &request.answer);
         (answers().position(|answer| *answer == AnswerState::Dropped))
             .or_else(|| answers().position(|answer| matches!(answer, AnswerState::Cached(_))))
+    }
+
+    /// The oldest unanswered request with the highest load, if a new request of this requester and
+    /// topic would have a lower one (rule Q7). The load of a request is the number of requests of
+    /// its requester plus the number of its topic.
+    fn next_to_displace(&self, requester: NodeId, topic: &Key) -> Option<usize> {
+        let (mut requesters, mut topics) = (BTreeMap::new(), BTreeMap::new());
+        let tracked = self.requests.iter().map(|it| (it.requester.id, &it.topic));
+        for (requester, topic) in tracked.chain([(requester, topic)]) {
+            for count in [
+                requesters.entry(requester).or_insert(0_usize),
+                topics.entry(topic).or_insert(0),
+            ] {
+                *count = count.saturating_add(1);
+            }
+        }
+        let load = |requester, topic| {
+            Some(
+                requesters
+                    .get(&requester)?
+                    .saturating_add(*topics.get(topic)?),
+            )
+        };
+        let requests = self.requests.iter().enumerate().rev();
+        let (index, highest) = requests
+            .filter(|(_, it)| it.answer == AnswerState::Awaited)
+            .map(|(index, it)| (index, load(it.requester.id, &it.topic)))
+            .max_by_key(|(_, load)| *load)?;
+        (highest > load(requester, topic)).then_some(index)
+    }
+
+    /// Admits new requests only for these topics, or for all if `None`.
+    #[cfg(feature = "std")]
+    pub(crate) fn set_served(&mut self, topics: Option<BTreeSet<Key>>) {
+        self.served = topics;
+    }
+
+    /// Gives up a request that the application will never see. Its retransmission is refused.
+    #[cfg(feature = "std")]
+    pub(crate) fn abandon(&mut self, token: AnswerToken) {
+        if let Some(request) = self.requests.iter_mut().find(|it| it.awaits(token)) {
+            request.answer = AnswerState::Dropped;
+        }
     }
 
     /// Whether a request is still open but its answer has been evicted or retired.
@@ -153,6 +212,7 @@ impl Responder {
             requester,
             address,
             ticket: incoming.ticket,
+            topic: incoming.name.clone(),
             size: incoming
                 .name
                 .as_str()
@@ -177,7 +237,7 @@ impl Responder {
     /// Records the application's answer.
     ///
     /// # Errors
-    /// [`CommandError::QuestionOver`] if the query has timed out or was already answered, and
+    /// [`CommandError::QuestionOver`] if the query has timed out, was displaced or was answered, and
     /// [`CommandError::EntryTooLarge`] if the answer does not fit a datagram.
     pub(crate) fn answer(
         &mut self,
@@ -189,10 +249,7 @@ impl Responder {
         if size > limit {
             return Err(CommandError::EntryTooLarge { size, limit });
         }
-        let is_open = |request: &&mut ReceivedRequest| {
-            let is_match = request.requester.id == token.asker && request.ticket == token.ticket;
-            is_match && request.answer == AnswerState::Awaited && env.now < request.until
-        };
+        let is_open = |it: &&mut ReceivedRequest| it.awaits(token) && env.now < it.until;
         let request = self.requests.iter_mut().find(is_open);
         let request = request.ok_or(CommandError::QuestionOver)?;
         request.answer = AnswerState::Unsent(payload);
@@ -319,6 +376,12 @@ impl ReceivedRequest {
     /// Whether this request has this ticket and comes from this member, in any of its generations.
     fn is(&self, requester: Origin, ticket: Ticket) -> bool {
         self.requester.id == requester.id && self.ticket == ticket
+    }
+
+    /// Whether this is the request of `token`, and is unanswered.
+    fn awaits(&self, token: AnswerToken) -> bool {
+        let is_match = self.requester.id == token.asker && self.ticket == token.ticket;
+        is_match && self.answer == AnswerState::Awaited
     }
 
     fn awaits_proof(&self, address: SocketAddr, requester: Origin) -> bool {

@@ -360,7 +360,7 @@ fn flood(responder: &mut Responder, context: &mut Context) -> usize {
             payload: b"",
         };
         let (env, effects) = (&context.env, &mut context.effects);
-        let is_admitted = responder.admit(env, requester, incoming.ticket);
+        let is_admitted = responder.admit(env, requester, &incoming);
         if is_admitted {
             responder.on_request(env, effects, address(1), requester, incoming);
         }
@@ -424,4 +424,53 @@ fn remembered_requests_are_bounded() {
         requests(&mut context).is_empty(),
         "a retired request is still a duplicate"
     );
+}
+
+/// Offers request `number` of a member. Returns its token if it is admitted.
+fn offer(
+    responder: &mut Responder,
+    context: &mut Context,
+    (member, topic, number): (u64, &str, u16),
+) -> Option<AnswerToken> {
+    let requester = Origin {
+        id: NodeId::from_u64(member),
+        generation: generation(),
+    };
+    let [a, b] = number.to_le_bytes();
+    let incoming = QueryRequest {
+        ticket: Ticket([a, b, 0, 0, 0, 0]),
+        left: 1000,
+        name: key(topic),
+        payload: b"",
+    };
+    let (env, effects) = (&context.env, &mut context.effects);
+    if responder.admit(env, requester, &incoming) {
+        responder.on_request(env, effects, address(1), requester, incoming);
+    }
+    requests(context).pop()
+}
+
+#[test]
+fn one_topic_or_requester_cannot_block_the_others() {
+    // The numbers of requesters and of topics in the flood, and the request that follows it.
+    for (members, topics, next) in [
+        (4, 1, (0, "health", 2000)),
+        (1024, 1, (0, "health", 2000)),
+        (1, 1, (9, "t0", 2000)),
+        (1, 1024, (9, "health", 2000)),
+    ] {
+        let (mut context, mut responder) = (context(|_| ()), Responder::default());
+        let mut flood = |n: u16| {
+            let topic = std::format!("t{}", n % topics);
+            let request = (u64::from(n % members), &*topic, n);
+            offer(&mut responder, &mut context, request)
+        };
+        let tokens: Vec<_> = (0..1024).map(|n| flood(n).unwrap()).collect();
+        assert_eq!(flood(1024), None, "a flood does not displace itself");
+        let token = offer(&mut responder, &mut context, next).unwrap();
+        let mut answer = |token| responder.answer(&context.env, token, value("")).is_ok();
+        assert!(answer(token) && !answer(tokens[0]) && answer(tokens[1]));
+        let repeated = offer(&mut responder, &mut context, (0, "t0", 0));
+        assert_eq!(repeated, None, "a displaced request is not emitted again");
+    }
 }
