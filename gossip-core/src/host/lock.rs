@@ -14,8 +14,8 @@ pub(super) enum Caller {
     Handle,
 }
 
-/// See the [module](self). It ignores poisoning, because [`Guard`](super::state::Guard) stops the
-/// node after a panic, and handles must still be able to learn that.
+/// See the [module](self). It ignores poisoning, because a panic under the lock stops the node,
+/// and handles must still be able to learn that.
 #[derive(Debug)]
 pub(super) struct PriorityLock<T> {
     value: Mutex<T>,

@@ -96,6 +96,7 @@ fn a_write_during_an_event_loop_iteration_schedules_another_even_after_a_read() 
     driver.begin_turn();
     host.command(put()).unwrap();
     ELAPSED.set(ELAPSED.get() + COALESCING_PERIOD);
-    host.read(|_| ());
+    // A read does this when the timer that hides expired values is overdue.
+    host.lock().node.handle_timeout(host.now());
     assert_eq!(driver.end_turn(), Next::Wait(Some(COALESCING_PERIOD)));
 }

@@ -189,8 +189,10 @@ fn left_while_blocked() -> (Owner, Scripted, Pump) {
     transport.script().flush = Poll::Pending;
     timeout(&mut pump);
     host.command(Command::Leave).unwrap();
+    let mut wait = Duration::ZERO;
     while host.read(Node::standing) != crate::node::Standing::Left {
-        ELAPSED.set(ELAPSED.get() + timeout(&mut pump));
+        ELAPSED.set(ELAPSED.get() + wait);
+        wait = timeout(&mut pump);
     }
     (host, transport, pump)
 }

@@ -318,7 +318,7 @@ fn a_stalled_member_or_topic_leaves_capacity_for_the_others() {
     };
     let flows = [(&b, "stalled"), (&b, "other"), (&c, "stalled")];
     let accepted = flows.map(|(to, topic)| fill(&mut node, FORMED, to, topic));
-    assert_eq!(accepted, [8192, 2731, 2731]);
+    assert_eq!(accepted, [8192, 2048, 3072]);
     node.handle_timeout(at(FORMED + 2000));
     events(&mut node);
     assert_eq!(fill(&mut node, FORMED + 2000, &b, "stalled"), 8192);
