@@ -1,7 +1,8 @@
 //! The readiness of sockets, which each adapter supplies from its runtime.
 //!
 //! Implement [`Reactor`] and pass it to [`Builder::reactor`](crate::Builder::reactor), and the node
-//! has the built-in UDP, TCP and TLS transports.
+//! has the built-in UDP, TCP and TLS transports. `conformance/tokio-adapter` in the repository is a
+//! complete example.
 //!
 //! Every `poll_*` method either does its I/O or stores the context's waker for that socket and
 //! direction. A socket that is known not to be ready costs no system call. A waker is woken only
@@ -21,7 +22,12 @@ pub trait Reactor: Debug + Send + Sync {
     fn udp(&self, socket: UdpSocket) -> io::Result<Box<dyn DatagramSocket>>;
     /// Registers a listener.
     fn listener(&self, listener: TcpListener) -> io::Result<Box<dyn Listener>>;
-    /// Registers an accepted stream, or one that is [connecting](start_connect).
+    /// Registers an accepted stream, or one that is [connecting](start_connect). It is called from
+    /// the event loop.
+    ///
+    /// An accepted stream should count as readable and writable until it first returns
+    /// `WouldBlock`. If it waits for the runtime's next poll, a connection flood can displace it
+    /// before its first bytes are read.
     fn stream(&self, stream: TcpStream) -> io::Result<Box<dyn Stream>>;
 }
 
@@ -37,6 +43,9 @@ pub enum Direction {
 /// A registered UDP socket.
 pub trait DatagramSocket: Debug + Send {
     /// Runs `operation` when the socket is ready, until its result is not `WouldBlock`.
+    ///
+    /// If a write is `Pending`, the transport tries it once more on [`socket`](Self::socket). To
+    /// simulate a full socket, store the waker and return a `WouldBlock` error instead.
     fn poll_io(
         &mut self,
         cx: &mut Context<'_>,
@@ -50,8 +59,8 @@ pub trait DatagramSocket: Debug + Send {
         buffer: &mut [u8],
     ) -> Poll<io::Result<(usize, SocketAddr)>>;
     /// Records that a short `recvmmsg` has emptied the socket, which saves the call that would
-    /// return `WouldBlock`.
-    fn mark_drained(&mut self);
+    /// return `WouldBlock`. It is an optimisation: by default, it does nothing.
+    fn mark_drained(&mut self) {}
     /// The socket, for options and for sending regardless of readiness.
     fn socket(&self) -> SockRef<'_>;
 }
