@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use conformance::sim::network::Delay;
-use conformance::sim::{Action, HostId, Time, World};
+use conformance::sim::{Action, HostId, Time, WallClock, World};
 use conformance::suite::{self, Ability, Adapter, NoEvent, Spec, StartError};
 use gossip_core::{Command, CommandError, Event, Node, Standing};
 
@@ -20,6 +20,7 @@ struct State {
     world: World,
     events: BTreeMap<HostId, VecDeque<Event>>,
     addresses: BTreeMap<SocketAddr, HostId>,
+    wall_set_at: Time,
 }
 
 impl Default for Simulated {
@@ -32,6 +33,7 @@ impl Default for Simulated {
             world,
             events: BTreeMap::new(),
             addresses: BTreeMap::new(),
+            wall_set_at: Time::START,
         })))
     }
 }
@@ -49,9 +51,21 @@ impl State {
     }
 
     fn advance(&mut self, until: Time) {
-        while let Some(step) = self.world.step(until) {
-            self.collect(step.host);
+        while self.step(until) {}
+    }
+
+    /// Runs the next step, if there is one before `until`.
+    fn step(&mut self, until: Time) -> bool {
+        // The world passes a wall clock to its node only when it is set, but a case can also change
+        // the node's copy with a command.
+        if self.world.now().since(self.wall_set_at) >= Duration::from_secs(1) {
+            self.wall_set_at = self.world.now();
+            for host in self.addresses.clone().into_values() {
+                self.perform(Action::SetClock(host, WallClock::default()));
+            }
         }
+        let step = self.world.step(until);
+        step.map(|step| self.collect(step.host)).is_some()
     }
 
     /// The node at a host, unless it has stopped.
@@ -182,10 +196,9 @@ impl suite::Events for Events {
             if state.node(*host).is_none() {
                 return Err(NoEvent::Ended);
             }
-            let Some(step) = state.world.step(until) else {
+            if !state.step(until) {
                 return Err(NoEvent::Yet);
-            };
-            state.collect(step.host);
+            }
         }
     }
 }

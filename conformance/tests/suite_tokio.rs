@@ -1,5 +1,4 @@
-//! Runs the adapter suite against the tokio example of `gossip-core`, to show that a third-party
-//! adapter can pass it.
+//! Runs the adapter suite against the tokio example of `gossip-core`, which drives a bare `Node`.
 
 #[path = "../../gossip-core/examples/tokio_udp.rs"]
 #[expect(dead_code, reason = "its main is not called here")]

@@ -12,7 +12,7 @@ use std::io::ErrorKind;
 use std::net::UdpSocket;
 use std::time::{Duration, Instant as Clock, SystemTime};
 
-use gossip_core::{Config, Identity, Instant, Node};
+use gossip_core::{Command, Config, Identity, Instant, Node};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut arguments = std::env::args().skip(1);
@@ -31,6 +31,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut out = vec![0; node.max_datagram()];
     // One extra byte, so that oversized datagrams are detected.
     let mut input = vec![0; node.max_datagram() + 1];
+    let mut wall_set_at = now();
 
     loop {
         // Drain the outputs of the last input.
@@ -55,6 +56,13 @@ fn main() -> Result<(), Box<dyn Error>> {
             }
             Err(error) if is_fatal(error.kind()) => return Err(error.into()),
             Err(_) => {}
+        }
+        // The wall clock can be stepped, and keeps running while the machine is suspended.
+        if now().saturating_since(wall_set_at) >= Duration::from_secs(1) {
+            wall_set_at = now();
+            let wall = SystemTime::now().into();
+            // Fails only if the node is leaving, when it needs no clock.
+            let _ = node.handle_command(wall_set_at, Command::SetWallClock { wall });
         }
         node.handle_timeout(now());
     }

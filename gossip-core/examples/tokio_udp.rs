@@ -1,5 +1,5 @@
-//! A node in a tokio program: `tokio_udp NAME BIND [SEED…]`. [`run`] is a complete adapter that
-//! passes the suite in `conformance`.
+//! A node in a tokio program: `tokio_udp NAME BIND [SEED…]`. [`run`] drives a bare `Node`, and
+//! passes the suite in `conformance`. For a handle, TCP and TLS, use `gossip_net::Builder` instead.
 
 use std::error::Error;
 use std::net::SocketAddr;

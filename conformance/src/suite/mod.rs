@@ -20,7 +20,8 @@
 //! generous timeout, and a failure names that condition. Cases that measure this process run alone.
 //!
 //! An adapter that offers the built-in transports calls [`run_variants`] instead, and applies the
-//! [`Setup`] to each node.
+//! [`Setup`] to each node. If it is built on `gossip_net::Builder`, it needs none of the traits:
+//! `NetAdapter` (feature `service`) implements them from one function that starts a node.
 
 mod adapter;
 mod calls;
@@ -30,9 +31,13 @@ mod certificates;
 mod former_names;
 mod garbage;
 mod machine;
+#[cfg(feature = "service")]
+mod net_adapter;
 mod order;
 mod setup;
 mod stage;
+#[cfg(feature = "service")]
+mod valve;
 
 use core::fmt;
 use core::time::Duration;
@@ -47,9 +52,13 @@ pub use adapter::{
 };
 pub use calls::{Boxed, Calls, GetCalls, Items, NO_CALLS, block_on};
 pub use cases::cases;
+#[cfg(feature = "service")]
+pub use net_adapter::{NetAdapter, NetHandle, StartNode};
 pub use setup::{Setup, Variant};
 pub use stage::Failure;
 use stage::{Check, Stage};
+#[cfg(feature = "service")]
+pub use valve::Valve;
 
 /// The default timeout of each wait. It is generous, to allow for a heavily loaded host.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -111,7 +120,7 @@ impl<A: Adapter> Case<A> {
     /// Runs the case against an adapter. `timeout` applies to each wait.
     pub fn run(&self, adapter: A, timeout: Duration) -> Outcome {
         static MACHINE: RwLock<()> = RwLock::new(());
-        if let Some(reason) = self.lacking(&adapter) {
+        if let Some(reason) = self.skip_reason(&adapter) {
             return Outcome::Skipped(reason);
         }
         // The lock guards no data, so poisoning by a failed case is harmless.
@@ -131,7 +140,8 @@ impl<A: Adapter> Case<A> {
         }
     }
 
-    fn lacking(&self, adapter: &A) -> Option<&'static str> {
+    /// The reason why the case is skipped for an adapter, or `None` if it runs.
+    pub fn skip_reason(&self, adapter: &A) -> Option<&'static str> {
         let lacks = adapter.lacks();
         let lacking = lacks
             .iter()
@@ -189,7 +199,10 @@ pub fn run<A: Adapter>(make: Make<A>) -> ! {
 pub fn run_each<A: Adapter, const N: usize>(adapters: [(&str, Make<A>); N]) -> ! {
     let arguments = arguments();
     let each = |(prefix, make)| cases().into_iter().map(move |case| (prefix, make, case));
-    let selected = adapters.into_iter().flat_map(each);
+    let mut selected: Vec<_> = adapters.into_iter().flat_map(each).collect();
+    // A case that runs alone waits for all others to end, so these come last.
+    selected.sort_by_key(|(_, _, case)| case.concurrency == Concurrency::Alone);
+    let selected = selected.into_iter();
     let trials = selected.map(|(prefix, make, case)| trial(&arguments, prefix, case, make));
     libtest_mimic::run(&arguments, trials.collect()).exit()
 }
@@ -214,7 +227,7 @@ pub fn run_variants<A: Adapter>(variants: &[Variant], make: fn(Setup) -> A) -> !
         let make = move || make(Setup::new(variant));
         let is_long = variant != Variant::Udp && !SMOKE_CASES.contains(&case.test_name);
         // An unsupported case is listed as ignored too, but `--ignored` must not run it.
-        if case.lacking(&make()).is_some() && (is_long || arguments.ignored) {
+        if case.skip_reason(&make()).is_some() && (is_long || arguments.ignored) {
             return None;
         }
         let trial = trial(&arguments, variant.prefix(), case, make);
@@ -238,7 +251,7 @@ fn trial<A: Adapter>(
     make: impl Fn() -> A + Send + 'static,
 ) -> Trial {
     let name = former_names::listed_name(arguments, prefix, case.test_name);
-    let skipped = case.lacking(&make());
+    let skipped = case.skip_reason(&make());
     if let (Some(reason), false) = (skipped, arguments.list) {
         println!("{name} is skipped: {reason}");
     }

@@ -111,7 +111,9 @@ impl Adapter for Blocking {
         let local = socket.local_addr()?;
         let identity = Identity::new(&spec.name, local)?;
         let mut seed = [0; 32];
-        getrandom::fill(&mut seed).unwrap();
+        if defect != Some(Defect::HasFixedRandomBytes) {
+            getrandom::fill(&mut seed).unwrap();
+        }
         let (mut origin, wall) = (Clock::now(), SystemTime::now().into());
         if defect == Some(Defect::StartsItsClockLate) {
             thread::sleep(Duration::from_millis(200));

@@ -27,6 +27,10 @@ pub(crate) enum Defect {
     HidesConflicts,
     /// Starts the monotonic clock some time after reading the wall clock.
     StartsItsClockLate,
+    /// Never passes the wall clock to the node after its start.
+    NeverSetsTheWallClock,
+    /// Gives every node the same random bytes.
+    HasFixedRandomBytes,
     /// Returns `Ok` for rejected commands.
     SwallowsRefusals,
     /// Holds the lock on the node while it waits for a datagram.

@@ -70,6 +70,16 @@ const CAUGHT: &[(Defect, &str, &str)] = &[
         "was written at",
     ),
     (
+        Defect::NeverSetsTheWallClock,
+        "a_wrong_wall_clock_is_corrected",
+        "SetWallClock",
+    ),
+    (
+        Defect::HasFixedRandomBytes,
+        "every_start_has_fresh_random_bytes",
+        "the same random bytes",
+    ),
+    (
         Defect::DecidesConflicts,
         "siblings_are_kept_until_they_are_resolved",
         r#"to read ["20", "10"]"#,

@@ -5,9 +5,9 @@ use std::net::{SocketAddr, UdpSocket};
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::SyncSender;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use gossip_core::{Event, Instant, Standing};
+use gossip_core::{Command, Event, Instant, Standing};
 
 use crate::adapter::{Phase, Shared, State};
 use crate::defect::Defect;
@@ -26,6 +26,7 @@ pub(crate) fn run(shared: &Shared, socket: &UdpSocket, pipe: Option<&SyncSender<
     let mut kept = Vec::new();
     let mut busy = false;
     let mut last = Instant::ORIGIN;
+    let mut wall_set_at = Instant::ORIGIN;
     loop {
         let mut state = shared.lock();
         if state.phase == Phase::Stopping {
@@ -43,6 +44,13 @@ pub(crate) fn run(shared: &Shared, socket: &UdpSocket, pipe: Option<&SyncSender<
             }
             now = now.saturating_add(hidden);
             last = now;
+        }
+        let is_wall_due = now.saturating_since(wall_set_at) >= Duration::from_secs(1);
+        if is_wall_due && !shared.has(Defect::NeverSetsTheWallClock) {
+            wall_set_at = now;
+            let wall = SystemTime::now().into();
+            // Fails only if the node is leaving.
+            let _ = (state.node).handle_command(now, Command::SetWallClock { wall });
         }
         let due = state.node.poll_timeout().is_some_and(|due| due <= now);
         let starved = match shared.defect {

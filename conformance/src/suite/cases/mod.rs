@@ -7,6 +7,7 @@ mod cost;
 mod data;
 mod ends;
 mod events;
+mod inputs;
 mod map;
 mod meeting;
 mod messages;
@@ -163,6 +164,8 @@ pub fn cases<A: Adapter>() -> Vec<Case<A>> {
         case("a_flood_of_garbage_changes_nothing", trouble::flood).alone(),
         case("a_full_socket_loses_nothing", trouble::full_socket).needs(&[FullSocket]),
         case("a_wall_clock_step_changes_nothing", trouble::wall_clock),
+        case("a_wrong_wall_clock_is_corrected", inputs::wall_clock),
+        case("every_start_has_fresh_random_bytes", inputs::random),
         case("a_paused_node_marks_no_peer_down", trouble::held_up),
         case("an_idle_node_sleeps_between_heartbeats", cost::idle)
             .needs(&[RealTime])

@@ -1,0 +1,7 @@
+//! Examples of custom transports and clocks, and checks of the adapter itself.
+#![expect(clippy::unwrap_used, reason = "a test may panic")]
+
+mod adapter;
+mod clock;
+mod peer_ids;
+mod under_turmoil;

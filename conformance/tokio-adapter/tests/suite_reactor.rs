@@ -1,0 +1,32 @@
+//! The whole adapter suite over UDP and TLS. An argument that starts with `tcp::` selects TCP.
+
+use std::sync::LazyLock;
+
+use conformance::suite::{self, Make, NetAdapter, Setup, Variant};
+use gossip_net::Builder;
+use gossip_tokio_example::{Tokio, spawn_with};
+use tokio::runtime::Runtime;
+
+static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().expect("the runtime starts"));
+
+fn adapter(variant: Variant) -> NetAdapter {
+    NetAdapter::new(Setup::new(variant), |config, valve| {
+        let _runtime = RUNTIME.enter();
+        spawn_with(Builder::new(config).reactor(valve.wrap(Tokio)))
+    })
+}
+
+fn main() {
+    let udp: (_, Make<_>) = ("udp::", || adapter(Variant::Udp));
+    let tcp: (_, Make<_>) = ("tcp::", || adapter(Variant::Tcp));
+    let tls: (_, Make<_>) = ("tls::", || adapter(Variant::Tls));
+    for (prefix, make) in [udp, tcp, tls] {
+        for case in suite::cases() {
+            assert_eq!(case.skip_reason(&make()), None, "{prefix}{case:?}");
+        }
+    }
+    if std::env::args().any(|argument| argument.starts_with(tcp.0)) {
+        suite::run_each([tcp]);
+    }
+    suite::run_each([udp, tls]);
+}
