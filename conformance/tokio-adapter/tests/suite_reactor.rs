@@ -7,7 +7,12 @@ use gossip_net::Builder;
 use gossip_tokio_example::{Tokio, spawn_with};
 use tokio::runtime::Runtime;
 
-static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().expect("the runtime starts"));
+/// It has a worker for each concurrent case, because a node that a case pauses blocks its worker.
+static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    let runtime = builder.worker_threads(8).enable_all().build();
+    runtime.expect("the runtime starts")
+});
 
 fn adapter(variant: Variant) -> NetAdapter {
     NetAdapter::new(Setup::new(variant), |config, valve| {
