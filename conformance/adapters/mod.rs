@@ -1,6 +1,7 @@
 //! Tests of what both adapters offer beyond `conformance::suite`: seed names, builders, stores and
 //! waits. Each adapter includes this module, and names its async API `crate::adapter`.
 
+mod services;
 #[cfg(feature = "store")]
 mod stored;
 
@@ -22,7 +23,7 @@ use crate::adapter::gossip_core::{
 };
 use crate::adapter::transport::{Datagrams, MemoryNetwork, Transport};
 use crate::adapter::{
-    Builder, Config, Events, Handle, NoAgreement, SpawnError, TransportKind, spawn,
+    Builder, Config, Events, Handle, LeaveError, NoAgreement, SpawnError, TransportKind, spawn,
 };
 
 fn config(name: &str) -> Config {
@@ -363,5 +364,7 @@ fn a_transport_that_fails_or_panics_ends_the_node_with_an_error() {
         let (node, _) = block_on(Builder::new(config("a")).transport(transport).spawn()).unwrap();
         let error = block_on(soon(node.join())).unwrap_err().to_string();
         assert!(error.contains(cause), "{error}");
+        let left = block_on(node.leave_and_wait());
+        assert_eq!(left, Err(LeaveError::EventLoop(error)));
     }
 }

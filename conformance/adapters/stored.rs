@@ -7,7 +7,7 @@ use futures_lite::future::poll_once;
 
 use super::config;
 use crate::adapter::gossip_core::{Key, Value};
-use crate::adapter::{NotStored, Store, restore, spawn};
+use crate::adapter::{LeaveError, NotStored, Store, restore, spawn};
 
 /// Only a failing test reaches this timeout.
 const LIMIT: Duration = Duration::from_secs(30);
@@ -77,5 +77,6 @@ fn a_stopped_node_reports_a_failed_commit() {
         handle.join().await.unwrap();
         let lost = handle.faults().store.unwrap();
         assert!(lost.contains("removed"), "{lost}");
+        assert_eq!(handle.leave_and_wait().await, Err(LeaveError::Store(lost)));
     });
 }

@@ -147,8 +147,7 @@ async fn play(members: &mut Vec<Member>) -> Outcome<Vec<String>> {
         singletons.push(agreed);
         if singletons.len() == 1 {
             let oldest = members.remove(place);
-            oldest.handle.leave()?;
-            oldest.handle.join().await?;
+            oldest.handle.leave_and_wait().await?;
             for member in &mut *members {
                 member
                     .see(1, |event| matches!(event, Event::MemberLeft { .. }))

@@ -3,8 +3,8 @@
 //! The protocol is in [`gossip_core`], which does no I/O. This crate adds a socket, a clock and a
 //! task. [`spawn`] starts a node and returns:
 //!
-//! - a cloneable [`Handle`] for any task or thread: [`Handle::command`] writes, [`Handle::read`]
-//!   reads, and [`Handle::leave`] or [`Handle::shutdown`] stops the node;
+//! - a cloneable [`Handle`] for any task or thread: [`Handle::map`] reads and writes the shared map,
+//!   and [`Handle::leave_and_wait`] or [`Handle::shutdown`] stops the node;
 //! - [`Events`], a [`Stream`](futures_core::Stream) over the node's bounded event queue. A stalled
 //!   consumer never blocks the node, and receives `Event::Lagged` if it has missed events.
 //!
@@ -33,8 +33,7 @@
 //! let found = databases.find(|members| !members.is_empty()).await.unwrap();
 //! assert_eq!(found[0].name, "alice");
 //!
-//! bob.leave()?;
-//! bob.join().await?;
+//! bob.leave_and_wait().await?;
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! # }).unwrap();
 //! ```

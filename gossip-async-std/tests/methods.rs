@@ -15,13 +15,13 @@ fn the_basic_methods_read_back_their_writes() {
         handle.set("role", "db").unwrap();
         let own = handle.member(handle.id()).unwrap();
         assert_eq!(own.attribute_str("role"), Some("db"));
-        let online = handle.shared_set("online");
+        let online = handle.map().shared_set("online");
         online.insert("alice").unwrap();
         assert_eq!(online.list(), ["alice"]);
         #[cfg(feature = "json")]
         {
-            handle.put_json("port", &80).unwrap();
-            assert_eq!(handle.get_json("port").unwrap(), Some(80_u16));
+            handle.map().put_json("port", &80).unwrap();
+            assert_eq!(handle.map().get_json("port").unwrap(), Some(80_u16));
         }
     });
 }

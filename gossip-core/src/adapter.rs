@@ -16,7 +16,7 @@ pub(crate) mod items;
 pub(crate) mod paging;
 pub(crate) mod reads;
 pub(crate) mod spawn;
-mod tls;
+pub(crate) mod tls;
 pub mod transport;
 pub(crate) mod write_error;
 

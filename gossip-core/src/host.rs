@@ -27,6 +27,7 @@ mod map_watches;
 mod member_views;
 mod messages;
 mod methods;
+pub mod metrics;
 mod owner;
 mod park;
 mod platform;

@@ -1,5 +1,7 @@
 //! Values that hold JSON documents, behind the `json` feature.
 
+mod finite;
+
 use serde::{Deserialize, Serialize};
 
 use crate::api::command::CommandError;
@@ -9,7 +11,8 @@ use crate::base::key_value::{KeyError, Value, ValueError};
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum JsonError {
-    /// The type has no JSON form, such as a map whose keys are tuples.
+    /// The document has no JSON form, such as a map whose keys are tuples, or a number is NaN or
+    /// infinite.
     #[error("cannot encode the value as JSON ({0}): use a type that JSON can represent")]
     Encode(serde_json::Error),
     /// The value is not JSON, or does not match the requested type.
@@ -42,6 +45,9 @@ impl Value {
     /// [`JsonError::Encode`], or [`JsonError::Value`] if the result is too long.
     pub fn from_json<T: Serialize + ?Sized>(document: &T) -> Result<Self, JsonError> {
         let bytes = serde_json::to_vec(document).map_err(JsonError::Encode)?;
+        if bytes.windows(4).any(|text| text == b"null") {
+            (document.serialize(finite::Finite)).map_err(JsonError::Encode)?;
+        }
         Ok(Self::new(bytes)?)
     }
 

@@ -7,14 +7,22 @@
 //!
 //! Nodes learn of a membership change at different times. Until all have, a key may have two owners
 //! or none. Each node should therefore advertise the digest of its ring, and switch to that ring
-//! once all members advertise the same digest. [`AgreedRing`] does this:
+//! once all participants advertise the same digest. [`AgreedRing`] does this:
 //!
 //! ```
-//! use gossip_core::placement::{AgreedRing, Ring};
-//! use gossip_core::{Command, Event, Node};
+//! use gossip_core::placement::{AgreedRing, Ring, Site};
+//! use gossip_core::{CommandError, Instant, Node, Status};
 //!
-//! /// Call this for each event, and pass the returned commands to the node.
-//! fn on_event(node: &Node, event: &Event, agreed: &mut AgreedRing) -> Vec<Command> {
+//! /// Call this after the node has emitted events.
+//! fn follow(now: Instant, node: &mut Node, agreed: &mut AgreedRing) -> Result<(), CommandError> {
+//!     // Every member of the ring must run this code, so select them by role.
+//!     let workers = node.members().filter(|member| {
+//!         matches!(member.status(), Status::Up | Status::Suspect)
+//!             && member.attributes().any(|it| it == ("role", b"worker"))
+//!     });
+//!     for command in agreed.show(Ring::new(workers.map(|member| Site::of(&member)))) {
+//!         node.handle_command(now, command)?;
+//!     }
 //!     if let Some(old) = agreed.settle(node) {
 //!         for shard in 0..1024_u32 {
 //!             for to in old.moved(agreed.ring(), &shard.to_le_bytes(), 3) {
@@ -22,14 +30,7 @@
 //!             }
 //!         }
 //!     }
-//!     match event {
-//!         Event::Joined { .. }
-//!         | Event::MemberUp { .. }
-//!         | Event::MemberDown { .. }
-//!         | Event::MemberLeft { .. }
-//!         | Event::Lagged => agreed.show(Ring::of(node)),
-//!         _ => Vec::new(),
-//!     }
+//!     Ok(())
 //! }
 //! ```
 //!
@@ -235,6 +236,11 @@ impl Ring {
     #[must_use]
     pub fn owner_of(&self, key: impl AsRef<str>) -> Option<NodeId> {
         self.owner(key.as_ref().as_bytes())
+    }
+
+    /// The members that own keys, in id order.
+    pub fn members(&self) -> impl Iterator<Item = NodeId> {
+        self.owners.iter().map(|owner| owner.id)
     }
 
     /// Whether a member owns keys. O(log n).

@@ -69,7 +69,7 @@ fn start_all() -> Outcome<[Handle; 5]> {
 /// Makes a node apply every schema that is written to the shared map.
 fn follow_schema(handle: Handle) {
     thread::spawn(move || {
-        for _ in handle.watch_prefix("schema") {
+        for _ in handle.map().watch_prefix("schema") {
             if let Err(error) = apply_schema(&handle) {
                 eprintln!("a node cannot apply the schema: {error}");
             }
@@ -115,8 +115,7 @@ fn describe(coordinator: &Handle, members: &[NodeId]) -> String {
 
 fn stop(nodes: &[Handle]) -> Outcome<()> {
     for node in nodes {
-        node.leave()?;
-        node.join()?;
+        node.leave_and_wait()?;
     }
     Ok(())
 }

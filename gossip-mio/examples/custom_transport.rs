@@ -69,7 +69,7 @@ fn replicate() -> Result<usize, Box<dyn Error>> {
     config.seeds = vec![a.to_string()];
     let (bob, _) = Builder::new(config).transport(metered).spawn()?;
 
-    let mut watch = alice.watch_prefix("color");
+    let mut watch = alice.map().watch_prefix("color").into_iter();
     bob.map().put("color", "blue")?;
     while alice.map().get("color").is_none() {
         watch.next_timeout(Duration::from_secs(30))?;

@@ -33,7 +33,6 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_lite::StreamExt;
-use gossip_mio::gossip_core::placement::Ring;
 use gossip_mio::nonblocking::{Config, Handle, spawn};
 use gossip_mio::{MemberFilter, NodeId, Targets, Value};
 use serde::{Deserialize, Serialize};
@@ -92,9 +91,7 @@ async fn main() -> Outcome<()> {
             _ = stop => Ok(()),
         },
     };
-    // This fails if the node has already left.
-    let _ = node.leave();
-    node.join().await?;
+    node.leave_and_wait().await?;
     outcome
 }
 
@@ -102,7 +99,7 @@ async fn main() -> Outcome<()> {
 async fn work(node: &Handle, stop: impl Future) -> Outcome<()> {
     let mut orders = node.messages("order")?;
     let mut queries = node.queries("tally")?;
-    let mut config = node.watch_prefix("config/");
+    let mut config = node.map().watch_json("config/pricing");
     // The role comes last, so that no query arrives before it has a receiver.
     node.set("role", "worker")?;
 
@@ -116,7 +113,7 @@ async fn work(node: &Handle, stop: impl Future) -> Outcome<()> {
                 is_leaving = true;
                 node.leave()?;
             }
-            Some(_) = config.next() => match node.get_json("config/pricing") {
+            Some(document) = config.next() => match document {
                 Ok(latest) => pricing = latest.or(pricing),
                 Err(error) => warn!(%error, "keeping the previous pricing"),
             },
@@ -144,32 +141,31 @@ fn book(node: &Handle, order: &Value, pricing: &Pricing, tally: &mut Tally) -> O
     info!(?customer, items, "order received");
     *tally.entry(customer).or_default() += u64::from(items);
     let cents = i64::from(items) * i64::from(pricing.cents_per_item);
-    Ok(node.counter("revenue").increment(cents)?)
+    Ok(node.map().counter("revenue").increment(cents)?)
 }
 
 /// Sends each order to the worker that owns its customer, and returns the workers' tallies.
 async fn submit(node: &Handle, batch: &Batch) -> Outcome<BTreeMap<NodeId, Tally>> {
     node.wait_ready(TIMEOUT).await?;
-    node.put_json("config/pricing", &batch.pricing)?;
+    node.map().put_json("config/pricing", &batch.pricing)?;
 
     info!(batch.min_workers, "waiting for workers");
-    let mut watch = node.watch_members_where(MemberFilter::up().attribute("role", "worker"));
-    let workers = watch.find(|up| up.len() >= batch.min_workers).await;
-    let workers = workers.ok_or("the node has stopped")?;
-    let ring = Ring::from_members(&workers);
+    let mut rings = node.watch_ring(MemberFilter::up().attribute("role", "worker"));
+    let ring = rings.find(|ring| ring.len() >= batch.min_workers).await;
+    let ring = ring.ok_or("the node has stopped")?;
     for order in &batch.orders {
-        let owner = ring.owner(order.customer.as_bytes()).ok_or("no workers")?;
+        let owner = ring.owner_of(&order.customer).ok_or("no workers")?;
         let payload = Value::from_json(order)?;
         node.send_acked(owner, "order", payload, TIMEOUT).await?;
     }
 
-    let targets = Targets::Members(workers.iter().map(|worker| worker.id).collect());
+    let targets = Targets::Members(ring.members().collect());
     let mut answers = node.query(targets, "tally", "", TIMEOUT)?;
     let mut tallies = BTreeMap::new();
     while let Some(answer) = answers.next().await {
         tallies.insert(answer.from, answer.payload.parse_json()?);
     }
-    let cents = node.counter("revenue").get();
+    let cents = node.map().counter("revenue").get();
     info!(cents, outcome = ?answers.outcome(), "revenue replicated so far");
     Ok(tallies)
 }
@@ -217,8 +213,8 @@ mod tests {
             let items = Vec::from_iter(tallies.values().flat_map(Tally::values).copied());
             assert_eq!(items, [4; 20]);
 
-            let mut revenue = front.watch_prefix("revenue");
-            let is_complete = |_: &_| front.counter("revenue").get() == 80 * 250;
+            let mut revenue = front.map().watch_prefix("revenue");
+            let is_complete = |_: &_| front.map().counter("revenue").get() == 80 * 250;
             revenue.find(is_complete).await.unwrap();
 
             for (stop, worker) in [(stop_a, &a), (stop_b, &b)] {

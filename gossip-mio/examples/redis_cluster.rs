@@ -70,7 +70,8 @@ impl Server {
                 .get(place(slot))
                 .is_some_and(|it| it == server)
         };
-        let known = self.handle.watch_prefix(place(slot)).find(is_known);
+        let watch = self.handle.map().watch_prefix(place(slot));
+        let known = watch.into_iter().find(is_known);
         known.ok_or("the node has stopped")?;
         Ok(())
     }

@@ -132,7 +132,7 @@ impl Scheduler {
             return Ok(());
         };
         let ring = self.node.read(Ring::of);
-        for (job, _) in self.node.page("job/", "", 100) {
+        for (job, _) in self.node.map().page("job/", "", 100) {
             if self.asked.values().any(|asked| *asked == job) {
                 continue;
             }

@@ -21,9 +21,10 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
 
     tokio::select! {
         result = serve(&node) => result?,
-        _ = tokio::signal::ctrl_c() => node.leave()?,
+        _ = tokio::signal::ctrl_c() => {}
     }
-    Ok(node.join().await?) // Waits for the node's thread to stop.
+    node.leave_and_wait().await?;
+    Ok(())
 }
 
 async fn serve(node: &Handle) -> Result<(), Box<dyn Error>> {

@@ -31,5 +31,6 @@ async fn main() -> Result<(), Box<dyn Error>> {
             _ = tokio::signal::ctrl_c() => node.leave()?,
         }
     }
-    Ok(node.join().await?)
+    node.leave_and_wait().await?;
+    Ok(())
 }

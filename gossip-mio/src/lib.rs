@@ -4,7 +4,7 @@
 //! [mio](https://docs.rs/mio) event loop per node. [`spawn`] starts a node and returns:
 //!
 //! - a cloneable [`Handle`] for any thread: [`Handle::map`] reads and writes the shared map,
-//!   [`Handle::watch_members`] follows the membership, and [`Handle::leave`] or
+//!   [`Handle::watch_members`] follows the membership, and [`Handle::leave_and_wait`] or
 //!   [`Handle::shutdown`] stops the node;
 //! - [`Events`], an iterator over the node's bounded event queue. A stalled consumer never blocks
 //!   the node, and receives `Event::Lagged` if it has missed events.
@@ -29,9 +29,7 @@
 //! let found = databases.find(|members| !members.is_empty()).unwrap();
 //! assert_eq!(found[0].name, "alice");
 //!
-//! bob.leave()?;
-//! // Waits for the node to stop, like JoinHandle::join.
-//! bob.join()?;
+//! bob.leave_and_wait()?;
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
@@ -40,6 +38,7 @@
 //! - `async`: the `nonblocking` module, an async API for tokio, smol or any other runtime.
 //! - `store`: persistence of the map, the attributes and peers' addresses (`restore`).
 //! - `encryption`: authenticated encryption with shared keys.
+//! - `json`: JSON documents in the shared map.
 //! - `serde`: serde support for events, commands, members and metrics.
 //! - `srv`: seeds that are DNS SRV names.
 //! - `tls`: mutual TLS over TCP, with rustls and ring.

@@ -29,8 +29,7 @@
 //! let found = databases.find(|members| !members.is_empty()).await.unwrap();
 //! assert_eq!(found[0].name, "alice");
 //!
-//! bob.leave()?;
-//! bob.join().await?;
+//! bob.leave_and_wait().await?;
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! # }).unwrap();
 //! ```

@@ -66,19 +66,22 @@ async fn first_calls() -> Outcome {
     assert_eq!(node.map().get("config/limit").ok_or("missing")?, "10");
 
     // 15: `node.watch_prefix("config/").await?.changed().await?`
-    let mut watch = node.watch_prefix("config/");
+    let mut watch = node.map().watch_prefix("config/");
     assert!(matches!(watch.next().await, Some(MapUpdate::Snapshot(_))));
 
     // 11: `node.set_json("config/app", &settings).await?`. `set` is for attributes.
     let settings = Settings { limit: 10 };
-    node.put_json("config/app", &settings)?;
+    node.map().put_json("config/app", &settings)?;
     assert!(matches!(watch.next().await, Some(MapUpdate::Changes(_))));
-    assert_eq!(node.get_json::<Settings>("config/app")?, Some(settings)); // 12
+    assert_eq!(
+        node.map().get_json::<Settings>("config/app")?,
+        Some(settings)
+    ); // 12
 
-    node.counter("hits").increment(1)?; // 13
-    assert_eq!(node.counter("hits").get(), 1);
-    node.shared_set("tags").insert("blue")?; // 14
-    assert_eq!(node.shared_set("tags").list(), ["blue"]);
+    node.map().counter("hits").increment(1)?; // 13
+    assert_eq!(node.map().counter("hits").get(), 1);
+    node.map().shared_set("tags").insert("blue")?; // 14
+    assert_eq!(node.map().shared_set("tags").list(), ["blue"]);
 
     let member = node.member(peer.id()).ok_or("unknown peer")?;
     // No watch reports a new coordinate.

@@ -1,13 +1,10 @@
 //! The code blocks of `docs/embedding.md` that no example contains.
 
-use std::collections::BTreeMap;
 use std::error::Error;
-use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
-use gossip_mio::gossip_core::Targets;
-use gossip_mio::{AtomicBatch, Config, Handle, Key, Value, spawn};
+use gossip_mio::{AtomicBatch, Config, Handle, Key, MapCopy, MemberFilter, Value, spawn};
 
 type Outcome = Result<(), Box<dyn Error + Send + Sync>>;
 
@@ -34,7 +31,7 @@ fn a_batch_is_applied_and_read_together() -> Outcome {
     handle.apply(batch)?;
 
     // On any node: both old values or both new ones.
-    let values = handle.get_many(&[cert, chain]);
+    let values = handle.map().get_many(&[cert, chain]);
 
     let sizes = Vec::from_iter(values.iter().flatten().map(Value::len));
     assert_eq!(sizes, [2000, 4000]);
@@ -47,7 +44,7 @@ fn a_prefix_watch_maintains_a_copy() -> Outcome {
     let handle = start("watcher", None)?;
     handle.map().put("config/a", "1")?;
     let mut sizes = Vec::new();
-    let mut reload = |settings: &BTreeMap<_, _>| {
+    let mut reload = |settings: &MapCopy| {
         sizes.push(settings.len());
         match settings.len() {
             1 => handle.map().put("config/b", "2").unwrap(),
@@ -55,8 +52,8 @@ fn a_prefix_watch_maintains_a_copy() -> Outcome {
         }
     };
 
-    let mut settings = BTreeMap::new();
-    for update in handle.watch_prefix("config/") {
+    let mut settings = MapCopy::default();
+    for update in handle.map().watch_prefix("config/") {
         update.apply_to(&mut settings);
         reload(&settings);
     }
@@ -66,38 +63,29 @@ fn a_prefix_watch_maintains_a_copy() -> Outcome {
 }
 
 #[test]
-fn a_query_is_served_and_answered() -> Outcome {
-    let server = start("server", None)?;
-    let client = start("client", Some(&server))?;
-    let (served, was_served) = mpsc::channel();
-    let current_load = move || {
-        let _ = served.send(());
-        "0.5"
-    };
-    let handle = server.clone();
-    let serving = thread::spawn(move || -> Outcome {
-        // On each server:
-        for query in handle.queries("load")? {
-            // This fails if the query has timed out in the meantime.
-            let _ = handle.answer(query.token, current_load());
+fn a_request_goes_to_the_owner_of_a_key() -> Outcome {
+    let handle = start("server", None)?;
+    handle.set("role", "cart")?;
+    let server = handle.clone();
+    let load_cart = |user: &Value| format!("cart of {user}");
+
+    // On each server, before it sets its role:
+    let requests = handle.queries("cart")?;
+    let serving = thread::spawn(move || {
+        for request in requests {
+            // This fails if the request has timed out in the meantime.
+            let _ = handle.answer(request.token, load_cart(&request.payload));
         }
-        Ok(())
     });
 
-    // A query that arrives before the server listens times out.
-    let handle = client;
-    let is_answered = (0..15).map(|_| -> Result<bool, Box<dyn Error + Send + Sync>> {
-        // On a client:
-        let mut answers = handle.query(Targets::All, "load", "", Duration::from_secs(2))?;
-        for answer in &mut answers {
-            println!("{}: {}", answer.from, answer.payload);
-        }
-        println!("{:?}", answers.outcome());
-        Ok(answers.outcome().is_some_and(|it| it.answered == 1))
-    });
-    assert!(is_answered.flatten().any(|is_answered| is_answered));
-    assert_eq!(was_served.try_recv(), Ok(()));
+    let handle = &server;
+    // On any node, including a server:
+    let ring = handle.ring(MemberFilter::up().attribute("role", "cart"));
+    let owner = ring.owner_of("ada").ok_or("no server is up")?;
+    let cart = handle.request(owner, "cart", "ada", Duration::from_secs(10))?;
 
+    assert_eq!(cart, "cart of ada");
     server.shutdown();
-    serving.join().unwrap()
+    serving.join().unwrap();
+    Ok(())
 }

@@ -100,7 +100,8 @@ fn writes_report_invalid_arguments_and_a_stopped_node() {
 #[test]
 fn a_value_with_a_ttl_expires() {
     let (a, mut events) = start("a", None);
-    a.put_with_ttl("lease", "a", Duration::from_millis(200))
+    a.map()
+        .put_with_ttl("lease", "a", Duration::from_millis(200))
         .unwrap();
     let value = Value::new("a").ok();
     assert_eq!(next_map_change(&mut events).1, [None, value.clone()]);
@@ -124,8 +125,8 @@ fn reads_and_events_give_the_total_of_a_counter() {
     let total = b.get(&hits).unwrap();
     assert_eq!((total.as_str(), total.as_counter()), (Some("10"), Some(10)));
     let entries = [(hits.clone(), total.clone())];
-    assert_eq!(b.entries(""), entries);
-    assert_eq!(b.page("", "", 1), entries);
+    assert_eq!(b.map().entries(""), entries);
+    assert_eq!(b.map().page("", "", 1), entries);
 
     let copy = Key::new("copy").unwrap();
     b.put(copy.clone(), total).unwrap();
@@ -135,7 +136,7 @@ fn reads_and_events_give_the_total_of_a_counter() {
 #[test]
 fn a_set_is_replicated() {
     let [(a, _events), (b, mut events)] = pair();
-    let (ours, theirs) = (a.shared_set("on"), b.shared_set("on"));
+    let (ours, theirs) = (a.map().shared_set("on"), b.map().shared_set("on"));
     ours.insert("alice").unwrap();
     let (key, _) = next_map_change(&mut events);
     assert_eq!(theirs.element_of(&key), Some("alice"));
@@ -148,7 +149,7 @@ fn a_set_is_replicated() {
 #[test]
 fn sets_with_overlapping_names_stay_separate() {
     let (a, _events) = start("a", None);
-    let [short, nested, long] = ["a", "a/b", "ab"].map(|name| a.shared_set(name));
+    let [short, nested, long] = ["a", "a/b", "ab"].map(|name| a.map().shared_set(name));
     for element in ["b/c", "b#c", ""] {
         short.insert(element).unwrap();
     }
@@ -157,7 +158,10 @@ fn sets_with_overlapping_names_stay_separate() {
     assert_eq!(nested.list(), ["c"]);
     assert!(long.list().is_empty());
     for name in ["a#b", ""] {
-        assert_eq!(a.shared_set(name).insert("x"), Err(WriteError::SetName));
+        assert_eq!(
+            a.map().shared_set(name).insert("x"),
+            Err(WriteError::SetName)
+        );
     }
     let element = "e".repeat(MAX_MAP_KEY);
     assert_eq!(
@@ -174,24 +178,27 @@ fn json_documents_round_trip_or_fail_with_the_reason() {
     use std::collections::BTreeMap;
 
     let (a, _events) = start("a", None);
-    assert_eq!(a.get_json::<Vec<u16>>("ports").unwrap(), None);
-    a.put_json("ports", &[80, 443]).unwrap();
+    assert_eq!(a.map().get_json::<Vec<u16>>("ports").unwrap(), None);
+    a.map().put_json("ports", &[80, 443]).unwrap();
     assert!(matches!(
-        a.get_json::<String>("ports"),
+        a.map().get_json::<String>("ports"),
         Err(JsonError::Decode(_))
     ));
-    assert!(matches!(a.get_json::<String>(""), Err(JsonError::Key(_))));
+    assert!(matches!(
+        a.map().get_json::<String>(""),
+        Err(JsonError::Key(_))
+    ));
     let long = "v".repeat(MAX_MAP_VALUE);
     assert!(matches!(
-        a.put_json("ports", &long),
+        a.map().put_json("ports", &long),
         Err(JsonError::Value(_))
     ));
     let tuple_keys = BTreeMap::from([((1, 2), 3)]);
     assert!(matches!(
-        a.put_json("ports", &tuple_keys),
+        a.map().put_json("ports", &tuple_keys),
         Err(JsonError::Encode(_))
     ));
-    assert_eq!(a.get_json("ports").unwrap(), Some([80_u16, 443]));
+    assert_eq!(a.map().get_json("ports").unwrap(), Some([80_u16, 443]));
 }
 
 #[test]

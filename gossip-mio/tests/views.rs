@@ -21,9 +21,12 @@ fn string_keys_and_typed_keys_name_the_same_entries() -> Outcome {
     node.put("color".parse()?, "blue".try_into()?)?;
     assert_eq!(node.get(&"color".parse()?), node.map().get("color"));
     node.add("hits".parse()?, 5)?;
-    node.counter("hits").increment(-2)?;
+    node.map().counter("hits").increment(-2)?;
     let boxed = Box::new(Key::new("hits")?);
-    assert_eq!((node.count(&boxed), node.counter("hits").get()), (3, 3));
+    assert_eq!(
+        (node.count(&boxed), node.map().counter("hits").get()),
+        (3, 3)
+    );
     let total = node.map().get("hits").and_then(|it| it.as_counter());
     assert_eq!(total, Some(3));
 
@@ -39,16 +42,19 @@ fn an_invalid_name_fails_writes_and_reads_as_empty() -> Outcome {
     let empty = WriteError::Key(KeyError::Empty);
     assert_eq!(node.map().put("", "x"), Err(empty));
     assert_eq!(node.map().delete(""), Err(empty));
-    assert_eq!(node.counter("").increment(1), Err(empty));
-    assert_eq!((node.map().get(""), node.counter("").get()), (None, 0));
+    assert_eq!(node.map().counter("").increment(1), Err(empty));
+    assert_eq!(
+        (node.map().get(""), node.map().counter("").get()),
+        (None, 0)
+    );
     let too_long = node
         .map()
         .put("key", vec![0; gossip_core::MAX_MAP_VALUE + 1]);
     assert!(matches!(too_long, Err(WriteError::Value(_))));
 
     // The key `a#b#c` belongs to the set `a` alone.
-    node.shared_set("a").insert("b#c")?;
-    let invalid = node.shared_set("a#b");
+    node.map().shared_set("a").insert("b#c")?;
+    let invalid = node.map().shared_set("a#b");
     assert_eq!(invalid.remove("c"), Err(WriteError::SetName));
     assert!(invalid.list().is_empty() && !invalid.contains("c"));
     assert_eq!(invalid.element_of(&Key::new("a#b#c")?), None);

@@ -166,6 +166,7 @@ macro_rules! impl_calls {
                 }
             }
 
+            #[allow(deprecated, reason = "released methods must keep working")]
             impl Calls for $handle {
                 fn id(&self) -> NodeId {
                     self.0.id()

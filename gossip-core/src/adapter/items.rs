@@ -266,14 +266,22 @@ pub enum NotReplicated {
     Refused(#[from] CommandError),
 }
 
-/// The reason why a graceful leave may have lost data. The node has stopped in any case.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+/// The reason why a node did not stop cleanly, and may have lost data. It has stopped in any case.
+///
+/// If several apply, this is the first in the order of the variants.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LeaveError {
+    /// The store closed with unsaved changes. Holds the error of its last commit.
+    #[error("the node's last changes are not on its disk: {0}")]
+    Store(String),
+    /// The event loop failed or was dropped. Holds its error.
+    #[error("the node failed before it had stopped: {0}")]
+    EventLoop(String),
     /// [`Config::leave_timeout`](crate::Config::leave_timeout) passed before a member had the data.
     #[error(transparent)]
     Incomplete(crate::Unconfirmed),
-    /// The node was shut down, or lost its socket or its name, before it had handed over.
+    /// The node was shut down, or lost its name, before it had handed over.
     #[error("the node stopped before it had handed over its data, which may be lost")]
     Stopped,
 }

@@ -1,5 +1,6 @@
 //! The waits for other members to hold a node's data: a graceful leave, and replication.
 
+use alloc::string::ToString;
 use core::task::Poll;
 
 use super::state::{Host, State};
@@ -14,11 +15,15 @@ impl Host {
     /// Waits until the node has stopped, and returns the outcome of its leave.
     ///
     /// # Errors
-    /// [`LeaveError`] if the hand-over was incomplete or did not end.
+    /// [`LeaveError`] if the store, the event loop or the hand-over failed.
     pub async fn left(&self) -> Result<HandOver, LeaveError> {
-        // A socket that fails after the hand-over loses nothing.
-        let _ = self.join().await;
-        match self.lock().node.hand_over() {
+        let ended = self.join().await;
+        let state = self.lock();
+        if let Some(error) = &state.faults.store {
+            return Err(LeaveError::Store(error.clone()));
+        }
+        ended.map_err(|error| LeaveError::EventLoop(error.to_string()))?;
+        match state.node.hand_over() {
             Some(HandOver::Incomplete(unconfirmed)) => Err(LeaveError::Incomplete(unconfirmed)),
             Some(outcome) => Ok(outcome),
             None => Err(LeaveError::Stopped),

@@ -7,6 +7,7 @@ use core::time::Duration;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::map_watches::MapWatch;
+use super::shared_set::SharedSet;
 use super::state::Host;
 #[cfg(feature = "json")]
 use super::{json_watch::JsonSource, map_watches::JsonWatch};
@@ -150,9 +151,16 @@ impl<'a> MapView<'a> {
     pub fn counter(&self, key: impl AsRef<str>) -> Counter<'a> {
         Counter::new(self.host, key.as_ref())
     }
+
+    /// The add-wins set with this name. A set needs no creation, and is empty until a node inserts
+    /// an element. The name must not be empty or contain `#`.
+    #[must_use]
+    pub fn shared_set(&self, name: impl AsRef<str>) -> SharedSet<'a> {
+        SharedSet::new(self.host, name.as_ref())
+    }
 }
 
-/// JSON documents. A [`JsonError`] is a [`WriteError`] or a failure to encode or decode.
+/// JSON documents. [`JsonError`] adds the failures of encoding and decoding to those of a write.
 #[cfg(feature = "json")]
 impl MapView<'_> {
     /// Writes a document as JSON, with last-write-wins and no TTL. For other writes, use
@@ -203,7 +211,7 @@ pub struct Counter<'a> {
 }
 
 impl<'a> Counter<'a> {
-    /// For `Handle::counter`. Not covered by the compatibility promise.
+    /// For `MapView::counter`. Not covered by the compatibility promise.
     #[doc(hidden)]
     pub fn new(host: &'a Host, key: &str) -> Self {
         let key = Key::new(key);

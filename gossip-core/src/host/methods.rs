@@ -9,11 +9,11 @@ mod streams;
 /// Expands to the methods of a `Handle`. Not covered by the compatibility promise.
 ///
 /// Invoke it inside `impl Handle` with `blocking` or `async`, which selects the form of the methods
-/// that wait. The handle provides two private methods, of which `within` is `async` in an `async`
-/// handle:
+/// that wait. The handle provides these methods, of which `within` is `async` in an `async` handle:
 ///
 /// ```text
 /// fn host(&self) -> &Host;
+/// fn tls(&self) -> Option<&Tls>;
 /// fn within<T>(&self, timeout: Duration, future: impl Future<Output = T>) -> Option<T>;
 /// ```
 ///
@@ -60,14 +60,14 @@ macro_rules! handle_methods {
         /// The node is locked during the call, so copy what you need and return. Using a handle or
         /// the events of this node inside `view` deadlocks.
         ///
-        /// Calls from several threads run one at a time. [`Handle::get`], [`Handle::get_many`],
-        /// [`Handle::entries`] and [`Handle::page`] run in parallel.
+        /// Calls from several threads run one at a time. Reads of the shared map, through
+        /// [`Handle::map`] or with a `Key`, run in parallel.
         pub fn read<R>(&self, view: impl FnOnce(&$crate::Node) -> R) -> R {
             self.host().read(view)
         }
 
         /// Writes a key of the shared map, with last-write-wins and no TTL. For other options, use
-        /// [`Handle::put_with_ttl`] or [`Command::Put`](gossip_core::Command::Put).
+        /// [`Command::Put`](gossip_core::Command::Put).
         ///
         /// [`map().put`](crate::MapView::put) takes strings.
         ///
@@ -82,7 +82,7 @@ macro_rules! handle_methods {
         }
 
         /// Adds to a counter in the shared map. See [`Command::Add`](gossip_core::Command::Add).
-        /// [`Handle::counter`] takes the key as a string.
+        /// [`map().counter`](crate::MapView::counter) takes the key as a string.
         ///
         /// # Errors
         /// As [`Handle::command`].
@@ -121,38 +121,29 @@ macro_rules! handle_methods {
         }
 
         /// The value of a counter in the shared map. See [`Node::count`](gossip_core::Node::count).
-        /// [`Handle::counter`] takes the key as a string.
+        /// [`map().counter`](crate::MapView::counter) takes the key as a string.
         #[must_use]
         pub fn count(&self, key: &$crate::Key) -> i64 {
             self.host().read_map(|node| node.count(key))
         }
 
-        /// The entries of the shared map whose keys start with `prefix`, in key order.
-        ///
-        /// Writes and the event loop wait while they are copied, so use [`Handle::page`] for a
-        /// large map.
+        /// The same as [`map().entries`](crate::MapView::entries).
         #[must_use]
+        #[deprecated(since = "0.4.0", note = "use `map().entries`")]
         pub fn entries(&self, prefix: &str) -> Vec<($crate::Key, $crate::Value)> {
-            self.host().read_map(|node| $crate::adapter::entries(node, prefix))
+            self.map().entries(prefix)
         }
 
-        /// The first `limit` entries whose keys start with `prefix` and sort after `after`.
-        ///
-        /// Pass `""` for the first page, and the last key of a page for the next one. Concurrent
-        /// writes may or may not be included.
+        /// The same as [`map().page`](crate::MapView::page).
         #[must_use]
+        #[deprecated(since = "0.4.0", note = "use `map().page`")]
         pub fn page(
             &self,
             prefix: &str,
             after: &str,
             limit: usize,
         ) -> Vec<($crate::Key, $crate::Value)> {
-            $crate::adapter::read_page(
-                |view| self.host().read_map(view),
-                (prefix, after),
-                limit,
-                |_, key, reading| Some(($crate::Key::new(key).ok()?, reading.to_value())),
-            )
+            self.map().page(prefix, after, limit)
         }
 
         /// Limits map events to keys that start with one of `prefixes`. See
@@ -319,17 +310,18 @@ macro_rules! handle_methods {
             self.command($crate::Command::Leave)
         }
 
-        /// Leaves the cluster gracefully, waits until the node has stopped, and returns whether
-        /// members that stay have its data. It takes at most
+        /// Stops the node cleanly: hands over its data, leaves the cluster, and waits until the
+        /// socket and the store are closed. It takes at most
         /// [`leave_timeout`](gossip_core::Config::leave_timeout) and one interval, plus the time to
         /// close the store.
         ///
         /// It may follow [`Handle::leave`], even after the node has stopped.
         ///
         /// # Errors
-        /// [`LeaveError`](crate::LeaveError) if data may be lost. A node that was alone or the last
-        /// to leave returns [`HandOver::NoPeer`](crate::HandOver::NoPeer), which is not an error.
-        #[doc(alias = "drain")]
+        /// [`LeaveError`](crate::LeaveError) if the hand-over, the event loop or the store failed,
+        /// so that data may be lost. A node that was alone or the last to leave returns
+        /// [`HandOver::NoPeer`](crate::HandOver::NoPeer), which is not an error.
+        #[doc(alias = "drain", alias = "stop", alias = "close")]
         pub $($async)? fn leave_and_wait(
             &self,
         ) -> Result<$crate::HandOver, $crate::adapter::LeaveError> {

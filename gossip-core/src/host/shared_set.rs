@@ -14,7 +14,7 @@ use crate::base::key_value::{Key, Policy, Value};
 /// one set.
 const SET_SEPARATOR: char = '#';
 
-/// A replicated set of strings, returned by `Handle::shared_set`.
+/// A replicated set of strings, returned by `map().shared_set`.
 ///
 /// Any node can insert and remove elements, even during a partition. If an insertion and a removal
 /// of one element are concurrent, the insertion wins.
@@ -31,7 +31,7 @@ pub struct SharedSet<'a> {
 }
 
 impl<'a> SharedSet<'a> {
-    /// For `Handle::shared_set`. Not covered by the compatibility promise.
+    /// For `MapView::shared_set`. Not covered by the compatibility promise.
     #[doc(hidden)]
     pub fn new(host: &'a Host, name: &str) -> Self {
         Self {

@@ -4,6 +4,7 @@
 use alloc::vec::Vec;
 
 use super::machine::Node;
+use crate::api::config::Config;
 use crate::api::event::Event;
 use crate::api::message::{MessageId, SendFailure};
 use crate::base::identity::NodeId;
@@ -91,6 +92,10 @@ impl Node {
     /// What the node takes the wall clock to read at `now`.
     pub(crate) fn wall_at(&self, now: Instant) -> UnixTime {
         self.env.clock.wall(now)
+    }
+
+    pub(crate) const fn config(&self) -> &Config {
+        &self.env.config
     }
 
     /// The number of keys in the map, including deleted ones.

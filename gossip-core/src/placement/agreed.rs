@@ -6,10 +6,13 @@ use core::mem;
 use super::Ring;
 use crate::api::command::Command;
 use crate::base::key_value::{Key, Value};
-use crate::node::Node;
+use crate::node::{Node, Standing, Status};
 
-/// The last ring that all live members advertised. Acting on it makes all members place keys
-/// identically and move data only once.
+/// The last ring that all participants advertised. Acting on it makes them place keys identically
+/// and move data only once.
+///
+/// The participants are the live members that are in the ring or advertise one. Other members, such
+/// as agents, need not take part, provided that the ring leaves them out.
 ///
 /// Each member advertises the digest of its current ring as an attribute. See the [module
 /// documentation](super#act-on-agreement-not-on-events) for usage.
@@ -58,21 +61,36 @@ impl AgreedRing {
         [watch].into_iter().chain(set).collect()
     }
 
-    /// Adopts the proposed ring if all live members advertise it. Returns the previous ring, for
+    /// Adopts the proposed ring if all participants advertise it. Returns the previous ring, for
     /// use with [`Ring::moved`], or `None` if nothing changed.
     ///
-    /// Call this after each event. It is linear in this node's own state, not in the cluster size.
+    /// Call this after each event, and after applying the commands of [`AgreedRing::show`]. It is
+    /// O(1) unless a proposal is pending, and then at most linear in the members' state.
     #[must_use]
     pub fn settle(&mut self, node: &Node) -> Option<Ring> {
         let proposed = self.proposed.as_ref()?;
         let digest = proposed.digest();
-        if digest == self.agreed.digest() || !node.has_agreement(&self.attribute) {
+        if digest == self.agreed.digest() {
             return None;
         }
         // The command that advertises this ring may not have been applied yet.
         let own = node.member(node.id())?;
         let is_advertised = own.attribute(&self.attribute) == Some(&digest.to_le_bytes()[..]);
-        is_advertised.then(|| mem::replace(&mut self.agreed, proposed.clone()))
+        let is_agreed = is_advertised
+            && (node.has_agreement(&self.attribute) || self.only_bystanders_differ(node, proposed));
+        is_agreed.then(|| mem::replace(&mut self.agreed, proposed.clone()))
+    }
+
+    /// Whether every live member advertises `ring`, or is outside it and advertises none.
+    fn only_bystanders_differ(&self, node: &Node, ring: &Ring) -> bool {
+        let digest = ring.digest().to_le_bytes();
+        let is_gone = |status| matches!(status, Status::Leaving | Status::Left | Status::Down);
+        let mut live = node.members().filter(|member| !is_gone(member.status()));
+        node.standing() == Standing::Up
+            && live.all(|member| match member.attribute(&self.attribute) {
+                Some(advertised) => advertised == digest,
+                None => !ring.contains(member.id()),
+            })
     }
 }
 

@@ -4,6 +4,7 @@
 use std::time::SystemTime;
 use std::time::{Duration, UNIX_EPOCH};
 
+use gossip_mio::gossip_core::host::metrics::beyond_grace;
 use gossip_mio::gossip_core::{Capability, Key, MemberSnapshot, Name, Node, NodeId, Shown, Status};
 use serde_json::{Map, Value, json};
 
@@ -21,13 +22,10 @@ use crate::services::tls;
 use crate::storage::roster::{Entry, Roster};
 
 /// The number of members copied per acquisition of the node's lock.
-pub(super) const SNAPSHOT_PAGE_MEMBERS: usize = 256;
+const SNAPSHOT_PAGE_MEMBERS: usize = 256;
 
 /// The maximum number of members in each list of the status.
 const MAX_STATUS_MEMBERS: usize = 100;
-
-/// For how many gossip intervals it is normal that no peer's member table matches this node's.
-const UNSETTLED_GRACE_INTERVALS: u32 = 5;
 
 /// Member counts by status.
 #[derive(Default)]
@@ -208,13 +206,9 @@ impl Control {
     }
 
     /// The time since this node's member table last matched a peer's, or zero if that is under
-    /// `UNSETTLED_GRACE_INTERVALS` gossip intervals.
+    /// a few gossip intervals.
     pub(super) fn unsettled(&self) -> Duration {
-        let unsettled = self.handle.unsettled();
-        match unsettled < UNSETTLED_GRACE_INTERVALS * self.config.node.interval {
-            true => Duration::ZERO,
-            false => unsettled,
-        }
+        beyond_grace(self.handle.unsettled(), self.config.node.interval)
     }
 
     /// The members that pass the request's filters, including this node. They are sorted by name,

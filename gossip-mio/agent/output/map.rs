@@ -1,8 +1,9 @@
 //! Text for shared map events and reads.
 
 use gossip_mio::Handle;
+pub(crate) use gossip_mio::gossip_core::host::metrics::is_synced;
 use gossip_mio::gossip_core::map::{Reading, Version};
-use gossip_mio::gossip_core::{Key, Node, NodeId, Readiness, Value};
+use gossip_mio::gossip_core::{Key, Node, NodeId, Value};
 use serde_json::json;
 
 use crate::output::printable::readable;
@@ -48,15 +49,6 @@ pub(crate) fn describe_conflict(
 pub(crate) fn describe_drop(key: &Key, dropped: &Version) -> String {
     let value = display_value(dropped.value.as_ref());
     format!("{key} = {value} was dropped: peers have pruned its writer")
-}
-
-/// Whether the node has its cluster's map. `Node::is_map_synced` is also true for a node that has
-/// not found its cluster.
-pub(crate) fn is_synced(node: &Node) -> bool {
-    match node.readiness() {
-        Readiness::Leaving | Readiness::Left => node.is_map_synced(),
-        readiness => readiness.is_ready(),
-    }
 }
 
 /// The maximum number of missing holders that are named.

@@ -138,7 +138,12 @@ fn latencies(observed: &Observed, numbers: impl Iterator<Item = usize>) -> Strin
 }
 
 fn read(handle: &Handle, threads: u64, duration: Duration) -> Outcome<usize> {
-    let keys: Vec<Key> = handle.entries("").into_iter().map(|(key, _)| key).collect();
+    let keys: Vec<Key> = handle
+        .map()
+        .entries("")
+        .into_iter()
+        .map(|(key, _)| key)
+        .collect();
     let end = Instant::now() + duration;
     let reader = |first: u64| {
         // A prime stride visits the keys out of order, and each thread starts elsewhere.

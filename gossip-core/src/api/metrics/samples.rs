@@ -77,28 +77,8 @@ const fn float(number: u64) -> f64 {
 }
 
 impl Metrics {
-    /// All counters and gauges with their names and help texts. To render them for Prometheus:
-    ///
-    /// ```
-    /// # use gossip_core::Metrics;
-    /// use std::fmt::Write;
-    ///
-    /// # let metrics = Metrics::default();
-    /// let (mut text, mut described) = (String::new(), "");
-    /// for sample in metrics.samples() {
-    ///     let (name, value) = (sample.name, sample.value);
-    ///     if name != described {
-    ///         writeln!(text, "# HELP {name} {}\n# TYPE {name} {}", sample.help, sample.kind)?;
-    ///         described = name;
-    ///     }
-    ///     match sample.label {
-    ///         Some((label, of)) => writeln!(text, "{name}{{{label}=\"{of}\"}} {value}")?,
-    ///         None => writeln!(text, "{name} {value}")?,
-    ///     }
-    /// }
-    /// # assert!(text.contains("\n# TYPE gossip_members gauge\ngossip_members{status=\"live\"} 0\n"));
-    /// # Ok::<(), std::fmt::Error>(())
-    /// ```
+    /// All counters and gauges with their names and help texts, for a metrics library. A handle's
+    /// `prometheus` method renders these and more as text.
     pub fn samples(&self) -> impl Iterator<Item = Sample> + use<> {
         // Destructure without `..`, so that a new field is a compile error here.
         let Self {

@@ -40,6 +40,24 @@ macro_rules! basic_methods {
             self.read($crate::Node::metrics)
         }
 
+        /// The metrics of the node, its event loop, its transport and TLS, in the Prometheus text
+        /// format 0.0.4. Their names are those of the agent, so its alerts and dashboard apply.
+        ///
+        /// It visits every member and calls [`Handle::transport_stats`], so call it once per scrape.
+        #[must_use]
+        #[doc(alias = "metrics_text", alias = "exposition")]
+        pub fn prometheus(&self) -> String {
+            $crate::host::metrics::exposition(&self.metric_list())
+        }
+
+        /// The samples of [`Handle::prometheus`]. Not covered by the compatibility promise.
+        #[doc(hidden)]
+        #[must_use]
+        pub fn metric_list(&self) -> Vec<$crate::host::metrics::Metric> {
+            self.host()
+                .metrics(&self.tls().map(|tls| tls.status()).unwrap_or_default())
+        }
+
         /// Sets an attribute of this node, such as `set("role", "db")`. It does not write the
         /// shared map: for that, use [`map().put`](crate::MapView::put) or [`Handle::put`].
         ///
@@ -94,74 +112,66 @@ macro_rules! basic_methods {
         }
 
         /// The shared map with strings as keys: `map().put("color", "blue")`, `map().get("color")`.
+        /// It also has TTLs, JSON documents, pages, watches, counters and sets.
         #[must_use]
         #[doc(alias = "kv")]
         pub fn map(&self) -> $crate::adapter::MapView<'_> {
             $crate::adapter::MapView::new(self.host())
         }
 
-        /// The counter under this key of the shared map: `counter("hits").increment(1)`. A counter
-        /// needs no creation, and starts at 0.
+        /// The same as [`map().counter`](crate::MapView::counter).
         #[must_use]
+        #[deprecated(since = "0.4.0", note = "use `map().counter`")]
         pub fn counter(&self, key: impl AsRef<str>) -> $crate::adapter::Counter<'_> {
-            $crate::adapter::Counter::new(self.host(), key.as_ref())
+            self.map().counter(key)
         }
 
-        /// Writes a key of the shared map that expires after `ttl`, with last-write-wins. Write it
-        /// again to renew it.
+        /// The same as [`map().put_with_ttl`](crate::MapView::put_with_ttl).
         ///
         /// # Errors
-        /// As [`Handle::set`].
+        /// As that method.
+        #[deprecated(since = "0.4.0", note = "use `map().put_with_ttl`")]
         pub fn put_with_ttl(
             &self,
             key: impl AsRef<str>,
             value: impl Into<Vec<u8>>,
             ttl: ::std::time::Duration,
         ) -> Result<(), $crate::adapter::WriteError> {
-            Ok(self.command($crate::Command::Put {
-                key: $crate::Key::new(key.as_ref())?,
-                value: $crate::Value::new(value)?,
-                policy: $crate::Policy::LastWriteWins,
-                lifetime: Some(ttl),
-            })?)
+            self.map().put_with_ttl(key, value, ttl)
         }
 
-        /// The add-wins set with this name in the shared map. A set needs no creation, and is empty
-        /// until a node inserts an element. The name must not be empty or contain `#`.
+        /// The same as [`map().shared_set`](crate::MapView::shared_set).
         #[must_use]
+        #[deprecated(since = "0.4.0", note = "use `map().shared_set`")]
         pub fn shared_set(&self, name: impl AsRef<str>) -> $crate::adapter::SharedSet<'_> {
-            $crate::adapter::SharedSet::new(self.host(), name.as_ref())
+            self.map().shared_set(name)
         }
 
-        /// Writes a document to the shared map as JSON, with last-write-wins and no TTL. For other
-        /// writes, use [`Value::from_json`](gossip_core::Value::from_json).
+        /// The same as [`map().put_json`](crate::MapView::put_json).
         ///
         /// # Errors
-        /// [`JsonError`](crate::JsonError) if the key is invalid, the document cannot be encoded or
-        /// is too long, or as [`Handle::command`].
+        /// As that method.
         #[cfg(feature = "json")]
-        #[doc(alias = "set_json")]
+        #[deprecated(since = "0.4.0", note = "use `map().put_json`")]
         pub fn put_json<T: $crate::host::Serialize + ?Sized>(
             &self,
             key: impl AsRef<str>,
             document: &T,
         ) -> Result<(), $crate::JsonError> {
-            let key = $crate::Key::new(key.as_ref())?;
-            Ok(self.put(key, $crate::Value::from_json(document)?)?)
+            self.map().put_json(key, document)
         }
 
-        /// Reads a key of the shared map as JSON. `None` if it has no value.
+        /// The same as [`map().get_json`](crate::MapView::get_json).
         ///
         /// # Errors
-        /// [`JsonError`](crate::JsonError) if the key is invalid, or its value does not decode as
-        /// `T`.
+        /// As that method.
         #[cfg(feature = "json")]
+        #[deprecated(since = "0.4.0", note = "use `map().get_json`")]
         pub fn get_json<T: $crate::host::DeserializeOwned>(
             &self,
             key: impl AsRef<str>,
         ) -> Result<Option<T>, $crate::JsonError> {
-            let value = self.get(&$crate::Key::new(key.as_ref())?);
-            value.map(|value| value.parse_json()).transpose()
+            self.map().get_json(key)
         }
     };
 }

@@ -9,7 +9,7 @@ macro_rules! batch_methods {
         /// them or none. See [`AtomicBatch`](gossip_core::AtomicBatch).
         ///
         /// Separate reads can fall on both sides of a batch. To read its keys at one instant, use
-        /// [`Handle::get_many`], [`Handle::entries`] or [`Handle::watch_prefix`].
+        /// `get_many`, `entries` or `watch_prefix` of [`Handle::map`].
         ///
         /// # Errors
         /// [`CommandError::BatchTooLarge`](gossip_core::CommandError::BatchTooLarge), or as
@@ -20,6 +20,7 @@ macro_rules! batch_methods {
         }
 
         /// The values of several map keys at one instant, in the order of `keys`.
+        /// [`map().get_many`](crate::MapView::get_many) takes strings.
         #[must_use]
         #[doc(alias = "mget")]
         pub fn get_many(&self, keys: &[$crate::Key]) -> Vec<Option<$crate::Value>> {
@@ -27,9 +28,9 @@ macro_rules! batch_methods {
                 .read_map(|node| keys.iter().map(|key| $crate::adapter::get(node, key)).collect())
         }
 
-        /// The time until the value of a map key expires. `None` if the key has no value or the
-        /// value has no TTL. See [`Node::remaining_ttl`](gossip_core::Node::remaining_ttl).
+        /// The same as [`map().ttl`](crate::MapView::ttl).
         #[must_use]
+        #[deprecated(since = "0.4.0", note = "use `map().ttl`")]
         pub fn ttl(&self, key: &$crate::Key) -> Option<::std::time::Duration> {
             self.host().ttl(key)
         }

@@ -69,17 +69,9 @@ macro_rules! stream_methods {
             RingWatch(self.host().watch_ring(filter))
         }
 
-        /// Watches the keys of the shared map that start with `prefix`, or all keys if it is empty.
-        ///
-        /// The watch yields a [snapshot](crate::MapUpdate::Snapshot), then the
-        /// [changes](crate::MapUpdate::Changes) since the previous item, including TTL expiry.
-        /// Each item brings the consumer to a state that the map had at one instant. A key that is
-        /// written repeatedly between two items appears once, with its latest value.
-        ///
-        /// If more than 4,096 keys under the prefix change between two items, the next item is a
-        /// new snapshot. Snapshots are read in pages, so a large one does not stall the node.
-        /// [`Handle::watch_map`] has no effect on this watch.
+        /// The same as [`map().watch_prefix`](crate::MapView::watch_prefix).
         #[must_use]
+        #[deprecated(since = "0.4.0", note = "use `map().watch_prefix`")]
         pub fn watch_prefix(&self, prefix: impl AsRef<str>) -> PrefixWatch {
             PrefixWatch(self.host().watch_prefix(prefix.as_ref()))
         }

@@ -1,0 +1,254 @@
+//! The calls from which services are built: requests, rings, the map view and metrics.
+
+use std::time::Duration;
+
+use async_std::task::block_on;
+use futures_lite::{StreamExt, future};
+
+use super::{poll_while, soon, start, until_up};
+use crate::adapter::gossip_core::adapter::{MapCopy, MemberFilter, RequestError, SendError};
+use crate::adapter::gossip_core::placement::AgreedRing;
+use crate::adapter::gossip_core::{
+    Command, CommandError, Event, Key, MAX_QUERIES, MAX_VALUE, NodeId, Value,
+};
+use crate::adapter::{Events, Handle};
+
+/// Only a failing test reaches this timeout.
+const LIMIT: Duration = Duration::from_secs(30);
+
+async fn pair() -> [(Handle, Events); 2] {
+    let mut a = start("a", Vec::new()).await;
+    let mut b = start("b", vec![a.0.local_addr().to_string()]).await;
+    until_up(&mut a.1, b.0.id()).await;
+    until_up(&mut b.1, a.0.id()).await;
+    [a, b]
+}
+
+fn refusal(error: CommandError) -> Result<Value, RequestError> {
+    Err(SendError::from(error).into())
+}
+
+#[test]
+fn one_receiver_serves_the_requests_of_a_peer_and_of_its_own_node() {
+    block_on(async {
+        let [(server, _events), (peer, _)] = pair().await;
+        let mut requests = server.queries("echo").unwrap();
+        for client in [&peer, &server] {
+            let serve = async {
+                let request = soon(requests.next()).await.unwrap();
+                assert_eq!(request.from, client.id());
+                let too_long = vec![0; MAX_VALUE + 1];
+                assert!(server.answer(request.token, too_long).is_err());
+                server.answer(request.token, request.payload).unwrap();
+                let again = server.answer(request.token, "again");
+                assert_eq!(again, Err(CommandError::QuestionOver.into()));
+            };
+            let request = client.request(server.id(), "echo", "hello", Duration::MAX);
+            assert_eq!(future::zip(soon(request), serve).await.0.unwrap(), "hello");
+        }
+    });
+}
+
+#[test]
+fn a_request_to_the_own_node_is_an_event_if_its_topic_has_no_receiver() {
+    block_on(async {
+        let (node, mut events) = start("a", Vec::new()).await;
+        let serve = async {
+            let answer = events.find_map(|event| match event {
+                Event::Query { token, payload, .. } => Some(Command::Answer { token, payload }),
+                _ => None,
+            });
+            node.command(soon(answer).await.unwrap()).unwrap();
+        };
+        let request = node.request(node.id(), "echo", "hello", LIMIT);
+        assert_eq!(future::zip(request, serve).await.0.unwrap(), "hello");
+    });
+}
+
+#[test]
+fn a_request_without_an_answer_reports_the_reason() {
+    block_on(async {
+        let [(node, _events), (peer, _)] = pair().await;
+        for server in [&node, &peer] {
+            let mut unread = server.queries("slow").unwrap();
+            let late = node.request(server.id(), "slow", "", Duration::from_millis(20));
+            assert_eq!(late.await, Err(RequestError::TimedOut));
+            let long = node.request(server.id(), "slow", vec![0; MAX_VALUE + 1], LIMIT);
+            assert!(matches!(long.await, Err(RequestError::Send(_))));
+            if server.id() == node.id() {
+                let token = unread.next().await.unwrap().token;
+                let over = Err(CommandError::QuestionOver.into());
+                assert_eq!(node.answer(token, ""), over);
+            }
+        }
+        let unknown = node.request(NodeId::from(1), "slow", "", LIMIT);
+        assert_eq!(unknown.await, Err(RequestError::NotUp));
+
+        let _unread = [&node, &peer].map(|server| server.queries("slow").unwrap());
+        let [own, remote] = [&node, &peer].map(|to| node.request(to.id(), "slow", "", LIMIT));
+        let both = future::zip(own, remote);
+        let ((own, remote), ()) = future::zip(both, async { node.shutdown() }).await;
+        assert_eq!(own, refusal(CommandError::Stopped));
+        assert_eq!(remote, refusal(CommandError::Stopped));
+    });
+}
+
+#[test]
+fn requests_to_the_own_node_are_bounded_and_cancelling_frees_them() {
+    block_on(async {
+        let (node, _events) = start("a", Vec::new()).await;
+        let request = || Box::pin(node.request(node.id(), "slow", "", LIMIT));
+        let mut open: Vec<_> = (0..MAX_QUERIES).map(|_| request()).collect();
+        for request in &mut open {
+            assert_eq!(future::poll_once(request).await, None);
+        }
+        assert_eq!(request().await, refusal(CommandError::TooManyQueries));
+        open.pop();
+        assert_eq!(future::poll_once(request()).await, None);
+    });
+}
+
+#[test]
+fn a_ring_watch_follows_the_members_that_match_and_are_up() {
+    block_on(async {
+        let [(a, _), (b, _)] = pair().await;
+        let workers = MemberFilter::all().attribute("role", "worker");
+        let mut rings = a.watch_ring(workers.clone());
+        assert_eq!(rings.next().await.unwrap().owner_of("key"), None);
+        b.set("role", "worker").unwrap();
+        let ring = soon(rings.next()).await.unwrap();
+        assert_eq!(ring.owner_of("key"), Some(b.id()));
+
+        a.set("role", "worker").unwrap();
+        let ring = soon(rings.next()).await.unwrap();
+        assert_eq!((ring.len(), ring.digest()), (2, a.ring(workers).digest()));
+        a.set("load", "high").unwrap();
+        assert!(future::poll_once(rings.next()).await.is_none());
+
+        b.leave().unwrap();
+        assert!(soon(rings.next()).await.unwrap().members().eq([a.id()]));
+        a.shutdown();
+        assert!(soon(rings.next()).await.is_none());
+    });
+}
+
+#[test]
+fn an_agreed_ring_waits_for_its_participants_but_not_for_a_bystander() {
+    block_on(async {
+        let [(a, _), (b, _)] = pair().await;
+        a.set("role", "worker").unwrap();
+        let mut agreed = AgreedRing::new(Key::new("ring").unwrap());
+        let mut settles = |filter| {
+            for command in agreed.show(a.ring(filter)) {
+                a.command(command).unwrap();
+            }
+            a.read(|node| agreed.settle(node)).is_some()
+        };
+        let workers = || MemberFilter::up().has_attribute("role");
+        let has_proposal = || a.member(b.id()).unwrap().attribute("ring").is_some();
+        assert!(!settles(MemberFilter::up()), "b is in the ring");
+        b.set("ring", "another").unwrap();
+        poll_while(|| !has_proposal()).await;
+        assert!(!settles(workers()), "b proposes another ring");
+        b.unset("ring").unwrap();
+        poll_while(has_proposal).await;
+        assert!(settles(workers()));
+    });
+}
+
+#[test]
+fn the_map_view_reads_ttls_pages_and_watches_by_string() {
+    block_on(async {
+        let (node, _) = start("a", Vec::new()).await;
+        let map = node.map();
+        let (mut watch, mut copy) = (map.watch_prefix("app/"), MapCopy::default());
+        watch.next().await.unwrap().apply_to(&mut copy);
+        map.put_with_ttl("app/lease", "a", LIMIT).unwrap();
+        map.counter("app/hits").increment(2).unwrap();
+        map.put("other", "b").unwrap();
+        soon(watch.next()).await.unwrap().apply_to(&mut copy);
+        assert_eq!(copy.get("app/lease").unwrap(), "a");
+        assert!(!copy.contains_key("other") && !copy.contains_key(""));
+
+        assert!(map.ttl("app/lease").is_some_and(|left| left <= LIMIT));
+        assert_eq!([map.ttl("other"), map.ttl("")], [None, None]);
+        let entries = map.entries("app/");
+        assert!(entries.iter().map(|(key, value)| (key, value)).eq(&*copy));
+        assert_eq!(map.page("app/", "", 1), entries.split_at(1).0);
+        assert_eq!(map.page("app/", "app/hits", 9), entries.split_at(1).1);
+        assert_eq!(map.get_many(&["", "other"]), [None, Value::new("b").ok()]);
+    });
+}
+
+#[cfg(feature = "json")]
+#[test]
+fn a_json_watch_yields_each_state_of_one_document() {
+    use crate::adapter::gossip_core::JsonError;
+
+    block_on(async {
+        let [(reader, _), (writer, _)] = pair().await;
+        let mut watch = reader.map().watch_json::<u16>("port");
+        assert_eq!(watch.next().await.unwrap().unwrap(), None);
+        writer.map().put_json("port", &80).unwrap();
+        assert_eq!(soon(watch.next()).await.unwrap().unwrap(), Some(80));
+        let current = reader.map().watch_json("port").next().await;
+        assert_eq!(current.unwrap().unwrap(), Some(80_u16));
+
+        reader.map().put_json("ports", &443).unwrap();
+        assert!(future::poll_once(watch.next()).await.is_none());
+        writer.map().put("port", "eighty").unwrap();
+        let invalid = soon(watch.next()).await;
+        assert!(matches!(invalid, Some(Err(JsonError::Decode(_)))));
+        let ttl = Duration::from_millis(1);
+        writer.map().put_with_ttl("port", "81", ttl).unwrap();
+        assert!(soon(watch.any(|port| port.unwrap().is_none())).await);
+        reader.shutdown();
+        assert!(soon(watch.next()).await.is_none());
+
+        let mut invalid = writer.map().watch_json::<u16>("").into_iter();
+        assert!(matches!(invalid.next(), Some(Err(JsonError::Key(_)))));
+        assert!(invalid.next().is_none());
+    });
+}
+
+#[cfg(feature = "json")]
+#[test]
+fn a_number_that_json_cannot_represent_is_not_written() {
+    let (node, _) = block_on(start("a", Vec::new()));
+    let document = |number| {
+        let inner: Result<_, ()> = Ok((None::<u8>, vec![Some(number)]));
+        std::collections::BTreeMap::from([("null", inner)])
+    };
+    for number in [f32::NAN, f32::INFINITY, f32::NEG_INFINITY] {
+        let error = node.map().put_json("k", &document(number)).unwrap_err();
+        assert!(error.to_string().contains("not a JSON number"), "{error}");
+    }
+    assert_eq!(node.map().get("k"), None);
+    node.map().put_json("k", &document(0.5)).unwrap();
+    let written = node.map().get("k").unwrap();
+    assert_eq!(written, r#"{"null":{"Ok":[null,[0.5]]}}"#);
+}
+
+#[test]
+fn the_prometheus_text_has_the_metrics_of_the_alerts() {
+    // These come from the agent's state directory and its event journal.
+    let agent_only = [
+        "gossip_members_missing",
+        "gossip_propagation_delay_seconds_bucket",
+    ];
+    let (node, _) = block_on(start("a", Vec::new()));
+    let text = node.prometheus();
+    let is_separator = |it: char| !it.is_ascii_alphanumeric() && it != '_';
+    let has = |name: &str| (text.lines()).any(|line| line.split(is_separator).next() == Some(name));
+    let words = include_str!("../../gossip-mio/ops/alerts.yml").split(is_separator);
+    let names = words.filter(|word| word.starts_with("gossip_"));
+    let missing: std::collections::BTreeSet<_> = names.filter(|name| !has(name)).collect();
+    assert_eq!(missing, agent_only.into());
+    let cluster = super::config("a").node.cluster;
+    for sample in [
+        "gossip_members{status=\"live\"} 1",
+        &format!("gossip_node_info{{cluster=\"{cluster}\",datacenter=\"\"}} 1"),
+    ] {
+        assert!(text.lines().any(|line| line == sample), "{sample}\n{text}");
+    }
+}
