@@ -81,6 +81,10 @@ fn a_request_without_an_answer_reports_the_reason() {
                 assert_eq!(node.answer(token, ""), over);
             }
         }
+        for client in [&node, &peer] {
+            let unserved = client.request(peer.id(), "unserved", "", LIMIT);
+            assert_eq!(unserved.await, Err(RequestError::Refused));
+        }
         let unknown = node.request(NodeId::from(1), "slow", "", LIMIT);
         assert_eq!(unknown.await, Err(RequestError::NotUp));
 

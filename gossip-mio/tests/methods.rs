@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use gossip_mio::gossip_core::{self, MAX_KEY, MAX_MAP_KEY, MAX_MAP_VALUE, MAX_VALUE};
 use gossip_mio::{
-    CommandError, Config, Event, Events, HandOver, Handle, Key, KeyError, LeaveError, NodeId,
-    NotReplicated, Value, ValueError, WriteError, spawn,
+    CommandError, Config, Event, Events, HandOver, Handle, Key, KeyError, LeaveError, NoEvent,
+    NodeId, NotReplicated, RequestError, Value, ValueError, WriteError, spawn,
 };
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -98,6 +98,19 @@ fn writes_report_invalid_arguments_and_a_stopped_node() {
 }
 
 #[test]
+fn a_blocking_request_and_a_blocking_watch_time_out() {
+    let (a, _events) = start("a", None);
+    let short = Duration::from_millis(10);
+    let late = a.request(a.id(), "unread", "", short);
+    assert_eq!(late, Err(RequestError::TimedOut));
+    let mut watch = a.map().watch_prefix("").into_iter();
+    assert!(watch.next().is_some());
+    assert_eq!(watch.next_timeout(short), Err(NoEvent::Yet));
+    a.shutdown();
+    assert_eq!(watch.next_timeout(LIMIT), Err(NoEvent::Ended));
+}
+
+#[test]
 fn a_value_with_a_ttl_expires() {
     let (a, mut events) = start("a", None);
     a.map()
@@ -127,6 +140,12 @@ fn reads_and_events_give_the_total_of_a_counter() {
     let entries = [(hits.clone(), total.clone())];
     assert_eq!(b.map().entries(""), entries);
     assert_eq!(b.map().page("", "", 1), entries);
+    #[expect(deprecated, reason = "released methods must keep working")]
+    {
+        assert_eq!(b.entries(""), entries);
+        assert_eq!(b.page("", "", 1), entries);
+        assert_eq!(b.counter("hits").get(), 10);
+    }
 
     let copy = Key::new("copy").unwrap();
     b.put(copy.clone(), total).unwrap();

@@ -50,11 +50,16 @@ struct OwnRequestWait {
 }
 
 impl OwnRequestWait {
-    fn begin(host: &Host, name: Key, payload: Value) -> Result<Self, CommandError> {
+    fn begin(host: &Host, topic: &str, payload: Vec<u8>) -> Result<Self, RequestError> {
+        let name = Key::new(topic).map_err(SendError::from)?;
+        let payload = Value::new(payload).map_err(SendError::from)?;
         let waiter = Waiter::new(host, Interest::Item);
         let mut state = host.lock();
+        if (state.router.served_topics()).is_some_and(|topics| !topics.contains(&name)) {
+            return Err(RequestError::Refused);
+        }
         if state.own_requests.len() >= MAX_QUERIES {
-            return Err(CommandError::TooManyQueries);
+            return Err(SendError::from(CommandError::TooManyQueries).into());
         }
         let (from, requester) = (state.node.id(), waiter.id());
         let [a, b, c, d, e, f, ..] = state.router.random_id(requester).to_le_bytes();
@@ -105,7 +110,7 @@ impl Host {
         // A query to the node itself ends at once, but it applies the same limits.
         let mut answers = self.query(Targets::Members(vec![to]), topic, payload, timeout)?;
         let answer = if let Some(payload) = own_payload {
-            let wait = self.begin_own_request(topic, payload)?;
+            let wait = OwnRequestWait::begin(self, topic, payload)?;
             (self.timeout(timeout.min(MAX_QUERY_TIMEOUT), wait.answer())).await
         } else {
             poll_fn(|cx| answers.poll_next(Some(cx.waker())))
@@ -125,14 +130,5 @@ impl Host {
                 _ => RequestError::NotUp,
             }
         })
-    }
-
-    fn begin_own_request(
-        &self,
-        topic: &str,
-        payload: Vec<u8>,
-    ) -> Result<OwnRequestWait, SendError> {
-        let (name, payload) = (Key::new(topic)?, Value::new(payload)?);
-        Ok(OwnRequestWait::begin(self, name, payload)?)
     }
 }

@@ -105,7 +105,7 @@ impl Router {
     }
 
     /// The only topics whose queries have a consumer. `None` if one reads all events.
-    fn served_topics(&self) -> Option<BTreeSet<Key>> {
+    pub(super) fn served_topics(&self) -> Option<BTreeSet<Key>> {
         let has_subscriber = self.subscriptions.len() > self.broadcast_topics.len();
         (self.is_queue_closed && !has_subscriber).then(|| self.topics.keys().cloned().collect())
     }
