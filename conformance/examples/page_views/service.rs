@@ -17,9 +17,18 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The result of the service's operations.
 pub(crate) type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
+/// The members that serve the topic.
+fn counters() -> MemberFilter {
+    MemberFilter::up().attribute("role", "counter")
+}
+
 /// Counts the views that members send to this one, until the node stops.
 pub(crate) async fn serve(node: Handle) {
     let mut requests = node.queries(TOPIC).expect("the topic is valid");
+    if node.set("role", "counter").is_err() {
+        // The node is already leaving.
+        return;
+    }
     while let Some(request) = requests.next().await {
         // An empty answer reports a failure, such as a node that is leaving.
         let total = count(&node, request.payload.as_str().unwrap_or_default());
@@ -35,8 +44,8 @@ fn count(node: &Handle, page: &str) -> Result<i64> {
 
 /// Records a view of a page at its owner, and returns the total.
 pub(crate) async fn view(node: &Handle, page: &str) -> Result<i64> {
-    let ring = node.ring(MemberFilter::up());
-    let owner = ring.owner_of(page).ok_or("no member is up")?;
+    let ring = node.ring(counters());
+    let owner = ring.owner_of(page).ok_or("no member counts views")?;
     let answer = node.request(owner, TOPIC, page, REQUEST_TIMEOUT).await?;
     Ok(answer.as_str().unwrap_or_default().parse()?)
 }
@@ -52,7 +61,7 @@ pub(crate) fn views(node: &Handle, page: &str) -> i64 {
 pub(crate) async fn check_totals(nodes: &[Handle]) -> Result<()> {
     const PAGES: [&str; 4] = ["home", "about", "news", "shop"];
     for node in nodes {
-        let mut members = node.watch_members_where(MemberFilter::up());
+        let mut members = node.watch_members_where(counters());
         members.find(|up| up.len() == nodes.len()).await;
     }
     for (earlier, node) in (0..).zip(nodes) {

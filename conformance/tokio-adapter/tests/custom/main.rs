@@ -4,4 +4,5 @@
 mod adapter;
 mod clock;
 mod peer_ids;
+mod runtimes;
 mod under_turmoil;
