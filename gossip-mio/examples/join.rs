@@ -15,6 +15,6 @@ pub(crate) fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("color = {:?}", node.map().get("color"));
     node.map().put("shape", "round")?;
 
-    node.leave()?;
-    Ok(node.join()?) // Waits for the node's thread to stop.
+    node.leave_and_wait()?;
+    Ok(())
 }
