@@ -51,7 +51,8 @@ impl Options {
         self
     }
 
-    /// Gives each node a store, from which it restarts.
+    /// Gives each node a store, from which it restarts. With [`Durability::Synced`], a crash loses
+    /// no accepted write, as if the service always waited for `flush`.
     pub const fn disks(mut self, durability: Durability) -> Self {
         self.disks = Some(durability);
         self

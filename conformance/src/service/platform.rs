@@ -237,7 +237,7 @@ impl Clock for HostClock {
 #[derive(Clone, Debug)]
 pub(super) struct Store {
     pub(super) disk: Arc<Mutex<Disk>>,
-    /// Set by a crash, so that dropping the node saves nothing.
+    /// Set by a crash that may lose writes, so that dropping the node saves nothing.
     pub(super) has_crashed: Arc<AtomicBool>,
 }
 
@@ -273,8 +273,8 @@ impl Storage for Store {
         Some(())
     }
 
-    fn poll_stored(&self, _: &Context<'_>, _: u64) -> Poll<()> {
-        Poll::Ready(())
+    fn poll_stored(&self, _: &Context<'_>, _: u64) -> Poll<Option<()>> {
+        Poll::Ready(Some(()))
     }
 
     fn failure(&self) -> Option<String> {

@@ -15,7 +15,7 @@ use super::executor::{Executor, Task, TaskId};
 use super::options::Options;
 use super::platform::{HostClock, Platform, Store, lock};
 use crate::sim::network::{Effect, Fault, FaultId, Scope};
-use crate::sim::{Disk, HostId, Network, Seeds, Stream, Time, TraceHash};
+use crate::sim::{Disk, Durability, HostId, Network, Seeds, Stream, Time, TraceHash};
 use crate::testkit::hosts;
 
 /// The nodes that are seeds by default.
@@ -255,6 +255,7 @@ impl Simulation {
     pub fn crash(&mut self, node: usize) {
         let (seeds, host) = (Seeds::new(self.seed), self.host(node));
         if let Some(store) = &host.store
+            && lock(&store.disk).durability() != Durability::Synced
             && !store.has_crashed.swap(true, Relaxed)
         {
             let (host, life) = (HostId::at(node).number(), host.starts);

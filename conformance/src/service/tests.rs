@@ -58,14 +58,14 @@ fn a_paused_or_crashed_node_runs_no_task() {
 }
 
 #[test]
-fn a_node_restarts_from_its_disk_without_the_writes_since_its_last_turn() {
-    let mut cluster = idle(Simulation::of(1).disks(Durability::Synced));
-    cluster.handle(0).map().put("saved", "1").unwrap();
-    cluster.pass(10 * MILLI);
-    cluster.handle(0).map().put("unsaved", "1").unwrap();
-    cluster.restart(0);
-    let node = cluster.handle(0);
-    assert!(node.map().get("saved").is_some() && node.map().get("unsaved").is_none());
+fn only_a_synced_disk_keeps_the_latest_write_across_a_crash() {
+    let kept = [Durability::Synced, Durability::Unsynced].map(|durability| {
+        let mut cluster = idle(Simulation::of(1).disks(durability));
+        cluster.handle(0).map().put("key", "1").unwrap();
+        cluster.restart(0);
+        cluster.handle(0).map().get("key").is_some()
+    });
+    assert_eq!(kept, [true, false]);
 }
 
 #[test]
@@ -90,6 +90,19 @@ fn a_task_that_never_waits_is_reported() {
         }
     };
     Simulation::of(1).start(spin).pass(SECOND);
+}
+
+#[test]
+#[should_panic = "a task never waits"]
+#[ignore = "long"]
+fn a_task_that_ignores_the_end_of_its_node_is_reported() {
+    let ignore = |node: Handle| async move {
+        node.shutdown();
+        loop {
+            let _ = node.sleep(SECOND).await;
+        }
+    };
+    Simulation::of(1).start(ignore).pass(SECOND);
 }
 
 #[test]

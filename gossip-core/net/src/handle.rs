@@ -1,6 +1,6 @@
 //! The async handle that does not depend on a runtime.
 
-use std::future::pending;
+use std::future::{pending, poll_fn};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant, SystemTime};
@@ -40,7 +40,12 @@ impl Handle {
     /// [`CommandError::Stopped`] as soon as the node has stopped, which ends a periodic task.
     pub async fn sleep(&self, time: Duration) -> Result<(), CommandError> {
         self.within(time, pending::<()>()).await;
-        self.is_running().then_some(()).ok_or(CommandError::Stopped)
+        if self.is_running() {
+            return Ok(());
+        }
+        // A loop that ignores the error must not occupy its executor.
+        yield_now().await;
+        Err(CommandError::Stopped)
     }
 
     /// Runs a future for at most a time on the node's clock. Returns `None` if that time elapses or
@@ -71,6 +76,18 @@ impl Handle {
     async fn within<T>(&self, timeout: Duration, future: impl Future<Output = T>) -> Option<T> {
         self.owner.timeout(timeout, future).await
     }
+}
+
+async fn yield_now() {
+    let mut has_yielded = false;
+    poll_fn(|cx| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 gossip_core::stream_types!(async);

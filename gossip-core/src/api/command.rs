@@ -130,7 +130,7 @@ pub enum Command {
     ///
     /// This node then emits either [`Event::MessageDelivered`](crate::Event::MessageDelivered) or
     /// [`Event::MessageFailed`](crate::Event::MessageFailed). Concurrent messages are not ordered.
-    /// At most [`MAX_PENDING_MESSAGES`] can be pending.
+    /// At most [`MAX_PENDING_MESSAGES`] can be pending for one topic of a member.
     #[non_exhaustive]
     SendAcked {
         /// Identifies the message in its outcome.
@@ -520,11 +520,11 @@ pub enum CommandError {
     /// The member is down or has left, or its state has not arrived yet.
     #[error("member {0} is not up: wait until it is, or choose another member")]
     MemberNotUp(NodeId),
-    /// This node has [`MAX_PENDING_MESSAGES`] pending messages, the member or its topic has used
-    /// its share of them, or the message is for this node and its topic's queue is full or has no
+    /// The member or its topic has used its share of the pending messages, which is at most
+    /// [`MAX_PENDING_MESSAGES`], or the message is for this node and its topic's queue is full or has no
     /// consumer.
     #[error(
-        "too many pending messages (at most {MAX_PENDING_MESSAGES}, half of that for one topic of a member, or 1024 to this node itself): consume events, and wait until some finish"
+        "too many pending messages (at most {MAX_PENDING_MESSAGES} for one topic of a member, or 1024 to this node itself): consume events, and wait until some finish"
     )]
     TooManyMessages,
     /// This node was built without direct messages.

@@ -3,8 +3,8 @@
 /// The maximum number of outgoing messages per node that are queued, unconfirmed, or finished with
 /// an event that has not been polled.
 ///
-/// One topic of one member may use half of what the others leave free, so a stalled consumer cannot
-/// block them.
+/// It applies to one topic of one member. The node has capacity for twice as many, and each topic
+/// may use half of what the others leave free, so a stalled consumer cannot block them.
 pub const MAX_PENDING_MESSAGES: usize = 16_384;
 
 /// An id that the application assigns to an acknowledged message, to match its outcome. The node

@@ -286,7 +286,7 @@ fn the_capabilities_do_not_count_against_max_state() {
 fn pending_messages_are_bounded_and_all_fail_when_the_node_leaves() {
     let [mut node, peer] = pair();
     let to = peer.id();
-    for number in (0..).take(MAX_PENDING_MESSAGES / 2) {
+    for number in (0..).take(MAX_PENDING_MESSAGES) {
         node.handle_command(at(FORMED), acked(number, to)).unwrap();
     }
     let refused = node.handle_command(at(FORMED), acked(0, to));
@@ -297,7 +297,7 @@ fn pending_messages_are_bounded_and_all_fail_when_the_node_leaves() {
     assert_eq!(outcomes(&events(&mut node)), [], "half the timeout remains");
     node.handle_timeout(at(FORMED + 500));
     let outcomes = outcomes(&events(&mut node));
-    assert_eq!(outcomes.len(), MAX_PENDING_MESSAGES / 2);
+    assert_eq!(outcomes.len(), MAX_PENDING_MESSAGES);
     assert!(outcomes.iter().all(|(_, it)| *it == Err(SendFailure::Left)));
 }
 
@@ -318,10 +318,10 @@ fn a_stalled_member_or_topic_leaves_capacity_for_the_others() {
     };
     let flows = [(&b, "stalled"), (&b, "other"), (&c, "stalled")];
     let accepted = flows.map(|(to, topic)| fill(&mut node, FORMED, to, topic));
-    assert_eq!(accepted, [8192, 2048, 3072]);
+    assert_eq!(accepted, [16_384, 4096, 6144]);
     node.handle_timeout(at(FORMED + 2000));
     events(&mut node);
-    assert_eq!(fill(&mut node, FORMED + 2000, &b, "stalled"), 8192);
+    assert_eq!(fill(&mut node, FORMED + 2000, &b, "stalled"), 16_384);
 }
 
 #[test]

@@ -149,7 +149,7 @@ impl Sender {
         let generation = check_receiver(members, to)?;
         let is_local = to == env.own_id;
         let used = self.pending.len().saturating_add(self.outcomes.len());
-        let free = MAX_PENDING_MESSAGES.saturating_sub(used);
+        let free = (2 * MAX_PENDING_MESSAGES).saturating_sub(used);
         if !self.shares.admits(to, &topic, free) || is_local && !inbox.has_capacity(&topic) {
             return Err(CommandError::TooManyMessages);
         }
