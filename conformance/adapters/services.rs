@@ -141,7 +141,7 @@ fn an_agreed_ring_waits_for_its_participants_but_not_for_a_bystander() {
     block_on(async {
         let [(a, _), (b, _)] = pair().await;
         a.set("role", "worker").unwrap();
-        let mut agreed = AgreedRing::new(Key::new("ring").unwrap());
+        let mut agreed = AgreedRing::among_sites(Key::new("ring").unwrap());
         let mut settles = |filter| {
             for command in agreed.show(a.ring(filter)) {
                 a.command(command).unwrap();

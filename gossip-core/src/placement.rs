@@ -13,7 +13,7 @@
 //! use gossip_core::placement::{AgreedRing, Ring, Site};
 //! use gossip_core::{CommandError, Instant, Node, Status};
 //!
-//! /// Call this after the node has emitted events.
+//! /// Call this after the node has emitted events. `agreed` comes from `AgreedRing::among_sites`.
 //! fn follow(now: Instant, node: &mut Node, agreed: &mut AgreedRing) -> Result<(), CommandError> {
 //!     // Every member of the ring must run this code, so select them by role.
 //!     let workers = node.members().filter(|member| {

@@ -11,8 +11,8 @@ use crate::node::{Node, Standing, Status};
 /// The last ring that all participants advertised. Acting on it makes them place keys identically
 /// and move data only once.
 ///
-/// The participants are the live members that are in the ring or advertise one. Other members, such
-/// as agents, need not take part, provided that the ring leaves them out.
+/// All live members are participants, so it never settles if one of them runs no such code. If the
+/// cluster has other members, such as agents, use [`AgreedRing::among_sites`].
 ///
 /// Each member advertises the digest of its current ring as an attribute. See the [module
 /// documentation](super#act-on-agreement-not-on-events) for usage.
@@ -22,6 +22,7 @@ pub struct AgreedRing {
     /// The ring whose digest this node advertises.
     proposed: Option<Ring>,
     agreed: Ring,
+    ignores_bystanders: bool,
 }
 
 impl AgreedRing {
@@ -33,6 +34,18 @@ impl AgreedRing {
             attribute,
             proposed: None,
             agreed: Ring::new([]),
+            ignores_bystanders: false,
+        }
+    }
+
+    /// Like [`AgreedRing::new`], but the participants are only the live members that are in the
+    /// proposed ring or advertise one. Call [`show`](Self::show) before [`settle`](Self::settle), so
+    /// that a new site counts at once.
+    #[must_use]
+    pub fn among_sites(attribute: Key) -> Self {
+        Self {
+            ignores_bystanders: true,
+            ..Self::new(attribute)
         }
     }
 
@@ -77,7 +90,8 @@ impl AgreedRing {
         let own = node.member(node.id())?;
         let is_advertised = own.attribute(&self.attribute) == Some(&digest.to_le_bytes()[..]);
         let is_agreed = is_advertised
-            && (node.has_agreement(&self.attribute) || self.only_bystanders_differ(node, proposed));
+            && (node.has_agreement(&self.attribute)
+                || self.ignores_bystanders && self.only_bystanders_differ(node, proposed));
         is_agreed.then(|| mem::replace(&mut self.agreed, proposed.clone()))
     }
 
