@@ -27,7 +27,7 @@ fn sample_datagrams(number: usize, grain: usize) -> (Loopback, Vec<Vec<u8>>) {
             0,
             Command::send_acked(MessageId(1), to, topic, Value::default(), SECOND),
         );
-        cluster.put(0, "large", &"v".repeat(1500));
+        cluster.put(0, "large", "v".repeat(1500));
         cluster.pass(3 * SECOND);
         cluster
     };
