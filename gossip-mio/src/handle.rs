@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use gossip_core::Event;
 use gossip_core::adapter::transport::Transport;
-use gossip_core::adapter::{Config, NoEvent, SpawnError};
+use gossip_core::adapter::{Config, SpawnError};
 use gossip_core::host::{Host, block_on};
 use gossip_net::Tls;
 #[cfg(feature = "store")]
@@ -145,4 +145,15 @@ impl Iterator for Events {
     fn next(&mut self) -> Option<Event> {
         self.next_timeout(Duration::MAX).ok()
     }
+}
+
+/// The reason why no event or other item was returned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NoEvent {
+    /// No event is available yet.
+    #[error("no event is available yet")]
+    Yet,
+    /// The node has stopped or the query is done, and everything has been consumed.
+    #[error("the node has stopped and will emit no more events")]
+    Ended,
 }

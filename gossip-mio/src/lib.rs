@@ -75,14 +75,14 @@ pub use gossip_net::Tls;
 
 pub use gossip_core::adapter::{
     Answer, Blocking, Config, Durations, Faults, LeaveError, MapCopy, MapUpdate, MapWatch,
-    MemberFilter, Message, NoAgreement, NoEvent, NotReady, NotReplicated, Query, QueryOutcome,
-    RequestError, SendError, SpawnError,
+    MemberFilter, Message, NoAgreement, NotReady, NotReplicated, Query, QueryOutcome, RequestError,
+    SendError, SpawnError,
 };
 #[cfg(feature = "store")]
 pub use gossip_store::{NotStored, OpenError, Store};
 #[cfg(feature = "store")]
 pub use handle::restore;
 pub use handle::{
-    Answers, Builder, Events, Handle, MemberWatch, Messages, PrefixWatch, Queries, RingWatch,
-    Subscription, spawn,
+    Answers, Builder, Events, Handle, MemberWatch, Messages, NoEvent, PrefixWatch, Queries,
+    RingWatch, Subscription, spawn,
 };

@@ -225,17 +225,6 @@ pub enum RequestError {
     TimedOut,
 }
 
-/// The reason why no event or other item was returned.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NoEvent {
-    /// No event is available yet.
-    #[error("no event is available yet")]
-    Yet,
-    /// The node has stopped or the query is done, and everything has been consumed.
-    #[error("the node has stopped and will emit no more events")]
-    Ended,
-}
-
 /// The reason why a wait for readiness ended before the node was ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]

@@ -7,6 +7,7 @@ use core::future::poll_fn;
 use core::pin::Pin;
 use core::task::{Context, Poll};
 use core::time::Duration;
+use std::sync::mpsc::RecvTimeoutError;
 
 use futures_core::Stream;
 #[cfg(feature = "json")]
@@ -17,7 +18,7 @@ use super::json_watch::JsonSource;
 use super::park::block_on;
 use super::prefix_watch::PrefixSource;
 use super::sources::Source;
-use crate::adapter::items::{MapUpdate, NoEvent};
+use crate::adapter::items::MapUpdate;
 #[cfg(feature = "json")]
 use crate::json::JsonError;
 
@@ -81,11 +82,11 @@ impl<W: Stream + Unpin> Blocking<W> {
     /// Waits up to `timeout`, in real time, for the next item.
     ///
     /// # Errors
-    /// [`NoEvent`] says whether more items can follow.
-    pub fn next_timeout(&mut self, timeout: Duration) -> Result<W::Item, NoEvent> {
+    /// [`RecvTimeoutError::Disconnected`] if the node has stopped, so that no more items follow.
+    pub fn next_timeout(&mut self, timeout: Duration) -> Result<W::Item, RecvTimeoutError> {
         let next = poll_fn(|cx| Pin::new(&mut self.0).poll_next(cx));
-        let item = block_on(timeout, next).ok_or(NoEvent::Yet)?;
-        item.ok_or(NoEvent::Ended)
+        let item = block_on(timeout, next).ok_or(RecvTimeoutError::Timeout)?;
+        item.ok_or(RecvTimeoutError::Disconnected)
     }
 }
 
