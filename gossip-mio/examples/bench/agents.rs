@@ -14,7 +14,7 @@ use crate::trial::{Bench, Figures, Side, Trial};
 
 pub(crate) const AGENTS: Trial = Trial {
     name: "agents",
-    run: |bench, side, _| run(bench, side),
+    run: |bench, side, _, _| run(bench, side),
     is_concurrent: true,
 };
 

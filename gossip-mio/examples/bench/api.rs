@@ -10,7 +10,7 @@ use crate::trial::{Bench, Figures, Side, Trial};
 
 pub(crate) const API: Trial = Trial {
     name: "api",
-    run: |bench, side, _| run(bench, side),
+    run: |bench, side, _, _| run(bench, side),
     is_concurrent: false,
 };
 

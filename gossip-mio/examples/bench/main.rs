@@ -1,5 +1,5 @@
 //! Measures nodes and agents over real sockets, beside Redis, Serf and the last release, and prints
-//! a Markdown table. Needs Linux. `docs/benchmarks.md` describes the method.
+//! a Markdown table per peer. Needs Linux. `docs/benchmarks.md` describes the method.
 //!
 //! ```sh
 //! cargo run -p gossip-mio --features cli --example bench -- --help
@@ -19,6 +19,7 @@ mod rows;
 mod stats;
 mod table;
 mod trial;
+mod variant;
 
 use std::error::Error;
 use std::path::PathBuf;
@@ -29,8 +30,9 @@ use std::time::Instant;
 use clap::{Parser, value_parser};
 
 use crate::programs::{Programs, Scope};
-use crate::rows::{LINES, Line, Row};
-use crate::trial::{Bench, Figures, Results, Side, Trial};
+use crate::rows::{LINES, Line, Row, Series};
+use crate::trial::{Bench, Figures, Side};
+use crate::variant::Variant;
 
 type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -45,6 +47,9 @@ struct Options {
     /// Measure only these sides, separated by commas [default: all]
     #[arg(long, value_delimiter = ',')]
     sides: Vec<Side>,
+    /// Measure only these variants of `cpu` and `catch-up`, separated by commas [default: all]
+    #[arg(long, value_delimiter = ',')]
+    variants: Vec<Variant>,
     /// The commit to compare with [default: the last one in .ci/releases]
     #[arg(long, value_name = "COMMIT")]
     baseline: Option<String>,
@@ -57,6 +62,9 @@ struct Options {
     /// Take `gossip` and `bench_node` from this directory instead of building the working tree
     #[arg(long, value_name = "DIR")]
     programs: Option<PathBuf>,
+    /// Take the baseline's programs from this directory instead of building a commit
+    #[arg(long, value_name = "DIR", conflicts_with = "baseline")]
+    baseline_programs: Option<PathBuf>,
 }
 
 fn main() -> ExitCode {
@@ -80,20 +88,28 @@ fn run(options: &Options) -> Outcome<()> {
     let lines: Vec<&Line> = LINES
         .iter()
         .filter(|line| options.rows.is_empty() || options.rows.contains(&line.row))
-        .filter(|line| is_selected(line.subject.1))
+        .filter(|line| is_selected(line.side))
+        .filter(|line| {
+            !matches!(line.row, Row::Cpu | Row::CatchUp)
+                || options.variants.is_empty()
+                || options.variants.contains(&line.variant)
+        })
         .collect();
     if lines.is_empty() {
-        return Err("these rows have no line for these sides: add a side to --sides".into());
+        return Err("nothing to measure in these rows: add to --sides or --variants".into());
     }
     let mut plan = rows::plan(&lines, is_selected);
     let mut notes = Vec::new();
-    for (side, program) in [(Side::Redis, "redis-server"), (Side::Serf, "serf")] {
-        if uses(&plan, side) && !process::is_installed(program) {
+    for (sides, program) in [
+        ([Side::Redis, Side::RedisTls].as_slice(), "redis-server"),
+        (&[Side::Serf], "serf"),
+    ] {
+        if sides.iter().any(|side| uses(&plan, *side)) && !process::is_installed(program) {
             let note = format!("`{program}` is not installed, so its figures are missing.");
             eprintln!("warning: {note} Install the Debian package of that name.");
             notes.push(note);
-            for (_, sides) in &mut plan {
-                sides.retain(|other| *other != side);
+            for series in &mut plan {
+                series.sides.retain(|side| !sides.contains(side));
             }
         }
     }
@@ -107,7 +123,10 @@ fn run(options: &Options) -> Outcome<()> {
         Scope::Node
     };
     let (baseline_name, baseline) = if uses(&plan, Side::Baseline) {
-        let (name, programs) = Programs::baseline(options.baseline.as_deref(), scope)?;
+        let (name, programs) = match &options.baseline_programs {
+            Some(directory) => (String::from("baseline"), Programs::prebuilt(directory)?),
+            None => Programs::baseline(options.baseline.as_deref(), scope)?,
+        };
         (name, Some(programs))
     } else {
         (String::from("baseline"), None)
@@ -126,16 +145,16 @@ fn run(options: &Options) -> Outcome<()> {
     };
 
     let began = Instant::now();
-    let mut results = Results::default();
     let mut failures = 0;
-    for (trial, sides) in &mut plan {
+    for series in &mut plan {
+        let name = format!("{} {:?}", series.trial.name, series.variant);
         for run in 1..=options.runs {
-            for (side, outcome) in run_sides(trial, sides, &bench, &results) {
-                let prefix = format!("{} {side:?} {run}/{}", trial.name, options.runs);
+            for (side, outcome) in run_sides(series, &bench) {
+                let prefix = format!("{name} {side:?} {run}/{}", options.runs);
                 match outcome {
                     Ok(figures) => {
                         eprintln!("[{:.0?}] {prefix}: {figures:.2?}", began.elapsed());
-                        results.add(side, &figures);
+                        series.results.add(side, &figures);
                     }
                     Err(error) => {
                         eprintln!("error: {prefix}: {error}");
@@ -145,13 +164,13 @@ fn run(options: &Options) -> Outcome<()> {
                 }
             }
             // No side always runs first, or always after the same other side.
-            sides.reverse();
+            series.sides.reverse();
         }
     }
 
-    print!("{}", table::render(&lines, &results, &baseline_name));
+    print!("{}", table::render(&plan, &baseline_name));
     println!(
-        "\nMedians and ranges. Runs per side: {}. Cores: {}.",
+        "Medians and ranges. Runs per side: {}. Cores: {}.",
         options.runs,
         thread::available_parallelism()?
     );
@@ -164,18 +183,14 @@ fn run(options: &Options) -> Outcome<()> {
     }
 }
 
-fn uses(plan: &[(&Trial, Vec<Side>)], side: Side) -> bool {
-    plan.iter().any(|(_, sides)| sides.contains(&side))
+fn uses(plan: &[Series], side: Side) -> bool {
+    plan.iter().any(|series| series.sides.contains(&side))
 }
 
 /// Runs a trial once for each side.
-fn run_sides(
-    trial: &Trial,
-    sides: &[Side],
-    bench: &Bench,
-    earlier: &Results,
-) -> Vec<(Side, Outcome<Figures>)> {
-    let run = |side| (trial.run)(bench, side, earlier);
+fn run_sides(series: &Series, bench: &Bench) -> Vec<(Side, Outcome<Figures>)> {
+    let Series { trial, sides, .. } = series;
+    let run = |side| (trial.run)(bench, side, series.variant, &series.results);
     if !trial.is_concurrent {
         return sides.iter().map(|&side| (side, run(side))).collect();
     }

@@ -31,12 +31,15 @@ impl Programs {
         }
     }
 
+    /// Also finds `bench_node` in `examples`, where cargo puts it. If both exist, the newer counts.
     pub(crate) fn prebuilt(directory: &Path) -> Outcome<Self> {
         let programs = Self::in_directory(directory);
-        if !programs.node.is_file() {
-            return Err(format!("--programs: {} does not exist", programs.node.display()).into());
-        }
-        Ok(programs)
+        let (_, node) = [programs.node, directory.join("examples/bench_node")]
+            .into_iter()
+            .filter_map(|path| Some((path.metadata().ok()?.modified().ok()?, path)))
+            .max()
+            .ok_or_else(|| format!("{} has no `bench_node`: copy it there", directory.display()))?;
+        Ok(Self { node, ..programs })
     }
 
     pub(crate) fn current(scope: Scope) -> Outcome<Self> {

@@ -7,52 +7,47 @@ use std::time::{Duration, Instant};
 use crate::Outcome;
 use crate::cluster::Cluster;
 use crate::process::{Process, cpu_time};
-use crate::redis::Redis;
+use crate::redis::{self, Redis};
 use crate::stats::{highest_rate, percentile, slowest_replica};
 use crate::trial::{Bench, Figures, Results, Side, Trial};
+use crate::variant::Variant;
 
 pub(crate) const CPU: Trial = Trial {
     name: "cpu",
-    run: |bench, side, _| match side {
-        Side::Redis => redis_cpu(bench),
-        _ => cpu(bench, side),
+    run: |bench, side, variant, _| match side {
+        Side::Redis | Side::RedisTls => redis_cpu(bench, side, variant),
+        _ => cpu(bench, side, variant),
     },
     is_concurrent: false,
 };
 
 pub(crate) const CATCH_UP: Trial = Trial {
     name: "catch-up",
-    run: |bench, side, _| Ok(vec![("catch_up", catch_up(bench, side, 100)?)]),
-    is_concurrent: false,
-};
-
-pub(crate) const CATCH_UP_LARGE: Trial = Trial {
-    name: "catch-up of large values",
-    run: |bench, side, _| Ok(vec![("catch_up_large", catch_up(bench, side, 1000)?)]),
+    run: |bench, side, variant, _| catch_up(bench, side, variant),
     is_concurrent: false,
 };
 
 pub(crate) const MAX_RATE: Trial = Trial {
     name: "rate",
-    run: max_rate,
+    run: |bench, side, _, earlier| max_rate(bench, side, earlier),
     is_concurrent: false,
 };
 
 pub(crate) const READS: Trial = Trial {
     name: "reads",
-    run: |bench, side, _| reads(bench, side),
+    run: |bench, side, _, _| reads(bench, side),
     is_concurrent: false,
 };
 
 pub(crate) const BUSY: Trial = Trial {
     name: "busy",
-    run: |bench, side, _| busy(bench, side),
+    run: |bench, side, _, _| busy(bench, side),
     is_concurrent: false,
 };
 
 const REPLICAS: usize = 2;
 const CPU_SECONDS: u32 = 3;
-const CATCH_UP_BYTES: u32 = 50_000_000;
+const CATCH_UP_KEYS: u32 = 200_000;
 const MAX_P99: Duration = Duration::from_millis(50);
 const READ_KEYS: u32 = 10_000;
 const READ_TIME: Duration = Duration::from_millis(500);
@@ -68,50 +63,60 @@ const KEYS: u32 = 100_000;
 /// The most writes whose latency is collected from one measurement.
 const MAX_SAMPLES: u64 = 20_000;
 
-/// Sends a workload command, and fails unless all its writes are accepted.
-fn write_all(writer: &Process, command: &str, count: u32) -> Outcome<()> {
-    match writer.ask(command)? {
+/// Waits for the end of a workload command, and fails unless all its writes were accepted.
+fn expect_accepted(writer: &Process, count: u32) -> Outcome<()> {
+    match writer.answer()? {
         accepted if accepted == count.to_string() => Ok(()),
         accepted => Err(format!("only {accepted} of {count} writes were accepted").into()),
     }
 }
 
-/// Writes distinct keys at the rate of the `cpu` row, so that a key count proves their arrival.
-fn write_paced(bench: &Bench, writer: &Process) -> Outcome<u32> {
-    let (rate, count) = (bench.rate, bench.rate * CPU_SECONDS);
-    write_all(
-        writer,
-        &format!("write {rate} {count} {count} 60000"),
-        count,
-    )?;
-    Ok(count)
+fn fill(writer: &Process, variant: Variant, keys: u32) -> Outcome<()> {
+    let (min, max) = variant.value_bytes();
+    writer.send(&format!("fill {keys} {min} {max}"))?;
+    expect_accepted(writer, keys)
+}
+
+/// Divides the rate of the `cpu` row among the writers, and returns the number of keys. Each
+/// writer's last write creates a key, so the key count shows when the writes have arrived.
+fn write_paced(bench: &Bench, variant: Variant, writers: &[&Process]) -> Outcome<u32> {
+    let count = u32::try_from(writers.len())?;
+    let (rate, writes) = (bench.rate.div_ceil(count), variant.writes_per_key());
+    let keys = rate * CPU_SECONDS / writes;
+    let (min, max) = variant.value_bytes();
+    for (number, writer) in (0..).zip(writers) {
+        let first = number * keys;
+        writer.send(&format!("grow {rate} {first} {keys} {writes} {min} {max}"))?;
+    }
+    for writer in writers {
+        expect_accepted(writer, keys * writes)?;
+    }
+    Ok(keys * count)
 }
 
 fn micros_per_write_and_node(time: Duration, writes: u32) -> f64 {
     time.as_secs_f64() * 1e6 / f64::from(writes) / 3.0
 }
 
-fn cpu(bench: &Bench, side: Side) -> Outcome<Figures> {
-    let start = || Cluster::start(bench, side, REPLICAS);
-    let plain = cluster_cpu(bench, &start()?)?;
-    let cluster = start()?;
-    cluster.ask_replicas("observe")?;
-    Ok(vec![
-        ("cpu", plain),
-        ("cpu_with_events", cluster_cpu(bench, &cluster)?),
-    ])
-}
-
-fn cluster_cpu(bench: &Bench, cluster: &Cluster) -> Outcome<f64> {
+fn cpu(bench: &Bench, side: Side, variant: Variant) -> Outcome<Figures> {
+    let cluster = Cluster::start(bench, side, variant, REPLICAS)?;
+    if variant == Variant::Events {
+        cluster.ask_replicas("observe")?;
+    }
+    let writers: Vec<_> = cluster.nodes().take(variant.writers().into()).collect();
     let before = cpu_time(cluster.nodes())?;
-    let writes = write_paced(bench, &cluster.writer)?;
-    cluster.wait_for_keys(writes)?;
+    let keys = write_paced(bench, variant, &writers)?;
+    cluster.wait_for_keys(keys)?;
     let time = cpu_time(cluster.nodes())?.saturating_sub(before);
-    Ok(micros_per_write_and_node(time, writes))
+    cluster.verify()?;
+    let writes = keys * variant.writes_per_key();
+    Ok(vec![("cpu", micros_per_write_and_node(time, writes))])
 }
 
-fn redis_cpu(bench: &Bench) -> Outcome<Figures> {
-    let mut servers = [Redis::start()?, Redis::start()?, Redis::start()?];
+fn redis_cpu(bench: &Bench, side: Side, variant: Variant) -> Outcome<Figures> {
+    let setup = redis::Setup::new(side, variant)?;
+    let start = || Redis::start(&setup);
+    let mut servers = [start()?, start()?, start()?];
     let [primary, replicas @ ..] = &mut servers;
     // After a full sync, the primary holds writes back until the replica acknowledges.
     for replica in &mut *replicas {
@@ -121,16 +126,19 @@ fn redis_cpu(bench: &Bench) -> Outcome<Figures> {
     for replica in replicas {
         replica.wait_for_keys(1)?;
     }
-    let client = primary.client(bench)?;
+    let clients = (0..variant.writers())
+        .map(|_| primary.client(bench))
+        .collect::<Outcome<Vec<_>>>()?;
 
     let server_time = |servers: &[Redis]| cpu_time(servers.iter().map(|redis| &redis.process));
-    let (before, client_before) = (server_time(&servers)?, client.cpu_time()?);
-    let writes = write_paced(bench, &client)?;
+    let (before, client_before) = (server_time(&servers)?, cpu_time(&clients)?);
+    let keys = write_paced(bench, variant, &Vec::from_iter(&clients))?;
+    let writes = keys * variant.writes_per_key();
     for server in &mut servers {
-        server.wait_for_keys(writes + 1)?;
+        server.wait_for_keys(keys + 1)?;
     }
     let time = server_time(&servers)?.saturating_sub(before);
-    let with_client = time + client.cpu_time()?.saturating_sub(client_before);
+    let with_client = time + cpu_time(&clients)?.saturating_sub(client_before);
     Ok(vec![
         ("cpu", micros_per_write_and_node(time, writes)),
         (
@@ -141,31 +149,35 @@ fn redis_cpu(bench: &Bench) -> Outcome<Figures> {
 }
 
 /// Megabytes of values per second, from the start of a new process until it has them all.
-fn catch_up(bench: &Bench, side: Side, value_bytes: u32) -> Outcome<f64> {
-    let keys = CATCH_UP_BYTES / value_bytes;
-    let fill = |writer: &Process| write_all(writer, &format!("fill {keys} {value_bytes}"), keys);
-    let time = if side == Side::Redis {
-        let primary = Redis::start()?;
-        fill(&primary.client(bench)?)?;
+fn catch_up(bench: &Bench, side: Side, variant: Variant) -> Outcome<Figures> {
+    let time = if matches!(side, Side::Redis | Side::RedisTls) {
+        let setup = redis::Setup::new(side, variant)?;
+        let primary = Redis::start(&setup)?;
+        fill(&primary.client(bench)?, variant, CATCH_UP_KEYS)?;
         let began = Instant::now();
-        let mut replica = Redis::start()?;
+        let mut replica = Redis::start(&setup)?;
         replica.replicate(&primary)?;
-        replica.wait_for_keys(keys)?;
+        replica.wait_for_keys(CATCH_UP_KEYS)?;
         began.elapsed()
     } else {
-        let mut cluster = Cluster::start(bench, side, 0)?;
-        fill(&cluster.writer)?;
+        let mut cluster = Cluster::start(bench, side, variant, 0)?;
+        fill(&cluster.writer, variant, CATCH_UP_KEYS)?;
+        cluster.wait_for_keys(CATCH_UP_KEYS)?;
         let began = Instant::now();
-        cluster.add_replica(bench, side)?;
-        cluster.wait_for_keys(keys)?;
-        began.elapsed()
+        cluster.add_replica()?;
+        cluster.wait_for_keys(CATCH_UP_KEYS)?;
+        let time = began.elapsed();
+        cluster.verify()?;
+        time
     };
-    Ok(f64::from(CATCH_UP_BYTES) / 1e6 / time.as_secs_f64())
+    let (min, max) = variant.value_bytes();
+    let megabytes = f64::from(CATCH_UP_KEYS * min.midpoint(max)) / 1e6;
+    Ok(vec![("catch_up", megabytes / time.as_secs_f64())])
 }
 
 fn reads(bench: &Bench, side: Side) -> Outcome<Figures> {
-    let node = Cluster::start(bench, side, 0)?.writer;
-    write_all(&node, &format!("fill {READ_KEYS} 100"), READ_KEYS)?;
+    let node = Cluster::start(bench, side, Variant::Plain, 0)?.writer;
+    fill(&node, Variant::Plain, READ_KEYS)?;
     let millions_per_second = |threads: u32| -> Outcome<f64> {
         let reads = node.ask(&format!("read {threads} {}", READ_TIME.as_millis()))?;
         Ok(reads.parse::<f64>()? / 1e6 / READ_TIME.as_secs_f64())
@@ -185,7 +197,7 @@ struct Latency {
 
 /// Writes to a new cluster at a fixed rate, and waits up to `grace` for the last writes.
 fn latency(bench: &Bench, side: Side, rate: u32, grace: Duration) -> Outcome<Latency> {
-    let cluster = Cluster::start(bench, side, REPLICAS)?;
+    let cluster = Cluster::start(bench, side, Variant::Plain, REPLICAS)?;
     cluster.ask_replicas("observe")?;
     let [first, count] = [WARM_UP_MILLIS, TOTAL_MILLIS].map(|time| u64::from(rate) * time / 1000);
     let limit = u128::from(TOTAL_MILLIS) + grace.as_millis();

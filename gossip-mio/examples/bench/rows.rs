@@ -1,22 +1,25 @@
-//! The lines of the table.
+//! The lines of the tables.
 //!
 //! To add a row, write a [`Trial`] that returns named figures for a side, add a variant to [`Row`],
-//! and list the comparisons in [`LINES`]. Lines that share a trial and a side share its runs.
+//! and list the comparisons in [`LINES`]. Adjacent lines of one trial and variant share their runs.
+
+use std::collections::BTreeSet;
 
 use clap::ValueEnum;
 
 use crate::agents::AGENTS;
 use crate::api::API;
-use crate::replication::{BUSY, CATCH_UP, CATCH_UP_LARGE, CPU, MAX_RATE, READS};
-use crate::trial::Side::{self, Baseline, Redis, Serf, Tcp, Udp};
-use crate::trial::Trial;
+use crate::replication::{BUSY, CATCH_UP, CPU, MAX_RATE, READS};
+use crate::trial::Side::{self, Baseline, Redis, RedisTls, Serf, Tcp, Udp};
+use crate::trial::{Results, Trial};
+use crate::variant::Variant::{self, Encrypted, Events, Plain, Stored, Writers};
 
 /// A group of lines that the command line can select.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Row {
     /// CPU per write and node, beside Redis with two replicas
     Cpu,
-    /// Catch-up of 50 MB, beside a Redis full sync
+    /// Catch-up of 200,000 keys, beside a Redis full sync
     CatchUp,
     /// The highest rate of one writer with p99 <= 50 ms
     Rate,
@@ -32,274 +35,215 @@ pub(crate) enum Row {
     Api,
 }
 
-/// One comparison. `subject` and `reference` each name a figure of the trial and a side.
+/// One measurement, which appears in the table of each of its peers.
+#[derive(Clone, Copy)]
 pub(crate) struct Line {
     pub(crate) row: Row,
-    pub(crate) trial: &'static Trial,
+    trial: &'static Trial,
+    pub(crate) variant: Variant,
     pub(crate) label: &'static str,
-    pub(crate) subject: (&'static str, Side),
-    pub(crate) reference: (&'static str, Side),
-    /// The goal for the ratio, or empty.
-    pub(crate) target: &'static str,
+    pub(crate) side: Side,
+    pub(crate) figure: &'static str,
+    pub(crate) peer_figure: &'static str,
+    /// Each with the goal for the ratio, which may be empty.
+    pub(crate) peers: &'static [(Side, &'static str)],
+}
+
+const fn line(row: Row, trial: &'static Trial, figure: &'static str, label: &'static str) -> Line {
+    Line {
+        row,
+        trial,
+        variant: Plain,
+        label,
+        side: Udp,
+        figure,
+        peer_figure: figure,
+        peers: &[],
+    }
+}
+
+impl Line {
+    const fn variant(self, variant: Variant) -> Self {
+        Self { variant, ..self }
+    }
+
+    const fn side(self, side: Side) -> Self {
+        Self { side, ..self }
+    }
+
+    const fn peer_figure(self, peer_figure: &'static str) -> Self {
+        Self {
+            peer_figure,
+            ..self
+        }
+    }
+
+    const fn beside(self, peers: &'static [(Side, &'static str)]) -> Self {
+        Self { peers, ..self }
+    }
 }
 
 pub(crate) const LINES: &[Line] = &[
-    Line {
-        row: Row::Cpu,
-        trial: &CPU,
-        label: "CPU per write and node, 3 nodes (µs)",
-        subject: ("cpu", Udp),
-        reference: ("cpu", Redis),
-        target: "≤ 1.5",
-    },
-    Line {
-        row: Row::Cpu,
-        trial: &CPU,
-        label: "CPU per write and node, 3 nodes (µs)",
-        subject: ("cpu", Udp),
-        reference: ("cpu", Baseline),
-        target: "",
-    },
-    Line {
-        row: Row::Cpu,
-        trial: &CPU,
-        label: "The same, counting the Redis client (µs)",
-        subject: ("cpu", Udp),
-        reference: ("cpu_with_client", Redis),
-        target: "",
-    },
-    Line {
-        row: Row::Cpu,
-        trial: &CPU,
-        label: "The same, with change events on our replicas and no client counted (µs)",
-        subject: ("cpu_with_events", Udp),
-        reference: ("cpu", Redis),
-        target: "",
-    },
-    Line {
-        row: Row::CatchUp,
-        trial: &CATCH_UP,
-        label: "Catch-up of 50 MB, 100-byte values (MB/s)",
-        subject: ("catch_up", Udp),
-        reference: ("catch_up", Redis),
-        target: "≥ 0.7",
-    },
-    Line {
-        row: Row::CatchUp,
-        trial: &CATCH_UP,
-        label: "Catch-up of 50 MB, 100-byte values (MB/s)",
-        subject: ("catch_up", Udp),
-        reference: ("catch_up", Baseline),
-        target: "",
-    },
-    Line {
-        row: Row::CatchUp,
-        trial: &CATCH_UP_LARGE,
-        label: "Catch-up of 50 MB, 1,000-byte values (MB/s)",
-        subject: ("catch_up_large", Udp),
-        reference: ("catch_up_large", Redis),
-        target: "",
-    },
-    Line {
-        row: Row::Rate,
-        trial: &MAX_RATE,
-        label: "Highest rate with p99 ≤ 50 ms (writes/s)",
-        subject: ("max_rate", Udp),
-        reference: ("max_rate", Baseline),
-        target: "≥ 3",
-    },
-    Line {
-        row: Row::Tcp,
-        trial: &MAX_RATE,
-        label: "Highest rate with p99 ≤ 50 ms, over TCP (writes/s)",
-        subject: ("max_rate", Tcp),
-        reference: ("max_rate", Udp),
-        target: "≥ 0.7",
-    },
-    Line {
-        row: Row::Reads,
-        trial: &READS,
-        label: "Reads from two threads, to one thread (million/s)",
-        subject: ("reads_2", Udp),
-        reference: ("reads_1", Udp),
-        target: "≥ 1.5",
-    },
-    Line {
-        row: Row::Reads,
-        trial: &READS,
-        label: "The same, for the baseline (million/s)",
-        subject: ("reads_2", Baseline),
-        reference: ("reads_1", Baseline),
-        target: "",
-    },
-    Line {
-        row: Row::Busy,
-        trial: &BUSY,
-        label: "Busy cores, 10,000 writes/s: p99 (ms)",
-        subject: ("p99_10k", Udp),
-        reference: ("p99_10k", Baseline),
-        target: "≤ 1",
-    },
-    Line {
-        row: Row::Busy,
-        trial: &BUSY,
-        label: "Busy cores, 10,000 writes/s: delivered (writes/s)",
-        subject: ("delivered_10k", Udp),
-        reference: ("delivered_10k", Baseline),
-        target: "≥ 1",
-    },
-    Line {
-        row: Row::Busy,
-        trial: &BUSY,
-        label: "Busy cores, 30,000 writes/s: p99 (ms)",
-        subject: ("p99_30k", Udp),
-        reference: ("p99_30k", Baseline),
-        target: "≤ 1",
-    },
-    Line {
-        row: Row::Busy,
-        trial: &BUSY,
-        label: "Busy cores, 30,000 writes/s: delivered (writes/s)",
-        subject: ("delivered_30k", Udp),
-        reference: ("delivered_30k", Baseline),
-        target: "≥ 1",
-    },
-    Line {
-        row: Row::Agents,
-        trial: &AGENTS,
-        label: "Agents: a tag reaches all (ms)",
-        subject: ("tag", Udp),
-        reference: ("tag", Serf),
-        target: "",
-    },
-    Line {
-        row: Row::Agents,
-        trial: &AGENTS,
-        label: "Agents: a tag reaches all (ms)",
-        subject: ("tag", Udp),
-        reference: ("tag", Baseline),
-        target: "",
-    },
-    Line {
-        row: Row::Agents,
-        trial: &AGENTS,
-        label: "Agents: a crash is known to all (s)",
-        subject: ("crash", Udp),
-        reference: ("crash", Serf),
-        target: "",
-    },
-    Line {
-        row: Row::Agents,
-        trial: &AGENTS,
-        label: "Agents: a crash is known to all (s)",
-        subject: ("crash", Udp),
-        reference: ("crash", Baseline),
-        target: "",
-    },
-    Line {
-        row: Row::Agents,
-        trial: &AGENTS,
-        label: "Agents: idle CPU (µs/s)",
-        subject: ("idle_cpu", Udp),
-        reference: ("idle_cpu", Serf),
-        target: "",
-    },
-    Line {
-        row: Row::Agents,
-        trial: &AGENTS,
-        label: "Agents: idle CPU (µs/s)",
-        subject: ("idle_cpu", Udp),
-        reference: ("idle_cpu", Baseline),
-        target: "≤ 1",
-    },
-    Line {
-        row: Row::Agents,
-        trial: &AGENTS,
-        label: "Agents: resident memory (MB)",
-        subject: ("rss", Udp),
-        reference: ("rss", Serf),
-        target: "",
-    },
-    Line {
-        row: Row::Agents,
-        trial: &AGENTS,
-        label: "Agents: resident memory (MB)",
-        subject: ("rss", Udp),
-        reference: ("rss", Baseline),
-        target: "",
-    },
-    Line {
-        row: Row::Agents,
-        trial: &AGENTS,
-        label: "Agents: idle packets sent per second",
-        subject: ("idle_packets", Udp),
-        reference: ("idle_packets", Serf),
-        target: "",
-    },
-    Line {
-        row: Row::Agents,
-        trial: &AGENTS,
-        label: "Agents: idle packets sent per second",
-        subject: ("idle_packets", Udp),
-        reference: ("idle_packets", Baseline),
-        target: "≤ 1",
-    },
-    Line {
-        row: Row::Agents,
-        trial: &AGENTS,
-        label: "Agents: idle bytes sent per second",
-        subject: ("idle_bytes", Udp),
-        reference: ("idle_bytes", Serf),
-        target: "",
-    },
-    Line {
-        row: Row::Agents,
-        trial: &AGENTS,
-        label: "Agents: idle bytes sent per second",
-        subject: ("idle_bytes", Udp),
-        reference: ("idle_bytes", Baseline),
-        target: "≤ 1",
-    },
-    Line {
-        row: Row::Api,
-        trial: &API,
-        label: "Control socket, 8 clients (writes/s)",
-        subject: ("requests", Udp),
-        reference: ("requests", Redis),
-        target: "≥ 0.5",
-    },
-    Line {
-        row: Row::Api,
-        trial: &API,
-        label: "The same, without an event and a log line per write (writes/s)",
-        subject: ("requests_unwatched", Udp),
-        reference: ("requests", Redis),
-        target: "",
-    },
+    line(Row::Cpu, &CPU, "cpu", "CPU per write and node (µs)")
+        .variant(Encrypted)
+        .beside(&[(Redis, "≤ 1"), (RedisTls, ""), (Baseline, "")]),
+    line(Row::Cpu, &CPU, "cpu", "CPU, counting the Redis client (µs)")
+        .variant(Encrypted)
+        .peer_figure("cpu_with_client")
+        .beside(&[(Redis, "")]),
+    line(Row::Cpu, &CPU, "cpu", "CPU, three writers (µs)")
+        .variant(Writers)
+        .beside(&[(Redis, ""), (RedisTls, "")]),
+    line(Row::Cpu, &CPU, "cpu", "CPU, stored on disk (µs)")
+        .variant(Stored)
+        .beside(&[(Redis, ""), (RedisTls, "")]),
+    line(
+        Row::Cpu,
+        &CPU,
+        "cpu",
+        "CPU, with events on our replicas (µs)",
+    )
+    .variant(Events)
+    .beside(&[(Redis, "")]),
+    line(Row::Cpu, &CPU, "cpu", "CPU, plaintext, 100 bytes (µs)")
+        .beside(&[(Redis, ""), (Baseline, "")]),
+    line(Row::CatchUp, &CATCH_UP, "catch_up", "Catch-up (MB/s)")
+        .variant(Encrypted)
+        .beside(&[(Redis, "≥ 0.8"), (RedisTls, ""), (Baseline, "")]),
+    line(
+        Row::CatchUp,
+        &CATCH_UP,
+        "catch_up",
+        "Catch-up, stored on disk (MB/s)",
+    )
+    .variant(Stored)
+    .beside(&[(Redis, ""), (RedisTls, "")]),
+    line(
+        Row::CatchUp,
+        &CATCH_UP,
+        "catch_up",
+        "Catch-up, plaintext, 100 bytes (MB/s)",
+    )
+    .beside(&[(Redis, ""), (Baseline, "")]),
+    line(
+        Row::Rate,
+        &MAX_RATE,
+        "max_rate",
+        "Highest rate with p99 ≤ 50 ms (writes/s)",
+    )
+    .beside(&[(Baseline, "≥ 3")]),
+    line(
+        Row::Tcp,
+        &MAX_RATE,
+        "max_rate",
+        "Highest rate over TCP, beside UDP (writes/s)",
+    )
+    .side(Tcp)
+    .beside(&[(Udp, "≥ 0.7")]),
+    line(
+        Row::Reads,
+        &READS,
+        "reads_2",
+        "Reads from two threads, beside one (million/s)",
+    )
+    .peer_figure("reads_1")
+    .beside(&[(Udp, "≥ 1.5")]),
+    line(
+        Row::Reads,
+        &READS,
+        "reads_2",
+        "Reads from two threads (million/s)",
+    )
+    .beside(&[(Baseline, "")]),
+    line(
+        Row::Busy,
+        &BUSY,
+        "p99_10k",
+        "Busy cores, 10,000 writes/s: p99 (ms)",
+    )
+    .beside(&[(Baseline, "≤ 1")]),
+    line(
+        Row::Busy,
+        &BUSY,
+        "delivered_10k",
+        "Busy cores, 10,000 writes/s: delivered (writes/s)",
+    )
+    .beside(&[(Baseline, "≥ 1")]),
+    line(
+        Row::Busy,
+        &BUSY,
+        "p99_30k",
+        "Busy cores, 30,000 writes/s: p99 (ms)",
+    )
+    .beside(&[(Baseline, "≤ 1")]),
+    line(
+        Row::Busy,
+        &BUSY,
+        "delivered_30k",
+        "Busy cores, 30,000 writes/s: delivered (writes/s)",
+    )
+    .beside(&[(Baseline, "≥ 1")]),
+    line(Row::Agents, &AGENTS, "tag", "A tag reaches all agents (ms)")
+        .beside(&[(Serf, ""), (Baseline, "")]),
+    line(
+        Row::Agents,
+        &AGENTS,
+        "crash",
+        "All agents know of a crash (s)",
+    )
+    .beside(&[(Serf, ""), (Baseline, "")]),
+    line(Row::Agents, &AGENTS, "idle_cpu", "Idle CPU (µs/s)")
+        .beside(&[(Serf, ""), (Baseline, "≤ 1")]),
+    line(Row::Agents, &AGENTS, "rss", "Resident memory (MB)").beside(&[(Serf, ""), (Baseline, "")]),
+    line(Row::Agents, &AGENTS, "idle_packets", "Idle packets/s")
+        .beside(&[(Serf, ""), (Baseline, "≤ 1")]),
+    line(Row::Agents, &AGENTS, "idle_bytes", "Idle bytes/s")
+        .beside(&[(Serf, ""), (Baseline, "≤ 1")]),
+    line(
+        Row::Api,
+        &API,
+        "requests",
+        "Control socket, 8 clients (writes/s)",
+    )
+    .beside(&[(Redis, "≥ 0.5")]),
+    line(
+        Row::Api,
+        &API,
+        "requests_unwatched",
+        "Control socket, without events and log lines (writes/s)",
+    )
+    .peer_figure("requests")
+    .beside(&[(Redis, "")]),
 ];
 
-/// The trials that these lines need, each with its selected sides.
-pub(crate) fn plan(
-    lines: &[&Line],
-    is_selected: impl Fn(Side) -> bool,
-) -> Vec<(&'static Trial, Vec<Side>)> {
-    let mut plan: Vec<(&Trial, Vec<Side>)> = Vec::new();
-    for line in lines {
-        let needed = [line.subject.1, line.reference.1];
-        match plan
-            .iter_mut()
-            .find(|(trial, _)| trial.name == line.trial.name)
-        {
-            Some((_, sides)) => sides.extend(needed),
-            None => plan.push((line.trial, needed.to_vec())),
-        }
-    }
-    for (_, sides) in &mut plan {
-        sides.retain(|side| is_selected(*side));
-        sides.sort();
-        sides.dedup();
-    }
-    plan
+/// The runs of one variant of a trial.
+pub(crate) struct Series {
+    pub(crate) trial: &'static Trial,
+    pub(crate) variant: Variant,
+    pub(crate) sides: Vec<Side>,
+    pub(crate) lines: Vec<&'static Line>,
+    pub(crate) results: Results,
+}
+
+/// The series that these lines need, each with its selected sides.
+pub(crate) fn plan(lines: &[&'static Line], is_selected: impl Fn(Side) -> bool) -> Vec<Series> {
+    let groups = lines.chunk_by(|a, b| a.trial.name == b.trial.name && a.variant == b.variant);
+    let series = groups.filter_map(|lines| {
+        let first = lines.first()?;
+        let sides: BTreeSet<Side> = lines
+            .iter()
+            .flat_map(|line| line.peers.iter().flat_map(|&(peer, _)| [line.side, peer]))
+            .filter(|side| is_selected(*side))
+            .collect();
+        Some(Series {
+            trial: first.trial,
+            variant: first.variant,
+            sides: Vec::from_iter(sides),
+            lines: lines.to_vec(),
+            results: Results::default(),
+        })
+    });
+    series.collect()
 }
 
 #[cfg(test)]
@@ -312,7 +256,7 @@ mod tests {
         let lines: Vec<&Line> = LINES.iter().filter(is_rate).collect();
         let all = plan(&lines, |_| true);
         assert_eq!(all.len(), 1);
-        assert_eq!(all[0].1, [Udp, Tcp, Baseline]);
-        assert_eq!(plan(&lines, |side| side != Baseline)[0].1, [Udp, Tcp]);
+        assert_eq!(all[0].sides, [Udp, Tcp, Baseline]);
+        assert_eq!(plan(&lines, |side| side != Baseline)[0].sides, [Udp, Tcp]);
     }
 }

@@ -1,36 +1,50 @@
-//! Formats the results as a Markdown table.
+//! Formats the results as one Markdown table per peer.
 
-use crate::rows::Line;
+use crate::rows::{Line, Series};
 use crate::stats::percentile;
-use crate::trial::{Results, Side};
+use crate::trial::Side;
 
 const MISSING: &str = "–";
 
-pub(crate) fn render(lines: &[&Line], results: &Results, baseline: &str) -> String {
-    let mut table = String::from(
-        "| Measurement | Result | Beside | Its result | Ratio | Target |\n|---|---|---|---|---|---|\n",
-    );
-    for line in lines {
-        let [subject, reference] =
-            [line.subject, line.reference].map(|(figure, side)| results.samples(figure, side));
-        let beside = match line.reference.1 {
-            side if side == line.subject.1 => "itself",
-            Side::Udp => "UDP",
-            Side::Tcp => "TCP",
-            Side::Baseline => baseline,
-            Side::Redis => "Redis",
-            Side::Serf => "Serf",
-        };
-        table += &format!(
-            "| {} | {} | {beside} | {} | {} | {} |\n",
-            line.label,
-            cell(subject),
-            cell(reference),
-            ratio(subject, reference),
-            line.target
-        );
+pub(crate) fn render(plan: &[Series], baseline: &str) -> String {
+    let peers = [
+        (Side::Redis, "Redis"),
+        (Side::RedisTls, "Redis with TLS"),
+        (Side::Serf, "Serf"),
+        (Side::Baseline, baseline),
+        (Side::Udp, "Itself"),
+    ];
+    let mut tables = String::new();
+    for (peer, name) in peers {
+        let rows: String = plan
+            .iter()
+            .flat_map(|series| {
+                series
+                    .lines
+                    .iter()
+                    .filter_map(move |line| row(series, line, peer))
+            })
+            .collect();
+        if !rows.is_empty() {
+            tables += &format!("| | gossip | {name} | Ratio | Target |\n");
+            tables += &format!("|---|---|---|---|---|\n{rows}\n");
+        }
     }
-    table
+    tables
+}
+
+/// The row in a peer's table. If none of a line's peers ran, it appears in that of the first.
+fn row(series: &Series, line: &Line, peer: Side) -> Option<String> {
+    let (_, target) = line.peers.iter().find(|(side, _)| *side == peer)?;
+    let is_alone = !line
+        .peers
+        .iter()
+        .any(|(side, _)| series.sides.contains(side));
+    let is_shown = series.sides.contains(&peer) || (is_alone && line.peers.first()?.0 == peer);
+    let ours = series.results.samples(line.figure, line.side);
+    let theirs = series.results.samples(line.peer_figure, peer);
+    let cells = [cell(ours), cell(theirs), ratio(ours, theirs)].join(" | ");
+    is_shown.then(|| format!("| {} | {cells} | {target} |\n", line.label))
 }
 
 fn cell(samples: &[f64]) -> String {
@@ -70,6 +84,26 @@ fn number(value: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::rows::{LINES, plan};
+
+    #[test]
+    fn each_peer_that_ran_has_its_own_table() {
+        let tables = |sides: &[Side]| {
+            let mut plan = plan(&[&LINES[0]], |side| sides.contains(&side));
+            for (side, cpu) in sides.iter().zip([1.0, 2.0, 4.0]) {
+                plan[0].results.add(*side, &[("cpu", cpu)]);
+            }
+            let text = render(&plan, "old");
+            Vec::from_iter(text.split_terminator("\n\n").map(str::to_owned))
+        };
+        let [tls, old] = tables(&[Side::Udp, Side::RedisTls, Side::Baseline])
+            .try_into()
+            .unwrap();
+        assert!(tls.contains("with TLS") && tls.contains("0.50×"), "{tls}");
+        assert!(old.contains("| old |") && old.contains("0.25×"), "{old}");
+        let [alone] = tables(&[Side::Udp]).try_into().unwrap();
+        assert!(alone.contains("| 1.00 | – | – |"), "{alone}");
+    }
 
     #[test]
     fn a_cell_shows_the_median_and_the_range() {

@@ -6,6 +6,7 @@ use clap::ValueEnum;
 
 use crate::Outcome;
 use crate::programs::Programs;
+use crate::variant::Variant;
 
 /// A system under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -18,6 +19,8 @@ pub(crate) enum Side {
     Baseline,
     /// Redis
     Redis,
+    /// Redis with TLS between its servers
+    RedisTls,
     /// Serf
     Serf,
 }
@@ -29,7 +32,7 @@ pub(crate) type Figures = Vec<(&'static str, f64)>;
 pub(crate) struct Trial {
     pub(crate) name: &'static str,
     /// Also receives the results of earlier runs.
-    pub(crate) run: fn(&Bench, Side, &Results) -> Outcome<Figures>,
+    pub(crate) run: fn(&Bench, Side, Variant, &Results) -> Outcome<Figures>,
     /// Whether the sides run at the same time. This suits trials that mostly wait.
     pub(crate) is_concurrent: bool,
 }

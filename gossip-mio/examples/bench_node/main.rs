@@ -2,11 +2,13 @@
 //! input, answers with one line, and exits when its input closes.
 //!
 //! ```text
-//! bench_node node CLUSTER NAME ADDRESS udp|tcp [SEED]   a node; prints its address
+//! bench_node node CLUSTER NAME ADDRESS udp|tcp OPTION…  a node; prints its address
 //! bench_node redis ADDRESS                              a Redis client with the same workload
 //! bench_node requests http|resp SOCKET                  unpipelined clients of an agent or Redis
 //! bench_node spin                                       keeps one core busy
 //! ```
+//!
+//! A node's options are `seed=ADDRESS`, `encrypt` and `store=FILE`.
 //!
 //! The benchmark also compiles this program against the baseline release, with `--cfg baseline`.
 //! It therefore uses only the standard library and the API of 0.2.0.
@@ -31,8 +33,8 @@ fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let outcome = match arguments.as_slice() {
-        ["node", cluster, name, address, transport, seeds @ ..] => {
-            node::run(cluster, name, address, transport, seeds)
+        ["node", cluster, name, address, transport, options @ ..] => {
+            node::run(cluster, name, address, transport, options)
         }
         ["redis", address] => redis::run(address),
         #[cfg(unix)]

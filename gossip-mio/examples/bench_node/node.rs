@@ -3,21 +3,28 @@
 //! | Command | Answer |
 //! |---|---|
 //! | `members`, `keys` | Their number |
+//! | `checksum` | A hash of all keys and values |
+//! | `flush` | Waits until the store has every write |
 //! | `failures` | How often a member was suspected, and how often one was marked down |
 //! | `observe` | Starts recording the latency of each write that arrives |
 //! | `latencies FROM TO STEP` | Those of the writes with these numbers, in µs, or `-` if unseen |
 //! | `read THREADS MILLIS` | The number of reads completed in that time |
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::hint::black_box;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use gossip_mio::gossip_core::{Event, Key, Value};
-use gossip_mio::{Config, Events, Handle, spawn};
+use gossip_mio::gossip_core::{Event, Key, SecretKey, Value};
+use gossip_mio::{Config, Events, Handle, Store, restore, spawn};
 
 use crate::workload::{self, Sink};
 use crate::{Outcome, serve};
+
+/// The time between commits, as with Redis's `appendfsync everysec`.
+const STORE_PACE: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 struct Observed {
@@ -33,15 +40,27 @@ pub(crate) fn run(
     name: &str,
     address: &str,
     transport: &str,
-    seeds: &[&str],
+    options: &[&str],
 ) -> Outcome<()> {
     let mut config = Config::new(name, address.parse()?);
-    config.seeds = seeds.iter().map(|&seed| seed.to_owned()).collect();
     config.node.cluster = cluster.to_owned();
     config.node.max_map = 512 << 20;
     // With the default, a burst would measure the event queue instead of replication.
     config.node.event_queue = u16::MAX;
-    let (handle, events) = spawn(with_transport(config, transport)?)?;
+    let mut store = None;
+    for &option in options {
+        match option.split_once('=') {
+            Some(("seed", seed)) => config.seeds.push(seed.to_owned()),
+            Some(("store", file)) => store = Some(Store::open(file, STORE_PACE)?),
+            None if option == "encrypt" => config.node.keys = vec![SecretKey::new([7; 32])],
+            _ => return Err(format!("unknown option: {option}").into()),
+        }
+    }
+    let config = with_transport(config, transport)?;
+    let (handle, events) = match store {
+        Some(store) => restore(config, store)?,
+        None => spawn(config)?,
+    };
     // No key has this prefix, so there are no change events until `observe`.
     handle.watch_map(vec![Key::new("unused/")?])?;
 
@@ -55,6 +74,11 @@ pub(crate) fn run(
         Ok(match (command, numbers) {
             ("members", []) => handle.read(|node| node.members().count()).to_string(),
             ("keys", []) => handle.read(|node| node.metrics().map_keys).to_string(),
+            ("checksum", []) => checksum(&handle).to_string(),
+            ("flush", []) => {
+                handle.flush(FLUSH_TIMEOUT)?;
+                String::from("flushed")
+            }
             ("failures", []) => {
                 let observed = lock(&observed);
                 format!("{} {}", observed.suspected, observed.down)
@@ -99,6 +123,19 @@ impl Sink for Handle {
     }
 }
 
+fn checksum(handle: &Handle) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    for (key, value) in entries(handle) {
+        (key.as_str(), value.as_bytes()).hash(&mut hasher);
+    }
+    hasher.finish()
+}
+
+#[allow(deprecated, reason = "0.2.0 has no `Handle::map`")]
+fn entries(handle: &Handle) -> Vec<(Key, Value)> {
+    handle.entries("")
+}
+
 fn lock(observed: &Mutex<Observed>) -> MutexGuard<'_, Observed> {
     observed.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -138,12 +175,7 @@ fn latencies(observed: &Observed, numbers: impl Iterator<Item = usize>) -> Strin
 }
 
 fn read(handle: &Handle, threads: u64, duration: Duration) -> Outcome<usize> {
-    let keys: Vec<Key> = handle
-        .map()
-        .entries("")
-        .into_iter()
-        .map(|(key, _)| key)
-        .collect();
+    let keys: Vec<Key> = entries(handle).into_iter().map(|(key, _)| key).collect();
     let end = Instant::now() + duration;
     let reader = |first: u64| {
         // A prime stride visits the keys out of order, and each thread starts elsewhere.
