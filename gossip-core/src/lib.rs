@@ -123,6 +123,7 @@
 //!   Implies `coordinates`, `map`, `queries`, `messages`, `broadcast-channel` and `store`.
 //! - `encryption`: XChaCha20-Poly1305 with shared keys (`Config::keys`). Without a key, any host
 //!   that can reach the port can act as a member.
+//! - `fast-encryption`: `encryption` in assembly, on x86-64 and AArch64. Needs a C compiler.
 //! - `serde`: `Serialize` for events, commands, members and metrics, and `Deserialize` for those
 //!   that own their data. It needs a self-describing format such as JSON. Ids, generations,
 //!   timestamps and keys are strings. Values are strings, or `{"hex":"00ff"}` if they are not

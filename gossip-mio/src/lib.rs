@@ -38,6 +38,7 @@
 //! - `async`: the `nonblocking` module, an async API for tokio, smol or any other runtime.
 //! - `store`: persistence of the map, the attributes and peers' addresses (`restore`).
 //! - `encryption`: authenticated encryption with shared keys.
+//! - `fast-encryption`: `encryption` in assembly, on x86-64 and AArch64. Needs a C compiler.
 //! - `json`: JSON documents in the shared map.
 //! - `serde`: serde support for events, commands, members and metrics.
 //! - `srv`: seeds that are DNS SRV names.

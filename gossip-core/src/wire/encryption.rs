@@ -19,26 +19,23 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use chacha20poly1305::aead::{AeadInPlace, KeyInit};
-use chacha20poly1305::{Tag, XChaCha20Poly1305, XNonce};
 use rand_chacha::ChaCha20Rng;
 use rand_core::{Rng, SeedableRng};
 use siphasher::sip::SipHasher24 as SipHasher;
 use siphasher::sip128::SipHasher24;
 
+use super::cipher::{self, NONCE_BYTES, TAG_BYTES};
 use super::frame::{FRAME_HEADER_BYTES, MAX_FRAME_OVERHEAD_BYTES};
 use crate::api::config::secret::{Encryption, MAX_KEYS, SecretKey};
 use crate::base::origin::Origin;
 use crate::base::replay_window::NO_SEQUENCE;
 
-const NONCE_BYTES: usize = ADDRESSEE_BYTES + RANDOM_NONCE_BYTES;
 const ADDRESSEE_BYTES: usize = 8;
-const RANDOM_NONCE_BYTES: usize = 16;
 const SEQUENCE_BYTES: usize = 8;
 /// The length of a sealed frame before the body.
 pub(crate) const SEALED_HEADER_BYTES: usize = FRAME_HEADER_BYTES + NONCE_BYTES + SEQUENCE_BYTES;
 /// The length of a sealed frame after the body.
-pub(crate) const SEALED_TRAILER_BYTES: usize = 16;
+pub(crate) const SEALED_TRAILER_BYTES: usize = TAG_BYTES;
 
 const _: () = assert!(SEALED_HEADER_BYTES + SEALED_TRAILER_BYTES == MAX_FRAME_OVERHEAD_BYTES);
 
@@ -71,7 +68,7 @@ pub(crate) struct Seal {
 ///
 /// Invariant: it holds at most [`MAX_KEYS`] keys, without duplicates.
 pub(crate) struct Keyring {
-    keys: Vec<(SecretKey, XChaCha20Poly1305)>,
+    keys: Vec<SecretKey>,
     encryption: Encryption,
     nonces: Box<ChaCha20Rng>,
     /// The key of the hash that is mixed into nonces.
@@ -154,8 +151,7 @@ impl Keyring {
         if self.keys.len() >= MAX_KEYS {
             return Err(KeyringError::TooMany);
         }
-        let cipher = XChaCha20Poly1305::new(key.bytes().into());
-        self.keys.push((key, cipher));
+        self.keys.push(key);
         Ok(())
     }
 
@@ -179,7 +175,7 @@ impl Keyring {
     }
 
     fn position(&self, key: &SecretKey) -> Option<usize> {
-        self.keys.iter().position(|(held, _)| held == key)
+        self.keys.iter().position(|held| held == key)
     }
 
     /// Encrypts in place a body of `len` bytes at offset [`SEALED_HEADER_BYTES`]. The header must
@@ -192,7 +188,7 @@ impl Keyring {
         to: Addressee,
         is_liveness_proof: bool,
     ) -> Option<usize> {
-        let (_, cipher) = self.keys.first()?;
+        let key = self.keys.first()?;
         let (header, rest) = buffer.split_first_chunk_mut::<FRAME_HEADER_BYTES>()?;
         let (nonce, rest) = rest.split_first_chunk_mut::<NONCE_BYTES>()?;
         let (sealed, rest) = rest.split_at_mut_checked(SEQUENCE_BYTES.checked_add(len)?)?;
@@ -212,11 +208,7 @@ impl Keyring {
         for (byte, mixed) in random.iter_mut().zip(mixed.as_bytes()) {
             *byte ^= mixed;
         }
-        let nonce = XNonce::from_slice(nonce);
-        let made = cipher
-            .encrypt_in_place_detached(nonce, header, sealed)
-            .ok()?;
-        tag.copy_from_slice(&made);
+        *tag = cipher::encrypt(key, nonce, header, sealed)?;
         SEALED_HEADER_BYTES
             .checked_add(len)?
             .checked_add(SEALED_TRAILER_BYTES)
@@ -233,12 +225,10 @@ impl Keyring {
         let (header, rest) = covered.split_first_chunk::<FRAME_HEADER_BYTES>()?;
         let (nonce, sealed) = rest.split_first_chunk::<NONCE_BYTES>()?;
         let to = Addressee(*nonce.first_chunk()?);
-        let (nonce, tag) = (XNonce::from_slice(nonce), Tag::from_slice(tag));
-        let fits = self.keys.iter().any(|(_, cipher)| {
+        let fits = self.keys.iter().any(|key| {
             opened.clear();
             opened.extend_from_slice(sealed);
-            let result = cipher.decrypt_in_place_detached(nonce, header, opened, tag);
-            result.is_ok()
+            cipher::decrypt(key, nonce, header, opened, tag)
         });
         let (sequence, body) = opened
             .split_first_chunk::<SEQUENCE_BYTES>()

@@ -16,6 +16,8 @@
 //! - The encoding is canonical: whatever decodes re-encodes to the same bytes.
 
 pub(crate) mod broadcast;
+#[cfg(feature = "encryption")]
+mod cipher;
 pub(crate) mod datagram;
 pub(crate) mod direct;
 pub(crate) mod dissect;
