@@ -23,13 +23,11 @@ const MIN_FRAGMENT_BYTES: usize = 64;
 /// The maximum encoding overhead of a write's piece, in bytes.
 const MAX_PIECE_HEADER_BYTES: usize = 1 + 16 + 5 + 5 + 3;
 
-/// Encodes a write, or its next fragment if it is too large for any chunk. Returns whether the
-/// write is complete. `empty` is the payload capacity of an empty chunk.
+/// Encodes as much of a write as the chunk holds. Returns whether the write is complete.
 pub(super) fn write_fragment(
     origin: Origin,
     bytes: &[u8],
     cursor: &mut Cursor,
-    empty: usize,
     writer: &mut DeltaWriter<'_>,
 ) -> bool {
     let total = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
@@ -43,10 +41,9 @@ pub(super) fn write_fragment(
         .parts
         .remaining()
         .saturating_sub(MAX_PIECE_HEADER_BYTES);
-    let needs_fragments = bytes.len().saturating_add(MAX_PIECE_HEADER_BYTES) > empty;
     let part = match rest.get(..remaining) {
         Some(part) if rest.len() > remaining => {
-            if !needs_fragments || remaining < MIN_FRAGMENT_BYTES {
+            if remaining < MIN_FRAGMENT_BYTES {
                 return false;
             }
             part
@@ -132,7 +129,11 @@ impl Reassembly {
         if self.len < total_bytes {
             return Assembled::Part;
         }
-        Assembled::Whole(core::mem::take(self).blocks.concat().into_boxed_slice())
+        let whole = match <[_; 1]>::try_from(core::mem::take(self).blocks) {
+            Ok([only]) => only,
+            Err(blocks) => blocks.concat(),
+        };
+        Assembled::Whole(whole.into_boxed_slice())
     }
 }
 

@@ -137,6 +137,7 @@ impl DeltaSender {
             live_set: LiveSetBuilder::default(),
             has_unsent_live_set: false,
             cursor: pull.cursor,
+            last_write: None,
             snapshot: None,
             is_resumed: pull.session != 0,
         };

@@ -29,6 +29,8 @@ pub(super) struct Session {
     /// Whether the session has a list of live versions of which no chunk has been written yet.
     pub(super) has_unsent_live_set: bool,
     pub(super) cursor: Cursor,
+    /// The position and the length of the write that was encoded last.
+    pub(super) last_write: Option<(u64, usize)>,
     /// The rest of the stream, once it has reached a large write near its end.
     pub(super) snapshot: Option<DeltaSnapshot>,
     /// Whether the peer has named this session in a request, and so has staged some of its chunks.
@@ -244,9 +246,8 @@ impl Session {
         cursor: &mut Cursor,
         writer: &mut DeltaWriter<'_>,
     ) -> bool {
-        let empty = writer.parts.remaining();
         if let Some(snapshot) = &mut self.snapshot {
-            return snapshot.write(cursor, empty, writer);
+            return snapshot.write(cursor, writer);
         }
         let start = self.start(map).max(cursor.position);
         if start > cursor.position {
@@ -263,12 +264,20 @@ impl Session {
                 (cursor.position, cursor.offset) = (position, 0);
                 continue;
             };
+            if let StreamEntry::Write(_, bytes) = entry
+                && let Some((last, len)) = self.last_write.replace((position, bytes.len()))
+                && last == position
+                && len != bytes.len()
+            {
+                // Expiry or pruning has shortened the write, so its next fragment would not match.
+                cursor.offset = 0;
+            }
             if entry.is_large()
                 && let Some(snapshot) = DeltaSnapshot::take(map, &self.vector, cursor.position)
             {
-                return self.snapshot.insert(snapshot).write(cursor, empty, writer);
+                return self.snapshot.insert(snapshot).write(cursor, writer);
             }
-            if !entry.write(position, cursor, empty, writer) {
+            if !entry.write(position, cursor, writer) {
                 return false;
             }
         }

@@ -86,12 +86,11 @@ impl<'a> StreamEntry<&'a WriteBytes> {
     }
 
     /// Encodes the entry at `position`, or its next fragment, and advances the cursor. Returns
-    /// whether the entry is complete. `empty` is the payload capacity of an empty chunk.
+    /// whether the entry is complete.
     pub(crate) fn write(
         &self,
         position: u64,
         cursor: &mut Cursor,
-        empty: usize,
         writer: &mut DeltaWriter<'_>,
     ) -> bool {
         if position > cursor.position.saturating_add(1) {
@@ -99,7 +98,7 @@ impl<'a> StreamEntry<&'a WriteBytes> {
             (cursor.position, cursor.offset) = (position.saturating_sub(1), 0);
         }
         let is_complete = match *self {
-            Self::Write(origin, bytes) => write_fragment(origin, bytes, cursor, empty, writer),
+            Self::Write(origin, bytes) => write_fragment(origin, bytes, cursor, writer),
             Self::Frontier(frontier) => writer.put_with_overhead(
                 &DeltaPiece::Frontier(frontier),
                 overhead::LOG_OVERHEAD_BYTES,
@@ -151,12 +150,7 @@ impl DeltaSnapshot {
     }
 
     /// Encodes the entries from `cursor` on. Returns whether the stream has reached its end.
-    pub(crate) fn write(
-        &mut self,
-        cursor: &mut Cursor,
-        empty: usize,
-        writer: &mut DeltaWriter<'_>,
-    ) -> bool {
+    pub(crate) fn write(&mut self, cursor: &mut Cursor, writer: &mut DeltaWriter<'_>) -> bool {
         self.idle_rounds = 0;
         let sent = (self.entries).partition_point(|(position, _)| *position <= cursor.position);
         for (position, entry) in self.entries.iter().skip(sent) {
@@ -164,7 +158,7 @@ impl DeltaSnapshot {
                 StreamEntry::Write(origin, bytes) => StreamEntry::Write(*origin, bytes),
                 StreamEntry::Frontier(frontier) => StreamEntry::Frontier(*frontier),
             };
-            if !entry.write(*position, cursor, empty, writer) {
+            if !entry.write(*position, cursor, writer) {
                 return false;
             }
         }

@@ -67,6 +67,40 @@ fn with_document() -> (Map, Map) {
 }
 
 #[test]
+fn writes_of_mixed_sizes_fill_every_chunk_but_the_last() {
+    let (mut a, mut b) = (map(1), map(2));
+    for n in 0..100 {
+        put(&mut a, 100, &format!("k{n}"), &"v".repeat(n * 331 % 934));
+    }
+    let (mut transfer, mut advertised) = (Transfer::default(), table(&b));
+    loop {
+        let chunk = transfer.chunk(&b, &a, core::mem::take(&mut advertised));
+        if transfer.deliver(&mut b, &a, &chunk) != ChunkOutcome::Ask {
+            break;
+        }
+        assert!(chunk.len() > 1300 - 96, "{}", chunk.len());
+    }
+    assert_eq!((b.summary(), b.bytes()), (a.summary(), a.bytes()));
+}
+
+#[test]
+fn a_write_that_shrinks_between_fragments_is_sent_again() {
+    let (mut a, mut b) = (map(1), map(2));
+    put(&mut a, 1000, "first", &"v".repeat(900));
+    let expiring = Put {
+        lifetime: Some(500),
+        ..Put::value(&[7; 100], Policy::LastWriteWins)
+    };
+    // The first fragment ends within the key, which the tombstone keeps.
+    a.put(at(1001), &key(&"k".repeat(MAX_MAP_KEY)), expiring);
+    let chunks = Transfer::default().run(&mut b, &mut a, |_, a, _| {
+        a.tick(UnixTime::from_millis(2000));
+        assert_eq!(a.erase_expired(UnixTime::from_millis(2000), 0), 1);
+    });
+    assert_eq!((chunks, b.bytes()), (2, a.bytes()));
+}
+
+#[test]
 fn the_largest_write_crosses_a_low_mtu_path() {
     let (mut a, mut b) = (map(1), map(2));
     let (text, value) = (
