@@ -61,6 +61,10 @@ impl<'a> Reader<'a> {
             [low, high @ 1..0x80, rest @ ..] => {
                 (u64::from(*low & 0x7f) | u64::from(*high) << 7, rest)
             }
+            [low, middle @ 0x80..=0xff, high @ 1..0x80, rest @ ..] => {
+                let lower = u64::from(*low & 0x7f) | u64::from(*middle & 0x7f) << 7;
+                (lower | u64::from(*high) << 14, rest)
+            }
             bytes => take_long_varint(bytes)?,
         };
         Some(value)

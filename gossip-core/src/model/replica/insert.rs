@@ -67,7 +67,7 @@ impl Map {
             replaced = found;
             self.writes.count_revived_key(first);
         }
-        let previous = self.changes.is_open().then(|| {
+        let previous = self.changes.accepts(write.key).then(|| {
             let key = Key::new(write.key_text()).ok();
             let old = key_pos.ok().and_then(|key_pos| self.first_value(key_pos));
             (key, old, write.stamp)
@@ -274,7 +274,10 @@ impl Map {
             debug_assert!(false, "the key of a held write is in the index");
             return;
         };
-        let previous = self.changes.is_open().then(|| self.first_value(key_pos));
+        let previous = self
+            .changes
+            .accepts(&key)
+            .then(|| self.first_value(key_pos));
         let author = self
             .writes
             .get(slot)

@@ -135,10 +135,8 @@ impl<'a> Write<'a> {
     /// Encodes the write.
     #[must_use]
     pub fn encode(&self) -> Box<[u8]> {
-        let value = self.value.map_or(0, <[u8]>::len);
-        let size = [self.key.len(), value, self.context.len(), 24]
-            .into_iter()
-            .fold(0, usize::saturating_add);
+        // With the exact size, boxing does not reallocate.
+        let size = postcard::experimental::serialized_size(self).unwrap_or(0);
         let encoded = to_extend(self, Vec::with_capacity(size));
         debug_assert!(encoded.is_ok(), "extending a Vec cannot fail");
         encoded.unwrap_or_default().into_boxed_slice()

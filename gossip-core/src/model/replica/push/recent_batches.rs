@@ -173,7 +173,7 @@ impl RecentBatches {
             }
         };
         let is_kept = self.keep(id, batch.after, batch.writes.into(), bit, waits_for);
-        if has_risen {
+        if has_risen && !self.waits.is_empty() {
             self.release(map, batch.origin);
         }
         BatchOutcome {

@@ -77,11 +77,11 @@ impl Heads {
     /// the same order as the bytes.
     fn head(&self, key: &[u8]) -> u64 {
         let rest = key.get(self.prefix.len()..).unwrap_or_default();
-        let mut head = [0; 8];
-        for (target, byte) in head.iter_mut().zip(rest) {
-            *target = *byte;
+        if let Some(head) = rest.first_chunk() {
+            return u64::from_be_bytes(*head);
         }
-        u64::from_be_bytes(head)
+        let shifts = [56_u32, 48, 40, 32, 24, 16, 8];
+        (rest.iter().zip(shifts)).fold(0, |head, (byte, shift)| head | u64::from(*byte) << shift)
     }
 
     /// The range of keys that have the same abbreviation as `key`. Earlier keys are less, and later
@@ -98,7 +98,12 @@ impl Heads {
         let head = self.head(key);
         let start = self.list.partition_point(|other| *other < head);
         let rest = self.list.get(start..).unwrap_or_default();
-        start..start.saturating_add(rest.partition_point(|other| *other == head))
+        // Abbreviations are mostly distinct, and a second search would miss the cache again.
+        let count = match rest.get(1) == Some(&head) {
+            true => rest.partition_point(|other| *other == head),
+            false => usize::from(rest.first() == Some(&head)),
+        };
+        start..start.saturating_add(count)
     }
 
     /// Inserts a key's abbreviation. Returns `false` if the list is empty or the key lacks the

@@ -167,6 +167,11 @@ impl ChangeQueue {
         self.queue.len() < self.capacity
     }
 
+    /// Whether the queue accepts changes of this key.
+    pub(crate) fn accepts(&self, key: &[u8]) -> bool {
+        self.is_open() && self.covers(key)
+    }
+
     pub(super) fn set_prefixes(&mut self, prefixes: Vec<Key>) {
         self.prefixes = prefixes;
     }
