@@ -142,6 +142,10 @@ impl Transport for Auto {
         self.tcp.set_node(advertised, interval);
     }
 
+    fn has_segmentation_offload(&self) -> bool {
+        self.udp.has_segmentation_offload()
+    }
+
     fn monitor(&self) -> Option<Arc<dyn Monitor>> {
         Some(Arc::new(Both([self.udp.monitor(), self.tcp.monitor()])))
     }

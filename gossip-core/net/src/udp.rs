@@ -111,6 +111,10 @@ impl Transport for Udp {
         self.stall.as_ref()?.deadline()
     }
 
+    fn has_segmentation_offload(&self) -> bool {
+        self.sender.is_offloading()
+    }
+
     fn monitor(&self) -> Option<Arc<dyn Monitor>> {
         Some(self.monitor.clone())
     }

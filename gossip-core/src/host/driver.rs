@@ -34,6 +34,8 @@ pub struct Driver {
     seed_deadline: Option<Instant>,
     /// The node's address and gossip interval at the start of the turn.
     pub(super) node_settings: Option<(SocketAddr, Duration)>,
+    /// What the transport has reported for this turn.
+    pub(super) has_segmentation_offload: bool,
 }
 
 /// What the event loop does after a turn.
@@ -57,6 +59,7 @@ impl Driver {
             deadline: None,
             seed_deadline: None,
             node_settings: None,
+            has_segmentation_offload: false,
         }
     }
 
@@ -68,6 +71,9 @@ impl Driver {
         if !state.is_running() {
             return;
         }
+        state
+            .node
+            .set_segmentation_offload(self.has_segmentation_offload);
         let (now, timer) = (state.now(), state.node.poll_timeout());
         // A `read` may have run the timers in the meantime, but the loop was still late.
         let deadline = self.deadline.take().into_iter().chain(timer).min();

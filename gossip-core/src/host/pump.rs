@@ -13,6 +13,10 @@ use crate::adapter::transport::{Datagrams, Transport};
 /// The datagrams and errors handled per turn, so that a flood delays neither timers nor handles.
 pub(super) const MAX_RECEIVES_PER_TURN: usize = 64;
 
+/// The datagrams of a burst after which the replies so far are sent. It is half the window of a
+/// flow on a LAN, so that the sender encodes one half while this node handles the other.
+pub(super) const RECEIVES_PER_REPLY: usize = 20;
+
 /// The batches sent per turn, so that a long backlog does not delay receiving.
 const MAX_SEND_BATCHES_PER_TURN: usize = 4;
 
@@ -82,6 +86,7 @@ impl Pump {
             return Ok(self.flush(cx, deadline));
         }
         let receive = self.receive(cx)?;
+        self.driver.has_segmentation_offload = self.transport.has_segmentation_offload();
         self.driver.begin_turn();
         if let Some((advertised, interval)) = self.driver.node_settings {
             self.transport.set_node(advertised, interval);
@@ -134,11 +139,11 @@ impl Pump {
                 }
                 (self.receive_errors, self.icmp_errors) = (0, 0);
             }
-            let inbound = self.inbound.iter().take(budget);
+            let inbound = self.inbound.iter().take(budget.min(RECEIVES_PER_REPLY));
             let handled = self.driver.handle_datagrams(inbound, &mut self.outbound);
             self.inbound.advance(handled);
             budget = budget.saturating_sub(handled);
-            if self.outbound.is_full() {
+            if self.outbound.is_full() || handled == RECEIVES_PER_REPLY {
                 // If this fails, the end of the turn tries again and schedules the retry.
                 let _ = self.send(cx);
             }

@@ -110,9 +110,12 @@ impl Node {
             let Some((len, rest)) = self.write_message(now, message, space) else {
                 continue;
             };
-            if let Some(message) = rest {
-                self.outbox.push(message);
-            }
+            let Some(rest) = rest else {
+                return Some(described(len));
+            };
+            #[cfg(feature = "std")]
+            let len = self.pad_push(&rest, Space { buffer: body, fill }, len);
+            self.outbox.push(rest);
             return Some(described(len));
         }
     }

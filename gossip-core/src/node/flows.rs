@@ -143,6 +143,8 @@ impl Node {
                 continue;
             };
             rest.copy_from_slice(message);
+            #[cfg(feature = "std")]
+            let len = self.pad_flow(space, len);
             self.flows.set_timer(now, &self.env, &mut self.effects);
             return Some(Body {
                 receiver: to,

@@ -108,6 +108,7 @@ impl Node {
             // These are retransmitted anyway.
             Message::Ask { .. }
             | Message::Answer { .. }
+            | Message::Padding
             | Message::Flow(_)
             | Message::FlowAck(_) => {}
             // Their sender learns of a restart by gossip, and then fails its messages.

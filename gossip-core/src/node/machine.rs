@@ -113,6 +113,9 @@ pub struct Node {
     #[cfg(feature = "encryption")]
     pub(super) keys: Keys,
     pub(super) outbox: Outbox,
+    /// Whether the transport sends datagrams of equal length together.
+    #[cfg(feature = "std")]
+    pub(super) has_segmentation_offload: bool,
     pub(super) events: Events,
     /// New events, while an adapter routes them to several consumers.
     #[cfg(feature = "std")]
@@ -199,6 +202,8 @@ impl Node {
             #[cfg(feature = "encryption")]
             keys: Keys::default(),
             outbox: Outbox::new(usize::from(config.outbox)),
+            #[cfg(feature = "std")]
+            has_segmentation_offload: false,
             events: Events::new(usize::from(config.event_queue)),
             #[cfg(feature = "std")]
             diverted: None,

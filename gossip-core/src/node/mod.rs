@@ -30,6 +30,7 @@
 //! | `queries` | routing to the query component (feature `queries`) |
 //! | `messages` | routing to the direct message component (feature `messages`) |
 //! | `coordinates` | RTT samples and estimates (feature `coordinates`) |
+//! | `padding` | equal lengths for segmentation offload (feature `std`) |
 //! | `keys`, `addressees` | keys and replay protection (feature `encryption`) |
 //! | `rejections`, `rejection_log` | the senders of rejected datagrams (feature `std`) |
 //! | `hosting` | the host's interface: subscriptions, watches and claimed messages (feature `std`) |
@@ -73,6 +74,8 @@ mod no_channel;
 #[cfg(not(feature = "map"))]
 mod no_map;
 mod outbox;
+#[cfg(feature = "std")]
+mod padding;
 mod polling;
 #[cfg(feature = "queries")]
 mod queries;

@@ -151,8 +151,8 @@ impl Node {
                 self.on_map_message(source, &datagram, &mut budget)
             }
             Message::FlowAck(ack) => self.on_flow_ack(sender, ack),
-            // Decoding replaces it with the message that it carries.
-            Message::Flow(_) => {}
+            // Decoding replaces these with the message that follows them.
+            Message::Padding | Message::Flow(_) => {}
             Message::Ask { .. } | Message::Answer { .. } | Message::QueryRefusal { .. } => {
                 // Without the feature, these kinds are dropped as unknown when decoding.
                 #[cfg(feature = "queries")]
@@ -214,6 +214,7 @@ impl Node {
             | Message::MapChunk
             | Message::MapWant
             | Message::MapRuns
+            | Message::Padding
             | Message::Flow(_)
             | Message::FlowAck(_) => count(&mut effects.metrics.dropped.own),
             Message::Ask { .. }
@@ -262,6 +263,7 @@ pub(super) const fn sign_of(datagram: &Datagram<'_>) -> Sign {
         | Message::Pong { token: 0 }
         | Message::MapChunk
         | Message::MapRuns
+        | Message::Padding
         | Message::Flow(_)
         | Message::FlowAck(_) => Sign::Hearing,
         Message::Pong { .. } => Sign::Answer,

@@ -20,6 +20,8 @@ mod limits;
 mod messages;
 #[cfg(feature = "map")]
 mod nat;
+#[cfg(feature = "std")]
+mod padding;
 mod queries;
 mod readiness;
 #[cfg(feature = "std")]

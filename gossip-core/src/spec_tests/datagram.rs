@@ -63,7 +63,7 @@ fn body_of(body: &[u8]) -> Vec<Part> {
         trace(&message).named("message"),
     ]
     .to_vec();
-    if let Message::Flow(_) = message {
+    while let Message::Padding | Message::Flow(_) = message {
         (message, rest) = codec::take::<Message>(rest).unwrap();
         parts.push(trace(&message).named("message"));
     }
@@ -100,6 +100,7 @@ fn body_of(body: &[u8]) -> Vec<Part> {
         | Message::Pong { .. }
         | Message::QueryRefusal { .. }
         | Message::Direct(_)
+        | Message::Padding
         | Message::Flow(_)
         | Message::FlowAck(_)
         | Message::NameClaim { .. } => assert!(rest.is_empty()),

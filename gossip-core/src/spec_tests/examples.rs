@@ -514,6 +514,19 @@ pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
             ),
         ),
         (
+            "padding",
+            from_a(
+                Message::Padding,
+                &[
+                    encoded(&Message::Padding),
+                    encoded(&Message::Push(PushHead {
+                        tree: 0,
+                        segment: Segment::ALL,
+                    })),
+                ],
+            ),
+        ),
+        (
             "flow-ack",
             from_a(
                 Message::FlowAck(FlowAck {

@@ -17,6 +17,7 @@ use super::message::{
     HAS_MAP, HINT_BYTES, Hint, ITEM_KINDS, Item, MapSummary, Message, is_known, read_beat,
     read_clock,
 };
+use super::padding;
 use crate::base::codec;
 use crate::base::codec::Writer;
 use crate::base::key_value::{Key, MAX_VALUE};
@@ -55,6 +56,8 @@ pub(crate) struct Found {
     pub(crate) filter: bool,
     /// The header of the flow that has carried the message.
     pub(crate) flow: Option<FlowHead>,
+    /// The bytes of padding before the message.
+    pub(crate) padding: usize,
     /// The counter of a piggybacked heartbeat.
     beat: Option<u64>,
 }
@@ -139,6 +142,11 @@ impl<'a> Datagram<'a> {
     /// Decodes and validates a body that is not in a short form.
     pub(crate) fn decode(body: &'a [u8]) -> Result<Self, DecodeError> {
         let (sender, rest): (Origin, _) = codec::take(body).ok_or(DecodeError::Malformed)?;
+        let (padding, rest) = if HAS_MAP {
+            padding::strip(rest)
+        } else {
+            (0, rest)
+        };
         let (flow, (message, rest)) = match take_message(rest)? {
             (Message::Flow(head), rest) => (Some(head), take_message(rest)?),
             plain => (None, plain),
@@ -147,7 +155,8 @@ impl<'a> Datagram<'a> {
             message,
             Message::MapChunk | Message::MapRuns | Message::Broadcasts(BroadcastHead::Response)
         );
-        if flow.is_some() && !is_bulk {
+        let may_be_padded = flow.is_some() || matches!(message, Message::Push(_));
+        if flow.is_some() && !is_bulk || padding > 0 && !may_be_padded {
             return Err(DecodeError::Malformed);
         }
         let items = Items(rest);
@@ -164,7 +173,7 @@ impl<'a> Datagram<'a> {
             | Message::Pong { .. }
             | Message::NameClaim { .. }
             | Message::FlowAck(_) => rest.is_empty().then_some(nothing),
-            Message::Flow(_) => None,
+            Message::Flow(_) | Message::Padding => None,
             Message::PathProbe { .. } => rest.iter().all(|byte| *byte == 0).then_some(nothing),
             Message::Ask { .. } | Message::Direct(DirectHead::Data { .. }) => {
                 read_query(rest).map(|_| nothing)
@@ -183,6 +192,7 @@ impl<'a> Datagram<'a> {
             items,
             found: Found {
                 flow,
+                padding,
                 ..found.ok_or(DecodeError::Malformed)?
             },
         })

@@ -146,10 +146,14 @@ impl<'a> Dissection<'a> {
                 codec::append(&mut body, &counter);
             }
             Message::Answer { ticket } if self.is_short() => body.extend(ticket.0),
-            _ => match self.datagram.found.flow {
-                Some(head) => codec::append(&mut body, &(sender, Message::Flow(head), message)),
-                None => codec::append(&mut body, &(sender, message)),
-            },
+            _ => {
+                codec::append(&mut body, &sender);
+                let padding = core::iter::repeat_n(Message::Padding, self.datagram.found.padding);
+                let flow = self.datagram.found.flow.map(Message::Flow);
+                for part in padding.chain(flow).chain([message]) {
+                    codec::append(&mut body, &part);
+                }
+            }
         }
         match message {
             Message::MapPull => {
@@ -192,6 +196,7 @@ impl<'a> Dissection<'a> {
             | Message::Ping { .. }
             | Message::Pong { .. }
             | Message::QueryRefusal { .. }
+            | Message::Padding
             | Message::Flow(_)
             | Message::FlowAck(_)
             | Message::NameClaim { .. } => {}

@@ -96,6 +96,8 @@ pub(crate) enum Message {
     Flow(FlowHead),
     /// The acknowledgement of datagrams in a flow.
     FlowAck(FlowAck),
+    /// One byte of [padding](super::padding). A decoded datagram has the message that follows it.
+    Padding,
 }
 
 /// Whether this build has the shared map. Without it, map items are skipped unparsed.
@@ -108,7 +110,7 @@ pub(super) const HAS_MAP: bool = cfg!(feature = "map");
 pub(super) const fn is_known(kind: u8) -> bool {
     match kind {
         1..=5 | 10 => true,
-        6..=9 | 16 | 17 => HAS_MAP,
+        6..=9 | 16..=18 => HAS_MAP,
         11..=13 => cfg!(feature = "queries"),
         14 => cfg!(feature = "messages"),
         15 => cfg!(feature = "broadcast-channel"),
@@ -373,7 +375,7 @@ mod tests {
     fn has_feature(message: &Message) -> bool {
         match message {
             Message::MapPull | Message::MapChunk | Message::MapWant | Message::MapRuns => HAS_MAP,
-            Message::Flow(_) | Message::FlowAck(_) => HAS_MAP,
+            Message::Flow(_) | Message::FlowAck(_) | Message::Padding => HAS_MAP,
             Message::Ask { .. } | Message::Answer { .. } | Message::QueryRefusal { .. } => {
                 cfg!(feature = "queries")
             }

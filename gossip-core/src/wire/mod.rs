@@ -6,6 +6,7 @@
 //! - [message] defines the kinds of messages and items.
 //! - [datagram] encodes and decodes bodies.
 //! - [frame] is the plaintext frame and [encryption] the encrypted one. [framing] selects one.
+//! - [padding] equalises the lengths of datagrams.
 //! - `base::codec` encodes single values, and `base::fixed` encodes ids, generations and stamps.
 //! - [dissect] renders a datagram as text.
 //!
@@ -27,3 +28,4 @@ pub(crate) mod flow;
 pub(crate) mod frame;
 pub(crate) mod framing;
 pub(crate) mod message;
+pub(crate) mod padding;

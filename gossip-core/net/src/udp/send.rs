@@ -37,6 +37,11 @@ impl Sender {
         }
     }
 
+    /// Whether the next send may be segmented.
+    pub(super) const fn is_offloading(&self) -> bool {
+        self.max_segments > 1 && self.pause == 0
+    }
+
     pub(super) fn offload_flag(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.is_offloading)
     }

@@ -66,6 +66,13 @@ pub trait Transport: Send {
         Poll::Ready(())
     }
 
+    /// Whether consecutive datagrams of equal length are sent together, as with UDP segmentation
+    /// offload. The node then pads bursts of datagrams, which trades bandwidth for CPU time. It asks
+    /// in every turn.
+    fn has_segmentation_offload(&self) -> bool {
+        false
+    }
+
     /// Receives the node's advertised address and gossip interval in every turn, because both can
     /// change. It serves the built-in transports and is not covered by the compatibility promise.
     #[doc(hidden)]

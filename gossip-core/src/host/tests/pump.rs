@@ -164,6 +164,26 @@ fn a_transport_that_is_always_ready_or_always_due_does_not_spin_the_loop() {
 }
 
 #[test]
+fn replies_are_sent_before_a_burst_has_been_handled() {
+    let (_host, transport, mut pump) = pumped();
+    let mut is_first = true;
+    transport.script().receive = Box::new(move |batch| {
+        if !core::mem::take(&mut is_first) {
+            return Poll::Pending;
+        }
+        (0..=RECEIVES_PER_REPLY).for_each(|_| batch.push(stranger(), &[0]));
+        Poll::Ready(Ok(()))
+    });
+    transport.script().send = |_| Poll::Pending;
+    step(&mut pump).unwrap();
+    assert_eq!(
+        transport.script().offered.len(),
+        2,
+        "within the burst, and after it"
+    );
+}
+
+#[test]
 fn a_flood_is_handled_in_bounded_turns_and_none_of_it_is_lost() {
     let (host, transport, mut pump) = pumped();
     let mut flood = 0..5 * MAX_RECEIVES_PER_TURN;

@@ -81,6 +81,13 @@ impl PushBudget {
         (self.batches_in(PUSH_PERIOD)).saturating_mul(per_batch.unwrap_or(0))
     }
 
+    /// Whether `batches` at once exceed the minimum rate, without recent congestion.
+    #[cfg(feature = "std")]
+    pub(super) fn is_uncongested_burst(&self, now: Instant, batches: usize) -> bool {
+        let batches = u32::try_from(batches).unwrap_or(u32::MAX);
+        batches > MIN_BATCHES_PER_PERIOD && self.cautious_until <= now
+    }
+
     fn batches_in(&self, time: Duration) -> usize {
         let batches = nanos(time).checked_div(nanos(self.spacing));
         usize::try_from(batches.unwrap_or(0)).unwrap_or(0)

@@ -92,6 +92,23 @@ impl SharedMap {
         self.pauses.withholds(env, members, message)
     }
 
+    /// Whether a message is a burst of pushes for which bandwidth is cheaper than CPU time: it stays
+    /// within the datacenter, and no congestion has been reported (rule W11a).
+    #[cfg(feature = "std")]
+    pub(crate) fn is_burst(&self, env: &Env, members: &Members, message: &MapOutgoing) -> bool {
+        let MapOutgoing::Push {
+            delegation,
+            batches,
+            ..
+        } = message
+        else {
+            return false;
+        };
+        self.push_budget
+            .is_uncongested_burst(env.now, batches.len())
+            && super::offers::is_local(env, members, delegation.to)
+    }
+
     /// Keeps a request for a new delta from disturbing the one that its sender is receiving.
     pub(super) fn defer_to_stream(&mut self, peer: Peer, pull: Pull) -> Pull {
         let Some(streaming) = peer.streaming.filter(|_| pull.session == 0) else {

@@ -108,6 +108,9 @@ impl fmt::Display for Dissection<'_> {
         let sender = self.datagram.sender;
         let from = format!("from {} ({})", sender.id, sender.generation);
         let items = self.datagram.items.bytes();
+        if let bytes @ 1.. = self.datagram.found.padding {
+            write!(f, "{bytes} bytes of padding, ")?;
+        }
         if let Some(head) = self.datagram.found.flow {
             write!(f, "flow datagram {}: ", head.number)?;
         }
@@ -191,7 +194,7 @@ impl fmt::Display for Dissection<'_> {
                 )?;
                 AllItems(items).try_for_each(|item| fmt::Display::fmt(&item, f))
             }
-            Message::Flow(_) => Ok(()),
+            Message::Padding | Message::Flow(_) => Ok(()),
             Message::FlowAck(ack) => {
                 let (number, earlier) = (ack.number, ack.earlier);
                 write!(
