@@ -4,7 +4,6 @@ use core::mem;
 use core::time::Duration;
 
 use super::durations::Durations;
-use crate::api::metrics::Metrics;
 use crate::base::time::Instant;
 use crate::node::Node;
 
@@ -27,7 +26,12 @@ pub struct Convergence {
 impl Convergence {
     /// Samples the node in O(1). An adapter calls this in every turn of its event loop.
     pub fn look(&mut self, now: Instant, node: &Node) {
-        self.compare(now, node.table_hash(), &node.metrics());
+        self.compare(
+            now,
+            node.table_hash(),
+            node.exchanges_in_agreement(),
+            node.live_len(),
+        );
     }
 
     /// The convergence times so far. Changes between two exchanges that found equal tables count
@@ -37,11 +41,10 @@ impl Convergence {
         self.times
     }
 
-    fn compare(&mut self, now: Instant, hash: u128, metrics: &Metrics) {
+    fn compare(&mut self, now: Instant, hash: u128, agreed: u64, live: usize) {
         let has_changed = mem::replace(&mut self.hash, hash) != hash;
-        let agreed = metrics.exchanges_in_agreement;
         let has_agreed = mem::replace(&mut self.agreed, agreed) != agreed;
-        if metrics.live < 2 {
+        if live < 2 {
             // There is no peer to converge with.
             (self.settled, self.changed) = (None, None);
             return;
@@ -75,10 +78,8 @@ mod tests {
         let mut convergence = Convergence::default();
         // The time in seconds, the hash, exchanges that agreed, and live members.
         let mut look = |second, hash, agreed, live| {
-            let mut metrics = Metrics::default();
-            (metrics.exchanges_in_agreement, metrics.live) = (agreed, live);
             let now = Instant::from_origin(Duration::from_secs(second));
-            convergence.compare(now, hash, &metrics);
+            convergence.compare(now, hash, agreed, live);
             let times = convergence.times;
             (times.count(), times.sum().as_secs())
         };
@@ -105,10 +106,8 @@ mod tests {
             (61, 9, 2, 2, 0),
             (70, 9, 2, 1, 0),
         ] {
-            let mut metrics = Metrics::default();
-            (metrics.exchanges_in_agreement, metrics.live) = (agreed, live);
             let now = Instant::from_origin(Duration::from_secs(second));
-            convergence.compare(now, hash, &metrics);
+            convergence.compare(now, hash, agreed, live);
             let unsettled = convergence.unsettled(now);
             assert_eq!(unsettled.as_secs(), expected, "at {second} s");
         }

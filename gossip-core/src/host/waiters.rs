@@ -52,12 +52,19 @@ impl Waiters {
 
     /// Registers a waker, replacing the waiter's previous one.
     pub(super) fn register(&mut self, id: WaiterId, interest: Interest, waker: Waker) {
-        let replaced = self.remove(id);
-        if interest == Interest::Item {
-            self.consumers.insert(id, waker);
+        // The event loop registers in every turn, so its entry is replaced in place.
+        let (consumer, other) = if interest == Interest::Item {
+            (
+                self.consumers.insert(id, waker),
+                self.registered.remove(&id),
+            )
         } else {
-            self.registered.insert(id, (interest, Some(waker)));
-        }
+            (
+                self.consumers.remove(&id),
+                self.registered.insert(id, (interest, Some(waker))),
+            )
+        };
+        let replaced = consumer.or_else(|| other?.1);
         self.released.to_drop.extend(replaced);
     }
 

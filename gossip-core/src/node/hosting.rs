@@ -25,6 +25,15 @@ pub(crate) struct MembersRevision {
 }
 
 impl Node {
+    /// One counter of [`Node::metrics`], which computes too many gauges to be called in every turn.
+    pub(crate) const fn exchanges_in_agreement(&self) -> u64 {
+        self.effects.metrics.exchanges_in_agreement
+    }
+
+    pub(crate) fn live_len(&self) -> usize {
+        self.members.table.live_len()
+    }
+
     /// Holds new events back for [`Node::take_diverted`] instead of queueing them.
     pub(crate) fn divert_events(&mut self) {
         self.diverted.get_or_insert_default();
