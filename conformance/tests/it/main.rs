@@ -33,6 +33,7 @@ mod large_spread;
 mod leaving;
 mod links;
 mod liveness;
+mod low_traffic;
 mod malformed;
 mod map_capacity;
 mod map_holders;

@@ -371,6 +371,26 @@ impl Config {
         config
     }
 
+    /// The preset for a LAN on which idle traffic matters. An idle node sends at most two datagrams
+    /// a second instead of eight. It differs from [`Config::lan`] in:
+    ///
+    /// - `interval` 2 s and `neighbours` 2, for one heartbeat a second;
+    /// - `acceptable_pause` 0.7 and `min_deviation` 0.05, which are the same times as there;
+    /// - `phi_suspect` 4 and `phi_convict` 6, so that a crash is still detected within 5 s.
+    ///
+    /// A verdict rests on fewer observers, and repairs after packet loss take longer.
+    #[must_use]
+    pub const fn low_traffic() -> Self {
+        let mut config = Self::lan();
+        config.interval = Duration::from_secs(2);
+        config.neighbours = 2;
+        config.acceptable_pause = 0.7;
+        config.min_deviation = 0.05;
+        config.phi_suspect = 4.0;
+        config.phi_convict = 6.0;
+        config
+    }
+
     /// The preset for tests on one machine. It differs from [`Config::lan`] in:
     ///
     /// - `interval` 100 ms, ten times faster than recommended;

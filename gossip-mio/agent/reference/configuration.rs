@@ -36,7 +36,7 @@ const FLAGS_BY_KEY: [(&str, &str); 16] = [
 /// The descriptions that neither a flag nor a field of `Config` provides.
 #[rustfmt::skip]
 const KEY_DESCRIPTIONS: [(&str, &str); 15] = [
-    ("preset", "The defaults for [protocol]: lan, wan or local"),
+    ("preset", "The defaults for [protocol]: lan, wan, local or low_traffic"),
     ("receive_buffer", "The UDP receive buffer to request, in bytes; 0 keeps the system's default"),
     ("udp_offload", "Whether UDP uses batched system calls and segmentation offload where available"),
     ("streams.max_outbound", "The maximum number of TCP connections that the node opens, 2 to 4096"),
@@ -190,12 +190,17 @@ fn the_configuration_page_is_up_to_date() {
         );
     }
 
-    let [wan, local] = ["wan", "local"].map(|preset| values(&format!("preset = \"{preset}\"")));
-    let presets = defaults.iter().zip(wan.iter().zip(&local));
-    let presets = presets.filter_map(|((key, lan), ((_, wan), (_, local)))| {
-        let name = format!("`{}`", key.strip_prefix("protocol.")?);
-        (lan != wan || lan != local).then(|| [name, shown(lan), shown(wan), shown(local)])
-    });
+    let others =
+        ["wan", "local", "low_traffic"].map(|preset| values(&format!("preset = \"{preset}\"")));
+    let presets = defaults
+        .iter()
+        .enumerate()
+        .filter_map(|(index, (key, lan))| {
+            let name = format!("`{}`", key.strip_prefix("protocol.")?);
+            let values = others.each_ref().map(|preset| &preset[index].1);
+            let [wan, local, low_traffic] = values.map(shown);
+            (values != [lan; 3]).then(|| [name, shown(lan), wan, local, low_traffic])
+        });
     let presets: Vec<_> = presets.collect();
     let titles = |fourth| {
         [
@@ -212,7 +217,10 @@ fn the_configuration_page_is_up_to_date() {
         ("protocol", table(titles("Range"), &protocol)),
         (
             "presets",
-            table(["Key", "`lan`", "`wan`", "`local`"], &presets),
+            table(
+                ["Key", "`lan`", "`wan`", "`local`", "`low_traffic`"],
+                &presets,
+            ),
         ),
     ];
     check("configuration", &parts);

@@ -343,6 +343,8 @@ mod tests {
         assert_eq!(settings.protocol.interval, Some(wan.interval));
         let settings = Settings::parse("preset = 'wan'").unwrap();
         assert_eq!(settings.tuned_preset(), wan);
+        let settings = Settings::parse("preset = 'low_traffic'").unwrap();
+        assert_eq!(settings.tuned_preset(), gossip_core::Config::low_traffic());
     }
 
     #[test]

@@ -310,11 +310,17 @@ mod tests {
 
     #[test]
     fn the_presets_work() {
-        for config in [Config::lan(), Config::wan(), Config::local()] {
+        for config in [
+            Config::lan(),
+            Config::wan(),
+            Config::local(),
+            Config::low_traffic(),
+        ] {
             assert_eq!(config.check(), Ok(()));
         }
         assert_eq!(Config::lan().warnings(), []);
         assert_eq!(Config::wan().warnings(), []);
+        assert_eq!(Config::low_traffic().warnings(), []);
     }
 
     #[test]

@@ -376,6 +376,8 @@ pub enum Preset {
     Wan,
     /// [`Config::local`].
     Local,
+    /// [`Config::low_traffic`].
+    LowTraffic,
 }
 
 impl Preset {
@@ -386,6 +388,7 @@ impl Preset {
             Self::Lan => Config::lan(),
             Self::Wan => Config::wan(),
             Self::Local => Config::local(),
+            Self::LowTraffic => Config::low_traffic(),
         }
     }
 }
@@ -410,7 +413,7 @@ macro_rules! choices {
     };
 }
 
-choices!(Preset: Lan = "lan", Wan = "wan", Local = "local");
+choices!(Preset: Lan = "lan", Wan = "wan", Local = "local", LowTraffic = "low_traffic");
 choices!(Mode: Push = "push", Pull = "pull", PushPull = "push_pull");
 choices!(Dissemination: Eager = "eager", Periodic = "periodic");
 choices!(PhiModel: StudentT = "student_t", Normal = "normal", Exponential = "exponential");

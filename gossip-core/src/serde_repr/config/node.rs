@@ -265,8 +265,9 @@ impl Serialize for Config {
 /// # Ok::<(), serde_json::Error>(())
 /// ```
 ///
-/// - A missing field has the value of `preset`: `lan` (the default), `wan` or `local`. A missing
-///   `phi_suspect` is at most `phi_convict`, and a missing `forget_after` at least `gc_grace`.
+/// - A missing field has the value of `preset`: `lan` (the default), `wan`, `local` or
+///   `low_traffic`. A missing `phi_suspect` is at most `phi_convict`, and a missing
+///   `forget_after` at least `gc_grace`.
 /// - Durations need a unit: `"500ms"`, `"1m 30s"`, `"10d"`. Sizes may have one: `1400`, `"10 kB"`,
 ///   `"64MiB"`.
 /// - Any value may be text, as in an environment variable: `"3"`, `"true"`,
