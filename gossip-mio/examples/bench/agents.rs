@@ -19,8 +19,11 @@ pub(crate) const AGENTS: Trial = Trial {
 };
 
 /// The time for the traffic of the joins to end.
-const SETTLE_TIME: Duration = Duration::from_secs(8);
-const IDLE_TIME: Duration = Duration::from_secs(15);
+const SETTLE_TIME: Duration = Duration::from_secs(20);
+
+/// The period of Serf's full state exchange, which is part of its idle cost.
+const IDLE_TIME: Duration = Duration::from_secs(30);
+
 const TAGS: u32 = 5;
 
 /// The time for the retransmissions of one tag to end.
@@ -122,6 +125,11 @@ impl Agents {
                     "agent", "--name", &name, "--bind", &bind, "--json", "--stdin",
                 ]);
                 command.arg("--socket").arg(directory.join(&name));
+                if side == Side::LowTraffic {
+                    let file = directory.join(format!("{name}.toml"));
+                    fs::write(&file, "preset = 'low_traffic'")?;
+                    command.arg("--config").arg(file);
+                }
             }
             if number > 0 {
                 command.args([if is_serf { "-join" } else { "--seed" }, &address(0)]);

@@ -10,7 +10,7 @@ use clap::ValueEnum;
 use crate::agents::AGENTS;
 use crate::api::API;
 use crate::replication::{BUSY, CATCH_UP, CPU, MAX_RATE, READS};
-use crate::trial::Side::{self, Baseline, Redis, RedisTls, Serf, Tcp, Udp};
+use crate::trial::Side::{self, Baseline, LowTraffic, Redis, RedisTls, Serf, Tcp, Udp};
 use crate::trial::{Results, Trial};
 use crate::variant::Variant::{self, Encrypted, Events, Plain, Stored, Writers};
 
@@ -199,6 +199,30 @@ pub(crate) const LINES: &[Line] = &[
         .beside(&[(Serf, ""), (Baseline, "≤ 1")]),
     line(Row::Agents, &AGENTS, "idle_bytes", "Idle bytes/s")
         .beside(&[(Serf, ""), (Baseline, "≤ 1")]),
+    line(
+        Row::Agents,
+        &AGENTS,
+        "crash",
+        "`low_traffic`: all know of a crash (s)",
+    )
+    .side(LowTraffic)
+    .beside(&[(Serf, "≤ 1")]),
+    line(
+        Row::Agents,
+        &AGENTS,
+        "idle_packets",
+        "`low_traffic`: idle packets/s",
+    )
+    .side(LowTraffic)
+    .beside(&[(Serf, "≤ 1")]),
+    line(
+        Row::Agents,
+        &AGENTS,
+        "idle_bytes",
+        "`low_traffic`: idle bytes/s",
+    )
+    .side(LowTraffic)
+    .beside(&[(Serf, "≤ 1")]),
     line(
         Row::Api,
         &API,

@@ -15,6 +15,8 @@ pub(crate) enum Side {
     Udp,
     /// The working tree over TCP
     Tcp,
+    /// The working tree with the `low_traffic` preset
+    LowTraffic,
     /// The commit of --baseline, over UDP
     Baseline,
     /// Redis
