@@ -7,6 +7,17 @@ on:
 permissions:
   contents: read
 jobs:
+  full:
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+          fetch-depth: 0
+      - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends nftables prometheus qemu-system-arm strace
+      - run: sudo systemctl disable --now prometheus
+      - run: .ci/run --full --keep-going
   mutations:
     runs-on: ubuntu-latest
     timeout-minutes: 300
