@@ -6,7 +6,7 @@ use std::path::Path;
 use conformance::attack::figures::{self, ROWS, Row};
 
 fn page() -> String {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations/security.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/internals/security.md");
     fs::read_to_string(page).unwrap()
 }
 
@@ -15,7 +15,7 @@ fn assert_documented(row: &Row) {
     let (page, measured) = (page(), row.to_string());
     assert!(
         page.lines().any(|line| line == measured),
-        "missing row {measured}: run `attack --write docs/operations/security.md`"
+        "missing row {measured}: run `attack --write docs/internals/security.md`"
     );
 }
 
