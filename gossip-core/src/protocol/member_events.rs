@@ -31,7 +31,7 @@ use crate::model::member_log::attribute::{Declared, STATUS, user_key};
 use crate::model::member_log::log::{Log, keys};
 use crate::model::membership::change::MemberChange;
 use crate::model::membership::ownership::{Group, ReportFields};
-use crate::model::membership::{MemberState, Record, Reported};
+use crate::model::membership::{MemberState, Record, Report, Reported};
 
 /// The permission to write what has been reported about a member.
 pub(crate) struct ReportKey(());
@@ -103,7 +103,7 @@ pub(crate) fn emit_up(
     suspicion: Suspicion,
 ) -> ReportKind {
     generations.0.retain(|(other, _)| *other != id);
-    let Some(record) = members.table.get_mut(id) else {
+    let Some(record) = members.table.get(id) else {
         debug_assert!(false, "a member that is unknown is up");
         return ReportKind::Old;
     };
@@ -112,8 +112,8 @@ pub(crate) fn emit_up(
         _ if record.has_unreported_restart() => (ReportKind::Old, UpCause::Restarted),
         Reported::Up | Reported::Ended => (ReportKind::Old, UpCause::Recovered),
     };
-    record.report_up(ReportKey(()));
-    let Some(address) = record.address() else {
+    let record = members.table.report(ReportKey(()), id, Report::Up);
+    let Some((record, address)) = record.zip(record.and_then(Record::address)) else {
         debug_assert!(false, "a member without an address is not reported");
         return ReportKind::Old;
     };
@@ -138,11 +138,10 @@ pub(crate) fn emit_down(
     suspicion: Suspicion,
     reason: DownReason,
 ) {
-    let record = members.table.get_mut(id);
+    let record = members.table.get(id);
     let Some(record) = record.filter(|record| record.reported() == Reported::Up) else {
         return;
     };
-    record.report_ended(ReportKey(()));
     effects.emit(Event::MemberDown {
         id,
         name: record.display_name(),
@@ -151,13 +150,12 @@ pub(crate) fn emit_down(
         votes: suspicion.votes,
         reason,
     });
+    members.table.report(ReportKey(()), id, Report::Ended);
 }
 
 /// Emits `MemberRemoved`. `name` is the name before the removal, since a tombstone has none.
 pub(crate) fn emit_removed(members: &mut Members, effects: &mut Effects, id: NodeId, name: Name) {
-    if let Some(record) = members.table.get_mut(id) {
-        record.report_removed(ReportKey(()));
-    }
+    members.table.report(ReportKey(()), id, Report::Removed);
     effects.emit(Event::MemberRemoved { id, name });
 }
 
@@ -176,13 +174,13 @@ pub(crate) fn emit_status(
         .get(STATUS)
         .map(Declared::decode)
         .filter(|_| change.was != MemberState::Removed);
-    let Some(record) = members.table.get_mut(id) else {
+    if change.restarted {
+        members.table.report(ReportKey(()), id, Report::RestartDue);
+    }
+    let Some(record) = members.table.get(id) else {
         debug_assert!(false, "a member that has changed is in the table");
         return Attributes::HeldBack;
     };
-    if change.restarted {
-        record.record_restart(ReportKey(()));
-    }
     let was_up = matches!(before, Some(Declared::Up | Declared::Leaving));
     let begins_wait = record.is_unreported() && (change.restarted || !was_up);
     let is_known = record.reported() != Reported::Never;
@@ -191,13 +189,13 @@ pub(crate) fn emit_status(
     // leaves before rejoining. A member that was marked down may also turn out to have left.
     let ends = record.reported() == Reported::Up || was_up && !record.has_unreported_restart();
     if is_known && has_left && ends {
-        record.report_ended(ReportKey(()));
         let event = Event::MemberLeft {
             id,
             name: record.display_name(),
             generation,
         };
         effects.emit(event);
+        members.table.report(ReportKey(()), id, Report::Ended);
     }
     if begins_wait {
         // The wait to report the member as up starts now.
@@ -255,10 +253,18 @@ fn changes(old: &Log, new: &Log) -> SmallVec<[(Key, Option<Value>); 2]> {
     changes
 }
 
+/// Updates what has been reported about a member without emitting an event.
+#[cfg(test)]
+pub(crate) fn assume(members: &mut Members, id: NodeId, report: Report) {
+    assert!(members.table.report(ReportKey(()), id, report).is_some());
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::base::hlc::Stamp;
+    use crate::model::member_log::attribute::ADDRESS;
+    use crate::protocol::testing::context;
     use proptest::prelude::*;
     use std::collections::BTreeMap;
 
@@ -270,6 +276,32 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn unreported_members_match_a_scan(
+            steps in proptest::collection::vec((2_u8..6, 0..5, 0..4_usize), 1..60),
+        ) {
+            use MemberState::{Down, Left, Live, Removed};
+            let mut context = context(|_| ());
+            let now = context.env.now;
+            for (id, step, choice) in steps {
+                let (id, table) = (NodeId::from_u64(id.into()), &mut context.members.table);
+                table.ensure(id, now);
+                let status = [Declared::Joining, Declared::Up, Declared::Up, Declared::Leaving];
+                let status = Some(status[choice].encode());
+                let address = (choice > 0).then_some(&[127, 0, 0, 1, 1, 1][..]);
+                let report = [Report::Up, Report::Ended, Report::Removed, Report::RestartDue];
+                match step {
+                    0 => _ = table.change_log(id, |log| log.write(0, STATUS, status)),
+                    1 => _ = table.change_log(id, |log| log.write(0, ADDRESS, address)),
+                    2 => _ = table.set_state(id, now, [Live, Down, Left, Removed][choice]),
+                    3 => _ = table.report(ReportKey(()), id, report[choice]),
+                    _ => table.prune(|_| true),
+                }
+                let scanned = table.iter().filter(|it| it.is_unreported()).map(Record::id);
+                prop_assert!(table.unreported().map(Record::id).eq(scanned));
+            }
+        }
+
         /// Exactly the keys whose values changed are reported, once each, after any sequence of
         /// writes, deletes, garbage collection and restarts.
         #[test]

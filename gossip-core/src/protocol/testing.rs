@@ -14,7 +14,7 @@ use crate::context::{Effects, Env, Members};
 use crate::model::member_log::attribute::{ADDRESS, Declared, STATUS, encode_address};
 use crate::model::member_log::log::Log;
 use crate::model::member_log::table_hash::HashKey;
-use crate::model::membership::{Reported, Table};
+use crate::model::membership::{Report, Table};
 use crate::protocol::clock_skew::ClockSkew;
 use crate::protocol::path_mtu::PathMtu;
 
@@ -92,11 +92,7 @@ impl Context {
         self.members
             .table
             .apply(id, self.env.now, &log.delta_after(0));
-        self.members
-            .table
-            .get_mut(id)
-            .expect("it is known now")
-            .assume_reported(Reported::Up);
+        super::member_events::assume(&mut self.members, id, Report::Up);
         id
     }
 }

@@ -5,8 +5,7 @@ use core::time::Duration;
 
 use super::datacenter::DatacenterId;
 use super::ownership::{
-    ContactFields, DoubtFields, FlapFields, Key, PushFields, ReportFields, TableFields,
-    ValidationFields,
+    ContactFields, DoubtFields, FlapFields, Key, PushFields, TableFields, ValidationFields,
 };
 use crate::api::config::{DEFAULT_NEIGHBOURS, SettingsDigest};
 use crate::base::capability::{Capability, CapabilitySet};
@@ -95,6 +94,19 @@ pub(crate) enum Reported {
     Up,
     /// That it is up, and then that it is down or has left.
     Ended,
+}
+
+/// A change to what has been reported about a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Report {
+    /// The current generation was reported as up.
+    Up,
+    /// The member was reported as down or as having left.
+    Ended,
+    /// The application no longer knows the member.
+    Removed,
+    /// The member has restarted, which has to be reported if the application knows it.
+    RestartDue,
 }
 
 impl Record {
@@ -362,24 +374,17 @@ impl Record {
         core::mem::replace(&mut self.is_doubted, false)
     }
 
-    /// Records that the current generation was reported as up.
-    pub(crate) const fn report_up(&mut self, _: Key<ReportFields>) {
-        (self.reported, self.has_unreported_restart) = (Reported::Up, false);
-    }
-
-    /// Records that the member was reported as down or as having left.
-    pub(crate) const fn report_ended(&mut self, _: Key<ReportFields>) {
-        self.reported = Reported::Ended;
-    }
-
-    /// Records that the application no longer knows the member.
-    pub(crate) const fn report_removed(&mut self, _: Key<ReportFields>) {
-        (self.reported, self.has_unreported_restart) = (Reported::Never, false);
-    }
-
-    /// Records a restart, which has to be reported if the application knows the member.
-    pub(crate) fn record_restart(&mut self, _: Key<ReportFields>) {
-        self.has_unreported_restart |= self.reported != Reported::Never;
+    /// Updates what has been reported. The owner of these fields writes them through the table,
+    /// which lists the unreported members.
+    pub(super) fn report(&mut self, _: Key<TableFields>, report: Report) {
+        match report {
+            Report::Up => (self.reported, self.has_unreported_restart) = (Reported::Up, false),
+            Report::Ended => self.reported = Reported::Ended,
+            Report::Removed => {
+                (self.reported, self.has_unreported_restart) = (Reported::Never, false)
+            }
+            Report::RestartDue => self.has_unreported_restart |= self.reported != Reported::Never,
+        }
     }
 
     /// Records that the member has echoed a token from the address in its log.
@@ -396,10 +401,6 @@ impl Record {
 /// Fixtures for tests that run without the owning component.
 #[cfg(test)]
 impl Record {
-    pub(crate) const fn assume_reported(&mut self, reported: Reported) {
-        self.reported = reported;
-    }
-
     pub(crate) const fn assume_heard(&mut self, now: Instant) {
         (self.contact, self.contact_at) = (Contact::Sends, now);
     }

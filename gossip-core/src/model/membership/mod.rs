@@ -30,6 +30,6 @@ pub(crate) mod ring;
 pub(crate) mod segment;
 pub(crate) mod table;
 
-pub(crate) use member::{Contact, MemberState, Record, Reported};
+pub(crate) use member::{Contact, MemberState, Record, Report, Reported};
 pub(crate) use region::Region;
 pub(crate) use table::Table;

@@ -1,30 +1,33 @@
 //! The member table: everything that a node knows about members, including itself.
 //!
-//! Records are stored in a slab, with a hash index by id. `slots` lists them in id order. The rings
+//! Records are stored in a slab, with a hash index by id. `order` lists them in id order. The rings
 //! of the [`Datacenters`] list the live and down members; they store ids directly because they are
 //! searched constantly.
 //!
 //! # Invariants
 //!
-//! - The index and `slots` refer to each record exactly once.
+//! - The index and `order` refer to each record exactly once.
 //! - A member is on its datacenter's ring if and only if it is live or down, with the same state as
 //!   in its record.
 //! - The table hash is the sum of the contributions of all records, and each bucket that of its
 //!   region.
 //! - `state_bytes` is the sum of the sizes of all logs.
 //! - `lacking` counts the live and down members that lack each capability.
-//! - Iteration follows `slots`, so nothing depends on the order of the hash index.
+//! - `unreported` lists exactly the members that have yet to be reported as up.
+//! - Iteration follows `order`, so nothing depends on the order of the hash index.
 //!
 //! # Complexity
 //!
-//! A lookup is O(1), and so is a log change apart from the log itself. Adding a member to a list or
-//! removing it costs O(log n) comparisons and one move of at most 20n bytes.
+//! A lookup is O(1), and so is a log change apart from the log itself. Finding an id range is O(1)
+//! on average and O(log n) at worst. Adding a member to a list or removing it costs O(log n)
+//! comparisons and moves at most 8n bytes.
 
 mod index;
+mod order;
+mod unreported;
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
-use core::ops::Range;
 use core::time::Duration;
 
 use siphasher::sip::SipHasher13;
@@ -32,8 +35,8 @@ use siphasher::sip::SipHasher13;
 use super::buckets::Buckets;
 use super::datacenter::{DatacenterId, Datacenters};
 use super::lacking::{Lacking, outdated_in};
-use super::member::{MemberState, Record};
-use super::ownership::{Group, TableFields};
+use super::member::{MemberState, Record, Report};
+use super::ownership::{Group, Key, ReportFields, TableFields};
 use super::region::{Region, SPLIT_BITS};
 use super::ring::{IdRing, Liveness};
 use crate::api::config::DEFAULT_NEIGHBOURS;
@@ -48,6 +51,8 @@ use crate::model::member_log::attribute::BRIDGE;
 use crate::model::member_log::log::{CompleteDelta, Log};
 use crate::model::member_log::table_hash::HashKey;
 use index::{Index, Slot, position};
+use order::Order;
+use unreported::Unreported;
 
 /// The number of members above which a cluster counts as large.
 const LARGE_CLUSTER_MEMBERS: usize = 256;
@@ -68,8 +73,8 @@ pub(crate) struct Table {
     #[cfg(feature = "encryption")]
     replay_window: Vec<(Generation, ReplayWindow)>,
     index: Index,
-    /// The slots of all records, in id order.
-    slots: Vec<Slot>,
+    order: Order,
+    unreported: Unreported,
     datacenters: Datacenters,
     hash_key: HashKey,
     hash: u128,
@@ -96,7 +101,8 @@ impl Table {
             #[cfg(feature = "encryption")]
             replay_window: Vec::new(),
             index: Index::new(index_key),
-            slots: Vec::new(),
+            order: Order::new(),
+            unreported: Unreported::new(),
             datacenters: Datacenters::new(bridges),
             hash_key,
             hash: 0,
@@ -205,26 +211,20 @@ impl Table {
 
     /// The records in an id range, in id order, including those of removed members.
     pub(crate) fn region(&self, region: Region) -> impl ExactSizeIterator<Item = &Record> + Clone {
-        let slots = self.slots.get(self.span(region)).unwrap_or_default();
-        slots.iter().map(|slot| self.at(*slot))
+        self.slots_in(region).iter().map(|slot| self.at(*slot))
     }
 
-    fn span(&self, region: Region) -> Range<usize> {
-        let start = self
-            .slots
-            .partition_point(|slot| self.at(*slot).id() < region.first());
-        let end = self
-            .slots
-            .partition_point(|slot| self.at(*slot).id() <= region.last());
-        start..end
+    fn slots_in(&self, region: Region) -> &[Slot] {
+        let span = self.order.span(&self.records, region);
+        self.order.slots().get(span).unwrap_or_default()
     }
 
     /// Shrinks an id range to the smallest one that contains all its records, if that is no larger
     /// than one of the parts into which an exchange would split it (rule E7). Otherwise ids with a
     /// common prefix would cost one exchange step per five shared bits.
     pub(crate) fn crowded(&self, region: Region) -> Region {
-        let narrow = match self.slots.get(self.span(region)) {
-            Some([first, .., last]) => Region::around(self.at(*first).id(), self.at(*last).id()),
+        let narrow = match self.slots_in(region) {
+            [first, .., last] => Region::around(self.at(*first).id(), self.at(*last).id()),
             _ => region,
         };
         let is_deep = narrow.bits() >= region.bits().saturating_add(SPLIT_BITS);
@@ -233,7 +233,12 @@ impl Table {
 
     /// All records in the order of their ids, tombstones included.
     pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = &Record> + Clone {
-        self.slots.iter().map(|slot| self.at(*slot))
+        self.order.slots().iter().map(|slot| self.at(*slot))
+    }
+
+    /// The members that have yet to be reported as up, in id order.
+    pub(crate) fn unreported(&self) -> impl Iterator<Item = &Record> {
+        self.unreported.iter().filter_map(|id| self.get(id))
     }
 
     /// The total number of hash collisions on insertion.
@@ -330,15 +335,9 @@ impl Table {
         self.local_ring(id).live().len()
     }
 
-    /// The position of an id among all records, or the position that it would take.
-    pub(crate) fn position(&self, id: NodeId) -> Result<usize, usize> {
-        self.slots
-            .binary_search_by_key(&id, |slot| self.at(*slot).id())
-    }
-
     /// The record at a position, in the order of the ids.
     pub(crate) fn record_at(&self, position: usize) -> Option<&Record> {
-        self.slots.get(position).map(|slot| self.at(*slot))
+        self.order.slots().get(position).map(|slot| self.at(*slot))
     }
 
     pub(crate) fn get(&self, id: NodeId) -> Option<&Record> {
@@ -394,6 +393,20 @@ impl Table {
         self.records.get_mut(position(slot))
     }
 
+    /// Updates what has been reported about a member, and returns its record.
+    pub(crate) fn report(
+        &mut self,
+        _: Key<ReportFields>,
+        id: NodeId,
+        report: Report,
+    ) -> Option<&Record> {
+        let slot = self.slot(id)?;
+        let record = self.records.get_mut(position(slot))?;
+        record.report(TableKey(()), report);
+        self.unreported.update(record);
+        Some(record)
+    }
+
     /// Returns a member's replay window, or `None` if the member is not known under this
     /// generation.
     #[cfg(feature = "encryption")]
@@ -442,13 +455,8 @@ impl Table {
             .update(CapabilitySet::EMPTY, Lacking::of(&record));
         self.records.push(record);
         self.index.add(&self.records, slot);
-        let found = self.position(id);
-        debug_assert!(found.is_err(), "the index and the order name the same ids");
-        if let Err(at) = found {
-            grow(&mut self.slots);
-            self.slots.insert(at, slot);
-        }
-        if self.buckets.grow(self.slots.len()) {
+        self.order.add(&self.records, id, slot);
+        if self.buckets.grow(self.len()) {
             for region in self.buckets.regions() {
                 let sum = self.sum(region);
                 self.buckets.add(region.first(), sum);
@@ -487,6 +495,7 @@ impl Table {
         let lacked = Lacking::of(record);
         let result = record.change_log(TableKey(()), change);
         self.lacking.update(lacked, Lacking::of(record));
+        self.unreported.update(record);
         debug_assert!(size <= self.state_bytes, "the log was counted");
         let grown = record.log().size();
         let after = contribution_of(&self.hash_key, record);
@@ -559,7 +568,9 @@ impl Table {
 
     /// Sets the state of a known member. Returns whether it changed.
     pub(crate) fn set_state(&mut self, id: NodeId, now: Instant, state: MemberState) -> bool {
-        let record = self.get_mut(id);
+        let record = self
+            .slot(id)
+            .and_then(|slot| self.records.get_mut(position(slot)));
         debug_assert!(record.is_some(), "only a known member has a condition");
         let Some(record) = record else {
             return false;
@@ -576,6 +587,7 @@ impl Table {
             _ => None,
         };
         record.enter(TableKey(()), now, state);
+        self.unreported.update(record);
         let ((datacenter, named), lacks) = (placement(record), Lacking::of(record));
         #[cfg(feature = "broadcast-channel")]
         {
@@ -609,19 +621,21 @@ impl Table {
     /// Excludes a process pause of `gap` from the time that members have waited to be reported to
     /// the application as up.
     pub(crate) fn discount_pause(&mut self, now: Instant, gap: Duration) {
-        for record in self
-            .records
-            .iter_mut()
-            .filter(|record| record.is_unreported())
-        {
-            record.discount_pause(TableKey(()), now, gap);
+        for id in self.unreported.iter() {
+            if let Some(record) = self
+                .slot(id)
+                .and_then(|slot| self.records.get_mut(position(slot)))
+            {
+                record.discount_pause(TableKey(()), now, gap);
+            }
         }
     }
 
     /// Releases spare capacity.
     pub(crate) fn trim(&mut self) {
         self.records.shrink_to_fit();
-        self.slots.shrink_to_fit();
+        self.order.trim();
+        self.unreported.trim();
         self.datacenters.trim();
     }
 
@@ -652,8 +666,7 @@ impl Table {
         // The remaining records have moved, so their slots are stale.
         self.index.rebuild(&self.records);
         let slots = order.iter().filter_map(|id| self.slot(*id)).collect();
-        self.slots = slots;
-        debug_assert_eq!(self.slots.len(), self.records.len());
+        self.order.replace(&self.records, slots);
     }
 
     fn slot(&self, id: NodeId) -> Option<Slot> {

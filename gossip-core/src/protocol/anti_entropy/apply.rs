@@ -101,8 +101,10 @@ mod tests {
     use super::*;
     use crate::api::event::Event;
     use crate::model::member_log::attribute::STATUS;
-    use crate::model::membership::Reported;
-    use crate::protocol::member_events::{Attributes, emit_attributes, emit_removed, emit_status};
+    use crate::model::membership::Report;
+    use crate::protocol::member_events::{
+        Attributes, assume, emit_attributes, emit_removed, emit_status,
+    };
     use crate::protocol::testing::{Context, address, context, generation, log_of};
 
     /// Applies a log and returns the resulting events.
@@ -154,7 +156,7 @@ mod tests {
         log.write(0, STATUS, Some(Declared::Up.encode()));
         assert_eq!(learn(&mut context, 1, &log), []);
         assert!(record(&mut context, 1).is_unreported());
-        record(&mut context, 1).assume_reported(Reported::Up);
+        assume(&mut context.members, NodeId::from_u64(1), Report::Up);
         log.write(0, b"role", Some(b"web"));
         let events = learn(&mut context, 1, &log);
         assert_eq!(attribute(&events), Some(&b"web"[..]));
@@ -164,7 +166,7 @@ mod tests {
     fn restarted_member_is_reported_again_once_up() {
         let mut context = context(|_| ());
         learn(&mut context, 1, &log_of(generation(), 1, Declared::Up));
-        record(&mut context, 1).assume_reported(Reported::Up);
+        assume(&mut context.members, NodeId::from_u64(1), Report::Up);
         let later = Generation::new(generation().stamp().next());
         let mut second = log_of(later, 1, Declared::Joining);
         learn(&mut context, 1, &second);
@@ -180,7 +182,7 @@ mod tests {
         let mut context = context(|_| ());
         let mut log = log_of(generation(), 1, Declared::Up);
         learn(&mut context, 1, &log);
-        record(&mut context, 1).assume_reported(Reported::Up);
+        assume(&mut context.members, NodeId::from_u64(1), Report::Up);
         log.write(0, STATUS, Some(Declared::Left.encode()));
         let events = learn(&mut context, 1, &log);
         assert!(matches!(events[..], [Event::MemberLeft { .. }]));
@@ -197,7 +199,7 @@ mod tests {
     fn member_that_leaves_while_rejoining_is_reported_left() {
         let mut context = context(|_| ());
         learn(&mut context, 1, &log_of(generation(), 1, Declared::Up));
-        record(&mut context, 1).assume_reported(Reported::Up);
+        assume(&mut context.members, NodeId::from_u64(1), Report::Up);
         let later = Generation::new(generation().stamp().next());
         let mut second = log_of(later, 1, Declared::Joining);
         assert_eq!(learn(&mut context, 1, &second), []);
@@ -210,7 +212,7 @@ mod tests {
     fn down_member_that_restarts_to_leave_is_not_reported() {
         let mut context = context(|_| ());
         learn(&mut context, 1, &log_of(generation(), 1, Declared::Up));
-        record(&mut context, 1).assume_reported(Reported::Ended);
+        assume(&mut context.members, NodeId::from_u64(1), Report::Ended);
         let later = Generation::new(generation().stamp().next());
         let mut second = log_of(later, 1, Declared::Up);
         assert_eq!(learn(&mut context, 1, &second), []);

@@ -2,6 +2,7 @@
 //! [liveness checks](super::up_checks) decide.
 
 use alloc::vec::Vec;
+use core::ops::ControlFlow;
 use core::time::Duration;
 
 use super::machine::{Failure, SETTLING_INTERVALS};
@@ -89,16 +90,15 @@ impl Failure {
         let evidence = self.evidence(env, members);
         let settled = settled_start(env, members, clocks);
         let may_have_evidence = self.has_silence_reports() || members.table.down_len() > 0;
-        let (mut waits, mut is_cut) = (false, false);
+        let mut waits = false;
         // A member may have many attributes, and a batch must fit in the event queue.
         let max = usize::from(env.config.event_queue / EVENT_SLOTS_PER_MEMBER).max(1);
-        let mut visit = |record: &Record| {
-            if !record.is_unreported() || record.id() == env.own_id {
-                return;
+        let visit = |record: &Record| {
+            if record.id() == env.own_id {
+                return ControlFlow::Continue(());
             }
             if ready.len() >= max {
-                is_cut = true;
-                return;
+                return ControlFlow::Break(());
             }
             let is_unvouched = || may_lack_votes(env, members, &evidence, record);
             let doubts = || {
@@ -113,11 +113,15 @@ impl Failure {
                 ReportAction::Wait => waits = true,
                 ReportAction::SendProbe => to_probe.extend(evidence.probe_targets(record)),
             }
+            ControlFlow::Continue(())
         };
         match one {
-            Some(id) => members.table.get(id).into_iter().for_each(visit),
+            Some(id) => {
+                let record = members.table.get(id).filter(|it| it.is_unreported());
+                let _ = record.into_iter().try_for_each(visit);
+            }
             None => {
-                members.table.iter().for_each(&mut visit);
+                let is_cut = members.table.unreported().try_for_each(visit).is_break();
                 let pause = part(env.config.interval, MAX_EVALUATIONS_PER_INTERVAL);
                 let scan = Scan {
                     is_truncated: is_cut,
@@ -185,6 +189,8 @@ fn settled_start(env: &Env, members: &Members, clocks: &ClockSkew) -> UnixTime {
 mod tests {
     use super::*;
     use crate::model::member_log::attribute::PublishedVote;
+    use crate::model::membership::Report;
+    use crate::protocol::member_events::assume;
     use crate::protocol::testing::{Context, context};
 
     #[test]
@@ -193,12 +199,7 @@ mod tests {
         let mut failure = Failure::new(&context.env.config);
         context.env.now = context.env.in_intervals(100);
         let [survivor, dead, member, _] = [2, 3, 4, 5].map(|member| context.learn(member));
-        context
-            .members
-            .table
-            .get_mut(member)
-            .unwrap()
-            .assume_reported(Reported::Never);
+        assume(&mut context.members, member, Report::Removed);
         let ((generation, frontier), now) = (context.members.known(dead), context.env.now);
         let vote = PublishedVote {
             subject: dead,

@@ -98,7 +98,8 @@ fn hash(key: &SipHasher13, id: NodeId) -> u64 {
     hasher.finish()
 }
 
-fn id_at(records: &[Record], slot: Slot) -> Option<NodeId> {
+/// The id of the record in a slot.
+pub(super) fn id_at(records: &[Record], slot: Slot) -> Option<NodeId> {
     let record = records.get(position(slot));
     debug_assert!(record.is_some(), "slots name records");
     Some(record?.id())

@@ -9,11 +9,13 @@ impl Table {
     /// Asserts the invariants.
     fn check(&self) {
         let len = self.records.len();
-        assert_eq!((self.slots.len(), self.index.len()), (len, len));
+        assert_eq!((self.order.slots().len(), self.index.len()), (len, len));
         assert!(self.iter().is_sorted_by(|one, next| one.id() < next.id()));
-        for slot in &self.slots {
+        for slot in self.order.slots() {
             assert_eq!(self.slot(self.at(*slot).id()), Some(*slot));
         }
+        let unreported = self.iter().filter(|record| record.is_unreported());
+        assert!(unreported.map(Record::id).eq(self.unreported.iter()));
         self.datacenters.check();
         let mut on_rings = 0;
         for record in &self.records {
@@ -68,6 +70,14 @@ fn publish_datacenter(table: &mut Table, id: NodeId, datacenter: u8) {
     }
     let delta = log.delta_after(0);
     table.apply(id, NOW, &delta);
+}
+
+/// Ids that are uniform, crowded at either end of the id space, or at the edge of a region.
+fn uneven_id() -> impl Strategy<Value = NodeId> {
+    (any::<u64>(), 0..64, 0..5_usize).prop_map(|(bits, shift, kind)| {
+        let (low, edge): (u64, u64) = (bits >> shift, bits << 59);
+        NodeId::from_u64([bits, low, !low, edge, !edge][kind])
+    })
 }
 
 #[test]
@@ -148,6 +158,32 @@ fn replay_windows_survive_pruning_of_other_members() {
 }
 
 proptest! {
+    #[test]
+    fn regions_and_positions_match_a_scan(
+        steps in proptest::collection::vec((uneven_id(), proptest::bool::weighted(0.1)), 0..80),
+        absent in uneven_id(),
+    ) {
+        let mut table = table();
+        for (id, is_pruned) in &steps {
+            table.ensure(*id, NOW);
+            if *is_pruned {
+                table.set_state(*id, NOW, MemberState::Removed);
+                table.prune(|_| true);
+            }
+        }
+        let mut ids: Vec<_> = table.records.iter().map(Record::id).collect();
+        ids.sort_unstable();
+        for id in steps.iter().map(|(id, _)| *id).take(3).chain([absent]) {
+            prop_assert_eq!(table.order.find(&table.records, id), ids.binary_search(&id));
+            let around = Region::around(id, id);
+            for region in around.enclosing().chain(around.parts()) {
+                let range = region.first()..=region.last();
+                let scanned = ids.iter().copied().filter(|id| range.contains(id));
+                prop_assert!(table.region(region).map(Record::id).eq(scanned), "{region}");
+            }
+        }
+    }
+
     #[test]
     fn rings_and_counts_match_the_records(
         steps in proptest::collection::vec((any::<u8>(), 0_u8..6, 0_u8..4), 1..200),
