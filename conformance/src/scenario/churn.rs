@@ -30,7 +30,7 @@ pub struct Churn {
 const SAMPLE: Duration = Duration::from_millis(200);
 
 /// The time that a leaving node has to announce its departure before its process exits.
-const LEAVE_GRACE: Duration = Duration::from_secs(3);
+pub(super) const LEAVE_GRACE: Duration = Duration::from_secs(3);
 
 impl Churn {
     /// Runs the scenario.

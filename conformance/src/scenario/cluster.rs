@@ -76,7 +76,7 @@ impl Default for Setup {
 }
 
 /// How many of the nodes are seeds (three to five are recommended).
-const SEEDS: u32 = 3;
+pub(super) const SEEDS: u32 = 3;
 
 /// All nodes start within this time, as in the benchmarks of other libraries.
 const STARTS: Duration = Duration::from_secs(1);
@@ -318,18 +318,21 @@ impl Subject {
         setup: &Setup,
         warm_up: Duration,
     ) -> Result<Duration, Unplayable> {
-        let all = u64::from(setup.nodes);
-        let limit = setup.interval.saturating_mul(FORMING);
-        let formed = self.run_until_all(limit, |node| node.metrics().live == all);
-        let Some(formed) = formed else {
-            return Err(Unplayable::NeverFormed {
-                after: limit,
-                share: self.live_share(),
-            });
-        };
+        let formed = self.discover(setup)?;
         self.run(warm_up);
         self.tally.clear();
         Ok(formed)
+    }
+
+    /// Runs until all nodes have discovered each other, and returns the elapsed time.
+    pub(super) fn discover(&mut self, setup: &Setup) -> Result<Duration, Unplayable> {
+        let all = u64::from(setup.nodes);
+        let limit = setup.interval.saturating_mul(FORMING);
+        let formed = self.run_until_all(limit, |node| node.metrics().live == all);
+        formed.ok_or_else(|| Unplayable::NeverFormed {
+            after: limit,
+            share: self.live_share(),
+        })
     }
 
     /// The fraction of ordered pairs of running nodes in which the first sees the second as live.

@@ -78,7 +78,7 @@ impl Crash {
 }
 
 /// When each survivor first marked each crashed node down, in seconds after the crash.
-fn detections(cluster: &Subject, dead: &HostSet, began: Time) -> Vec<f64> {
+pub(super) fn detections(cluster: &Subject, dead: &HostSet, began: Time) -> Vec<f64> {
     let mut first: BTreeMap<(HostId, HostId), Time> = BTreeMap::new();
     for sighting in cluster.tally.sightings() {
         if sighting.verdict == Verdict::Down && dead.contains(sighting.subject) {

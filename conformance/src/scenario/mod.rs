@@ -16,6 +16,7 @@ mod histories;
 mod history;
 mod join;
 mod large_value;
+mod lifecycle;
 mod links;
 mod load;
 mod loss;
@@ -42,6 +43,7 @@ pub use fetch::Fetch;
 pub use histories::Histories;
 pub use join::Join;
 pub use large_value::LargeValue;
+pub use lifecycle::Lifecycle;
 pub use links::MissingLinks;
 pub use load::{Load, Target};
 pub use loss::{Loss, Whose};
@@ -59,8 +61,8 @@ use crate::sim::{Finding, TraceHash};
 
 /// An experiment and its parameters.
 ///
-/// This enum is exhaustive, so [`Broadcasts`], [`Coordinates`] and [`LargeValue`] are not part of
-/// it. Call their `play` methods.
+/// This enum is exhaustive, so [`Broadcasts`], [`Coordinates`], [`LargeValue`] and [`Lifecycle`]
+/// are not part of it. Call their `play` methods.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Scenario {
     /// All nodes start at once.

@@ -1,8 +1,8 @@
 //! Small runs of the scenarios, which check the figures that the documentation cites.
 
 use conformance::scenario::{
-    Crash, Histories, Join, Load, Newcomer, Partition, Place, Restart, Scenario, Setup, Spread,
-    Steady, Target,
+    Clock, Crash, Gauges, Histories, Join, Lifecycle, Load, Newcomer, Partition, Place, Restart,
+    Scenario, Setup, Spread, Steady, Target,
 };
 use conformance::sim::network::Delay;
 use conformance::testkit::{MILLI, SECOND};
@@ -362,4 +362,22 @@ fn the_same_run_gives_the_same_figures_and_the_same_trace() {
         ..nodes(12)
     };
     assert_ne!(one.trace, play(join, &setup).trace);
+}
+
+#[test]
+fn a_cluster_survives_a_crash_and_the_replacement_of_all_but_its_seeds() {
+    let run = |limit| {
+        let lifecycle = Lifecycle::new(10 * SECOND, 100, 200 * MILLI, limit);
+        lifecycle
+            .play(&nodes(12), &Clock::default(), Gauges::default())
+            .unwrap()
+    };
+    let outcome = run(30 * SECOND);
+    assert_eq!(outcome.findings, []);
+    assert!((1.0..10.0).contains(&figure(&outcome, "detect_last_s")));
+    assert_eq!(figure(&outcome, "replaced"), 8.0);
+    assert!((0.1..10.0).contains(&figure(&outcome, "replace_agreed_s")));
+    assert_eq!(figure(&outcome, "wrong_down"), 0.0);
+    let hurried = serde_json::to_value(run(core::time::Duration::ZERO).report).unwrap();
+    assert!(hurried["detect_last_s"].is_null() && hurried["replace_agreed_s"].is_null());
 }

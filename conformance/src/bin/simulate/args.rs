@@ -17,6 +17,7 @@ use super::choices::{CheckArg, ModeArg, PlaceArg, PolicyArg, Switch};
 use super::experiment::Experiment;
 use super::help;
 use super::large_value::LargeValueArgs;
+use super::lifecycle::LifecycleArgs;
 use super::links::LinksArg;
 use super::parse;
 
@@ -123,6 +124,14 @@ pub(crate) enum Command {
         common: Common,
         #[command(flatten)]
         args: LargeValueArgs,
+    },
+    /// Bootstrap, a crash and a rolling replacement on one cluster
+    #[command(after_help = help::LIFECYCLE)]
+    Lifecycle {
+        #[command(flatten)]
+        common: Common,
+        #[command(flatten)]
+        args: LifecycleArgs,
     },
     /// Crash detection time
     #[command(after_help = help::CRASH)]
@@ -531,6 +540,11 @@ impl Command {
                     limit: common.seconds(600),
                 };
                 (Scenario::Fetch(fetch), common)
+            }
+            Self::Lifecycle { common, args } => {
+                let lifecycle =
+                    args.scenario(common.warm_up(DETECTOR_WARM_UP), common.seconds(120));
+                return Task::Play(Experiment::Lifecycle(lifecycle), common);
             }
             Self::LargeValue { common, args } => {
                 let large = args.scenario(common.warm_up(JOIN_WARM_UP), common.seconds(60));

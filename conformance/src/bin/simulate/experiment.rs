@@ -1,8 +1,8 @@
 //! Everything that the command line can run and report on.
 
 use conformance::scenario::{
-    Broadcasts, Clock, Coordinates, Gauges, LargeValue, Outcome, Report, Scenario, Setup,
-    Unplayable,
+    Broadcasts, Clock, Coordinates, Gauges, LargeValue, Lifecycle, Outcome, Report, Scenario,
+    Setup, Unplayable,
 };
 
 /// A [`Scenario`], or one of the experiments that it does not list.
@@ -12,6 +12,7 @@ pub(crate) enum Experiment {
     Broadcasts(Broadcasts),
     Coordinates(Coordinates),
     LargeValue(LargeValue),
+    Lifecycle(Lifecycle),
 }
 
 impl Experiment {
@@ -21,6 +22,7 @@ impl Experiment {
             Self::Broadcasts(_) => "broadcasts",
             Self::Coordinates(_) => "coordinates",
             Self::LargeValue(_) => "large-value",
+            Self::Lifecycle(_) => "lifecycle",
         }
     }
 
@@ -52,6 +54,7 @@ impl Experiment {
             Self::Broadcasts(broadcasts) => broadcasts.play(setup, clock),
             Self::Coordinates(coordinates) => coordinates.play(setup, clock),
             Self::LargeValue(large) => large.play(setup, clock),
+            Self::Lifecycle(lifecycle) => lifecycle.play(setup, clock, gauges),
         }
     }
 }

@@ -118,6 +118,27 @@ Results:
   refused            writes rejected by their node
   others_have        1 if all other nodes had the map beforehand";
 
+pub(crate) const LIFECYCLE: &str = "\
+All nodes start within a second. After the warm-up, one crashes. Then --replace nodes leave in turn, \
+each replaced at once by a node with a new name. The three seeds keep running. --seconds (default \
+120) limits each wait for equal tables.
+
+Results:
+  converged_s                   time until all nodes know each other
+  agreed_s                      time until all are up and have equal tables
+  join_bytes_per_node           bytes sent until then
+  join_cpu_us_per_member        real CPU time until then, divided by nodes squared
+  detect_p50_s, detect_last_s   time until half, and all, have marked the crashed node down
+  replaced                      nodes that were replaced
+  replace_agreed_s              time from the last replacement until the tables are equal
+  replace_bytes_per_node_per_s  traffic from the first replacement until then
+  replace_downs                 times that any node was marked down in that period
+  wrong_down                    times that a running node was marked down, in any phase
+  heap_bytes_per_member         heap size after the warm-up, divided by nodes squared
+  heap_peak_bytes               peak heap size of the process
+  cpu_s                         real CPU time of the run
+  core_share                    share of real time spent in nodes, not in the simulator";
+
 pub(crate) const LARGE_VALUE: &str = "\
 --writers nodes take turns to write --values large values, while the others write small ones. Every \
 node sends at most --link bytes per second. --seconds (default 60) is the time limit.

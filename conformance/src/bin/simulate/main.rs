@@ -7,6 +7,7 @@ mod experiment;
 mod explore;
 mod help;
 mod large_value;
+mod lifecycle;
 mod links;
 mod parse;
 mod plot;
