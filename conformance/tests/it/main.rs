@@ -42,6 +42,7 @@ mod map_memory;
 mod map_schedules;
 mod messages;
 mod networks;
+mod overload;
 mod partition;
 mod paths;
 #[cfg(feature = "simulate")]

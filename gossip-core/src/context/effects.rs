@@ -166,8 +166,14 @@ impl Effects {
 
     /// Queues a ping to a member. Its even token tells it apart from those of `ping_reciprocally`.
     pub(crate) fn ping(&mut self, to: NodeId) {
+        self.ping_with_token(to);
+    }
+
+    /// As [`Effects::ping`], and returns the token that the pong will echo.
+    pub(crate) fn ping_with_token(&mut self, to: NodeId) -> u32 {
         let token = self.rng.next_u32() & !1;
         self.send(Outgoing::Ping { to, token });
+        token
     }
 
     /// Queues a ping that tests whether a member hears this node (rule F4a). Its odd token asks

@@ -350,6 +350,7 @@ impl Node {
             Timer::Leave => self.on_leave_due(),
             Timer::CatchUp => self.anti_entropy.on_catch_up_due(env, members, effects),
             Timer::Healing => self.anti_entropy.on_healing_due(env, members, effects),
+            Timer::Missing if self.failure.is_congested() => self.push.repair.abandon(),
             Timer::Missing => self.push.repair.on_due(env, members, effects),
             Timer::Relocation => self.anti_entropy.relocations.on_due(env, effects),
             Timer::Flow => self.on_flows_due(),

@@ -95,6 +95,9 @@ impl Node {
 
     /// The number of random members to contact in a round.
     fn fanout(&self) -> usize {
+        if self.failure.is_congested() {
+            return 1;
+        }
         let demand = if self.map_needs_peers() {
             Demand::Updates
         } else if self.failure.has_silence_reports() {

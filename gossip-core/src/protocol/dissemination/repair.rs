@@ -82,6 +82,11 @@ impl PushRepair {
         advertised
     }
 
+    /// Leaves all missing logs to periodic anti-entropy.
+    pub(crate) fn abandon(&mut self) {
+        self.missing.retain(|_| false);
+    }
+
     /// Sends the requests that are due.
     pub(crate) fn on_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         let now = env.now;

@@ -8,6 +8,7 @@ use crate::api::event::{Event, SuspicionReason};
 use crate::base::identity::{Generation, NodeId};
 use crate::base::logging::log;
 use crate::base::origin::Origin;
+use crate::base::rng::below;
 use crate::context::{Effects, Env, Members, Outgoing, Receiver, Timer, count};
 use crate::model::membership::observers::{down_nearby, neighbours};
 use crate::model::membership::ownership::{ContactFields, Group};
@@ -228,6 +229,14 @@ impl Failure {
         let next = effects.next_interval(env);
         effects.timers.set(Timer::Heartbeat, Some(next));
         self.beats = self.beats.saturating_add(1);
+        self.congestion.expire(env);
+        if self.is_congested() {
+            // Only a prompt pong shows that the queues have drained.
+            let at = below(&mut effects.rng, self.neighbours.len());
+            if let Some(id) = self.neighbours.get(at) {
+                self.congestion.ping(env, effects, *id);
+            }
+        }
         self.former_neighbours.retain(|(_, until)| *until > env.now);
         let former = self.former_neighbours.iter().map(|(former, _)| former);
         for id in self.neighbours.iter().chain(former) {
@@ -321,12 +330,15 @@ impl Failure {
         let pings = pings.unwrap_or(MAX_BURST_PINGS).min(MAX_BURST_PINGS);
         let is_down = members.table.is_down(id);
         let due = observation.take_step(env.now, pings, is_down);
+        if let Some(rtt) = self.congestion.rtt() {
+            observation.postpone_burst(env.now.saturating_add(rtt));
+        }
         match due {
             Due::Nothing => {}
-            Due::Ping => effects.ping(id),
+            Due::Ping => self.congestion.ping(env, effects, id),
             Due::Suspected => {
                 self.emit_suspected(env, members, effects, id);
-                effects.ping(id);
+                self.congestion.ping(env, effects, id);
             }
             Due::Silent => {
                 count(&mut effects.metrics.votes_cast);

@@ -5,6 +5,7 @@ use core::time::Duration;
 
 use smallvec::SmallVec;
 
+use super::congestion::Congestion;
 use super::detector::Detector;
 use super::loss::{Loss, ProbeLoss};
 use super::observation::{Heartbeats, Observation, find, position, silent};
@@ -45,6 +46,9 @@ pub(crate) struct Failure {
     pub(super) answers: ProbeLoss,
     pub(super) votes: Votes,
     pub(super) probes: Probes,
+    /// When the last batch of probe pings was sent.
+    pub(super) last_probe_turn: Instant,
+    pub(super) congestion: Congestion,
     /// When this node's changed votes must be published, if they are being delayed for batching
     /// (rule F18a).
     pub(super) waits_until: Option<Instant>,
@@ -100,6 +104,8 @@ impl Failure {
             answers: ProbeLoss::default(),
             votes: Votes::default(),
             probes: Probes::default(),
+            last_probe_turn: Instant::ORIGIN,
+            congestion: Congestion::default(),
             waits_until: None,
             revivable: SmallVec::new(),
             lost_votes: Vec::new(),
@@ -162,6 +168,16 @@ impl Failure {
     pub(crate) fn silent_but_live(&self, members: &Members) -> Vec<NodeId> {
         let is_live = |id: &NodeId| members.table.is_live(*id);
         silent(&self.observations).filter(is_live).collect()
+    }
+
+    /// Whether datagrams queue for so long that more traffic would only add delay (rule F51).
+    pub(crate) fn is_congested(&self) -> bool {
+        self.congestion.rtt().is_some()
+    }
+
+    /// Measures the RTT of the ping that a pong answers.
+    pub(crate) fn on_pong(&mut self, env: &Env, from: NodeId, token: u32) {
+        self.congestion.on_pong(env, from, token);
     }
 
     /// Whether all other members are down in this node's view.

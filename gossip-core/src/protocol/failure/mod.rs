@@ -7,6 +7,7 @@
 //! - A node that finds a neighbour silent adds a vote against it to its [own votes](own_votes).
 //!   [Votes](votes) also holds those published by other members.
 //! - [Probes](probes) ping a member directly if the votes are inconclusive.
+//! - [Congestion](congestion) slows all of this down while pongs arrive late.
 //! - The [verdict] is a pure function of this evidence and the ring. [Verdicts](verdicts) applies
 //!   it.
 //! - A new or recovered member passes the [liveness checks](up_checks) before it is
@@ -19,6 +20,7 @@
 //!   new, or when a voter withdraws its vote. The disappearance of a voter revives no member.
 //! - Heartbeats go to neighbours, and for a while to former neighbours. No member is both.
 
+mod congestion;
 mod detector;
 mod flaps;
 mod heartbeats;

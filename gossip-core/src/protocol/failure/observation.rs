@@ -355,6 +355,13 @@ impl Observation {
         self.state = ObservationState::Suspect { pinged, next };
     }
 
+    /// Delays the next ping to a suspect, or the vote against it, until at least `until`.
+    pub(super) fn postpone_burst(&mut self, until: Instant) {
+        if let ObservationState::Suspect { next, .. } = &mut self.state {
+            *next = until.max(*next);
+        }
+    }
+
     /// Records that the suspicion was reported to the application.
     pub(super) const fn record_suspicion(&mut self) {
         self.is_suspected = true;

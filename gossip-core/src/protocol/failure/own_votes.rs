@@ -181,6 +181,7 @@ impl Failure {
             true => part(env.config.interval, WITHDRAWALS_PER_INTERVAL),
             false => env.config.interval,
         };
+        let pause = self.congestion.rtt().unwrap_or(pause);
         let at = env.now.saturating_add(pause);
         let at = self.waits_until.map_or(at, |until| until.min(at));
         self.waits_until = Some(at);

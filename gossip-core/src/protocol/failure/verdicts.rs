@@ -164,6 +164,12 @@ impl Failure {
 
     /// Sends the next pings to members in doubt.
     pub(crate) fn on_probe_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        // A congested node awaits the responses to its last turn. The next round resumes probing.
+        let waited = env.now.saturating_since(self.last_probe_turn);
+        if self.congestion.rtt().is_some_and(|rtt| waited < rtt) {
+            return;
+        }
+        self.last_probe_turn = env.now;
         let required_pings = self.required_pings(env);
         let timeout = probe_timeout(env.config.interval);
         let infer = |id| inference(env, members, &self.votes, id);
@@ -171,7 +177,7 @@ impl Failure {
             .probes
             .turn(env.now, env.own_id, required_pings, timeout, infer);
         for id in turn.ping {
-            effects.ping(id);
+            self.congestion.ping(env, effects, id);
         }
         effects.stale.verdicts |= turn.found_silent;
         if self.probes.is_probing() {
