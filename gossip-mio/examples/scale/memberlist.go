@@ -25,6 +25,7 @@ type node struct {
 	peersUp atomic.Int64
 	version atomic.Int64
 	crashed atomic.Bool
+	seen    map[string]string
 }
 
 func (n *node) count(peer *memberlist.Node, counter *atomic.Int64, change int64) {
@@ -34,8 +35,19 @@ func (n *node) count(peer *memberlist.Node, counter *atomic.Int64, change int64)
 	}
 }
 
-func (n *node) NotifyJoin(peer *memberlist.Node)   { n.count(peer, &n.peersUp, 1) }
-func (n *node) NotifyUpdate(peer *memberlist.Node) { n.count(peer, &updates, 1) }
+func (n *node) NotifyJoin(peer *memberlist.Node) {
+	n.count(peer, &n.peersUp, 1)
+	// The update of a peer that was falsely marked down arrives as a join.
+	n.NotifyUpdate(peer)
+}
+
+func (n *node) NotifyUpdate(peer *memberlist.Node) {
+	if meta := string(peer.Meta); meta != "0" && meta != n.seen[peer.Name] {
+		n.seen[peer.Name] = meta
+		n.count(peer, &updates, 1)
+	}
+}
+
 func (n *node) NotifyLeave(peer *memberlist.Node) {
 	n.count(peer, &downs, 1)
 	n.count(peer, &n.peersUp, -1)
@@ -54,7 +66,7 @@ func check(err error) {
 }
 
 func start(number int) *node {
-	n := &node{name: fmt.Sprintf("node-%d", number)}
+	n := &node{name: fmt.Sprintf("node-%d", number), seen: map[string]string{}}
 	config := memberlist.DefaultLANConfig()
 	config.Name = n.name
 	config.BindAddr, config.BindPort = "127.0.0.1", 0

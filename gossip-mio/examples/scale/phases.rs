@@ -105,6 +105,10 @@ fn update(cluster: &Cluster, samples: u32) -> Outcome<Figures> {
         expected += u64::from(cluster.running - 1);
         let began = cluster.command("update", node)?;
         times.push(1e3 * cluster.time(began, |status| status.updates >= expected)?);
+        if times.contains(&f64::INFINITY) {
+            // Its late events would count towards the next update.
+            break;
+        }
         thread::sleep(SAMPLE_SPACING);
     }
     Ok(vec![("Update seen by all, ms", times)])
