@@ -29,6 +29,10 @@ impl Group for DoubtFields {
 /// `event_queue / EVENT_SLOTS_PER_MEMBER` members.
 const EVENT_SLOTS_PER_MEMBER: u16 = 16;
 
+/// The number of waiting members that a scan may check at the full rate. With more, scans are
+/// spaced out in proportion, so that their cost per interval does not grow with the table.
+const MAX_WAITING_AT_FULL_RATE: u32 = 1024;
+
 impl Failure {
     /// Records that this node has synchronised its member table with a peer.
     pub(crate) fn on_learned(&mut self, now: Instant) {
@@ -91,6 +95,7 @@ impl Failure {
         let settled = settled_start(env, members, clocks);
         let may_have_evidence = self.has_silence_reports() || members.table.down_len() > 0;
         let mut waits = false;
+        let mut waiting = 0_u32;
         // A member may have many attributes, and a batch must fit in the event queue.
         let max = usize::from(env.config.event_queue / EVENT_SLOTS_PER_MEMBER).max(1);
         let visit = |record: &Record| {
@@ -109,10 +114,14 @@ impl Failure {
                 .up_reports
                 .next_step(env, members, &evidence, record, doubts)
             {
-                ReportAction::Report => ready.push(record.id()),
+                ReportAction::Report => {
+                    ready.push(record.id());
+                    return ControlFlow::Continue(());
+                }
                 ReportAction::Wait => waits = true,
                 ReportAction::SendProbe => to_probe.extend(evidence.probe_targets(record)),
             }
+            waiting = waiting.saturating_add(1);
             ControlFlow::Continue(())
         };
         match one {
@@ -122,7 +131,8 @@ impl Failure {
             }
             None => {
                 let is_cut = members.table.unreported().try_for_each(visit).is_break();
-                let pause = part(env.config.interval, MAX_EVALUATIONS_PER_INTERVAL);
+                let pause = part(env.config.interval, MAX_EVALUATIONS_PER_INTERVAL)
+                    .saturating_mul(waiting.div_ceil(MAX_WAITING_AT_FULL_RATE).max(1));
                 let scan = Scan {
                     is_truncated: is_cut,
                     has_pending: waits || !to_probe.is_empty(),
@@ -192,6 +202,33 @@ mod tests {
     use crate::model::membership::Report;
     use crate::protocol::member_events::assume;
     use crate::protocol::testing::{Context, context};
+
+    #[test]
+    fn scans_are_spaced_out_while_many_members_wait() {
+        for (waiting, pause_ms) in [(1024, 20), (1025, 40)] {
+            let mut context = context(|_| ());
+            let mut failure = Failure::new(&context.env.config);
+            for number in (2..).take(waiting) {
+                let id = context.learn(number);
+                assume(&mut context.members, id, Report::Removed);
+                failure.record_unreported(&context.members, id);
+            }
+            context.env.now = context.env.in_intervals(100);
+            let Context {
+                env,
+                members,
+                clocks,
+                effects,
+                ..
+            } = &mut context;
+            assert_eq!(
+                failure.ready_to_report(env, members, clocks, effects, None),
+                []
+            );
+            let pause = failure.up_reports.next_scan().saturating_since(env.now);
+            assert_eq!(pause, Duration::from_millis(pause_ms));
+        }
+    }
 
     #[test]
     fn member_is_probed_when_vote_lists_are_saturated() {
