@@ -2,7 +2,7 @@
 """Measures map replication between real agents on shaped links, beside a plain TCP socket.
 
 Each host is a network namespace with a TUN device. This process routes the packets between them,
-and applies each uplink's rate, queue and delay. docs/benchmarks.md describes the rows.
+and applies each uplink's rate, queue and delay. docs/internals/benchmarking.md describes the rows.
 """
 
 import argparse
