@@ -4,7 +4,6 @@ pub(crate) mod answer;
 pub(crate) mod durable;
 pub(crate) mod failure;
 pub(crate) mod parse;
-#[cfg(unix)]
 pub(crate) mod protocol;
 pub(crate) mod records;
 pub(crate) mod stream;

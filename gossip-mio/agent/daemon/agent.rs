@@ -22,6 +22,7 @@ use crate::base::failure::Failure;
 use crate::control::Control;
 use crate::output::log;
 use crate::output::report::print_diagnostic;
+#[cfg(unix)]
 use crate::server::{listener::Listener, socket};
 use crate::services::diagnosis::Diagnosis;
 use crate::services::peers::Peers;
