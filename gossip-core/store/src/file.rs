@@ -124,7 +124,11 @@ impl Lock {
             return Err(io::Error::new(ErrorKind::InvalidInput, "not a regular file").into());
         }
         let writes = access == Access::Write;
-        let file = OpenOptions::new()
+        let mut options = OpenOptions::new();
+        // Values are stored unencrypted.
+        #[cfg(unix)]
+        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+        let file = options
             .read(true)
             .write(writes)
             .create(writes)
