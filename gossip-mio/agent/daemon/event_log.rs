@@ -38,7 +38,7 @@ impl EventLog {
     /// Logs a line if its level is enabled. Never blocks.
     pub(super) fn line(&self, line: &Line) {
         if line.level <= log::level() {
-            log::to_stdout(self.render(line));
+            log::to_stdout(line.level, self.render(line));
         }
     }
 

@@ -3,6 +3,7 @@
 //! Each stream has a bounded queue and its own thread. Nothing here waits for a reader, except
 //! [`flush`] and [`reply`], so records may be logged under the node's lock.
 
+mod destination;
 mod level;
 mod queue;
 mod records;
@@ -12,13 +13,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
-use anstream::adapter::strip_str;
 use anstream::{AutoStream, ColorChoice};
 use tracing::level_filters::LevelFilter;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata};
 
 use crate::output::printable::plain;
+use destination::{Destination, is_journal};
 pub(crate) use level::Level;
 use queue::{Hooks, Queue};
 use records::DIAGNOSTIC;
@@ -37,19 +38,12 @@ static HAS_ENDED: AtomicBool = AtomicBool::new(false);
 
 struct Stream {
     queue: Queue,
-    has_colour: bool,
+    destination: Destination,
 }
 
 impl Stream {
-    fn push(&self, line: String) {
-        self.queue.push(styled(line, self.has_colour));
-    }
-}
-
-fn styled(line: String, has_colour: bool) -> String {
-    match has_colour || !line.contains('\x1b') {
-        true => line,
-        false => strip_str(&line).to_string(),
+    fn push(&self, level: Level, line: String) {
+        self.queue.push(self.destination.adapt(level, line));
     }
 }
 
@@ -66,10 +60,13 @@ fn unbuffered<S: Write + Send>(stream: S) -> io::Result<S> {
 
 /// Starts logging to standard error, at the default level.
 pub(crate) fn start() -> io::Result<()> {
-    let has_colour = AutoStream::auto(io::stderr()).current_choice() != ColorChoice::Never;
+    let destination = Destination {
+        has_colour: AutoStream::auto(io::stderr()).current_choice() != ColorChoice::Never,
+        is_journal: is_journal(io::stderr()),
+    };
     let gap = move |lines| {
         let line = format!("{}  warning: {}", Level::Warn.prefix(), describe_gap(lines));
-        styled(line, has_colour)
+        destination.adapt(Level::Warn, line)
     };
     let hooks = Hooks {
         gap: Box::new(gap),
@@ -78,15 +75,18 @@ pub(crate) fn start() -> io::Result<()> {
     };
     let out = unbuffered(io::stderr())?;
     let queue = Queue::spawn("stderr", MAX_QUEUED_LOG_BYTES, out, hooks)?;
-    STDERR.get_or_init(|| Stream { queue, has_colour });
+    STDERR.get_or_init(|| Stream { queue, destination });
     tracing::subscriber::set_global_default(Subscriber).map_err(io::Error::other)
 }
 
 /// Starts logging to standard output. `gap` formats the line that reports dropped lines.
 pub(crate) fn start_stdout(gap: impl Fn(u64) -> String + Send + 'static) -> io::Result<()> {
-    let has_colour = AutoStream::auto(io::stdout()).current_choice() != ColorChoice::Never;
+    let destination = Destination {
+        has_colour: AutoStream::auto(io::stdout()).current_choice() != ColorChoice::Never,
+        is_journal: is_journal(io::stdout()),
+    };
     let hooks = Hooks {
-        gap: Box::new(move |lines| styled(gap(lines), has_colour)),
+        gap: Box::new(move |lines| destination.adapt(Level::Warn, gap(lines))),
         on_error: |e| {
             let sentence = format!("cannot write to standard output: {e}; the agent keeps running");
             diagnostic("warning", &sentence);
@@ -94,7 +94,7 @@ pub(crate) fn start_stdout(gap: impl Fn(u64) -> String + Send + 'static) -> io::
     };
     let out = unbuffered(io::stdout())?;
     let queue = Queue::spawn("stdout", MAX_QUEUED_LOG_BYTES, out, hooks)?;
-    STDOUT.get_or_init(|| Stream { queue, has_colour });
+    STDOUT.get_or_init(|| Stream { queue, destination });
     Ok(())
 }
 
@@ -133,26 +133,29 @@ pub(crate) fn diagnostic(kind: &str, sentence: &str) {
 /// Logs why a command on standard input was rejected, whatever the level.
 pub(crate) fn rejection(sentence: &str) {
     let prefix = Level::Warn.prefix();
-    to_stderr(format!("{prefix}  warning: ignored: {}", plain(sentence)));
+    to_stderr(
+        Level::Warn,
+        format!("{prefix}  warning: ignored: {}", plain(sentence)),
+    );
 }
 
 /// Writes a line to standard error as it is, through the queue if this process is an agent.
-pub(crate) fn to_stderr(line: String) {
+pub(crate) fn to_stderr(level: Level, line: String) {
     let Some(stream) = STDERR.get() else {
         // There is nowhere to report a failure to write to standard error.
         let _ = anstream::stderr().write_all((line + "\n").as_bytes());
         return;
     };
-    stream.push(line);
+    stream.push(level, line);
     if !is_running() {
         stream.queue.flush(FLUSH_TIMEOUT);
     }
 }
 
 /// Queues a line for standard output.
-pub(crate) fn to_stdout(line: String) {
+pub(crate) fn to_stdout(level: Level, line: String) {
     if let Some(stream) = STDOUT.get() {
-        stream.push(line);
+        stream.push(level, line);
     }
 }
 
@@ -160,7 +163,9 @@ pub(crate) fn to_stdout(line: String) {
 /// space.
 pub(crate) fn reply(line: String) {
     if let Some(stream) = STDOUT.get() {
-        stream.queue.push_or_wait(styled(line, stream.has_colour));
+        stream
+            .queue
+            .push_or_wait(stream.destination.adapt(Level::Info, line));
     }
 }
 
@@ -201,7 +206,7 @@ impl tracing::Subscriber for Subscriber {
 
     fn event(&self, event: &Event<'_>) {
         if let (Some(stream), Some(line)) = (STDERR.get(), records::format(event)) {
-            stream.push(line);
+            stream.push(Level::from_tracing(*event.metadata().level()), line);
         }
     }
 

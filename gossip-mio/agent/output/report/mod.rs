@@ -87,7 +87,7 @@ impl Tone {
 #[cfg(unix)]
 pub(crate) fn print_stderr(lines: &[String]) {
     let lines: Vec<_> = lines.iter().map(|line| escaped(line)).collect();
-    log::to_stderr(lines.join("\n"));
+    log::to_stderr(Level::Info, lines.join("\n"));
 }
 
 /// Prints a labelled message, such as an error or a warning, to standard error. A running agent
@@ -96,11 +96,11 @@ pub(crate) fn print_diagnostic(kind: &str, sentence: &str) {
     if log::is_running() {
         return log::diagnostic(kind, sentence);
     }
-    let tone = match kind {
-        "error" => Tone::Bad,
-        _ => Tone::Doubt,
+    let (level, tone) = match kind {
+        "error" => (Level::Error, Tone::Bad),
+        _ => (Level::Warn, Tone::Doubt),
     };
-    log::to_stderr(format!("{}: {}", tone.paint(kind), plain(sentence)));
+    log::to_stderr(level, format!("{}: {}", tone.paint(kind), plain(sentence)));
 }
 
 /// The minimum number of removed members' names kept, because their writes may still arrive.
