@@ -1,6 +1,7 @@
 //! The checks of `gossip doctor`, which compare a cluster with production recommendations.
 
 mod data;
+mod settings;
 mod tls;
 mod transport;
 
@@ -94,7 +95,7 @@ impl Control {
             alive(&members, settings.expect),
             check_answers(&members, own, &replies),
             seeding(&members, &addresses),
-            self.handle.read(check_same_settings),
+            self.check_same_settings(&replies),
             versions(self.config.name.as_str(), &members, &replies),
             self.handle.read(check_capabilities),
             check_convergence(settled),
@@ -106,6 +107,7 @@ impl Control {
             self.check_persistence(metrics.map_keys, &members, &replies),
             check_traffic(&metrics, self.started.elapsed()),
             self.check_encryption()?,
+            self.check_cluster_name(),
         ]);
         findings.extend(self.settings_warnings().into_iter().map(|warning| {
             Finding::new("config", false, "likely mistake").advised("no warnings", warning)
@@ -314,21 +316,6 @@ fn seeding(members: &[MemberSnapshot], seeds: &[SocketAddr]) -> Finding {
     Finding::new("seeds", is_fine, value).advised(
         "3 to 5 per datacenter, all up",
         "give all agents the same three to five --seed addresses, including the seeds themselves; without seeds or --state, an agent cannot rejoin after a restart",
-    )
-}
-
-fn check_same_settings(node: &Node) -> Finding {
-    let live = node.members().filter(|one| one.status() == Status::Up);
-    let others = live.filter(|one| one.settings_differ());
-    let others: Vec<_> = others.map(|one| one.name()).collect();
-    let others: Vec<_> = others.iter().map(|name| name.as_str()).collect();
-    let value = match others.is_empty() {
-        true => "no differences".to_owned(),
-        false => format!("different on {}", names(&others)),
-    };
-    Finding::new("settings", others.is_empty(), value).advised(
-        "the same on all members",
-        "use the same --interval, --admit and [protocol] settings on all agents, and in the Config of embedded nodes",
     )
 }
 

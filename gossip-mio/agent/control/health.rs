@@ -259,6 +259,21 @@ impl Control {
                 message: format!("the store cannot be written, {reason}"),
             });
         }
+        // Probes need no token, so these messages name no address or peer.
+        if self.diagnosis.unreachable().is_some() {
+            checks.push(CheckResult {
+                name: "address",
+                verdict: Verdict::Warn,
+                message: "peers cannot reach the advertised address, see gossip status".to_owned(),
+            });
+        }
+        if !self.mismatched_members().is_empty() {
+            checks.push(CheckResult {
+                name: "settings",
+                verdict: Verdict::Warn,
+                message: "settings differ between members, see gossip doctor".to_owned(),
+            });
+        }
         Ok(probe_response(&checks, request))
     }
 }

@@ -117,6 +117,7 @@ impl Control {
             config.seeds = reload.seeds();
         }
         let mut warnings = self.settings_warnings();
+        warnings.extend(self.mismatch_warning());
         warnings.extend(config.warnings().iter().map(ToString::to_string));
         let missing = |one: &Entry| json!({ "name": one.name, "address": one.address });
         let rest = json!({

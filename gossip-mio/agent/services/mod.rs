@@ -15,5 +15,6 @@ mod propagation;
 pub(crate) mod reload;
 #[cfg(unix)]
 pub(crate) mod seeds;
+pub(crate) mod shared_settings;
 pub(crate) mod since;
 pub(crate) mod tls;

@@ -182,6 +182,7 @@ pub(crate) struct Peers {
     roster: Option<Roster>,
     /// Whether this node publishes a network coordinate.
     has_coordinates: bool,
+    shared_settings: Value,
 }
 
 impl Peers {
@@ -200,6 +201,7 @@ impl Peers {
             is_fetching_history: AtomicBool::new(false),
             roster,
             has_coordinates: false,
+            shared_settings: Value::Null,
         }
     }
 
@@ -207,6 +209,7 @@ impl Peers {
     pub(crate) fn configured(self, config: &gossip_core::Config) -> Self {
         Self {
             has_coordinates: config.coordinates,
+            shared_settings: super::shared_settings::of(config),
             ..self
         }
     }
@@ -480,6 +483,7 @@ impl Peers {
             "version": env!("CARGO_PKG_VERSION"),
             "transport": self.handle.transport_stats().kind,
             "coordinates": self.has_coordinates,
+            "settings": self.shared_settings,
             // The roster is kept in the state directory.
             "stores": self.roster.is_some(),
         })

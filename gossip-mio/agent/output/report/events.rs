@@ -181,8 +181,7 @@ impl Line {
             Event::SettingsDiffer { .. } => {
                 line("settings_differ", "settings", Tone::Doubt)
                     .with_details(
-                        "its settings differ from this node's: compare the flags and config files of \
-                         both nodes",
+                        "its settings differ from this node's: run gossip doctor to compare them",
                     )
             }
             Event::OwnClockAgrees => line("own_clock_agrees", "own clock", Tone::Good)

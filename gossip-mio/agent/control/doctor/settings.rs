@@ -1,0 +1,70 @@
+//! Checks of the settings that the members of a cluster share.
+
+use gossip_mio::gossip_core::{Encryption, Name, NodeId, Status};
+
+use super::{Finding, names};
+use crate::control::Control;
+use crate::services::peers::Reply;
+use crate::services::shared_settings;
+
+impl Control {
+    /// The members that are up and whose settings differ from this node's.
+    pub(in crate::control) fn mismatched_members(&self) -> Vec<(NodeId, Name)> {
+        self.handle.read(|node| {
+            // Probes are frequent, so skip the scan in the common case.
+            if node.metrics().settings_differed == 0 {
+                return Vec::new();
+            }
+            let live = node.members().filter(|one| one.status() == Status::Up);
+            let others = live.filter(|one| one.settings_differ());
+            others.map(|one| (one.id(), one.name())).collect()
+        })
+    }
+
+    /// The warning about those members for `gossip status`.
+    pub(in crate::control) fn mismatch_warning(&self) -> Option<String> {
+        let others = self.mismatched_members();
+        let others: Vec<_> = others.iter().map(|(_, name)| name.as_str()).collect();
+        (!others.is_empty())
+            .then(|| format!("settings differ on {}: run gossip doctor", names(&others)))
+    }
+
+    pub(super) fn check_same_settings(&self, replies: &[Reply]) -> Finding {
+        let ours = shared_settings::of(&self.config.node);
+        let describe = |(id, name): &(NodeId, Name)| {
+            // Embedded nodes and older agents report no settings.
+            let reply = replies.iter().find(|reply| reply.from == *id);
+            let theirs = reply.and_then(|reply| reply.body.get("settings"));
+            let found = theirs.map(|theirs| shared_settings::differences(&ours, theirs));
+            match found.filter(|found| !found.is_empty()) {
+                Some(found) => format!("{} ({})", name.as_str(), found.join("; ")),
+                None => name.as_str().to_owned(),
+            }
+        };
+        let others: Vec<_> = self.mismatched_members().iter().map(describe).collect();
+        let others: Vec<_> = others.iter().map(String::as_str).collect();
+        let value = match others.is_empty() {
+            true => "no differences".to_owned(),
+            false => format!("different on {}", names(&others)),
+        };
+        Finding::new("settings", others.is_empty(), value).advised(
+            "the same on all members",
+            "use the same --interval, --admit and [protocol] settings on all agents, and in the Config of embedded nodes",
+        )
+    }
+
+    /// Down members are still contacted, so only a name or a secret keeps two clusters apart.
+    pub(super) fn check_cluster_name(&self) -> Finding {
+        let node = &self.config.node;
+        let needs_key = self.encrypts && node.encryption == Encryption::Require;
+        let (is_fine, value) = match node.cluster.as_str() {
+            "" if needs_key || self.config.tls.is_some() => (true, "unnamed, but encrypted"),
+            "" => (false, "unnamed"),
+            name => (true, name),
+        };
+        Finding::new("cluster", is_fine, value).advised(
+            "a name or a key of its own",
+            "it merges with any unnamed cluster that reuses a member's address. Require encryption, and give new clusters a --cluster name",
+        )
+    }
+}

@@ -1,0 +1,52 @@
+//! The settings that must match on all nodes. The protocol carries only their digest, so agents
+//! exchange the values to name a difference.
+
+use gossip_mio::gossip_core::{Config, Name, NodeId};
+use humantime::format_duration;
+use serde_json::{Value, json};
+
+/// The values by config key.
+pub(crate) fn of(config: &Config) -> Value {
+    json!({
+        "interval": format_duration(config.interval).to_string(),
+        "mode": config.mode,
+        "bridges": config.bridges,
+        "neighbours": config.neighbours,
+        "remove_after": format_duration(config.remove_after).to_string(),
+        "max_map": config.max_map,
+        "max_state": config.max_state,
+        "max_members": config.max_members,
+        "max_datagram": config.max_datagram,
+        // It has to match only below its default.
+        "safe_datagram": config.safe_datagram.min(Config::lan().safe_datagram),
+        "admit": admission_digest(config),
+    })
+}
+
+/// Stands in for the admission list, which may not fit an answer. It chains the hash behind node
+/// ids, which is the same in every build.
+fn admission_digest(config: &Config) -> Option<String> {
+    let names = config
+        .admit
+        .names()
+        .map(|name| NodeId::of(name).to_string());
+    let ranges = config.admit.ranges().iter().map(ToString::to_string);
+    names.chain(ranges).try_fold(String::new(), |digest, item| {
+        Some(NodeId::of(&Name::new(&format!("{digest}{item}")).ok()?).to_string())
+    })
+}
+
+/// Describes each setting for which another agent reports a different value.
+#[cfg(unix)]
+pub(crate) fn differences(ours: &Value, theirs: &Value) -> Vec<String> {
+    let text = crate::settings::rule::field_text;
+    let ours = ours.as_object().into_iter().flatten();
+    let described = ours.filter_map(|(key, here)| {
+        let there = theirs.get(key).filter(|there| *there != here)?;
+        Some(match key.as_str() {
+            "admit" => key.clone(),
+            _ => format!("{key} is {}, here {}", text(there), text(here)),
+        })
+    });
+    described.collect()
+}
