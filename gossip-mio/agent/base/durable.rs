@@ -8,15 +8,21 @@ use std::path::{self, Path, PathBuf};
 /// The longest file name, in bytes, on common file systems.
 pub(crate) const MAX_FILE_NAME_BYTES: usize = 255;
 
-/// Creates a directory and its ancestors, and makes their entries durable.
-pub(crate) fn create_dir_all(directory: &Path) -> io::Result<()> {
-    fs::create_dir_all(directory)?;
+/// Creates a directory that only its owner can access, and its ancestors, and makes their entries
+/// durable. An existing directory keeps its mode.
+pub(crate) fn create_private_dir(directory: &Path) -> io::Result<()> {
+    directory.parent().map_or(Ok(()), fs::create_dir_all)?;
+    let mut builder = fs::DirBuilder::new();
+    #[cfg(unix)]
+    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+    builder.recursive(true).create(directory)?;
     // All of them, because an earlier process may have created some and died before syncing.
     let directory = fs::canonicalize(directory)?;
     directory.ancestors().try_for_each(sync_parent)
 }
 
 /// Atomically and durably creates or replaces a file. An existing file keeps its mode and owner.
+/// A new one is private.
 pub(crate) fn replace(path: &Path, contents: &[u8]) -> io::Result<()> {
     let draft = draft_of(path);
     // A killed agent may have left one behind.
@@ -104,11 +110,14 @@ fn draft_of(path: &Path) -> PathBuf {
 fn create_like(path: &Path, model: Option<&fs::Metadata>) -> io::Result<File> {
     use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
     let mut options = OpenOptions::new();
-    options.write(true).create_new(true);
+    let file = options
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path)?;
     let Some(model) = model else {
-        return options.open(path);
+        return Ok(file);
     };
-    let file = options.mode(0o600).open(path)?;
     // Only root can give a file away, and only root needs to.
     let _ = fchown(&file, Some(model.uid()), Some(model.gid()));
     file.set_permissions(fs::Permissions::from_mode(model.mode() & 0o777))?;

@@ -1,5 +1,6 @@
 //! Errors, argument parsers and file operations that every other group uses.
 
+pub(crate) mod access;
 pub(crate) mod answer;
 pub(crate) mod durable;
 pub(crate) mod failure;

@@ -248,11 +248,27 @@ pub(crate) fn event(text: &str) -> Result<String, String> {
     let known: Vec<_> = quoted(&error).skip(1).chain(AGENT_EVENTS).collect();
     // Users may type a label from the text output, such as `down`.
     let longer = known.iter().find(|known| known.ends_with(text));
-    let remedy = match longer.copied().or(nearest(text, known.iter().copied())) {
+    let meant = serf_equivalent(text).or(longer.copied());
+    let remedy = match meant.or(nearest(text, known.iter().copied())) {
         Some(nearest) => format!("did you mean {nearest}?"),
         None => format!("use one of {}", known.join(", ")),
     };
     Err(format!("unknown event {text}: {remedy}"))
+}
+
+/// The event that corresponds to one of Serf. The most similar name often means something else.
+fn serf_equivalent(event: &str) -> Option<&'static str> {
+    let event = event.to_ascii_lowercase().replace('_', "-");
+    Some(match event.split(':').next()? {
+        "member-join" | "member-joined" => "member_up",
+        "member-failed" | "member-fail" => "member_down",
+        "member-leave" => "member_left",
+        "member-update" | "member-updated" => "attribute_changed",
+        "member-reap" | "member-reaped" => "member_removed",
+        "user" => "broadcast",
+        "query" => "query",
+        _ => return None,
+    })
 }
 
 /// The words between backticks in a serde error message.
@@ -479,8 +495,8 @@ mod tests {
                 "--name is given more than once: give it once",
             ),
             (
-                "gossip agent --name a --bind 127.0.0.1",
-                "--bind \"127.0.0.1\": expected IP:PORT, like 127.0.0.1:7946 or [::1]:7946",
+                "gossip agent --name a --bind 127.0.0",
+                "--bind \"127.0.0\": expected IP:PORT, like 127.0.0.1:7946 or [::1]:7946",
             ),
             (
                 "gossip agent --name a --set schema",

@@ -3,10 +3,12 @@
 //!
 //! Errors do not name the source, so that the caller can say what it is for.
 
+use std::borrow::Borrow;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use serde::{Serialize, Serializer};
 use zeroize::Zeroizing;
 
 /// The maximum size of a configuration, key or token file, in bytes.
@@ -57,6 +59,17 @@ pub(crate) fn size(bytes: usize) -> String {
         Some((unit, name)) => format!("{} {name}", bytes / unit),
         None => format!("{bytes} bytes"),
     }
+}
+
+/// Serialises a path for display and comparison. Serde's own form fails unless it is UTF-8.
+pub(crate) fn serialize_path<S: Serializer>(
+    path: impl Borrow<Option<PathBuf>>,
+    to: S,
+) -> Result<S::Ok, S::Error> {
+    path.borrow()
+        .as_deref()
+        .map(Path::to_string_lossy)
+        .serialize(to)
 }
 
 /// Converts two bytes of UTF-16 to a code unit.

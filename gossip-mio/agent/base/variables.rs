@@ -19,6 +19,9 @@ const RELEASED_FLAGS: &str = "config name bind advertise seed expect set state d
     cluster admit admit-name key-file encryption interval fanout socket no-control http \
     http-public http-token-file output";
 
+/// The later flags that protect the cluster, and whose variables are therefore never ignored.
+const SECURITY_FLAGS: &str = "transport tls-ca tls-cert tls-key tls-name accept-key-changes";
+
 /// Configures how a flag is read from its environment variable. An empty variable counts as unset,
 /// because container tooling often cannot omit one. A repeatable flag's variable is
 /// comma-separated.
@@ -41,7 +44,8 @@ pub(crate) fn read(option: Arg) -> Arg {
 pub(crate) fn ignored(option: &Arg) -> Option<String> {
     let (name, long) = (option.get_env()?, option.get_long()?);
     let value = env::var_os(name).filter(|value| !value.is_empty())?;
-    if RELEASED_FLAGS.split(' ').any(|flag| flag == long) || is_given(&format!("--{long}")) {
+    let mut strict = RELEASED_FLAGS.split(' ').chain(SECURITY_FLAGS.split(' '));
+    if strict.any(|flag| flag == long) || is_given(&format!("--{long}")) {
         return None;
     }
     let alone = Arg::new("value").value_parser(option.get_value_parser().clone());
@@ -56,10 +60,25 @@ pub(crate) fn ignored(option: &Arg) -> Option<String> {
     Some(format!("{} {value:?} is ignored: {reason}", name.display()))
 }
 
+/// The variable of a flag, such as `GOSSIP_KEY_FILE` for `--key-file`.
+pub(crate) fn of_flag(option: &str) -> String {
+    let name = option.trim_start_matches('-').to_uppercase();
+    format!("{VARIABLE_PREFIX}{}", name.replace('-', "_"))
+}
+
+/// The variable of a config key, such as `GOSSIP_ADMIT_RANGES` for `admit.ranges`.
+pub(crate) fn of_key(key: &str) -> String {
+    format!("{VARIABLE_PREFIX}{}", key.to_uppercase().replace('.', "_"))
+}
+
+/// Whether a flag has a value, from the command line or from its variable.
+pub(crate) fn is_set(option: &str) -> bool {
+    is_given(option) || env::var_os(of_flag(option)).is_some_and(|value| !value.is_empty())
+}
+
 /// Where an option's value came from, for error messages: the flag or its environment variable.
 pub(crate) fn source(option: &str) -> String {
-    let name = option.trim_start_matches('-').to_uppercase();
-    let variable = format!("{VARIABLE_PREFIX}{}", name.replace('-', "_"));
+    let variable = of_flag(option);
     match option.starts_with("--") && !is_given(option) && env::var_os(&variable).is_some() {
         true => variable,
         false => option.to_owned(),

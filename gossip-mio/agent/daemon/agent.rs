@@ -84,7 +84,7 @@ fn live(
     let settings = options.flags.settings()?;
     log::set_level(settings.log_level());
     // Before anything can fail, because a warning often explains the error.
-    for warning in settings.warnings() {
+    for warning in [settings.warnings(), settings.access_warnings()].concat() {
         print_diagnostic("warning", &warning);
     }
     settings.check_transport()?;
@@ -101,6 +101,14 @@ fn live(
     }
     #[cfg(unix)]
     let http = settings.http.open()?;
+    #[cfg(unix)]
+    let token = http.as_ref().and_then(|(_, guard)| guard.token.clone());
+    #[cfg(unix)]
+    if let Some(token) = token.clone() {
+        watch("token", move || {
+            token.refresh();
+        })?;
+    }
     #[cfg(unix)]
     let listeners = socket
         .map(|socket| Listener::Socket(socket.listener))
@@ -142,6 +150,7 @@ fn live(
             settings,
             handle.clone(),
             key_file.clone(),
+            token,
             socket_path,
         )),
     };
@@ -214,18 +223,24 @@ fn live(
     outcome
 }
 
-/// Starts a thread that polls the key file, so that a slow file system cannot stall the event loop.
 fn watch_keys(handle: Handle, peers: Arc<Peers>) -> Result<(), Failure> {
     if peers.key_file().is_none() {
         return Ok(());
     }
-    detach("keys", move || {
+    watch("keys", move || {
+        let complaint = peers.key_file().and_then(|mut file| file.refresh(&handle));
+        if let Some(complaint) = complaint {
+            print_diagnostic("warning", &complaint);
+        }
+    })
+}
+
+/// Starts a thread that polls a file, so that a slow file system cannot stall the event loop.
+fn watch(name: &'static str, poll: impl Fn() + Send + 'static) -> Result<(), Failure> {
+    detach(name, move || {
         loop {
             thread::sleep(CHECK_INTERVAL);
-            let complaint = peers.key_file().and_then(|mut file| file.refresh(&handle));
-            if let Some(complaint) = complaint {
-                print_diagnostic("warning", &complaint);
-            }
+            poll();
         }
     })
 }

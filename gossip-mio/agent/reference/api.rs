@@ -149,7 +149,14 @@ fn samples() -> Vec<Value> {
     let (config, _) = settings.config().unwrap();
     let (handle, _) = gossip_mio::spawn(config.clone()).unwrap();
     let peers = Arc::new(Peers::new(handle.clone(), None, None));
-    let reload = Arc::new(Reload::new(flags, settings, handle.clone(), None, None));
+    let reload = Arc::new(Reload::new(
+        flags,
+        settings,
+        handle.clone(),
+        None,
+        None,
+        None,
+    ));
     let diagnosis = Arc::new(crate::services::diagnosis::Diagnosis::new(
         handle.clone(),
         &config,

@@ -171,6 +171,15 @@ impl Service {
         })
     }
 
+    /// Fails if the token that opened a stream has been replaced since.
+    fn readmit(&self, head: &Head) -> io::Result<()> {
+        let admitted = self
+            .guard
+            .iter()
+            .try_for_each(|guard| guard.admit(&head.request));
+        admitted.map_err(|_| io::ErrorKind::PermissionDenied.into())
+    }
+
     /// Reserves a slot for a response that a slow client can hold open indefinitely.
     fn stream_slot(&self) -> Result<Arc<()>, Refusal> {
         let slot = Arc::clone(&self.streams);
@@ -246,6 +255,7 @@ impl Service {
         // A client such as a pager may stop reading for a long time.
         connection.slot.socket().set_write_timeout(None)?;
         self.control.export(plan, |page| {
+            self.readmit(head)?;
             if head.is_http_10 {
                 return connection.write(page);
             }
@@ -276,12 +286,14 @@ impl Service {
         // A client such as a pager may stop reading for a long time.
         connection.slot.socket().set_write_timeout(None)?;
         let write = |line: Vec<u8>| {
+            self.readmit(head)?;
             connection.slot.enter(writing)?;
             connection.write(&line)?;
             connection.slot.enter(Phase::Working)
         };
         let mut written_at = Instant::now();
         loop {
+            self.readmit(head)?;
             match self
                 .control
                 .journal

@@ -8,7 +8,6 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use rustix::net::sockopt;
-use subtle::ConstantTimeEq;
 
 use crate::http::message::Request;
 use crate::http::refusal::Refusal;
@@ -44,7 +43,7 @@ impl Guard {
         let sent = request.token();
         let sent = sent.strip_prefix(b"\xef\xbb\xbf").unwrap_or(sent);
         match &self.token {
-            Some(token) if sent.ct_eq(token.as_bytes()).into() => Ok(()),
+            Some(token) if token.accepts(sent) => Ok(()),
             Some(_) => refuse(
                 401,
                 "the token is missing or wrong: send the header Authorization: Bearer TOKEN",
@@ -71,9 +70,8 @@ fn is_local(host: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use zeroize::Zeroizing;
-
     use super::*;
+    use crate::settings::token::TokenFile;
 
     /// The status of the refusal, or 200 if the request is admitted.
     fn status(guard: &Guard, method: &str, target: &str, host: &str, authorization: &str) -> u16 {
@@ -115,8 +113,10 @@ mod tests {
 
     #[test]
     fn with_a_token_all_but_the_probes_need_it() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "secret").unwrap();
         let guard = Guard {
-            token: Some(Zeroizing::new("secret".to_owned())),
+            token: Some(TokenFile::read(file.path()).unwrap().into()),
             is_public: true,
         };
         let get = |target: &str, authorization: &str| {

@@ -11,6 +11,7 @@ use crate::output::log;
 use crate::output::report::print_diagnostic;
 use crate::services::handlers::Handlers;
 use crate::settings::ready::Ready;
+use crate::settings::token::TokenFile;
 use crate::settings::{Flags, Settings};
 use crate::storage::keys::KeyFile;
 
@@ -20,6 +21,7 @@ pub(crate) struct Reload {
     flags: Flags,
     handle: Handle,
     keys: Option<Arc<Mutex<KeyFile>>>,
+    token: Option<Arc<TokenFile>>,
     /// Locked only to copy or replace the pointer, so that no request waits for a file.
     used: Mutex<Arc<Settings>>,
     /// Held during a reload.
@@ -54,6 +56,7 @@ impl Reload {
         used: Settings,
         handle: Handle,
         keys: Option<Arc<Mutex<KeyFile>>>,
+        token: Option<Arc<TokenFile>>,
         socket: Option<PathBuf>,
     ) -> Self {
         let handlers = Arc::new(Handlers::new(&used.on, socket));
@@ -65,6 +68,7 @@ impl Reload {
             flags,
             handle,
             keys,
+            token,
             used,
             reloading: Mutex::new(()),
         }
@@ -107,6 +111,8 @@ impl Reload {
     /// Reloads the file and applies it. Returns the names of the changed settings. If any of them
     /// cannot change at runtime, the whole reload is rejected.
     pub(crate) fn reload(&self) -> Result<Vec<String>, Failure> {
+        // First, so that no other fault delays a revocation.
+        let has_new_token = self.token.as_ref().is_some_and(|token| token.refresh());
         if !self.has_file() {
             let sentence = "this agent has no config file to reload: start it with --config FILE or --config-dir DIR";
             return Err(Failure::Usage(sentence.to_owned()));
@@ -163,6 +169,7 @@ impl Reload {
                 changed.push("keys".to_owned());
             }
         }
+        changed.extend(has_new_token.then(|| "token".to_owned()));
         self.handlers.replace(&new.on);
         log::set_level(new.log_level());
         *self.warnings.lock().unwrap_or_else(PoisonError::into_inner) = warnings;

@@ -10,6 +10,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::base::parse;
 
+pub(super) const DEFAULT_PORT: u16 = 7946;
+
 /// The address to advertise, or the name to derive it from at start.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
@@ -59,10 +61,16 @@ impl From<Advertise> for String {
     }
 }
 
+/// Parses the address to bind, whose port is optional.
+pub(super) fn parse_bind(text: &str) -> Result<SocketAddr, String> {
+    // IPv6 needs its brackets, or the port of `::1:7946` would become part of the address.
+    parse::address(text).or_else(|_| parse::address(&format!("{text}:{DEFAULT_PORT}")))
+}
+
 /// Reads `bind` like its flag, which accepts an interface name as an IPv6 zone.
 pub(super) fn bind<'de, D: Deserializer<'de>>(from: D) -> Result<SocketAddr, D::Error> {
     let text = String::deserialize(from)?;
-    parse::address(&text).map_err(|_| D::Error::custom("invalid socket address"))
+    parse_bind(&text).map_err(|_| D::Error::custom("invalid socket address"))
 }
 
 /// A copy of `config` with placeholders for what only the running agent knows: the port that the

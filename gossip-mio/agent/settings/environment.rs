@@ -1,16 +1,19 @@
 //! Variables that are named after config keys, such as `GOSSIP_PROTOCOL_MAX_MAP`, and warnings
 //! about variables that have no effect.
 //!
-//! Release 0.2.0 ignores these variables, so an unusable one is skipped with a warning.
+//! Release 0.2.0 ignores these variables, so an unusable one is skipped with a warning, unless it
+//! is a security setting.
 
 use std::collections::BTreeSet;
+use std::env;
+use std::ffi::OsStr;
 use std::sync::LazyLock;
-use std::{env, mem};
 
 use clap::Command;
 use serde_json::Value as Json;
 use toml::{Table, Value};
 
+use super::protection::{self, Protection};
 use super::sources::Sources;
 use super::{Settings, catalog};
 use crate::base::failure::Failure;
@@ -49,48 +52,76 @@ impl Assignment {
 }
 
 /// The `GOSSIP_*` variables that no flag reads.
+#[derive(Default)]
 pub(super) struct Environment {
     assignments: Vec<Assignment>,
     warnings: Vec<String>,
+    /// The protections that a variable asks for but does not provide, each with the reason.
+    requests: Vec<(Protection, String)>,
 }
 
 impl Environment {
     /// Reads the process's environment. `flags` holds the flags, which have their own variables.
-    pub(super) fn read(flags: &Command) -> Self {
+    pub(super) fn read(flags: &Command) -> Result<Self, Failure> {
         let of_flags = flags.get_arguments().filter_map(|flag| flag.get_env());
         let of_flags: Vec<_> = of_flags.filter_map(|name| name.to_str()).collect();
-        let mut warnings: Vec<_> = flags
-            .get_arguments()
-            .filter_map(variables::ignored)
-            .collect();
-        let mut assignments = Vec::new();
-        let mut all = Vec::from_iter(env::vars_os().filter(|(_, value)| !value.is_empty()));
+        let mut environment = Self::default();
+        let ignored = flags.get_arguments().filter_map(variables::ignored);
+        environment.warnings.extend(ignored);
+        let mut all = Vec::from_iter(env::vars_os());
         all.sort();
         for (name, value) in all {
-            let name = name.to_string_lossy();
-            if !name.starts_with(VARIABLE_PREFIX) || of_flags.contains(&&*name) {
+            let (name, text) = (name.to_string_lossy(), value.to_string_lossy());
+            if !name.starts_with(VARIABLE_PREFIX) {
                 continue;
             }
-            match catalog::all().find(|(key, _)| variable_of(key) == name) {
-                Some((key, default)) => {
-                    let text = value.to_str().ok_or("it is not valid UTF-8".to_owned());
-                    match text.and_then(|text| assignment(key, default, text)) {
-                        Ok(assignment) => assignments.extend(assignment),
-                        Err(reason) => warnings.push(format!("{name} is ignored: {reason}")),
-                    }
+            let is_of_flag = of_flags.contains(&&*name);
+            let key = catalog::all().find(|(key, _)| variables::of_key(key) == name);
+            match key {
+                _ if (is_of_flag || key.is_some()) && clean(&text).is_empty() => {
+                    environment.request(
+                        &name,
+                        format!("{name} is empty: give it a value, or unset it"),
+                    );
                 }
-                None if is_foreign(&name, &value.to_string_lossy()) => {}
-                None => warnings.push(unknown(&name, &of_flags)),
+                _ if is_of_flag => {}
+                Some((key, default)) => environment.assign(key, default, &value)?,
+                None if text.is_empty() || is_foreign(&name, &text) => {}
+                None => {
+                    let warning = unknown(&name, &of_flags);
+                    environment.request(&name, warning.clone());
+                    environment.warnings.push(warning);
+                }
             }
         }
-        Self {
-            assignments,
-            warnings,
+        Ok(environment)
+    }
+
+    /// Notes the protection, if any, that a variable without effect asks for.
+    fn request(&mut self, name: &str, reason: String) {
+        let protection = Protection::requested_by(name);
+        self.requests.extend(protection.map(|one| (one, reason)));
+    }
+
+    fn assign(&mut self, key: &'static str, default: &Json, value: &OsStr) -> Result<(), Failure> {
+        let name = variables::of_key(key);
+        let text = value.to_str().ok_or("it is not valid UTF-8".to_owned());
+        match text.and_then(|text| assignment(key, default, text)) {
+            Ok(assignment) => self.assignments.push(assignment),
+            Err(reason) if protection::is_mandatory(key) => {
+                return Err(Failure::Usage(format!("{name} is invalid: {reason}")));
+            }
+            Err(reason) => self.warnings.push(format!("{name} is ignored: {reason}")),
         }
+        if key == "encryption.level" {
+            let reason = format!("{name} needs a key: set GOSSIP_KEY_FILE");
+            self.requests.push((Protection::Encryption, reason));
+        }
+        Ok(())
     }
 
     /// Applies the variables over the files, and then `flags`. Variables that would keep an
-    /// otherwise valid configuration from starting are left out.
+    /// otherwise valid configuration from starting are left out, except for security settings.
     pub(super) fn layer(
         self,
         sources: &Sources,
@@ -104,8 +135,10 @@ impl Environment {
         let rehearse = |assignments: &[&Assignment]| with(assignments)?.rehearse();
         let mut used: Vec<_> = self.assignments.iter().collect();
         let mut rejected = Vec::new();
-        if !used.is_empty() && rehearse(&used).is_err() && rehearse(&[]).is_ok() {
-            let mut left = mem::take(&mut used);
+        let (mandatory, mut left): (Vec<&Assignment>, Vec<_>) =
+            (self.assignments.iter()).partition(|one| protection::is_mandatory(one.key));
+        if !left.is_empty() && rehearse(&used).is_err() && rehearse(&mandatory).is_ok() {
+            used = mandatory;
             // One variable may be valid only together with another.
             loop {
                 let before = used.len();
@@ -126,6 +159,11 @@ impl Environment {
             }
         }
         let mut settings = with(&used)?;
+        for (protection, reason) in &self.requests {
+            if let Some(risk) = protection.risk(&settings) {
+                return Err(Failure::Usage(format!("{risk} because {reason}")));
+            }
+        }
         settings.notes.extend(self.warnings);
         settings.notes.extend(rejected);
         let months = used.iter().filter_map(|one| {
@@ -137,10 +175,6 @@ impl Environment {
     }
 }
 
-fn variable_of(key: &str) -> String {
-    format!("{VARIABLE_PREFIX}{}", key.to_uppercase().replace('.', "_"))
-}
-
 /// Removes what environment files tend to leave around a value: spaces, a CR and quotes.
 fn clean(text: &str) -> &str {
     let text = text.trim();
@@ -148,8 +182,8 @@ fn clean(text: &str) -> &str {
     unquoted('"').or(unquoted('\'')).unwrap_or(text)
 }
 
-/// Converts a variable's text to the type of its key. `None` if it is blank.
-fn assignment(key: &'static str, default: &Json, text: &str) -> Result<Option<Assignment>, String> {
+/// Converts a variable's text to the type of its key.
+fn assignment(key: &'static str, default: &Json, text: &str) -> Result<Assignment, String> {
     // The quotes of `"a", "b"` belong to the items.
     let whole = clean(text);
     let list = if whole.contains(['"', '\'']) {
@@ -159,7 +193,10 @@ fn assignment(key: &'static str, default: &Json, text: &str) -> Result<Option<As
     };
     let items = list.split(',').map(clean).filter(|item| !item.is_empty());
     let value = match default {
-        _ if whole.is_empty() => return Ok(None),
+        // An empty list would replace that of the files, and admit everyone.
+        Json::Array(_) if protection::is_mandatory(key) && items.clone().next().is_none() => {
+            return Err("the list is empty: add an item, or unset the variable".to_owned());
+        }
         Json::Bool(_) => parse::truth(whole)?.into(),
         Json::Number(_) => whole.parse().map_or_else(|_| whole.into(), Value::Integer),
         Json::Array(_) => items.collect::<Vec<_>>().into(),
@@ -174,14 +211,14 @@ fn assignment(key: &'static str, default: &Json, text: &str) -> Result<Option<As
         Json::String(_) | Json::Null => whole.into(),
     };
     let assignment = Assignment {
-        variable: variable_of(key),
+        variable: variables::of_key(key),
         key,
         value,
     };
     let mut alone = Sources::default();
     assignment.apply(&mut alone);
     alone.settings()?;
-    Ok(Some(assignment))
+    Ok(assignment)
 }
 
 /// Whether a variable is one that handlers receive, or one that Kubernetes sets for a Service whose
@@ -201,15 +238,19 @@ fn is_foreign(name: &str, value: &str) -> bool {
 fn handler_variables() -> &'static BTreeSet<String> {
     static ALL: LazyLock<BTreeSet<String>> = LazyLock::new(|| {
         let fields = schema::events().into_iter().flat_map(|event| event.fields);
-        let fields = fields.map(|(field, _)| variable_of(&field));
-        fields.chain(HANDLER_FIELDS.map(variable_of)).collect()
+        let fields = fields.map(|(field, _)| variables::of_key(&field));
+        fields
+            .chain(HANDLER_FIELDS.map(variables::of_key))
+            .collect()
     });
     &ALL
 }
 
 /// The warning for an unknown variable. It omits the value, which may be a secret.
 fn unknown(name: &str, of_flags: &[&str]) -> String {
-    let of_keys: Vec<_> = catalog::all().map(|(key, _)| variable_of(key)).collect();
+    let of_keys: Vec<_> = catalog::all()
+        .map(|(key, _)| variables::of_key(key))
+        .collect();
     let known = of_keys
         .iter()
         .map(String::as_str)
@@ -257,7 +298,7 @@ mod tests {
                 _ => continue,
             };
             let mut sources = Sources::default();
-            let one = assignment(key, default, &text).unwrap().unwrap();
+            let one = assignment(key, default, &text).unwrap();
             one.apply(&mut sources);
             let read = sources.settings().unwrap().flattened();
             assert_eq!(read, Settings::default().flattened(), "{key}");

@@ -24,6 +24,8 @@ struct Entry {
     key_start: usize,
     value: Range<usize>,
     text: Option<String>,
+    /// The rest of a dotted key, such as `.version` for `app.version`.
+    nested: String,
 }
 
 impl File {
@@ -67,6 +69,7 @@ fn entries(top: &DeTable<'_>) -> Vec<Entry> {
         key_start,
         value: value.span(),
         text: value.get_ref().as_str().map(str::to_owned),
+        nested: nested_key(value.get_ref()),
     };
     let mut entries = Vec::new();
     for (key, value) in top {
@@ -79,6 +82,16 @@ fn entries(top: &DeTable<'_>) -> Vec<Entry> {
         }
     }
     entries
+}
+
+/// The path to the first value within a table. `hex` is the form of a binary value, and no key.
+fn nested_key(value: &DeValue<'_>) -> String {
+    match value.as_table().and_then(|table| table.iter().next()) {
+        Some((key, value)) if key.get_ref() != "hex" => {
+            format!(".{}{}", key.get_ref(), nested_key(value.get_ref()))
+        }
+        _ => String::new(),
+    }
 }
 
 /// Warns about a setting that became an attribute because it follows the `[attributes]` header.
@@ -160,6 +173,10 @@ fn value_error(entries: &[Entry], error: &toml::de::Error) -> String {
         (Some(name), _) if catalog::is_top_level(name) => wrong_section(name).unwrap_or(sentence),
         (Some(name), _) if catalog::is_section(name) && entry.text.is_none() => {
             format!("{name} is under [attributes]: start its own section with [{name}]")
+        }
+        (Some(name), _) if !entry.nested.is_empty() => {
+            let key = parse::shorten(&format!("{name}{}", entry.nested));
+            format!("an attribute key with a dot needs quotes: write {key} under [attributes]")
         }
         (_, Some(default)) if default.is_number() && !sentence.contains("like") => {
             format!("{sentence}, like {default}")
@@ -311,7 +328,7 @@ mod tests {
                 "expected a list: put it in brackets, like [\"a\", \"b\"]",
             ),
             (
-                "bind = '127.0.0.1'",
+                "bind = '127.0.0'",
                 "expected IP:PORT, like \"127.0.0.1:7946\"",
             ),
             (

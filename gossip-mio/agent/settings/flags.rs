@@ -11,7 +11,7 @@ use gossip_mio::gossip_core::{AddressRange, Encryption, Key, Name, Value};
 
 use super::environment::Environment;
 use super::tls::TlsSettings;
-use super::{Advertise, Range, Settings, Sources, host};
+use super::{Advertise, Range, Settings, Sources, address, host};
 use crate::base::failure::Failure;
 use crate::base::{parse, variables};
 use crate::output::log::Level;
@@ -37,7 +37,7 @@ pub(crate) struct Flags {
     name: Option<Name>,
 
     /// The address to bind; port 0 picks a free port [default: 127.0.0.1:7946]
-    #[arg(long, env = "GOSSIP_BIND", value_name = "IP:PORT", value_parser = parse::address)]
+    #[arg(long, env = "GOSSIP_BIND", value_name = "IP[:PORT]", value_parser = address::parse_bind)]
     bind: Option<SocketAddr>,
 
     /// The IP address, host name or interface at which peers reach this node. Defaults to the bound
@@ -52,7 +52,7 @@ pub(crate) struct Flags {
 
     /// A node to join through (default port 7946), or an SRV name like _gossip._udp.example;
     /// repeatable. Names are resolved periodically
-    #[arg(long = "seed", env = "GOSSIP_SEED", value_name = "HOST[:PORT]", value_parser = parse::item(str::parse::<String>))]
+    #[arg(long = "seed", env = "GOSSIP_SEED", value_delimiter = ',', value_name = "HOST[:PORT]", value_parser = parse::item(str::parse::<String>))]
     seeds: Vec<String>,
 
     /// Let this node start a cluster if no seed answers. Otherwise it is not ready until it finds a
@@ -184,26 +184,18 @@ impl Flags {
     /// Reads the config files, and returns the settings for an agent on this host.
     pub(crate) fn settings(&self) -> Result<Settings, Failure> {
         let mut paths = Vec::from_iter(self.config.clone());
-        let mut ignored = None;
         match &self.config_dir {
             Some(directory) if !directory.is_dir() => {
-                let problem = format!(
-                    "{} is not a directory: create it, or pass a file with --config",
+                // It may be a volume with the security settings that failed to mount.
+                return Err(Failure::Usage(format!(
+                    "{} {} is not a directory: create it, or pass a file with --config",
+                    variables::source("--config-dir"),
                     parse::explain_path(directory)
-                );
-                // Release 0.2.0 ignores the variable, and starts if it has a name or a file.
-                let started = self.name.is_some() || self.config.is_some();
-                match variables::source("--config-dir") {
-                    source if started && !source.starts_with('-') => {
-                        ignored = Some(format!("{source} is ignored: {problem}"));
-                    }
-                    source => return Err(Failure::Usage(format!("{source} {problem}"))),
-                }
+                )));
             }
             directory => paths.extend(directory.clone()),
         }
         let mut settings = self.over(&Sources::read(&paths).map_err(Failure::Usage)?)?;
-        settings.notes.extend(ignored);
         if settings.name.is_none() {
             settings.name = Some(host::name()?);
             settings.is_named_after_host = true;
@@ -213,7 +205,7 @@ impl Flags {
 
     /// Applies the variables and the flags over the config files.
     pub(crate) fn over(&self, sources: &Sources) -> Result<Settings, Failure> {
-        let environment = Environment::read(&Self::command());
+        let environment = Environment::read(&Self::command())?;
         let settings = environment.layer(sources, |settings| self.apply(settings))?;
         let mut origins = sources.origins.clone();
         for overridden in settings.differing(&sources.settings().map_err(Failure::Usage)?) {

@@ -1,15 +1,16 @@
 //! The settings of the TCP listener, and the access policy that follows from them.
 
 use std::net::{IpAddr, SocketAddr, TcpListener};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use clap::Args;
 use serde::{Deserialize, Serialize};
-use zeroize::Zeroizing;
 
-use super::token;
+use super::token::{self, TokenFile};
 use crate::base::failure::Failure;
 use crate::base::parse;
+use crate::base::text;
 
 /// The HTTP flags, which are also the `[http]` section of the configuration file.
 #[derive(Args, Clone, Debug, Serialize, Deserialize)]
@@ -26,12 +27,13 @@ pub(crate) struct Http {
     public: Option<bool>,
 
     /// Require the bearer token in this file for HTTP requests, except /livez and /readyz. The
-    /// status page prompts for it
+    /// status page prompts for it. The file is watched for changes
     #[arg(
         long = "http-token-file",
         env = "GOSSIP_HTTP_TOKEN_FILE",
         value_name = "FILE"
     )]
+    #[serde(serialize_with = "text::serialize_path")]
     token_file: Option<PathBuf>,
 }
 
@@ -65,6 +67,10 @@ impl Http {
         self.is_public() || self.token_file.is_some()
     }
 
+    pub(super) fn token_file(&self) -> Option<&Path> {
+        self.token_file.as_deref()
+    }
+
     /// A warning about the contents of the token file.
     pub(crate) fn token_warning(&self) -> Option<String> {
         self.token_file.as_deref().and_then(token::warning)
@@ -84,9 +90,9 @@ impl Http {
                 "--http {address} exposes all of the agent's data to other hosts: use 127.0.0.1, or allow it with --http-public"
             )));
         }
-        let token = self.token_file.as_deref().map(token::read);
+        let token = self.token_file.as_deref().map(TokenFile::read);
         let guard = Guard {
-            token: token.transpose()?,
+            token: token.transpose()?.map(Arc::new),
             is_public: self.is_public(),
         };
         Ok(Some((address, guard)))
@@ -128,7 +134,7 @@ fn overlap(a: SocketAddr, b: SocketAddr) -> bool {
 /// The access policy of the TCP listener.
 #[derive(Debug)]
 pub(crate) struct Guard {
-    pub(crate) token: Option<Zeroizing<String>>,
+    pub(crate) token: Option<Arc<TokenFile>>,
     pub(crate) is_public: bool,
 }
 

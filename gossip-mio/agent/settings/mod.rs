@@ -13,6 +13,7 @@ pub(crate) mod group;
 mod host;
 #[cfg(unix)]
 pub(crate) mod http;
+mod protection;
 #[cfg(unix)]
 pub(crate) mod ready;
 #[cfg(unix)]
@@ -20,7 +21,7 @@ pub(crate) mod rule;
 mod sources;
 mod tls;
 #[cfg(unix)]
-mod token;
+pub(crate) mod token;
 mod trial;
 mod warnings;
 
@@ -40,6 +41,7 @@ use toml::Table;
 
 use crate::base::failure::Failure;
 use crate::base::parse;
+use crate::base::text;
 use crate::output::log::Level;
 use crate::output::report::Format;
 use crate::storage::keys::{Consent, KeyFile};
@@ -79,6 +81,7 @@ pub(crate) struct Settings {
     expect: u16,
     attributes: BTreeMap<Key, Value>,
     /// The directory for persistent state.
+    #[serde(serialize_with = "text::serialize_path")]
     state_dir: Option<PathBuf>,
     admit: Admit,
     encryption: Keys,
@@ -135,6 +138,7 @@ impl From<Range> for String {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Keys {
+    #[serde(serialize_with = "text::serialize_path")]
     key_file: Option<PathBuf>,
     /// `None` if it is not set.
     level: Option<Encryption>,
@@ -153,6 +157,7 @@ impl Keys {
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Control {
     pub(crate) enabled: bool,
+    #[serde(serialize_with = "text::serialize_path")]
     pub(crate) socket: Option<PathBuf>,
     /// A Unix group whose members may also use the socket.
     pub(crate) group: Option<String>,
@@ -203,7 +208,10 @@ impl Default for Settings {
     fn default() -> Self {
         let preset = Preset::default();
         let config = preset.config();
-        let adapter = Config::new("", SocketAddr::from(([127, 0, 0, 1], 7946)));
+        let adapter = Config::new(
+            "",
+            SocketAddr::from(([127, 0, 0, 1], address::DEFAULT_PORT)),
+        );
         Self {
             preset,
             name: None,

@@ -1,6 +1,6 @@
 //! The settings of mutual TLS.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
@@ -8,6 +8,7 @@ use gossip_mio::{Config, SpawnError, Tls, TlsError, TlsFiles, TransportKind};
 use serde::{Deserialize, Serialize};
 
 use crate::base::failure::Failure;
+use crate::base::text;
 
 /// The TLS flags, which are also the `[tls]` section of the configuration file.
 #[derive(Args, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,14 +17,17 @@ pub(super) struct TlsSettings {
     /// Require mutual TLS, and trust the CA certificates in this PEM file. Implies --transport tcp.
     /// The three TLS files are watched for changes
     #[arg(long = "tls-ca", env = "GOSSIP_TLS_CA", value_name = "FILE")]
+    #[serde(serialize_with = "text::serialize_path")]
     ca: Option<PathBuf>,
 
     /// The PEM file with this node's certificate and its intermediates
     #[arg(long = "tls-cert", env = "GOSSIP_TLS_CERT", value_name = "FILE")]
+    #[serde(serialize_with = "text::serialize_path")]
     cert: Option<PathBuf>,
 
     /// The PEM file with the certificate's unencrypted private key
     #[arg(long = "tls-key", env = "GOSSIP_TLS_KEY", value_name = "FILE")]
+    #[serde(serialize_with = "text::serialize_path")]
     key: Option<PathBuf>,
 
     /// A DNS name that every node's certificate must carry. Without it, a certificate must carry
@@ -46,6 +50,10 @@ impl TlsSettings {
             key: self.key.or(file.key),
             name: self.name.or(file.name),
         }
+    }
+
+    pub(super) fn key(&self) -> Option<&Path> {
+        self.key.as_deref()
     }
 
     /// Whether any TLS setting is given.

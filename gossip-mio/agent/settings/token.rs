@@ -1,14 +1,67 @@
 //! The file with the bearer token of the HTTP listener.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError, RwLock};
 
+use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
 use crate::base::failure::Failure;
 use crate::base::text;
+use crate::output::report::print_diagnostic;
+
+/// A token file and the token last read from it.
+#[derive(Debug)]
+pub(crate) struct TokenFile {
+    /// `None` for a pipe, which can be read only once. Locked during a refresh, so that a slow read
+    /// cannot bring an older token back.
+    path: Option<Mutex<PathBuf>>,
+    /// `None` while the file is unusable. The previous token may have been revoked.
+    token: RwLock<Option<Zeroizing<String>>>,
+}
+
+impl TokenFile {
+    pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
+        Ok(Self {
+            path: path.is_file().then(|| Mutex::new(path.to_owned())),
+            token: RwLock::new(Some(read(path)?)),
+        })
+    }
+
+    /// Compares a client's token in constant time.
+    pub(crate) fn accepts(&self, sent: &[u8]) -> bool {
+        let token = self.token.read().unwrap_or_else(PoisonError::into_inner);
+        token
+            .as_ref()
+            .is_some_and(|token| sent.ct_eq(token.as_bytes()).into())
+    }
+
+    /// Rereads the file, and logs a change. Returns whether there was one.
+    pub(crate) fn refresh(&self) -> bool {
+        let Some(path) = &self.path else {
+            return false;
+        };
+        let path = path.lock().unwrap_or_else(PoisonError::into_inner);
+        let new = read(&path);
+        let mut token = self.token.write().unwrap_or_else(PoisonError::into_inner);
+        if new.as_ref().ok() == token.as_ref() {
+            return false;
+        }
+        let problem = match &new {
+            Ok(new) => describe_doubt(&path, new),
+            Err(failure) => Some(format!("no HTTP token is accepted: {failure}")),
+        };
+        *token = new.ok();
+        match problem {
+            Some(problem) => print_diagnostic("warning", &problem),
+            None => print_diagnostic("reloaded", "the HTTP token"),
+        }
+        true
+    }
+}
 
 /// Reads the token.
-pub(super) fn read(path: &Path) -> Result<Zeroizing<String>, Failure> {
+fn read(path: &Path) -> Result<Zeroizing<String>, Failure> {
     let shown = path.display();
     let text = text::read(path, text::SETTINGS_LIMIT);
     let text =
@@ -25,7 +78,11 @@ pub(super) fn read(path: &Path) -> Result<Zeroizing<String>, Failure> {
 pub(super) fn warning(path: &Path) -> Option<String> {
     // A pipe can be read only once.
     let token = path.is_file().then(|| read(path).ok())??;
-    let (problem, remedy) = doubt(&token)?;
+    describe_doubt(path, &token)
+}
+
+fn describe_doubt(path: &Path, token: &str) -> Option<String> {
+    let (problem, remedy) = doubt(token)?;
     let shown = path.display();
     Some(format!("the token file {shown} {problem}: {remedy}"))
 }
@@ -53,9 +110,38 @@ fn doubt(token: &str) -> Option<(&'static str, &'static str)> {
             "seems to have a comment, which counts as part of the token",
             "put the token and the comment on separate lines",
         ))
+    } else if token.starts_with(['"', '\'']) && token.ends_with(['"', '\'']) {
+        Some((
+            "has quotes, which count as part of the token",
+            "remove them",
+        ))
+    } else if token
+        .split(' ')
+        .rev()
+        .skip(1)
+        .any(|word| word.eq_ignore_ascii_case("bearer"))
+    {
+        Some((
+            "has the word Bearer, which counts as part of the token",
+            "keep only the token",
+        ))
+    } else if is_assignment(token) {
+        Some((
+            "starts with NAME=, which counts as part of the token",
+            "keep only the token",
+        ))
     } else {
         None
     }
+}
+
+/// Whether the text looks like `TOKEN=value`. The padding of base64 has no value after it.
+fn is_assignment(text: &str) -> bool {
+    let pair = text.trim_end_matches('=').split_once('=');
+    pair.is_some_and(|(name, _)| {
+        name.chars()
+            .all(|c| c.is_ascii_alphabetic() || "_ ".contains(c))
+    })
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use gossip_mio::gossip_core::Encryption;
 use serde_json::Value;
 
 use super::{Settings, host};
+use crate::base::access;
 use crate::base::parse::{self, shorten};
 use crate::base::variables::VARIABLE_PREFIX;
 
@@ -21,9 +22,6 @@ pub(super) const PATH_KEYS: [&str; 7] = [
     "control.socket",
     "http.token_file",
 ];
-
-/// Variables that ask for encryption, but do not stop the agent if they are unusable or misspelled.
-const SKIPPABLE_KEY_VARIABLES: [&str; 2] = ["GOSSIP_ENCRYPTION_KEY_FILE", "GOSSIP_KEYFILE"];
 
 impl Settings {
     /// All warnings, one sentence each. They are logged at start and on reload, and make
@@ -68,15 +66,23 @@ impl Settings {
         warnings
     }
 
+    /// Warnings about a token or a TLS key that other users can access. They are logged at start
+    /// only, because `config check` often runs on a copy of the files.
+    pub(crate) fn access_warnings(&self) -> Vec<String> {
+        let secrets = [
+            ("the TLS key", self.tls.key()),
+            #[cfg(unix)]
+            ("the token file", self.http.token_file()),
+        ];
+        let secrets = secrets.into_iter();
+        secrets
+            .filter_map(|(what, path)| access::warning(what, path?))
+            .collect()
+    }
+
     fn encryption_warning(&self) -> Option<String> {
         if self.encryption.key_file.is_some() || self.tls.is_on() {
             return None;
-        }
-        let is_set = |name: &&str| env::var_os(name).is_some_and(|value| !value.is_empty());
-        if let Some(name) = SKIPPABLE_KEY_VARIABLES.into_iter().find(is_set) {
-            return Some(format!(
-                "traffic is NOT ENCRYPTED: {name} is ignored; set GOSSIP_KEY_FILE to a readable key file"
-            ));
         }
         let level = serde_json::to_string(&self.encryption.level?).ok()?;
         Some(format!(

@@ -10,12 +10,14 @@ mod encoding;
 mod remote;
 
 use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use gossip_mio::Handle;
 use gossip_mio::gossip_core::{Command, CommandError, MAX_KEYS, SecretKey};
 use zeroize::Zeroizing;
 
+use crate::base::access::{self, Others, others};
 use crate::base::text;
 
 pub(crate) use edit::Change;
@@ -64,12 +66,7 @@ impl KeyFile {
 
     /// A problem that does not prevent using the file.
     pub(crate) fn warning(&self) -> Option<String> {
-        (others(&self.path) == Others::Read).then(|| {
-            format!(
-                "the key file is readable by other users: run `chmod 600 {}`",
-                self.path.display()
-            )
-        })
+        access::warning("the key file", &self.path)
     }
 
     /// Sets the path for future reloads.
@@ -135,40 +132,6 @@ fn steps(old: &[SecretKey], new: &[SecretKey]) -> Vec<Command> {
     steps
 }
 
-/// The access that users other than the owner have to a file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Others {
-    Nothing,
-    Read,
-    Write,
-}
-
-/// `Write` if the file is world-writable, `Read` if it is group- or world-readable.
-#[cfg(unix)]
-fn others(path: &Path) -> Others {
-    use std::os::unix::fs::PermissionsExt;
-    let mode = fs::metadata(path).map_or(0, |file| file.permissions().mode());
-    match mode {
-        _ if mode & 0o002 != 0 => Others::Write,
-        _ if mode & 0o004 != 0 => Others::Read,
-        _ if mode & 0o040 != 0 && !is_credential(path) => Others::Read,
-        _ => Others::Nothing,
-    }
-}
-
-/// Whether systemd provides the file. It grants the service's user access with an ACL, whose mask
-/// appears as the group bits of the mode. Outside the service, the variable is not set.
-#[cfg(unix)]
-fn is_credential(path: &Path) -> bool {
-    let directory = std::env::var_os("CREDENTIALS_DIRECTORY").filter(|name| !name.is_empty());
-    path.starts_with("/run/credentials") || directory.is_some_and(|name| path.starts_with(name))
-}
-
-#[cfg(not(unix))]
-fn others(_: &Path) -> Others {
-    Others::Nothing
-}
-
 /// The keys in a file.
 fn load(path: &Path) -> Result<Vec<SecretKey>, String> {
     read(&contents(path)?, path)
@@ -183,7 +146,14 @@ fn contents(path: &Path) -> Result<Zeroizing<String>, String> {
         ));
     }
     let text = text::read(path, text::SETTINGS_LIMIT);
-    text.map_err(|e| format!("cannot read the key file {}: {e}", path.display()))
+    let shown = path.display();
+    let has_key_size = || fs::metadata(path).is_ok_and(|file| file.len() == 32);
+    text.map_err(|e| match e.kind() {
+        ErrorKind::InvalidData if has_key_size() => format!(
+            "the key file {shown} seems to hold a key as raw bytes: use the output of `base64 < {shown}`"
+        ),
+        _ => format!("cannot read the key file {shown}: {e}"),
+    })
 }
 
 /// Parses the text of a key file. `path` is for error messages.

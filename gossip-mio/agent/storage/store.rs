@@ -12,10 +12,11 @@ use gossip_mio::{OpenError, SpawnError, Store};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde_json::{Map, json};
 
+use crate::base::access::{self, Others};
 use crate::base::durable;
 use crate::base::durable::MAX_FILE_NAME_BYTES;
 use crate::base::failure::Failure;
-use crate::output::report::{Format, Report};
+use crate::output::report::{Format, Report, print_diagnostic};
 
 /// Characters of a node name that are percent-encoded in a file name, besides all non-ASCII ones.
 const STORE_NAME_ESCAPES: &AsciiSet = &CONTROLS.add(b'/').add(b'\\').add(b'%');
@@ -59,12 +60,18 @@ fn file_name(stem: &str, name: &Name, suffix: &str) -> String {
 pub(crate) fn open(directory: &Path, name: &Name) -> Result<Store, Failure> {
     let file = file(directory, name);
     if !file.exists() {
-        durable::create_dir_all(directory).map_err(|e| {
+        durable::create_private_dir(directory).map_err(|e| {
             Failure::Runtime(format!(
                 "cannot create the state directory {}: {e}; choose another with --state",
                 directory.display()
             ))
         })?;
+    }
+    // The mode of an existing store stays, because a backup job may rely on it.
+    if access::others(directory) != Others::Nothing
+        && let Some(warning) = access::warning("the store", &file)
+    {
+        print_diagnostic("warning", &warning);
     }
     quietly(|| Store::open(&file, Duration::ZERO)).map_err(open_failure)
 }

@@ -38,6 +38,8 @@ mod load;
 mod logs;
 #[cfg(unix)]
 mod map;
+#[cfg(unix)]
+mod mistakes;
 #[cfg(target_os = "linux")]
 mod network;
 #[cfg(unix)]
@@ -56,6 +58,8 @@ mod recovery;
 mod rotation;
 #[cfg(unix)]
 mod schema;
+#[cfg(unix)]
+mod secrets;
 #[cfg(unix)]
 mod settings;
 #[cfg(target_os = "linux")]

@@ -10,45 +10,45 @@ use tempfile::{TempDir, tempdir};
 
 use crate::agent::{Agent, gossip};
 
-type Variables<'a> = &'a [(&'a str, &'a str)];
+pub(crate) type Variables<'a> = &'a [(&'a str, &'a str)];
 
 /// A temporary working directory.
-struct Site(TempDir);
+pub(crate) struct Site(TempDir);
 
 impl Site {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(tempdir().unwrap())
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.0.path().join(name)
     }
 
-    fn write(&self, name: &str, contents: impl AsRef<[u8]>) {
+    pub(crate) fn write(&self, name: &str, contents: impl AsRef<[u8]>) {
         fs::create_dir_all(self.path(name).parent().unwrap()).unwrap();
         fs::write(self.path(name), contents).unwrap();
     }
 
-    fn command(&self, arguments: &[&str], variables: Variables<'_>) -> Command {
+    pub(crate) fn command(&self, arguments: &[&str], variables: Variables<'_>) -> Command {
         let mut command = gossip(arguments);
         command.current_dir(self.0.path());
         command.envs(variables.iter().copied());
         command
     }
 
-    fn run(&self, line: &str, variables: Variables<'_>) -> Outcome {
+    pub(crate) fn run(&self, line: &str, variables: Variables<'_>) -> Outcome {
         let arguments: Vec<_> = line.split(' ').collect();
         self.command(&arguments, variables).output().unwrap().into()
     }
 
-    fn check(&self, text: &str, variables: Variables<'_>) -> Outcome {
+    pub(crate) fn check(&self, text: &str, variables: Variables<'_>) -> Outcome {
         self.write("f.toml", text);
         self.run("config check f.toml", variables)
     }
 
     /// Asserts that the file passes with this warning, and fails under `--strict`.
     #[track_caller]
-    fn warns(&self, text: &str, variables: Variables<'_>, warning: &str) {
+    pub(crate) fn warns(&self, text: &str, variables: Variables<'_>, warning: &str) {
         self.check(text, variables).is(0, warning);
         self.run("config check --strict f.toml", variables)
             .is(2, warning);
@@ -61,15 +61,15 @@ impl Site {
         assert_eq!((outcome.code, outcome.stderr.as_str()), (Some(0), ""));
     }
 
-    fn agent(&self, arguments: &[&str], variables: Variables<'_>) -> Agent {
+    pub(crate) fn agent(&self, arguments: &[&str], variables: Variables<'_>) -> Agent {
         Agent::spawn(self.command(&[], variables), "1s", "a", arguments)
     }
 }
 
-struct Outcome {
+pub(crate) struct Outcome {
     code: Option<i32>,
-    stdout: String,
-    stderr: String,
+    pub(crate) stdout: String,
+    pub(crate) stderr: String,
 }
 
 impl From<Output> for Outcome {
@@ -84,7 +84,7 @@ impl From<Output> for Outcome {
 
 impl Outcome {
     #[track_caller]
-    fn is(&self, code: i32, message: &str) -> &Self {
+    pub(crate) fn is(&self, code: i32, message: &str) -> &Self {
         assert_eq!(self.code, Some(code), "{}", self.stderr);
         assert!(self.stderr.contains(message), "{}", self.stderr);
         self
@@ -92,13 +92,13 @@ impl Outcome {
 }
 
 /// An agent that is started without `--name`, and whose diagnostics a test can read.
-struct Unnamed {
+pub(crate) struct Unnamed {
     child: Option<std::process::Child>,
     started: Value,
 }
 
 impl Unnamed {
-    fn start(mut command: Command) -> Self {
+    pub(crate) fn start(mut command: Command) -> Self {
         use std::io::{BufRead, BufReader};
 
         command.args(["agent", "--bind=127.0.0.1:0", "--interval=1s", "--json"]);
@@ -115,7 +115,7 @@ impl Unnamed {
     }
 
     /// Stops the agent gracefully, so that it flushes its log.
-    fn stop(mut self) -> Outcome {
+    pub(crate) fn stop(mut self) -> Outcome {
         let child = self.child.take().unwrap();
         let pid = child.id().to_string();
         assert!(Command::new("kill").arg(pid).status().unwrap().success());
@@ -208,10 +208,8 @@ fn a_variable_that_the_first_release_ignores_does_not_stop_the_agent() {
         ("GOSSIP_STATE_DIR", "file/state"),
         ("GOSSIP_PRESET", "fast"),
         ("GOSSIP_PROTOCOL_FANOUT", "0"),
-        ("GOSSIP_ENCRYPTION_KEY_FILE", "missing"),
         ("GOSSIP_HTTP_LISTEN", "everywhere"),
-        ("GOSSIP_TRANSPORT", "quic"),
-        ("GOSSIP_CONFIG_DIR", "missing"),
+        ("GOSSIP_LOG_LEVEL", "loud"),
     ];
     let mut command = site.command(&[], &unusable);
     command
@@ -225,16 +223,6 @@ fn a_variable_that_the_first_release_ignores_does_not_stop_the_agent() {
     assert!(!log.contains("GOSSIP_ATTRIBUTES"), "{log}");
     // A unit file checks the config before it starts the agent with overriding flags.
     site.warns("", &[("GOSSIP_FANOUT", "many")], "GOSSIP_FANOUT");
-}
-
-#[test]
-fn a_skipped_key_file_variable_shows_in_the_status() {
-    for name in ["GOSSIP_ENCRYPTION_KEY_FILE", "GOSSIP_KEYFILE"] {
-        let site = Site::new();
-        let status = site.agent(&[], &[(name, "missing")]).json(&["status"]);
-        let expected = format!("NOT ENCRYPTED: {name} is ignored");
-        assert!(status.to_string().contains(&expected), "{status}");
-    }
 }
 
 #[test]

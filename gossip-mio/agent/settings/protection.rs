@@ -1,0 +1,79 @@
+//! The settings that protect a cluster. An agent that was asked for one never runs without it.
+
+use super::Settings;
+use crate::base::variables;
+
+/// What a security setting asks for.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Protection {
+    /// A key or TLS.
+    Encryption,
+    Admission,
+    #[cfg(unix)]
+    Token,
+}
+
+/// The key and the flag of each setting that turns a protection on.
+const SWITCHES: &[(&str, &str, Protection)] = &[
+    ("encryption.key_file", "--key-file", Protection::Encryption),
+    ("tls.ca", "--tls-ca", Protection::Encryption),
+    ("tls.cert", "--tls-cert", Protection::Encryption),
+    ("tls.key", "--tls-key", Protection::Encryption),
+    ("admit.ranges", "--admit", Protection::Admission),
+    ("admit.names", "--admit-name", Protection::Admission),
+    #[cfg(unix)]
+    ("http.token_file", "--http-token-file", Protection::Token),
+];
+
+/// The key and the flag of the security settings whose default is the strictest value.
+const MODIFIERS: [(&str, &str); 2] = [
+    ("encryption.level", "--encryption"),
+    ("encryption.accept_key_changes", "--accept-key-changes"),
+];
+
+/// Whether the variable of this key must take effect: it is a security setting, and no flag
+/// overrides it.
+pub(super) fn is_mandatory(key: &str) -> bool {
+    let switches = SWITCHES.iter().map(|(key, flag, _)| (*key, *flag));
+    let mut all = switches.chain(MODIFIERS);
+    all.any(|(known, flag)| known == key && !variables::is_set(flag))
+}
+
+impl Protection {
+    /// What a variable asks for. Case, underscores and a final `FILE` are ignored, so that
+    /// `GOSSIP_KEYFILE` and `GOSSIP_TLS_CA_FILE` count too.
+    pub(super) fn requested_by(variable: &str) -> Option<Self> {
+        let stem = |name: &str| {
+            let letters = name.to_uppercase().replace('_', "");
+            letters.trim_end_matches("FILE").to_owned()
+        };
+        let wanted = stem(variable);
+        SWITCHES.iter().find_map(|(key, flag, protection)| {
+            let names = [variables::of_key(key), variables::of_flag(flag)];
+            names
+                .iter()
+                .any(|name| stem(name) == wanted)
+                .then_some(*protection)
+        })
+    }
+
+    /// The consequence of running with these settings, if they lack the protection.
+    pub(super) fn risk(self, settings: &Settings) -> Option<&'static str> {
+        let Settings {
+            encryption,
+            tls,
+            admit,
+            ..
+        } = settings;
+        match self {
+            Self::Encryption => (encryption.key_file.is_none() && !tls.is_on())
+                .then_some("traffic would not be encrypted"),
+            Self::Admission => {
+                (admit.ranges.is_empty() && admit.names.is_empty()).then_some("any node could join")
+            }
+            #[cfg(unix)]
+            Self::Token => (settings.http.is_on() && settings.http.token_file().is_none())
+                .then_some("HTTP requests would need no token"),
+        }
+    }
+}

@@ -1,0 +1,222 @@
+//! Security settings fail closed, replaced tokens stop working, and state is private.
+
+use std::ffi::OsStr;
+use std::fs;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::PermissionsExt;
+use std::process::{Command, Stdio};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use crate::agent::{Agent, LIMIT, cluster};
+use crate::http::{ask, readable};
+use crate::settings::{Outcome, Site, Unnamed};
+
+#[track_caller]
+pub(crate) fn until(holds: impl Fn() -> bool) {
+    let deadline = Instant::now() + LIMIT;
+    while !holds() {
+        assert!(Instant::now() < deadline, "timed out");
+        thread::sleep(Duration::from_millis(20));
+    }
+}
+
+/// The diagnostics of an agent that exits with a usage error, or `None` if it starts.
+fn refusal(mut command: Command) -> Option<String> {
+    command.args([
+        "agent",
+        "--name=a",
+        "--bind=127.0.0.1:0",
+        "--http=127.0.0.1:0",
+    ]);
+    let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().unwrap();
+    if child.stdout.as_mut().unwrap().read(&mut [0]).unwrap() > 0 {
+        child.kill().unwrap();
+        child.wait().unwrap();
+        return None;
+    }
+    let outcome = Outcome::from(child.wait_with_output().unwrap());
+    Some(outcome.is(2, "error: ").stderr.clone())
+}
+
+fn chmod(site: &Site, name: &str, mode: u32) {
+    fs::set_permissions(site.path(name), fs::Permissions::from_mode(mode)).unwrap();
+}
+
+#[test]
+fn an_unusable_security_variable_stops_the_agent() {
+    let site = Site::new();
+    site.write("empty", "");
+    let mut cases: Vec<(&str, &[u8])> = vec![
+        ("TRANSPORT", b"tls"),
+        ("TRANSPORT", b"\xff"),
+        ("ENCRYPTION_LEVEL", b"require"),
+        ("ENCRYPTION_LEVEL", b"always"),
+        ("ACCEPT_KEY_CHANGES", b"never"),
+        ("ADMIT_RANGES", b"10.0.0.0/33"),
+        ("CONFIG_DIR", b"missing"),
+        ("TLS_NAME", b"\xff"),
+        ("KEYFILE", b"keys"),
+        ("TLS_CA_FILE", b"ca.pem"),
+        ("HTTP_TOKEN", b"secret"),
+    ];
+    for name in "KEY_FILE ENCRYPTION_KEY_FILE TLS_CA TLS_CERT TLS_KEY HTTP_TOKEN_FILE".split(' ') {
+        let values: [&[u8]; 5] = [b"", b"\"\"\r", b"\xff", b"missing", b"empty"];
+        cases.extend(values.map(|value| (name, value)));
+    }
+    for name in ["ADMIT", "ADMIT_RANGES", "ADMIT_NAME", "ADMIT_NAMES"] {
+        let values: [&[u8]; 4] = [b"", b" ", b",", b"\xff"];
+        cases.extend(values.map(|value| (name, value)));
+    }
+    let started = cases.into_iter().filter_map(|(name, value)| {
+        let mut command = site.command(&[], &[]);
+        command.env(format!("GOSSIP_{name}"), OsStr::from_bytes(value));
+        refusal(command)
+            .is_none()
+            .then(|| format!("{name}={}", value.escape_ascii()))
+    });
+    assert_eq!(started.collect::<Vec<_>>(), [""; 0]);
+}
+
+#[test]
+fn an_unusable_security_variable_does_not_fall_back_to_the_file() {
+    let site = Site::new();
+    site.write("f.toml", "[admit]\nranges = ['0.0.0.0/0']");
+    for value in ["127.0.0.0/33", ","] {
+        let variables = [("GOSSIP_CONFIG", "f.toml"), ("GOSSIP_ADMIT_RANGES", value)];
+        let error = refusal(site.command(&[], &variables)).expect(value);
+        assert!(error.contains("GOSSIP_ADMIT_RANGES"), "{error}");
+    }
+}
+
+#[test]
+fn a_protected_agent_starts_despite_empty_or_overridden_variables() {
+    let site = Site::new();
+    site.write("keys", "0a".repeat(32));
+    let variables = [
+        ("GOSSIP_ENCRYPTION_KEY_FILE", "keys"),
+        ("GOSSIP_KEY_FILE", ""),
+        ("GOSSIP_TLS_CA", ""),
+        ("GOSSIP_HTTP_TOKEN_FILE", ""),
+        ("GOSSIP_ADMIT_RANGES", "everyone"),
+        ("GOSSIP_PROTOCOL_FANOUT", "0"),
+    ];
+    let agent = site.agent(&["--admit", "127.0.0.0/8"], &variables);
+    assert_eq!(agent.json(&["status"])["encryption"], "require");
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_path_that_is_not_utf8_does_not_hide_changes_from_a_reload() {
+    let site = Site::new();
+    site.write("f.toml", "");
+    let mut command = site.command(&[], &[("GOSSIP_CONFIG", "f.toml")]);
+    command.env("GOSSIP_STATE", OsStr::from_bytes(b"caf\xe9"));
+    let agent = Agent::spawn(command, "1s", "a", &[]);
+    site.write("f.toml", "[admit]\nnames = ['a']");
+    Outcome::from(agent.asked(&["reload"])).is(1, "cannot change admit.names");
+}
+
+fn accepts(address: SocketAddr, token: &str) -> bool {
+    let header = format!("Authorization: Bearer {token}\r\n");
+    ask(address, "GET /v1/members", &header).0.contains(" 200 ")
+}
+
+#[test]
+fn a_replaced_token_stops_working_and_its_streams_end() {
+    let site = Site::new();
+    site.write("token", "old");
+    site.write(
+        "f.toml",
+        format!("http.token_file = '{}'", site.path("token").display()),
+    );
+    let (agent, address) = readable("a", &["--config", site.path("f.toml").to_str().unwrap()]);
+    let mut stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(LIMIT)).unwrap();
+    let request = b"GET /v1/events HTTP/1.1\r\nAuthorization: Bearer old\r\n\r\n";
+    stream.write_all(request).unwrap();
+    let mut lines = BufReader::new(stream).lines().map(Result::unwrap);
+    assert!(lines.next().unwrap().contains(" 200 "));
+
+    site.write("token", "new");
+    agent.json(&["reload"]);
+    assert!(!accepts(address, "old") && accepts(address, "new"));
+    agent.json(&["put", "password=hunter2"]);
+    assert!(!lines.any(|line| line.contains("hunter2")));
+
+    site.write("token", "");
+    Outcome::from(agent.asked(&["reload"])).is(1, "is empty");
+    assert!(!accepts(address, "new") && !accepts(address, ""));
+    // The file is also watched.
+    site.write("token", "newer");
+    until(|| accepts(address, "newer"));
+}
+
+#[test]
+fn new_state_is_private_whatever_the_umask() {
+    let site = Site::new();
+    let mut shell = Command::new("sh");
+    shell.args([
+        "-c",
+        "umask 0; exec \"$0\" \"$@\"",
+        env!("CARGO_BIN_EXE_gossip"),
+    ]);
+    shell.env("GOSSIP_CLUSTER", cluster());
+    let state = site.path("var/state");
+    let a = Agent::spawn(shell, "100ms", "a", &["--state", state.to_str().unwrap()]);
+    let _b = Agent::start("b", &["--seed", &a.address]);
+    until(|| state.join("a.members").exists());
+    let mode = |name| fs::metadata(state.join(name)).unwrap().permissions().mode() & 0o777;
+    assert_eq!(
+        [".", "a.redb", "a.members"].map(mode),
+        [0o700, 0o600, 0o600]
+    );
+}
+
+#[test]
+fn secrets_that_other_users_can_access_get_a_warning() {
+    let site = Site::new();
+    site.write("token", "secret");
+    site.write("state/a.redb", "");
+    chmod(&site, "state", 0o755);
+    let variables = [
+        ("GOSSIP_NAME", "a"),
+        ("GOSSIP_STATE", "state"),
+        ("GOSSIP_HTTP", "127.0.0.1:0"),
+        ("GOSSIP_HTTP_TOKEN_FILE", "token"),
+    ];
+    for (mode, warns) in [(0o600, false), (0o644, true), (0o666, true)] {
+        let files = ["token", "state/a.redb"];
+        for file in files {
+            chmod(&site, file, mode);
+        }
+        let log = Unnamed::start(site.command(&[], &variables)).stop().stderr;
+        for file in files {
+            assert_eq!(log.contains(&format!("chmod 600 {file}")), warns, "{log}");
+        }
+    }
+    let log = refusal(site.command(&[], &[("GOSSIP_TLS_KEY", "token")])).unwrap();
+    assert!(log.contains("the TLS key is writable by other"), "{log}");
+}
+
+#[test]
+fn a_token_or_key_in_the_wrong_form_is_explained() {
+    let site = Site::new();
+    let http = "[http]\nlisten = '127.0.0.1:0'\ntoken_file = 'token'";
+    for (token, problem) in [
+        ("\"abc\"", "quotes"),
+        ("Bearer abc", "Bearer"),
+        ("TOKEN=abc", "NAME="),
+    ] {
+        site.write("token", token);
+        site.warns(http, &[], problem);
+    }
+    site.write("token", "QUJDRA==");
+    assert_eq!(site.check(http, &[]).stderr, "");
+    site.write("keys", [0xa5; 32]);
+    site.check("encryption.key_file = 'keys'", &[])
+        .is(2, "raw bytes");
+}
