@@ -1,5 +1,10 @@
 //! The `gossip` binary: the agent, and the commands that inspect and manage a cluster.
 
+#![cfg_attr(
+    not(unix),
+    allow(dead_code, reason = "the control API and its clients are Unix-only")
+)]
+
 mod arguments;
 mod base;
 #[cfg(unix)]
