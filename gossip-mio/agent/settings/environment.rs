@@ -68,7 +68,7 @@ impl Environment {
         let mut environment = Self::default();
         let ignored = flags.get_arguments().filter_map(variables::ignored);
         environment.warnings.extend(ignored);
-        let mut all = Vec::from_iter(env::vars_os());
+        let mut all = Vec::from_iter(env::vars_os().filter(|(_, value)| !value.is_empty()));
         all.sort();
         for (name, value) in all {
             let (name, text) = (name.to_string_lossy(), value.to_string_lossy());
@@ -81,12 +81,12 @@ impl Environment {
                 _ if (is_of_flag || key.is_some()) && clean(&text).is_empty() => {
                     environment.request(
                         &name,
-                        format!("{name} is empty: give it a value, or unset it"),
+                        format!("{name} is blank: give it a value, or unset it"),
                     );
                 }
                 _ if is_of_flag => {}
                 Some((key, default)) => environment.assign(key, default, &value)?,
-                None if text.is_empty() || is_foreign(&name, &text) => {}
+                None if is_foreign(&name, &text) => {}
                 None => {
                     let warning = unknown(&name, &of_flags);
                     environment.request(&name, warning.clone());

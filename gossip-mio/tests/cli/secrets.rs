@@ -64,11 +64,11 @@ fn an_unusable_security_variable_stops_the_agent() {
         ("HTTP_TOKEN", b"secret"),
     ];
     for name in "KEY_FILE ENCRYPTION_KEY_FILE TLS_CA TLS_CERT TLS_KEY HTTP_TOKEN_FILE".split(' ') {
-        let values: [&[u8]; 5] = [b"", b"\"\"\r", b"\xff", b"missing", b"empty"];
+        let values: [&[u8]; 4] = [b"\"\"\r", b"\xff", b"missing", b"empty"];
         cases.extend(values.map(|value| (name, value)));
     }
     for name in ["ADMIT", "ADMIT_RANGES", "ADMIT_NAME", "ADMIT_NAMES"] {
-        let values: [&[u8]; 4] = [b"", b" ", b",", b"\xff"];
+        let values: [&[u8]; 3] = [b" ", b",", b"\xff"];
         cases.extend(values.map(|value| (name, value)));
     }
     let started = cases.into_iter().filter_map(|(name, value)| {
@@ -90,6 +90,21 @@ fn an_unusable_security_variable_does_not_fall_back_to_the_file() {
         let error = refusal(site.command(&[], &variables)).expect(value);
         assert!(error.contains("GOSSIP_ADMIT_RANGES"), "{error}");
     }
+}
+
+#[test]
+fn an_empty_security_variable_counts_as_unset() {
+    let names = [
+        "GOSSIP_KEY_FILE",
+        "GOSSIP_TLS_CA",
+        "GOSSIP_ADMIT",
+        "GOSSIP_HTTP_TOKEN_FILE",
+    ];
+    let site = Site::new();
+    assert_eq!(
+        refusal(site.command(&[], &names.map(|name| (name, "")))),
+        None
+    );
 }
 
 #[test]
