@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6, ToSocketAddrs};
 use gossip_core::adapter::{AdvertiseError, AdvertisedHost, Config};
 
 use crate::interfaces::{self, Interface};
+use crate::lookup::{OWN_HOST, with_own_host};
 use crate::mapping::is_link_local;
 
 /// The operating system's interface list and name lookup, from which the address to advertise is
@@ -97,7 +98,15 @@ impl Choice {
         let mut all: Vec<_> = own.cloned().map(Candidate::from).collect();
         if all.is_empty() {
             let unresolved = |error| AdvertiseError::Unresolved(name.to_owned(), error);
-            for address in network.resolve(name).map_err(unresolved)? {
+            let mut found = network.resolve(name).map_err(unresolved)?;
+            if found.iter().all(|address| address.ip() == OWN_HOST) {
+                let own = self.bound.is_unspecified().then(|| self.detect(network));
+                let own = own.and_then(Result::ok).unwrap_or((self.bound, 0).into());
+                for address in &mut found {
+                    *address = with_own_host(*address, own);
+                }
+            }
+            for address in found {
                 let name = name.to_owned();
                 all.push(Candidate { name, address });
             }

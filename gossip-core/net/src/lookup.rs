@@ -1,11 +1,25 @@
 //! One blocking lookup of a seed.
 
 use std::io::{self, ErrorKind};
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 
 use gossip_core::Seed;
 
 use crate::interfaces::parse_address;
+
+/// The address that Debian's hosts file gives the host's own name. Other hosts resolve that name to
+/// a real address.
+pub(crate) const OWN_HOST: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 1, 1));
+
+/// Replaces [`OWN_HOST`] in the result of a lookup, if the node is bound to one real address.
+pub(crate) fn with_own_host(found: SocketAddr, mut local: SocketAddr) -> SocketAddr {
+    let bound = local.ip().to_canonical();
+    if found.ip() != OWN_HOST || bound.is_loopback() || bound.is_unspecified() {
+        return found;
+    }
+    local.set_port(found.port());
+    local
+}
 
 /// Resolves one [`Seed`], given as text. Blocks until the lookup ends.
 ///

@@ -210,7 +210,10 @@ impl Resolver {
             Ok(found) => {
                 log!(debug, self.logger, "seed", "resolved a seed",
                     seed = escape(name), addresses = ?found);
-                let found = found.into_iter().map(|one| self.addresses.incoming(one));
+                let found = found
+                    .into_iter()
+                    .map(|one| lookup::with_own_host(one, self.local));
+                let found = found.map(|one| self.addresses.incoming(one));
                 self.seeds.found(name, found, self.local);
             }
             Err(error) => self.seeds.missed(name, error),

@@ -155,6 +155,73 @@ fn an_srv_name_is_a_seed_at_start_and_for_join() {
     });
 }
 
+/// Answers every query with this response code.
+fn serve_dns_error(socket: &UdpSocket, code: u8) {
+    let mut query = [0; 512];
+    while let Ok((length, client)) = socket.recv_from(&mut query) {
+        query[2..4].copy_from_slice(&[0x81, 0x80 | code]);
+        socket.send_to(&query[..length], client).unwrap();
+    }
+}
+
+#[test]
+#[ignore = "requires namespaces"]
+fn srv_lookups_choose_name_servers_as_the_system_resolver_does() {
+    const GOOD: u8 = 1;
+    const SERVFAIL: u8 = 2;
+    const NXDOMAIN: u8 = 3;
+    const REFUSED: u8 = 5;
+    const SILENT: u8 = 9;
+    let test = "addresses::srv_lookups_choose_name_servers_as_the_system_resolver_does";
+    in_namespace(test, "", || {
+        let bind = |server: u8| UdpSocket::bind(format!("127.0.0.{server}:53")).unwrap();
+        let (good, _silent) = (bind(GOOD), bind(SILENT));
+        thread::spawn(move || serve_dns(&good));
+        for code in [SERVFAIL, NXDOMAIN, REFUSED] {
+            let socket = bind(code);
+            thread::spawn(move || serve_dns_error(&socket, code));
+        }
+        for (servers, resolves) in [
+            (&[GOOD, NXDOMAIN, REFUSED][..], true),
+            (&[NXDOMAIN, GOOD], false),
+            (&[REFUSED, SERVFAIL, GOOD], true),
+            (&[SILENT, GOOD], true),
+            (&[REFUSED], false),
+            (&[], true),
+        ] {
+            let lines = servers.iter().map(|n| format!("nameserver 127.0.0.{n}\n"));
+            let text = lines.collect::<String>() + "options timeout:1";
+            fs::write("/etc/resolv.conf", text).unwrap();
+            // The target always resolves, so only the SRV query decides.
+            fs::write("/etc/hosts", "127.0.0.1 one.test\n").unwrap();
+            let found = gossip_net::resolve("_gossip._udp.my_cluster.test");
+            assert_eq!(found.is_ok(), resolves, "{servers:?}: {found:?}");
+        }
+    });
+}
+
+#[test]
+#[ignore = "requires namespaces"]
+fn a_host_recognises_its_own_name_in_a_debian_hosts_file() {
+    let test = "addresses::a_host_recognises_its_own_name_in_a_debian_hosts_file";
+    in_namespace(test, ONE_INTERFACE, || {
+        fs::write("/etc/hosts", "127.0.1.1 own\n").unwrap();
+        for (bind, expected) in [
+            ("192.0.2.1", "192.0.2.1:7946"),
+            ("0.0.0.0", "192.0.2.1:7946"),
+            ("127.0.1.1", "127.0.1.1:7946"),
+        ] {
+            let a = start(
+                "a",
+                &format!("--bind {bind}:7946 --advertise own --seed own"),
+            );
+            assert_eq!(advertised(&a), expected);
+            let ready = a.asked(&["wait", "--ready", "--timeout", "40s"]);
+            assert!(ready.status.success(), "{bind}: {ready:?}");
+        }
+    });
+}
+
 #[test]
 #[ignore = "requires namespaces"]
 fn the_ipv6_wildcard_is_dual_stack_whatever_the_system_default() {
