@@ -211,6 +211,12 @@ fn open_builtin(
     let sockets = builtin::bind(config, socket)?;
     let local = sockets.local_addr().map_err(SpawnError::System)?;
     let placement = placement::choose(config, local, sockets.is_ipv6_only())?;
+    // The node refuses an unspecified address itself, with a better remedy.
+    if let (Some(tls), Some(advertised)) = (&tls, placement.config.advertise)
+        && !advertised.ip().is_unspecified()
+    {
+        tls.set_advertised(advertised.ip())?;
+    }
     Ok((sockets.open(&placement, tls, reactor)?, placement))
 }
 

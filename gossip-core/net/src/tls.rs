@@ -22,7 +22,7 @@ mod tests;
 mod verifier;
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use gossip_core::adapter::{TlsError, TlsFiles, TlsStatus};
@@ -68,6 +68,11 @@ impl Tls {
     #[must_use]
     pub fn status(&self) -> TlsStatus {
         self.0.status()
+    }
+
+    /// Requires this certificate and every later one to be valid for peers that dial `ip`.
+    pub(crate) fn set_advertised(&self, ip: IpAddr) -> Result<(), TlsError> {
+        self.0.set_advertised(ip)
     }
 
     /// Starts a session for a connection that this node opens to `peer`.

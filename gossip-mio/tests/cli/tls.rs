@@ -5,7 +5,10 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::time::Instant;
 
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, CustomExtension, DnType, IsCa, KeyPair,
+    SanType,
+};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -20,6 +23,10 @@ fn ca(name: &str) -> Ca {
     params.distinguished_name.push(DnType::CommonName, name);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     Ca::self_signed(params, KeyPair::generate().unwrap()).unwrap()
+}
+
+fn named(name: &str) -> CertificateParams {
+    CertificateParams::new([name.to_owned()]).unwrap()
 }
 
 /// The TLS files of one agent.
@@ -37,8 +44,11 @@ impl Files {
     }
 
     fn write(&self, trusted: &[&Ca], issuer: &Ca) {
+        self.write_with(trusted, issuer, &named("gossip.test"));
+    }
+
+    fn write_with(&self, trusted: &[&Ca], issuer: &Ca, params: &CertificateParams) {
         let key = KeyPair::generate().unwrap();
-        let params = CertificateParams::new(["gossip.test".to_owned()]).unwrap();
         let bundle: String = trusted.iter().map(|ca| ca.pem()).collect();
         let cert = params.signed_by(&key, issuer).unwrap();
         fs::write(self.path("ca"), bundle).unwrap();
@@ -125,6 +135,91 @@ fn a_ca_rotation_marks_nobody_down() {
     assert_eq!(metric(&a, "gossip_tls_reload_failing"), 1.0);
     let c = Files::new(&[&new], &new).start("500ms", "c", &["--seed", &a.address]);
     replicate(&c, &a, "after");
+}
+
+#[test]
+fn without_a_tls_name_a_certificate_must_carry_the_advertised_address() {
+    let authority = ca("ca");
+    let files = Files::new(&[&authority], &authority);
+    let flags = files.flags();
+    let flags = flags.each_ref().map(String::as_str);
+    files.write_with(&[&authority], &authority, &named("127.0.0.1"));
+    let a = Agent::start("a", &flags);
+    let b = Agent::start("b", &flags);
+
+    files.write(&[&authority], &authority);
+    let reloaded = printed(&a, &["reload"]);
+    assert!(reloaded.contains("not for 127.0.0.1"), "{reloaded}");
+    b.json(&["join", &a.address]);
+    replicate(&b, &a, "the previous certificate is in use");
+
+    let agent = [
+        "agent",
+        "--name=c",
+        "--bind=127.0.0.1:0",
+        "--advertise=127.0.0.2",
+    ];
+    let refused = output(&[&agent[..], &flags].concat());
+    let error = String::from_utf8(refused.stderr).unwrap();
+    assert!(error.contains("not for 127.0.0.2"), "{error}");
+    assert_eq!(refused.status.code(), Some(2));
+}
+
+#[test]
+fn valid_files_that_are_not_supported_are_refused_with_the_cause() {
+    let authority = ca("ca");
+    let files = Files::new(&[&authority], &authority);
+    let refused = |cause: &str| {
+        let checked = output(&["config", "check", &files.config()]);
+        let error = String::from_utf8(checked.stderr).unwrap();
+        assert!(error.contains(cause), "{cause}: {error}");
+    };
+    let write_pem = |file, label: &str, der: &[u8]| {
+        let text = data_encoding::BASE64_MIME.encode(der);
+        let pem = format!("-----BEGIN {label}-----\n{text}-----END {label}-----\n");
+        fs::write(files.path(file), pem).unwrap();
+    };
+
+    // SEC1 with only the version, the private scalar and the curve.
+    let p256 = b"\xa0\x0a\x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07";
+    let bare = [&b"\x30\x31\x02\x01\x01\x04\x20"[..], &[7; 32], p256].concat();
+    write_pem("key", "EC PRIVATE KEY", &bare);
+    refused("openssl ec -in");
+
+    // rcgen cannot sign with SHA-512. The algorithm is refused before the signature is checked.
+    let (mut params, key) = (named("gossip.test"), KeyPair::generate().unwrap());
+    let mut der = params.signed_by(&key, &authority).unwrap().der().to_vec();
+    let ecdsa_with_sha2 = b"\x2a\x86\x48\xce\x3d\x04\x03";
+    let is_supported = |oid: &[u8]| oid.starts_with(ecdsa_with_sha2) && oid[7] != 4;
+    while let Some(at) = der.windows(8).position(is_supported) {
+        der[at + 7] = 4;
+    }
+    write_pem("cert", "CERTIFICATE", &der);
+    fs::write(files.path("key"), key.serialize_pem()).unwrap();
+    refused("ECDSA with SHA-512");
+
+    let mut constrained = CertificateParams::default();
+    constrained
+        .distinguished_name
+        .push(DnType::CommonName, "ca");
+    constrained.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let permitted_uri = b"\x30\x0a\xa0\x08\x30\x06\x86\x04test".to_vec();
+    constrained.custom_extensions = vec![CustomExtension::from_oid_content(
+        &[2, 5, 29, 30],
+        permitted_uri,
+    )];
+    let constrained = Ca::self_signed(constrained, key).unwrap();
+    let uri = SanType::URI("spiffe://test/a".try_into().unwrap());
+    params.subject_alt_names.push(uri);
+    files.write_with(&[&constrained], &constrained, &params);
+    refused("name constraint");
+
+    let any_policy = b"\x30\x08\x30\x06\x06\x04\x55\x1d\x20\x00".to_vec();
+    let mut policies = CustomExtension::from_oid_content(&[2, 5, 29, 32], any_policy);
+    policies.set_criticality(true);
+    params.custom_extensions.push(policies);
+    files.write_with(&[&authority], &authority, &params);
+    refused("not marked critical");
 }
 
 #[test]

@@ -86,6 +86,14 @@ pub(super) fn of_certificate(error: &CertificateError) -> (TlsCause, String) {
             TlsCause::KeyUsage,
             format!("lacks a required key usage; {USAGE_REMEDY}"),
         ),
+        CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+        | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => (
+            TlsCause::Other,
+            "has a signature in its chain that is not supported, such as SHA-1, ECDSA with SHA-512 \
+             or one from a P-521 CA; sign with SHA-256 or SHA-384 and a P-256, P-384 or RSA key, \
+             or with Ed25519. RSA-PSS needs `-sigopt rsa_pss_saltlen:digest`"
+                .into(),
+        ),
         _ => {
             // rustls passes these errors on from a crate whose types it does not export.
             let detail = quote(&error.to_string());
@@ -94,6 +102,15 @@ pub(super) fn of_certificate(error: &CertificateError) -> (TlsCause, String) {
                     .into()
             } else if detail.contains("UnsupportedCertVersion") {
                 "is X.509 version 1; reissue it with a subjectAltName extension".into()
+            } else if detail.contains("NameConstraintViolation") {
+                "violates a name constraint of its CA, or falls under one that is not supported, \
+                 such as for URIs; reissue it with only permitted DNS names and IP addresses, or \
+                 use a CA without that constraint"
+                    .into()
+            } else if detail.contains("CriticalExtension") {
+                "has a critical extension in its chain that is not supported, such as \
+                 certificatePolicies; reissue it with that extension not marked critical"
+                    .into()
             } else {
                 format!("is invalid ({detail}); reissue it")
             };

@@ -1,12 +1,13 @@
 //! One consistent set of CA bundle, certificate chain and key, validated as a peer would.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use gossip_core::adapter::{TlsError, TlsFiles};
 use rustls::client::Resumption;
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::{DnsName, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, DnsName, ServerName, UnixTime};
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::time_provider::TimeProvider;
@@ -51,6 +52,7 @@ pub(super) struct Credentials {
     pub(super) valid_from: UnixTime,
     pub(super) expires: UnixTime,
     pub(super) fingerprint: u64,
+    chain: Vec<CertificateDer<'static>>,
 }
 
 impl Credentials {
@@ -75,6 +77,7 @@ impl Credentials {
 
         let valid_from = verifier.valid_from(&own.cert);
 
+        let chain = own.cert.clone();
         let own = Arc::new(SingleCertAndKey::from(own));
         let mut client =
             ClientConfig::builder_with_details(client_provider().into(), clock.clone())
@@ -98,7 +101,14 @@ impl Credentials {
             valid_from,
             expires,
             fingerprint: snapshot.fingerprint(),
+            chain,
         })
+    }
+
+    /// Checks that peers accept the certificate when they dial this node at `ip`.
+    pub(super) fn check_address(&self, files: &TlsFiles, ip: IpAddr) -> Result<(), TlsError> {
+        let verified = self.verifier.verify_dialled(ip, &self.chain);
+        verified.map_err(|error| invalid_cert(files, &error))
     }
 }
 
@@ -154,7 +164,8 @@ fn certified_key(
     let key = pem::key(&snapshot.key).map_err(|problem| bad_key(files, problem))?;
     let key = provider.key_provider.load_private_key(key).map_err(|_| {
         let problem = "the key is damaged or of an unsupported type; use ECDSA P-256 or P-384, \
-                       Ed25519, or RSA of 2048 to 4096 bits";
+                       Ed25519, or RSA of 2048 to 4096 bits. An ECDSA key must include its public \
+                       part, which Java's keytool omits: add it with `openssl ec -in KEY -out NEW`";
         bad_key(files, problem)
     })?;
     let mut own = CertifiedKey::new(chain, key);

@@ -1,7 +1,7 @@
 //! The uninhabited types of a build without the `tls` feature.
 
 use std::io::{self, Read, Write};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use gossip_core::adapter::{TlsError, TlsFiles, TlsStatus};
@@ -12,6 +12,10 @@ pub(super) enum Shared {}
 impl Shared {
     pub(super) fn start(_: &TlsFiles, _: &str) -> Result<Arc<Self>, TlsError> {
         Err(TlsError::Unsupported)
+    }
+
+    pub(super) fn set_advertised(&self, _: IpAddr) -> Result<(), TlsError> {
+        match *self {}
     }
 
     pub(super) fn reload(&self) -> Result<bool, TlsError> {

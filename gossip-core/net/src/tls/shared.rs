@@ -1,10 +1,10 @@
 //! The state that a node's sessions, its handles and the file watcher share.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::panic::RefUnwindSafe;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 use std::{thread, time};
 
@@ -26,6 +26,8 @@ pub(super) struct Shared {
     files: TlsFiles,
     clock: Arc<dyn TimeProvider>,
     started: time::Instant,
+    /// The address that peers dial, once the transport is bound.
+    advertised: OnceLock<IpAddr>,
     /// Incremented after the credentials change, so that sessions notice without a lock.
     version: AtomicU64,
     /// Never held during file I/O, because the event loop takes it.
@@ -62,6 +64,7 @@ impl Shared {
             files: files.clone(),
             clock,
             started: time::Instant::now(),
+            advertised: OnceLock::new(),
             version: AtomicU64::new(0),
             state: Mutex::new(State {
                 credentials: Arc::new(credentials),
@@ -105,6 +108,20 @@ impl Shared {
         status
     }
 
+    pub(super) fn set_advertised(&self, ip: IpAddr) -> Result<(), TlsError> {
+        let _guard = self.reloading.lock();
+        let ip = *self.advertised.get_or_init(|| ip);
+        self.credentials().check_address(&self.files, ip)
+    }
+
+    fn load(&self, snapshot: &Snapshot) -> Result<Credentials, TlsError> {
+        let credentials = Credentials::new(&self.files, snapshot, &self.clock)?;
+        if let Some(ip) = self.advertised.get() {
+            credentials.check_address(&self.files, *ip)?;
+        }
+        Ok(credentials)
+    }
+
     pub(super) fn reload(&self) -> Result<bool, TlsError> {
         let _guard = self.reloading.lock();
         self.apply(Snapshot::read(&self.files))
@@ -128,7 +145,7 @@ impl Shared {
     fn apply(&self, snapshot: Result<Snapshot, TlsError>) -> Result<bool, TlsError> {
         let in_use = self.credentials().fingerprint;
         let loaded = snapshot.and_then(|snapshot| {
-            let load = || Credentials::new(&self.files, &snapshot, &self.clock);
+            let load = || self.load(&snapshot);
             (snapshot.fingerprint() != in_use).then(load).transpose()
         });
         let now = Instant::from_origin(self.started.elapsed());

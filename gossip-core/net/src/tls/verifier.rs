@@ -52,6 +52,16 @@ impl Verifier {
         name.unwrap_or_else(|| ip.to_canonical().into())
     }
 
+    /// Verifies the name of a chain as a peer that dials `ip` does.
+    pub(super) fn verify_dialled(
+        &self,
+        ip: IpAddr,
+        chain: &[CertificateDer<'_>],
+    ) -> Result<(), Error> {
+        let leaf = chain.first().ok_or(Error::NoCertificatesPresented)?;
+        verify_server_name(&ParsedCertificate::try_from(leaf)?, &self.server_name(ip))
+    }
+
     /// Verifies a chain and the cluster-wide name. Returns the last second at which it is valid.
     pub(super) fn valid_until(
         &self,
