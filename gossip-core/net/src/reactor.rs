@@ -10,6 +10,7 @@
 
 use std::fmt::Debug;
 use std::io::{self, ErrorKind};
+use std::mem::MaybeUninit;
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::task::{Context, Poll};
 
@@ -97,7 +98,7 @@ pub fn start_connect(socket: &Socket, to: SocketAddr) -> io::Result<()> {
     }
 }
 
-/// The outcome of [`start_connect`] on a socket that has become writable.
+/// The outcome of [`start_connect`] on a nonblocking socket, which need not be writable yet.
 ///
 /// # Errors
 /// `WouldBlock` if the attempt is still under way, or else the reason why it has failed.
@@ -105,8 +106,37 @@ pub fn connect_result(socket: SockRef<'_>) -> io::Result<()> {
     if let Some(error) = socket.take_error()? {
         return Err(error);
     }
-    match socket.peer_addr() {
+    let peek = || socket.peek(&mut [MaybeUninit::uninit()]);
+    connect_state(socket.peer_addr().map(drop), peek)
+}
+
+/// Winsock reports the peer's address while it is still connecting, and fails only the I/O.
+fn connect_state(peer: io::Result<()>, peek: impl FnOnce() -> io::Result<usize>) -> io::Result<()> {
+    match peer.and_then(|()| peek()) {
         Err(error) if error.kind() == ErrorKind::NotConnected => Err(ErrorKind::WouldBlock.into()),
+        Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(()),
         result => result.map(drop),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ErrorKind::{ConnectionReset, NotConnected, WouldBlock};
+
+    use super::*;
+
+    #[test]
+    fn a_peer_address_alone_does_not_prove_a_connection() {
+        for (peer, peek, expected) in [
+            // Connecting, on Windows and on Linux.
+            (Ok(()), Err(NotConnected), Err(WouldBlock)),
+            (Err(NotConnected), Err(WouldBlock), Err(WouldBlock)),
+            (Ok(()), Err(WouldBlock), Ok(())),
+            (Ok(()), Ok(1), Ok(())),
+            (Ok(()), Err(ConnectionReset), Err(ConnectionReset)),
+        ] {
+            let state = connect_state(peer.map_err(Into::into), || peek.map_err(Into::into));
+            assert_eq!(state.map_err(|e| e.kind()), expected, "{peer:?} {peek:?}");
+        }
     }
 }

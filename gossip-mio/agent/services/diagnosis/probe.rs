@@ -149,15 +149,14 @@ impl Probe {
         let Some(socket) = self.socket.take() else {
             return Ok(None);
         };
-        match socket.take_error()? {
-            // Only a connection that was accepted can be reset.
-            Some(error) if error.kind() == ErrorKind::ConnectionReset => Ok(Some(Port::Open)),
-            Some(error) => Err(error),
-            None if socket.peer_addr().is_ok() => Ok(Some(Port::Open)),
-            None => {
+        match gossip_net::reactor::connect_result((&socket).into()) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {
                 self.socket = Some(socket);
                 Ok(None)
             }
+            // Only a connection that was accepted can be reset.
+            Err(error) if error.kind() != ErrorKind::ConnectionReset => Err(error),
+            _ => Ok(Some(Port::Open)),
         }
     }
 }
