@@ -189,7 +189,7 @@ fn the_page_shows_no_status_until_it_has_data() {
     let browser = &mut Browser::open("about:blank");
     // The request for the members stays pending until the test rejects it.
     let source = "const real = fetch; window.fetch = (path, options) => \
-                  path === '/v1/members' && !window.released \
+                  path === './v1/members' && !window.released \
                   ? new Promise((_, reject) => { window.reject = reject }) : real(path, options)";
     browser.order("Page.enable", json!({}));
     let script = json!({ "source": source });
@@ -234,4 +234,32 @@ fn the_page_shows_no_data_without_the_token() {
     shows(browser, "map", "magenta");
     assert_eq!(is_visible(browser, "ask"), false);
     assert_eq!(is_visible(browser, "error"), false);
+}
+
+#[test]
+#[ignore = "requires chromium"]
+fn the_page_shows_the_version_the_encryption_ttls_and_binary_values() {
+    let (a, address) = readable("a", &[]);
+    a.json(&["put", "lease=v", "--ttl", "210m"]);
+    let record = br#"{"key":"raw","value":{"hex":"ff00"}}"#;
+    assert!(a.piped(&["import", "-"], record).status.success());
+    let browser = &mut open(address);
+    let summary = format!(
+        "Version {} · Not encrypted",
+        a.json(&["status"])["version"].as_str().unwrap()
+    );
+    shows(browser, "summary", &summary);
+    shows(browser, "ttls", "TTL");
+    shows(browser, "map", "leasev3h");
+    shows(browser, "map", "raw(binary) ff00");
+}
+
+#[test]
+#[ignore = "requires chromium"]
+fn the_page_sends_its_requests_under_its_own_path_prefix() {
+    let (_a, address) = readable("a", &[]);
+    let browser = &mut open(address);
+    shows(browser, "members", "this");
+    browser.evaluate("history.pushState(null, '', '/proxy/')");
+    browser.wait_for("performance.getEntries().some(one => one.name.endsWith('/proxy/v1/status'))");
 }
