@@ -1,5 +1,6 @@
 //! Buffered reads and writes on an accepted connection, with their timeouts.
 
+use std::cell::Cell;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::Shutdown;
 use std::time::{Duration, Instant};
@@ -28,6 +29,8 @@ pub(crate) struct Connection {
     end: usize,
     /// The socket's current timeout. Setting it only when it changes saves a system call.
     read_timeout: Duration,
+    /// Whether `probe` has sent its byte.
+    has_probed: Cell<bool>,
 }
 
 impl Connection {
@@ -38,6 +41,7 @@ impl Connection {
             start: 0,
             end: 0,
             read_timeout: Duration::ZERO,
+            has_probed: Cell::new(false),
         }
     }
 
@@ -151,14 +155,27 @@ impl Connection {
         }
     }
 
-    /// Whether the client has closed the connection. Discards input.
+    /// Whether the client of a stream of JSON lines has closed the connection. One that has only
+    /// stopped sending may still read (RFC 9112, section 9.6). Discards input.
     pub(crate) fn is_disconnected(&self) -> bool {
         let mut socket = self.slot.socket();
         let read = socket
             .set_nonblocking(true)
             .and_then(|()| socket.read(&mut [0; 512]));
-        let restored = socket.set_nonblocking(false);
-        matches!(read, Ok(0)) || restored.is_err()
+        let is_closed = matches!(read, Ok(0)) && self.probe().is_err_and(|e| !is_timeout(&e));
+        socket.set_nonblocking(false).is_err() || is_closed
+    }
+
+    /// Fails once the client is known to read no more.
+    fn probe(&self) -> io::Result<()> {
+        let socket = self.slot.socket();
+        // TCP reveals a full close only by answering data with a reset. JSON ignores the space.
+        // Keepalive detects a client that closes later.
+        if !self.has_probed.get() && socket.local_addr()?.as_socket().is_some() {
+            self.write(b" ")?;
+            self.has_probed.set(true);
+        }
+        socket.send(&[]).map(drop)
     }
 }
 

@@ -36,7 +36,10 @@ const MALFORMED_REQUEST_DELAY: Duration = Duration::from_millis(250);
 /// The interval at which an event stream checks for a disconnect.
 const DISCONNECT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-const JSON_LINES_HEADERS: &str = "application/x-ndjson\r\nX-Content-Type-Options: nosniff";
+/// By default, nginx holds a response back until its buffer is full.
+const JSON_LINES_HEADERS: &str = "application/x-ndjson\r\n\
+    X-Content-Type-Options: nosniff\r\n\
+    X-Accel-Buffering: no";
 
 const METRICS_HEADERS: &str = "text/plain; version=0.0.4; charset=utf-8";
 

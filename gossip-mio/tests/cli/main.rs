@@ -23,6 +23,8 @@ mod diagnosis;
 #[cfg(unix)]
 mod discovery;
 #[cfg(unix)]
+mod event_stream;
+#[cfg(unix)]
 mod files;
 #[cfg(unix)]
 mod hand_over;
