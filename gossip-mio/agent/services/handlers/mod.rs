@@ -3,6 +3,7 @@
 //! The event thread only matches events against the rules and queues them. Each rule has its own
 //! queue, worker thread and output pipe, so a program that hangs delays only its own rule.
 
+mod children;
 mod output;
 mod process;
 mod queue;
@@ -118,6 +119,7 @@ pub(crate) struct Handlers {
 
 impl Handlers {
     pub(crate) fn new(rules: &[Rule], socket: Option<PathBuf>) -> Self {
+        children::start_reaper();
         let handlers = Self {
             socket,
             ..Self::default()

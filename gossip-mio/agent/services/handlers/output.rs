@@ -59,7 +59,7 @@ impl OutputLog {
         let mut cat = Command::new("cat");
         cat.stdin(pipe.reader).stdout(io::stderr());
         // Nothing more can be done on a system without `cat`.
-        let _ = cat.stderr(Stdio::null()).process_group(0).spawn();
+        let _ = super::children::spawn(cat.stderr(Stdio::null()).process_group(0));
     }
 
     fn open(&self, label: String) -> io::Result<Arc<PipeWriter>> {

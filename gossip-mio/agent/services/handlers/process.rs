@@ -9,8 +9,8 @@ use std::{env, thread};
 
 use gossip_mio::gossip_core::MAX_VALUE;
 use rustix::io::ioctl_fionbio;
-use rustix::process::{Pid, Signal, kill_process_group};
 
+use super::children;
 use crate::base::answer::{AnswerError, ErrorKind};
 use crate::settings::rule::Rule;
 
@@ -75,11 +75,7 @@ impl Invocation<'_> {
             Ok((_, answer)) if AnswerError::decode(&answer).is_some() => Err(Failed::Reserved),
             Ok((_, answer)) => Ok(answer),
             Err(failed) => {
-                // The child has not been reaped, so its id cannot have been reused.
-                let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
-                // It may have moved to another group.
-                let _ = child.kill();
-                let _ = child.wait();
+                children::kill(child);
                 Err(failed)
             }
         }
@@ -102,7 +98,7 @@ impl Invocation<'_> {
         }
         command.envs(self.variables.iter().cloned());
         command.envs(self.socket.map(|path| ("GOSSIP_SOCKET", path)));
-        command.spawn()
+        children::spawn(&mut command)
     }
 
     /// Feeds the input and collects the answer until the program exits. Neither blocks, because the
@@ -134,7 +130,7 @@ impl Invocation<'_> {
                 stdin = None;
             }
             // Checked before the read, so that the last read sees everything the program wrote.
-            let status = child.try_wait()?;
+            let status = children::try_wait(child)?;
             if let Some(pipe) = &mut stdout {
                 read_available(pipe, &mut answer);
             }
