@@ -1,6 +1,12 @@
 # Three agents that discover each other through their pods' DNS names:
-#   kubectl apply -f kubernetes.yaml
+#   kubectl create configmap gossip --from-literal=cluster=NAME
+#   kubectl apply --server-side --force-conflicts -f kubernetes.yaml
 #   kubectl exec gossip-0 -- /gossip members
+#
+# Give each cluster its own NAME, or two can merge when a pod address is reused. If yours already
+# runs without a name, leave NAME empty: pods with a new name start with an empty map.
+#
+# A client-side apply merges ports by number alone, so an update can drop those of 7946.
 ---
 apiVersion: v1
 kind: Service
@@ -63,7 +69,8 @@ spec:
           args:
             - agent
             - --name=$(POD_NAME)
-            # For IPv6 pods: --bind=[$(POD_IP)]:7946
+            - --cluster=$(CLUSTER_NAME)
+            # For IPv6 pods: --bind=[$(POD_IP)]:7946 and, below, --http=[::]:7980
             - --bind=$(POD_IP):7946
             # Only the first listed seed is ready on its own. The others need a peer.
             - --seed=gossip-0.gossip:7946
@@ -76,6 +83,12 @@ spec:
             - --http-public
             - --json
           env:
+            # No default is safe, so a pod waits until the ConfigMap exists.
+            - name: CLUSTER_NAME
+              valueFrom:
+                configMapKeyRef:
+                  name: gossip
+                  key: cluster
             - name: POD_NAME
               valueFrom:
                 fieldRef:

@@ -16,6 +16,8 @@ mod cluster;
 #[cfg(unix)]
 mod commands;
 mod config;
+#[cfg(target_os = "linux")]
+mod container;
 #[cfg(unix)]
 mod control;
 #[cfg(unix)]

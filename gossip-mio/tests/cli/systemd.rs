@@ -64,6 +64,8 @@ fn the_unit_is_valid_with_and_without_its_optional_settings() {
     let path = folder.path().join("gossip.service");
     let unit = UNIT.replace("/usr/local/bin/gossip", GOSSIP);
     let full = unit.replace("\n#LoadCredential=", "\nLoadCredential=");
+    let full = full.replace("\n#SupplementaryGroups=", "\nSupplementaryGroups=");
+    assert!(full.contains("\nSupplementaryGroups=gossip-tls\n"));
     for unit in [unit, full.replace("\n#Group=", "\nGroup=")] {
         fs::write(&path, unit).unwrap();
         analyze(&["verify", path.to_str().unwrap()]);

@@ -60,6 +60,7 @@ impl StatefulSet {
         };
         let flags = arguments.filter(is_kept).collect::<Vec<_>>().join(" ");
         let flags = flags.replace("$(POD_NAME)", &name);
+        let flags = flags.replace("$(CLUSTER_NAME)", "pods");
         let flags = flags.replace("$(POD_IP)", ADDRESSES[container]);
         Agent::start(&self.hosts[container], &name, &flags)
     }
