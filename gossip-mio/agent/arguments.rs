@@ -30,8 +30,9 @@ enum Equivalent {
 
 use Equivalent::{Different, Renamed};
 
+/// Serf's commands, and common guesses for which the most similar name would mislead.
 #[rustfmt::skip]
-const SERF_COMMANDS: [(&str, Equivalent); 7] = [
+const OTHER_COMMANDS: [(&str, Equivalent); 11] = [
     ("info", Renamed("status")),
     ("monitor", Renamed("events")),
     ("reachability", Renamed("reach")),
@@ -39,6 +40,10 @@ const SERF_COMMANDS: [(&str, Equivalent); 7] = [
     ("event", Different("use gossip broadcast TOPIC TEXT to send one, or gossip events to follow them")),
     ("force-leave", Different("use gossip forget NAME, with --expel if the member is running")),
     ("tags", Different("use gossip set KEY=VALUE or gossip unset KEY")),
+    ("backup", Different("use gossip export, or gossip store export for a stopped agent")),
+    ("snapshot", Different("use gossip export and gossip import")),
+    ("restore", Different("use gossip import FILE")),
+    ("send", Different("use gossip broadcast TOPIC TEXT, or gossip query TOPIC TEXT --name NAME for one member")),
 ];
 
 /// Serf's options, by the subcommand that they are given to. The first match applies, and an empty
@@ -134,7 +139,7 @@ fn leading_option_length(word: &str) -> Option<usize> {
 
 /// Translates the name of a Serf command, and returns any other word unchanged.
 fn command_name(word: &str) -> Result<&str, String> {
-    match SERF_COMMANDS.iter().find(|(name, _)| *name == word) {
+    match OTHER_COMMANDS.iter().find(|(name, _)| *name == word) {
         Some((_, Renamed(ours))) => Ok(ours),
         Some((_, Different(remedy))) => Err(format!("unknown command {word}: {remedy}")),
         None => Ok(word),

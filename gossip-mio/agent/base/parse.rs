@@ -299,7 +299,7 @@ impl Need {
     /// The required number of answers, given that `all` members were queried.
     pub(crate) fn of(self, all: usize) -> usize {
         match self {
-            Self::All => all,
+            Self::All => all.max(1),
             Self::Majority => all / 2 + 1,
             Self::Number(number) => number,
         }

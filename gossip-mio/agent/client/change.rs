@@ -23,7 +23,7 @@ const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Set attributes of the agent atomically
 #[derive(Args, Debug)]
 pub(crate) struct Set {
-    /// One or more KEY=VALUE, or KEY VALUE if the value contains no =
+    /// One or more KEY=VALUE, or KEY VALUE
     #[arg(
         required = true,
         value_name = "KEY=VALUE",
@@ -49,7 +49,7 @@ pub(crate) struct Unset {
 /// Send a message to all members
 #[derive(Args, Debug)]
 pub(crate) struct Broadcast {
-    /// The topic and the payload, as TOPIC=TEXT, or as TOPIC TEXT if the text contains no =
+    /// The topic and the payload, as TOPIC=TEXT or TOPIC TEXT
     #[arg(
         required = true,
         value_name = "TOPIC=TEXT",
@@ -125,13 +125,7 @@ fn pairs(words: &[String], label: &str) -> Result<Vec<(Key, Bytes)>, Failure> {
         parse::attribute(text).map_err(invalid)
     };
     match words {
-        [key, value] if !key.contains('=') && !value.contains('=') => {
-            Ok(vec![pair(&format!("{key}={value}"))?])
-        }
-        [key, _] if !key.contains('=') => Err(Failure::Usage(format!(
-            "{} has no value, or its value contains '=': use {label}",
-            parse::shorten(key)
-        ))),
+        [key, value] if !key.contains('=') => Ok(vec![pair(&format!("{key}={value}"))?]),
         _ => words.iter().map(pair).collect(),
     }
 }

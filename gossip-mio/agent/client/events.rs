@@ -1,8 +1,9 @@
 //! `gossip events`.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use clap::Args;
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, Command, FromArgMatches};
 use serde_json::Value;
 
 use super::link::{encoded, next};
@@ -10,6 +11,7 @@ use super::print::text;
 use crate::base::failure::Failure;
 use crate::base::parse;
 use crate::client::options::ClientOptions;
+use crate::http::message;
 use crate::output::printable::padded;
 use crate::output::report::Tone;
 
@@ -35,9 +37,39 @@ pub(super) struct Span {
     #[arg(long, value_name = "TIME", value_parser = parse::duration)]
     since: Option<Duration>,
 
-    /// Exit after this many events
+    /// Exit after this many events, or with 4 if --timeout is given and passes first
     #[arg(long, value_name = "N")]
     count: Option<usize>,
+
+    #[command(flatten)]
+    timeout: ExplicitTimeout,
+}
+
+/// The client's `--timeout`, unless that is only the default.
+#[derive(Debug)]
+struct ExplicitTimeout(Option<Duration>);
+
+impl FromArgMatches for ExplicitTimeout {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let is_given = matches.value_source("timeout") == Some(ValueSource::CommandLine);
+        Ok(Self(
+            matches.get_one("timeout").copied().filter(|_| is_given),
+        ))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|new| *self = new)
+    }
+}
+
+impl Args for ExplicitTimeout {
+    fn augment_args(command: Command) -> Command {
+        command
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        command
+    }
 }
 
 impl Events {
@@ -62,8 +94,21 @@ pub(super) fn follow(
     let mut events = link.listen(&target)?;
     let mut report = client.report();
     let mut left = span.count.unwrap_or(usize::MAX);
+    let (begun, timeout) = (Instant::now(), span.count.and(span.timeout.0));
+    let timed_out = || Failure::Unmet("too few events arrived: raise or omit --timeout".to_owned());
     while left > 0 {
-        let event = next(&mut events).map_err(|e| link.broken(&e))?;
+        if let Some(timeout) = timeout {
+            let remaining = timeout.saturating_sub(begun.elapsed());
+            if remaining.is_zero() {
+                return Err(timed_out());
+            }
+            let socket = events.get_ref().get_ref().1;
+            (socket.set_read_timeout(Some(remaining))).map_err(|e| link.broken(&e))?;
+        }
+        let event = next(&mut events).map_err(|e| match message::is_timeout(&e) {
+            true => timed_out(),
+            false => link.broken(&e),
+        })?;
         let Some(event) = event else {
             return Err(Failure::NoAgent(
                 "the agent has stopped: start it again".to_owned(),

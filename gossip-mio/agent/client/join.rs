@@ -11,7 +11,7 @@ use super::print::{items, part, text};
 use crate::base::failure::Failure;
 use crate::client::options::ClientOptions;
 use crate::http::message::HTTP_TIMEOUT;
-use crate::output::report::Tone;
+use crate::output::report::{Tone, print_diagnostic};
 
 /// How long `gossip join` waits to learn whether the seeds answer, unless `--wait` is given. The
 /// agent's test of whether a seed's port is closed ends sooner.
@@ -68,6 +68,13 @@ impl Join {
             for one in outcomes(&answer) {
                 report.text(&line(one))?;
             }
+        }
+        if !self.wait
+            && !has(&answer, "joined")
+            && (has(&answer, "silent") || has(&answer, "pending"))
+        {
+            let sentence = "no seed has answered, and the agent keeps trying: use --wait to make this an error";
+            print_diagnostic("warning", sentence);
         }
         match answer.get("outcomes") {
             _ if !self.wait || has(&answer, "joined") => Ok(()),

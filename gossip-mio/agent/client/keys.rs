@@ -142,10 +142,15 @@ impl Keys {
 
 impl List {
     fn run(&self) -> Result<(), Failure> {
-        let found = all(&self.client.link()?)?;
+        let link = self.client.link()?;
+        let found = all(&link)?;
         let mut report = self.client.report();
         if self.client.is_json() {
             report.text(&found.to_string())?;
+        } else if items(part(&found, "keys")).is_empty()
+            && part(&link.get("/v1/status")?, "tls").is_object()
+        {
+            report.text("no member has a shared key: this agent encrypts with TLS")?;
         } else {
             show(&mut report, &found)?;
         }

@@ -12,7 +12,7 @@ use super::print::{age, items, part, print, screen, text};
 use crate::base::failure::Failure;
 use crate::client::options::ClientOptions;
 use crate::output::printable::{escaped, width};
-use crate::output::report::print_stderr;
+use crate::output::report::{print_diagnostic, print_stderr};
 use crate::output::table::{Cell, amount, head, span, tail};
 
 /// The width of the columns of `ls` other than the key and the value.
@@ -123,6 +123,10 @@ impl Ls {
         mut visit: impl FnMut(&Value) -> io::Result<()>,
     ) -> Result<(), Failure> {
         let (link, prefix) = (self.client.link()?, encoded(&self.prefix));
+        if part(&link.get("/v1/status")?, "map_synced") == false {
+            let sentence = "this agent has not synced the map, so keys may be missing";
+            print_diagnostic("warning", sentence);
+        }
         let mut after = String::new();
         loop {
             let page = link.get(&format!(

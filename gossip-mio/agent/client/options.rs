@@ -24,7 +24,7 @@ pub(crate) struct AgentSelector {
     #[arg(long, value_name = "PATH", conflicts_with = "agent", help_heading = CONNECTION_HEADING)]
     pub(super) socket: Option<PathBuf>,
 
-    /// The maximum time to wait for a response or a condition. It does not end a stream
+    /// The maximum time to wait for a response or a condition. It ends a stream only with --count
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse::duration, help_heading = CONNECTION_HEADING)]
     pub(super) timeout: Duration,
 }

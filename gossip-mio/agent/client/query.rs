@@ -45,7 +45,7 @@ pub(crate) struct Query {
     #[arg(long = "name", value_name = "NAME", value_parser = Name::new, conflicts_with_all = ["showing", "role"])]
     names: Vec<Name>,
 
-    /// Exit with 4 unless this many answer: all, majority or a number
+    /// Exit with 4 unless this many answer: all, majority or a number. all needs at least one
     #[arg(long, value_name = "N", value_parser = parse::need)]
     need: Option<parse::Need>,
 
@@ -78,7 +78,7 @@ impl Query {
         let begun = Instant::now();
         let mut stream = link.follow(&query)?;
         let (mut answers, mut last) = (Vec::new(), Value::Null);
-        let mut failed = 0;
+        let (mut failed, mut empty) = (0, 0);
         while let Some(event) = next(&mut stream).map_err(|e| link.broken(&e))? {
             if self.client.is_json() {
                 self.client.report().text(&event.to_string())?;
@@ -86,6 +86,7 @@ impl Query {
             if part(&event, "event") == "answer" {
                 let took = format!("{} ms", begun.elapsed().as_millis());
                 failed += usize::from(event.get("error").is_some());
+                empty += usize::from(event.get("error").is_none() && part(&event, "payload") == "");
                 answers.push(vec![
                     text(&event, "name").into(),
                     took.into(),
@@ -107,7 +108,16 @@ impl Query {
             print_diagnostic("warning", warning);
         }
         let need = self.need.map_or(0, |need| need.of(all));
+        if need > 0 && empty > 0 {
+            let warning = format!(
+                "{empty} of {all} answers are empty, and count for --need: a member without a handler for this query answers that way too"
+            );
+            print_diagnostic("warning", &warning);
+        }
         match answers.len() - failed {
+            _ if all == 0 && need > 0 => Err(Failure::Unmet(
+                "the query reached no other member: check gossip members".to_owned(),
+            )),
             answered if answered < need => Err(Failure::Unmet(format!(
                 "{answered} of {all} answered, but {need} are needed"
             ))),

@@ -61,7 +61,6 @@ fn serf_spellings_and_leading_options_work() {
     printed(&a, &["broadcast", "deploy", "v2"]);
     for (arguments, words) in [
         (&["get", "foo", "bar"][..], "unexpected argument \"bar\""),
-        (&["set", "role", "zone=1"], "\"role\" has no value"),
         (&["set", "role"], "missing '=': use key=value"),
         (&["broadcast", "a=1", "b=2"], "one topic"),
         (&["members", "-stauts=up"], "did you mean --status?"),

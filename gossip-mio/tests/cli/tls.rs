@@ -103,6 +103,14 @@ fn replicate(writer: &Agent, reader: &Agent, value: &str) {
 }
 
 #[test]
+fn the_key_list_does_not_advise_encryption_under_tls() {
+    let ca = ca("ca");
+    let files = Files::new(&[&ca], &ca);
+    let a = files.start("500ms", "a", &[]);
+    assert!(printed(&a, &["keys", "list"]).contains("encrypts with TLS"));
+}
+
+#[test]
 fn a_ca_rotation_marks_nobody_down() {
     let (old, new) = (ca("old"), ca("new"));
     let files = [(); 2].map(|()| Files::new(&[&old], &old));
