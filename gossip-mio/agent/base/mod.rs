@@ -7,6 +7,8 @@ pub(crate) mod failure;
 pub(crate) mod parse;
 #[cfg(unix)]
 pub(crate) mod protocol;
+#[cfg(unix)]
+pub(crate) mod record_set;
 pub(crate) mod records;
 pub(crate) mod stream;
 pub(crate) mod text;

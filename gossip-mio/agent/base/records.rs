@@ -1,11 +1,11 @@
 //! The JSON Lines format of `gossip export` and `gossip import`.
 
-use std::collections::HashMap;
 use std::fmt::{self, Display, Formatter};
 use std::io::{BufRead, Read};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use gossip_mio::gossip_core::{Key, Policy, Value};
+use gossip_mio::gossip_core::map::Reading;
+use gossip_mio::gossip_core::{Key, Node, Policy, UnixTime, Value};
 use serde::{Deserialize, Serialize};
 
 use super::stream::Utf8Reader;
@@ -52,8 +52,53 @@ pub(crate) struct RecordLine {
     pub(crate) incomplete: bool,
 }
 
+/// When a value expires, in Unix milliseconds.
+pub(crate) fn expires_ms(reading: &Reading<'_>) -> Option<u64> {
+    reading.expires_at.map(UnixTime::as_millis)
+}
+
+pub(crate) fn now_ms() -> u64 {
+    UnixTime::from(SystemTime::now()).as_millis()
+}
+
+/// The lines of a key: its newest value or its total, then each older sibling that differs.
+pub(crate) fn export_lines(
+    node: &Node,
+    key: &str,
+    newest: &Reading<'_>,
+) -> Option<Vec<RecordLine>> {
+    let key = Key::new(key).ok()?;
+    let line = |reading: &Reading<'_>| RecordLine {
+        key: Some(key.clone()),
+        value: Some(reading.to_value()),
+        policy: Some(reading.policy).filter(|policy| *policy != Policy::default()),
+        expires_ms: expires_ms(reading),
+        ..RecordLine::default()
+    };
+    let mut first = line(newest);
+    // A "007" that an earlier release has put also reads as a counter, but keeps its spelling.
+    let total = newest.total;
+    if total.is_some_and(|total| newest.to_value().as_bytes() == total.to_string().as_bytes()) {
+        (first.counter, first.value, first.policy) = (total, None, None);
+    }
+    let mut older = Vec::new();
+    for other in node.siblings(&key) {
+        if total.is_some() || other.value == newest.value {
+            // The key lasts as long as any of the writes that this line stands for.
+            let both = first.expires_ms.zip(expires_ms(&other));
+            first.expires_ms = both.map(|(one, another)| one.max(another));
+        } else {
+            older.push(RecordLine {
+                sibling: true,
+                ..line(&other)
+            });
+        }
+    }
+    Some([first].into_iter().chain(older).collect())
+}
+
 /// When an imported value expires.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Expiry {
     Never,
     /// At this time, in Unix milliseconds.
@@ -62,8 +107,22 @@ pub(crate) enum Expiry {
     After(Duration),
 }
 
+impl Expiry {
+    pub(crate) fn remaining(self) -> Option<Duration> {
+        match self {
+            Self::Never => None,
+            Self::At(at) => Some(Duration::from_millis(at.saturating_sub(now_ms()))),
+            Self::After(ttl) => Some(ttl),
+        }
+    }
+
+    pub(crate) fn has_passed(self) -> bool {
+        self.remaining().is_some_and(|ttl| ttl.is_zero())
+    }
+}
+
 /// A valid line of an import. A counter is its total in decimal, with [`Policy::Merge`].
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Record {
     pub(crate) line: usize,
     pub(crate) key: Key,
@@ -95,8 +154,6 @@ pub(crate) struct RecordReader<R> {
     buffer: Vec<u8>,
     line: usize,
     bytes: usize,
-    /// The line of each key so far.
-    seen: HashMap<Box<str>, usize>,
 }
 
 impl<R: BufRead> RecordReader<R> {
@@ -106,12 +163,11 @@ impl<R: BufRead> RecordReader<R> {
             buffer: Vec::new(),
             line: 0,
             bytes: 0,
-            seen: HashMap::new(),
         }
     }
 
-    /// The next record, or `None` at the end. Passes each line that it reads to `copy`.
-    pub(crate) fn read(&mut self, mut copy: impl FnMut(&[u8])) -> Result<Option<Record>, BadLine> {
+    /// The next record, or `None` at the end.
+    pub(crate) fn read(&mut self) -> Result<Option<Record>, BadLine> {
         loop {
             self.line += 1;
             let line = self.line;
@@ -119,16 +175,13 @@ impl<R: BufRead> RecordReader<R> {
             if !self.fill().map_err(bad)? {
                 return Ok(None);
             }
-            copy(&self.buffer);
             // Concatenated files have a byte order mark on later lines too.
             let text = self.buffer.strip_prefix(UTF8_BOM).unwrap_or(&self.buffer);
             if is_blank_or_comment(text) {
                 continue;
             }
             let record = parse(text).and_then(|form| form.record(line));
-            let record = record.map_err(bad)?;
-            self.check_unique(&record).map_err(bad)?;
-            return Ok(Some(record));
+            return record.map(Some).map_err(bad);
         }
     }
 
@@ -141,29 +194,13 @@ impl<R: BufRead> RecordReader<R> {
         let length = length.map_err(|e| format!("cannot read the input: {e}"))?;
         self.bytes += length;
         if length > MAX_RECORD_BYTES {
-            return Err("the line is longer than 8 MiB: write one JSON object per line".into());
+            let problem = "the line is longer than 8 MiB: write one JSON object per line";
+            return Err(other_format(&self.buffer).unwrap_or(problem).into());
         }
         if self.bytes > MAX_IMPORT_BYTES {
             return Err("the input is larger than 1 GiB: split it into several imports".into());
         }
         Ok(length > 0)
-    }
-
-    fn check_unique(&mut self, record: &Record) -> Result<(), String> {
-        match (self.seen.get(record.key.as_str()), record.is_sibling) {
-            (Some(first), false) => Err(format!(
-                "the key is already on line {first}: remove one of the two lines"
-            )),
-            (None, true) => Err(
-                "this sibling has no earlier line with its key: remove the field sibling to import it"
-                    .into(),
-            ),
-            (Some(_), true) => Ok(()),
-            (None, false) => {
-                self.seen.insert(record.key.as_str().into(), record.line);
-                Ok(())
-            }
-        }
     }
 }
 
@@ -178,9 +215,33 @@ fn is_comment(line: &[u8]) -> bool {
     line.starts_with(b"#") || line.starts_with(b"//")
 }
 
+/// Recognises the first line of a common format, and says how to convert it.
+fn other_format(line: &[u8]) -> Option<&'static str> {
+    Some(match line.trim_ascii() {
+        b"[" | [b'[', b'{' | b']' | b' ', ..] => {
+            "the line starts an array, not a JSON object: convert an array of records with jq -c '.[]', \
+             or consul kv export with jq -c '.[] | {key, value: (.value | @base64d)}'; \
+             instead of gossip ls --json, use gossip export"
+        }
+        b"{" => {
+            "the JSON is pretty-printed: put each object on one line with jq -c '.'; \
+             instead of gossip store dump, use gossip store export"
+        }
+        line if line.starts_with(br#"{"header":"#) => {
+            "the input looks like the output of etcdctl: convert it with \
+             jq -c '.kvs[] | {key: (.key | @base64d), value: (.value // \"\" | @base64d)}'"
+        }
+        b"redb\x1A" => "the input is a store: convert it with gossip store export",
+        _ => return None,
+    })
+}
+
 fn parse(bytes: &[u8]) -> Result<RecordLine, String> {
     if bytes.starts_with(&[0x1f, 0x8b]) {
         return Err("the input is compressed: pipe it through gunzip".into());
+    }
+    if let Some(sentence) = other_format(bytes) {
+        return Err(sentence.to_owned());
     }
     let text = std::str::from_utf8(bytes);
     let text = text.map_err(|_| "the line is not valid UTF-8: save the file as UTF-8")?;
@@ -207,6 +268,10 @@ fn parse(bytes: &[u8]) -> Result<RecordLine, String> {
             false => c.to_string(),
         };
         let message: String = quoted.map(escape).collect();
+        if let Some(found) = message.strip_suffix(", expected i64") {
+            let found = found.replace(": ", ", ");
+            return format!("the counter has an {found}: use a 64-bit integer without quotes");
+        }
         match message.starts_with("the ") {
             // The errors of keys and values come with a remedy.
             true => message,
@@ -216,6 +281,27 @@ fn parse(bytes: &[u8]) -> Result<RecordLine, String> {
             ),
         }
     })
+}
+
+impl From<Record> for RecordLine {
+    fn from(record: Record) -> Self {
+        let is_value = record.counter.is_none();
+        let (expires_ms, ttl_s) = match record.expiry {
+            Expiry::Never => (None, None),
+            Expiry::At(at) => (Some(at), None),
+            Expiry::After(ttl) => (None, Some(ttl.as_secs_f64())),
+        };
+        Self {
+            key: Some(record.key),
+            value: is_value.then_some(record.value),
+            counter: record.counter,
+            policy: Some(record.policy).filter(|policy| is_value && *policy != Policy::default()),
+            expires_ms,
+            ttl_s,
+            sibling: record.is_sibling,
+            incomplete: false,
+        }
+    }
 }
 
 impl RecordLine {

@@ -3,7 +3,7 @@
 //! `GET` requests for JSON share a connection. Any other request opens its own, because it could not
 //! be repeated safely if the agent had just closed an idle connection.
 
-use std::io::{self, BufRead, BufReader, Cursor, Read};
+use std::io::{self, BufRead, BufReader, Cursor, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -90,7 +90,7 @@ impl Link {
 
     fn fetch_on(&self, mut stream: UnixStream, target: &str) -> io::Result<(u16, Value)> {
         let route = ("GET", target);
-        let sent = message::ask(&mut stream, route, &[], Persistence::KeepAlive, &mut |_| {});
+        let sent = message::ask(&mut stream, route, &[], Persistence::KeepAlive);
         let head = response_to(sent, &mut stream)?;
         let length = head.length.and_then(|length| u64::try_from(length).ok());
         let body = Cursor::new(head.body).chain(&stream);
@@ -120,7 +120,7 @@ impl Link {
 
     /// Sends a `GET` request and returns the whole body.
     pub(crate) fn bytes(&self, target: &str) -> Result<Vec<u8>, Failure> {
-        let (length, mut stream) = self.request(("GET", target), &[], &mut |_| {})?;
+        let (length, mut stream) = self.request(whole("GET", target, &[]))?;
         let mut bytes = Vec::new();
         let read = stream.read_to_end(&mut bytes);
         match Some(read.map_err(|e| self.broken(&e))?) == length {
@@ -134,14 +134,15 @@ impl Link {
         self.ask("GET", target, &[])
     }
 
-    /// Sends a `POST` request, and reports the number of bytes sent so far.
+    /// Sends a `POST` request whose body is not held in memory.
     pub(crate) fn upload(
         &self,
         target: &str,
-        body: &[u8],
-        on_sent: &mut dyn FnMut(usize),
+        write_body: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     ) -> Result<Stream, Failure> {
-        Ok(self.request(("POST", target), body, on_sent)?.1)
+        Ok(self
+            .request(|to| message::post_chunked(to, target, write_body))?
+            .1)
     }
 
     /// Submits a command to the node.
@@ -164,7 +165,7 @@ impl Link {
         body: &Value,
         verdict: &str,
     ) -> Result<Value, Failure> {
-        let sent = self.send(("POST", target), body.to_string().as_bytes(), &mut |_| {});
+        let sent = self.send(whole("POST", target, body.to_string().as_bytes()));
         let (status, _, mut stream) = sent.map_err(|e| self.broken(&e))?;
         let answer = read_json(&mut stream).map_err(|e| self.broken(&e))?;
         match answer.get(verdict) {
@@ -188,17 +189,15 @@ impl Link {
     }
 
     fn ask(&self, method: &str, target: &str, body: &[u8]) -> Result<Stream, Failure> {
-        Ok(self.request((method, target), body, &mut |_| {})?.1)
+        Ok(self.request(whole(method, target, body))?.1)
     }
 
     /// Returns the length and the body of a successful response.
     fn request(
         &self,
-        route: (&str, &str),
-        body: &[u8],
-        on_sent: &mut dyn FnMut(usize),
+        write: impl FnOnce(&mut UnixStream) -> io::Result<()>,
     ) -> Result<(Option<usize>, Stream), Failure> {
-        let sent = self.send(route, body, on_sent);
+        let sent = self.send(write);
         let (status, length, mut stream) = sent.map_err(|e| self.broken(&e))?;
         if status == 200 {
             return Ok((length, stream));
@@ -209,12 +208,10 @@ impl Link {
 
     fn send(
         &self,
-        route: (&str, &str),
-        body: &[u8],
-        on_sent: &mut dyn FnMut(usize),
+        write: impl FnOnce(&mut UnixStream) -> io::Result<()>,
     ) -> io::Result<(u16, Option<usize>, Stream)> {
         let mut stream = self.connect()?;
-        let sent = message::ask(&mut stream, route, body, Persistence::Close, on_sent);
+        let sent = write(&mut stream);
         let head = response_to(sent, &mut stream)?;
         let body = BufReader::new(Cursor::new(head.body).chain(stream));
         Ok((head.status, head.length, body))
@@ -243,6 +240,15 @@ impl Link {
     }
 }
 
+/// Writes a request whose body is in memory.
+fn whole(
+    method: &str,
+    target: &str,
+    body: &[u8],
+) -> impl FnOnce(&mut UnixStream) -> io::Result<()> {
+    move |to| message::ask(to, (method, target), body, Persistence::Close)
+}
+
 /// Reads the head of the response, given the result of sending the request.
 fn response_to(sent: io::Result<()>, stream: &mut UnixStream) -> io::Result<message::ResponseHead> {
     match sent {
@@ -256,7 +262,12 @@ fn response_to(sent: io::Result<()>, stream: &mut UnixStream) -> io::Result<mess
 pub(crate) fn refused(status: u16, refusal: &Value) -> Failure {
     let part = |name: &str| refusal.get(name).and_then(Value::as_str);
     let error = part("error").unwrap_or("the agent rejected the request");
+    // Released agents distinguish a missing route from a missing key only by their wording.
+    let unrouted = ["there is no GET /", "there is no POST /", "no route for "];
     let sentence = match part("remedy") {
+        _ if status == 404 && unrouted.iter().any(|start| error.starts_with(start)) => {
+            format!("the agent is older than this command ({error}): upgrade and restart it")
+        }
         Some(remedy) => format!("{error}: {remedy}"),
         None => error.to_owned(),
     };

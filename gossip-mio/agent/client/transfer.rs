@@ -13,7 +13,8 @@ use super::print::items;
 use super::print::{count, part, text};
 use super::progress::Progress;
 use crate::base::failure::Failure;
-use crate::base::records::{INCOMPLETE_MARKER, RecordReader};
+use crate::base::record_set::{MapSize, ReadError, RecordSet};
+use crate::base::records::{INCOMPLETE_MARKER, RecordLine};
 use crate::http::message;
 use crate::output::report::print_diagnostic;
 
@@ -23,14 +24,14 @@ use crate::output::report::print_diagnostic;
 /// follow on lines of their own. The export is not a snapshot: it may include writes that are made
 /// while it runs. If the agent stops answering, the export fails and ends with a line that gossip
 /// import rejects. A killed export lacks that line, so check its exit status. The export also
-/// fails if the agent has not synced the map.
+/// fails if the agent has not synced the map, or if none of its seeds answers.
 #[derive(Args, Debug)]
 pub(crate) struct Export {
     /// Only keys with this prefix
     #[arg(default_value = "")]
     prefix: String,
 
-    /// Export what the agent has, even if it has not synced the map
+    /// Export what the agent has, even if it has not synced the map or no seed answers
     #[arg(long)]
     allow_unsynced: bool,
 
@@ -51,6 +52,10 @@ pub(crate) struct Import {
     /// A JSON Lines file, or - for standard input
     path: PathBuf,
 
+    /// Check the input against the map and print the result, but write nothing
+    #[arg(long)]
+    dry_run: bool,
+
     #[command(flatten)]
     client: ClientOptions,
 }
@@ -68,17 +73,23 @@ impl Export {
 
     /// Refuses or warns about an export that may lack keys. An agent of release 0.3.0 does not.
     fn check_completeness(&self, status: &Value) -> Result<(), Failure> {
-        if part(status, "map_synced") == false {
-            let risk = "this agent has not synced the map, so the export may lack keys";
-            if !self.allow_unsynced {
-                let remedy = "retry after gossip wait --synced, or use --allow-unsynced";
-                return Err(Failure::Unmet(format!("{risk}: {remedy}")));
-            }
-            print_diagnostic("warning", risk);
+        let (cause, remedy) = if part(status, "map_synced") == false {
+            (
+                "this agent has not synced the map",
+                "retry after gossip wait --synced",
+            )
         } else if !items(part(status, "silent_seeds")).is_empty() {
-            let sentence = "no seed answers this agent, so the export may lack the cluster's keys: check gossip status";
-            print_diagnostic("warning", sentence);
+            ("no seed answers this agent", "check gossip status")
+        } else {
+            return Ok(());
+        };
+        let risk = format!("{cause}, so the export may lack keys");
+        if !self.allow_unsynced {
+            return Err(Failure::Unmet(format!(
+                "{risk}: {remedy}, or use --allow-unsynced"
+            )));
         }
+        print_diagnostic("warning", &risk);
         Ok(())
     }
 
@@ -109,34 +120,36 @@ impl Import {
     pub(super) fn run(&self) -> Result<(), Failure> {
         let link = self.client.link()?.for_bulk();
         // The agent's timeouts must not depend on how fast the input arrives.
-        let body = self.read()?;
-        if body.trim_ascii().is_empty() {
+        let records = self.read(&link)?;
+        if records.is_empty() {
             print_diagnostic("warning", &format!("{} is empty", input::label(&self.path)));
         }
-        let mut progress = Progress::new();
-        let total = body.len();
-        let mut on_sent =
-            |sent: usize| progress.show(|| format!("checking, {}%", sent / total.div_ceil(100)));
-        let answer = link.upload("/v1/import?progress", &body, &mut on_sent);
-        drop((progress, body));
-        self.summarise(&await_result(&link, answer?)?)
+        // A dry run has its own route, because release 0.3.0 would ignore a parameter and write.
+        let target = match self.dry_run {
+            true => "/v1/import/check",
+            false => "/v1/import?progress",
+        };
+        let answer = link.upload(target, move |out| send(&records, out))?;
+        self.summarise(&await_result(&link, answer)?)
     }
 
     /// Reads the input. Parsing it here refuses wrong or endless input at its first bad line.
-    fn read(&self) -> Result<Vec<u8>, Failure> {
-        let mut reader = RecordReader::new(input::open(&self.path)?);
-        let (mut body, mut progress) = (Vec::new(), Progress::new());
-        loop {
-            match reader.read(|line| body.extend_from_slice(line)) {
-                Ok(Some(record)) => progress.show(|| format!("read {} lines", record.line)),
-                Ok(None) => return Ok(body),
-                Err(bad) => {
-                    let source = input::label(&self.path);
-                    let sentence = format!("nothing was imported from {source}; {bad}");
-                    return Err(Failure::Usage(sentence));
-                }
-            }
-        }
+    fn read(&self, link: &Link) -> Result<RecordSet, Failure> {
+        let input = input::open(&self.path)?;
+        let status = link.get("/v1/status")?;
+        let bytes = |field| usize::try_from(part(&status, field).as_u64()?).ok();
+        let size = MapSize {
+            used: bytes("map_bytes").unwrap_or_default(),
+            max: bytes("map_limit_bytes").unwrap_or(usize::MAX),
+        };
+        let mut progress = Progress::new();
+        let on_line = |line| progress.show(|| format!("read {line} lines"));
+        let source = input::label(&self.path);
+        let sentence = |bad| format!("nothing was imported from {source}; {bad}");
+        RecordSet::read(input, size, on_line).map_err(|error| match error {
+            ReadError::Invalid(bad) => Failure::Usage(sentence(bad)),
+            ReadError::TooLarge(bad) => Failure::Runtime(sentence(bad)),
+        })
     }
 
     fn summarise(&self, answer: &Value) -> Result<(), Failure> {
@@ -150,7 +163,12 @@ impl Import {
         if self.client.is_json() {
             return Ok(report.text(&answer.to_string())?);
         }
-        let mut summary = format!("imported {}", count(number("written"), "key"));
+        let verb = if self.dry_run {
+            "would import"
+        } else {
+            "imported"
+        };
+        let mut summary = format!("{verb} {}", count(number("written"), "key"));
         for field in ["unchanged", "expired"] {
             if number(field) > 0 {
                 summary += &format!(", {} {field}", number(field));
@@ -158,6 +176,18 @@ impl Import {
         }
         Ok(report.text(&summary)?)
     }
+}
+
+/// Writes each record on its original line, so that the agent's errors refer to the input.
+fn send(records: &RecordSet, out: &mut dyn Write) -> io::Result<()> {
+    let (mut line, mut progress) = (1, Progress::new());
+    for (_, record) in records.iter() {
+        (line..record.line).try_for_each(|_| out.write_all(b"\n"))?;
+        line = record.line;
+        serde_json::to_writer(&mut *out, &RecordLine::from(record))?;
+        progress.show(|| format!("checking line {line}"));
+    }
+    Ok(())
 }
 
 /// Shows the progress lines of an import's response, and returns its last line.

@@ -72,10 +72,9 @@ impl Selector {
                 "address_attribute" => selector.address_attribute.replace(key()?).is_some(),
                 // A misspelled filter would otherwise select every member.
                 _ => {
-                    return Err(wrong(format!(
-                        "unknown parameter {}: use where, dc, port, port_attribute or address_attribute",
-                        plain(name)
-                    )));
+                    let error = format!("unknown parameter {}", plain(name));
+                    let remedy = "use where, dc, port, port_attribute or address_attribute";
+                    return Err(Refusal::with_remedy(400, error, remedy));
                 }
             };
             if is_repeated {

@@ -38,21 +38,19 @@ impl Control {
             let targets = Targets::Members(vec![id]);
             let replies = self.peers.ask(Question::Leave, targets, PEER_QUERY_TIMEOUT);
             if replies.map_err(refused)?.is_empty() {
-                return Err(Refusal::new(
+                return Err(Refusal::with_remedy(
                     409,
-                    format!(
-                        "{name} does not answer: stop its process, and forget it once it is down"
-                    ),
+                    format!("{name} does not answer"),
+                    "stop its process, and forget it once it is down",
                 ));
             }
             let asked = Instant::now();
             while status().is_some_and(|status| !is_gone(status)) {
                 if asked.elapsed() > LEAVE_TIMEOUT + self.config.node.leave_timeout {
-                    return Err(Refusal::new(
+                    return Err(Refusal::with_remedy(
                         409,
-                        format!(
-                            "{name} did not leave when asked: if it is an embedded node, stop its application"
-                        ),
+                        format!("{name} did not leave when asked"),
+                        "if it is an embedded node, stop its application",
                     ));
                 }
                 thread::sleep(LEAVE_POLL_INTERVAL);

@@ -60,11 +60,9 @@ impl MemberFilter {
         }
         let is_unknown = |status: &&String| !STATUS_FILTERS.contains(&status.as_str());
         if let Some(status) = filter.statuses.iter().find(is_unknown) {
-            return Err(wrong(format!(
-                "unknown status {}: use one of {}",
-                parse::shorten(status),
-                STATUS_FILTERS.join(", ")
-            )));
+            let error = format!("unknown status {}", parse::shorten(status));
+            let remedy = format!("use one of {}", STATUS_FILTERS.join(", "));
+            return Err(Refusal::with_remedy(400, error, remedy));
         }
         filter.statuses.sort_unstable();
         filter.statuses.dedup();

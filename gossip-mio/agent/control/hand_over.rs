@@ -57,9 +57,11 @@ impl Control {
         let form = object(&request.body)?;
         let mut names = form.keys().map(String::as_str);
         if let Some(name) = names.find(|name| !["peers", "timeout_s"].contains(name)) {
-            return Err(wrong(format!(
-                "unknown field {name}: use peers or timeout_s"
-            )));
+            return Err(Refusal::with_remedy(
+                400,
+                format!("unknown field {name}"),
+                "use peers or timeout_s",
+            ));
         }
         let peers = form.get("peers").and_then(Value::as_u64);
         let peers = peers.and_then(|peers| usize::try_from(peers).ok());

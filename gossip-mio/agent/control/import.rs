@@ -2,7 +2,6 @@
 //!
 //! An import takes the node's lock once per key, and runs to the end even if the client leaves.
 
-use std::collections::HashMap;
 use std::io::BufRead;
 use std::sync::{MutexGuard, TryLockError};
 use std::time::{Duration, Instant};
@@ -12,9 +11,9 @@ use gossip_mio::gossip_core::{Command, CommandError, Node, Policy};
 use serde_json::{Value, json};
 
 use super::Control;
-use super::map::{expires_ms, export_lines, now_ms};
 use super::router::BULK_FLUSH_TIMEOUT;
-use crate::base::records::{Expiry, Record, RecordLine, RecordReader};
+use crate::base::record_set::{MapSize, Position, ReadError, RecordSet};
+use crate::base::records::{Expiry, Record, RecordLine, expires_ms, export_lines};
 use crate::http::refusal::{Refusal, wrong};
 use crate::output::json::timed;
 use crate::output::map;
@@ -22,20 +21,25 @@ use crate::output::map;
 /// The minimum time between two progress reports.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The bytes of a stored write besides its key, value and variable-length integers.
-const WRITE_FIXED_BYTES: usize = 13;
-
 /// A write takes a TTL, so an imported expiry time moves by the time that the write waits.
 const EXPIRY_TOLERANCE_MS: u64 = 1000;
 
 /// Counter subtotals up to this size can be adjusted by a difference without saturating.
 const MAX_ADJUSTED_COUNT: u64 = 1 << 60;
 
+/// Whether an import is written after it has been checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ImportMode {
+    Write,
+    DryRun,
+}
+
 /// An import that has been read and checked.
 #[derive(Default)]
 pub(crate) struct ImportPlan<'a> {
+    records: RecordSet,
     /// The records to write, in order, each with the bytes by which it enlarges its key's values.
-    writes: Vec<(isize, Record)>,
+    writes: Vec<(i32, Position)>,
     unchanged: usize,
     expired: usize,
     siblings: usize,
@@ -43,12 +47,33 @@ pub(crate) struct ImportPlan<'a> {
     _exclusive: Option<MutexGuard<'a, ()>>,
 }
 
+impl ImportPlan<'_> {
+    fn records_to_write(&self) -> impl Iterator<Item = Record> {
+        (self.writes.iter()).filter_map(|(_, at)| self.records.get(*at))
+    }
+
+    /// The result that the import would have.
+    pub(crate) fn forecast(&self) -> Value {
+        self.result(self.writes.len())
+    }
+
+    /// The result, given that the other planned writes have expired in the meantime.
+    fn result(&self, written: usize) -> Value {
+        timed(json!({
+            "written": written,
+            "unchanged": self.unchanged,
+            "expired": self.expired + self.writes.len() - written,
+            "siblings_skipped": self.siblings,
+        }))
+    }
+}
+
 /// What the lines of a key do to the map.
 enum Effect {
     /// The key already has this many of the values, and no others.
     Unchanged { values: usize },
     /// The newest value is written, and is this many bytes longer than those that it replaces.
-    Write { growth: isize },
+    Write { growth: i32 },
 }
 
 impl Control {
@@ -65,30 +90,39 @@ impl Control {
             _exclusive: Some(exclusive),
             ..ImportPlan::default()
         };
-        let (records, mut siblings) = read_records(input, self.config.node.max_map)?;
-        for record in records {
-            let older = siblings.remove(record.key.as_str()).unwrap_or_default();
-            let lines = [record].into_iter().chain(older);
-            let (mut live, expired): (Vec<_>, Vec<_>) = lines.partition(|line| !is_expired(line));
-            let Some(newest) = live.first() else {
+        let used = self.handle.read(|node| node.metrics().map_bytes);
+        let size = MapSize {
+            used: usize::try_from(used).unwrap_or(usize::MAX),
+            max: usize::try_from(self.config.node.max_map).unwrap_or(usize::MAX),
+        };
+        plan.records = RecordSet::read(input, size, |_| {}).map_err(|error| match error {
+            ReadError::Invalid(bad) => wrong(bad),
+            ReadError::TooLarge(bad) => Refusal::new(409, bad.to_string()),
+        })?;
+        for (first, record) in plan.records.iter().filter(|(_, line)| !line.is_sibling) {
+            let lines = std::iter::once((first, record)).chain(plan.records.siblings(first));
+            let mut live = lines.clone().filter(|(_, line)| !line.expiry.has_passed());
+            let Some((position, newest)) = live.next() else {
                 plan.expired += 1;
                 continue;
             };
-            let lines = live.iter().chain(&expired);
-            let effect = self.handle.read(|node| effect_of(node, newest, lines));
+            let older = live.count();
+            let lines = lines.map(|(_, line)| line);
+            let effect = self.handle.read(|node| effect_of(node, &newest, lines));
             match effect.map_err(|e| e.at_line(newest.line))? {
                 Effect::Unchanged { values } => {
                     plan.unchanged += 1;
-                    plan.siblings += live.len().saturating_sub(values);
+                    plan.siblings += (older + 1).saturating_sub(values);
                 }
                 Effect::Write { growth } => {
-                    plan.siblings += live.len() - 1;
-                    plan.writes.push((growth, live.swap_remove(0)));
+                    plan.siblings += older;
+                    plan.writes.push((growth, position));
                 }
             }
         }
         // Shorter values go first, to make room. Writes that enlarge the map keep their order.
-        plan.writes.sort_by_key(|(growth, _)| (*growth).min(1));
+        plan.writes
+            .sort_unstable_by_key(|&(growth, at)| (growth.min(1), at));
         self.check_capacity(&plan)?;
         Ok(plan)
     }
@@ -96,7 +130,7 @@ impl Control {
     /// Checks that each write will fit in `max_map` when its turn comes.
     fn check_capacity(&self, plan: &ImportPlan<'_>) -> Result<(), CommandError> {
         let (mut forecast, mut result) = (CapacityForecast::default(), Ok(()));
-        for command in (plan.writes.iter()).filter_map(|(_, record)| self.command_for(record)) {
+        for command in (plan.records_to_write()).filter_map(|record| self.command_for(&record)) {
             let check = |node: &Node| node.check_map_capacity(&mut forecast, &command);
             // The last error has the size that the whole import needs.
             result = self.handle.read(check).and(result);
@@ -107,15 +141,14 @@ impl Control {
     /// Writes a checked import. It can still fail if the map or the cluster has changed since.
     pub(crate) fn import(
         &self,
-        mut plan: ImportPlan<'_>,
+        plan: ImportPlan<'_>,
         mut report: impl FnMut(Value),
     ) -> Result<Value, Refusal> {
         let total = plan.writes.len();
         let (mut written, mut reported) = (0_usize, Instant::now());
-        for (_, record) in plan.writes.drain(..) {
+        for record in plan.records_to_write() {
             let line = record.line;
             let Some(command) = self.command_for(&record) else {
-                plan.expired += 1;
                 continue;
             };
             // A total that had to be put becomes a counter with the first addition.
@@ -136,17 +169,12 @@ impl Control {
             }
         }
         self.flush_within(BULK_FLUSH_TIMEOUT)?;
-        Ok(timed(json!({
-            "written": written,
-            "unchanged": plan.unchanged,
-            "expired": plan.expired,
-            "siblings_skipped": plan.siblings,
-        })))
+        Ok(plan.result(written))
     }
 
     /// The command that writes a record, or `None` if the record has expired.
     fn command_for(&self, record: &Record) -> Option<Command> {
-        let lifetime = remaining_ttl(record.expiry);
+        let lifetime = record.expiry.remaining();
         if lifetime.is_some_and(|ttl| ttl.is_zero()) {
             return None;
         }
@@ -163,46 +191,6 @@ impl Control {
                 lifetime,
             },
         })
-    }
-}
-
-/// The sibling lines of an import, by key. They need not follow their key's first line directly.
-type SiblingLines = HashMap<String, Vec<Record>>;
-
-/// Reads the first line of each key, and the sibling lines.
-fn read_records(input: impl BufRead, max_map: u32) -> Result<(Vec<Record>, SiblingLines), Refusal> {
-    // This bounds the memory of an import. A replica may hold four times `max_map` after a
-    // partition, so no export is larger.
-    let max_bytes = usize::try_from(u64::from(max_map) * 4).unwrap_or(usize::MAX);
-    let (mut records, mut siblings, mut bytes) = (Vec::new(), SiblingLines::new(), 0);
-    let mut reader = RecordReader::new(input);
-    while let Some(record) = reader.read(|_| {}).map_err(wrong)? {
-        bytes += record.key.as_str().len() + record.value.len() + WRITE_FIXED_BYTES;
-        if bytes > max_bytes {
-            let sentence = format!(
-                "the import is far larger than the map's limit of {max_map} bytes: raise max_map on every node"
-            );
-            return Err(Refusal::new(409, sentence).at_line(record.line));
-        }
-        if record.is_sibling {
-            let key = record.key.as_str().to_owned();
-            siblings.entry(key).or_default().push(record);
-        } else {
-            records.push(record);
-        }
-    }
-    Ok((records, siblings))
-}
-
-fn is_expired(record: &Record) -> bool {
-    remaining_ttl(record.expiry).is_some_and(|ttl| ttl.is_zero())
-}
-
-fn remaining_ttl(expiry: Expiry) -> Option<Duration> {
-    match expiry {
-        Expiry::Never => None,
-        Expiry::At(at) => Some(Duration::from_millis(at.saturating_sub(now_ms()))),
-        Expiry::After(ttl) => Some(ttl),
     }
 }
 
@@ -229,17 +217,17 @@ fn is_same_line(record: &Record, held: &RecordLine) -> bool {
 
 /// Checks that the node would accept the `lines` of a key, of which `record` is the newest that
 /// has not expired.
-fn effect_of<'a>(
+fn effect_of(
     node: &Node,
     record: &Record,
-    lines: impl Iterator<Item = &'a Record> + Clone,
+    lines: impl Iterator<Item = Record> + Clone,
 ) -> Result<Effect, Refusal> {
     let Record { key, value, .. } = record;
     let current = node.get(key);
     // Comparing with the key's own export guarantees that importing that export changes nothing.
     let held = current.and_then(|newest| export_lines(node, key.as_str(), &newest));
     let held = held.unwrap_or_default();
-    let is_imported = |held: &RecordLine| lines.clone().any(|line| is_same_line(line, held));
+    let is_imported = |held: &RecordLine| lines.clone().any(|line| is_same_line(&line, held));
     if held.iter().any(|held| is_same_line(record, held)) && held.iter().all(is_imported) {
         return Ok(Effect::Unchanged { values: held.len() });
     }
@@ -267,9 +255,9 @@ fn effect_of<'a>(
         let siblings = siblings.len();
         return Err(CommandError::Unresolved { siblings }.into());
     }
-    let signed = |bytes: usize| isize::try_from(bytes).unwrap_or(isize::MAX);
+    let signed = |bytes: usize| i32::try_from(bytes).unwrap_or(i32::MAX);
     let growth = match current {
-        None => isize::MAX,
+        None => i32::MAX,
         Some(_) => signed(value.len()) - signed(siblings.iter().map(|one| one.value.len()).sum()),
     };
     Ok(Effect::Write { growth })

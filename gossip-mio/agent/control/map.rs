@@ -1,15 +1,14 @@
 //! The routes that read the shared map.
 
 use std::io;
-use std::time::SystemTime;
 
 use gossip_mio::gossip_core::adapter::read_bounded_page;
 use gossip_mio::gossip_core::map::Reading;
-use gossip_mio::gossip_core::{self, Key, MAX_VALUE, Name, Node, NodeId, Policy, Stamp, UnixTime};
+use gossip_mio::gossip_core::{self, Key, MAX_VALUE, Name, Node, NodeId, Policy, Stamp};
 use serde_json::{Value, json};
 
 use super::Control;
-use crate::base::records::RecordLine;
+use crate::base::records::{RecordLine, expires_ms, export_lines, now_ms};
 use crate::http::message::Request;
 use crate::http::refusal::{Refusal, wrong};
 use crate::output::json::timed;
@@ -39,6 +38,10 @@ impl Control {
         };
         if !allows_unsynced && !self.handle.read(map::is_synced) {
             let sentence = "this agent has not synced the map, so the export could lack keys: retry after gossip wait --synced, or use --allow-unsynced";
+            return Err(Refusal::new(503, sentence));
+        }
+        if !allows_unsynced && !self.diagnosis.silent_seeds().is_empty() {
+            let sentence = "no seed answers this agent, so the export could lack keys: check gossip status, or use --allow-unsynced";
             return Err(Refusal::new(503, sentence));
         }
         Ok(ExportPlan {
@@ -146,55 +149,13 @@ fn visible_or_refusal<'a>(node: &'a Node, key: &Key) -> Result<Vec<Reading<'a>>,
     if readings.is_empty() {
         let status = if node.is_deleted(key) { 410 } else { 404 };
         let nothing = map::nothing_under(node, key);
-        let sentence = format!("{nothing}: list the keys with gossip ls");
-        return Err(Refusal::new(status, sentence));
+        let remedy = match map::is_synced(node) {
+            true => "list the keys with gossip ls",
+            false => "this agent has not synced the map, so retry after gossip wait --synced",
+        };
+        return Err(Refusal::with_remedy(status, nothing, remedy));
     }
     Ok(readings)
-}
-
-/// When a value expires, in Unix milliseconds.
-pub(super) fn expires_ms(reading: &Reading<'_>) -> Option<u64> {
-    reading.expires_at.map(UnixTime::as_millis)
-}
-
-pub(super) fn now_ms() -> u64 {
-    UnixTime::from(SystemTime::now()).as_millis()
-}
-
-/// The lines of a key: its newest value or its total, then each older sibling that differs.
-pub(super) fn export_lines(
-    node: &Node,
-    key: &str,
-    newest: &Reading<'_>,
-) -> Option<Vec<RecordLine>> {
-    let key = Key::new(key).ok()?;
-    let line = |reading: &Reading<'_>| RecordLine {
-        key: Some(key.clone()),
-        value: Some(reading.to_value()),
-        policy: Some(reading.policy).filter(|policy| *policy != Policy::default()),
-        expires_ms: expires_ms(reading),
-        ..RecordLine::default()
-    };
-    let mut first = line(newest);
-    // A "007" that an earlier release has put also reads as a counter, but keeps its spelling.
-    let total = newest.total;
-    if total.is_some_and(|total| newest.to_value().as_bytes() == total.to_string().as_bytes()) {
-        (first.counter, first.value, first.policy) = (total, None, None);
-    }
-    let mut older = Vec::new();
-    for other in node.siblings(&key) {
-        if total.is_some() || other.value == newest.value {
-            // The key lasts as long as any of the writes that this line stands for.
-            let both = first.expires_ms.zip(expires_ms(&other));
-            first.expires_ms = both.map(|(one, another)| one.max(another));
-        } else {
-            older.push(RecordLine {
-                sibling: true,
-                ..line(&other)
-            });
-        }
-    }
-    Some([first].into_iter().chain(older).collect())
 }
 
 /// A copy of a map value and its writer, so that the JSON can be built outside the node's lock.

@@ -7,11 +7,12 @@
 mod discovery;
 mod doctor;
 mod expel;
+mod fields;
 pub(crate) mod filter;
 mod gate;
 pub(crate) mod hand_over;
 pub(crate) mod health;
-mod import;
+pub(crate) mod import;
 mod keys;
 pub(crate) mod map;
 mod metrics;

@@ -5,7 +5,7 @@
 
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use gossip_mio::NotStored;
 use gossip_mio::gossip_core::{
@@ -13,8 +13,9 @@ use gossip_mio::gossip_core::{
 };
 use serde_json::{Map, Value, json};
 
+use super::import::ImportMode;
 use super::map::ExportPlan;
-use super::{Control, metrics};
+use super::{Control, fields, metrics};
 use crate::base::parse;
 use crate::base::records::MAX_IMPORT_BYTES;
 use crate::http::message::{BodyLimit, MAX_BODY_BYTES, Request};
@@ -22,6 +23,7 @@ use crate::http::refusal::{Refusal, wrong};
 use crate::http::routes;
 use crate::output::json::{joined, timed};
 use crate::output::map;
+use crate::output::report::print_diagnostic;
 use crate::services::diagnosis::Outcome;
 use crate::services::journal::EventFilter;
 
@@ -43,6 +45,9 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a response waits for an import or a prefix deletion to reach the disk.
 pub(super) const BULK_FLUSH_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How long after a query's timeout its stream waits for the final event.
+const QUERY_GRACE: Duration = Duration::from_secs(3);
 
 /// The body limits for one value and for a batch. JSON escapes can make a value six times as long.
 const MAX_PUT_BODY_BYTES: usize = 8 << 20;
@@ -73,7 +78,7 @@ pub(crate) enum Answer {
     /// The map keys with this prefix, as JSON Lines.
     Export(ExportPlan),
     /// An import, whose body has not been read yet.
-    Import,
+    Import(ImportMode),
     /// An event stream.
     Events(EventFilter),
     /// The HTML status page.
@@ -124,19 +129,34 @@ fn unrouted(request: &Request) -> Refusal {
     }
     let allowed = routes::methods(&request.path).join(" or ");
     if allowed.is_empty() {
-        let sentence =
-            format!("no route for {method} /{path}: gossip agent --help lists the routes");
-        return Refusal::new(404, sentence);
+        let error = format!("no route for {method} /{path}");
+        return Refusal::with_remedy(404, error, "gossip agent --help lists the routes");
     }
-    Refusal::new(
-        405,
-        format!("/{path} does not support the method {method}: use {allowed}"),
-    )
+    let error = format!("/{path} does not support the method {method}");
+    Refusal::with_remedy(405, error, format!("use {allowed}"))
 }
 
 impl Control {
     pub(crate) fn answer(&self, request: &Request) -> Answer {
-        self.route(request).unwrap_or_else(Answer::Refused)
+        let answer = match self.route(request) {
+            Ok(answer) => answer,
+            Err(refusal) => return refusal.into(),
+        };
+        match (answer, fields::ignored(request)) {
+            (answer, None) => answer,
+            (Answer::Value(body), Some(names)) if body.is_object() => {
+                Answer::Value(joined(body, json!({ "ignored_fields": names })))
+            }
+            // A list or a stream has no place for them.
+            (answer, Some(names)) => {
+                let path = request.path.join("/");
+                print_diagnostic(
+                    "warning",
+                    &format!("POST /{path} ignored the fields {names}"),
+                );
+                answer
+            }
+        }
     }
 
     fn route(&self, request: &Request) -> Result<Answer, Refusal> {
@@ -184,7 +204,8 @@ impl Control {
             },
             ("POST", ["v1", "raw", key @ ..]) => self.put_raw(key_of(&key.join("/"))?, request)?,
             ("POST", ["v1", "delete_prefix"]) => self.delete_prefix(request)?,
-            ("POST", ["v1", "import"]) => return Ok(Answer::Import),
+            ("POST", ["v1", "import"]) => return Ok(Answer::Import(ImportMode::Write)),
+            ("POST", ["v1", "import", "check"]) => return Ok(Answer::Import(ImportMode::DryRun)),
             ("POST", ["v1", "wait_replicated"]) => return self.wait_replicated(request),
             ("POST", ["v1", "leave"]) => self.leave(request)?,
             ("POST", ["v1", name]) if ACCEPTED_COMMANDS.contains(name) => {
@@ -228,9 +249,11 @@ impl Control {
         // A misspelled TTL would otherwise make the value permanent.
         let mut names = request.parameters.iter().map(|(name, _)| name.as_str());
         if let Some(name) = names.find(|name| !["ttl", "policy"].contains(name)) {
-            return Err(wrong(format!(
-                "unknown parameter {name}: use ttl or policy"
-            )));
+            return Err(Refusal::with_remedy(
+                400,
+                format!("unknown parameter {name}"),
+                "use ttl or policy",
+            ));
         }
         let lifetime = request.parameter("ttl").map(parse::duration).transpose();
         let policy = request.parameter("policy");
@@ -304,7 +327,7 @@ impl Control {
                 .filter(|kind| !kind.is_empty())
                 .map(str::to_owned)
                 .collect(),
-            query: None,
+            ..EventFilter::default()
         })
     }
 
@@ -317,10 +340,15 @@ impl Control {
         form.entry("payload").or_insert_with(|| "".into());
         form.entry("timeout_s").or_insert_with(|| 2.0.into());
         let after = self.journal.latest();
-        self.handle.command(read("query", form)?)?;
+        let query = read("query", form)?;
+        let Command::Query { timeout, .. } = query else {
+            return Err(wrong("the body does not match the route"));
+        };
+        self.handle.command(query)?;
         Ok(EventFilter {
             after,
             query: Some(number),
+            deadline: Instant::now().checked_add(timeout.saturating_add(QUERY_GRACE)),
             ..EventFilter::default()
         })
     }
@@ -336,8 +364,9 @@ impl Control {
         for seed in named {
             let seed = seed.as_str().unwrap_or_default();
             let found = gossip_net::resolve(seed);
-            let found =
-                found.map_err(|e| wrong(format!("cannot resolve {seed}, {e}: use HOST:PORT")))?;
+            let found = found.map_err(|e| {
+                Refusal::with_remedy(400, format!("cannot resolve {seed}, {e}"), "use HOST:PORT")
+            })?;
             extend_distinct(&mut added, found);
         }
         let mut seeds = self.handle.read(|node| node.seeds().to_vec());
@@ -388,8 +417,8 @@ pub(super) fn id_of(node: &Node, name: &str) -> Result<NodeId, Refusal> {
 }
 
 pub(super) fn unknown_member(name: impl std::fmt::Display) -> Refusal {
-    let sentence = format!("unknown member {name}: list the members with gossip members");
-    Refusal::new(404, sentence)
+    let error = format!("unknown member {name}");
+    Refusal::with_remedy(404, error, "list the members with gossip members")
 }
 
 fn key_of(text: &str) -> Result<Key, Refusal> {
@@ -409,9 +438,11 @@ fn command(name: &str, body: &[u8]) -> Result<Command, Refusal> {
 
 fn read(name: &str, mut form: Map<String, Value>) -> Result<Command, Refusal> {
     form.insert("command".to_owned(), name.into());
+    fields::resolve_aliases(name, &mut form);
+    let is_oversized = fields::has_oversized_value(&form);
     serde_json::from_value(Value::Object(form)).map_err(|e| {
         let problem = e.to_string();
-        if problem.starts_with("the value is ") {
+        if is_oversized {
             return Refusal::new(413, problem);
         }
         if problem.contains("untagged enum") {
@@ -434,6 +465,7 @@ mod tests {
     use super::*;
     use crate::output::report::{Line, Tone};
     use crate::services::diagnosis::Diagnosis;
+    use crate::services::journal::Next;
     use crate::services::peers::Peers;
 
     fn control() -> Control {
@@ -532,6 +564,21 @@ mod tests {
             };
             assert_eq!(wanted.after, expected, "{parameters}");
         }
+    }
+
+    /// Nothing feeds this journal, as if the node's queue had dropped every event.
+    #[test]
+    fn a_query_stream_ends_without_its_final_event() {
+        let control = control();
+        let request = Request::new("POST", "/v1/query", br#"{"topic":"t"}"#.into());
+        let mut stream = control.query(&request).unwrap();
+        let next = |stream: &_| control.journal.next_for(stream, Duration::ZERO);
+        assert!(matches!(next(&stream), Next::Nothing));
+        *stream.deadline.as_mut().unwrap() -= Duration::from_secs(2) + QUERY_GRACE;
+        assert!(matches!(next(&stream), Next::Over));
+        // A slow reader still gets the recorded events.
+        (control.journal).note(&Line::new("isolated", "isolated", Tone::Bad));
+        assert!(matches!(next(&stream), Next::Entry(_)));
     }
 
     #[test]

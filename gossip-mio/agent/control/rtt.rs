@@ -38,7 +38,11 @@ impl Control {
     pub(super) fn rtt(&self, request: &Request) -> Result<Value, Refusal> {
         let mut names = request.parameters.iter().map(|(name, _)| name.as_str());
         if let Some(name) = names.find(|name| !["from", "to"].contains(name)) {
-            return Err(wrong(format!("unknown parameter {name}: use from or to")));
+            return Err(Refusal::with_remedy(
+                400,
+                format!("unknown parameter {name}"),
+                "use from or to",
+            ));
         }
         let to = request.parameter("to");
         let to = to.ok_or_else(|| wrong("to is missing: use /v1/rtt?from=NAME&to=NAME"))?;

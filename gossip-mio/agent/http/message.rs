@@ -117,13 +117,12 @@ fn header<'a>(headers: &[httparse::Header<'a>], name: &str) -> Option<&'a str> {
     std::str::from_utf8(found.next()?.value).ok()
 }
 
-/// Sends a request, and reports the number of body bytes sent so far.
+/// Sends a request.
 pub(crate) fn ask(
     to: &mut impl Write,
     (method, target): (&str, &str),
     body: &[u8],
     persistence: Persistence,
-    on_sent: &mut dyn FnMut(usize),
 ) -> io::Result<()> {
     let close = match persistence {
         Persistence::KeepAlive => "",
@@ -135,13 +134,39 @@ pub(crate) fn ask(
     );
     let (first, rest) = body.split_at(length.min(MAX_BODY_BYTES));
     to.write_all(&[head.as_bytes(), first].concat())?;
-    let mut sent = first.len();
-    for piece in rest.chunks(MAX_BODY_BYTES) {
-        to.write_all(piece)?;
-        sent += piece.len();
-        on_sent(sent);
+    to.write_all(rest)
+}
+
+/// Sends a `POST` request whose body is chunked while `write_body` produces it.
+pub(crate) fn post_chunked(
+    to: &mut impl Write,
+    target: &str,
+    write_body: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+) -> io::Result<()> {
+    let headers = "Host: gossip\r\nTransfer-Encoding: chunked\r\nConnection: close";
+    write!(to, "POST {target} HTTP/1.1\r\n{headers}\r\n\r\n")?;
+    let mut body = io::BufWriter::with_capacity(MAX_BODY_BYTES, ChunkWriter(to));
+    let written = write_body(&mut body).and_then(|()| body.flush());
+    // Dropping the buffer would repeat a failed write.
+    let (ChunkWriter(to), _) = body.into_parts();
+    written.and_then(|()| to.write_all(b"0\r\n\r\n"))
+}
+
+/// Turns each write into a chunk.
+struct ChunkWriter<W>(W);
+
+impl<W: Write> Write for ChunkWriter<W> {
+    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        if !data.is_empty() {
+            let size = format!("{:x}\r\n", data.len());
+            (self.0).write_all(&[size.as_bytes(), data, b"\r\n"].concat())?;
+        }
+        Ok(data.len())
     }
-    Ok(())
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
 }
 
 /// Reads the next chunk of a chunked body. The last one is empty, and a body that ends without it

@@ -8,40 +8,58 @@ use crate::output::json::timed;
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
     pub(crate) status: u16,
-    /// The message, in the form `problem: remedy`. The remedy is optional.
-    sentence: String,
+    error: String,
+    remedy: Option<String>,
 }
 
 impl Refusal {
+    /// An error from a message in the form `problem: remedy`, whose remedy is optional. If the
+    /// problem quotes a key, a name or other input, use [`Self::with_remedy`].
     pub(crate) fn new(status: u16, sentence: impl Into<String>) -> Self {
-        let sentence = sentence.into();
-        Self { status, sentence }
+        let sentence: String = sentence.into();
+        // A single word before a colon, such as a file name, is not a message by itself.
+        let splits = sentence
+            .match_indices(' ')
+            .map(|(at, _)| sentence.split_at(at));
+        let split = splits.skip(1).find_map(|(error, remedy)| {
+            Some((error.strip_suffix(':')?, remedy.strip_prefix(' ')?))
+        });
+        match split {
+            Some((error, remedy)) => Self::with_remedy(status, error, remedy),
+            None => Self {
+                status,
+                error: sentence,
+                remedy: None,
+            },
+        }
+    }
+
+    pub(crate) fn with_remedy(
+        status: u16,
+        error: impl Into<String>,
+        remedy: impl Into<String>,
+    ) -> Self {
+        Self {
+            status,
+            error: error.into(),
+            remedy: Some(remedy.into()),
+        }
     }
 
     /// Names the line of an import that caused the error.
     pub(crate) fn at_line(self, line: usize) -> Self {
-        Self::new(self.status, format!("line {line}, {}", self.sentence))
+        let error = format!("line {line}, {}", self.error);
+        Self { error, ..self }
     }
 
     /// Says what had happened before the error.
     pub(crate) fn after(self, context: &str) -> Self {
-        Self::new(self.status, format!("{context}; {}", self.sentence))
+        let error = format!("{context}; {}", self.error);
+        Self { error, ..self }
     }
 
     pub(crate) fn value(&self) -> Value {
-        // A single word before a colon, such as a file name, is not a message by itself.
-        let splits = self
-            .sentence
-            .match_indices(' ')
-            .map(|(at, _)| self.sentence.split_at(at));
-        let split = splits.skip(1).find_map(|(error, remedy)| {
-            Some((error.strip_suffix(':')?, remedy.strip_prefix(' ')?))
-        });
-        let (error, remedy) = match split {
-            Some((error, remedy)) => (error, Some(remedy)),
-            None => (self.sentence.as_str(), None),
-        };
-        timed(json!({ "error": error, "remedy": remedy }))
+        timed(json!({ "error": self.error, "remedy": self.remedy }))
     }
 }
 

@@ -106,6 +106,7 @@ pub(crate) const ROUTES: &[Route] = &[
     post("/v1/add", &["key", "by"], "Add to a counter"),
     post("/v1/batch", &["operations"], "Write and delete several map keys atomically"),
     post("/v1/import", &[], "Write the JSON Lines in the body; takes ?progress").returning("import"),
+    post("/v1/import/check", &[], "Check an import without writing").returning("import"),
     post("/v1/resolve", &["key", "value"], "Replace all siblings; a null value deletes them"),
     post("/v1/delete", &["key"], "Delete a map key"),
     post("/v1/delete_prefix", &["prefix", "[all]"], "Delete the map keys with a prefix").returning("deletion"),

@@ -11,6 +11,7 @@ use socket2::Socket;
 use super::page;
 use crate::base::records::MAX_IMPORT_BYTES;
 use crate::control::Control;
+use crate::control::import::ImportMode;
 use crate::control::map::ExportPlan;
 use crate::control::router::{Answer, body_limit};
 use crate::http::body::Body;
@@ -158,7 +159,7 @@ impl Service {
             Answer::Metrics(text) => Response::new(200, METRICS_HEADERS, text.into_bytes()),
             Answer::Raw(value) => Response::new(200, RAW_VALUE_HEADERS, value.into_bytes()),
             Answer::Page => page::response()?,
-            Answer::Import => return self.import(connection, head, deadline),
+            Answer::Import(mode) => return self.import(connection, head, mode, deadline),
             Answer::Export(plan) => {
                 drop(turn);
                 return self.export(connection, head, &plan);
@@ -200,6 +201,7 @@ impl Service {
         &self,
         connection: &mut Connection,
         head: &Head,
+        mode: ImportMode,
         deadline: Instant,
     ) -> io::Result<Reply> {
         let limit = BodyLimit::Streamed(MAX_IMPORT_BYTES);
@@ -221,6 +223,9 @@ impl Service {
                 });
             }
         };
+        if mode == ImportMode::DryRun {
+            return Ok(Reply::Whole(Response::json(200, &plan.forecast())));
+        }
         if head.request.parameter("progress").is_none() {
             let result = self.control.import(plan, |_| {});
             let response = result.map_or_else(Response::from, |value| Response::json(200, &value));
@@ -300,7 +305,7 @@ impl Service {
             match self
                 .control
                 .journal
-                .after(wanted.after, DISCONNECT_POLL_INTERVAL)
+                .next_for(&wanted, DISCONNECT_POLL_INTERVAL)
             {
                 Next::Entry(entry) => {
                     wanted.after = entry.seq;

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use gossip_mio::Durations;
 use gossip_mio::gossip_core::{Event, NodeId, UnixTime};
@@ -169,6 +169,15 @@ impl Journal {
         }
     }
 
+    /// Returns the next event of a stream. Past its deadline, a stream ends once it has caught up.
+    pub(crate) fn next_for(&self, stream: &EventFilter, timeout: Duration) -> Next {
+        let is_overdue = stream.deadline.is_some_and(|at| Instant::now() >= at);
+        match is_overdue && stream.after >= self.latest() {
+            true => Next::Over,
+            false => self.after(stream.after, timeout),
+        }
+    }
+
     /// Returns the event after `seq`, and waits at most `timeout` for it.
     pub(crate) fn after(&self, seq: u64, timeout: Duration) -> Next {
         let mut past = self.lock();
@@ -206,6 +215,8 @@ pub(crate) struct EventFilter {
     pub(crate) kinds: Vec<String>,
     /// Only events of this query. The stream ends with the query.
     pub(crate) query: Option<u64>,
+    /// When to stop waiting for the query's final event, which a full event queue drops.
+    pub(crate) deadline: Option<Instant>,
 }
 
 impl EventFilter {

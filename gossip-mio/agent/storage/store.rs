@@ -1,6 +1,6 @@
 //! The agent's state directory, and the `gossip store` command.
 
-use std::io::{ErrorKind, Read};
+use std::io::{self, ErrorKind, IsTerminal, Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
@@ -16,6 +16,7 @@ use crate::base::access::{self, Others};
 use crate::base::durable;
 use crate::base::durable::MAX_FILE_NAME_BYTES;
 use crate::base::failure::Failure;
+use crate::base::records::{INCOMPLETE_MARKER, export_lines};
 use crate::output::report::{Format, Report, print_diagnostic};
 
 /// Characters of a node name that are percent-encoded in a file name, besides all non-ASCII ones.
@@ -152,12 +153,12 @@ fn quietly<T>(work: impl FnOnce() -> T) -> T {
     result
 }
 
-/// Inspect or remove the store of a stopped agent
+/// Inspect, export or remove the store of a stopped agent
 #[derive(Args, Debug)]
 #[command(after_help = "\
 An agent with --state DIR keeps its attributes, the shared map and the addresses of members in
 DIR/NAME.redb, so they survive a restart of the whole cluster. A name that is too long for a file
-name is shortened. check and dump never write to the file, and work on a read-only backup.")]
+name is shortened. Only reset writes to the file; the other commands work on a read-only backup.")]
 pub(crate) struct Options {
     #[command(subcommand)]
     what: What,
@@ -174,6 +175,14 @@ enum What {
     Dump {
         /// The store file: DIR/NAME.redb
         file: PathBuf,
+    },
+    /// Print the map of a store as JSON Lines, for gossip import
+    Export {
+        /// The store file: DIR/NAME.redb
+        file: PathBuf,
+        /// Only keys with this prefix
+        #[arg(default_value = "")]
+        prefix: String,
     },
     /// Remove a store, even a damaged one; its node then fetches the map from its peers
     Reset {
@@ -214,6 +223,12 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode, Failure> {
             });
             report.text(&format!("{all:#}"))?;
         }
+        What::Export { file, prefix } => export(file, prefix).inspect_err(|_| {
+            if !io::stdout().is_terminal() {
+                // The next command of a pipeline does not see the exit code.
+                let _ = writeln!(io::stdout(), "{INCOMPLETE_MARKER}");
+            }
+        })?,
         What::Reset { file, yes: true } => reset(file)?,
         What::Reset { yes: false, .. } => {
             return Err(Failure::Usage(
@@ -222,6 +237,21 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode, Failure> {
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn export(file: &Path, prefix: &str) -> Result<(), Failure> {
+    let (node, _) = read(file)?;
+    let mut entries = node.entries(prefix).peekable();
+    if entries.peek().is_none() {
+        print_diagnostic("warning", "the store has no keys to export");
+    }
+    let mut out = io::BufWriter::new(io::stdout().lock());
+    let lines = entries.filter_map(|(key, newest)| export_lines(&node, key, &newest));
+    for line in lines.flatten() {
+        serde_json::to_writer(&mut out, &line).map_err(io::Error::from)?;
+        writeln!(out)?;
+    }
+    Ok(out.flush()?)
 }
 
 /// Removes a store, sound or damaged, but refuses any other file.

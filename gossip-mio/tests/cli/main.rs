@@ -10,6 +10,8 @@
 mod addresses;
 mod agent;
 #[cfg(unix)]
+mod backup;
+#[cfg(unix)]
 mod browser;
 #[cfg(unix)]
 mod cluster;
@@ -46,6 +48,8 @@ mod map;
 mod mistakes;
 #[cfg(target_os = "linux")]
 mod network;
+#[cfg(unix)]
+mod outcomes;
 #[cfg(unix)]
 mod page;
 #[cfg(unix)]

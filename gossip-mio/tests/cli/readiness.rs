@@ -105,6 +105,11 @@ fn an_agent_waits_for_a_dead_holder_until_the_operator_overrides_it() {
 
     done(&b, &["mark-synced"]);
     done(&b, &["wait", "--ready", "--synced"]);
+    // The agent is synced now, but still cut off.
+    assert!(stderr(&b.asked(&["export"])).starts_with("error: no seed answers"));
+    let c = Agent::start("c", &[]);
+    done(&b, &["join", "--wait", "--timeout", "40s", &c.address]);
+    done(&b, &["wait", "--synced", "--timeout", "40s"]);
     done(&b, &["export"]);
 }
 
