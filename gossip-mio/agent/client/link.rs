@@ -264,8 +264,10 @@ pub(crate) fn refused(status: u16, refusal: &Value) -> Failure {
     let error = part("error").unwrap_or("the agent rejected the request");
     // Released agents distinguish a missing route from a missing key only by their wording.
     let unrouted = ["there is no GET /", "there is no POST /", "no route for "];
+    let is_unrouted = status == 404 && unrouted.iter().any(|start| error.starts_with(start));
     let sentence = match part("remedy") {
-        _ if status == 404 && unrouted.iter().any(|start| error.starts_with(start)) => {
+        // Release 0.2.0 refuses the body of an import before it looks for the route.
+        _ if is_unrouted || error == "a body in chunks is not read" => {
             format!("the agent is older than this command ({error}): upgrade and restart it")
         }
         Some(remedy) => format!("{error}: {remedy}"),
