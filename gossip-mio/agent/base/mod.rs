@@ -6,6 +6,8 @@ pub(crate) mod durable;
 pub(crate) mod failure;
 pub(crate) mod parse;
 pub(crate) mod protocol;
+#[cfg(unix)]
+pub(crate) mod record_set;
 pub(crate) mod records;
 pub(crate) mod stream;
 pub(crate) mod text;

@@ -10,18 +10,24 @@
 mod addresses;
 mod agent;
 #[cfg(unix)]
+mod backup;
+#[cfg(unix)]
 mod browser;
 #[cfg(unix)]
 mod cluster;
 #[cfg(unix)]
 mod commands;
 mod config;
+#[cfg(target_os = "linux")]
+mod container;
 #[cfg(unix)]
 mod control;
 #[cfg(unix)]
 mod diagnosis;
 #[cfg(unix)]
 mod discovery;
+#[cfg(unix)]
+mod event_stream;
 #[cfg(unix)]
 mod files;
 #[cfg(unix)]
@@ -42,6 +48,8 @@ mod map;
 mod mistakes;
 #[cfg(target_os = "linux")]
 mod network;
+#[cfg(unix)]
+mod outcomes;
 #[cfg(unix)]
 mod page;
 #[cfg(unix)]
