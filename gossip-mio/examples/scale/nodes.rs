@@ -82,7 +82,7 @@ fn observe(node: &Node, events: Events) {
             }
             Event::MemberDown { id, .. } => up.remove(&id).then_some(&DOWNS),
             Event::AttributeChanged { id, .. } if id != own => Some(&UPDATES),
-            Event::Lagged { .. } => {
+            Event::Lagged => {
                 let members = node.handle.members().into_iter();
                 let members = members.filter(|member| member.status == Status::Up);
                 up = members.map(|member| member.id).collect();
