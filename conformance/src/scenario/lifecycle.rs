@@ -2,7 +2,11 @@
 
 use core::time::Duration;
 use std::time::Instant;
+// CPU time cannot be measured in a browser.
+#[cfg(not(any(unix, windows)))]
+use std::time::Instant as ThreadTime;
 
+#[cfg(any(unix, windows))]
 use cpu_time::ThreadTime;
 use gossip_core::{Command, Node, Standing};
 
