@@ -61,6 +61,8 @@ pub(crate) struct DeltaWriter<'b> {
     pub(crate) parts: codec::Writer<'b>,
     /// The receiver's memory overhead for the parts written so far.
     overhead_bytes: usize,
+    /// The size up to which a piece is left to the next chunk rather than split.
+    pub(super) max_unsplit_bytes: usize,
 }
 
 impl<'b> DeltaWriter<'b> {
@@ -68,6 +70,7 @@ impl<'b> DeltaWriter<'b> {
         Self {
             parts: codec::Writer::new(buffer),
             overhead_bytes: 0,
+            max_unsplit_bytes: 0,
         }
     }
 

@@ -41,9 +41,10 @@ pub(super) fn write_fragment(
         .parts
         .remaining()
         .saturating_sub(MAX_PIECE_HEADER_BYTES);
+    let may_split = bytes.len().saturating_add(MAX_PIECE_HEADER_BYTES) > writer.max_unsplit_bytes;
     let part = match rest.get(..remaining) {
         Some(part) if rest.len() > remaining => {
-            if remaining < MIN_FRAGMENT_BYTES {
+            if !may_split || remaining < MIN_FRAGMENT_BYTES {
                 return false;
             }
             part

@@ -210,6 +210,11 @@ impl Session {
         if !writer.parts.put(&head(after, ChunkEnd::More)) {
             return None;
         }
+        if after.is_beginning() {
+            // No flow retransmits the answer to a digest. If it were longer than the pushes that
+            // fill a queue, that queue would drop it first.
+            writer.max_unsplit_bytes = writer.parts.remaining();
+        }
         let mut cursor = after;
         let done = self.write_live_set(&mut cursor, &mut writer)
             && self.write_changes(map, &mut cursor, &mut writer);

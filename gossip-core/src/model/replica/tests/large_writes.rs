@@ -67,14 +67,16 @@ fn with_document() -> (Map, Map) {
 }
 
 #[test]
-fn writes_of_mixed_sizes_fill_every_chunk_but_the_last() {
+fn writes_of_mixed_sizes_fill_the_inner_chunks() {
     let (mut a, mut b) = (map(1), map(2));
     for n in 0..100 {
         put(&mut a, 100, &format!("k{n}"), &"v".repeat(n * 331 % 934));
     }
-    let (mut transfer, mut advertised) = (Transfer::default(), table(&b));
+    let mut transfer = Transfer::default();
+    transfer.step(&mut b, &a);
+    assert_eq!(transfer.receiver.pull(&b, a.own()).cursor.offset, 0);
     loop {
-        let chunk = transfer.chunk(&b, &a, core::mem::take(&mut advertised));
+        let chunk = transfer.chunk(&b, &a, Vec::new());
         if transfer.deliver(&mut b, &a, &chunk) != ChunkOutcome::Ask {
             break;
         }
@@ -86,18 +88,21 @@ fn writes_of_mixed_sizes_fill_every_chunk_but_the_last() {
 #[test]
 fn a_write_that_shrinks_between_fragments_is_sent_again() {
     let (mut a, mut b) = (map(1), map(2));
-    put(&mut a, 1000, "first", &"v".repeat(900));
+    put(&mut a, 999, "first", &"v".repeat(900));
+    put(&mut a, 1000, "second", &"v".repeat(900));
     let expiring = Put {
         lifetime: Some(500),
         ..Put::value(&[7; 100], Policy::LastWriteWins)
     };
     // The first fragment ends within the key, which the tombstone keeps.
     a.put(at(1001), &key(&"k".repeat(MAX_MAP_KEY)), expiring);
-    let chunks = Transfer::default().run(&mut b, &mut a, |_, a, _| {
-        a.tick(UnixTime::from_millis(2000));
-        assert_eq!(a.erase_expired(UnixTime::from_millis(2000), 0), 1);
+    let chunks = Transfer::default().run(&mut b, &mut a, |_, a, n| {
+        if n == 2 {
+            a.tick(UnixTime::from_millis(2000));
+            assert_eq!(a.erase_expired(UnixTime::from_millis(2000), 0), 1);
+        }
     });
-    assert_eq!((chunks, b.bytes()), (2, a.bytes()));
+    assert_eq!((chunks, b.bytes()), (3, a.bytes()));
 }
 
 #[test]
