@@ -129,9 +129,10 @@ impl Map {
                 Some(contest) if contest.is_dead => {
                     handled = self.supersede_batch_of(contest.winner).max(1);
                 }
-                // A push could deliver the tombstone before the winner, which would delete the key.
-                Some(contest) if self.supersede(contest.winner) => self.unpushed.withhold_last(),
-                _ => {}
+                Some(contest) => {
+                    self.supersede(contest.winner);
+                }
+                None => {}
             }
             left = left.saturating_sub(handled);
         }
@@ -220,16 +221,13 @@ impl Map {
         slots.len()
     }
 
-    /// Supersedes hiders so that every replica applies all of the new tombstones or none: several
-    /// are left to deltas, because a push delivers them one by one. Returns their number.
+    /// Supersedes hiders in one step, so that every replica applies all of the new tombstones or
+    /// none. Returns their number.
     fn supersede_together(&mut self, hiders: &[WriteSlot]) -> usize {
         let mut written = 0_usize;
         for &slot in hiders {
             if self.supersede(slot) {
                 written = written.saturating_add(1);
-                if hiders.len() > 1 {
-                    self.unpushed.withhold_last();
-                }
             }
         }
         written
@@ -269,6 +267,9 @@ impl Map {
         };
         let key_pos = (&*key, Ok(key_pos));
         self.append(stamp, key_pos, put, Replaces::Context, &dots, None);
+        // Only a delta also carries the winner. A push could arrive before it, and would then delete
+        // a key that has a value, or expose one delete of the winner's atomic batch.
+        self.unpushed.withhold_last();
         self.garbage.remove_hider(slot);
         true
     }

@@ -165,3 +165,28 @@ fn the_values_that_a_batch_of_deletes_hides_are_removed_together() {
     sync_from(&mut b, &a);
     assert_eq!(b.prefix(b"k/").count(), 0);
 }
+
+#[test]
+fn a_covering_tombstone_does_not_expose_part_of_the_winning_batch() {
+    let (mut loser, mut winner, mut witness) = (map(1), map(2), map(3));
+    put_all(&mut loser, 1, &["x", "y"], "old");
+    loser.drop_unpushed();
+    sync_from(&mut witness, &loser);
+    let (x, y) = (key("x"), key("y"));
+    let value = Put::value(b"new", Policy::LastWriteWins);
+    let tombstone = Put::delete(Policy::LastWriteWins);
+    winner.put_all(at(5), &[(&x, value), (&y, tombstone)]);
+    sync_from(&mut loser, &winner);
+
+    loser.supersede_hiders();
+    assert_eq!(loser.frontier(loser.own()), 3, "the old y is covered");
+    let mut buffer = Vec::new();
+    while let Some(run) = loser.poll_push(1000, 1000, &mut buffer) {
+        witness.apply_push(&run);
+    }
+    let read = |map: &Map| [get(map, "x"), get(map, "y")];
+    assert_eq!(read(&witness), [Some("old".into()), Some("old".into())]);
+    assert_eq!(loser.skipped_pushes(), 1, "an offer starts a delta");
+    sync_from(&mut witness, &loser);
+    assert_eq!(read(&witness), [Some("new".into()), None]);
+}
