@@ -11,7 +11,7 @@ use gossip_mio::gossip_core::{AddressRange, Encryption, Key, Name, Value};
 
 use super::environment::Environment;
 use super::tls::TlsSettings;
-use super::{Advertise, Range, Settings, Sources, address, host};
+use super::{Advertise, Range, Settings, Sources, address, host, protection};
 use crate::base::failure::Failure;
 use crate::base::{parse, variables};
 use crate::output::log::Level;
@@ -195,7 +195,10 @@ impl Flags {
             }
             directory => paths.extend(directory.clone()),
         }
-        let mut settings = self.over(&Sources::read(&paths).map_err(Failure::Usage)?)?;
+        let sources = Sources::read(&paths).map_err(Failure::Usage)?;
+        let mut settings = self.over(&sources)?;
+        let warning = protection::empty_source_warning(&sources, &settings);
+        settings.notes.extend(warning);
         if settings.name.is_none() {
             settings.name = Some(host::name()?);
             settings.is_named_after_host = true;
@@ -212,6 +215,7 @@ impl Flags {
             origins.remove(&overridden);
         }
         settings.check_ranges(&origins)?;
+        protection::check_empty_sources(sources, &settings)?;
         Ok(settings)
     }
 

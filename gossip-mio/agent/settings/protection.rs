@@ -1,6 +1,7 @@
 //! The settings that protect a cluster. An agent that was asked for one never runs without it.
 
-use super::Settings;
+use super::{Settings, Sources};
+use crate::base::failure::Failure;
 use crate::base::variables;
 
 /// What a security setting asks for.
@@ -37,6 +38,29 @@ pub(super) fn is_mandatory(key: &str) -> bool {
     let switches = SWITCHES.iter().map(|(key, flag, _)| (*key, *flag));
     let mut all = switches.chain(MODIFIERS);
     all.any(|(known, flag)| known == key && !variables::is_set(flag))
+}
+
+/// Fails if the files set an encryption level, and the key may have been lost with an empty source.
+/// A level alone is only a warning, because `config print` of release 0.2.0 always writes one.
+pub(super) fn check_empty_sources(sources: &Sources, settings: &Settings) -> Result<(), Failure> {
+    match (sources.empty.first(), Protection::Encryption.risk(settings)) {
+        (Some(path), Some(risk)) if settings.encryption.level.is_some() => {
+            Err(Failure::Usage(format!(
+                "{risk} because no key is set and {} has no settings: check that it is mounted, or remove level under [encryption]",
+                path.display()
+            )))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The warning for an unencrypted agent with an empty source, which may also be intentional.
+pub(super) fn empty_source_warning(sources: &Sources, settings: &Settings) -> Option<String> {
+    Protection::Encryption.risk(settings)?;
+    Some(format!(
+        "traffic is NOT ENCRYPTED, and {} has no settings: check that it is mounted, and set GOSSIP_ENCRYPTION_LEVEL=require to make this an error",
+        sources.empty.first()?.display()
+    ))
 }
 
 impl Protection {

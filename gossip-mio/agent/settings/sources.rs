@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use toml::{Table, Value};
 
-use super::Settings;
 use super::file::{File, sentence};
+use super::{Settings, protection};
 use crate::base::failure::Failure;
 use crate::base::{parse, text};
 
@@ -38,6 +38,9 @@ pub(crate) struct Sources {
     /// The place that last set each key, such as `line 3 of a.toml`.
     pub(super) origins: BTreeMap<String, String>,
     pub(super) warnings: Vec<String>,
+    /// The blank files and the directories without a config file. A secret that fails to mount
+    /// looks like this.
+    pub(super) empty: Vec<PathBuf>,
 }
 
 impl Sources {
@@ -59,10 +62,14 @@ impl Sources {
         let mut sources = Self::default();
         let mut files = Vec::new();
         for path in paths {
-            match path.is_dir() {
-                true => files.extend(list(path, &mut sources.warnings)?),
-                false => files.push(path.clone()),
+            let found = match path.is_dir() {
+                true => list(path, &mut sources.warnings)?,
+                false => vec![path.clone()],
+            };
+            if found.is_empty() {
+                sources.empty.push(path.clone());
             }
+            files.extend(found);
         }
         if let (true, Some(directory)) = (files.is_empty(), paths.first()) {
             sources.warnings.push(format!(
@@ -88,6 +95,9 @@ impl Sources {
                     "with {shown}, the config files exceed the limit of {MAX_CONFIG_MIB} MiB in total: remove some"
                 ));
             }
+            if text.trim().is_empty() && path != Path::new("/dev/null") {
+                sources.empty.push(path.clone());
+            }
             let file = File::parse(&text, &path)?;
             merge(&mut sources.table, file.table);
             sources.origins.extend(file.origins);
@@ -100,6 +110,7 @@ impl Sources {
     pub(crate) fn checked(&self) -> Result<Settings, Failure> {
         let settings = self.settings().map_err(Failure::Usage)?;
         settings.check_ranges(&self.origins)?;
+        protection::check_empty_sources(self, &settings)?;
         Ok(settings)
     }
 

@@ -92,6 +92,56 @@ fn an_unusable_security_variable_does_not_fall_back_to_the_file() {
     }
 }
 
+/// The forms that a secret takes when it fails to mount or to render.
+fn empty_sources(site: &Site) -> [(&'static str, &'static str); 3] {
+    site.write("blank.toml", "\n");
+    site.write("rendered/secret.toml", "");
+    fs::create_dir(site.path("mount")).unwrap();
+    [
+        ("GOSSIP_CONFIG", "blank.toml"),
+        ("GOSSIP_CONFIG_DIR", "rendered"),
+        ("GOSSIP_CONFIG_DIR", "mount"),
+    ]
+}
+
+#[test]
+fn an_empty_config_source_stops_an_agent_that_expects_encryption() {
+    let site = Site::new();
+    site.write("keys", "0a".repeat(32));
+    site.write("main/f.toml", "encryption.level = 'require'");
+    for source in empty_sources(&site) {
+        let main = match source.0 {
+            "GOSSIP_CONFIG" => ("GOSSIP_CONFIG_DIR", "main"),
+            _ => ("GOSSIP_CONFIG", "main/f.toml"),
+        };
+        for level in [("GOSSIP_ENCRYPTION_LEVEL", "require"), main] {
+            let error = refusal(site.command(&[], &[source, level])).expect(source.1);
+            assert!(error.contains("would not be encrypted"), "{error}");
+        }
+        let keyed = [source, main, ("GOSSIP_KEY_FILE", "keys")];
+        assert_eq!(refusal(site.command(&[], &keyed)), None);
+        site.run(&format!("config check main {}", source.1), &[])
+            .is(2, "would not be encrypted");
+    }
+}
+
+#[test]
+fn an_unencrypted_agent_warns_about_an_empty_config_source() {
+    let site = Site::new();
+    let log = |source| Unnamed::start(site.command(&[], &[source])).stop().stderr;
+    for source in empty_sources(&site) {
+        let log = log(source);
+        assert!(
+            log.contains(&format!("NOT ENCRYPTED, and {}", source.1)),
+            "{log}"
+        );
+    }
+    site.write("f.toml", "# The defaults.");
+    for path in ["f.toml", "/dev/null"] {
+        assert!(!log(("GOSSIP_CONFIG", path)).contains("NOT ENCRYPTED"));
+    }
+}
+
 #[test]
 fn an_empty_security_variable_counts_as_unset() {
     let names = [
