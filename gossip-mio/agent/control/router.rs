@@ -105,6 +105,11 @@ impl From<CommandError> for Refusal {
         // The library's messages for these errors refer to its API, so use CLI terms.
         let sentence = match error {
             CommandError::UnknownMember(id) => return unknown_member(id),
+            // The member's name may contain a colon, but the remedy has none.
+            CommandError::MissingCapability { .. } => match error.to_string().rsplit_once(": ") {
+                Some((problem, remedy)) => return Self::with_remedy(status, problem, remedy),
+                None => error.to_string(),
+            },
             CommandError::MemberAlive(_) => {
                 "this member is not down: if it has stopped, wait until gossip members shows it as down; if it is running, use gossip forget --expel".to_owned()
             }
@@ -226,9 +231,10 @@ impl Control {
     pub(super) fn flush_within(&self, timeout: Duration) -> Result<(), Refusal> {
         match self.handle.flush(timeout) {
             Ok(()) | Err(NotStored::NoStore) => Ok(()),
-            Err(late) => Err(Refusal::new(
+            Err(late) => Err(Refusal::with_remedy(
                 503,
                 format!("the change was applied in memory, but is {late}"),
+                "check the disk and gossip status",
             )),
         }
     }
@@ -294,7 +300,7 @@ impl Control {
             Ok(changed) => Ok(timed(
                 json!({ "changed": changed, "warnings": reload.warnings().all }),
             )),
-            Err(failure) => Err(Refusal::new(409, failure.to_string())),
+            Err(error) => Err(Refusal::from_parts(409, error.problem, error.remedy)),
         }
     }
 

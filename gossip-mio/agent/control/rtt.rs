@@ -131,42 +131,50 @@ fn cause(status: Status, health: &Value) -> Cause {
 /// Describes the members' causes. The status is 503 if waiting is enough, and 409 otherwise.
 fn refusal(causes: &[(&str, Cause)]) -> Refusal {
     const NOT_READY: &str = "the estimate is not ready yet";
+    const RETRY: &str = "retry shortly; a member needs about 10 to 30 gossip intervals";
     let is_measuring = |cause| matches!(cause, Cause::Measuring | Cause::MeasuringInDatacenter);
     let describe = |group: &[(&str, Cause)]| {
         let names: Vec<_> = group.iter().map(|(name, _)| *name).collect();
         let names = names.join(" and ");
-        let measuring = format!(
-            "{NOT_READY}, because there is no coordinate for {names} so far: retry shortly; a member needs about 10 to 30 gossip intervals"
-        );
+        let missing = format!("there is no coordinate for {names}");
+        let measuring = format!("{NOT_READY}, because {missing} so far");
         Some(match group.first()?.1 {
-            Cause::Disabled => {
-                format!("coordinates are off on {names}: restart {names} {ENABLE_COORDINATES}")
-            }
-            Cause::Outdated => format!(
-                "the agent version on {names} has no coordinates: upgrade it, and start it {ENABLE_COORDINATES}"
+            Cause::Disabled => (
+                format!("coordinates are off on {names}"),
+                format!("restart {names} {ENABLE_COORDINATES}"),
             ),
-            Cause::Gone(status) => {
-                format!("there is no coordinate for {names} ({status}): choose a member that is up")
-            }
-            Cause::Unknown => format!(
-                "there is no coordinate for {names}, and no answer as to why: retry, or start {names} {ENABLE_COORDINATES} (Config::coordinates in an embedded node)"
+            Cause::Outdated => (
+                format!("the agent version on {names} has no coordinates"),
+                format!("upgrade it, and start it {ENABLE_COORDINATES}"),
             ),
-            Cause::Measuring => measuring,
-            Cause::MeasuringInDatacenter => {
+            Cause::Gone(status) => (
+                format!("{missing} ({status})"),
+                "choose a member that is up".to_owned(),
+            ),
+            Cause::Unknown => (
+                format!("{missing}, and no answer as to why"),
                 format!(
-                    "{measuring}; in a datacenter with --bridge nodes, one of them needs --coordinates too"
-                )
-            }
+                    "retry, or start {names} {ENABLE_COORDINATES} (Config::coordinates in an embedded node)"
+                ),
+            ),
+            Cause::Measuring => (measuring, RETRY.to_owned()),
+            Cause::MeasuringInDatacenter => (
+                measuring,
+                format!(
+                    "{RETRY}; in a datacenter with --bridge nodes, one of them needs --coordinates too"
+                ),
+            ),
         })
     };
     let groups = causes.chunk_by(|one, other| one.1 == other.1);
-    let sentences: Vec<_> = groups.filter_map(describe).collect();
-    if sentences.is_empty() {
+    let (problems, remedies): (Vec<_>, Vec<_>) = groups.filter_map(describe).unzip();
+    if problems.is_empty() {
         // A coordinate arrived, or the member was removed, since the estimate was attempted.
-        return Refusal::new(503, format!("{NOT_READY}: retry"));
+        return Refusal::with_remedy(503, NOT_READY, "retry");
     }
     let is_temporary = causes.iter().all(|(_, cause)| is_measuring(*cause));
-    Refusal::new(if is_temporary { 503 } else { 409 }, sentences.join("; "))
+    let status = if is_temporary { 503 } else { 409 };
+    Refusal::with_remedy(status, problems.join("; "), remedies.join("; "))
 }
 
 #[cfg(test)]

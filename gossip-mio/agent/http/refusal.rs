@@ -26,11 +26,16 @@ impl Refusal {
         });
         match split {
             Some((error, remedy)) => Self::with_remedy(status, error, remedy),
-            None => Self {
-                status,
-                error: sentence,
-                remedy: None,
-            },
+            None => Self::from_parts(status, sentence, None),
+        }
+    }
+
+    /// An error whose text is used as it is.
+    pub(crate) fn from_parts(status: u16, error: String, remedy: Option<String>) -> Self {
+        Self {
+            status,
+            error,
+            remedy,
         }
     }
 
@@ -39,11 +44,7 @@ impl Refusal {
         error: impl Into<String>,
         remedy: impl Into<String>,
     ) -> Self {
-        Self {
-            status,
-            error: error.into(),
-            remedy: Some(remedy.into()),
-        }
+        Self::from_parts(status, error.into(), Some(remedy.into()))
     }
 
     /// Names the line of an import that caused the error.

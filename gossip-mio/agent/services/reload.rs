@@ -1,5 +1,6 @@
 //! Reloads the config file of a running agent.
 
+use std::fmt::{self, Display, Formatter};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -28,6 +29,32 @@ pub(crate) struct Reload {
     reloading: Mutex<()>,
     warnings: Mutex<Warnings>,
     handlers: Arc<Handlers>,
+}
+
+/// Why a reload failed.
+#[derive(Debug)]
+pub(crate) struct ReloadError {
+    pub(crate) problem: String,
+    /// `None` for the diagnostic of a file, which quotes arbitrary text and so stays whole.
+    pub(crate) remedy: Option<String>,
+}
+
+impl From<Failure> for ReloadError {
+    fn from(failure: Failure) -> Self {
+        Self {
+            problem: failure.to_string(),
+            remedy: None,
+        }
+    }
+}
+
+impl Display for ReloadError {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match &self.remedy {
+            Some(remedy) => write!(f, "{}: {remedy}", self.problem),
+            None => f.write_str(&self.problem),
+        }
+    }
 }
 
 /// The warnings about the settings, as of the last time that they were read.
@@ -110,12 +137,14 @@ impl Reload {
 
     /// Reloads the file and applies it. Returns the names of the changed settings. If any of them
     /// cannot change at runtime, the whole reload is rejected.
-    pub(crate) fn reload(&self) -> Result<Vec<String>, Failure> {
+    pub(crate) fn reload(&self) -> Result<Vec<String>, ReloadError> {
         // First, so that no other fault delays a revocation.
         let has_new_token = self.token.as_ref().is_some_and(|token| token.refresh());
         if !self.has_file() {
-            let sentence = "this agent has no config file to reload: start it with --config FILE or --config-dir DIR";
-            return Err(Failure::Usage(sentence.to_owned()));
+            return Err(ReloadError {
+                problem: "this agent has no config file to reload".to_owned(),
+                remedy: Some("start it with --config FILE or --config-dir DIR".to_owned()),
+            });
         }
         let _exclusive = self
             .reloading
@@ -139,10 +168,13 @@ impl Reload {
             .map(String::as_str)
             .collect();
         if !fixed.is_empty() {
-            return Err(Failure::Usage(format!(
-                "nothing was reloaded because a running agent cannot change {}: restart it, or revert the change",
-                fixed.join(", ")
-            )));
+            return Err(ReloadError {
+                problem: format!(
+                    "nothing was reloaded because a running agent cannot change {}",
+                    fixed.join(", ")
+                ),
+                remedy: Some("restart it, or revert the change".to_owned()),
+            });
         }
         if let Some(tls) = self.handle.tls() {
             let unusable = |error| Failure::Usage(format!("nothing was reloaded: {error}"));
@@ -153,17 +185,19 @@ impl Reload {
         let attributes = changes(&used, &new);
         if !attributes.is_empty() {
             let changes = attributes;
-            self.handle.command(Command::SetMany { changes })?;
+            self.handle
+                .command(Command::SetMany { changes })
+                .map_err(Failure::from)?;
         }
         if changed.iter().any(|field| field == "seeds") {
-            self.handle.set_seeds(new.seeds())?;
+            self.handle.set_seeds(new.seeds()).map_err(Failure::from)?;
         }
         if let (Some(keys), Some(path)) = (&self.keys, new.key_file()) {
             let mut keys = keys.lock().unwrap_or_else(PoisonError::into_inner);
             let held = keys.keys().to_vec();
             keys.move_to(path);
             if let Some(complaint) = keys.refresh(&self.handle) {
-                return Err(Failure::Runtime(complaint));
+                return Err(Failure::Runtime(complaint).into());
             }
             if keys.keys() != held {
                 changed.push("keys".to_owned());

@@ -11,6 +11,7 @@ use crate::agent::{Agent, output};
 use crate::control::raw;
 use crate::map::{assert_fails, post, ready, run};
 use crate::schema::check;
+use crate::settings::Site;
 
 #[test]
 fn a_query_that_needs_all_needs_at_least_one() {
@@ -73,6 +74,45 @@ fn a_colon_in_the_input_does_not_split_an_error() {
         assert!(body["error"].as_str().unwrap().contains("a: b"), "{body}");
         assert!(body["remedy"].is_string(), "{body}");
     }
+}
+
+#[test]
+fn a_colon_in_a_member_name_does_not_split_an_rtt_error() {
+    let a = ready("a: b", &[]);
+    let response = raw(&a, "GET /v1/rtt?to=a:%20b HTTP/1.1\r\n\r\n");
+    let body: Value = serde_json::from_str(response.lines().last().unwrap()).unwrap();
+    assert_eq!(body["error"], "coordinates are off on a: b");
+    assert!(body["remedy"].as_str().unwrap().starts_with("restart"));
+}
+
+#[test]
+fn a_reload_error_includes_its_cause() {
+    let site = Site::new();
+    site.write("a: b.toml", "");
+    let a = site.agent(&["--config", "a: b.toml"], &[]);
+    site.write("a: b.toml", "nmae = 'a'");
+    let (status, body) = post(&a, "/v1/reload", "");
+    let error = body["error"].as_str().unwrap();
+    assert!(
+        status == 409 && error.contains("a: b.toml: unknown key"),
+        "{body}"
+    );
+    site.write("a: b.toml", "bridge = true\ndatacenter = 'x'");
+    let (_, body) = post(&a, "/v1/reload", "");
+    assert_eq!(body["remedy"], "restart it, or revert the change");
+}
+
+/// The input may be a key that was passed by mistake.
+#[test]
+fn a_malformed_fingerprint_is_not_quoted() {
+    let site = Site::new();
+    site.write("keys", "0a".repeat(32));
+    let a = site.agent(&["--key-file", "keys"], &[]);
+    let (status, body) = post(&a, "/v1/keys/use", r#"{"fingerprint":"a: b"}"#);
+    assert_eq!(
+        (status, &body["error"]),
+        (409, &json!("invalid fingerprint"))
+    );
 }
 
 #[test]

@@ -64,7 +64,7 @@ impl KeyFile {
         self.ticket = None;
         let unwritable = |e: io::Error| {
             format!(
-                "the agent cannot update its key file: {e}; edit the file instead, and the agent reloads it within a second"
+                "the agent cannot update its key file, {e}: edit the file instead, and the agent reloads it within a second"
             )
         };
         // If the file is a symlink, its target is replaced.
@@ -122,6 +122,7 @@ fn edited(text: &str, change: &Change) -> Result<Zeroizing<String>, String> {
             }
         }
         Change::Use(which) | Change::Remove(which) | Change::Retain(which) if !has(which) => {
+            let which = change.fingerprint()?;
             return Err(format!(
                 "this agent has no key {which}: run gossip keys list to see its keys"
             ));
