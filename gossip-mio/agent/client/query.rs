@@ -4,19 +4,23 @@ use std::time::Instant;
 
 use clap::Args;
 use gossip_mio::gossip_core::{self, Key, Name, NodeId, QueryId, Targets};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::link::{Link, encoded, next};
 use super::print::{items, part, print, text};
 use crate::base::failure::Failure;
 use crate::base::parse;
 use crate::client::options::ClientOptions;
+use crate::control::filter::matches_glob;
 use crate::http::message::HTTP_TIMEOUT;
 use crate::output::printable::plain;
 use crate::output::report::{Report, Tone, print_diagnostic};
 use crate::output::table::Cell;
 
 type Bytes = gossip_core::Value;
+
+/// The number of member ids that fit in a request body beside the largest payload.
+const MAX_LISTED_TARGETS: usize = 3000;
 
 /// Send a query to other members and print their answers
 ///
@@ -33,13 +37,17 @@ pub(crate) struct Query {
     #[arg(default_value = "")]
     text: String,
 
-    /// Query only members with this attribute value
+    /// Query only members with this attribute value; repeatable, and all must match
     #[arg(long = "where", value_name = "KEY=VALUE", value_parser = parse::attribute)]
-    showing: Option<(Key, Bytes)>,
+    showing: Vec<(Key, Bytes)>,
 
     /// Same as --where role=ROLE
-    #[arg(long, value_parser = parse::role, conflicts_with = "showing")]
+    #[arg(long, value_parser = parse::role)]
     role: Option<(Key, Bytes)>,
+
+    /// Treat the values of --where and --role as globs with * and ?, as gossip members does
+    #[arg(long, conflicts_with = "names")]
+    glob: bool,
 
     /// Query only this member; repeatable
     #[arg(long = "name", value_name = "NAME", value_parser = Name::new, conflicts_with_all = ["showing", "role"])]
@@ -54,15 +62,54 @@ pub(crate) struct Query {
 }
 
 impl Query {
-    pub(super) fn run(self) -> Result<(), Failure> {
-        let targets = match (self.showing.or(self.role), self.names) {
-            (Some((key, value)), _) => Targets::Showing { key, value },
-            (None, names) if !names.is_empty() => {
-                Targets::Members(resolve(&self.client.link()?, &names)?)
-            }
-            _ => Targets::All,
+    fn targets(&self) -> Result<Targets, Failure> {
+        let conditions: Vec<_> = self.showing.iter().chain(&self.role).cloned().collect();
+        Ok(match conditions.as_slice() {
+            [] if self.names.is_empty() => Targets::All,
+            [] => Targets::Members(resolve(&self.client.link()?, &self.names)?),
+            [(key, value)] if !self.glob => Targets::Showing {
+                key: key.clone(),
+                value: value.clone(),
+            },
+            _ => Targets::Members(self.select(&conditions)?),
+        })
+    }
+
+    /// The other members that are up and meet all conditions. A node itself compares only one
+    /// exact value.
+    fn select(&self, conditions: &[(Key, Bytes)]) -> Result<Vec<NodeId>, Failure> {
+        let link = self.client.link()?;
+        let (status, members) = (link.get("/v1/status")?, link.get("/v1/members")?);
+        let fits = |value: &Value, wanted: &Bytes| match self.glob {
+            true => matches_glob(&String::from_utf8_lossy(wanted.as_bytes()), value),
+            false => *value == json!(wanted),
         };
-        let is_filtered = matches!(targets, Targets::Showing { .. });
+        let is_target = |member: &&Value| {
+            let has = |(key, wanted): &(Key, Bytes)| {
+                let value = part(member, "attributes").get(key.as_str());
+                value.is_some_and(|value| fits(value, wanted))
+            };
+            matches!(part(member, "status").as_str(), Some("up" | "suspect"))
+                && part(member, "id") != part(&status, "id")
+                && conditions.iter().all(has)
+        };
+        let id_of = |member: &Value| serde_json::from_value(part(member, "id").clone()).ok();
+        let ids: Vec<_> = items(&members)
+            .iter()
+            .filter(is_target)
+            .filter_map(id_of)
+            .collect();
+        if ids.len() > MAX_LISTED_TARGETS {
+            return Err(Failure::Usage(format!(
+                "more than {MAX_LISTED_TARGETS} members match: narrow the filters, or use one --where without --glob"
+            )));
+        }
+        Ok(ids)
+    }
+
+    pub(super) fn run(self) -> Result<(), Failure> {
+        let targets = self.targets()?;
+        let is_filtered = self.role.is_some() || !self.showing.is_empty();
         let payload = Bytes::new(self.text).map_err(|e| Failure::Usage(e.to_string()))?;
         let query = gossip_core::Command::Query {
             // The agent assigns the id.
@@ -104,7 +151,10 @@ impl Query {
         }
         let all = answers.len() + items(part(&last, "missing")).len();
         if is_filtered && all == 0 {
-            let warning = "no other member matches: --where and --role need the exact value";
+            let warning = match self.glob {
+                true => "no other member matches: check gossip members",
+                false => "no other member matches: give the exact value, or add --glob",
+            };
             print_diagnostic("warning", warning);
         }
         let need = self.need.map_or(0, |need| need.of(all));

@@ -94,7 +94,7 @@ impl MemberFilter {
 }
 
 /// Whether a value matches as it is in JSON, or as it is printed in a table.
-fn matches_glob(glob: &str, value: &Value) -> bool {
+pub(crate) fn matches_glob(glob: &str, value: &Value) -> bool {
     let glob = WildMatch::new(glob);
     let exact = value.get("hex").unwrap_or(value).as_str();
     exact.is_some_and(|text| glob.matches(text)) || glob.matches(&display_value(value))

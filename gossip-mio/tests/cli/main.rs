@@ -59,6 +59,8 @@ mod playground;
 #[cfg(unix)]
 mod printed;
 #[cfg(unix)]
+mod query;
+#[cfg(unix)]
 mod readiness;
 #[cfg(target_os = "linux")]
 mod recovery;
