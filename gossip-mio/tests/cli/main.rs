@@ -36,6 +36,8 @@ mod hand_over;
 mod handlers;
 #[cfg(unix)]
 mod http;
+#[cfg(target_os = "linux")]
+mod import_memory;
 #[cfg(unix)]
 mod keep_alive;
 #[cfg(target_os = "linux")]
