@@ -40,7 +40,9 @@ cargo() {
     *": run -p gossip-mio --features cli -- "*) launch "$BUILT_AGENT" "${@:7}" ;;
     *": run -p gossip-mio --example join -- "*) launch MANUAL_EXAMPLE=join "$BUILT_EXAMPLES" "${@:7}" ;;
     # With the `dev` profile, CI can supply the dependencies that it has already compiled.
-    "long: install "*) launch cargo "$@" --debug ;;
+    "long: install "*) launch nice -n 19 cargo "$@" --debug ;;
+    # Builds yield to the tests with deadlines that CI runs meanwhile.
+    "long: build") launch nice -n 19 cargo build ;;
     long:*) launch cargo "$@" ;;
     *": install "* | *": add "* | *": build") ;;
     *": new service") mkdir -p service/src ;;
