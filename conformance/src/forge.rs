@@ -374,25 +374,25 @@ impl Body {
 
     /// Appends the header of a map delta chunk that has more to follow on request.
     #[must_use]
-    pub fn map_chunk(self, taker: Known) -> Self {
-        self.chunk(taker, 9, 0, 1)
+    pub fn map_chunk(self, receiver: Known) -> Self {
+        self.chunk(receiver, 9, 0, 1)
     }
 
     /// Appends the header of a chunk that is a complete map delta, including the lists of each
     /// writer's versions that are still current.
     #[must_use]
-    pub fn map_delta(self, taker: Known) -> Self {
-        self.chunk(taker, 10, 1, 2)
+    pub fn map_delta(self, receiver: Known) -> Self {
+        self.chunk(receiver, 10, 1, 2)
     }
 
-    fn chunk(self, taker: Known, session: u8, listing: u8, extent: u8) -> Self {
+    fn chunk(self, receiver: Known, session: u8, listing: u8, extent: u8) -> Self {
         let body = self
             .byte(message::MAP_CHUNK)
             .byte(session)
             .byte(0)
             .byte(0)
             .byte(0);
-        let body = body.fixed(taker.origin).fixed(taker.generation);
+        let body = body.fixed(receiver.origin).fixed(receiver.generation);
         let body = body.cursor(listing, 0).cursor(listing, 1);
         body.varint(1).fixed(0).byte(extent)
     }

@@ -150,11 +150,11 @@ fn leg(number: u8) -> Body {
 
 /// Appends as many items as fit a datagram, each with a distinct id.
 fn filled(mut body: Body, ids: &mut u64, item: impl Fn(Body, u64) -> Body) -> Body {
-    let room = DATAGRAM - forge::HEADER - forge::TRAILER;
+    let capacity = DATAGRAM - forge::HEADER - forge::TRAILER;
     loop {
         *ids = ids.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let longer = item(body.clone(), *ids);
-        if longer.0.len() > room {
+        if longer.0.len() > capacity {
             return body;
         }
         body = longer;

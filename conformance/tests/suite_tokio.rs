@@ -76,8 +76,8 @@ impl suite::Handle for Handle {
 }
 
 impl suite::Events for Events {
-    fn next(&mut self, patience: Duration) -> Result<Event, NoEvent> {
-        let next = async { timeout(patience, self.0.recv()).await };
+    fn next(&mut self, max_wait: Duration) -> Result<Event, NoEvent> {
+        let next = async { timeout(max_wait, self.0.recv()).await };
         match RUNTIME.block_on(next) {
             Ok(Some(event)) => Ok(event),
             Ok(None) => Err(NoEvent::Ended),

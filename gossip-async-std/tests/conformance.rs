@@ -68,8 +68,8 @@ impl suite::Handle for Handle {
 }
 
 impl suite::Events for Events {
-    fn next(&mut self, patience: Duration) -> Result<Event, NoEvent> {
-        match block_on(timeout(patience, self.0.next())) {
+    fn next(&mut self, max_wait: Duration) -> Result<Event, NoEvent> {
+        match block_on(timeout(max_wait, self.0.next())) {
             Ok(Some(event)) => Ok(event),
             Ok(None) => Err(NoEvent::Ended),
             Err(_) => Err(NoEvent::Yet),

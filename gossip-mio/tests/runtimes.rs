@@ -87,11 +87,11 @@ impl suite::Handle for Handle {
 }
 
 impl suite::Events for Events {
-    fn next(&mut self, patience: Duration) -> Result<Event, NoEvent> {
+    fn next(&mut self, max_wait: Duration) -> Result<Event, NoEvent> {
         let Self(runtime, events) = self;
         let next = async { events.next().await.ok_or(NoEvent::Ended) };
         let late = async {
-            runtime.sleep(patience).await;
+            runtime.sleep(max_wait).await;
             Err(NoEvent::Yet)
         };
         runtime.block_on(next.or(late))

@@ -45,11 +45,11 @@ impl Loss {
         };
         let mut cluster = healthy.cluster(clock)?;
         cluster.form(&healthy, self.warm_up)?;
-        let (scope, sick) = match self.whose {
+        let (scope, degraded) = match self.whose {
             Whose::Everybody => (Scope::Everywhere, HostSet::default()),
             Whose::Sick(nodes) => {
-                let sick = cluster.draw_set(nodes);
-                (Scope::Around(sick.clone()), sick)
+                let degraded = cluster.draw_set(nodes);
+                (Scope::Around(degraded.clone()), degraded)
             }
         };
         let began = cluster.world.now();
@@ -66,9 +66,9 @@ impl Loss {
         let up = cluster.run_until_all_stay(self.limit, stays, |node| node.metrics().live == all);
 
         let after = |at: Time| at.since(began).as_secs_f64();
-        let about_others = |sick: &HostSet| {
+        let about_others = |degraded: &HostSet| {
             let wrong = cluster.tally.wrong_downs();
-            wrong.filter(|s| !sick.contains(s.subject)).count()
+            wrong.filter(|s| !degraded.contains(s.subject)).count()
         };
         let node_hours = real(all) * self.lasts.as_secs_f64() / 3600.0;
         let times: Vec<f64> = cluster.tally.wrong_downs().map(|s| after(s.at)).collect();
@@ -78,7 +78,7 @@ impl Loss {
                 "wrong_down_per_node_hour",
                 amount(during) / node_hours.max(1e-9),
             )
-            .with("wrong_down_about_others", about_others(&sick))
+            .with("wrong_down_about_others", about_others(&degraded))
             .with("live_share_at_end", worst)
             .with("all_up_after_s", up.map(|up| up.as_secs_f64()));
         let total = times.len();

@@ -28,7 +28,6 @@ pub struct Cluster {
 
 /// A recorded event.
 #[derive(Clone, Debug, PartialEq)]
-#[doc(alias = "RecordedEvent")]
 pub struct Told {
     /// When it was emitted.
     pub at: Time,

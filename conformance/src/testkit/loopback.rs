@@ -111,7 +111,6 @@ pub struct Loopback {
 
 /// A recorded datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(alias = "RecordedDatagram")]
 pub struct Heard {
     /// The number of the sending node.
     pub from: usize,

@@ -72,6 +72,11 @@ pub use loopback::{Heard, LIAR, LIAR_ADDRESS, Loopback, WALL, address, echo, lia
 pub use namespace::in_namespace;
 pub use options::Options;
 
+/// An event that a node of a [`Cluster`] emitted.
+pub type RecordedEvent = Told;
+/// A datagram that a node of a [`Loopback`] sent.
+pub type RecordedDatagram = Heard;
+
 /// A millisecond.
 pub const MILLI: Duration = Duration::from_millis(1);
 /// A second.

@@ -5,7 +5,9 @@ use std::net::SocketAddr;
 
 use conformance::forge::{Body, Known};
 use conformance::invariant::View;
-use conformance::testkit::{Cluster, Heard, LIAR_ADDRESS, Loopback, SECOND, liar, stamp};
+use conformance::testkit::{
+    Cluster, LIAR_ADDRESS, Loopback, RecordedDatagram, SECOND, liar, stamp,
+};
 use gossip_core::{Config, Name, Status};
 
 /// Admits the nodes with these numbers.
@@ -66,7 +68,7 @@ fn a_forged_log_causes_no_traffic_outside_the_admitted_ranges() {
         cluster.forge(&liar().push().delta(known, 0, 1, 0, &address.0));
     }
     cluster.pass(60 * SECOND);
-    let outside = |heard: &&Heard| !heard.to.ip().is_loopback();
+    let outside = |sent: &&RecordedDatagram| !sent.to.ip().is_loopback();
     assert_eq!(cluster.heard.iter().find(outside), None);
     assert_eq!(cluster.node(0).metrics().refused_members, 2);
 }

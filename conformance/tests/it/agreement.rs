@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use conformance::sim::{Action, HostId, Step, World};
 use conformance::swarm::Plan;
-use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND, Told, host, key, value};
+use conformance::testkit::{Cluster, MILLI, MINUTE, RecordedEvent, SECOND, host, key, value};
 use gossip_core::{Command, Config, Dissemination, Event, Standing, Value};
 
 fn v5() -> Value {
@@ -68,7 +68,7 @@ impl Migration {
     /// Handles the events of the last millisecond.
     fn look(&mut self, begins: Duration) {
         let first = self.cluster.id(0);
-        for Told { by, event, .. } in self.cluster.take_events() {
+        for RecordedEvent { by, event, .. } in self.cluster.take_events() {
             let passed = self.cluster.now() - begins;
             match event {
                 Event::AttributeChanged { id, value, .. } if id == first => {

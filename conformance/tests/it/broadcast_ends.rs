@@ -25,8 +25,12 @@ fn send(cluster: &mut Cluster, count: u64) {
 /// How many broadcasts a node has delivered, and how many it has reported as missed.
 fn outcome(cluster: &Cluster, receiver: usize) -> (u64, u64) {
     let (mut delivered, mut missed) = (0, 0);
-    for told in cluster.events().iter().filter(|told| told.by == receiver) {
-        match told.event {
+    for emitted in cluster
+        .events()
+        .iter()
+        .filter(|emitted| emitted.by == receiver)
+    {
+        match emitted.event {
             Event::Broadcast { .. } => delivered += 1,
             Event::BroadcastsMissed { first, last, .. } => missed += last - first + 1,
             _ => {}

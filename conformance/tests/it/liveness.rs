@@ -7,7 +7,7 @@ use conformance::forge::{Body, Known};
 use conformance::scenario::{Loss, Scenario, Setup, Soak, Whose};
 use conformance::sim::Action;
 use conformance::sim::network::{Effect, Scope};
-use conformance::testkit::{Cluster, Loopback, MILLI, SECOND, Told, host, hosts, liar};
+use conformance::testkit::{Cluster, Loopback, MILLI, RecordedEvent, SECOND, host, hosts, liar};
 use gossip_core::{DownReason, Event, Node, Status, SuspicionReason, UpCause};
 
 use super::{figure, play};
@@ -227,7 +227,8 @@ fn a_flapping_member_is_reported_down_at_most_four_times_a_minute() {
             cluster.pass(away * SECOND);
             cluster.resume(6);
             cluster.pass(back * SECOND);
-            let is_down = |emitted: &&Told| matches!(emitted.event, Event::MemberDown { .. });
+            let is_down =
+                |emitted: &&RecordedEvent| matches!(emitted.event, Event::MemberDown { .. });
             let emitted = cluster.events().iter().filter(is_down);
             downs += emitted.filter(|emitted| emitted.by == 1).count();
             cluster.take_events();
@@ -249,7 +250,7 @@ fn a_flapping_member_is_marked_down_more_slowly_and_its_flaps_are_counted() {
             cluster.resume(6);
             cluster.pass(15 * SECOND);
         }
-        let is_down = |emitted: &&Told| matches!(emitted.event, Event::MemberDown { .. });
+        let is_down = |emitted: &&RecordedEvent| matches!(emitted.event, Event::MemberDown { .. });
         let emitted = cluster.events().iter().filter(is_down);
         emitted.filter(|emitted| emitted.by == 1).count()
     };

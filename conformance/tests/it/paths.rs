@@ -2,7 +2,7 @@
 //! are bounded.
 
 use conformance::sim::network::{Effect, Scope};
-use conformance::testkit::{Cluster, SECOND, Told, hosts};
+use conformance::testkit::{Cluster, RecordedEvent, SECOND, hosts};
 use gossip_core::Event;
 
 /// Node 0 is behind a tunnel that drops datagrams with more than `carries` bytes of payload.
@@ -105,7 +105,7 @@ fn an_attribute_above_the_path_mtu_is_reported_and_arrives_after_recovery() {
     assert!(cluster.count_events(widened) > 0);
 }
 
-fn longest(emitted: &Told) -> Option<usize> {
+fn longest(emitted: &RecordedEvent) -> Option<usize> {
     match emitted.event {
         Event::PathNarrowed { longest, .. } => Some(longest),
         _ => None,

@@ -1,4 +1,4 @@
-//! The agent tells the releases apart.
+//! The agent distinguishes the releases.
 
 use std::path::Path;
 

@@ -24,11 +24,12 @@ use table::Table;
 #[global_allocator]
 static ALLOCATOR: Cap<System> = Cap::new(System, usize::MAX);
 
-const USAGE: &str = "usage: gossip-peers [--rest] [NODES [RUNS]]. NODES is 5 to 65536, and RUNS is at least 1";
+const USAGE: &str =
+    "usage: gossip-peers [--rest] [NODES [RUNS]]. NODES is 5 to 65536, and RUNS is at least 1";
 
 fn main() -> Result<(), &'static str> {
     let mut arguments = std::env::args().skip(1).peekable();
-    let only_rests = arguments.next_if_eq("--rest").is_some();
+    let only_idle = arguments.next_if_eq("--rest").is_some();
     let mut next = |or| {
         arguments
             .next()
@@ -38,10 +39,10 @@ fn main() -> Result<(), &'static str> {
         return Err(USAGE);
     };
     let mut table = Table::default();
-    if only_rests {
+    if only_idle {
         for seed in (0..).take(runs) {
-            trial::rest::<gossip::Gossip>(&mut table, nodes, seed);
-            trial::rest::<foca::Foca>(&mut table, nodes, seed);
+            trial::idle::<gossip::Gossip>(&mut table, nodes, seed);
+            trial::idle::<foca::Foca>(&mut table, nodes, seed);
         }
         println!("{table}");
         return Ok(());

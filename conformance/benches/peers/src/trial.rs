@@ -11,7 +11,7 @@ use crate::world::World;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// The duration of the warm-up, and of the idle measurement.
-const REST: Duration = Duration::from_secs(30);
+const IDLE_PERIOD: Duration = Duration::from_secs(30);
 
 /// The timeout of each wait.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -21,7 +21,7 @@ const WRITES: usize = 10;
 const CRASHES: usize = 5;
 
 /// Measures forming a cluster, and its idle cost.
-pub fn rest<P: Peer>(table: &mut Table, nodes: usize, seed: u64) -> World<P> {
+pub fn idle<P: Peer>(table: &mut Table, nodes: usize, seed: u64) -> World<P> {
     let mut world = World::<P>::new(nodes, seed);
     let mut note = |label, figure| table.note(label, P::LIBRARY, figure);
 
@@ -32,27 +32,27 @@ pub fn rest<P: Peer>(table: &mut Table, nodes: usize, seed: u64) -> World<P> {
         world.totals.bytes as f64 / nodes as f64 / 1e3,
     );
 
-    world.run_unobserved(REST);
+    world.run_unobserved(IDLE_PERIOD);
     let before = world.totals;
     let (processor, wall) = (ThreadTime::now(), Instant::now());
-    world.run_unobserved(REST);
+    world.run_unobserved(IDLE_PERIOD);
     // Wall time includes other processes, so apply the nodes' share of it to this thread's CPU
     // time.
     let share = (world.totals.took - before.took).as_secs_f64() / wall.elapsed().as_secs_f64();
     let processor = processor.elapsed().as_secs_f64() * share;
-    let node_seconds = nodes as f64 * REST.as_secs_f64();
+    let node_seconds = nodes as f64 * IDLE_PERIOD.as_secs_f64();
     let bytes = world.totals.bytes - before.bytes;
     let datagrams = world.totals.datagrams - before.datagrams;
     note(
-        "at rest: bytes that a node sends in a second",
+        "idle: bytes sent per node per second",
         bytes as f64 / node_seconds,
     );
     note(
-        "at rest: datagrams that a node sends in a second",
+        "idle: datagrams sent per node per second",
         datagrams as f64 / node_seconds,
     );
     note(
-        "at rest: µs of processor time that a node takes in a second",
+        "idle: µs of CPU time per node per second",
         1e6 * processor / node_seconds,
     );
     world
@@ -60,7 +60,7 @@ pub fn rest<P: Peer>(table: &mut Table, nodes: usize, seed: u64) -> World<P> {
 
 /// Measures an idle cluster, then writes and crashes, without packet loss.
 pub fn calm<P: Peer>(table: &mut Table, nodes: usize, seed: u64) {
-    let mut world = rest::<P>(table, nodes, seed);
+    let mut world = idle::<P>(table, nodes, seed);
     let mut note = |label, figure| table.note(label, P::LIBRARY, figure);
     for writer in 0..WRITES {
         let all_read = write(&mut world, writer % nodes, LIMIT);
@@ -91,7 +91,7 @@ pub fn calm<P: Peer>(table: &mut Table, nodes: usize, seed: u64) {
 /// Measures a cluster that loses `percent` of its datagrams for a minute, while some nodes write.
 pub fn loss<P: Peer>(table: &mut Table, nodes: usize, seed: u64, percent: u8) {
     let mut world = World::<P>::new(nodes, seed);
-    world.run(REST);
+    world.run(IDLE_PERIOD);
     world.loss = f64::from(percent) / 100.0;
     let before = world.totals.wrong_downs;
     let limit = 6 * SECOND;

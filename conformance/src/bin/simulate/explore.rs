@@ -1,4 +1,4 @@
-//! The swarm from the command line.
+//! The `swarm` subcommand: runs a range of seeds and reports the failures.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -219,7 +219,7 @@ fn json(swarm: &Swarm, plan: &Plan, outcome: &Exploration) -> Report {
         .with("episodes", plan.episodes.len())
         .with("virtual_s", outcome.ended.as_secs_f64())
         .with("rest_s", outcome.rest.map(|rest| rest.as_secs_f64()))
-        .with("told_s", outcome.told.map(|told| told.as_secs_f64()))
+        .with("told_s", outcome.told.map(|time| time.as_secs_f64()))
         .with("steps", outcome.steps)
         .with("violations", violations)
         .with("trace", outcome.trace.to_string())
