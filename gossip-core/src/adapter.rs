@@ -39,7 +39,9 @@ pub use write_error::WriteError;
 pub use crate::connection_pool::{StreamLimits, StreamStatistics};
 #[cfg(feature = "json")]
 pub use crate::host::JsonWatch;
-pub use crate::host::{Blocking, Counter, MapView, MapWatch, Next, SharedSet};
+pub use crate::host::{
+    Blocking, Counter, MapView, MapWatch, Next, SharedSet, StateView, StateWatch,
+};
 // The paths of these modules in release 0.3.0.
 #[doc(hidden)]
 pub use crate::{connection_pool as stream, host};

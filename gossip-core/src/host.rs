@@ -41,6 +41,7 @@ mod router;
 mod shared_set;
 mod sources;
 mod state;
+mod state_view;
 #[cfg(test)]
 mod tests;
 mod waiters;
@@ -83,6 +84,7 @@ pub use serde::{Serialize, de::DeserializeOwned};
 pub use shared_set::SharedSet;
 pub use sources::{AnswerSource, EventSource, MemberSource, QuerySource, Source};
 pub use state::Host;
+pub use state_view::{StateView, StateWatch};
 pub use waits::{AgreementWait, EventStream};
 
 /// Creates the node for a socket bound to `local`, restoring it from `store` if there is one.
@@ -162,7 +164,7 @@ impl Host {
 
     /// Calls `view` in parallel with other such calls. Writers wait until it returns.
     ///
-    /// The node's time may be stale, so `view` must read only the map, or what never changes.
+    /// The node's time may be stale, so `view` must read nothing that depends on it, such as phi.
     pub fn read_map<R>(&self, view: impl FnOnce(&Node) -> R) -> R {
         let lease = self.lease();
         if let Some(node) = lease.as_deref()

@@ -178,6 +178,8 @@ pub mod host;
 #[cfg(feature = "json")]
 mod json;
 pub mod map;
+#[cfg(feature = "map")]
+pub mod member_state;
 pub mod placement;
 #[cfg(feature = "serde")]
 mod serde_repr;

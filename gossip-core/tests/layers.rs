@@ -19,6 +19,7 @@ const LAYERS: &[&[&str]] = &[
         "host",
         "json",
         "map",
+        "member_state",
         "placement",
         "serde_repr",
         "split",

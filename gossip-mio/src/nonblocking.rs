@@ -47,11 +47,12 @@ use gossip_core::host::Host;
 pub use crate::{
     Answer, Config, Faults, LeaveError, MapCopy, MapUpdate, MapWatch, MemberFilter, Message,
     NoAgreement, NotReady, NotReplicated, Query, QueryOutcome, RequestError, Ring, SendError,
-    SpawnError, StreamLimits, StreamStatistics, Tls, TlsCause, TlsError, TlsFailure, TlsFiles,
-    TlsStatus, TransportKind, TransportStats, gossip_core, transport,
+    SpawnError, StateView, StateWatch, StreamLimits, StreamStatistics, Tls, TlsCause, TlsError,
+    TlsFailure, TlsFiles, TlsStatus, TransportKind, TransportStats, gossip_core, transport,
 };
 #[cfg(feature = "store")]
 pub use crate::{NotStored, OpenError, Store};
+pub use gossip_core::member_state::{StateChange, StateOwner, StateSnapshot, StateUpdate};
 
 /// Starts a node on its own thread. It begins to join immediately.
 ///

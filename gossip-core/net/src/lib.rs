@@ -60,10 +60,11 @@ pub use gossip_core;
 pub use gossip_core::adapter::{
     Answer, Clock, Config, Counter, Durations, Faults, LeaveError, MapCopy, MapUpdate, MapView,
     MapWatch, MemberFilter, Message, Next, NoAgreement, NotReady, NotReplicated, Query,
-    QueryOutcome, RequestError, SendError, SharedSet, SpawnError, StreamLimits, StreamStatistics,
-    TlsCause, TlsError, TlsFailure, TlsFiles, TlsStatus, TransportKind, TransportStats, WriteError,
-    transport,
+    QueryOutcome, RequestError, SendError, SharedSet, SpawnError, StateView, StateWatch,
+    StreamLimits, StreamStatistics, TlsCause, TlsError, TlsFailure, TlsFiles, TlsStatus,
+    TransportKind, TransportStats, WriteError, transport,
 };
+pub use gossip_core::member_state::{StateChange, StateOwner, StateSnapshot, StateUpdate};
 pub use gossip_core::placement::Ring;
 pub use gossip_core::{
     AtomicBatch, BatchOperation, Command, CommandError, Event, HandOver, Key, KeyError, Member,

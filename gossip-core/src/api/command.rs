@@ -298,6 +298,16 @@ pub enum Command {
     /// [`Event::MapSyncStalled`](crate::Event::MapSyncStalled), if the holder will not return. If
     /// the holder does return, its data is merged as usual.
     MarkSynced,
+    /// Applies puts and deletes to this node's member state atomically. Construct it with
+    /// [`Command::update_state`]. The state has one writer, so conflict policies are ignored.
+    ///
+    /// A put needs [`Capability::MemberState`] on every member, so it fails until this node has
+    /// joined. The state must fit [`Config::max_member_state`](crate::Config::max_member_state).
+    #[non_exhaustive]
+    UpdateState {
+        /// The puts and deletes.
+        operations: AtomicBatch,
+    },
 }
 
 impl From<AtomicBatch> for Command {
@@ -311,6 +321,12 @@ impl Command {
     #[must_use]
     pub const fn batch(operations: AtomicBatch) -> Self {
         Self::Batch { operations }
+    }
+
+    /// A [`Command::UpdateState`].
+    #[must_use]
+    pub const fn update_state(operations: AtomicBatch) -> Self {
+        Self::UpdateState { operations }
     }
 
     /// A [`Command::Send`].
@@ -582,4 +598,16 @@ pub enum CommandError {
     /// This node has [`MAX_REPLICATION_WAITS`] open replication waits.
     #[error("this node has {MAX_REPLICATION_WAITS} open replication waits: wait until one ends")]
     TooManyWaits,
+    /// This node's member state would exceed
+    /// [`Config::max_member_state`](crate::Config::max_member_state).
+    #[error(
+        "this node's member state would grow to {size} bytes, over the limit of {limit}: delete keys, or raise max_member_state"
+    )]
+    #[non_exhaustive]
+    MemberStateFull {
+        /// Its size after the update, in bytes.
+        size: usize,
+        /// The limit, in bytes.
+        limit: usize,
+    },
 }

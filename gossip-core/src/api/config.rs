@@ -234,6 +234,10 @@ pub struct Config {
     /// The maximum size of a map value that this node writes. It does not limit what the node
     /// receives. Range 1 KiB to 1 MiB. Default 1 MiB.
     pub max_value: u32,
+    /// The maximum size of this node's member state in bytes: keys, values, and 48 bytes per key.
+    /// The state of all members also counts towards `max_map`. Range 1 KiB to 64 MiB. Default 8
+    /// MiB.
+    pub max_member_state: u32,
     /// How long this node keeps a broadcast for members that have not received it. A member that is
     /// unreachable for longer misses it. Range 1 s to 1 h. Default 1 min.
     ///
@@ -338,6 +342,7 @@ impl Config {
             max_map: 64 << 20,
             max_key: 512,
             max_value: 1 << 20,
+            max_member_state: 8 << 20,
             broadcast_ttl: Duration::from_secs(60),
             broadcast_buffer: 32 << 20,
             leave_timeout: Duration::from_secs(20),

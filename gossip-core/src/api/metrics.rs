@@ -93,6 +93,9 @@ pub struct Metrics {
     /// freed within a few rounds once they exceed a sixteenth of `max_map`, or the map is full.
     #[cfg(feature = "map")]
     pub map_loser_bytes: u64,
+    /// Gauge: the part of `map_bytes` and `map_dead_bytes` that holds the state of all members.
+    #[cfg(feature = "map")]
+    pub map_member_state_bytes: u64,
     /// Gauge: peers whose writes do not fit into this node's map, up to 16. See
     /// [`Event::MapOverflow`](crate::Event::MapOverflow).
     #[cfg(feature = "map")]

@@ -37,8 +37,11 @@ use crate::base::origin::Origin;
 /// The format of a store that has never held a long key or a large value. Release 0.2.0 reads it.
 pub(crate) const BASE_FORMAT: u8 = 1;
 
-/// The latest format, which allows long keys and large values.
-pub(crate) const FORMAT: u8 = 2;
+/// The format that allows long keys and large values. Release 0.3.0 reads it.
+pub(crate) const EXTENDED_FORMAT: u8 = 2;
+
+/// The latest format, which a store has while it holds member state.
+pub(crate) const FORMAT: u8 = 3;
 
 /// A set of changes to a node's store, which must be applied atomically.
 ///

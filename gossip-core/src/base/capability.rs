@@ -26,9 +26,13 @@ pub enum Capability {
     Batches,
     /// The member receives broadcasts outside the member logs.
     BroadcastChannel,
+    /// The member replicates the state of all members.
+    MemberState,
 }
 
-/// The bit of an advertised set by which a member declares that it has no shared map.
+/// The bit of an advertised set by which a member declares that it has no shared map, unless it
+/// also has [`Capability::Batches`]. The bit then stands for [`Capability::MemberState`]. Either
+/// way, the member lacks no capability of the map, which is all that release 0.3.0 concludes.
 const NO_MAP_BIT: u8 = 0x20;
 
 /// The bit by which a member declares that it decodes the ends of broadcast streams. It is not a
@@ -46,6 +50,7 @@ impl Capability {
         Self::LargeWrites,
         Self::Batches,
         Self::BroadcastChannel,
+        Self::MemberState,
     ];
 
     /// Its bit in the first byte of an advertised set. Bits are never reassigned.
@@ -56,6 +61,7 @@ impl Capability {
             Self::LargeWrites => 0x04,
             Self::Batches => 0x08,
             Self::BroadcastChannel => 0x10,
+            Self::MemberState => NO_MAP_BIT,
         }
     }
 
@@ -64,7 +70,7 @@ impl Capability {
         match self {
             Self::Messages => cfg!(feature = "messages"),
             Self::QueryRefusals => cfg!(feature = "queries"),
-            Self::LargeWrites | Self::Batches => cfg!(feature = "map"),
+            Self::LargeWrites | Self::Batches | Self::MemberState => cfg!(feature = "map"),
             Self::BroadcastChannel => cfg!(feature = "broadcast-channel"),
         }
     }
@@ -72,6 +78,7 @@ impl Capability {
     /// Whether an advertised set contains it. Missing bytes are zero, and unknown bits are ignored.
     pub(crate) fn is_in(self, set: &[u8]) -> bool {
         set.first().is_some_and(|byte| byte & self.bit() != 0)
+            && (self != Self::MemberState || Self::Batches.is_in(set))
     }
 
     /// The set that this build advertises.
@@ -100,7 +107,9 @@ impl CapabilitySet {
 
     /// The capabilities whose use leaves writes in the map, which a member that is away finds on
     /// its return.
-    pub(crate) const OF_MAP: Self = Self(Capability::LargeWrites.bit() | Capability::Batches.bit());
+    pub(crate) const OF_MAP: Self = Self(
+        Capability::LargeWrites.bit() | Capability::Batches.bit() | Capability::MemberState.bit(),
+    );
 
     /// What a member with this advertised set lacks. One without a map needs no map capability.
     pub(crate) fn lacking_in(advertised: &[u8]) -> Self {
@@ -139,6 +148,7 @@ impl fmt::Display for Capability {
             Self::LargeWrites => "map keys over 64 bytes or values over 1024 bytes",
             Self::Batches => "atomic batches",
             Self::BroadcastChannel => "the broadcast channel",
+            Self::MemberState => "member state",
         })
     }
 }
@@ -221,6 +231,8 @@ mod tests {
         let lacking = CapabilitySet::lacking_in(&[NO_MAP_BIT]);
         assert!(!lacking.contains(Capability::LargeWrites));
         assert!(!lacking.contains(Capability::Batches));
+        assert!(!lacking.contains(Capability::MemberState));
+        assert!(!Capability::MemberState.is_in(&[NO_MAP_BIT]));
         assert!(lacking.contains(Capability::BroadcastChannel));
         assert!(CapabilitySet::lacking_in(&[]).contains(Capability::LargeWrites));
     }

@@ -74,9 +74,9 @@ impl<T: DeserializeOwned> IntoIterator for JsonWatch<T> {
     }
 }
 
-/// A watch of the shared map as an iterator, which blocks its thread until the next item.
+/// A watch as an iterator, which blocks its thread until the next item.
 #[derive(Debug)]
-pub struct Blocking<W>(W);
+pub struct Blocking<W>(pub(super) W);
 
 impl<W: Stream + Unpin> Blocking<W> {
     /// Waits up to `timeout`, in real time, for the next item.

@@ -26,6 +26,7 @@ use crate::base::key_value::Value;
 use crate::base::query_id::Ticket;
 use crate::base::time::{Instant, UnixTime};
 use crate::node::Node;
+use crate::node::StateWatcher;
 
 /// A shared reference to a node. Unlike an [`Owner`](super::Owner), it does not keep it running.
 #[derive(Clone, Debug)]
@@ -71,6 +72,7 @@ pub(super) struct State {
     pub(super) waiters: Waiters,
     pub(super) router: Router,
     pub(super) member_views: MemberViews,
+    pub(super) state_watchers: BTreeMap<WaiterId, StateWatcher>,
     /// The open requests of this node to itself.
     pub(super) own_requests: BTreeMap<Ticket, OwnRequest>,
     /// Whether the event loop has been given work since its current turn began.
@@ -120,6 +122,7 @@ impl Host {
             waiters: Waiters::default(),
             router,
             member_views: MemberViews::default(),
+            state_watchers: BTreeMap::new(),
             own_requests: BTreeMap::new(),
             needs_turn: false,
             coalescer: Coalescer::default(),
@@ -209,6 +212,7 @@ impl State {
                 | Command::Add { .. }
                 | Command::Delete { .. }
                 | Command::Batch { .. }
+                | Command::UpdateState { .. }
         );
         self.node.handle_command(now, command)?;
         if is_write && self.coalescer.on_write(now, self.node.poll_timeout()) {
@@ -250,6 +254,11 @@ impl State {
         self.member_views.refresh(&self.node, &mut self.waiters);
         for id in self.node.changed_watches() {
             self.waiters.wake_one(WaiterId(id));
+        }
+        for (id, watcher) in &self.state_watchers {
+            if self.node.is_state_watch_due(watcher) {
+                self.waiters.wake_one(*id);
+            }
         }
         if self.node.has_event() {
             self.waiters.wake(|interest| interest == Interest::Event);

@@ -122,6 +122,11 @@ impl Node {
             #[cfg(feature = "map")]
             Command::WatchMap { prefixes } => self.shared_map.watch(prefixes),
             #[cfg(feature = "map")]
+            Command::UpdateState { operations } => {
+                self.shared_map
+                    .update_state(env, members, clocks, effects, &operations)
+            }
+            #[cfg(feature = "map")]
             Command::MarkSynced => {
                 self.shared_map.mark_synced();
                 Ok(())
@@ -129,6 +134,7 @@ impl Node {
             #[cfg(not(feature = "map"))]
             Command::Put { .. }
             | Command::MarkSynced
+            | Command::UpdateState { .. }
             | Command::Add { .. }
             | Command::Delete { .. }
             | Command::Resolve { .. }
@@ -225,11 +231,17 @@ impl Node {
 
     /// Removes a member that is down or has left, and stops contacting it.
     fn forget(&mut self, id: NodeId) -> Result<(), CommandError> {
+        let state = self.members.table.state(id);
+        #[cfg(feature = "map")]
+        let has_member_state =
+            state != Some(MemberState::Live) && self.shared_map.forget_state(&self.env, id);
         #[cfg(feature = "store")]
         if (self.local).stop_awaiting(&self.env, &mut self.members, &mut self.effects, id) {
             return Ok(());
         }
-        match self.members.table.state(id) {
+        match state {
+            #[cfg(feature = "map")]
+            None | Some(MemberState::Removed) if has_member_state => Ok(()),
             None | Some(MemberState::Removed) => Err(CommandError::UnknownMember(id)),
             Some(MemberState::Live) => Err(CommandError::MemberAlive(id)),
             Some(MemberState::Down | MemberState::Left) => {

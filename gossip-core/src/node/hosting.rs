@@ -16,14 +16,6 @@ use crate::context::Timer;
 pub(crate) use crate::model::replica::MAX_CHANGED_KEYS;
 use crate::model::replica::Reading;
 
-/// Changes whenever the status, address or attributes of any member may have changed.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct MembersRevision {
-    table: u32,
-    /// Suspicion is local to the failure detector and leaves the table unchanged.
-    suspects: Vec<NodeId>,
-}
-
 impl Node {
     /// One counter of [`Node::metrics`], which computes too many gauges to be called in every turn.
     pub(crate) const fn exchanges_in_agreement(&self) -> u64 {
@@ -76,14 +68,6 @@ impl Node {
     /// The capacity of the event queue.
     pub(crate) fn event_capacity(&self) -> usize {
         usize::from(self.env.config.event_queue)
-    }
-
-    /// O(ring neighbours).
-    pub(crate) fn members_revision(&self) -> MembersRevision {
-        MembersRevision {
-            table: self.members.table.revision(),
-            suspects: self.failure.suspects().collect(),
-        }
     }
 
     /// When a timer next hides expired values. `None` if time alone cannot change a map read.

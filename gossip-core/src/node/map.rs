@@ -6,7 +6,6 @@ use crate::api::forecast::CapacityForecast;
 use crate::base::capability::Capability;
 use crate::base::memory_budget::MemoryBudget;
 use crate::context::{Receiver, Timer};
-use crate::model::membership::Record;
 use crate::model::replica::{Pull, read_pull};
 use crate::protocol::shared_map::{FlowAction, Incoming, Peer, Streaming};
 use crate::protocol::trust::{Action, Source};
@@ -53,10 +52,15 @@ impl Node {
             return;
         }
         self.flows.expire(&self.env, source.sender);
-        let lacks = |record: &Record| record.lacks(Capability::LargeWrites);
+        let (map, table) = (self.shared_map.map(), &self.members.table);
+        let lacks = |capability| {
+            table
+                .get(source.sender.id)
+                .is_some_and(|it| it.lacks(capability))
+        };
         let peer = Peer {
-            is_outdated: self.shared_map.map().has_extended_writes()
-                && self.members.table.get(source.sender.id).is_some_and(lacks),
+            is_outdated: map.has_extended_writes() && lacks(Capability::LargeWrites)
+                || map.state_bytes() > 0 && lacks(Capability::MemberState),
             origin: source.sender,
             address: source.address,
             awaits_vector: self.outbox.holds_vector_for(source.address),

@@ -67,6 +67,10 @@ mod leaving;
 mod machine;
 #[cfg(feature = "map")]
 mod map;
+#[cfg(feature = "map")]
+mod member_state;
+#[cfg(feature = "map")]
+mod members_revision;
 #[cfg(feature = "messages")]
 mod messages;
 #[cfg(not(feature = "broadcast-channel"))]
@@ -87,6 +91,8 @@ mod rejection_log;
 mod rejections;
 mod settle;
 mod snapshot;
+#[cfg(feature = "map")]
+mod state_watcher;
 #[cfg(feature = "store")]
 mod stored;
 #[cfg(feature = "store")]
@@ -105,9 +111,13 @@ pub use crate::protocol::local::readiness::Readiness;
 pub use crate::protocol::shared_map::ReplicationWait;
 pub use encode::Transmit;
 pub use machine::Node;
+#[cfg(feature = "map")]
+pub use member_state::{StateOwner, StateSnapshot};
 #[cfg(feature = "std")]
 pub use rejection_log::{MAX_REJECTED_SENDERS, RejectReason, Rejection};
 pub use snapshot::MemberSnapshot;
+#[cfg(feature = "map")]
+pub use state_watcher::{StateChange, StateUpdate, StateWatcher};
 pub use view::{Member, Status, Vote};
 #[cfg(feature = "std")]
-pub(crate) use {events::Events, hosting::MAX_CHANGED_KEYS, hosting::MembersRevision};
+pub(crate) use {events::Events, hosting::MAX_CHANGED_KEYS, members_revision::MembersRevision};

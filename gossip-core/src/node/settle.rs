@@ -43,6 +43,11 @@ impl Node {
         if take(&mut self.effects.stale.generation) {
             self.raise_generation();
         }
+        #[cfg(feature = "map")]
+        if self.local.standing() != Standing::Leaving {
+            self.shared_map
+                .keep_state_published(&self.env, &mut self.effects);
+        }
         let mut deferred = None;
         let mut is_settled = false;
         for _ in 0..MAX_SETTLE_PASSES {

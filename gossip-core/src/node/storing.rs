@@ -8,7 +8,9 @@ use core::time::Duration;
 use super::machine::Node;
 use super::stored::{Records, Stored};
 use crate::api::config::Config;
-use crate::api::store::{BASE_FORMAT, Damaged, RecordKey, RestoreError, StoreBatch};
+use crate::api::store::{
+    BASE_FORMAT, Damaged, EXTENDED_FORMAT, RecordKey, RestoreError, StoreBatch,
+};
 use crate::base::capability::Capability;
 use crate::base::codec;
 use crate::base::identity::{Identity, NodeId};
@@ -133,7 +135,9 @@ impl Node {
             stored.stamp = stamp;
             batch.put(RecordKey::Stamp, &stamp.to_bits().to_be_bytes());
         }
-        if stored.format < Some(self.store_format()) && !batch.is_empty() {
+        if stored.format != Some(self.store_format(&stored))
+            && (!batch.is_empty() || stored.format.is_some())
+        {
             self.store_owner(&mut stored, &mut batch);
         }
         self.stored = Some(stored);
@@ -142,7 +146,7 @@ impl Node {
 
     /// Writes the `Format` record.
     fn store_owner(&self, stored: &mut Stored, batch: &mut StoreBatch) {
-        let format = self.store_format().max(stored.format.unwrap_or(0));
+        let format = self.store_format(stored);
         stored.format = Some(format);
         let mut owner = alloc::vec![format];
         let name = self.members.name_of(self.env.own_id);
@@ -157,12 +161,20 @@ impl Node {
     }
 
     /// The earliest format that can hold the node's state, which keeps a downgrade possible.
-    const fn store_format(&self) -> u8 {
+    fn store_format(&self, stored: &Stored) -> u8 {
+        let format = stored.format.unwrap_or(BASE_FORMAT);
         #[cfg(feature = "map")]
-        if self.shared_map.map().has_extended_writes() {
+        if self.shared_map.map().state_bytes() > 0 {
             return crate::api::store::FORMAT;
+        } else if self.shared_map.map().has_extended_writes() {
+            return EXTENDED_FORMAT;
         }
-        BASE_FORMAT
+        // A build without the map leaves the stored writes in place.
+        if cfg!(feature = "map") {
+            format.min(EXTENDED_FORMAT)
+        } else {
+            format
+        }
     }
 
     fn store_attributes(&self, stored: &mut Stored, batch: &mut StoreBatch) {

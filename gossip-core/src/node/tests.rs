@@ -16,6 +16,8 @@ mod joining;
 mod large_map;
 mod leaving;
 mod limits;
+#[cfg(feature = "map")]
+mod member_state;
 #[cfg(all(feature = "messages", feature = "queries", feature = "unstable"))]
 mod messages;
 #[cfg(feature = "map")]

@@ -47,6 +47,8 @@ impl Node {
         self.maintain();
         self.on_flows_due();
         #[cfg(feature = "map")]
+        (self.shared_map).maintain_state(&self.env, &self.members, &self.clocks, &mut self.effects);
+        #[cfg(feature = "map")]
         self.shared_map.maintain(
             &self.env,
             &self.members,

@@ -414,6 +414,8 @@ impl Node {
             #[cfg(feature = "map")]
             map_loser_bytes: gauge(self.shared_map.map().loser_bytes()),
             #[cfg(feature = "map")]
+            map_member_state_bytes: gauge(self.shared_map.map().state_bytes()),
+            #[cfg(feature = "map")]
             map_overflow_peers: gauge(self.shared_map.overflow_peers()),
             #[cfg(feature = "map")]
             map_lag_ms: u64::try_from(self.map_lag().as_millis()).unwrap_or(u64::MAX),

@@ -192,6 +192,13 @@ impl Config {
             "1 KiB to 1 MiB",
         )?;
         whole(
+            "max_member_state",
+            self.max_member_state,
+            1 << 10,
+            64 << 20,
+            "1 KiB to 64 MiB",
+        )?;
+        whole(
             "max_datagram",
             self.max_datagram,
             512,

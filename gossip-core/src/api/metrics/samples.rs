@@ -115,6 +115,8 @@ impl Metrics {
             #[cfg(feature = "map")]
             map_loser_bytes,
             #[cfg(feature = "map")]
+            map_member_state_bytes,
+            #[cfg(feature = "map")]
             map_overflow_peers,
             #[cfg(feature = "map")]
             map_lag_ms,
@@ -213,6 +215,8 @@ impl Metrics {
             gauge("gossip_map_dead_bytes", "Bytes of tombstones and expired values in the shared map.", map_dead_bytes),
             #[cfg(feature = "map")]
             gauge("gossip_map_loser_bytes", "Bytes of shared map values that lost to a concurrent write and are not freed yet.", map_loser_bytes),
+            #[cfg(feature = "map")]
+            gauge("gossip_map_member_state_bytes", "Bytes of the shared map that hold the state of all members, including tombstones.", map_member_state_bytes),
             #[cfg(feature = "map")]
             gauge("gossip_map_overflow_peers", "Peers whose writes are refused because the shared map would exceed four times max_map.", map_overflow_peers),
             #[cfg(feature = "map")]

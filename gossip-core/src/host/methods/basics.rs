@@ -119,6 +119,14 @@ macro_rules! basic_methods {
             $crate::adapter::MapView::new(self.host())
         }
 
+        /// The keys that belong to one member and end with it. This node writes its own, as in
+        /// `member_state().put("shard/7", "1042")`, and reads or watches those of all members.
+        #[must_use]
+        #[doc(alias = "node_state")]
+        pub fn member_state(&self) -> $crate::adapter::StateView<'_> {
+            $crate::adapter::StateView::new(self.host())
+        }
+
         /// The same as [`map().counter`](crate::MapView::counter).
         #[must_use]
         #[deprecated(since = "0.4.0", note = "use `map().counter`")]

@@ -1,4 +1,4 @@
-//! Member state: one versioned, single-writer log per origin.
+//! Member logs: one versioned, single-writer log per origin.
 //!
 //! A node publishes its address, status, attributes, votes and broadcasts as
 //! [entries](entry::Entry) of its [log](log::Log). Only the origin writes its log and assigns

@@ -137,7 +137,7 @@ impl Table {
     }
 
     /// A number that changes whenever a member's log, state or reported status does.
-    #[cfg(feature = "std")]
+    #[cfg(feature = "map")]
     pub(crate) const fn revision(&self) -> u32 {
         self.revision
     }

@@ -5,6 +5,7 @@ use alloc::boxed::Box;
 use smallvec::SmallVec;
 
 use super::map::Map;
+use super::section::is_reserved;
 use super::storage::apply_order::Applied;
 use super::storage::key_index::KeyPosition;
 use super::storage::logs::LogSlot;
@@ -72,6 +73,7 @@ impl Map {
             let old = key_pos.ok().and_then(|key_pos| self.first_value(key_pos));
             (key, old, write.stamp)
         });
+        self.section_watches.mark(write.key);
         let watched = self.before_change(write.key);
         let slot = self.hold(key_pos, log, bytes)?;
         self.mark_unstored(slot);
@@ -282,6 +284,9 @@ impl Map {
             .writes
             .get(slot)
             .and_then(|held| Some((self.origin_of(held)?, held.write().stamp)));
+        if is_reserved(&key) && self.latest_of(slot).is_some() {
+            self.section_watches.mark(&key);
+        }
         let watched = self.before_change(&key);
         let gone = self.unlink(key_pos, slot);
         self.after_change(watched);

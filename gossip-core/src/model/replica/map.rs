@@ -19,6 +19,7 @@ use super::storage::slab::{Held, WriteSlot};
 use super::storage::write_table::WriteTable;
 use super::store::unstored::{Source, Unstored};
 use super::watch::change_queue::ChangeQueue;
+use super::watch::section_watches::SectionWatches;
 use super::watch::watch_set::KeyWatches;
 use super::write::{MAX_CONTEXT_DOTS, Write};
 use crate::base::origin::Origin;
@@ -62,6 +63,7 @@ pub struct Map {
     // What the application and the store have yet to see.
     pub(super) changes: ChangeQueue,
     pub(super) watches: KeyWatches,
+    pub(super) section_watches: SectionWatches,
     pub(super) unstored: Unstored,
 
     /// The number of remote writes applied.
@@ -94,6 +96,7 @@ impl Map {
             trim: ContextTrim::default(),
             changes: ChangeQueue::new(changes),
             watches: KeyWatches::default(),
+            section_watches: SectionWatches::default(),
             unstored: Unstored::default(),
             merged: 0,
             atomic_batches: 0,
@@ -279,6 +282,14 @@ impl Map {
         self.writes.slab().has_extended()
     }
 
+    pub(crate) const fn section_watches(&self) -> &SectionWatches {
+        &self.section_watches
+    }
+
+    pub(crate) const fn section_watches_mut(&mut self) -> &mut SectionWatches {
+        &mut self.section_watches
+    }
+
     /// The tracker of unstored changes, with the state that it reads.
     pub(super) fn unstored(&mut self) -> (&mut Unstored, Source<'_>) {
         let source = Source::new(&self.writes, &self.logs, self.step);
@@ -308,7 +319,7 @@ impl Map {
         self.logs.check();
         self.writes.check();
         let mut held = alloc::collections::BTreeMap::<LogSlot, u32>::new();
-        let mut tombstones = super::gc::tombstones::Tombstones::default();
+        let mut garbage = Garbage::default();
         for (slot, write) in self.writes.all_slots() {
             let log = self.logs.at(write.log).unwrap();
             if !self.writes.is_hidden(slot) {
@@ -325,9 +336,10 @@ impl Map {
             let siblings = self.writes.linked(self.writes.first(key_pos));
             assert_eq!(siblings.filter(|(other, _)| *other == slot).count(), 1);
             *held.entry(write.log).or_default() += 1;
-            tombstones.insert(slot, write);
+            garbage.add_tombstone(slot, write);
         }
-        assert_eq!(&tombstones, self.garbage.tombstones());
+        assert_eq!(garbage.tombstones(), self.garbage.tombstones());
+        assert_eq!(garbage.state_tombstones(), self.garbage.state_tombstones());
         self.expiries.check(&self.writes);
         let mut risen = 0;
         for log in self.logs.iter() {

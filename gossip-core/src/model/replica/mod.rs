@@ -69,6 +69,7 @@
 //! | `delta` | Requesting, sending, receiving and merging deltas |
 //! | `gc` | Expiry, collection and pruning |
 //! | `watch` | Change events and prefix watches |
+//! | `section`, `member_state` | Member state, under reserved keys |
 //! | `store` | Persistence |
 //! | `work`, `budget`, `overhead` | Limits on the work per step and the memory per datagram |
 //!
@@ -81,9 +82,11 @@ mod gc;
 mod insert;
 mod local;
 mod map;
+mod member_state;
 mod overhead;
 mod push;
 mod read;
+mod section;
 mod storage;
 mod store;
 mod watch;
@@ -106,17 +109,21 @@ pub use local::own_log::OwnLog;
 pub(crate) use local::put::Overwrite;
 pub use local::put::Put;
 pub use map::Map;
+pub use member_state::own::OwnState;
 pub use push::recent_batches::{BatchOutcome, RecentBatches, Wanted, read_wanted, write_wanted};
 pub use push::run::{Pushed, Run};
 #[cfg(feature = "map")]
 pub(crate) use push::unpushed::MIN_UNPUSHED_LIMIT;
 pub use read::Reading;
+pub use section::Section;
 pub use storage::logs::Frontier;
 #[cfg(all(test, feature = "map", feature = "store"))]
 pub(crate) use storage::paged::accesses;
 #[cfg(feature = "store")]
 pub use store::stored::StoredReplica;
 pub use watch::change_queue::{Conflict, DroppedValue, MapChange, ValueChange};
+#[cfg(feature = "map")]
+pub(crate) use watch::section_watches::SectionWatches;
 #[cfg(feature = "std")]
 pub(crate) use watch::watch_set::MAX_CHANGED_KEYS;
 pub use write::{CausalContext, ContextDots, Replaces, Write};

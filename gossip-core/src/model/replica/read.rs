@@ -5,6 +5,7 @@ use core::cmp::Reverse;
 use smallvec::SmallVec;
 
 use super::map::Map;
+use super::section::is_reserved;
 use super::storage::key_index::KeyPosition;
 use super::storage::slab::{NO_SLOT, WriteSlot};
 use super::write::Write;
@@ -185,7 +186,7 @@ impl Map {
             .firsts_from(start)
             .map_while(move |first| {
                 let key = self.writes.get(first)?.key();
-                key.starts_with(prefix).then_some((key, first))
+                (key.starts_with(prefix) && !is_reserved(key)).then_some((key, first))
             })
             .filter(move |(key, _)| *key != after)
             .filter_map(|(key, first)| {

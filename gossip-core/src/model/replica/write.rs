@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use super::delta::codec::EncodedItems;
+use super::section::Section;
 use crate::base::hlc::Stamp;
 use crate::base::key_value::{
     MAX_KEY, MAX_MAP_KEY, MAX_MAP_VALUE, MAX_VALUE, Policy, is_printable,
@@ -75,8 +76,14 @@ impl<'a> Write<'a> {
     #[must_use]
     pub fn decode(bytes: &'a [u8]) -> Option<Self> {
         let write = Self::parse(bytes)?;
-        let legal = (1..=MAX_MAP_KEY).contains(&write.key.len())
-            && is_printable(write.key)
+        let is_key = |key: &[u8]| (1..=MAX_MAP_KEY).contains(&key.len()) && is_printable(key);
+        let has_valid_key = match Section::split(write.key) {
+            // An anchor holds a generation.
+            Some((_, [])) => write.value.is_none_or(|it| it.len() == size_of::<u64>()),
+            Some((_, name)) => is_key(name),
+            None => is_key(write.key),
+        };
+        let legal = has_valid_key
             && write.version > 0
             && write.value.is_none_or(|value| value.len() <= MAX_MAP_VALUE)
             && CausalContext(write.context).is_valid();
@@ -156,7 +163,7 @@ impl<'a> Write<'a> {
             || CausalContext(self.context).covers(other, version)
     }
 
-    /// The key as text. A valid write has a UTF-8 key.
+    /// The key as text. Empty for a reserved key, which is not UTF-8.
     #[must_use]
     pub fn key_text(&self) -> &'a str {
         core::str::from_utf8(self.key).unwrap_or_default()

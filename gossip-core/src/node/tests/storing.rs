@@ -180,9 +180,9 @@ fn the_store_of_another_node_or_of_a_later_version_is_refused() {
     assert_eq!(refused("b", |_| ()), Some(foreign.clone()));
     assert_eq!(refused("a", |c| c.cluster = "other".into()), Some(foreign));
     let mut later = records.clone();
-    later.get_mut(&[0][..]).unwrap()[0] = 3;
+    later.get_mut(&[0][..]).unwrap()[0] = 4;
     let refused = restore("a", 1, WALL, &later, |_| ()).err();
-    assert_eq!(refused, Some(RestoreError::Later(3)));
+    assert_eq!(refused, Some(RestoreError::Later(4)));
 }
 
 /// With any record missing or truncated, restoring either succeeds or returns an error.
@@ -274,6 +274,38 @@ fn a_store_has_format_2_only_once_it_holds_a_long_key_or_a_large_value() {
         let node = restore("a", 1, WALL, &records, |_| ()).unwrap();
         assert!(read(&node, &key) == Some(value.into_bytes()));
     }
+}
+
+#[cfg(feature = "map")]
+#[test]
+fn a_store_of_the_third_format_is_read_by_all_later_versions() {
+    let records = parse_records(include_str!("../../../vectors/store-3.txt"));
+    assert_eq!(records[&[0][..]][0], 3);
+    let node = restore("a", 1, WALL, &records, |_| ()).unwrap();
+    assert_eq!(read(&node, "kept"), Some(b"1".to_vec()));
+    let (section, _) = node.map().sections().next().unwrap();
+    let found = node
+        .map()
+        .section_entries(section, "")
+        .map(|(key, it)| (key, it.value));
+    assert!(found.eq([("shard/1", &b"10"[..])]));
+}
+
+#[cfg(feature = "map")]
+#[test]
+fn a_store_has_format_3_only_while_it_holds_member_state() {
+    let (mut records, mut node) = stored();
+    member_state::update(&mut node, member_state::put("shard/1", "10")).unwrap();
+    keep(&mut records, node.poll_store());
+    assert_eq!(records[&[0][..]][0], 3);
+    let mut node = restore("a", 1, WALL, &records, |_| ()).unwrap();
+    for second in 1..70 {
+        node.handle_timeout(at(second * 1000));
+        keep(&mut records, node.poll_store());
+        let stored = restore("a", 1, WALL, &records, |_| ()).unwrap().metrics();
+        assert_eq!(records[&[0][..]][0] == 3, stored.map_member_state_bytes > 0);
+    }
+    assert_eq!(records[&[0][..]][0], 2);
 }
 
 #[test]

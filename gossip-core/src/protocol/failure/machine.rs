@@ -157,7 +157,7 @@ impl Failure {
     }
 
     /// The neighbours that are suspected or silent.
-    #[cfg(feature = "std")]
+    #[cfg(feature = "map")]
     pub(crate) fn suspects(&self) -> impl Iterator<Item = NodeId> {
         (self.observations.iter())
             .filter(|seen| seen.is_suspect() || seen.is_silent())

@@ -57,6 +57,22 @@ fn sibling_rule(policy: Policy) -> Siblings {
     }
 }
 
+/// The last operation of each key in a batch, in order, if the batch is within its limits.
+pub(super) fn distinct_operations(
+    batch: &AtomicBatch,
+) -> Result<Vec<&BatchOperation>, CommandError> {
+    let (operations, bytes) = (batch.len(), batch.bytes());
+    if operations > MAX_BATCH_OPERATIONS || bytes > MAX_BATCH_BYTES {
+        return Err(CommandError::BatchTooLarge { operations, bytes });
+    }
+    let mut keys = BTreeSet::new();
+    let mut last: Vec<_> = (batch.iter().rev())
+        .filter(|it| keys.insert(it.key()))
+        .collect();
+    last.reverse();
+    Ok(last)
+}
+
 impl SharedMap {
     /// The bytes of the values that have not expired.
     pub(crate) const fn live_bytes(&self) -> usize {
@@ -151,13 +167,8 @@ impl SharedMap {
         effects: &mut Effects,
         batch: &AtomicBatch,
     ) -> Result<(), CommandError> {
-        let (operations, bytes) = (batch.len(), batch.bytes());
-        if operations > MAX_BATCH_OPERATIONS || bytes > MAX_BATCH_BYTES {
-            return Err(CommandError::BatchTooLarge { operations, bytes });
-        }
-        let mut keys = BTreeSet::new();
         let (mut writes, mut has_large_write) = (Vec::new(), false);
-        for operation in (batch.iter().rev()).filter(|operation| keys.insert(operation.key())) {
+        for operation in distinct_operations(batch)? {
             let (key, value) = (operation.key(), operation.value());
             // A value that another node wrote can be deleted whatever the local limits are.
             if value.is_some() || self.policy_of(key).is_none() {
@@ -171,7 +182,6 @@ impl SharedMap {
             1 => {}
             _ => require_all(members, Capability::Batches)?,
         }
-        writes.reverse();
         let stamp = self.admit(env, members, clocks, effects, &writes)?;
         let writes: Vec<_> = writes.iter().map(|write| (write.key, write.put)).collect();
         self.map.put_all(stamp, &writes);
@@ -344,9 +354,14 @@ impl SharedMap {
             max_bytes = max_bytes.saturating_add(put.value.map_or(0, |_| size));
         }
         self.check_capacity(env, next, writes, max_bytes, &CapacityForecast::default())?;
+        Ok(self.begin_write(env, effects))
+    }
+
+    /// Prepares the own log for a write, and returns its stamp.
+    pub(super) fn begin_write(&mut self, env: &Env, effects: &mut Effects) -> Stamp {
         keep_own_log_open(env, effects, &mut self.map, OwnLog::Sound);
         debug_assert!(!self.map.is_outdated(), "other nodes accept the own log");
-        Ok(effects.hlc.tick(&env.clock, env.now))
+        effects.hlc.tick(&env.clock, env.now)
     }
 
     fn write(
@@ -367,7 +382,7 @@ impl SharedMap {
         Ok(())
     }
 
-    fn on_written(&mut self, env: &Env, effects: &mut Effects) {
+    pub(super) fn on_written(&mut self, env: &Env, effects: &mut Effects) {
         self.reclaim.enforce_limit(env, &mut self.map);
         effects.flush_soon(env);
         self.emit_changes(effects);

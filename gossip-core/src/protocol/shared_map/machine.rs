@@ -9,6 +9,7 @@ use super::hand_over::MapHandOver;
 use super::lag::Lag;
 use super::limits::{max_bytes_with_pushes, refuse_stamp};
 use super::offers::Offers;
+use super::orphans::Orphans;
 use super::push_budget::{PUSH_PERIOD, PushBudget};
 use super::push_pauses::PushPauses;
 use super::pushing::{PRIMARY_TREE, Pushing};
@@ -33,7 +34,8 @@ use crate::context::{Effects, Env, Members, Receiver, SharedBatch, Timer, count}
 #[cfg(feature = "store")]
 use crate::model::replica::StoredReplica;
 use crate::model::replica::{
-    BatchOutcome, Map, OwnLog, Pushed, Run, VectorItem, Wanted, read_wanted,
+    BatchOutcome, Map, OwnLog, OwnState, Pushed, Run, SectionWatches, VectorItem, Wanted,
+    read_wanted,
 };
 use crate::protocol::clock_skew::ClockSkew;
 use crate::protocol::dissemination::trees::served;
@@ -45,6 +47,8 @@ use crate::wire::message::{Item, PushHead};
 #[derive(Debug)]
 pub(crate) struct SharedMap {
     pub(super) map: Map,
+    pub(super) own_state: OwnState,
+    pub(super) orphans: Orphans,
     pub(super) sending: Sending,
     pub(super) receiving: Receiving,
     pub(super) repair: Repair,
@@ -70,6 +74,8 @@ impl SharedMap {
         let own = Origin { id, generation };
         Self {
             map: Map::new(own, &config.cluster, usize::from(config.event_queue)),
+            own_state: OwnState::default(),
+            orphans: Orphans::default(),
             sending: Sending::default(),
             receiving: Receiving::default(),
             repair: Repair::default(),
@@ -97,6 +103,10 @@ impl SharedMap {
     /// The replica.
     pub(crate) const fn map(&self) -> &Map {
         &self.map
+    }
+
+    pub(crate) const fn section_watches(&mut self) -> &mut SectionWatches {
+        self.map.section_watches_mut()
     }
 
     /// The replica, for its prefix watches.

@@ -3,6 +3,7 @@
 //! [`SharedMap`] owns this node's replica and routes every input to the module that handles it:
 //! - `dispatch` is the entry point for messages and timers;
 //! - `commands` executes the application's commands and emits change events;
+//! - `member_state` writes this node's member state, and `orphans` ends that of departed members;
 //! - `sending` answers requests with deltas;
 //! - `receiving` requests a delta from one peer at a time, and requests lost chunks again;
 //! - `pushing` sends new writes down a push tree, at the rate that `push_budget` allows;
@@ -42,7 +43,9 @@ mod hand_over;
 mod lag;
 mod limits;
 mod machine;
+mod member_state;
 mod offers;
+mod orphans;
 mod overflow;
 mod push_budget;
 mod push_pauses;

@@ -23,9 +23,20 @@ const MARGIN_DIVISOR: usize = 64;
 /// Below that they wait for the next write of their key, which costs no traffic.
 const LOSER_SHARE_DIVISOR: usize = 16;
 
-/// The factor by which a node's chance grows, with each round, of being the one that deletes values
-/// that have lost to a concurrent write.
-const SUPERSEDE_GROWTH: usize = 4;
+/// The factor by which a node's chance of [being chosen](is_chosen) grows with each round.
+const CHANCE_GROWTH: usize = 4;
+
+/// How long a tombstone of member state is kept. No write is concurrent with it, so keeping it only
+/// spares the peers that are behind a list of live versions.
+const STATE_GC_GRACE_INTERVALS: u32 = 60;
+
+/// Draws whether this node makes a write that has been due for some rounds, and that any node could
+/// make. It reaches the others within a round, so the probability starts at one in the number of
+/// members and grows until it is certain.
+pub(super) fn is_chosen(members: &Members, effects: &mut Effects, rounds: u32) -> bool {
+    let odds = CHANCE_GROWTH.saturating_pow(rounds);
+    rng::chance(&mut effects.rng, odds, members.table.live_len().max(1))
+}
 
 /// Schedules expiry and garbage collection of the replica.
 #[derive(Debug, Default)]
@@ -88,9 +99,7 @@ impl Reclaim {
 
     /// Decides at random whether this node deletes the values that have lost to a concurrent
     /// write: because they would reappear once a tombstone is collected (rule M15), or because
-    /// their space is needed (rule M15a). One node is enough, and its write reaches the others
-    /// within a round, so the probability starts at one in the number of members and grows until it
-    /// is certain.
+    /// their space is needed (rule M15a).
     fn draw_superseding(&mut self, env: &Env, members: &Members, effects: &mut Effects, map: &Map) {
         let max = max_map(env);
         let has_excess_losers = map.loser_bytes() > max.div_euclid(LOSER_SHARE_DIVISOR)
@@ -99,9 +108,9 @@ impl Reclaim {
             self.hidden_rounds = 0;
             return;
         }
-        let odds = SUPERSEDE_GROWTH.saturating_pow(self.hidden_rounds);
+        let rounds = self.hidden_rounds;
         self.hidden_rounds = self.hidden_rounds.saturating_add(1);
-        if rng::chance(&mut effects.rng, odds, members.table.live_len().max(1)) {
+        if is_chosen(members, effects, rounds) {
             (self.hidden_rounds, self.is_superseding) = (0, true);
             self.is_freeing_losers |= has_excess_losers;
         }
@@ -130,7 +139,8 @@ impl Reclaim {
             self.is_freeing_losers = map.loser_bytes() > 0 && !map.is_outdated();
         }
         let is_sweeping = map.sweep(uptime);
-        let is_collecting = map.collect(env.config.gc_grace);
+        let freed_state = map.collect_state(Some(env.intervals(STATE_GC_GRACE_INTERVALS)));
+        let is_collecting = map.collect(env.config.gc_grace) || freed_state > 0;
         self.has_work =
             self.is_superseding || self.is_freeing_losers || is_sweeping || is_collecting;
         self.enforce_limit(env, map);
@@ -141,6 +151,11 @@ impl Reclaim {
     pub(super) fn enforce_limit(&mut self, env: &Env, map: &mut Map) {
         let max = max_map(env);
         if map.bytes() <= max || map.bytes() < self.retry_at_bytes || map.is_busy() {
+            return;
+        }
+        // Collecting member state early costs no guarantee, so it goes first.
+        if map.collect_state(None) > 0 {
+            self.has_work = true;
             return;
         }
         let margin = max.div_euclid(MARGIN_DIVISOR);

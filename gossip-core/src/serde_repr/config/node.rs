@@ -187,6 +187,7 @@ settings! {
         max_map: u32 as Size,
         max_key: u32 as Size,
         max_value: u32 as Size,
+        max_member_state: u32 as Size,
         max_state: u32 as Size,
         max_members: u32 as Plain,
         max_datagram: u16 as Size,

@@ -57,6 +57,7 @@ impl Map {
     ) {
         debug_assert!(!self.is_busy(), "a busy replica accepts no chunk");
         self.watches.begin_delta();
+        self.section_watches.begin_delta();
         self.merge = Some(Box::new(Merge {
             phase: MergePhase::IndexLiveSet,
             delta,

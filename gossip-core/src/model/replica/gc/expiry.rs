@@ -49,6 +49,7 @@ impl Map {
     pub fn tick(&mut self, wall: UnixTime) {
         self.expiries.skip_to(wall);
         let range = end_of(wall.min(self.wall))..end_of(wall.max(self.wall));
+        self.mark_expired_state(range.clone());
         let max_scanned = MAX_SCANNED_EXPIRIES.max(self.changes.capacity());
         let is_scanned = !self.watches.is_empty() || self.changes.is_filtered();
         let is_too_many =
@@ -61,6 +62,20 @@ impl Map {
         let watched = self.watched_in(range.clone());
         self.tick_with_events(wall, range);
         self.after_change(watched);
+    }
+
+    /// Reports the values in a range of the expiry index to the watches of member state.
+    fn mark_expired_state(&mut self, range: Range<Position>) {
+        if self.section_watches.is_empty() {
+            return;
+        }
+        let mut crossed = (self.expiries.within(range)).filter_map(|(_, it)| self.writes.get(it));
+        for held in crossed.by_ref().take(MAX_SCANNED_EXPIRIES) {
+            self.section_watches.mark(held.key());
+        }
+        if crossed.next().is_some() {
+            self.section_watches.overflow();
+        }
     }
 
     /// The keys of the values in a range of the expiry index.
@@ -186,6 +201,9 @@ impl Map {
         let (stamp, position) = (write.stamp, (write.dies_at().unwrap_or(u64::MAX), slot));
         let (bytes, erased) = (held.bytes.len(), write.encode_expired());
         let old = self.first_value(key_pos);
+        if old.is_some() {
+            self.section_watches.mark(&key);
+        }
         self.expiries.remove(position, bytes);
         let watched = self.before_change(&key);
         self.writes.rewrite(slot, erased);

@@ -3,6 +3,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 
 use super::tombstones::Tombstones;
+use crate::model::replica::section::is_reserved;
 use crate::model::replica::storage::slab::{Held, WriteSlot};
 
 /// The tombstones, and the two sides of last-write-wins conflicts that need a covering tombstone.
@@ -12,6 +13,8 @@ use crate::model::replica::storage::slab::{Held, WriteSlot};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Garbage {
     tombstones: Tombstones,
+    /// The tombstones of member state, which have a shorter grace period.
+    state_tombstones: Tombstones,
     /// Tombstones and expired values that won over a concurrent value when their key last changed.
     hiders: BTreeSet<WriteSlot>,
     /// Unexpired values that have lost to a concurrent write, each with its size when it was
@@ -27,16 +30,27 @@ impl Garbage {
         &self.tombstones
     }
 
+    pub(crate) const fn state_tombstones(&self) -> &Tombstones {
+        &self.state_tombstones
+    }
+
+    fn index_of(&mut self, held: &Held) -> &mut Tombstones {
+        match is_reserved(held.key()) {
+            true => &mut self.state_tombstones,
+            false => &mut self.tombstones,
+        }
+    }
+
     /// Lists the write in a slot, unless it has a value.
     pub(crate) fn add_tombstone(&mut self, slot: WriteSlot, held: &Held) {
-        self.tombstones.insert(slot, held);
+        self.index_of(held).insert(slot, held);
     }
 
     /// Removes a dropped write from all indexes.
     pub(crate) fn remove(&mut self, slot: WriteSlot, held: &Held) {
         self.remove_hider(slot);
         self.remove_loser(slot);
-        self.tombstones.remove(slot, held);
+        self.index_of(held).remove(slot, held);
     }
 
     pub(crate) const fn collected(&self) -> u64 {

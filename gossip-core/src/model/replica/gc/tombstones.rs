@@ -58,6 +58,14 @@ impl Tombstones {
         self.0.first().is_some_and(|oldest| oldest.since <= due)
     }
 
+    /// The slots of the tombstones that date from `due` or earlier, oldest first.
+    pub(crate) fn due(&self, due: u64) -> impl Iterator<Item = WriteSlot> {
+        self.0
+            .iter()
+            .take_while(move |it| it.since <= due)
+            .map(|it| it.slot)
+    }
+
     /// The oldest batches that date from `due` or earlier, and start within the first `max`
     /// tombstones.
     pub(super) fn oldest_batches(&self, due: u64, max: usize) -> Vec<Deletes> {

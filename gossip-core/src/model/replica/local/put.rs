@@ -92,7 +92,7 @@ impl Map {
     /// except last-write-wins losers beyond the newest 32.
     pub fn put(&mut self, stamp: Stamp, key: &Key, put: Put<'_>) -> u64 {
         self.move_retiring_key(key.as_str().as_bytes());
-        self.replace(stamp, key, put)
+        self.replace(stamp, key.as_str().as_bytes(), put)
     }
 
     /// Writes distinct keys as an atomic batch: consecutive versions with one stamp, which must be
@@ -103,14 +103,18 @@ impl Map {
             self.move_retiring_key(key.as_str().as_bytes());
         }
         for (key, put) in writes {
-            self.replace(stamp, key, *put);
+            self.replace(stamp, key.as_str().as_bytes(), *put);
         }
         self.count_batch(writes.len());
         self.known(self.own)
     }
 
-    fn replace(&mut self, stamp: Stamp, key: &Key, put: Put<'_>) -> u64 {
-        let key = key.as_str().as_bytes();
+    pub(in crate::model::replica) fn replace(
+        &mut self,
+        stamp: Stamp,
+        key: &[u8],
+        put: Put<'_>,
+    ) -> u64 {
         let key_pos = self.writes.find(key);
         let dots = match key_pos {
             Ok(key_pos) => self.context_to_replace(self.writes.first(key_pos), stamp),

@@ -17,6 +17,7 @@ use crate::base::identity::Generation;
 use crate::base::origin::Origin;
 use crate::model::replica::budget::{Budget, SCAN_COST, write_cost};
 use crate::model::replica::map::Map;
+use crate::model::replica::section::is_reserved;
 use crate::model::replica::storage::slab::{Held, WriteSlot};
 use crate::model::replica::write::{CausalContext, DotList, Write};
 
@@ -146,7 +147,7 @@ impl Map {
 
     /// Moves the writes of one key from this node's earlier log to the current one, oldest first. A
     /// local write of the key must come after them.
-    pub(super) fn move_retiring_key(&mut self, key: &[u8]) {
+    pub(in crate::model::replica) fn move_retiring_key(&mut self, key: &[u8]) {
         let Some(&RetiringLog {
             origin, log_state, ..
         }) = self.retiring.as_ref()
@@ -175,6 +176,10 @@ impl Map {
         let Some(held) = held.filter(is_there) else {
             return;
         };
+        if is_reserved(held.key()) {
+            // A copy could revive a section that has ended. The owner opens a new one (rule O5).
+            return self.drop_collected(slot);
+        }
         let bytes = held.bytes.clone();
         let Some(write) = Write::parse(&bytes) else {
             debug_assert!(false, "a held write was decoded before");

@@ -5,6 +5,7 @@ pub(super) mod key_index;
 pub(super) mod logs;
 mod marks;
 pub(super) mod paged;
+pub(super) mod section_index;
 pub(super) mod slab;
 pub(super) mod write_bytes;
 pub(super) mod write_table;

@@ -12,6 +12,7 @@ use alloc::boxed::Box;
 use super::logs::LogSlot;
 use super::marks::{Marks, Totals};
 use super::paged::Paged;
+use super::section_index::SectionIndex;
 use super::write_bytes::WriteBytes;
 use crate::base::hlc::Stamp;
 use crate::base::key_value::{MAX_KEY, MAX_VALUE, Policy};
@@ -88,6 +89,7 @@ pub(crate) struct Slab {
     doomed: Marks,
     /// The number of [extended](Write::is_extended) writes, visible or hidden.
     extended: usize,
+    sections: SectionIndex,
 }
 
 impl Slab {
@@ -99,7 +101,12 @@ impl Slab {
             hidden: Marks::default(),
             doomed: Marks::default(),
             extended: 0,
+            sections: SectionIndex::default(),
         }
+    }
+
+    pub(crate) const fn sections(&self) -> &SectionIndex {
+        &self.sections
     }
 
     pub(crate) const fn has_extended(&self) -> bool {
@@ -196,7 +203,14 @@ impl Slab {
         };
         self.totals = self.totals.plus(size);
         self.extended = self.extended.saturating_add(extended);
+        self.index_section(slot);
         Some(slot)
+    }
+
+    fn index_section(&mut self, slot: WriteSlot) {
+        if let Some(held) = usize::try_from(slot).ok().and_then(|at| self.held.get(at)) {
+            self.sections.add(slot, &held.bytes);
+        }
     }
 
     /// Replaces the encoding of a held write, for example after its context was trimmed.
@@ -207,10 +221,12 @@ impl Slab {
         };
         debug_assert_eq!(held.key(), key_of(&bytes), "a write keeps its key");
         let (before, was_extended) = (held.size(), held.extended());
-        held.bytes = bytes.into();
+        let old = core::mem::replace(&mut held.bytes, bytes.into());
         let (after, is_extended) = (held.size(), held.extended());
         self.extended = (self.extended.saturating_sub(was_extended)).saturating_add(is_extended);
         self.totals = self.totals.minus(before).plus(after);
+        self.sections.remove(slot, &old);
+        self.index_section(slot);
         for marks in [&mut self.hidden, &mut self.doomed] {
             if marks.contains(slot) {
                 marks.remove(slot, before);
@@ -234,6 +250,7 @@ impl Slab {
         let size = held.size();
         self.totals = self.totals.minus(size);
         self.extended = self.extended.saturating_sub(held.extended());
+        self.sections.remove(slot, &held.bytes);
         self.hidden.remove(slot, size);
         self.doomed.remove(slot, size);
         Some(held)

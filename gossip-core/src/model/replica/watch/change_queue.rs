@@ -8,6 +8,7 @@ use crate::base::hlc::Stamp;
 use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, MAX_VALUE, Value};
 use crate::base::origin::Version;
+use crate::model::replica::section::is_reserved;
 
 /// The maximum total size of the values above [`MAX_VALUE`] that are copied for change events: in
 /// the queue, and in the step that commits a delta. The number of events bounds smaller values.
@@ -181,10 +182,10 @@ impl ChangeQueue {
         !self.prefixes.is_empty()
     }
 
-    /// Whether a key passes the filter.
+    /// Whether a key passes the filter. Those of member state never do.
     pub(crate) fn covers(&self, key: &[u8]) -> bool {
         let is_prefix = |prefix: &Key| key.starts_with(prefix.as_str().as_bytes());
-        !self.is_filtered() || self.prefixes.iter().any(is_prefix)
+        !is_reserved(key) && (!self.is_filtered() || self.prefixes.iter().any(is_prefix))
     }
 
     /// Queues reports of dropped values, whatever the filter.

@@ -11,6 +11,7 @@ use crate::base::key_value::{Key, Value};
 use crate::base::origin::{Origin, Version};
 use crate::model::replica::delta::merge::{DeltaChanges, Effect};
 use crate::model::replica::map::Map;
+use crate::model::replica::section::is_reserved;
 use crate::model::replica::storage::slab::{Held, WriteSlot};
 use crate::model::replica::write::Write;
 
@@ -41,6 +42,12 @@ impl Map {
             self.watches.stage(&key);
         }
         let has_value = |(_, held): (_, &Held)| held.write().value.is_some();
+        if is_reserved(held.key()) {
+            if self.writes.linked(first).any(has_value) {
+                self.section_watches.stage(held.key());
+            }
+            return;
+        }
         if changes.has_overflowed
             || !self.changes.covers(held.key())
             || !self.writes.linked(first).any(has_value)
@@ -70,7 +77,7 @@ impl Map {
         origin: Origin,
         write: &Write<'_>,
     ) {
-        let Some(value) = write.value else {
+        let Some(value) = write.value.filter(|_| !is_reserved(write.key)) else {
             return;
         };
         changes.dropped.record(self.changes.capacity(), || {
@@ -91,6 +98,7 @@ impl Map {
         let staged = self.watches.take_staged();
         let watched = self.before_changes(&staged);
         self.commit_with_events(changes);
+        self.section_watches.commit_delta();
         self.after_change(watched);
     }
 

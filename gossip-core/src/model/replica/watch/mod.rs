@@ -4,4 +4,5 @@ pub(super) mod change_queue;
 mod changes;
 mod delta_changes;
 pub(super) mod key_watch;
+pub(super) mod section_watches;
 pub(super) mod watch_set;

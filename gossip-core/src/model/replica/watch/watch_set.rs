@@ -25,7 +25,19 @@ pub(crate) struct KeySet {
 }
 
 impl KeySet {
-    fn insert(&mut self, key: &Key) {
+    /// The keys, unless the set has overflowed.
+    pub(super) fn into_keys(self) -> Option<BTreeSet<Key>> {
+        (!self.has_overflowed).then_some(self.keys)
+    }
+
+    pub(super) fn merge(&mut self, other: Self) {
+        match other.into_keys() {
+            Some(keys) => keys.iter().for_each(|key| self.insert(key)),
+            None => self.overflow(),
+        }
+    }
+
+    pub(super) fn insert(&mut self, key: &Key) {
         if !self.has_overflowed {
             self.keys.insert(key.clone());
         }

@@ -1,0 +1,156 @@
+//! Access to member state through a handle.
+
+use alloc::vec::Vec;
+use core::pin::Pin;
+use core::task::{Context, Poll};
+use core::time::Duration;
+
+use futures_core::Stream;
+
+use super::map_watches::Blocking;
+use super::sources::poll_item;
+use super::state::Host;
+use super::waiters::Interest;
+use super::waits::Waiter;
+use crate::adapter::write_error::WriteError;
+use crate::api::batch::AtomicBatch;
+use crate::api::command::Command;
+use crate::base::identity::NodeId;
+use crate::base::key_value::{Key, Value};
+use crate::node::{StateSnapshot, StateUpdate};
+
+/// The [state of the members](crate::member_state), returned by `Handle::member_state`.
+///
+/// Writes change this node's state, and reads cover all members. No method waits for the network.
+#[derive(Clone, Copy, Debug)]
+#[doc(alias = "NodeState")]
+pub struct StateView<'a> {
+    host: &'a Host,
+}
+
+impl<'a> StateView<'a> {
+    /// For `Handle::member_state`. Not covered by the compatibility promise.
+    #[doc(hidden)]
+    pub const fn new(host: &'a Host) -> Self {
+        Self { host }
+    }
+
+    /// Writes a key without a TTL. Sends nothing if the key already has this value and no TTL.
+    ///
+    /// # Errors
+    /// [`WriteError`] if the key or value is invalid, or as [`StateView::apply`].
+    #[doc(alias = "set")]
+    pub fn put(&self, key: impl AsRef<str>, value: impl Into<Vec<u8>>) -> Result<(), WriteError> {
+        self.apply(AtomicBatch::new().put(Key::new(key.as_ref())?, Value::new(value)?))
+    }
+
+    /// Writes a key that expires after `ttl`. Write it again to renew it.
+    ///
+    /// # Errors
+    /// As [`StateView::put`].
+    #[doc(alias = "set_with_ttl")]
+    pub fn put_with_ttl(
+        &self,
+        key: impl AsRef<str>,
+        value: impl Into<Vec<u8>>,
+        ttl: Duration,
+    ) -> Result<(), WriteError> {
+        let (key, value) = (Key::new(key.as_ref())?, Value::new(value)?);
+        self.apply(AtomicBatch::new().put_with_ttl(key, value, ttl))
+    }
+
+    /// Deletes a key. It is no error if the key has no value.
+    ///
+    /// # Errors
+    /// As [`StateView::put`].
+    pub fn delete(&self, key: impl AsRef<str>) -> Result<(), WriteError> {
+        self.apply(AtomicBatch::new().delete(Key::new(key.as_ref())?))
+    }
+
+    /// Applies several puts and deletes, which every reader sees together.
+    ///
+    /// # Errors
+    /// [`WriteError`] if the node rejects [`Command::UpdateState`]. Nothing is written then.
+    pub fn apply(&self, batch: AtomicBatch) -> Result<(), WriteError> {
+        Ok(self.host.command(Command::update_state(batch))?)
+    }
+
+    /// The value of a key in one member's state.
+    #[must_use]
+    pub fn get(&self, owner: NodeId, key: impl AsRef<str>) -> Option<Value> {
+        let key = key.as_ref();
+        (self.host).read_map(|node| Some(node.member(owner)?.state(key)?.to_value()))
+    }
+
+    /// The keys that start with `prefix` in one member's state, at one instant. `None` if there is
+    /// no such member.
+    #[must_use]
+    pub fn entries_of(&self, owner: NodeId, prefix: impl AsRef<str>) -> Option<StateSnapshot> {
+        let prefix = prefix.as_ref();
+        (self.host).read_map(|node| Some(node.member(owner)?.state_snapshot(prefix)))
+    }
+
+    /// As [`StateView::entries_of`], for each member that has such a key, in id order. The node
+    /// keeps running between two members.
+    #[must_use]
+    #[doc(alias = "iter_prefix")]
+    pub fn entries(&self, prefix: impl AsRef<str>) -> Vec<StateSnapshot> {
+        let ids: Vec<NodeId> =
+            (self.host).read_map(|node| node.members().map(|it| it.id()).collect());
+        let all = ids
+            .into_iter()
+            .filter_map(|id| self.entries_of(id, &prefix));
+        all.filter(|state| !state.entries.is_empty()).collect()
+    }
+
+    /// Watches the keys that start with `prefix` in the state of all members, including this node.
+    ///
+    /// The watch yields a snapshot of each member that has such a key, and then the changes of its
+    /// keys and its status, until its state ends. A slow consumer skips intermediate values, and
+    /// gets a new snapshot of a member that has changed more than 4,096 keys meanwhile.
+    #[must_use]
+    #[doc(alias = "subscribe_event")]
+    pub fn watch_prefix(&self, prefix: impl AsRef<str>) -> StateWatch {
+        let (prefix, waiter) = (prefix.as_ref(), Waiter::new(self.host, Interest::Item));
+        let state = &mut *self.host.lock();
+        let watcher = state.node.begin_state_watch(prefix);
+        state.state_watchers.insert(waiter.id(), watcher);
+        StateWatch(waiter)
+    }
+}
+
+/// The updates of member state under a prefix. See [`StateView::watch_prefix`].
+///
+/// It is a [`Stream`]. In blocking code, use a `for` loop or `into_iter()`. It does not keep the
+/// node running, and ends when the node stops. Abandoning a wait for an item loses nothing.
+#[derive(Debug)]
+pub struct StateWatch(Waiter);
+
+impl Stream for StateWatch {
+    type Item = StateUpdate;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<StateUpdate>> {
+        poll_item(&self.0, Some(cx.waker()), |state| {
+            let watcher = state.state_watchers.get_mut(&self.0.id())?;
+            state.node.poll_state_watch(watcher)
+        })
+    }
+}
+
+impl IntoIterator for StateWatch {
+    type Item = StateUpdate;
+    type IntoIter = Blocking<Self>;
+
+    fn into_iter(self) -> Blocking<Self> {
+        Blocking(self)
+    }
+}
+
+impl Drop for StateWatch {
+    fn drop(&mut self) {
+        let state = &mut *self.0.lock();
+        if let Some(watcher) = state.state_watchers.remove(&self.0.id()) {
+            state.node.end_state_watch(watcher);
+        }
+    }
+}

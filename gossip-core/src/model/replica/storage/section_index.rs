@@ -1,0 +1,77 @@
+//! The index of the sections of which a replica holds writes.
+
+use alloc::collections::BTreeMap;
+
+use crate::base::identity::NodeId;
+use crate::model::replica::section::Section;
+use crate::model::replica::write::{Write, key_of};
+
+/// What a replica holds of one section, including the writes that a merge hides.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Contents {
+    /// The slot of the anchor's value.
+    anchor: Option<u32>,
+    /// The number of writes under the application's keys.
+    entries: usize,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SectionIndex {
+    sections: BTreeMap<Section, Contents>,
+    bytes: usize,
+}
+
+impl SectionIndex {
+    /// Indexes an encoded write, if it has a reserved key.
+    pub(super) fn add(&mut self, slot: u32, write: &[u8]) {
+        let Some((section, name)) = Section::split(key_of(write)) else {
+            return;
+        };
+        self.bytes = self.bytes.saturating_add(write.len());
+        if !name.is_empty() {
+            let contents = self.sections.entry(section).or_default();
+            contents.entries = contents.entries.saturating_add(1);
+        } else if Write::parse(write).is_some_and(|anchor| anchor.value.is_some()) {
+            self.sections.entry(section).or_default().anchor = Some(slot);
+        }
+    }
+
+    /// Reverses [`add`](Self::add).
+    pub(super) fn remove(&mut self, slot: u32, write: &[u8]) {
+        let Some((section, name)) = Section::split(key_of(write)) else {
+            return;
+        };
+        self.bytes = self.bytes.saturating_sub(write.len());
+        if let Some(contents) = self.sections.get_mut(&section) {
+            contents.entries = contents.entries.saturating_sub((!name.is_empty()).into());
+            contents.anchor.take_if(|anchor| *anchor == slot);
+            if *contents == Contents::default() {
+                self.sections.remove(&section);
+            }
+        }
+    }
+
+    /// The size of all writes with reserved keys.
+    pub(crate) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(crate) fn anchor(&self, section: Section) -> Option<u32> {
+        self.sections.get(&section)?.anchor
+    }
+
+    pub(crate) fn all(&self) -> impl Iterator<Item = Section> {
+        self.sections.keys().copied()
+    }
+
+    pub(crate) fn of(&self, owner: NodeId) -> impl Iterator<Item = Section> {
+        let [first, last] = [0, u64::MAX].map(|nonce| Section { owner, nonce });
+        self.sections.range(first..=last).map(|(it, _)| *it)
+    }
+
+    /// The sections that have entries but no anchor.
+    pub(crate) fn ended(&self) -> impl Iterator<Item = Section> {
+        let ended = self.sections.iter().filter(|(_, it)| it.anchor.is_none());
+        ended.map(|(section, _)| *section)
+    }
+}
