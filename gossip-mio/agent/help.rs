@@ -10,7 +10,7 @@ pub(crate) const COMMAND_GROUPS: [(&str, &[&str]); 8] = [
     ("Run a node", &["agent", "demo", "config"]),
     ("Inspect the cluster", &["status", "members", "member", "neighbours", "rtt", "top", "events", "metrics"]),
     ("Shared map", &["get", "ls", "watch", "put", "keep", "resolve", "add", "batch", "delete", "export", "import"]),
-    ("Attributes and messages", &["set", "unset", "agree", "broadcast", "query"]),
+    ("Attributes, member state and messages", &["set", "unset", "agree", "state", "broadcast", "query"]),
     ("Administration", &["join", "leave", "forget", "mark-synced", "reload", "keygen", "keys", "store"]),
     ("Health checks", &["check", "wait"]),
     ("Troubleshooting", &["doctor", "reach", "debug", "dissect"]),

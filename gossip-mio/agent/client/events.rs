@@ -37,6 +37,13 @@ pub(super) struct Span {
     #[arg(long, value_name = "TIME", value_parser = parse::duration)]
     since: Option<Duration>,
 
+    #[command(flatten)]
+    limit: Limit,
+}
+
+/// The end of a stream.
+#[derive(Args, Debug)]
+pub(super) struct Limit {
     /// Exit after this many events, or with 4 if --timeout is given and passes first
     #[arg(long, value_name = "N")]
     count: Option<usize>,
@@ -90,11 +97,30 @@ pub(super) fn follow(
     if let Some(since) = span.since {
         target += &format!("&since={}ms", since.as_millis());
     }
-    let link = client.link()?;
-    let mut events = link.listen(&target)?;
     let mut report = client.report();
-    let mut left = span.count.unwrap_or(usize::MAX);
-    let (begun, timeout) = (Instant::now(), span.count.and(span.timeout.0));
+    read_stream(client, &target, &span.limit, |event| {
+        if !wants(event) {
+            return Ok(false);
+        }
+        match client.is_json() {
+            true => report.text(&event.to_string())?,
+            false => report.text(&line(event))?,
+        }
+        Ok(true)
+    })
+}
+
+/// Passes each line of a stream to `visit`, which returns whether it counts towards the limit.
+pub(super) fn read_stream(
+    client: &ClientOptions,
+    target: &str,
+    limit: &Limit,
+    mut visit: impl FnMut(&Value) -> Result<bool, Failure>,
+) -> Result<(), Failure> {
+    let link = client.link()?;
+    let mut events = link.listen(target)?;
+    let mut left = limit.count.unwrap_or(usize::MAX);
+    let (begun, timeout) = (Instant::now(), limit.count.and(limit.timeout.0));
     let timed_out = || Failure::Unmet("too few events arrived: raise or omit --timeout".to_owned());
     while left > 0 {
         if let Some(timeout) = timeout {
@@ -114,14 +140,7 @@ pub(super) fn follow(
                 "the agent has stopped: start it again".to_owned(),
             ));
         };
-        if !wants(&event) {
-            continue;
-        }
-        left -= 1;
-        match client.is_json() {
-            true => report.text(&event.to_string())?,
-            false => report.text(&line(&event))?,
-        }
+        left -= usize::from(visit(&event)?);
     }
     Ok(())
 }

@@ -123,10 +123,7 @@ impl Ls {
         mut visit: impl FnMut(&Value) -> io::Result<()>,
     ) -> Result<(), Failure> {
         let (link, prefix) = (self.client.link()?, encoded(&self.prefix));
-        if part(&link.get("/v1/status")?, "map_synced") == false {
-            let sentence = "this agent has not synced the map, so keys may be missing";
-            print_diagnostic("warning", sentence);
-        }
+        warn_if_unsynced(&link.get("/v1/status")?);
         let mut after = String::new();
         loop {
             let page = link.get(&format!(
@@ -159,8 +156,15 @@ impl Watch {
     }
 }
 
+pub(super) fn warn_if_unsynced(status: &Value) {
+    if part(status, "map_synced") == false {
+        let sentence = "this agent has not synced the map, so keys may be missing";
+        print_diagnostic("warning", sentence);
+    }
+}
+
 /// The remaining TTL of a value, or an empty string if it has none.
-fn ttl(entry: &Value) -> String {
+pub(super) fn ttl(entry: &Value) -> String {
     let ttl = part(entry, "ttl_s").as_f64();
     let ttl = ttl.and_then(|ttl| std::time::Duration::try_from_secs_f64(ttl.ceil()).ok());
     ttl.map_or_else(String::new, |ttl| span(ttl.as_secs()))

@@ -14,6 +14,7 @@ mod join;
 mod keys;
 mod link;
 mod map;
+mod member_state;
 mod members;
 mod metrics;
 mod options;
@@ -70,6 +71,12 @@ pub(crate) enum Ask {
     Resolve(write::Resolve),
     Export(transfer::Export),
     Import(transfer::Import),
+    /// Read and write keys that belong to one member
+    ///
+    /// Only its owner writes member state. It stays readable while the owner is down, and ends when
+    /// the owner leaves, restarts or is removed.
+    #[command(subcommand)]
+    State(member_state::State),
     Agree(agree::Agree),
     Reach(reach::Connections),
     Doctor(doctor::Doctor),
@@ -113,7 +120,8 @@ pub(crate) fn run(ask: Ask) -> Result<ExitCode, Failure> {
         Ask::Put(options) => options.run(Policy::LastWriteWins),
         Ask::Keep(options) => options.run(Policy::KeepSiblings),
         Ask::Add(options) => options.run(),
-        Ask::Batch(options) => options.run(),
+        Ask::Batch(options) => options.run(Into::into),
+        Ask::State(options) => options.run(),
         Ask::Export(options) => options.run(),
         Ask::Import(options) => options.run(),
         Ask::Delete(options) => options.run(),

@@ -191,7 +191,18 @@ impl Entries {
     }
 }
 
+fn batch_of(puts: Vec<(Key, Value)>, ttl: Option<Duration>) -> AtomicBatch {
+    let put =
+        |batch: AtomicBatch, (key, value)| batch.put_with(key, value, Policy::LastWriteWins, ttl);
+    puts.into_iter().fold(AtomicBatch::new(), put)
+}
+
 impl Write {
+    pub(super) fn run_as_batch(self, command: fn(AtomicBatch) -> Command) -> Result<(), Failure> {
+        let batch = batch_of(self.entries.read()?, self.ttl);
+        self.client.command(&command(batch))
+    }
+
     pub(super) fn run(self, policy: Policy) -> Result<(), Failure> {
         let put = |key, value| Command::Put {
             key,
@@ -221,7 +232,7 @@ impl Add {
 }
 
 impl Batch {
-    pub(super) fn run(self) -> Result<(), Failure> {
+    pub(super) fn run(self, command: fn(AtomicBatch) -> Command) -> Result<(), Failure> {
         self.check()?;
         let mut puts = self.puts;
         let mut total = 0;
@@ -234,12 +245,9 @@ impl Batch {
             }
             puts.push((key, value));
         }
-        let put = |batch: AtomicBatch, (key, value)| {
-            batch.put_with(key, value, Policy::LastWriteWins, self.ttl)
-        };
-        let batch = puts.into_iter().fold(AtomicBatch::new(), put);
+        let batch = batch_of(puts, self.ttl);
         let batch = self.delete.into_iter().fold(batch, AtomicBatch::delete);
-        self.client.command(&Command::batch(batch))
+        self.client.command(&command(batch))
     }
 
     fn check(&self) -> Result<(), Failure> {

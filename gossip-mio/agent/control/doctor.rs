@@ -104,7 +104,7 @@ impl Control {
             data::check_state_size(&members, settings.max_state),
             data::map_capacity(&metrics, settings.max_map),
             self.check_lag(&members, &replies),
-            self.check_persistence(metrics.map_keys, &members, &replies),
+            self.check_persistence(&metrics, &members, &replies),
             check_traffic(&metrics, self.started.elapsed()),
             self.check_encryption()?,
             self.check_cluster_name(),

@@ -21,7 +21,7 @@ type Form = Map<String, Value>;
 /// Renames `ttl_s` to `lifetime_s` in a put, or in the puts of a batch. An invalid or conflicting
 /// `ttl_s` stays, as an unknown field.
 pub(super) fn resolve_aliases(command: &str, form: &mut Form) {
-    if command == "batch" {
+    if matches!(command, "batch" | "update_state") {
         let operations = form.get_mut("operations").and_then(Value::as_array_mut);
         let operations = operations.into_iter().flatten();
         (operations.filter_map(Value::as_object_mut))
@@ -78,7 +78,7 @@ pub(super) fn ignored(request: &Request) -> Option<Value> {
     let command = request.path.get(1..)?.join("/");
     let known = known_fields(&command)?;
     let mut form: Form = match command.as_str() {
-        "put" | "batch" => serde_json::from_slice(&request.body).ok()?,
+        "put" | "batch" | "update_state" => serde_json::from_slice(&request.body).ok()?,
         // Other values are not copied, because they can be encryption keys.
         _ => {
             let names: BTreeMap<String, IgnoredAny> = serde_json::from_slice(&request.body).ok()?;

@@ -19,7 +19,7 @@ use crate::output::printable::preview;
 const MAX_PAGE_KEYS: usize = 1000;
 
 /// A page ends with the value that takes it to this size, in bytes.
-const MAX_PAGE_BYTES: usize = 2 << 20;
+pub(super) const MAX_PAGE_BYTES: usize = 2 << 20;
 
 /// A checked request for an export.
 #[derive(Debug)]

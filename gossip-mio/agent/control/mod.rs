@@ -15,6 +15,7 @@ pub(crate) mod health;
 pub(crate) mod import;
 mod keys;
 pub(crate) mod map;
+pub(crate) mod member_state;
 mod metrics;
 mod reach;
 mod rotation;

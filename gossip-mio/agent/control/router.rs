@@ -59,7 +59,7 @@ pub(crate) fn body_limit(request: &Request) -> BodyLimit {
     BodyLimit::Buffered(match route.map(String::as_str) {
         Some("import") => return BodyLimit::Streamed(MAX_IMPORT_BYTES),
         Some("put" | "resolve") => MAX_PUT_BODY_BYTES,
-        Some("batch") => MAX_BATCH_BODY_BYTES,
+        Some("batch" | "update_state") => MAX_BATCH_BODY_BYTES,
         Some("raw") => MAX_MAP_VALUE,
         _ => MAX_BODY_BYTES,
     })
@@ -81,6 +81,8 @@ pub(crate) enum Answer {
     Import(ImportMode),
     /// An event stream.
     Events(EventFilter),
+    /// A stream of updates of member state.
+    StateUpdates(gossip_mio::StateWatch),
     /// The HTML status page.
     Page,
     Refused(Refusal),
@@ -182,6 +184,13 @@ impl Control {
             }
             ("GET", ["v1", "export"]) => return self.plan_export(request).map(Answer::Export),
             ("GET", ["v1", "agreement", key @ ..]) => self.agreement(&key_of(&key.join("/"))?),
+            ("GET", ["v1", "state"]) => self.member_states(request, None)?,
+            ("GET", ["v1", "state", key @ ..]) => {
+                self.member_states(request, Some(&key_of(&key.join("/"))?))?
+            }
+            ("GET", ["v1", "watch_state"]) => {
+                return Ok(Answer::StateUpdates(self.watch_state(request)));
+            }
             ("GET", ["v1", "config"]) => self.settings()?,
             ("GET", ["v1", "metrics"]) => metrics::list(&self.metrics()),
             ("GET", ["metrics"]) => {
@@ -213,6 +222,12 @@ impl Control {
             ("POST", ["v1", "import", "check"]) => return Ok(Answer::Import(ImportMode::DryRun)),
             ("POST", ["v1", "wait_replicated"]) => return self.wait_replicated(request),
             ("POST", ["v1", "leave"]) => self.leave(request)?,
+            ("POST", ["v1", "update_state"]) => {
+                // Member state ends with the process, so the response does not wait for the disk.
+                self.handle
+                    .command(command("update_state", &request.body)?)?;
+                timed(json!({}))
+            }
             ("POST", ["v1", name]) if ACCEPTED_COMMANDS.contains(name) => {
                 self.handle.command(command(name, &request.body)?)?;
                 self.flush()?;

@@ -334,7 +334,10 @@ impl Control {
 fn lacked_by(node: &Node, id: NodeId) -> Vec<Capability> {
     let lacks = |capability: &Capability| {
         // A member that has left still counts for the map, because it may only be rebooting.
-        let of_map = matches!(capability, Capability::LargeWrites | Capability::Batches);
+        let of_map = matches!(
+            capability,
+            Capability::LargeWrites | Capability::Batches | Capability::MemberState
+        );
         let member = node
             .member(id)
             .filter(|one| of_map || one.status() != Status::Left);

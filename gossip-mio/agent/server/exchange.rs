@@ -2,6 +2,7 @@
 
 use std::io::{self, BufReader, Write};
 use std::sync::Arc;
+use std::sync::mpsc::RecvTimeoutError;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -13,6 +14,7 @@ use crate::base::records::MAX_IMPORT_BYTES;
 use crate::control::Control;
 use crate::control::import::ImportMode;
 use crate::control::map::ExportPlan;
+use crate::control::member_state::update_form;
 use crate::control::router::{Answer, body_limit};
 use crate::http::body::Body;
 use crate::http::connection::Connection;
@@ -164,6 +166,10 @@ impl Service {
                 drop(turn);
                 return self.export(connection, head, &plan);
             }
+            Answer::StateUpdates(watch) => {
+                drop(turn);
+                return self.state_updates(connection, head, watch);
+            }
             Answer::Events(wanted) => {
                 drop(turn);
                 return self.events(connection, head, wanted);
@@ -271,6 +277,39 @@ impl Service {
             connection.write(b"\r\n")
         })?;
         Ok(Reply::Streamed)
+    }
+
+    /// Streams updates until the client disconnects or the node stops.
+    fn state_updates(
+        &self,
+        connection: &Connection,
+        head: &Head,
+        watch: gossip_mio::StateWatch,
+    ) -> io::Result<Reply> {
+        let _slot = match self.stream_slot() {
+            Ok(slot) => slot,
+            Err(refusal) => return Ok(Reply::Whole(refusal.into())),
+        };
+        start_stream(connection, Delimiter::Close)?;
+        if head.omits_body {
+            return Ok(Reply::Streamed);
+        }
+        connection.slot.socket().set_write_timeout(None)?;
+        let mut updates = watch.into_iter();
+        loop {
+            let update = updates.next_timeout(DISCONNECT_POLL_INTERVAL);
+            self.readmit(head)?;
+            match update {
+                Ok(update) => {
+                    let turn = self.control.gate.enter();
+                    let line = json_line(&update_form(&update));
+                    drop(turn);
+                    connection.write(&line)?;
+                }
+                Err(RecvTimeoutError::Timeout) if !connection.is_disconnected() => {}
+                Err(_) => return Ok(Reply::Streamed),
+            }
+        }
     }
 
     /// Streams events until the client disconnects or the stream ends. They are not chunked,

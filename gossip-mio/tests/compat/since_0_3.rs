@@ -110,3 +110,50 @@ fn either_version_adds_a_key_to_the_whole_cluster() {
         assert_eq!(keys.lines().count(), 3, "{}: {keys}", agent.name);
     }
 }
+
+#[test]
+#[ignore = "needs the agent of a release: run .ci/compat"]
+fn member_state_arrives_by_rolling_upgrade_and_can_be_rolled_back() {
+    let cluster = Cluster::new(Keys::None);
+    let old = cluster.start(&released_agent(), "old", None);
+    let new = cluster.start(&current_agent(), "new", Some(&old));
+    let agents = [old, new];
+    wait_until_ready(&agents);
+    let [mut old, mut new] = agents;
+    let body = r#"{"operations":[{"operation":"put","key":"k","value":"v"}]}"#;
+    let update = || {
+        new.control
+            .try_request("POST /v1/update_state", body)
+            .unwrap()
+    };
+    assert!(
+        update()
+            .1
+            .contains("member old does not support member state")
+    );
+
+    old.stop();
+    let mut upgraded = cluster.restart(&current_agent(), &old);
+    eventually("the update to be accepted", || {
+        (update().0 == 200).then_some(())
+    });
+    eventually("the state to arrive", || {
+        (upgraded.control.get("/v1/state/k")[0]["owner"]["name"] == "new").then_some(())
+    });
+
+    new.stop();
+    let new = cluster.restart(&current_agent(), &new);
+    new.control
+        .post("/v1/put", &json!({ "key": "kept", "value": "1" }));
+    for agent in [&upgraded, &new] {
+        eventually("the state to be freed", || {
+            (agent.control.metric("gossip_map_member_state_bytes") == 0).then_some(())
+        });
+    }
+    upgraded.stop();
+    let old = cluster.restart(&released_agent(), &upgraded);
+    let newcomer = cluster.start(&released_agent(), "newcomer", Some(&new));
+    for agent in [&old, &newcomer] {
+        eventually("the map", || map_of(agent).remove("kept"));
+    }
+}

@@ -31,7 +31,7 @@ impl Control {
 
     pub(super) fn check_persistence(
         &self,
-        keys: u64,
+        metrics: &Metrics,
         members: &[MemberSnapshot],
         replies: &[Reply],
     ) -> Finding {
@@ -46,6 +46,9 @@ impl Control {
                 reply.and_then(|reply| stores(&reply.body)),
             )
         });
+        // A store does not preserve member state.
+        let has_data = metrics.map_bytes + metrics.map_dead_bytes > metrics.map_member_state_bytes;
+        let keys = if has_data { metrics.map_keys } else { 0 };
         let is_stored_here = stores(&self.peers.health()) == Some(true);
         persistence(keys, is_stored_here, &others.collect::<Vec<_>>())
     }
