@@ -256,3 +256,38 @@ fn the_prometheus_text_has_the_metrics_of_the_alerts() {
         assert!(text.lines().any(|line| line == sample), "{sample}\n{text}");
     }
 }
+
+#[test]
+fn a_watch_of_member_state_wakes_for_keys_and_for_the_owners_status() {
+    use crate::adapter::gossip_core::Status;
+
+    block_on(async {
+        let [(reader, _events), (owner, _)] = pair().await;
+        owner.wait_ready(LIMIT).await.unwrap();
+        let mut watch = reader.member_state().watch_prefix("shard/");
+        let mut copy = std::collections::BTreeMap::new();
+        for value in ["1".to_owned(), "2".repeat(100_000)] {
+            owner.member_state().put("shard/1", &*value).unwrap();
+            loop {
+                soon(watch.next()).await.unwrap().apply_to(&mut copy);
+                if *copy[&owner.id()].get("shard/1").unwrap() == *value {
+                    break;
+                }
+            }
+            assert_eq!(
+                reader.member_state().get(owner.id(), "shard/1").unwrap(),
+                *value
+            );
+        }
+        owner.shutdown();
+        while copy[&owner.id()].owner.status != Status::Down {
+            soon(watch.next()).await.unwrap().apply_to(&mut copy);
+        }
+        assert!(reader.member_state().entries("").iter().eq(copy.values()));
+        reader.command(Command::Forget { id: owner.id() }).unwrap();
+        soon(watch.next()).await.unwrap().apply_to(&mut copy);
+        assert!(copy.is_empty());
+        reader.shutdown();
+        assert_eq!(soon(watch.next()).await, None);
+    });
+}

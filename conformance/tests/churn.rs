@@ -10,7 +10,7 @@ use core::time::Duration;
 
 use cap::Cap;
 use conformance::testkit::{Loopback, MINUTE, SECOND, key, value};
-use gossip_core::{Command, Config};
+use gossip_core::{AtomicBatch, Command, Config};
 use libtest_mimic::{Arguments, Failed, Trial};
 
 #[global_allocator]
@@ -41,6 +41,13 @@ fn main() {
         })
     };
     let trials = vec![
+        Trial::test(
+            "memory_is_flat_while_members_with_state_are_replaced",
+            || {
+                replace_members_with_state();
+                Ok(())
+            },
+        ),
         trial("memory_does_not_grow_over_hours_of_churn", hours),
         // On demand, with `--release`.
         trial("memory_does_not_grow_over_a_day_of_churn", day).with_ignored_flag(true),
@@ -144,4 +151,46 @@ impl Churn {
         start(cluster, slot, &name);
         cluster.pass(self.each / 2);
     }
+}
+
+/// Replaces a member with 20 kB of state 1,000 times under fresh names. Half of them crash.
+fn replace_members_with_state() {
+    let configure = |config: &mut Config| {
+        config.remove_after = 20 * SECOND;
+        // The records of departed members reach their limit early in the run.
+        config.max_tombstones = 32;
+    };
+    let mut cluster = Loopback::new(3);
+    cluster.gauge(0, || ALLOCATOR.allocated());
+    cluster.start(0, "first", configure);
+    cluster.start(1, "second", configure);
+    let mut held = Vec::new();
+    for turn in 0..1000 {
+        cluster.start(2, &format!("guest{turn}"), configure);
+        cluster.pass(2 * SECOND);
+        let put = |batch: AtomicBatch, n| {
+            batch.put(key(&format!("shard/{turn}/{n}")), value([b'x'; 200]))
+        };
+        cluster.command(
+            2,
+            Command::update_state((0..100).fold(AtomicBatch::new(), put)),
+        );
+        cluster.pass(2 * SECOND);
+        let guest = cluster.node(0).member(cluster.node(2).id()).unwrap();
+        assert_eq!(guest.state_entries("").count(), 100);
+        if turn % 2 == 0 {
+            cluster.command(2, Command::Leave);
+        }
+        cluster.pass(2 * SECOND);
+        cluster.stop(2);
+        held.push(cluster.held());
+    }
+    let peaks: Vec<_> = held
+        .chunks(200)
+        .map(|it| *it.iter().max().unwrap())
+        .collect();
+    println!("peak bytes in each 200 replacements: {peaks:?}");
+    assert!(peaks[4] <= peaks[1] + peaks[1] / 20, "{peaks:?}");
+    cluster.pass(3 * MINUTE);
+    assert_eq!(cluster.node(0).metrics().map_member_state_bytes, 0);
 }

@@ -7,11 +7,14 @@ use gossip_core::{Command, Config, Identity, Instant, Key, Node, Value};
 
 use super::bytes::Bytes;
 use super::{FEW_SAMPLES, WALL, address};
-use crate::map::play_script;
+use crate::map::{play_script, play_state_script};
 
 /// The first byte of an input that encodes a shared map schedule. The value was unused in the
 /// corpus, so older inputs keep their meaning.
 const SCHEDULE: u8 = 0xfc;
+
+/// The same for a schedule that also uses member state.
+const STATE_SCHEDULE: u8 = 0xfd;
 
 /// The maximum number of steps per input.
 const MAX_STEPS: usize = 200;
@@ -25,6 +28,7 @@ const ROUNDS: u32 = 12;
 /// was never written, and both must converge once datagrams arrive.
 ///
 /// If the first byte is `0xfc`, the rest is a shared map schedule instead: see [`play_script`].
+/// With `0xfd`, that schedule also uses member state.
 ///
 /// # Panics
 /// If a node panics or replicas merge incorrectly.
@@ -33,6 +37,10 @@ pub fn merge(bytes: &[u8]) {
         Some((&SCHEDULE, schedule)) => {
             let flaw = play_script(schedule);
             assert_eq!(flaw, None, "the map schedule violates an invariant");
+        }
+        Some((&STATE_SCHEDULE, schedule)) => {
+            let flaw = play_state_script(schedule);
+            assert_eq!(flaw, None, "the state schedule violates an invariant");
         }
         _ => merge_logs(Bytes(bytes)),
     }

@@ -17,6 +17,7 @@ use crate::sim::{
     Answers, Claimed, Durability, HostId, HostSet, Lie, Number, Said, Time, WallClock,
 };
 use crate::swarm::documents::revision;
+use crate::swarm::member_state::state_update;
 use crate::swarm::{Episode, Plan, Recording, Trial, What};
 
 /// The maximum number of episodes per input.
@@ -43,6 +44,9 @@ const WITH_UNSYNCED_DISKS: [u8; 3] = [203, 207, 235];
 /// Values of the host-count byte that turn those episodes into large values, long keys, batches and
 /// bursts of broadcasts. The last three select unsynced disks.
 const WITH_DOCUMENTS: RangeInclusive<u8> = 170..=175;
+/// Values of the host-count byte that turn those episodes into updates of member state. The last
+/// three select unsynced disks.
+const WITH_MEMBER_STATE: RangeInclusive<u8> = 72..=77;
 
 /// Target `script`: runs a small cluster through the commands and faults that the bytes encode.
 ///
@@ -62,7 +66,10 @@ fn read(bytes: &mut Bytes<'_>) -> Plan {
     let lies = WITH_FORGERY.contains(&number);
     let asks = WITH_QUERIES.contains(&number);
     let writes_documents = WITH_DOCUMENTS.contains(&number);
-    let is_unsynced = WITH_UNSYNCED_DISKS.contains(&number) || (writes_documents && number > 172);
+    let writes_state = WITH_MEMBER_STATE.contains(&number);
+    let is_unsynced = (writes_state && number > 74)
+        || WITH_UNSYNCED_DISKS.contains(&number)
+        || (writes_documents && number > 172);
     let synced = WITH_SYNCED_DISKS
         .contains(&number)
         .then_some(Durability::Synced);
@@ -83,6 +90,11 @@ fn read(bytes: &mut Bytes<'_>) -> Plan {
             }
             Some(kind) if writes_documents && EXTRA_KINDS.contains(kind) => {
                 read_document(bytes, hosts, episodes.len())
+            }
+            Some(kind) if writes_state && EXTRA_KINDS.contains(kind) => {
+                let host = HostId::at(bytes.below(hosts));
+                let (size, ttl) = (*bytes.pick(&[0, 300, 3000]), interval * *bytes.pick(&SPANS));
+                What::Map(host, state_update(bytes.byte(), episodes.len(), size, ttl))
             }
             _ => read_what(bytes, hosts, interval, episodes.len()),
         };

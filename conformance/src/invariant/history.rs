@@ -141,7 +141,7 @@ mod tests {
     const LATEST: Generation = Generation::new(Stamp::from_bits(1000));
 
     #[test]
-    fn progress_within_what_was_written_is_fine() {
+    fn a_view_may_advance_up_to_the_last_written_version() {
         let mut history = History::default();
         let own = |frontier| view(A, [member(A, 10, frontier)]);
         assert_eq!(history.observe(&own(1), LATEST), []);

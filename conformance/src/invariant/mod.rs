@@ -8,6 +8,7 @@
 //! - [`History`]: a view never regresses, and never contains what was not written.
 //! - [`Maps`]: no map value is lost, resurrected or misreported.
 //! - `Documents`: no node reads a torn value or part of a batch.
+//! - `MemberStates`: member state is read whole and in order, and ends with its owner.
 //! - `Ledger`: a synced node has the map, and a successful leave loses no write ([`MissingWrite`]).
 //! - `Progress`: a connected node catches up in a time that suits its links ([`SlowCatchUp`]).
 //! - [`Queries`]: each member answers once or is missing, and each query ends once and in time.
@@ -23,6 +24,7 @@ mod forge;
 mod history;
 mod ledger;
 mod maps;
+mod member_states;
 mod messages;
 mod progress;
 mod queries;
@@ -43,6 +45,7 @@ pub use ledger::MissingWrite;
 pub(crate) use ledger::{Change, Departure, Ledger, Reads};
 pub(crate) use maps::Clocks;
 pub use maps::{Held as HeldWrite, MapView, MapViolation, Maps};
+pub(crate) use member_states::MemberStates;
 pub use messages::Messages;
 pub use progress::SlowCatchUp;
 pub(crate) use progress::{Conditions, Progress, Replica};
@@ -50,6 +53,12 @@ pub use queries::{Queries, QueryViolation};
 pub use quiescence::{Fate, Truth};
 pub use view::{Attribute, Mark, MemberView, View};
 pub use words::{Teller, Words};
+
+/// The node that has emitted an event.
+pub type Emitter = Teller;
+
+/// The checker of the events that nodes emit.
+pub type EventChecker = Words;
 
 /// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -14,7 +14,6 @@ const PROPAGATION_INTERVALS: u32 = 12;
 /// Tracks each node's lifecycle state and the members that it has marked down, in order to check
 /// that the events which nodes emit are true.
 #[derive(Clone, Debug, Default)]
-#[doc(alias = "EventChecker")]
 pub struct Words {
     /// The nodes whose processes are running.
     running: BTreeSet<NodeId>,
@@ -133,7 +132,6 @@ impl Words {
 
 /// The node that emitted an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(alias = "Emitter")]
 pub struct Teller {
     /// Its id.
     pub id: NodeId,

@@ -9,7 +9,7 @@ use rand::RngExt;
 use rand::seq::SliceRandom;
 
 use super::replica::Operation;
-use super::truth::{Knowledge, Ledger, number, written};
+use super::truth::{Knowledge, Ledger, map_writes, number, written};
 use super::{Flaw, Replicas};
 
 /// The lengths of the keys. The last two need a length prefix of two bytes.
@@ -48,7 +48,7 @@ impl Replicas {
         }
     }
 
-    fn draw_operation(&mut self, key: Key) -> Operation {
+    pub(super) fn draw_operation(&mut self, key: Key) -> Operation {
         self.values += 1;
         Operation {
             key,
@@ -65,7 +65,7 @@ pub(super) fn check(
     retiring: Option<Origin>,
     truth: &Ledger,
 ) -> Option<Flaw> {
-    let held: Vec<_> = map.held().collect();
+    let held: Vec<_> = map_writes(map).collect();
     let is_torn = |value: &[u8]| number(Some(value)).is_none_or(|number| written(number) != value);
     if held
         .iter()

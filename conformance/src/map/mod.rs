@@ -16,8 +16,10 @@
 mod batches;
 mod expiry;
 mod explore;
+mod member_state;
 mod reclaim;
 mod replica;
+mod score;
 mod script;
 mod tamper;
 mod truth;
@@ -33,7 +35,9 @@ use rand_chacha::ChaCha8Rng;
 
 pub use explore::{Budget, Explored, explore};
 use replica::{Datagram, Replica};
+pub use score::Score;
 pub use script::play_script;
+pub(crate) use script::play_state_script;
 pub use tamper::Missing;
 use truth::{Knowledge, Ledger, Value};
 
@@ -82,7 +86,7 @@ struct Replicas {
     forgets: Option<f64>,
     /// The maximum number of pruned logs that a replica remembers.
     max_pruned_origins: usize,
-    room: usize,
+    max_bytes: usize,
     /// Whether replicas cache recent write batches and request missing ones.
     repairs: bool,
     /// Whether tombstones are collected before their grace period ends.
@@ -99,6 +103,7 @@ struct Replicas {
     has_small_steps: bool,
     /// Whether replicas free losing values, and stop early collection at a random size.
     reclaims: bool,
+    has_member_state: bool,
     /// The size limit above which a causal context lists only the directly replaced writes.
     max_context: usize,
     /// A hash of everything received by replicas that have since restarted.
@@ -143,6 +148,9 @@ pub const BATCHES: u64 = 1 << 45;
 /// tombstone collection at a random size.
 pub const RECLAIM: u64 = 1 << 46;
 
+/// The first seed whose schedules also write, end and free member state.
+pub const MEMBER_STATE: u64 = 1 << 47;
+
 /// Runs the schedule of a seed, with the rule `missing` disabled. Returns the failure, if any.
 #[must_use]
 pub fn play(seed: u64, missing: Missing) -> Option<Flaw> {
@@ -183,7 +191,7 @@ impl Replicas {
             grace: rng.random_range(0..4) * tick_ms,
             forgets: rng.random_bool(0.25).then_some(0.0),
             max_pruned_origins: usize::MAX,
-            room: rng.random_range(160..400),
+            max_bytes: rng.random_range(160..400),
             repairs,
             is_crowded: seed >= ROOM,
             stores: seed >= STORE,
@@ -192,6 +200,7 @@ impl Replicas {
             tick_ms,
             has_small_steps: seed >= STEPS,
             reclaims: seed >= RECLAIM,
+            has_member_state: seed >= MEMBER_STATE,
             max_context: match seed.rem_euclid(3) {
                 0 if repairs => 0,
                 1 if repairs => 2,
@@ -204,7 +213,7 @@ impl Replicas {
             world.truth.checks_batches = true;
             if world.rng.random_bool(0.5) {
                 world.values = truth::FIRST_LARGE_VALUE;
-                world.room = world.rng.random_range(300..1400);
+                world.max_bytes = world.rng.random_range(300..1400);
             }
         }
         for id in 0..count {
@@ -260,12 +269,16 @@ impl Replicas {
                 }
             }
         }
-        let flaw = self.finish();
-        self.truth.flaw.or(flaw)
+        self.finish()
     }
 
     /// Ends the faults, lets the replicas converge and checks the result.
     fn finish(&mut self) -> Option<Flaw> {
+        let flaw = self.check_final_map().or_else(|| self.check_final_states());
+        self.truth.flaw.or(flaw)
+    }
+
+    fn check_final_map(&mut self) -> Option<Flaw> {
         let held: BTreeSet<Value> = self
             .replicas
             .iter()
@@ -347,6 +360,7 @@ impl Replicas {
     }
 
     fn step(&mut self) {
+        self.keep_states_published();
         self.time += self.rng.random_range(0..3) * self.tick_ms;
         let at = self.pick();
         if self.stores && self.rng.random_bool(0.5) {
@@ -357,6 +371,9 @@ impl Replicas {
             && self.rng.random_bool(often)
         {
             return self.forget(at);
+        }
+        if self.has_member_state && self.rng.random_bool(0.25) {
+            return self.random_state_step(at);
         }
         let key = if self.rng.random_bool(0.5) { "a" } else { "b" };
         let Ok(mut key) = Key::new(key) else { return };
@@ -409,7 +426,7 @@ impl Replicas {
                 let whole = self.rng.random_bool(0.8);
                 if other != at {
                     let it = self.replicas[other].id();
-                    let pull = self.replicas[at].pull(it, whole, self.room);
+                    let pull = self.replicas[at].pull(it, whole, self.max_bytes);
                     self.send(at, other, pull);
                 }
             }
@@ -468,7 +485,7 @@ impl Replicas {
         if self.rng.random_bool(0.5) {
             self.advertise(other, at);
         }
-        let wanted = self.replicas[at].want(self.room);
+        let wanted = self.replicas[at].want(self.max_bytes);
         self.send(at, other, wanted);
     }
 
@@ -481,7 +498,7 @@ impl Replicas {
     }
 
     fn push(&mut self, at: usize) {
-        let datagrams = self.replicas[at].push(self.room);
+        let datagrams = self.replicas[at].push(self.max_bytes);
         for to in 0..self.replicas.len() {
             if to != at && self.rng.random_bool(0.6) {
                 self.send(at, to, datagrams.clone());
@@ -536,8 +553,8 @@ impl Replicas {
         match datagram {
             Datagram::Pull(bytes) => {
                 let window = self.rng.random_range(1..4);
-                let room = self.room;
-                let answer = self.replicas[to].on_pull(sender, &bytes, window, room);
+                let max_bytes = self.max_bytes;
+                let answer = self.replicas[to].on_pull(sender, &bytes, window, max_bytes);
                 if answer.is_empty() && self.replicas[to].is_waiting() {
                     // A node postpones its answer. Here the request arrives again later.
                     self.flying.push(Flight {
@@ -604,6 +621,7 @@ impl Replicas {
                     }
                 }
             }
+            self.keep_states_published();
             let mut summaries = self.replicas.iter().map(|replica| replica.map.summary());
             let first = summaries.next();
             if summaries.all(|summary| Some(summary) == first) {
@@ -616,45 +634,4 @@ impl Replicas {
 
 fn read(replica: &Replica) -> Vec<(String, Vec<Reading<'_>>)> {
     replica.view()
-}
-
-/// Failure statistics over a range of seeds.
-#[derive(Clone, Debug, Default)]
-pub struct Score {
-    /// The number of schedules run.
-    pub schedules: u64,
-    /// For each kind of failure, its count and the first seed that showed it.
-    pub failures: std::collections::BTreeMap<Flaw, (u64, u64)>,
-}
-
-impl Score {
-    /// Runs `count` seeds starting at `first`. With `until_failure`, stops at the first failure.
-    #[must_use]
-    pub fn of(first: u64, count: u64, missing: Missing, until_failure: bool) -> Self {
-        let mut tally = Self::default();
-        for seed in first..first.saturating_add(count) {
-            tally.schedules += 1;
-            if let Some(failure) = play(seed, missing) {
-                tally.failures.entry(failure).or_insert((0, seed)).0 += 1;
-                if until_failure {
-                    break;
-                }
-            }
-        }
-        tally
-    }
-}
-
-impl fmt::Display for Score {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} schedules: ", self.schedules)?;
-        if self.failures.is_empty() {
-            return f.write_str("no failure");
-        }
-        for (n, (failure, (times, seed))) in self.failures.iter().enumerate() {
-            let comma = if n == 0 { "" } else { ", " };
-            write!(f, "{comma}{times} {failure} (first: seed {seed})")?;
-        }
-        Ok(())
-    }
 }

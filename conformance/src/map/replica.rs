@@ -1,5 +1,6 @@
 //! One replica, with its own clock, delta sender and delta receiver.
 
+mod member_state;
 mod reclaiming;
 mod writing;
 
@@ -43,6 +44,7 @@ pub(super) enum Datagram {
 #[derive(Clone, Debug)]
 pub(super) struct Replica {
     pub(super) map: Map,
+    pub(super) state: member_state::State,
     serving: DeltaSender,
     staging: DeltaReceiver,
     /// The cache of recent write batches, in schedules with repair.
@@ -88,6 +90,7 @@ impl Replica {
     pub(super) fn new(id: u64, generation: u64, skew: u64, policy: Policy, repairs: bool) -> Self {
         Self {
             map: Map::new(origin(id, generation), "", 256),
+            state: member_state::State::default(),
             serving: DeltaSender::default(),
             staging: DeltaReceiver::default(),
             runs: repairs.then(RecentBatches::default),
@@ -138,6 +141,7 @@ impl Replica {
     }
 
     fn check(&self, map: &Map, truth: &mut Ledger) {
+        truth.flaw = truth.flaw.or_else(|| self.check_sections(map, truth));
         if truth.checks_batches && truth.flaw.is_none() {
             let retiring = self.retiring.as_ref().map(|(old, _)| *old);
             truth.flaw = batches::check(map, &self.known, retiring, truth);
@@ -186,6 +190,7 @@ impl Replica {
                 truth.record_dropped(value.as_bytes());
             }
         }
+        self.note_sections(truth);
         self.check(&self.map, truth);
         if truth.knows_cover_without_winner(&self.known) {
             truth.flaw = truth.flaw.or(Some(super::Flaw::Lost));
@@ -287,9 +292,9 @@ impl Replica {
 
     /// A request that starts or continues a delta. It lists the `whole` version vector, or only
     /// recent changes.
-    pub(super) fn pull(&self, from: Origin, whole: bool, room: usize) -> Vec<Datagram> {
+    pub(super) fn pull(&self, from: Origin, whole: bool, max_bytes: usize) -> Vec<Datagram> {
         let pull = self.staging.pull(&self.map, from);
-        let mut buffer = vec![0; room];
+        let mut buffer = vec![0; max_bytes];
         let mut datagrams = Vec::new();
         if !whole {
             let recent = self
@@ -320,7 +325,7 @@ impl Replica {
         from: Origin,
         bytes: &[u8],
         window: usize,
-        room: usize,
+        max_bytes: usize,
     ) -> Vec<Datagram> {
         self.heard.absorb(bytes);
         let Some((pull, vector)) = read_pull(bytes) else {
@@ -340,7 +345,7 @@ impl Replica {
             return held(runs, lacking.into_iter());
         }
         for n in 1..=window {
-            let mut buffer = vec![0; room];
+            let mut buffer = vec![0; max_bytes];
             let last = n == window;
             let written = self
                 .serving
@@ -371,11 +376,11 @@ impl Replica {
             return false;
         };
         let tampered = Tampered::new(missing, head, pieces, &self.map, from, truth);
-        let room = match missing {
+        let max_bytes = match missing {
             Missing::Nothing => bytes.len().saturating_add(1024),
             _ => LIMIT.room,
         };
-        let outcome = self.accept(peer, &tampered.head, tampered.pieces(), room);
+        let outcome = self.accept(peer, &tampered.head, tampered.pieces(), max_bytes);
         assert_ne!(
             outcome,
             ChunkOutcome::TooLarge,
@@ -394,10 +399,13 @@ impl Replica {
         peer: Origin,
         head: &ChunkHead,
         pieces: impl Iterator<Item = DeltaPiece<'a>>,
-        room: usize,
+        max_bytes: usize,
     ) -> ChunkOutcome {
         let me = self.id();
-        let limit = ApplyLimits { room, ..LIMIT };
+        let limit = ApplyLimits {
+            room: max_bytes,
+            ..LIMIT
+        };
         self.staging
             .accept(&mut self.map, me, peer, head, pieces, limit)
     }
@@ -492,12 +500,12 @@ impl Replica {
     }
 
     /// Requests the versions that buffered batches and advertised frontiers show to be missing.
-    pub(super) fn want(&mut self, room: usize) -> Vec<Datagram> {
+    pub(super) fn want(&mut self, max_bytes: usize) -> Vec<Datagram> {
         let Some(runs) = &mut self.runs else {
             return Vec::new();
         };
         let wanted = runs.missing(&self.map);
-        let mut buffer = vec![0; room];
+        let mut buffer = vec![0; max_bytes];
         let len = write_wanted(&wanted, &mut buffer);
         buffer.truncate(len);
         if buffer.is_empty() {

@@ -21,6 +21,25 @@ const UNKNOWN_GENERATION: u64 = 3 << 16;
 /// Runs the schedule that the bytes encode. The first byte selects the replicas.
 #[must_use]
 pub fn play_script(bytes: &[u8]) -> Option<Flaw> {
+    play(bytes, Replicas::step_of)
+}
+
+/// Like [`play_script`], with a further byte before each step that may select one of member state.
+pub(crate) fn play_state_script(bytes: &[u8]) -> Option<Flaw> {
+    play(bytes, |world, bytes| {
+        match bytes.below(32) {
+            kind @ 0..10 => {
+                let (at, choice) = (bytes.below(world.replicas.len()), bytes.below(256));
+                let keys = world.draw_keys(1 + choice % 3);
+                world.state_step(at, kind, keys, choice);
+            }
+            _ => world.step_of(bytes),
+        }
+        world.keep_states_published();
+    })
+}
+
+fn play(bytes: &[u8], step: fn(&mut Replicas, &mut Bytes<'_>)) -> Option<Flaw> {
     let mut bytes = Bytes(bytes);
     let seed = REPAIR | u64::from(bytes.byte());
     let mut world = Replicas::draw(seed, Missing::Nothing);
@@ -28,7 +47,7 @@ pub fn play_script(bytes: &[u8]) -> Option<Flaw> {
         if bytes.is_empty() {
             break;
         }
-        world.step_of(&mut bytes);
+        step(&mut world, &mut bytes);
         let excess = world.flying.len().saturating_sub(MAX_IN_FLIGHT);
         world.flying.drain(..excess);
     }
@@ -48,7 +67,7 @@ impl Replicas {
             3 => self.replicas[at].collect(self.time, self.grace, &mut self.truth),
             4 => self.time += u64::from(bytes.byte() % 32),
             5 => {
-                let (datagrams, reached) = (self.replicas[at].push(self.room), bytes.byte());
+                let (datagrams, reached) = (self.replicas[at].push(self.max_bytes), bytes.byte());
                 let others = (0..self.replicas.len()).filter(|to| reached >> to & 1 == 1);
                 for to in others.filter(|to| *to != at).collect::<Vec<_>>() {
                     self.fly(at, to, datagrams.clone());
@@ -70,7 +89,7 @@ impl Replicas {
             }
             11 => self.advertise(bytes.below(self.replicas.len()), at),
             12 => {
-                let wanted = self.replicas[at].want(self.room);
+                let wanted = self.replicas[at].want(self.max_bytes);
                 self.fly(at, bytes.below(self.replicas.len()), wanted);
             }
             13 => self.replicas[at].begin_round(&mut self.truth),
@@ -93,7 +112,7 @@ impl Replicas {
         let other = bytes.below(self.replicas.len());
         let it = self.replicas[other].id();
         let whole = bytes.below(4) > 0;
-        (other, self.replicas[at].pull(it, whole, self.room))
+        (other, self.replicas[at].pull(it, whole, self.max_bytes))
     }
 
     /// Injects a fault: a partition, a restart, a discarded delta or a pruning.
@@ -133,7 +152,7 @@ impl Replicas {
                     after: after.min(upto.saturating_sub(1)),
                     upto,
                 };
-                let mut buffer = vec![0; self.room];
+                let mut buffer = vec![0; self.max_bytes];
                 let length = write_wanted(&[wanted], &mut buffer);
                 buffer.truncate(length);
                 self.fly(

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use gossip_core::replica::{Map, Origin};
+use gossip_core::replica::{Map, Origin, Section, Write};
 use gossip_core::{Key, Policy, Stamp};
 
 use super::Flaw;
@@ -13,6 +13,15 @@ pub(super) type Dot = (Origin, u64);
 
 /// A value's number, unique for each write.
 pub(super) type Value = u64;
+
+/// A member's keys, each with its value and whether that has a TTL.
+pub(super) type StateRevision = BTreeMap<String, (Value, bool)>;
+
+/// The writes that a replica holds, except those of member state.
+pub(super) fn map_writes(map: &Map) -> impl Iterator<Item = (Origin, Write<'_>)> {
+    map.held()
+        .filter(|(_, write)| Section::split(write.key).is_none())
+}
 
 /// The ground truth of one schedule.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -44,6 +53,8 @@ pub(super) struct Ledger {
     next_own: BTreeMap<Value, Dot>,
     /// Each tombstone that covers the losers of a readable value, with that value's write.
     covers: BTreeMap<Dot, Dot>,
+    /// The contents of each section after each update, with the last write of that update.
+    pub(super) sections: BTreeMap<Section, Vec<(Dot, StateRevision)>>,
     /// The first violation found in an intermediate state.
     pub(super) flaw: Option<Flaw>,
 }
@@ -149,7 +160,7 @@ impl Ledger {
     }
 
     pub(super) fn of_all(map: &Map) -> Vec<Kept> {
-        map.held()
+        map_writes(map)
             .map(|(origin, write)| Kept {
                 key: String::from_utf8_lossy(write.key).into_owned(),
                 dot: (origin, write.version),
@@ -348,7 +359,7 @@ impl Ledger {
 
     /// The values that a replica holds.
     pub(super) fn values(map: &Map) -> BTreeSet<Value> {
-        map.held()
+        map_writes(map)
             .filter_map(|(_, write)| number(write.value))
             .collect()
     }

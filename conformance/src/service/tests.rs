@@ -149,3 +149,21 @@ fn random_inputs_repeat_exactly_and_expose_a_lost_update() {
     }
     assert!(exposed > 0);
 }
+
+#[test]
+fn a_simulated_handle_watches_member_state_until_its_owner_restarts() {
+    use futures_lite::StreamExt;
+
+    let mut cluster = idle(Simulation::of(2));
+    let (reader, owner) = (cluster.handle(0), cluster.handle(1));
+    let mut watch = reader.member_state().watch_prefix("");
+    owner.member_state().put("k", "v").unwrap();
+    assert_eq!(
+        cluster.block_on(SECOND, watch.next()).unwrap().owner.id,
+        owner.id()
+    );
+    assert_eq!(reader.member_state().get(owner.id(), "k").unwrap(), "v");
+    cluster.restart(1);
+    let update = cluster.block_on(5 * SECOND, watch.next()).unwrap();
+    assert_eq!(update.change, gossip_net::StateChange::Ended);
+}

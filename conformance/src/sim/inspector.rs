@@ -11,7 +11,8 @@ use super::time::Time;
 use gossip_core::{Event, Generation, Key, MAX_VALUE, Node, NodeId, Stamp};
 
 use crate::invariant::{
-    Clocks, Documents, HeldWrite, History, MapView, Maps, Teller, View, Violation, Words, step,
+    Clocks, Documents, HeldWrite, History, MapView, Maps, MemberStates, Teller, View, Violation,
+    Words, step,
 };
 use crate::num::position;
 
@@ -59,6 +60,7 @@ pub(crate) struct Inspector {
     history: History,
     maps: Maps,
     pub(crate) documents: Documents,
+    pub(crate) member_states: MemberStates,
     events: Words,
     checked: Vec<CheckState>,
     /// For each node, the members that it last reported as suspected or down.
@@ -71,7 +73,6 @@ pub(crate) struct Inspector {
 
 /// What a node last reported about a member that it doubts: suspected or down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(alias = "Doubt")]
 pub enum Word {
     /// The member is suspected.
     Suspect,
@@ -112,6 +113,7 @@ impl Inspector {
     pub(crate) fn forget(&mut self, now: Time, host: &Host) {
         self.history.forget_shown(host.node_id());
         self.doubts.remove(&host.node_id());
+        self.member_states.end(host.node_id());
         let durability = host.disk.as_ref().map(Disk::durability);
         if durability != Some(Durability::Synced) {
             self.maps.end(host.node_id());
@@ -123,6 +125,10 @@ impl Inspector {
         if let Some(checked) = self.checked.get_mut(host.id().position()) {
             *checked = CheckState::default();
         }
+    }
+
+    pub(crate) fn checks_views(&self) -> bool {
+        self.scrutiny == Scrutiny::Views
     }
 
     /// The history of the shared map. It is empty unless views are checked.

@@ -18,7 +18,6 @@ const FORGED: u64 = 78 << 40;
 
 /// A forged shared map message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(alias = "ForgedMessage")]
 pub struct Lie {
     /// The kind of message.
     pub said: Said,
@@ -32,7 +31,6 @@ pub struct Lie {
 
 /// The kind of a forged message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(alias = "MessageKind")]
 pub enum Said {
     /// A request for versions.
     Want,

@@ -64,3 +64,15 @@ pub(crate) use time::nanos;
 pub use trace::{Fingerprint, TraceHash};
 pub use untold::Untold;
 pub use world::{Answers, SetupError, Step, World};
+
+/// The nodes that have yet to report a crash.
+pub type PendingDetection = Untold;
+
+/// The kind of a [`ForgedMessage`].
+pub type MessageKind = Said;
+
+/// A well-formed, forged map message.
+pub type ForgedMessage = Lie;
+
+/// Whether a node last reported a member as suspected or as down.
+pub type Doubt = Word;

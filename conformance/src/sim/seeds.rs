@@ -76,6 +76,7 @@ pub(crate) enum TrialStream {
     Messages,
     Procedure,
     ProcedureWrites,
+    MemberState,
 }
 
 /// The seed of a whole run.
@@ -130,6 +131,7 @@ impl Seeds {
             TrialStream::Messages => 108,
             TrialStream::Procedure => 109,
             TrialStream::ProcedureWrites => 110,
+            TrialStream::MemberState => 111,
         };
         self.keyed(purpose, 0, 0)
     }

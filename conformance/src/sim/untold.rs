@@ -9,7 +9,6 @@ use super::world::{Step, World};
 
 /// The nodes that consider a crashed member up and have not yet reported it as down.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(alias = "PendingDetection")]
 pub struct Untold {
     about: NodeId,
     by: Vec<HostId>,

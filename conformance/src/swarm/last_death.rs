@@ -17,7 +17,6 @@ use crate::sim::{Host, HostId, Seeds, Stream, World, pick};
 
 /// A crash of one more node at the end of a run, and the time allowed for detecting it.
 #[derive(Clone, Debug, PartialEq)]
-#[doc(alias = "FinalCrash")]
 pub struct LastDeath {
     /// The quiet period before the crash.
     pub quiet: Duration,

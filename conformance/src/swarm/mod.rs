@@ -24,6 +24,7 @@ mod hosts;
 mod last_death;
 mod links;
 mod load;
+pub(crate) mod member_state;
 mod messages;
 mod networks;
 mod outcome;
@@ -54,6 +55,9 @@ pub use procedure::{
 pub use sustained::Sustained;
 pub use trial::Trial;
 pub use writes::{Target, Writes};
+
+/// The crash at the end of a plan.
+pub type FinalCrash = LastDeath;
 
 /// Runs a plan and checks every invariant.
 #[must_use]

@@ -11,8 +11,8 @@ use super::last_death::{self, LastDeath};
 use super::random::{choose, within};
 use super::sustained::Sustained;
 use super::{
-    capacity, clocks, disks, documents, faults, links, load, messages, queries, restarts, settings,
-    shared_map,
+    capacity, clocks, disks, documents, faults, links, load, member_state, messages, queries,
+    restarts, settings, shared_map,
 };
 use crate::sim::network::{Delay, Effect, Fault, Links, Scope};
 use crate::sim::{
@@ -164,6 +164,7 @@ impl Plan {
         if dimensions == Dimensions::Trial {
             messages::draw(seed, &mut episodes, hosts, ends);
             documents::draw(seed, &config, &mut episodes, (hosts, ends));
+            member_state::draw(seed, &config, &mut episodes, (hosts, ends));
         }
         episodes.sort_by_key(|episode| (episode.begins, episode.number));
         Self {

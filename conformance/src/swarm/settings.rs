@@ -108,6 +108,7 @@ pub(super) fn vary(seed: u64, config: &mut Config, hosts: usize) {
     v.vary(&mut config.bootstrap, &[true]);
     v.vary(&mut config.coordinates, &[true]);
     v.vary(&mut config.leave_timeout, &[Duration::ZERO, SECOND, HOUR]);
+    v.vary(&mut config.max_member_state, &[1 << 10, 64 << 20]);
 }
 
 pub(super) fn name_of(host: usize) -> gossip_core::Name {

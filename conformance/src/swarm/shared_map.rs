@@ -127,6 +127,10 @@ pub(super) fn describe(command: &Command) -> String {
             });
             format!("applies a batch: {}", writes.collect::<Vec<_>>().join(", "))
         }
+        Command::UpdateState { operations, .. } => {
+            let batch = describe(&Command::batch(operations.clone()));
+            format!("{batch} (member state)")
+        }
         other => format!("{other:?}"),
     }
 }

@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
-use gossip_core::{Command, CommandError, Config, Event, Node, NodeId, Status};
+use gossip_core::{AtomicBatch, Command, CommandError, Config, Event, Node, NodeId, Status};
 
 use super::options::{Options, datacenter};
 use super::{MILLI, key, value};
@@ -312,6 +312,13 @@ impl Cluster {
         self.command(number, Command::Delete { key: key(name) });
     }
 
+    /// Writes a key of a node's member state.
+    #[track_caller]
+    pub fn put_state(&mut self, number: usize, name: &str, bytes: impl AsRef<[u8]>) {
+        let update = AtomicBatch::new().put(key(name), value(bytes));
+        self.command(number, Command::update_state(update));
+    }
+
     /// Makes a node leave the cluster.
     #[track_caller]
     pub fn leave(&mut self, number: usize) {
@@ -405,6 +412,14 @@ impl Cluster {
         let node = self.world.host(host(viewer)).node()?;
         let bytes = node.member(self.id(about))?.attribute(&key(name))?;
         Some(String::from_utf8_lossy(bytes).into_owned())
+    }
+
+    /// A key of the member state of `owner` in the view of `viewer`.
+    #[must_use]
+    pub fn state(&self, viewer: usize, owner: usize, name: &str) -> Option<String> {
+        let node = self.world.host(host(viewer)).node()?;
+        let reading = node.member(self.id(owner))?.state(name)?;
+        Some(String::from_utf8_lossy(reading.value).into_owned())
     }
 
     /// All concurrent values of a map key at a node, newest first.

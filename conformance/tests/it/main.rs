@@ -41,6 +41,7 @@ mod map_holders;
 mod map_lies;
 mod map_memory;
 mod map_schedules;
+mod member_state;
 mod messages;
 mod networks;
 mod overload;

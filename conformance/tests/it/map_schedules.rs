@@ -2,7 +2,8 @@
 //! With any one rule disabled, some schedule must fail.
 
 use conformance::map::{
-    BATCHES, Budget, EXPIRY, Missing, RECLAIM, REPAIR, ROOM, STEPS, STORE, Score, explore, play,
+    BATCHES, Budget, EXPIRY, MEMBER_STATE, Missing, RECLAIM, REPAIR, ROOM, STEPS, STORE, Score,
+    explore, play,
 };
 
 const SCHEDULES: u64 = 1_500;
@@ -10,7 +11,17 @@ const SCHEDULES: u64 = 1_500;
 #[test]
 #[ignore = "long"]
 fn replicas_converge_without_losing_or_resurrecting_writes() {
-    for seed in [1, REPAIR, ROOM, STORE, EXPIRY, STEPS, BATCHES, RECLAIM] {
+    for seed in [
+        1,
+        REPAIR,
+        ROOM,
+        STORE,
+        EXPIRY,
+        STEPS,
+        BATCHES,
+        RECLAIM,
+        MEMBER_STATE,
+    ] {
         let tally = Score::of(seed, SCHEDULES, Missing::Nothing, true);
         assert!(
             tally.failures.is_empty(),
@@ -83,7 +94,7 @@ fn disabling_any_rule_makes_a_schedule_fail() {
 const SEEDS: [(Missing, &[u64]); 12] = [
     (Missing::Lists, &[109, REPAIR + 155]),
     (Missing::AllOrigins, &[122, REPAIR + 155]),
-    (Missing::Contexts, &[8, REPAIR + 167]),
+    (Missing::Contexts, &[37, REPAIR + 108]),
     (Missing::Atomic, &[16, REPAIR + 40]),
     (Missing::Causal, &[21_506, REPAIR + 24_145]),
     (Missing::Gaps, &[46, REPAIR + 194]),

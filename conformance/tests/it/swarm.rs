@@ -166,6 +166,16 @@ fn random_encrypted_clusters_converge() {
     assert_all_pass((21..=25).map(Trial::draw).map(Trial::encrypted));
     // A node that is not a bridge follows its bridge when the bridge withdraws or loses a vote.
     assert_all_pass([Trial::draw(1964).encrypted()]);
+    // A covering tombstone exposes no part of the batch that has won.
+    assert_all_pass([Trial::draw(20_149).encrypted()]);
+}
+
+#[test]
+#[ignore = "long"]
+fn member_state_is_read_whole_and_ends_with_its_owner() {
+    assert_all_pass((30_000..30_010).map(Trial::draw));
+    // A delete also reaches the replicas that still read a value which the owner has erased.
+    assert_all_pass([30_479, 30_540].map(Trial::draw));
 }
 
 #[test]

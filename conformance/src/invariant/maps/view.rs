@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use gossip_core::replica::{Origin, ReplicaSummary, Write};
+use gossip_core::replica::{Origin, ReplicaSummary, Section, Write};
 use gossip_core::{Key, Node, NodeId, Policy, Stamp};
 
 use super::MapViolation;
@@ -19,7 +19,7 @@ pub struct MapView {
     pub summary: ReplicaSummary,
     /// The latest version that it has of each writer's log.
     pub frontiers: Vec<(Origin, u64)>,
-    /// Every write that it holds.
+    /// Every write that it holds, except those of member state.
     pub held: Vec<Held>,
     /// The concurrent values of each key, newest first, sorted by key.
     pub read: Vec<(String, Vec<Vec<u8>>)>,
@@ -98,6 +98,7 @@ impl MapView {
                 .collect(),
             held: map
                 .held()
+                .filter(|(_, write)| Section::split(write.key).is_none())
                 .map(|(origin, write)| Held::new(origin, &write))
                 .collect(),
             read: node.entries("").filter_map(read).collect(),

@@ -259,7 +259,16 @@ impl World {
         let of_map: Vec<_> = (map_keys.into_iter())
             .filter_map(|key| Some((key.clone(), self.inspector.before_write(node, key)?)))
             .collect();
+        let state_update = match &command {
+            Command::UpdateState { operations, .. } if self.inspector.checks_views() => {
+                Some(operations.clone())
+            }
+            _ => None,
+        };
         let accepted = give(node, instant, Input::Command(command));
+        if let (Ok(()), Some(batch)) = (accepted, state_update) {
+            self.inspector.member_states.wrote(node, &batch);
+        }
         if let (Ok(()), Some(command)) = (accepted, map_write) {
             self.inspector.documents.wrote(&command);
             for (key, before) in of_map {

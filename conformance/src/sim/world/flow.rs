@@ -162,9 +162,14 @@ impl World {
             self.inspector.check_event(now, host, event);
         }
         self.answer(id, first);
-        let Some(host) = self.hosts.get(id.position()) else {
+        let Some(host) = self.hosts.get_mut(id.position()) else {
             return;
         };
+        if let Process::Running(node) = &mut host.process
+            && let Some(violation) = self.inspector.member_states.observe(node)
+        {
+            self.inspector.report(now, id, violation.into());
+        }
         self.inspector.check_state(now, host);
         self.arm(id);
         self.dispatch(id);

@@ -453,6 +453,8 @@ impl World {
                     .maps()
                     .check(&map, wall, |id| truth.lives(id)),
             );
+            let states = &self.inspector.member_states;
+            wrong.extend(states.check(node, |id| truth.lives(id)).map(Violation::Map));
             if let Some((first, first_map)) = &first {
                 wrong.extend(Truth::compare(&view, first));
                 wrong.extend(match map.summary == first_map.summary {
