@@ -378,3 +378,42 @@ fn two_nodes_with_the_same_name_detect_each_other_with_and_without_encryption() 
         assert_eq!((contested, silenced), (1, 1), "sealed: {sealed}");
     }
 }
+
+/// Two unnamed clusters: nodes 0 to 2, and nodes 3 and 4. Node 2 crashes, and after `gap` seconds a
+/// node with another name and the given first seed gets its address. Returns the live counts.
+fn live_after_address_reuse(mode: gossip_core::Mode, gap: u32, seed: usize) -> Vec<u64> {
+    let configure = |seed: usize| {
+        move |config: &mut Config| {
+            (config.mode, config.remove_after) = (mode, 20 * SECOND);
+            config.seeds = [seed, seed + 1].map(conformance::testkit::address).into();
+        }
+    };
+    let mut cluster = Loopback::new(5);
+    for number in 0..5 {
+        cluster.start(number, &format!("n{number}"), configure(number / 3 * 3));
+    }
+    cluster.pass(10 * SECOND);
+    cluster.stop(2);
+    cluster.pass(gap * SECOND);
+    cluster.start(2, "successor", configure(seed));
+    cluster.set(1, "role", "db");
+    cluster.pass(10 * SECOND);
+    cluster.put(0, "first", "1");
+    cluster.pass(10 * SECOND);
+    assert_eq!(cluster.node(3).entries("").count(), 0, "{mode:?} {gap}");
+    cluster.nodes().map(|node| node.metrics().live).collect()
+}
+
+#[test]
+fn a_node_at_a_reused_address_joins_only_the_cluster_of_its_seeds() {
+    use gossip_core::Mode;
+
+    for mode in [Mode::PushPull, Mode::Push, Mode::Pull] {
+        // The earlier member is still live, down, or removed.
+        for gap in [0, 10, 40] {
+            let live = |seed| live_after_address_reuse(mode, gap, seed);
+            assert_eq!(live(3), [2, 2, 3, 3, 3], "{mode:?} {gap}");
+            assert_eq!(live(0), [3, 3, 3, 2, 2], "{mode:?} {gap}");
+        }
+    }
+}

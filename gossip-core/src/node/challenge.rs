@@ -153,8 +153,35 @@ impl Node {
         Some(proof)
     }
 
+    /// Whether an unknown node answers at the address of another member without having asked to
+    /// join, and neither a cluster name nor a key shows that it belongs here (rule N12b). O(members)
+    /// for an unknown sender.
+    fn may_be_foreign(&self, source: Source) -> bool {
+        let (config, table, removed) = (
+            &self.env.config,
+            &self.members.table,
+            &self.removal.removed_addresses,
+        );
+        #[cfg(feature = "encryption")]
+        if !self.framing.keyring.is_empty() {
+            return false;
+        }
+        let is_unknown = config.cluster.is_empty()
+            && table.get(source.sender.id).is_none()
+            && removed.iter().all(|(id, _)| id != source.sender.id);
+        let mut addresses = (table.iter().filter_map(|record| record.address()))
+            .chain(removed.iter().map(|(_, address)| address));
+        is_unknown
+            && !config.seeds.contains(&source.address)
+            && self.trust.lacks_proof(table, source)
+            && addresses.any(|address| address == source.address)
+    }
+
     /// Handles a ping, which is either a liveness probe or a challenge. `to` receives the pong.
     pub(super) fn on_ping(&mut self, source: Source, to: Receiver, token: u32) {
+        if self.may_be_foreign(source) {
+            return count(&mut self.effects.metrics.dropped.cluster);
+        }
         let contacted = self.trust.take_repeat(&self.members.table, source);
         // The contacted address may be out of date, so a ping from another one always gets a pong.
         if contacted != Some(source.address) {

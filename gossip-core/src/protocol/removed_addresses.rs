@@ -29,6 +29,10 @@ impl RemovedAddresses {
         self.0.retain(|(known, _)| *known != id);
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (NodeId, SocketAddr)> {
+        self.0.iter().copied()
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.0.len()
     }

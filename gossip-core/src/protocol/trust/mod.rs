@@ -145,7 +145,6 @@ impl Trust {
 
     /// Whether the sender of `source` has yet to validate that address, so that challenging it
     /// could get it more rights.
-    #[cfg(any(feature = "map", feature = "queries", feature = "broadcast-channel"))]
     pub(crate) fn lacks_proof(&self, table: &Table, source: Source) -> bool {
         let record = table.get(source.sender.id);
         !record.is_some_and(|record| is_validated_in_table(record, source))

@@ -64,7 +64,7 @@ impl Control {
         };
         Finding::new("cluster", is_fine, value).advised(
             "a name or a key of its own",
-            "it merges with any unnamed cluster that reuses a member's address. Require encryption, and give new clusters a --cluster name",
+            "it merges with any unnamed cluster that reuses a seed's address. Require encryption, and give new clusters a --cluster name",
         )
     }
 }
