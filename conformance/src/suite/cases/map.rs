@@ -190,6 +190,8 @@ pub(super) fn set<A: Adapter>(stage: &Stage<A>) -> Check {
     stage.adapter.pass(STAMP_GAP);
     n3.puts("set/a", "in", Policy::Merge)?;
     n4.wait_for_values(stage, "set/a", &["in"])?;
+    // Otherwise N5 could read this value after the heal, and pass for having that of N1.
+    n5.wait_for_values(stage, "set/a", &["in"])?;
     n4.deletes("set/a")?;
     n5.wait_for_values(stage, "set/a", &[])?;
     heal(&nodes)?;
