@@ -147,7 +147,7 @@ fn member_state_arrives_by_rolling_upgrade_and_can_be_rolled_back() {
         .post("/v1/put", &json!({ "key": "kept", "value": "1" }));
     for agent in [&upgraded, &new] {
         eventually("the state to be freed", || {
-            (agent.control.metric("gossip_map_member_state_bytes") == 0).then_some(())
+            (agent.control.metric("gossip_map_member_state_bytes") == 0.0).then_some(())
         });
     }
     upgraded.stop();
