@@ -307,6 +307,19 @@ impl Ledger {
         killers.any(|dot| self.knows(&known.some, *dot))
             || self.expiries.contains_key(&value)
             || self.dropped.contains(&value)
+            || self.knows_indirect_replacement(value, known)
+    }
+
+    /// Whether a replica knows a write that replaced a replacement of the value. The context of that
+    /// write may list the value too (rule M2a).
+    fn knows_indirect_replacement(&self, value: Value, known: &Knowledge) -> bool {
+        let mut chain = self.killers.get(&value).cloned().unwrap_or_default();
+        while let Some((next, _)) = (self.direct.iter())
+            .find(|(dot, replaced)| !chain.contains(dot) && !replaced.is_disjoint(&chain))
+        {
+            chain.insert(*next);
+        }
+        chain.iter().any(|dot| self.knows(&known.some, *dot))
     }
 
     /// Whether a version vector covers a write, under any of the dots that it has had.

@@ -42,6 +42,8 @@ fn schedules_that_once_failed_pass() {
     for seed in [
         // Fragments of different writes are not combined.
         23_466,
+        // A write may replace a value of a batch through an inherited context alone.
+        MEMBER_STATE + 12_477,
         // Writes that a forgotten log had replaced stay deleted everywhere.
         116_598,
         145_937,
