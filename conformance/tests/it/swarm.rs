@@ -168,6 +168,8 @@ fn random_encrypted_clusters_converge() {
     assert_all_pass([Trial::draw(1964).encrypted()]);
     // A covering tombstone exposes no part of the batch that has won.
     assert_all_pass([Trial::draw(20_149).encrypted()]);
+    // A window of four samples does not delay crash detection.
+    assert_all_pass([Trial::draw(31_382).encrypted()]);
 }
 
 #[test]

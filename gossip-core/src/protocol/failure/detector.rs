@@ -36,7 +36,8 @@
 //!
 //! **Prior.** Every link starts with eight pseudo-samples of one interval, the nominal heartbeat
 //! period, and each of the first eight real samples replaces one of them. Replacing them one at a
-//! time keeps the deadline from jumping at the eighth sample.
+//! time keeps the deadline from jumping at the eighth sample. A smaller window drops the prior once
+//! it is full, and counts as eight samples.
 //!
 //! The deviation of the pseudo-samples depends on the model:
 //!
@@ -55,7 +56,7 @@
 //! - Phi is finite, non-negative and increases with the silence.
 //! - Phi equals `suspect` and `convict` at the corresponding [`Thresholds`], up to rounding, unless
 //!   the upper bound on silence is reached first.
-//! - With eight or more samples, phi depends only on the window and the silence.
+//! - With eight or more samples, or a full window, phi depends only on the window and the silence.
 //!
 //! The caller decides what is a sample. It must not push a gap that spans a failure, a restart or a
 //! pause of this process.
@@ -242,10 +243,12 @@ impl Detector {
     fn estimate(&self, window: &Window) -> ArrivalEstimate {
         let mut moments: Moments = window.moments();
         let missing = u32::from(MIN_PHI_SAMPLES).saturating_sub(moments.count());
-        moments.add_many(missing, self.prior.mean, self.prior.deviation);
-        debug_assert!(moments.count() >= u32::from(MIN_PHI_SAMPLES));
+        let n = moments.count().saturating_add(missing);
+        if !window.is_full() {
+            moments.add_many(missing, self.prior.mean, self.prior.deviation);
+        }
         ArrivalEstimate {
-            n: moments.count(),
+            n,
             mean: moments.mean(),
             s: moments.deviation().max(self.deviation_floor),
         }

@@ -34,7 +34,7 @@ impl Window {
     ///
     /// Intervals are stored in whole microseconds and saturate at 71 minutes.
     pub(super) fn push(&mut self, interval: Duration) {
-        if self.samples.len() >= self.capacity
+        if self.is_full()
             && let Some(oldest) = self.samples.pop_front()
         {
             self.moments.remove(oldest);
@@ -57,6 +57,11 @@ impl Window {
     pub(super) fn clear(&mut self) {
         self.samples.clear();
         self.moments = Moments::default();
+    }
+
+    /// Whether the next interval evicts the oldest.
+    pub(super) fn is_full(&self) -> bool {
+        self.samples.len() >= self.capacity
     }
 
     /// How many intervals the window holds.

@@ -139,7 +139,21 @@ fn phi_is_near_zero_within_the_acceptable_pause() {
 }
 
 #[test]
-fn a_window_shorter_than_the_prior_keeps_a_part_of_it() {
+fn the_prior_ends_when_a_small_window_is_full() {
+    for model in MODELS {
+        let expected = lan(model).thresholds(&window([SECOND; 8])).convict;
+        for capacity in 4..8 {
+            let detector = Detector::new(model, capacity, 6.0, 8.0, SECOND, 0.1, 1.4);
+            let mut window = Window::new(capacity);
+            (0..capacity).for_each(|_| window.push(SECOND));
+            let deadline = detector.thresholds(&window).convict;
+            assert_eq!(deadline, expected, "{model:?} with {capacity} samples");
+        }
+    }
+}
+
+#[test]
+fn a_small_window_has_the_margin_of_eight_samples() {
     let detector = Detector::new(PhiModel::StudentT, 4, 6.0, 8.0, SECOND, 0.1, 1.4);
     let mut window = Window::new(4);
     for _ in 0..10 {
