@@ -67,3 +67,21 @@ fn a_procedure_is_deterministic_with_and_without_recording() {
     assert_eq!(run(&procedure).trace, recorded.trace);
     assert!(!recorded.lines.is_empty());
 }
+
+#[test]
+#[ignore = "long"]
+fn a_newcomer_on_a_slow_link_asks_one_source_at_a_time() {
+    run(&Procedure::draw(30_784));
+    #[cfg(feature = "encryption")]
+    for seed in [30_431, 30_610] {
+        run(&Procedure::draw(seed).encrypted());
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn a_restarted_node_is_not_flooded_before_its_capabilities_are_known() {
+    run(&Procedure::draw(31_565));
+    #[cfg(feature = "encryption")]
+    run(&Procedure::draw(31_565).encrypted());
+}

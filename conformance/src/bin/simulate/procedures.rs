@@ -30,6 +30,7 @@ pub(crate) fn json(swarm: &Swarm, procedure: &Procedure, outcome: &ProcedureOutc
         .with("procedure", procedure.kind().to_string())
         .with("virtual_s", outcome.ended.as_secs_f64())
         .with("steps", outcome.steps)
+        .with("catch_up_time_used", outcome.catch_up_time_used)
         .with("violations", outcome.findings.len())
         .with("trace", outcome.trace.to_string())
 }

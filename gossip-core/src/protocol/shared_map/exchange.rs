@@ -14,6 +14,7 @@ use super::streaming::is_cancellation;
 use crate::api::config::Mode;
 use crate::base::codec;
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing};
+use crate::model::membership::Record;
 use crate::model::replica::{Ask, ChunkHead, Pull, VectorItem, read_pull};
 use crate::wire::datagram::{Encoder, Items};
 use crate::wire::message::{Item, MapSummary, ModeTag};
@@ -118,7 +119,12 @@ impl SharedMap {
         }
         let hash = u128::from_le_bytes(pull.hash);
         self.on_peer_vector(members, peer.origin, hash, advertised.iter().copied());
+        let log = members.table.get(peer.origin.id).map(Record::log);
+        let is_known = log.is_some_and(|log| log.generation() == peer.origin.generation);
         let share = match pull.session {
+            // A flow needs the peer's capabilities. Whole windows would delay the exchange that
+            // brings them, and every repeated request would draw another (rule M6c).
+            _ if !is_known => Share::AtMost(1),
             0 => Share::Normal,
             _ => (self.hand_over).on_window_request(env, members, peer.origin, Duration::ZERO),
         };
@@ -188,7 +194,7 @@ impl SharedMap {
             effects.send(Outgoing::Map(MapOutgoing::Vector {
                 to: peer.receiver(),
                 after: None,
-                ask: may_request && self.receiving.may_begin(env, peer.origin),
+                ask: may_request && self.receiving.try_reserve(env, peer.origin),
             }));
         }
     }

@@ -179,7 +179,7 @@ impl Receiving {
         purpose: Purpose,
         advertised: Vec<VectorItem>,
     ) {
-        if !self.may_request(env, peer, purpose, &advertised) {
+        if !self.admit_request(env, peer, purpose, &advertised) {
             return;
         }
         if self.sources.get(peer).is_none() {
@@ -209,7 +209,7 @@ impl Receiving {
         // A chunk may answer any copy of a repeated request, or none in a flow (Karn's algorithm).
         let is_ambiguous = fetch.is_some_and(|fetch| {
             fetch.is_window_over = false;
-            fetch.is_stalled || fetch.delivery == Delivery::Flow
+            fetch.is_stalled || fetch.is_retransmitting() || fetch.delivery == Delivery::Flow
         });
         self.requested
             .take_if(|(to, _)| *to == peer && is_ambiguous);
@@ -218,23 +218,26 @@ impl Receiving {
         }
     }
 
-    fn may_request(
-        &self,
+    fn admit_request(
+        &mut self,
         env: &Env,
         peer: Origin,
         purpose: Purpose,
         advertised: &[VectorItem],
     ) -> bool {
-        let is_allowed = match self.sources.get(peer) {
-            Some(fetch) => fetch.is_stalled || advertised.is_empty(),
-            None => self.admits(env, purpose),
-        };
-        is_allowed && !self.avoids(env, peer)
+        match (self.sources.get(peer), purpose) {
+            _ if self.avoids(env, peer) => false,
+            (Some(fetch), _) => fetch.is_stalled || advertised.is_empty(),
+            (None, Purpose::AntiEntropy) => self.try_reserve(env, peer),
+            (None, Purpose::Requested) => self.admits(env, purpose),
+        }
     }
 
-    /// Whether anti-entropy may request a new delta from this peer.
-    pub(super) fn may_begin(&self, env: &Env, peer: Origin) -> bool {
-        self.sources.get(peer).is_none() && self.admits(env, Purpose::AntiEntropy)
+    /// Reserves the next delta for this peer, if anti-entropy may request one from it.
+    pub(super) fn try_reserve(&mut self, env: &Env, peer: Origin) -> bool {
+        self.sources.get(peer).is_none()
+            && self.admits(env, Purpose::AntiEntropy)
+            && self.sources.try_reserve(env, peer, self.rtt.smoothed())
     }
 
     /// Whether a peer is currently avoided because its delta was too large.
@@ -267,7 +270,7 @@ impl Receiving {
         let pause = part(env.config.interval, 2);
         let is_over = |requested| env.now.saturating_since(requested) >= pause;
         if self.counter_requested_at.is_none_or(is_over)
-            && self.may_request(env, peer.origin, Purpose::AntiEntropy, &advertised)
+            && self.admit_request(env, peer.origin, Purpose::AntiEntropy, &advertised)
         {
             self.counter_requested_at = Some(env.now);
             let to = (peer.address, peer.origin);
@@ -488,7 +491,7 @@ impl Receiving {
         if let Some(writer) = large_writer {
             self.large_arrival = Some((writer, peer.id));
         }
-        self.sources.discard(env, |fetch| fetch.is_redundant(map));
+        self.sources.on_applied(env, map, peer);
         count(&mut effects.metrics.map_deltas_applied);
         log!(debug, effects.logger, "repair", "applied a map delta", peer = %peer.id);
         let _ = effects.hlc.observe(&env.clock, env.now, latest);

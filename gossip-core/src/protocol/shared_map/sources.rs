@@ -80,6 +80,13 @@ impl Ended {
     }
 }
 
+/// How long anti-entropy waits for a source before it tries another.
+fn trial_age(env: &Env, rtt: Duration) -> Duration {
+    (env.intervals(TRIAL_AFTER_INTERVALS))
+        .max(MIN_TRIAL_AGE)
+        .max(rtt.saturating_mul(2 * TRIAL_RTTS))
+}
+
 /// See the [module](self).
 #[derive(Debug, Default)]
 pub(super) struct Sources {
@@ -89,6 +96,10 @@ pub(super) struct Sources {
     /// The trials that have failed since the node last had no delta in progress.
     failed_trials: u32,
     next_trial: Instant,
+    /// The peer that anti-entropy has asked for a new delta, and until when no other is asked.
+    candidate: Option<(Origin, Instant)>,
+    /// Whether any delta has been applied. The first is likely to carry the whole map.
+    has_applied: bool,
     /// The highest recent speed of the largest delta, in bytes per second.
     peak_speed: u64,
 }
@@ -118,15 +129,34 @@ impl Sources {
     /// Whether a delta from a further peer may begin. `rtt` is the time that a request takes.
     pub(super) fn admits(&self, env: &Env, purpose: Purpose, rtt: Duration) -> bool {
         let min_age = match purpose {
-            Purpose::AntiEntropy => (env.intervals(TRIAL_AFTER_INTERVALS))
-                .max(MIN_TRIAL_AGE)
-                .max(rtt.saturating_mul(2 * TRIAL_RTTS)),
+            Purpose::AntiEntropy => trial_age(env, rtt),
             Purpose::Requested => part(env.config.interval, 4),
         };
         let is_slow = |fetch: &Fetch| {
             env.now.saturating_since(fetch.began) >= min_age && env.now >= self.next_trial
         };
         self.active().count() < MAX_FETCHES && self.active().all(is_slow)
+    }
+
+    /// Reserves the next delta for this peer, unless another has been asked for it. If the delta is
+    /// likely to be large, anti-entropy asks one peer at a time, because each sends a whole window
+    /// before it can be cancelled.
+    pub(super) fn try_reserve(&mut self, env: &Env, peer: Origin, rtt: Duration) -> bool {
+        let wait = match self.active().next() {
+            Some(_) => trial_age(env, rtt),
+            None if self.has_applied => return true,
+            None => env.config.interval,
+        };
+        self.candidate.take_if(|(_, until)| *until <= env.now);
+        let until = env.now.saturating_add(wait);
+        self.candidate.get_or_insert((peer, until)).0 == peer
+    }
+
+    /// Records that a peer's delta has been applied, and drops those that it has made redundant.
+    pub(super) fn on_applied(&mut self, env: &Env, map: &Map, peer: Origin) {
+        self.has_applied = true;
+        self.candidate.take_if(|(asked, _)| *asked == peer);
+        self.discard(env, |fetch| fetch.is_redundant(map));
     }
 
     /// Removes a peer's delta, to be [put back](Self::put) after a chunk.
@@ -228,14 +258,17 @@ impl Sources {
     }
 
     /// Whether a larger delta shares a writer with that of this peer, and that of its large write.
+    /// Until the node has a basis (rule M12a), any two count as duplicates: each peer sends its whole
+    /// map in its own order, so their beginnings may share nothing.
     fn is_duplicate(&self, map: &Map, peer: Origin) -> bool {
         self.get(peer).is_some_and(|fetch| {
             let bytes = fetch.receiver.bytes();
             let mut larger = self.active().filter(|it| it.receiver.bytes() > bytes);
             larger.any(|larger| {
                 let writers: Vec<Origin> = larger.needed_writers(map).collect();
-                fetch.needed_writers(map).any(|it| writers.contains(&it))
-                    && (fetch.large_writer).is_none_or(|it| writers.contains(&it))
+                !map.is_synced()
+                    || fetch.needed_writers(map).any(|it| writers.contains(&it))
+                        && (fetch.large_writer).is_none_or(|it| writers.contains(&it))
             })
         })
     }
