@@ -2,7 +2,7 @@
 //! writers. The cost must depend on the size of the datagram, not on that of the cluster.
 //!
 //! Run with `cargo bench -p gossip-conformance --bench hostile`. The `allocation` test covers
-//! memory, and the tests `floods`, `exchange` and `map_lies` cover the effects of forged content.
+//! memory, and the tests `floods`, `exchange` and `map_forgeries` cover the effects of forged content.
 
 #![allow(
     clippy::unwrap_used,
@@ -21,9 +21,9 @@ const WALL: UnixTime = UnixTime::from_millis(1_767_225_600_000);
 /// A stamp shortly after [`WALL`].
 const STAMP: u64 = (1_767_225_600_000 + 5) << 16;
 const DATAGRAM: usize = 1400;
-const ROOM: usize = DATAGRAM - forge::HEADER - forge::TRAILER;
+const EARLY_GC: usize = DATAGRAM - forge::HEADER - forge::TRAILER;
 /// The source address of forged datagrams.
-const LIAR: ([u8; 4], u16) = ([127, 0, 0, 1], 41);
+const FORGER: ([u8; 4], u16) = ([127, 0, 0, 1], 41);
 /// The sender id in forged datagrams.
 const LIAR_ID: u64 = 5 << 50;
 /// How many times each datagram is timed. The median is printed.
@@ -67,7 +67,7 @@ impl Victim {
         victim.give(&echo);
         victim.rest();
         // Only members are sent map deltas, so make the forger a member.
-        let ([a, b, c, d], port) = LIAR;
+        let ([a, b, c, d], port) = FORGER;
         let [e, f] = port.to_be_bytes();
         let log = Body::default().entry(1, 0, &[0], Some(&[a, b, c, d, e, f]));
         let log = log.entry(2, 0, &[2], Some(&[1]));
@@ -113,7 +113,8 @@ impl Victim {
     fn give(&mut self, body: &Body) {
         let datagram = framed(&self.real, &body.0);
         assert!(datagram.len() <= DATAGRAM);
-        self.node.handle_datagram(self.now, LIAR.into(), &datagram);
+        self.node
+            .handle_datagram(self.now, FORGER.into(), &datagram);
     }
 
     /// Adds `authors` new members that vote against 32 members which they and this node have
@@ -160,7 +161,8 @@ impl Victim {
             let datagram = framed(&self.real, &make(round).0);
             let malformed = self.node.metrics().dropped.total();
             let began = Wall::now();
-            self.node.handle_datagram(self.now, LIAR.into(), &datagram);
+            self.node
+                .handle_datagram(self.now, FORGER.into(), &datagram);
             sent = self.drain();
             took.push(began.elapsed());
             assert_eq!(
@@ -200,7 +202,7 @@ fn origin(member: u64) -> u64 {
 fn filled(mut body: Body, item: impl Fn(Body, u64) -> Body) -> Body {
     for n in 0.. {
         let longer = item(body.clone(), n);
-        if longer.0.len() > ROOM {
+        if longer.0.len() > EARLY_GC {
             break;
         }
         body = longer;

@@ -24,7 +24,7 @@ const WALL: UnixTime = UnixTime::from_millis(1_767_225_600_000);
 const STAMP: u64 = (1_767_225_600_000 + 5) << 16;
 const MEMBERS: u64 = 1000;
 const SECOND: Duration = Duration::from_secs(1);
-const ROOM: usize = 1400 - forge::HEADER - forge::TRAILER;
+const EARLY_GC: usize = 1400 - forge::HEADER - forge::TRAILER;
 
 fn address(port: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], port))
@@ -129,7 +129,7 @@ impl Pair {
             let longer = |body: &Body| body.clone().delta(known, 0, frontier, 0, &log.0);
             let last = datagrams.last_mut().unwrap();
             let fuller = longer(last);
-            if fuller.0.len() <= ROOM {
+            if fuller.0.len() <= EARLY_GC {
                 *last = fuller;
             } else {
                 datagrams.push(longer(&empty));

@@ -10,7 +10,7 @@ use core::time::Duration;
 
 use cap::Cap;
 use conformance::forge::{self, Body, Known};
-use conformance::testkit::{LIAR, LIAR_ADDRESS, Loopback, MILLI, MINUTE, SECOND, stamp};
+use conformance::testkit::{FORGER, FORGER_ADDRESS, Loopback, MILLI, MINUTE, SECOND, stamp};
 use gossip_core::{Config, Node};
 use libtest_mimic::{Arguments, Failed, Trial};
 
@@ -107,7 +107,7 @@ impl Victim {
         assert!(datagram.len() <= DATAGRAM);
         let dropped = self.node().metrics().dropped;
         let before = ALLOCATOR.allocated();
-        self.0.deliver(0, LIAR_ADDRESS.into(), &datagram);
+        self.0.deliver(0, FORGER_ADDRESS.into(), &datagram);
         // Drain the events, because the event queue has its own limit.
         while self
             .0
@@ -141,11 +141,11 @@ fn known(origin: u64, frontier: u64) -> Known {
 }
 
 fn pushed() -> Body {
-    Body::from(LIAR, STAMP).push()
+    Body::from(FORGER, STAMP).push()
 }
 
 fn leg(number: u8) -> Body {
-    Body::from(LIAR, STAMP).exchange(number, 7)
+    Body::from(FORGER, STAMP).exchange(number, 7)
 }
 
 /// Appends as many items as fit a datagram, each with a distinct id.
@@ -217,7 +217,7 @@ fn held() {
         Body::default().entry(1, 0, &[4], Some(&votes.0)).0
     };
     let receiver = Known::of(victim.node(), 0);
-    let from = || Body::from(LIAR, STAMP);
+    let from = || Body::from(FORGER, STAMP);
     // Each kind is sent repeatedly, so later rounds reuse the capacity of earlier ones.
     let mut sums: Vec<(&str, usize, usize, usize, usize)> = Vec::new();
     for round in 0..u64::try_from(ROUNDS).unwrap() {
@@ -483,11 +483,11 @@ fn map_flood() {
             })
         }),
         ("frontiers", |receiver, id, n| {
-            let head = Body::from(LIAR, STAMP).map_delta(receiver);
+            let head = Body::from(FORGER, STAMP).map_delta(receiver);
             (0..n).fold(head, |b, n| b.frontier(known(spread(id, n), 1)))
         }),
         ("graves", |receiver, id, n| {
-            let head = Body::from(LIAR, STAMP).map_delta(receiver);
+            let head = Body::from(FORGER, STAMP).map_delta(receiver);
             (0..n).fold(head, |b, n| b.gone(known(spread(id, n), 1)))
         }),
     ];

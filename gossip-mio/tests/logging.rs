@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use conformance::forge::{self, Body};
 use conformance::sim::network::{Effect, Scope};
-use conformance::testkit::{Cluster, Loopback, SECOND, address, key, liar, stamp, value};
+use conformance::testkit::{Cluster, Loopback, SECOND, address, forger, key, stamp, value};
 use gossip_mio::gossip_core::{self, Command, Name};
 use gossip_mio::{Config, Store, restore, spawn};
 use tracing::field::{Field, Visit};
@@ -219,7 +219,7 @@ fn a_node_warns_once_if_no_seed_answers() {
 fn a_dropped_datagram_is_logged_with_its_reason_and_source() {
     let mut nodes = Loopback::new(2);
     capture(|| nodes = Loopback::formed(2, |_| ()));
-    let valid = nodes.framed(&liar().ping(7));
+    let valid = nodes.framed(&forger().ping(7));
     let flip = |at: usize| {
         let mut datagram = valid.clone();
         datagram[at] ^= 0x40;
@@ -235,16 +235,16 @@ fn a_dropped_datagram_is_logged_with_its_reason_and_source() {
         (
             "flags",
             Level::WARN,
-            forge::framed(&flip(1), &liar().ping(7).0),
+            forge::framed(&flip(1), &forger().ping(7).0),
         ),
         ("cluster", Level::WARN, flip(2)),
         ("checksum", Level::WARN, flip(10)),
-        ("malformed", Level::WARN, nodes.framed(&liar().pong())),
-        ("unknown", Level::DEBUG, nodes.framed(&liar().byte(120))),
+        ("malformed", Level::WARN, nodes.framed(&forger().pong())),
+        ("unknown", Level::DEBUG, nodes.framed(&forger().byte(120))),
         (
             "unrecognised",
             Level::DEBUG,
-            nodes.framed(&liar().heartbeat(1)),
+            nodes.framed(&forger().heartbeat(1)),
         ),
         ("own", Level::DEBUG, own.unwrap().clone()),
     ];
@@ -301,7 +301,7 @@ fn forged_members_cannot_flood_the_log() {
                     frontier,
                 };
                 nodes.forge(
-                    &liar()
+                    &forger()
                         .push()
                         .delta(known, frontier - 1, frontier, 0, &entry.0),
                 );

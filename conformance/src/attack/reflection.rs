@@ -16,7 +16,7 @@ use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use crate::forge::{Body, HEADER, Known, TRAILER};
-use crate::testkit::{LIAR, LIAR_ADDRESS, Loopback, MINUTE, address, echo, liar, stamp};
+use crate::testkit::{FORGER, FORGER_ADDRESS, Loopback, MINUTE, address, echo, forger, stamp};
 
 /// The attacker's own address, at which it receives replies.
 const ACCOMPLICE: ([u8; 4], u16) = ([127, 0, 0, 1], 92);
@@ -70,12 +70,12 @@ pub enum Liar {
 
 /// The log of a fake member that advertises the victim's address.
 fn phantom(number: u64) -> (Known, Vec<u8>) {
-    let ([a, b, c, d], port) = LIAR_ADDRESS;
+    let ([a, b, c, d], port) = FORGER_ADDRESS;
     let [high, low] = port.to_be_bytes();
     let log = Body::default().entry(1, 0, &[0], Some(&[a, b, c, d, high, low]));
     let log = log.entry(2, 0, &[2], Some(&[1]));
     let known = Known {
-        origin: LIAR.wrapping_add(number),
+        origin: FORGER.wrapping_add(number),
         generation: stamp(2),
         frontier: 2,
     };
@@ -101,7 +101,7 @@ fn advertise(cluster: &mut Loopback, by: Liar) -> usize {
     let member = Known::of(cluster.node(1), 0);
     let (from, sender) = match by {
         Liar::Posing => (address(1), member),
-        Liar::Blind | Liar::Proven => (LIAR_ADDRESS.into(), known),
+        Liar::Blind | Liar::Proven => (FORGER_ADDRESS.into(), known),
     };
     let push = Body::from(sender.origin, sender.generation)
         .push()
@@ -110,7 +110,7 @@ fn advertise(cluster: &mut Loopback, by: Liar) -> usize {
         deliver(cluster, from, &push);
         return length(&push);
     }
-    let syn = liar().exchange(1, 7);
+    let syn = forger().exchange(1, 7);
     let answer = deliver(cluster, ACCOMPLICE.into(), &syn);
     let challenge = answer.first().map(|(_, bytes)| echo(bytes));
     let proof = challenge.unwrap_or_default();
@@ -161,7 +161,7 @@ pub fn answered(victim: Victim, seed: u64) -> usize {
             8 => from.pong().byte(rng.random_range(0..128)),
             _ => from.claim(stamp(1)),
         };
-        let sent = deliver(&mut cluster, LIAR_ADDRESS.into(), &body);
+        let sent = deliver(&mut cluster, FORGER_ADDRESS.into(), &body);
         let answered: usize = sent.iter().map(|(_, bytes)| bytes.len()).sum();
         let slack = if victim == Victim::Member && kind == PING {
             SLACK
@@ -189,7 +189,7 @@ pub fn advertised(by: Liar, nodes: usize, time: Duration) -> Tally {
     let end = cluster.now().saturating_add(time);
     loop {
         for heard in cluster.heard.drain(..) {
-            if heard.to == LIAR_ADDRESS.into() {
+            if heard.to == FORGER_ADDRESS.into() {
                 tally.datagrams = tally.datagrams.saturating_add(1);
                 tally.reflected = tally.reflected.saturating_add(heard.bytes.len());
             }

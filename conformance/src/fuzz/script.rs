@@ -14,7 +14,7 @@ use super::bytes::Bytes;
 use crate::num::{count, narrow};
 use crate::sim::network::{Bursts, Delay, Effect, Fault, Scope};
 use crate::sim::{
-    Answers, Claimed, Durability, HostId, HostSet, Lie, Number, Said, Time, WallClock,
+    Answers, Claimed, Durability, ForgedMessage, HostId, HostSet, Number, Said, Time, WallClock,
 };
 use crate::swarm::documents::revision;
 use crate::swarm::member_state::state_update;
@@ -84,7 +84,7 @@ fn read(bytes: &mut Bytes<'_>) -> Plan {
     while !bytes.is_empty() && episodes.len() < MAX_EPISODES {
         now = now + interval * *bytes.pick(&SPANS);
         let what = match bytes.0.first() {
-            Some(kind) if lies && EXTRA_KINDS.contains(kind) => read_lie(bytes, hosts),
+            Some(kind) if lies && EXTRA_KINDS.contains(kind) => read_forgery(bytes, hosts),
             Some(kind) if asks && EXTRA_KINDS.contains(kind) => {
                 read_query(bytes, hosts, episodes.len())
             }
@@ -207,7 +207,7 @@ fn read_document(bytes: &mut Bytes<'_>, hosts: usize, number: usize) -> What {
 }
 
 /// Reads a forged shared map message, and how many times it is sent.
-fn read_lie(bytes: &mut Bytes<'_>, hosts: usize) -> What {
+fn read_forgery(bytes: &mut Bytes<'_>, hosts: usize) -> What {
     let kind = bytes.byte();
     let to = HostId::at(bytes.below(hosts));
     let said = *bytes.pick(&[Said::Want, Said::Runs, Said::Push, Said::Told, Said::Syn]);
@@ -226,13 +226,13 @@ fn read_lie(bytes: &mut Bytes<'_>, hosts: usize) -> What {
         after: number(),
         upto: number(),
     };
-    let lie = Lie {
+    let forgery = ForgedMessage {
         said,
         sender,
         is_elsewhere: kind & 1 == 1,
         claimed,
     };
-    What::Lie(to, lie, *bytes.pick(&[1, 1, 4, 40]))
+    What::Lie(to, forgery, *bytes.pick(&[1, 1, 4, 40]))
 }
 
 /// Reads a query to all members or to a subset.
@@ -338,17 +338,17 @@ mod tests {
         let lies: BTreeSet<String> = plans
             .flat_map(|plan| plan.episodes)
             .filter_map(|episode| match episode.what {
-                What::Lie(_, lie, _) => Some(lie),
+                What::Lie(_, forgery, _) => Some(forgery),
                 _ => None,
             })
-            .map(|lie| {
-                let who = match lie.sender {
-                    Some(_) if lie.is_elsewhere => "a member from elsewhere",
+            .map(|forgery| {
+                let who = match forgery.sender {
+                    Some(_) if forgery.is_elsewhere => "a member from elsewhere",
                     Some(_) => "a member",
                     None => "a stranger",
                 };
-                let whose = lie.claimed.of.map_or("nobody", |_| "a member");
-                format!("{:?} by {who} of {whose}", lie.said)
+                let whose = forgery.claimed.of.map_or("nobody", |_| "a member");
+                format!("{:?} by {who} of {whose}", forgery.said)
             })
             .collect();
         assert_eq!(lies.len(), 5 * 3 * 2, "{lies:#?}");

@@ -112,7 +112,7 @@ impl MemberStates {
     pub(crate) fn check(
         &self,
         node: &Node,
-        lives: impl Fn(NodeId) -> bool,
+        is_live: impl Fn(NodeId) -> bool,
     ) -> Option<MapViolation> {
         let copy = &self.running.get(&node.id())?.copy;
         for id in node.members().map(|it| it.id()).chain(copy.keys().copied()) {
@@ -126,7 +126,7 @@ impl MemberStates {
                     shown: read.map(status),
                 });
             }
-            if let Some(owner) = self.running.get(&id).filter(|_| lives(id))
+            if let Some(owner) = self.running.get(&id).filter(|_| is_live(id))
                 && let Some(wrong) = difference(id, self.revisions.get(owner.index)?.last()?, read)
             {
                 return Some(wrong);

@@ -13,12 +13,13 @@
 //! - `Progress`: a connected node catches up in a time that suits its links ([`SlowCatchUp`]).
 //! - [`Queries`]: each member answers once or is missing, and each query ends once and in time.
 //! - [`Messages`]: each direct message is delivered at most once, and has one truthful outcome.
-//! - [`Words`]: the events that nodes emit are true.
+//! - [`EventChecker`]: the events that nodes emit are true.
 //! - [`Truth`]: all views match the ground truth at quiescence, that is, once the faults have ended
 //!   and updates have had time to spread.
 
 mod broadcasts;
 mod documents;
+mod events;
 #[cfg(test)]
 mod forge;
 mod history;
@@ -31,7 +32,6 @@ mod queries;
 mod quiescence;
 pub mod step;
 mod view;
-mod words;
 
 use core::fmt;
 use core::time::Duration;
@@ -40,6 +40,7 @@ use gossip_core::{Generation, Instant, NodeId, Standing, Status};
 
 pub use broadcasts::Broadcasts;
 pub(crate) use documents::{DOCUMENT_PREFIX, Documents};
+pub use events::{Emitter, EventChecker};
 pub use history::History;
 pub use ledger::MissingWrite;
 pub(crate) use ledger::{Change, Departure, Ledger, Reads};
@@ -52,13 +53,14 @@ pub(crate) use progress::{Conditions, Progress, Replica};
 pub use queries::{Queries, QueryViolation};
 pub use quiescence::{Fate, Truth};
 pub use view::{Attribute, Mark, MemberView, View};
-pub use words::{Teller, Words};
 
-/// The node that has emitted an event.
-pub type Emitter = Teller;
+/// The same as [`Emitter`].
+#[deprecated(note = "use `Emitter`")]
+pub type Teller = Emitter;
 
-/// The checker of the events that nodes emit.
-pub type EventChecker = Words;
+/// The same as [`EventChecker`].
+#[deprecated(note = "use `EventChecker`")]
+pub type Words = EventChecker;
 
 /// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -29,9 +29,16 @@ pub struct Truth {
 }
 
 impl Truth {
+    /// The same as [`is_live`](Self::is_live).
+    #[must_use]
+    #[deprecated(note = "use `is_live`")]
+    pub fn lives(&self, id: NodeId) -> bool {
+        self.is_live(id)
+    }
+
     /// Whether this node is live.
     #[must_use]
-    pub fn lives(&self, id: NodeId) -> bool {
+    pub fn is_live(&self, id: NodeId) -> bool {
         matches!(self.nodes.get(&id), Some(Fate::Lives(_)))
     }
 

@@ -126,7 +126,11 @@ struct Flight {
 pub const REPAIR: u64 = 1 << 40;
 
 /// The first seed whose schedules also collect tombstones early, as a node with a full map does.
-pub const ROOM: u64 = 1 << 41;
+pub const EARLY_GC: u64 = 1 << 41;
+
+/// The same as [`EARLY_GC`].
+#[deprecated(note = "use `EARLY_GC`")]
+pub const ROOM: u64 = EARLY_GC;
 
 /// The first seed whose schedules also restart replicas from stores, which may have lost their
 /// latest batches.
@@ -193,7 +197,7 @@ impl Replicas {
             max_pruned_origins: usize::MAX,
             max_bytes: rng.random_range(160..400),
             repairs,
-            is_crowded: seed >= ROOM,
+            is_crowded: seed >= EARLY_GC,
             stores: seed >= STORE,
             expires,
             erased_early: false,

@@ -7,7 +7,7 @@ use super::cluster::{Clock, Setup, Subject, Unplayable};
 use super::history::History;
 use super::report::{Figure, Panel, Report, steps_up};
 use crate::invariant::Violation;
-use crate::sim::{Action, HostId, Untold, between, nanos, pick};
+use crate::sim::{Action, HostId, PendingDetection, between, nanos, pick};
 use crate::stats::Sample;
 
 /// A cluster goes through a random history of crashes, restarts and partitions. After a quiet
@@ -49,28 +49,28 @@ impl Histories {
         cluster.run(history.lasts + quiet);
 
         let settled = setup.interval.saturating_mul(STARTUP_INTERVALS);
-        let (victim, mut untold) = draw_victim(&mut cluster, &history.living, settled);
-        let watchers = untold.by().len();
-        let flaps = untold.flaps(&cluster.world);
+        let (victim, mut pending) = draw_victim(&mut cluster, &history.living, settled);
+        let watchers = pending.by().len();
+        let flaps = pending.flaps(&cluster.world);
         let max_intervals =
-            DETECTION_INTERVALS.saturating_mul(untold.timeout_factor(&cluster.world));
+            DETECTION_INTERVALS.saturating_mul(pending.timeout_factor(&cluster.world));
         let died = cluster.world.now();
         cluster.perform(Action::Crash(victim));
         let mut detections = Vec::new();
-        while !untold.by().is_empty()
+        while !pending.by().is_empty()
             && let Some(step) = cluster.step(died + self.limit)
         {
-            if untold.observe(&cluster.world, step) {
+            if pending.observe(&cluster.world, step) {
                 detections.push((step.host, step.at.since(died)));
             }
         }
-        let never = untold.by().len();
+        let never = pending.by().len();
         let last = detections.last().copied().filter(|_| never == 0);
         let allowed = setup.interval.saturating_mul(max_intervals);
         let waited = cluster.world.now().since(died);
-        let silent = untold.by().first().map(|host| (*host, waited));
+        let silent = pending.by().first().map(|host| (*host, waited));
         if let Some((host, ago)) = silent.or(last).filter(|(_, ago)| *ago > allowed) {
-            let about = untold.about();
+            let about = pending.about();
             let violation = Violation::DeathUntold { about, ago };
             cluster.world.report(host, violation);
         }
@@ -101,14 +101,18 @@ impl Histories {
 }
 
 /// Picks a running node at random, from those that at least one peer sees as up.
-fn draw_victim(cluster: &mut Subject, living: &[HostId], settled: Duration) -> (HostId, Untold) {
+fn draw_victim(
+    cluster: &mut Subject,
+    living: &[HostId],
+    settled: Duration,
+) -> (HostId, PendingDetection) {
     let mut living = living.to_vec();
     loop {
         let drawn = pick(&mut cluster.rng, living.len());
         let victim = living.swap_remove(drawn);
-        let untold = Untold::of(&cluster.world, victim, settled);
-        if !untold.by().is_empty() || living.is_empty() {
-            return (victim, untold);
+        let pending = PendingDetection::of(&cluster.world, victim, settled);
+        if !pending.by().is_empty() || living.is_empty() {
+            return (victim, pending);
         }
     }
 }

@@ -5,9 +5,9 @@ use core::time::Duration;
 
 use gossip_core::{Command, Value};
 
+use super::forged_message::ForgedMessage;
 use super::host::WallClock;
 use super::hosts::HostId;
-use super::lie::Lie;
 use super::network::{Fault, FaultId};
 
 /// An external action on the simulation.
@@ -34,7 +34,7 @@ pub enum Action {
     Forge(HostId, Vec<u8>),
     /// Delivers a well-formed, forged map message. Does nothing until some node has sent a
     /// datagram.
-    Lie(HostId, Lie),
+    Lie(HostId, ForgedMessage),
     /// Adds or replaces a network fault.
     Set(FaultId, Fault),
     /// Removes a network fault.
@@ -57,7 +57,7 @@ impl fmt::Display for Action {
             Self::Command(host, Command::Unset { key }) => write!(f, "{host} deletes {key}"),
             Self::Command(host, command) => write!(f, "{host} receives the command {command:?}"),
             Self::Forge(host, bytes) => write!(f, "{host} gets {} forged bytes", bytes.len()),
-            Self::Lie(host, lie) => write!(f, "{host} gets {lie}"),
+            Self::Lie(host, forgery) => write!(f, "{host} gets {forgery}"),
             Self::Set(_, fault) => write!(f, "network: {fault}"),
             Self::Mend(id) => write!(f, "network: {id:?} ends"),
         }

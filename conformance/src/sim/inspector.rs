@@ -11,8 +11,8 @@ use super::time::Time;
 use gossip_core::{Event, Generation, Key, MAX_VALUE, Node, NodeId, Stamp};
 
 use crate::invariant::{
-    Clocks, Documents, HeldWrite, History, MapView, Maps, MemberStates, Teller, View, Violation,
-    Words, step,
+    Clocks, Documents, Emitter, EventChecker, HeldWrite, History, MapView, Maps, MemberStates,
+    View, Violation, step,
 };
 use crate::num::position;
 
@@ -61,7 +61,7 @@ pub(crate) struct Inspector {
     maps: Maps,
     pub(crate) documents: Documents,
     pub(crate) member_states: MemberStates,
-    events: Words,
+    events: EventChecker,
     checked: Vec<CheckState>,
     /// For each node, the members that it last reported as suspected or down.
     doubts: BTreeMap<NodeId, BTreeMap<NodeId, Word>>,
@@ -197,10 +197,10 @@ impl Inspector {
             return;
         }
         if let Some(node) = host.node() {
-            let emitter = Teller {
+            let emitter = Emitter {
                 id: host.node_id(),
                 standing: node.standing(),
-                taken: Teller::taken(&node.metrics()),
+                taken: Emitter::taken(&node.metrics()),
                 interval: host.config().interval,
             };
             let violation = self

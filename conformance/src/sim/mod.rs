@@ -34,45 +34,47 @@ mod action;
 mod arena;
 mod disk;
 mod drive;
+mod forged_message;
 mod host;
 mod hosts;
 mod inspector;
-mod lie;
 mod meter;
 pub mod network;
 mod parcels;
+mod pending_detection;
 mod queue;
 mod seeds;
 mod time;
 mod trace;
-mod untold;
 mod world;
 
 pub use action::Action;
 pub use disk::{Disk, Durability};
 pub use drive::Sent;
+pub use forged_message::{Claimed, ForgedMessage, Number, Said};
 pub use host::{Host, Traffic, WallClock};
 pub use hosts::{HostId, HostSet};
 pub use inspector::{Finding, Scrutiny, Word};
-pub use lie::{Claimed, Lie, Number, Said};
 pub use meter::{Meter, Metering};
 pub use network::Network;
+pub use pending_detection::PendingDetection;
 pub use seeds::{Seeds, Stream};
 pub(crate) use seeds::{TrialStream, between, chance, pick, unit};
 pub use time::Time;
 pub(crate) use time::nanos;
 pub use trace::{Fingerprint, TraceHash};
-pub use untold::Untold;
 pub use world::{Answers, SetupError, Step, World};
 
-/// The nodes that have yet to report a crash.
-pub type PendingDetection = Untold;
+/// The same as [`PendingDetection`].
+#[deprecated(note = "use `PendingDetection`")]
+pub type Untold = PendingDetection;
 
 /// The kind of a [`ForgedMessage`].
 pub type MessageKind = Said;
 
-/// A well-formed, forged map message.
-pub type ForgedMessage = Lie;
+/// The same as [`ForgedMessage`].
+#[deprecated(note = "use `ForgedMessage`")]
+pub type Lie = ForgedMessage;
 
 /// Whether a node last reported a member as suspected or as down.
 pub type Doubt = Word;

@@ -89,7 +89,7 @@ impl fmt::Display for What {
             Self::Broadcast(host, times) => write!(f, "{host} broadcasts {times} times"),
             Self::Forget(host, other) => write!(f, "{host} is asked to forget {other}"),
             Self::Garbage(host, bytes) => write!(f, "{host} gets {} random bytes", bytes.len()),
-            Self::Lie(host, lie, times) => write!(f, "{host} gets {lie}, {times} times"),
+            Self::Lie(host, forgery, times) => write!(f, "{host} gets {forgery}, {times} times"),
             Self::Query(host, command) => write!(f, "{host} {}", queries::describe(command)),
             Self::Map(host, command) => write!(f, "{host} {}", shared_map::describe(command)),
             Self::Burst(host, writes) => write!(f, "{host} makes {writes}"),

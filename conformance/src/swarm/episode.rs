@@ -8,7 +8,7 @@ use gossip_core::{Command, Key, Value};
 use super::writes::Writes;
 use crate::num::narrow;
 use crate::sim::network::{Effect, Fault, FaultId};
-use crate::sim::{Action, HostId, Lie, Time, WallClock};
+use crate::sim::{Action, ForgedMessage, HostId, Time, WallClock};
 
 /// A fault or command, with its start and end.
 #[derive(Clone, Debug, PartialEq)]
@@ -56,7 +56,7 @@ pub enum What {
     /// A forged datagram arrives.
     Garbage(HostId, Vec<u8>),
     /// A node receives a forged map message this many times in a row.
-    Lie(HostId, Lie, u64),
+    Lie(HostId, ForgedMessage, u64),
     /// A node is asked to forget another, which succeeds if that one is down or has left.
     Forget(HostId, HostId),
     /// A node writes to the shared map: [`Command::Put`], [`Command::Delete`],
@@ -140,9 +140,9 @@ impl Episode {
                 }
             }
             What::Garbage(host, bytes) => begin(Action::Forge(host, bytes)),
-            What::Lie(host, lie, times) => {
+            What::Lie(host, forgery, times) => {
                 for _ in 0..times {
-                    begin(Action::Lie(host, lie));
+                    begin(Action::Lie(host, forgery));
                 }
             }
             What::Forget(host, other) => {

@@ -20,8 +20,8 @@ mod episode;
 mod equal_reads;
 mod faults;
 mod features;
+mod final_crash;
 mod hosts;
-mod last_death;
 mod links;
 mod load;
 pub(crate) mod member_state;
@@ -45,8 +45,8 @@ mod writes;
 
 pub use episode::{Episode, What, WrongClocks};
 pub use features::NetworkFeature;
+pub use final_crash::FinalCrash;
 pub use hosts::{HostSettings, Liveness};
-pub use last_death::LastDeath;
 pub use outcome::{Exploration, Failure, Line, Recording};
 pub use plan::Plan;
 pub use procedure::{
@@ -56,8 +56,9 @@ pub use sustained::Sustained;
 pub use trial::Trial;
 pub use writes::{Target, Writes};
 
-/// The crash at the end of a plan.
-pub type FinalCrash = LastDeath;
+/// The same as [`FinalCrash`].
+#[deprecated(note = "use `FinalCrash`")]
+pub type LastDeath = FinalCrash;
 
 /// Runs a plan and checks every invariant.
 #[must_use]

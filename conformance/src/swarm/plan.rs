@@ -7,7 +7,7 @@ use rand::Rng;
 use rand_chacha::ChaCha8Rng;
 
 use super::episode::{Episode, What};
-use super::last_death::{self, LastDeath};
+use super::final_crash::{self, FinalCrash};
 use super::random::{choose, within};
 use super::sustained::Sustained;
 use super::{
@@ -48,7 +48,7 @@ pub struct Plan {
     /// The links that break after convergence.
     pub links: Option<Links>,
     /// A crash of one more node at the end of the run, and the time allowed for detecting it.
-    pub last_death: Option<LastDeath>,
+    pub last_death: Option<FinalCrash>,
     /// How applications answer queries.
     pub answers: Answers,
 }
@@ -154,7 +154,7 @@ impl Plan {
             clocks::draw(seed, &mut episodes, hosts, ends);
         }
         let links = links::draw(seed, &config);
-        let last_death = Some(last_death::draw(
+        let last_death = Some(final_crash::draw(
             seed,
             &config,
             &episodes,

@@ -22,13 +22,13 @@ pub struct Cluster {
     /// test steps the world directly are not recorded in [`Cluster::events`].
     pub world: World,
     config: Config,
-    events: Vec<Told>,
+    events: Vec<RecordedEvent>,
     faults: u32,
 }
 
 /// A recorded event.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Told {
+pub struct RecordedEvent {
     /// When it was emitted.
     pub at: Time,
     /// The number of the node that emitted it.
@@ -482,18 +482,18 @@ impl Cluster {
         let (at, by) = (self.world.now(), by.position());
         for event in self.world.events() {
             let event = event.clone();
-            self.events.push(Told { at, by, event });
+            self.events.push(RecordedEvent { at, by, event });
         }
     }
 
     /// All recorded events, in chronological order.
     #[must_use]
-    pub fn events(&self) -> &[Told] {
+    pub fn events(&self) -> &[RecordedEvent] {
         &self.events
     }
 
     /// Removes and returns the recorded events.
-    pub fn take_events(&mut self) -> Vec<Told> {
+    pub fn take_events(&mut self) -> Vec<RecordedEvent> {
         core::mem::take(&mut self.events)
     }
 

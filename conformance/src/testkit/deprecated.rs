@@ -2,7 +2,7 @@
 
 use gossip_core::Event;
 
-use super::{Cluster, Loopback, Told};
+use super::{Cluster, Loopback, RecordedEvent};
 
 impl Cluster {
     /// The same as [`heal`](Self::heal).
@@ -28,13 +28,13 @@ impl Cluster {
     /// The same as [`events`](Self::events).
     #[must_use]
     #[deprecated(note = "use `events`")]
-    pub fn told(&self) -> &[Told] {
+    pub fn told(&self) -> &[RecordedEvent] {
         self.events()
     }
 
     /// The same as [`take_events`](Self::take_events).
     #[deprecated(note = "use `take_events`")]
-    pub fn take_told(&mut self) -> Vec<Told> {
+    pub fn take_told(&mut self) -> Vec<RecordedEvent> {
         self.take_events()
     }
 

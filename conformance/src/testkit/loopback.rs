@@ -10,10 +10,10 @@ use crate::forge::{self, Body, HEADER};
 
 /// The wall-clock time at which a [`Loopback`] starts, in Unix milliseconds: 2026-01-01.
 pub const WALL: u64 = 1_767_225_600_000;
-/// The id of the liar, the fake peer that sends forged datagrams.
-pub const LIAR: u64 = 5 << 50;
-/// The liar's address.
-pub const LIAR_ADDRESS: ([u8; 4], u16) = ([127, 0, 0, 1], 91);
+/// The id of the forger, the fake peer that sends forged datagrams.
+pub const FORGER: u64 = 5 << 50;
+/// The forger's address.
+pub const FORGER_ADDRESS: ([u8; 4], u16) = ([127, 0, 0, 1], 91);
 /// The size of the receive buffer, which fits any datagram.
 const MAX_DATAGRAM: usize = 8192;
 const PORT: u16 = 1;
@@ -37,13 +37,13 @@ pub const fn stamp(millis: u64) -> u64 {
     WALL.saturating_add(millis) << 16
 }
 
-/// Starts a datagram body from the liar.
+/// Starts a datagram body from the forger.
 #[must_use]
-pub fn liar() -> Body {
-    Body::from(LIAR, stamp(1))
+pub fn forger() -> Body {
+    Body::from(FORGER, stamp(1))
 }
 
-/// The liar's reply to an address validation challenge.
+/// The forger's reply to an address validation challenge.
 ///
 /// # Panics
 /// If the datagram is not a challenge.
@@ -51,7 +51,7 @@ pub fn liar() -> Body {
 #[must_use]
 pub fn echo(challenge: &[u8]) -> Body {
     let token = forge::token(challenge).expect("a challenge is a ping");
-    let mut pong = liar().pong();
+    let mut pong = forger().pong();
     pong.0.extend_from_slice(token);
     pong
 }
@@ -86,9 +86,9 @@ fn header(mut config: Config) -> Vec<u8> {
     header
 }
 
-/// Nodes that exchange datagrams instantly, and a liar that sends them forged ones.
+/// Nodes that exchange datagrams instantly, and a forger that sends them forged ones.
 ///
-/// Node `n` has the address [`address`]`(n)`, and the liar has [`LIAR_ADDRESS`]. Datagrams to any
+/// Node `n` has the address [`address`]`(n)`, and the forger has [`FORGER_ADDRESS`]. Datagrams to any
 /// address other than a node's are returned to the test.
 ///
 /// Advancing time does not allocate, unless datagrams and events are [recorded](Loopback::recording).
@@ -99,19 +99,19 @@ pub struct Loopback {
     now: Instant,
     header: Vec<u8>,
     /// Every datagram that the nodes sent while recording was on.
-    pub heard: Vec<Heard>,
+    pub heard: Vec<RecordedDatagram>,
     /// Every event that the nodes emitted while recording was on.
     pub events: Vec<Event>,
     is_recording: bool,
-    /// Whether the liar's address has been validated.
-    is_liar_validated: bool,
+    /// Whether the forger's address has been validated.
+    is_forger_validated: bool,
     gauge: Option<Gauge>,
     starts: u32,
 }
 
 /// A recorded datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Heard {
+pub struct RecordedDatagram {
     /// The number of the sending node.
     pub from: usize,
     /// The destination.
@@ -140,7 +140,7 @@ impl Loopback {
             heard: Vec::new(),
             events: Vec::new(),
             is_recording: false,
-            is_liar_validated: false,
+            is_forger_validated: false,
             gauge: None,
             starts: 0,
         }
@@ -327,7 +327,7 @@ impl Loopback {
             }
             if self.is_recording {
                 let bytes = bytes.to_vec();
-                self.heard.push(Heard {
+                self.heard.push(RecordedDatagram {
                     from: sender,
                     to,
                     bytes,
@@ -350,29 +350,29 @@ impl Loopback {
         forge::framed(&self.header, &body.0)
     }
 
-    /// Sends a forged datagram from the liar to the first node, after validating the liar's
+    /// Sends a forged datagram from the forger to the first node, after validating the forger's
     /// address. Returns the replies.
     pub fn forge(&mut self, body: &Body) -> Vec<(SocketAddr, Vec<u8>)> {
         self.prove();
         self.forge_unproven(body)
     }
 
-    /// Sends a forged datagram from the liar to the first node, without validating the liar's
+    /// Sends a forged datagram from the forger to the first node, without validating the forger's
     /// address. Returns the replies.
     pub fn forge_unproven(&mut self, body: &Body) -> Vec<(SocketAddr, Vec<u8>)> {
         let datagram = self.framed(body);
-        self.deliver(0, LIAR_ADDRESS.into(), &datagram);
+        self.deliver(0, FORGER_ADDRESS.into(), &datagram);
         self.settle()
     }
 
-    /// Validates the liar's address with the first node, unless that is already done.
+    /// Validates the forger's address with the first node, unless that is already done.
     ///
     /// # Panics
     /// If the node sends no challenge.
     #[track_caller]
     pub fn prove(&mut self) {
-        if !core::mem::replace(&mut self.is_liar_validated, true) {
-            let answer = self.forge_unproven(&liar().exchange(1, 7));
+        if !core::mem::replace(&mut self.is_forger_validated, true) {
+            let answer = self.forge_unproven(&forger().exchange(1, 7));
             let (_, challenge) = answer.first().expect("an unknown address gets a challenge");
             self.forge_unproven(&echo(challenge));
         }

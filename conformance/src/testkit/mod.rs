@@ -50,10 +50,10 @@
 //! A [`Loopback`] delivers forged datagrams to a node. [`forge`](crate::forge) builds them.
 //!
 //! ```
-//! use conformance::testkit::{Loopback, liar};
+//! use conformance::testkit::{Loopback, forger};
 //!
 //! let mut loopback = Loopback::formed(3, |_| {});
-//! let answers = loopback.forge(&liar().ping(7));
+//! let answers = loopback.forge(&forger().ping(7));
 //! assert_eq!(answers.len(), 1, "a ping is answered");
 //! ```
 
@@ -67,15 +67,32 @@ use core::time::Duration;
 
 use gossip_core::{Key, Value};
 
-pub use cluster::{Cluster, Told, host, hosts};
-pub use loopback::{Heard, LIAR, LIAR_ADDRESS, Loopback, WALL, address, echo, liar, stamp};
+pub use cluster::{Cluster, RecordedEvent, host, hosts};
+pub use loopback::{
+    FORGER, FORGER_ADDRESS, Loopback, RecordedDatagram, WALL, address, echo, forger, stamp,
+};
 pub use namespace::in_namespace;
 pub use options::Options;
 
-/// An event that a node of a [`Cluster`] emitted.
-pub type RecordedEvent = Told;
-/// A datagram that a node of a [`Loopback`] sent.
-pub type RecordedDatagram = Heard;
+/// The same as [`RecordedEvent`].
+#[deprecated(note = "use `RecordedEvent`")]
+pub type Told = RecordedEvent;
+/// The same as [`RecordedDatagram`].
+#[deprecated(note = "use `RecordedDatagram`")]
+pub type Heard = RecordedDatagram;
+/// The same as [`FORGER`].
+#[deprecated(note = "use `FORGER`")]
+pub const LIAR: u64 = FORGER;
+/// The same as [`FORGER_ADDRESS`].
+#[deprecated(note = "use `FORGER_ADDRESS`")]
+pub const LIAR_ADDRESS: ([u8; 4], u16) = FORGER_ADDRESS;
+
+/// The same as [`forger`].
+#[deprecated(note = "use `forger`")]
+#[must_use]
+pub fn liar() -> crate::forge::Body {
+    forger()
+}
 
 /// A millisecond.
 pub const MILLI: Duration = Duration::from_millis(1);

@@ -73,12 +73,12 @@ fn nodes_are_assigned_to_datacenters_round_robin() {
 #[test]
 fn forged_datagrams_reach_the_decoder_in_cluster_and_loopback() {
     let mut cluster = Cluster::of(2).form();
-    cluster.forge(0, &liar().heartbeat(1).byte(0));
+    cluster.forge(0, &forger().heartbeat(1).byte(0));
     cluster.pass(MILLI);
     assert_eq!(cluster.node(0).metrics().dropped.malformed, 1);
 
     let mut loopback = Loopback::formed(2, |_| {});
-    loopback.forge(&liar().heartbeat(1).byte(0));
+    loopback.forge(&forger().heartbeat(1).byte(0));
     assert_eq!(loopback.node(0).metrics().dropped.malformed, 1);
 }
 

@@ -3,7 +3,7 @@
 use conformance::attack::reflection::{self, Liar, Victim};
 use conformance::forge::{self, Body, Known};
 use conformance::invariant::View;
-use conformance::testkit::{Loopback, MINUTE, SECOND, address, echo, liar, stamp};
+use conformance::testkit::{Loopback, MINUTE, SECOND, address, echo, forger, stamp};
 
 #[test]
 fn an_unknown_address_gets_no_more_bytes_than_it_sends_until_it_echoes_a_token() {
@@ -26,7 +26,7 @@ fn an_unknown_address_gets_no_more_bytes_than_it_sends_until_it_echoes_a_token()
     assert_eq!(cluster.node(0).map().logs(), 3);
     let receiver = Known::of(cluster.node(0), 0);
     let entry = Body::default().entry(1, 0, b"k", None);
-    let gaps = (20..60).fold(liar().push(), |body, origin| {
+    let gaps = (20..60).fold(forger().push(), |body, origin| {
         body.delta(ahead(origin), 5, 9, 0, &[])
     });
     let namesake = || Body::from(own, stamp(9));
@@ -34,60 +34,69 @@ fn an_unknown_address_gets_no_more_bytes_than_it_sends_until_it_echoes_a_token()
     let syn = Body::from(member.origin, member.generation);
     let syn = syn.exchange(1, cluster.node(0).table_hash());
     let forgeries = [
-        ("a SYN", liar().exchange(1, 7)),
+        ("a SYN", forger().exchange(1, 7)),
         (
             "a SYN that lists no members",
-            liar().exchange(1, 7).complete(0, 0),
+            forger().exchange(1, 7).complete(0, 0),
         ),
-        ("an unsolicited reply", liar().exchange(2, 7).complete(0, 0)),
+        (
+            "an unsolicited reply",
+            forger().exchange(2, 7).complete(0, 0),
+        ),
         (
             "a step of an unknown exchange",
-            liar().exchange(7, 7).complete(0, 0),
+            forger().exchange(7, 7).complete(0, 0),
         ),
-        ("a gap", liar().exchange(2, 7).delta(ahead(9), 5, 9, 0, &[])),
-        ("a ping", liar().ping(u32::MAX)),
-        ("a heartbeat", liar().heartbeat(1)),
-        ("a push", liar().push().delta(known(8), 0, 1, 0, &entry.0)),
+        (
+            "a gap",
+            forger().exchange(2, 7).delta(ahead(9), 5, 9, 0, &[]),
+        ),
+        ("a ping", forger().ping(u32::MAX)),
+        ("a heartbeat", forger().heartbeat(1)),
+        ("a push", forger().push().delta(known(8), 0, 1, 0, &entry.0)),
         ("a push with a gap", gaps),
-        ("a map write batch", liar().push().run(known(6), 0, b"k")),
+        ("a map write batch", forger().push().run(known(6), 0, b"k")),
         (
             "a map write batch with a gap",
-            liar().push().run(ahead(6), 5, b"k"),
+            forger().push().run(ahead(6), 5, b"k"),
         ),
-        ("a map request", liar().map_pull()),
-        ("a request for missing writes", liar().map_want(known(6))),
+        ("a map request", forger().map_pull()),
+        ("a request for missing writes", forger().map_want(known(6))),
         (
             "unsolicited missing writes",
-            liar().map_runs().run(ahead(6), 5, b"k"),
+            forger().map_runs().run(ahead(6), 5, b"k"),
         ),
-        ("a chunk of the map", liar().map_chunk(receiver)),
-        ("a query", liar().ask([1; 6], "who")),
+        ("a chunk of the map", forger().map_chunk(receiver)),
+        ("a query", forger().ask([1; 6], "who")),
         (
             "a member's query from another address",
             Body::from(member.origin, member.generation).ask([1; 6], "who"),
         ),
         (
             "an answer to an unknown query",
-            liar().answer([1; 6]).bytes(&[7; 100]),
+            forger().answer([1; 6]).bytes(&[7; 100]),
         ),
         ("a short answer to an unknown query", Body(vec![1; 6])),
-        ("a request for broadcasts", liar().broadcast_request(member)),
+        (
+            "a request for broadcasts",
+            forger().broadcast_request(member),
+        ),
         (
             "a member's request for broadcasts from elsewhere",
             Body::from(member.origin, member.generation).broadcast_request(member),
         ),
         (
             "an advertised broadcast",
-            liar().broadcast_push().stream(member, 9),
+            forger().broadcast_push().stream(member, 9),
         ),
-        ("a session request", liar().direct_open()),
+        ("a session request", forger().direct_open()),
         (
             "a member's session request from elsewhere",
             Body::from(member.origin, member.generation).direct_open(),
         ),
         (
             "a direct message without a session",
-            liar().direct_data(1, 0),
+            forger().direct_data(1, 0),
         ),
         (
             "a member's direct message with a guessed session",
@@ -124,9 +133,9 @@ fn an_unknown_address_gets_no_more_bytes_than_it_sends_until_it_echoes_a_token()
 #[test]
 fn an_address_that_echoes_its_token_gets_the_whole_member_table() {
     let mut cluster = Loopback::formed(3, |_| {});
-    let syn = liar().exchange(1, 7).complete(0, 0);
+    let syn = forger().exchange(1, 7).complete(0, 0);
     let sent = cluster.forge_unproven(&syn);
-    cluster.forge_unproven(&liar().pong().byte(7));
+    cluster.forge_unproven(&forger().pong().byte(7));
     assert_eq!(cluster.forge_unproven(&syn).len(), 1, "a wrong token");
     cluster.forge_unproven(&echo(&sent[0].1));
     let answer = cluster.forge_unproven(&syn);

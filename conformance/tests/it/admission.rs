@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use conformance::forge::{Body, Known};
 use conformance::invariant::View;
 use conformance::testkit::{
-    Cluster, LIAR_ADDRESS, Loopback, RecordedDatagram, SECOND, liar, stamp,
+    Cluster, FORGER_ADDRESS, Loopback, RecordedDatagram, SECOND, forger, stamp,
 };
 use gossip_core::{Config, Name, Status};
 
@@ -28,10 +28,10 @@ fn assert_dropped(from: SocketAddr, change: impl Fn(&mut Config)) {
         frontier: 1,
     };
     let forgeries = [
-        liar().exchange(1, 7),
-        liar().ping(4),
-        liar().map_pull(),
-        liar().push().delta(known, 0, 1, 0, &[]),
+        forger().exchange(1, 7),
+        forger().ping(4),
+        forger().map_pull(),
+        forger().push().delta(known, 0, 1, 0, &[]),
     ];
     for forgery in &forgeries {
         let datagram = cluster.framed(forgery);
@@ -44,7 +44,7 @@ fn assert_dropped(from: SocketAddr, change: impl Fn(&mut Config)) {
 
 #[test]
 fn a_node_that_is_not_admitted_is_neither_answered_nor_remembered() {
-    assert_dropped(LIAR_ADDRESS.into(), |config| allow(config, 0..3));
+    assert_dropped(FORGER_ADDRESS.into(), |config| allow(config, 0..3));
     assert_dropped("192.0.2.1:7946".parse().unwrap(), |config| {
         config.admit.allow_range("127.0.0.1".parse().unwrap());
     });
@@ -65,7 +65,7 @@ fn a_forged_log_causes_no_traffic_outside_the_admitted_ranges() {
             generation: stamp(40_000),
             frontier: 1,
         };
-        cluster.forge(&liar().push().delta(known, 0, 1, 0, &address.0));
+        cluster.forge(&forger().push().delta(known, 0, 1, 0, &address.0));
     }
     cluster.pass(60 * SECOND);
     let outside = |sent: &&RecordedDatagram| !sent.to.ip().is_loopback();

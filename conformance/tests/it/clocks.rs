@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use conformance::forge::{Body, Known, item};
 use conformance::sim::Durability;
-use conformance::testkit::{Cluster, Loopback, MILLI, SECOND, key, liar, stamp, value};
+use conformance::testkit::{Cluster, Loopback, MILLI, SECOND, forger, key, stamp, value};
 use gossip_core::{ClockDeviation, Command, CommandError, Config, Event, Policy, Status};
 
 const HOUR: i64 = 3_600_000;
@@ -304,7 +304,7 @@ fn forged_clock_readings_are_ignored() {
         let whose = Body::from(id, known.generation);
         cluster.forge(&whose.exchange(1, 7).clock(later));
     }
-    let short = liar().exchange(1, 7).byte(item::CLOCK).bytes(&[1]);
+    let short = forger().exchange(1, 7).byte(item::CLOCK).bytes(&[1]);
     cluster.forge(&short);
     assert_eq!(cluster.node(0).metrics().dropped.malformed, 1);
     cluster.pass(10 * SECOND);

@@ -5,7 +5,7 @@ use core::ops::Range;
 use std::net::SocketAddr;
 
 use conformance::forge::{self, Body, Known};
-use conformance::testkit::{Cluster, LIAR, Loopback, MINUTE, SECOND, key, liar, stamp, value};
+use conformance::testkit::{Cluster, FORGER, Loopback, MINUTE, SECOND, forger, key, stamp, value};
 use gossip_core::{Command, CommandError, Config, Event, Policy, Status};
 
 /// A cluster with `max_members` of 20, which retains departed members for a day.
@@ -263,9 +263,9 @@ fn a_full_map_that_is_emptied_has_capacity_again_on_every_node() {
 fn a_flood_of_departed_members_does_not_block_live_ones() {
     let mut cluster = Loopback::formed(4, |config| config.max_members = 20);
     cluster.stop(3);
-    let mut id = LIAR;
+    let mut id = FORGER;
     for round in 0..300 {
-        let mut body = liar().exchange(2, 7);
+        let mut body = forger().exchange(2, 7);
         for n in 0..20_u64 {
             id = id.wrapping_add(0x9e37_79b9_7f4a_7c15);
             // They claim to have left at various times, up to 76 s ago.
@@ -312,14 +312,14 @@ fn repeated_table_full_notices_are_reported_once_a_minute() {
     let mut cluster = Loopback::formed(2, |_| {});
     for _ in 0..60 {
         for leg in [1, 2] {
-            cluster.forge(&liar().exchange(leg, 7).byte(forge::item::FULL).byte(0));
+            cluster.forge(&forger().exchange(leg, 7).byte(forge::item::FULL).byte(0));
         }
         cluster.pass(SECOND);
     }
     let refused = |event: &Event| matches!(event, Event::Refused { .. });
     assert!((1..=2).contains(&cluster.count_events(refused)));
     let mut cluster = Loopback::formed(2, |_| {});
-    cluster.forge(&liar().exchange(1, 7).byte(forge::item::FULL).byte(0));
+    cluster.forge(&forger().exchange(1, 7).byte(forge::item::FULL).byte(0));
     assert_eq!(cluster.count_events(refused), 0);
 }
 

@@ -1,7 +1,7 @@
 //! Anti-entropy exchanges: how often they run, and peers that misreport what they hold.
 
 use conformance::forge::{self, Body, Known};
-use conformance::testkit::{Cluster, Loopback, MILLI, MINUTE, SECOND, liar, stamp};
+use conformance::testkit::{Cluster, Loopback, MILLI, MINUTE, SECOND, forger, stamp};
 
 #[test]
 fn a_peer_that_falsely_claims_to_be_up_to_date_does_not_disturb_replication() {
@@ -10,7 +10,7 @@ fn a_peer_that_falsely_claims_to_be_up_to_date_does_not_disturb_replication() {
     let mut cluster = Loopback::formed(3, |_| {});
     let hash = cluster.node(0).table_hash();
     for _ in 0..20 {
-        cluster.forge(&liar().exchange(1, hash));
+        cluster.forge(&forger().exchange(1, hash));
     }
     cluster.set(2, "late", "news");
     cluster.pass(5 * SECOND);
@@ -38,7 +38,7 @@ fn a_peer_that_claims_versions_that_do_not_exist_causes_bounded_traffic() {
     };
     let mut sent = 0;
     for round in 0..50 {
-        let mut syn = liar().exchange(1, 7 + round);
+        let mut syn = forger().exchange(1, 7 + round);
         syn.0.extend(summary(writer).0);
         syn.0.extend(summary(stranger).0);
         let syn = syn
@@ -61,7 +61,7 @@ fn a_peer_that_claims_versions_that_do_not_exist_causes_bounded_traffic() {
 fn many_deltas_of_one_origin_are_forwarded_as_one() {
     let mut cluster = Loopback::formed(4, |_| {});
     let mut pushed = |first: u64, count: u64| {
-        let body = (first..first + count).fold(liar().push(), |body, version| {
+        let body = (first..first + count).fold(forger().push(), |body, version| {
             let log = Body::default().entry(version, 0, &version.to_be_bytes(), Some(&[7; 8]));
             let known = Known {
                 origin: 99 << 32,

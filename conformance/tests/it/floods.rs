@@ -1,15 +1,15 @@
 //! Floods of forged datagrams: each kind has a bound and a counter.
 
 use conformance::forge::{self, Body, Known};
-use conformance::testkit::{LIAR, LIAR_ADDRESS, Loopback, SECOND, WALL, liar, stamp};
+use conformance::testkit::{FORGER, FORGER_ADDRESS, Loopback, SECOND, WALL, forger, stamp};
 use gossip_core::{Event, Node, Status, Vote};
 
 #[test]
 fn a_member_flood_does_not_exceed_max_members() {
     let mut cluster = Loopback::formed(3, |config| config.max_members = 100);
-    let mut id = LIAR;
+    let mut id = FORGER;
     for _ in 0..200 {
-        let mut body = liar().exchange(2, 7);
+        let mut body = forger().exchange(2, 7);
         for _ in 0..20 {
             id = id.wrapping_add(0x9e37_79b9_7f4a_7c15);
             let address = [10, 0, 0, 1, 0, 9];
@@ -49,11 +49,11 @@ fn a_key_flood_does_not_exceed_the_log_limit() {
             log = log.entry(version, 0, key.as_bytes(), Some(b"value"));
         }
         let known = Known {
-            origin: LIAR,
+            origin: FORGER,
             generation: stamp(2),
             frontier: version,
         };
-        let forged = liar()
+        let forged = forger()
             .exchange(2, 7)
             .delta(known, first, version, 0, &log.0);
         cluster.forge(&forged);
@@ -78,11 +78,11 @@ fn ids_with_a_common_prefix_still_converge() {
     let log = log.entry(2, 0, &[2], Some(&[3])).0;
     for id in 0..200 {
         let known = Known {
-            origin: LIAR + id,
+            origin: FORGER + id,
             generation: stamp(2),
             frontier: 2,
         };
-        cluster.forge(&liar().exchange(2, 7).delta(known, 0, 2, 0, &log));
+        cluster.forge(&forger().exchange(2, 7).delta(known, 0, 2, 0, &log));
     }
     assert_eq!(cluster.node(0).metrics().members, 203);
     let exchanges = |cluster: &Loopback| {
@@ -135,11 +135,11 @@ fn a_vote_flood_is_bounded_and_refuted() {
                 .fold(Body::default(), |votes, known| votes.ballot(known, 30_000));
             let log = Body::default().entry(round, 30_000, &[4], Some(&votes.0));
             let author = Known {
-                origin: LIAR + (author << 30),
+                origin: FORGER + (author << 30),
                 generation: stamp(2),
                 frontier: round,
             };
-            let forged = liar()
+            let forged = forger()
                 .exchange(2, 7)
                 .delta(author, round - 1, round, 0, &log.0);
             cluster.forge(&forged);
@@ -151,7 +151,7 @@ fn a_vote_flood_is_bounded_and_refuted() {
     assert!(own.iter().all(|id| against(*id) <= 10));
     let heard: usize = own.iter().map(|id| against(*id)).sum();
     assert!(heard > 5, "too few votes were accepted: {heard}");
-    let is_odd = |vote: Vote| (vote.observer.as_u64() - LIAR) >> 30 & 1 == 1;
+    let is_odd = |vote: Vote| (vote.observer.as_u64() - FORGER) >> 30 & 1 == 1;
     assert!(!own.iter().any(|id| node.votes(*id).any(is_odd)));
     cluster.pass(240 * SECOND);
     let refutations: u64 = cluster.nodes().map(|n| n.metrics().refutations).sum();
@@ -181,10 +181,10 @@ fn a_datagram_full_of_votes_is_partly_accepted_and_the_rest_counted() {
         };
         (0..32).fold(Body::default(), ballot)
     };
-    let body = (1..3).fold(liar().exchange(2, 7), |body, author| {
+    let body = (1..3).fold(forger().exchange(2, 7), |body, author| {
         let log = Body::default().entry(1, 0, &[4], Some(&votes(author).0));
         let known = Known {
-            origin: LIAR + author,
+            origin: FORGER + author,
             generation: stamp(2),
             frontier: 1,
         };
@@ -209,7 +209,7 @@ fn a_flood_of_broadcasts_is_bounded_and_counted() {
     });
     let mut version = 0_u64;
     let (mut emitted, mut lagged) = (0, 0);
-    cluster.forge(&liar().heartbeat(1));
+    cluster.forge(&forger().heartbeat(1));
     let next = |cluster: &mut Loopback| cluster.give(0, |node, _| node.poll_event()).flatten();
     for datagrams in 0..200 {
         let first = version;
@@ -223,16 +223,16 @@ fn a_flood_of_broadcasts_is_bounded_and_counted() {
             log = log.entry(version, 0, &key, Some(&content.0));
         }
         let known = Known {
-            origin: LIAR,
+            origin: FORGER,
             generation: stamp(2),
             frontier: version,
         };
-        let body = liar()
+        let body = forger()
             .exchange(2, 7)
             .delta(known, first, version, 0, &log.0);
         // `forge` would drain the events immediately.
         let datagram = cluster.framed(&body);
-        cluster.deliver(0, LIAR_ADDRESS.into(), &datagram);
+        cluster.deliver(0, FORGER_ADDRESS.into(), &datagram);
         if datagrams % 4 == 3 {
             let mut waiting = 0;
             while let Some(event) = next(&mut cluster) {
@@ -266,7 +266,7 @@ fn a_map_flood_does_not_exceed_the_map_limit() {
             frontier: 1,
         };
         let write = Body::default().write(whose, format!("{n}").as_bytes(), Some(&[7; 1000]));
-        let run = liar()
+        let run = forger()
             .push()
             .runs(whose, 0, &Body::default().bytes(&write.0).0);
         cluster.forge(&run);
@@ -279,7 +279,7 @@ fn a_map_flood_does_not_exceed_the_map_limit() {
             .0;
         let len = u32::try_from(part.len()).unwrap();
         cluster.forge(
-            &liar()
+            &forger()
                 .map_delta(receiver)
                 .part(log, len, 0, &part)
                 .frontier(log),
@@ -303,7 +303,7 @@ fn a_flood_of_empty_map_logs_is_pruned_to_a_bound() {
     let mut peak = 0;
     for _ in 0..60 {
         for _ in 0..20 {
-            let mut body = liar().map_delta(receiver);
+            let mut body = forger().map_delta(receiver);
             for _ in 0..10 {
                 id = id.wrapping_add(0x9e37_79b9_7f4a_7c15);
                 body = body.frontier(Known {
@@ -354,7 +354,7 @@ fn a_conflict_event_lists_a_bounded_number_of_siblings() {
             frontier: versions[log],
         };
         cluster.events.clear();
-        cluster.forge(&liar().push().runs(whose, after, &writes.0));
+        cluster.forge(&forger().push().runs(whose, after, &writes.0));
         let count = |event: &Event| match event {
             Event::Conflict { standing, lost, .. } => standing.len() + lost.len(),
             _ => 0,
@@ -371,7 +371,7 @@ fn repeated_requests_for_the_maps_version_vector_get_one_reply() {
     let receiver = Known::of(cluster.node(0), 0);
     let mut id = 0_u64;
     for _ in 0..100 {
-        let body = (0..10).fold(liar().map_delta(receiver), |body, _| {
+        let body = (0..10).fold(forger().map_delta(receiver), |body, _| {
             id = id.wrapping_add(0x9e37_79b9_7f4a_7c15);
             body.frontier(Known {
                 origin: id,
@@ -382,11 +382,11 @@ fn repeated_requests_for_the_maps_version_vector_get_one_reply() {
         cluster.forge(&body);
     }
     assert_eq!(cluster.node(0).map().logs(), 1000);
-    let mut syn = liar().exchange(1, 7).byte(forge::item::MAP_SUMMARY);
+    let mut syn = forger().exchange(1, 7).byte(forge::item::MAP_SUMMARY);
     syn.0.extend_from_slice(&[200; 16]);
     let datagram = cluster.framed(&syn.fixed(0));
     for _ in 0..50 {
-        cluster.deliver(0, LIAR_ADDRESS.into(), &datagram);
+        cluster.deliver(0, FORGER_ADDRESS.into(), &datagram);
     }
     let sent = cluster.settle();
     let tables = sent

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use conformance::forge::{Body, Known};
 use conformance::sim::Action;
 use conformance::sim::network::{Effect, Scope};
-use conformance::testkit::{Cluster, Loopback, SECOND, host, key, liar, stamp};
+use conformance::testkit::{Cluster, Loopback, SECOND, forger, host, key, stamp};
 use gossip_core::{Config, Event, Generation, MAX_NAME, Name, UpCause};
 
 #[test]
@@ -21,7 +21,7 @@ fn a_forged_generation_from_the_far_future_is_refused_counted_and_reported() {
             generation,
             frontier: 1,
         };
-        cluster.forge(&liar().exchange(2, 7).delta(known, 0, 1, 0, &log.0));
+        cluster.forge(&forger().exchange(2, 7).delta(known, 0, 1, 0, &log.0));
     }
     cluster.pass(10 * SECOND);
     assert!(cluster.is_converged());
@@ -34,7 +34,7 @@ fn a_forged_generation_from_the_far_future_is_refused_counted_and_reported() {
 fn a_removal_or_claim_from_the_far_future_changes_no_generation() {
     let mut cluster = Loopback::formed(3, |_| {});
     let generation = cluster.node(0).generation();
-    cluster.forge(&liar().exchange(2, 7).removed(u64::MAX));
+    cluster.forge(&forger().exchange(2, 7).removed(u64::MAX));
     cluster.forge(&Body::from(cluster.node(0).id().as_u64(), u64::MAX).claim(u64::MAX));
     cluster.pass(10 * SECOND);
     assert_eq!(cluster.node(0).generation(), generation);
@@ -46,7 +46,7 @@ fn a_node_recovers_from_a_forged_version_beyond_its_own_log() {
     let mut cluster = Loopback::formed(3, |_| {});
     let log = Body::default().entry(u64::MAX, 0, b"role", Some(b"forged"));
     let known = Known::of(cluster.node(1), u64::MAX);
-    cluster.forge(&liar().exchange(2, 7).delta(known, 0, u64::MAX, 0, &log.0));
+    cluster.forge(&forger().exchange(2, 7).delta(known, 0, u64::MAX, 0, &log.0));
     cluster.pass(30 * SECOND);
     assert!(cluster.is_converged());
     for node in cluster.nodes() {
@@ -62,7 +62,7 @@ fn a_datagram_with_many_higher_generations_raises_the_generation_once() {
     let own = Known::of(cluster.node(0), 1);
     // Stamps ahead of the wall clock are consecutive, so a forger can predict them.
     let ahead = stamp(60_000);
-    let mut logs = liar().push();
+    let mut logs = forger().push();
     for n in 0..30 {
         let known = Known {
             generation: ahead + 1000 * (n + 1),
@@ -90,7 +90,7 @@ fn a_node_probes_one_address_at_a_time_for_a_duplicate_name() {
         };
         (known, log.0)
     };
-    let mut body = liar().push();
+    let mut body = forger().push();
     for n in 0..30 {
         for (known, log) in [later(n, 1), later(0, u64::from(n) + 2)] {
             if body.0.len() < 1340 {
@@ -113,7 +113,7 @@ fn a_node_probes_one_address_at_a_time_for_a_duplicate_name() {
         generation: generation + 1,
         ..known
     };
-    let sent = cluster.forge(&liar().push().delta(known, 0, 1, 0, &log));
+    let sent = cluster.forge(&forger().push().delta(known, 0, 1, 0, &log));
     let asked: Vec<_> = sent.iter().map(|(to, _)| *to).collect();
     assert_eq!(asked, [at(7)]);
     cluster.pass(30 * SECOND);

@@ -7,7 +7,7 @@ use conformance::forge::{Body, Known};
 use conformance::scenario::{Loss, Scenario, Setup, Soak, Whose};
 use conformance::sim::Action;
 use conformance::sim::network::{Effect, Scope};
-use conformance::testkit::{Cluster, Loopback, MILLI, RecordedEvent, SECOND, host, hosts, liar};
+use conformance::testkit::{Cluster, Loopback, MILLI, RecordedEvent, SECOND, forger, host, hosts};
 use gossip_core::{DownReason, Event, Node, Status, SuspicionReason, UpCause};
 
 use super::{figure, play};
@@ -421,7 +421,7 @@ fn forged_votes_of_one_member_mark_no_member_down() {
         let next = frontier(cluster.node(0), author) + 1;
         let known = Known::of(cluster.node(1), next);
         let log = Body::default().entry(next, 30_000, &[4], Some(&votes.0));
-        let forged = liar()
+        let forged = forger()
             .exchange(2, 7)
             .delta(known, next - 1, next, 0, &log.0);
         cluster.forge(&forged);

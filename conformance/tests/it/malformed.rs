@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use conformance::forge::{self, Body, Known, item, message};
 use conformance::invariant::View;
-use conformance::testkit::{LIAR, Loopback, SECOND, address, liar, stamp};
+use conformance::testkit::{FORGER, Loopback, SECOND, address, forger, stamp};
 use gossip_core::{Command, Dissection, Dissemination, Key, MessageId, Node, Status, Value};
 
 /// Returns a cluster with a shared map, and one real datagram of each kind and length. Some come
@@ -19,7 +19,7 @@ fn sample_datagrams(number: usize, grain: usize) -> (Loopback, Vec<Vec<u8>>) {
         // A node that has just sent a request resends it twice in reply to pings, and only then
         // sends a pong.
         for _ in 0..3 {
-            cluster.forge(&liar().ping(7));
+            cluster.forge(&forger().ping(7));
         }
         cluster.pass(10 * SECOND);
         let (to, topic) = (cluster.node(1).id(), Key::new("t").unwrap());
@@ -143,13 +143,13 @@ fn forged_lengths_senders_and_regions_are_malformed_or_harmless() {
     let mut cluster = Loopback::formed(3, |_| {});
     let malformed = cluster.node(0).metrics().dropped.malformed;
     let known = Known {
-        origin: LIAR,
+        origin: FORGER,
         generation: stamp(2),
         frontier: 9,
     };
     let bad = [
         // A length that exceeds the datagram.
-        liar()
+        forger()
             .exchange(2, 7)
             .byte(item::DELTA)
             .fixed(1)
@@ -160,28 +160,28 @@ fn forged_lengths_senders_and_regions_are_malformed_or_harmless() {
             .varint(0)
             .varint(u64::MAX),
         // An inverted version range, a range above the frontier, and a GC watermark above it.
-        liar().exchange(2, 7).delta(known, 5, 4, 0, &[]),
-        liar().exchange(2, 7).delta(known, 0, 10, 0, &[]),
-        liar().exchange(2, 7).delta(known, 0, 9, 10, &[]),
+        forger().exchange(2, 7).delta(known, 5, 4, 0, &[]),
+        forger().exchange(2, 7).delta(known, 0, 10, 0, &[]),
+        forger().exchange(2, 7).delta(known, 0, 9, 10, &[]),
         // Regions of more than 64 bits, or with bits below their prefix.
-        liar().exchange(2, 7).complete(0, 65),
-        liar().exchange(2, 7).complete(1, 1),
+        forger().exchange(2, 7).complete(0, 65),
+        forger().exchange(2, 7).complete(1, 1),
         // A heartbeat with trailing bytes.
-        liar().heartbeat(1).byte(0),
+        forger().heartbeat(1).byte(0),
         // A query refusal and a `Busy` with trailing bytes, and an unknown direct message step.
-        liar().byte(message::QUERY_REFUSAL).fixed(1),
-        liar()
+        forger().byte(message::QUERY_REFUSAL).fixed(1),
+        forger()
             .byte(message::DIRECT)
             .byte(5)
             .fixed(1)
             .varint(1)
             .byte(0),
-        liar().byte(message::DIRECT).byte(6).fixed(1),
+        forger().byte(message::DIRECT).byte(6).fixed(1),
         // Entries with an empty key, out of order, and above the delta's range.
-        liar()
+        forger()
             .exchange(2, 7)
             .delta(known, 0, 9, 0, &Body::default().entry(1, 0, b"", None).0),
-        liar().exchange(2, 7).delta(
+        forger().exchange(2, 7).delta(
             known,
             0,
             9,
@@ -191,7 +191,7 @@ fn forged_lengths_senders_and_regions_are_malformed_or_harmless() {
                 .entry(2, 0, b"b", None)
                 .0,
         ),
-        liar()
+        forger()
             .exchange(2, 7)
             .delta(known, 0, 8, 0, &Body::default().entry(9, 0, b"a", None).0),
     ];
@@ -216,17 +216,17 @@ fn forged_lengths_senders_and_regions_are_malformed_or_harmless() {
 fn an_unknown_item_is_skipped_and_the_rest_of_its_datagram_is_used() {
     let mut cluster = Loopback::formed(3, |_| {});
     let known = Known {
-        origin: LIAR,
+        origin: FORGER,
         generation: stamp(2),
         frontier: 1,
     };
     let log = Body::default().entry(1, 0, &[1], Some(b"newer"));
-    let body = liar()
+    let body = forger()
         .exchange(2, 7)
         .byte(item::UNKNOWN)
         .bytes(b"who knows");
     cluster.forge(&body.delta(known, 0, 1, 0, &log.0));
     let metrics = cluster.node(0).metrics();
     assert_eq!((metrics.items_skipped, metrics.dropped.total()), (1, 0));
-    assert!(cluster.node(0).members().any(|m| m.id().as_u64() == LIAR));
+    assert!(cluster.node(0).members().any(|m| m.id().as_u64() == FORGER));
 }

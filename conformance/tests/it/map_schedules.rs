@@ -2,7 +2,7 @@
 //! With any one rule disabled, some schedule must fail.
 
 use conformance::map::{
-    BATCHES, Budget, EXPIRY, MEMBER_STATE, Missing, RECLAIM, REPAIR, ROOM, STEPS, STORE, Score,
+    BATCHES, Budget, EARLY_GC, EXPIRY, MEMBER_STATE, Missing, RECLAIM, REPAIR, STEPS, STORE, Score,
     explore, play,
 };
 
@@ -14,7 +14,7 @@ fn replicas_converge_without_losing_or_resurrecting_writes() {
     for seed in [
         1,
         REPAIR,
-        ROOM,
+        EARLY_GC,
         STORE,
         EXPIRY,
         STEPS,

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use conformance::forge::{self, Body, Known, message};
 use conformance::testkit::{
-    LIAR, LIAR_ADDRESS, Loopback, MILLI, SECOND, address, key, liar, stamp,
+    FORGER, FORGER_ADDRESS, Loopback, MILLI, SECOND, address, forger, key, stamp,
 };
 use gossip_core::{Event, Node};
 
@@ -25,10 +25,10 @@ fn formed() -> Loopback {
     let mut cluster = Loopback::formed(HONEST, |config| config.interval = 250 * MILLI);
     let here = Body::default().entry(1, 0, &[0], Some(&[127, 0, 0, 1, 0, 91]));
     let member = Known {
-        origin: LIAR,
+        origin: FORGER,
         ..unknown_origin(0, 1)
     };
-    cluster.forge(&liar().exchange(2, 7).delta(member, 0, 1, 0, &here.0));
+    cluster.forge(&forger().exchange(2, 7).delta(member, 0, 1, 0, &here.0));
     for number in 0..HONEST {
         cluster.put(number, &format!("first of {number}"), "value");
     }
@@ -56,7 +56,7 @@ fn run(body: Body, whose: Known, after: u64, bytes: usize, context: &[Known]) ->
 }
 
 /// The requests for missing writes that all nodes have made.
-fn asked(cluster: &Loopback) -> u64 {
+fn repair_requests(cluster: &Loopback) -> u64 {
     let asked = |node: &Node| node.metrics().map_repairs_asked;
     cluster.nodes().map(asked).sum()
 }
@@ -65,9 +65,9 @@ fn asked(cluster: &Loopback) -> u64 {
 /// replicates immediately.
 fn forge_for(cluster: &mut Loopback, seconds: usize, mut forge: impl FnMut(&mut Loopback)) {
     for (turn, beat) in (0..10 * seconds).zip(1..) {
-        let heartbeat = cluster.framed(&liar().heartbeat(beat));
+        let heartbeat = cluster.framed(&forger().heartbeat(beat));
         for number in (0..HONEST).filter(|_| turn % 2 == 0) {
-            cluster.deliver(number, LIAR_ADDRESS.into(), &heartbeat);
+            cluster.deliver(number, FORGER_ADDRESS.into(), &heartbeat);
         }
         forge(cluster);
         let name = format!("honest {turn}");
@@ -113,9 +113,9 @@ fn without_pings(mut sent: Vec<(SocketAddr, Vec<u8>)>) -> Vec<(SocketAddr, Vec<u
 /// for an advertised frontier take 256 intervals, plus up to a quarter of jitter.
 fn assert_requests_stop(cluster: &mut Loopback) {
     cluster.pass(80 * SECOND);
-    let before = asked(cluster);
+    let before = repair_requests(cluster);
     cluster.pass(20 * SECOND);
-    assert_eq!(asked(cluster), before, "requests have stopped");
+    assert_eq!(repair_requests(cluster), before, "requests have stopped");
 }
 
 #[test]
@@ -127,10 +127,16 @@ fn a_flood_of_out_of_order_batches_delays_no_honest_write() {
         // One megabyte in total, of which a node keeps half.
         for _ in 0..50 {
             number += 1;
-            cluster.forge(&run(liar().push(), unknown_origin(number, 8), 7, 1000, &[]));
+            cluster.forge(&run(
+                forger().push(),
+                unknown_origin(number, 8),
+                7,
+                1000,
+                &[],
+            ));
         }
     });
-    let requests = asked(&cluster);
+    let requests = repair_requests(&cluster);
     println!("{requests} requests for {number} batches");
     // The backoff doubles after every eighth request, so at most 37 fit in two seconds.
     assert!(requests > 0 && requests <= 4 * 37 * number);
@@ -149,7 +155,7 @@ fn the_reply_to_a_repair_request_is_bounded_however_often_it_is_repeated() {
         cluster.pass(MILLI / 2);
     }
     let ranges = |ranges: u64| {
-        let head = liar().byte(message::MAP_WANT);
+        let head = forger().byte(message::MAP_WANT);
         (0..ranges).fold(head, |body, after| body.range(writer, after))
     };
     let mut largest = 0;
@@ -182,11 +188,14 @@ fn a_repair_request_from_a_non_member_or_a_wrong_address_is_not_answered() {
     let asks = [
         // Non-members with and without a validated address, and members at addresses that are not
         // theirs.
-        (want(LIAR + 1, stamp(1)), LIAR_ADDRESS.into()),
-        (want(LIAR + 1, stamp(1)), elsewhere),
+        (want(FORGER + 1, stamp(1)), FORGER_ADDRESS.into()),
+        (want(FORGER + 1, stamp(1)), elsewhere),
         (want(member.origin, member.generation), elsewhere),
-        (want(member.origin, member.generation), LIAR_ADDRESS.into()),
-        (want(LIAR, stamp(1)), address(2)),
+        (
+            want(member.origin, member.generation),
+            FORGER_ADDRESS.into(),
+        ),
+        (want(FORGER, stamp(1)), address(2)),
     ];
     let answered = cluster.node(0).metrics().map_repairs_answered;
     for (ask, from) in &asks {
@@ -198,23 +207,23 @@ fn a_repair_request_from_a_non_member_or_a_wrong_address_is_not_answered() {
     }
     assert_eq!(cluster.node(0).metrics().map_repairs_answered, answered);
     // The same request is answered for a member at its own address.
-    assert!(!without_pings(cluster.forge(&want(LIAR, stamp(1)))).is_empty());
+    assert!(!without_pings(cluster.forge(&want(FORGER, stamp(1)))).is_empty());
 }
 
 #[test]
 #[ignore = "long"]
 fn repair_requests_for_a_forged_frontier_stop() {
     let forgeries: [fn(Known) -> Body; 2] = [
-        |advertised| liar().push().map_told(advertised),
+        |advertised| forger().push().map_told(advertised),
         |advertised| {
-            let mut syn = liar().exchange(1, 7).byte(forge::item::MAP_SUMMARY);
+            let mut syn = forger().exchange(1, 7).byte(forge::item::MAP_SUMMARY);
             syn.0.extend_from_slice(&[200; 16]);
             syn.fixed(0).map_told(advertised)
         },
     ];
     for forgery in forgeries {
         let mut cluster = formed();
-        let before = asked(&cluster);
+        let before = repair_requests(&cluster);
         let writer = Known::of(cluster.node(1), u64::MAX);
         cluster.forge(&forgery(writer));
         cluster.forge(&forgery(unknown_origin(1, u64::MAX)));
@@ -222,7 +231,7 @@ fn repair_requests_for_a_forged_frontier_stop() {
         forge_for(&mut cluster, 5, |_| {});
         assert_requests_stop(&mut cluster);
         // 64 requests for each of two origins. The third is the node's own.
-        let requests = asked(&cluster) - before;
+        let requests = repair_requests(&cluster) - before;
         assert!((64..=2 * 64).contains(&requests), "{requests} requests");
         assert_unaffected(&cluster);
     }
@@ -232,12 +241,12 @@ fn repair_requests_for_a_forged_frontier_stop() {
 #[ignore = "long"]
 fn a_stream_of_forged_frontiers_causes_a_bounded_number_of_requests() {
     let mut cluster = formed();
-    let before = asked(&cluster);
+    let before = repair_requests(&cluster);
     let mut number = 0;
     let writer = Known::of(cluster.node(1), u64::MAX);
     forge_for(&mut cluster, 20, |cluster| {
         for _ in 0..2 {
-            let advertised = liar().push().map_told(writer);
+            let advertised = forger().push().map_told(writer);
             let advertised = (0..40).fold(advertised, |body, _| {
                 number += 1;
                 body.map_told(unknown_origin(number, u64::MAX))
@@ -245,7 +254,7 @@ fn a_stream_of_forged_frontiers_causes_a_bounded_number_of_requests() {
             cluster.forge(&advertised);
         }
     });
-    let requests = asked(&cluster) - before;
+    let requests = repair_requests(&cluster) - before;
     println!("{requests} requests");
     // At most 256 origins are tracked, and each is requested 64 times, which takes at least eight
     // seconds.
@@ -267,14 +276,14 @@ fn batches_with_unsatisfiable_dependencies_expire_and_delay_no_honest_write() {
                 Known::of(cluster.node(2), u64::MAX),
             ];
             cluster.forge(&run(
-                liar().push(),
+                forger().push(),
                 unknown_origin(number, 1),
                 0,
                 100,
                 &never,
             ));
             let last = unknown_origin(number, u64::MAX);
-            cluster.forge(&run(liar().map_runs(), last, u64::MAX - 1, 100, &never));
+            cluster.forge(&run(forger().map_runs(), last, u64::MAX - 1, 100, &never));
         }
     });
     assert_requests_stop(&mut cluster);
@@ -291,7 +300,7 @@ fn a_writer_recovers_from_an_out_of_order_batch_forged_in_its_name() {
             ..Known::of(cluster.node(1), 0)
         };
         // The first node also forwards it to the writer.
-        cluster.forge(&run(liar().push(), writer, after, 100, &[]));
+        cluster.forge(&run(forger().push(), writer, after, 100, &[]));
         cluster.put(1, &format!("later {to}"), "value");
         cluster.pass(1 * SECOND);
         for node in cluster.nodes() {
@@ -308,15 +317,15 @@ fn a_very_late_reply_does_not_slow_later_repair_requests() {
     let mut cluster = formed();
     forge_for(&mut cluster, 1, |_| {});
     // The node requests what the forger advertises, and the forger pushes it.
-    cluster.forge(&liar().push().map_told(unknown_origin(1, 1)));
+    cluster.forge(&forger().push().map_told(unknown_origin(1, 1)));
     cluster.pass(16 * MILLI);
-    assert_eq!(asked(&cluster), 1);
-    cluster.forge(&run(liar().push(), unknown_origin(1, 1), 0, 1, &[]));
+    assert_eq!(repair_requests(&cluster), 1);
+    cluster.forge(&run(forger().push(), unknown_origin(1, 1), 0, 1, &[]));
     cluster.pass(60 * SECOND);
-    cluster.forge(&liar().map_runs());
+    cluster.forge(&forger().map_runs());
     // With a correct RTT estimate, 500 ms are enough for more than eight requests.
-    cluster.forge(&liar().push().map_told(unknown_origin(2, 1)));
+    cluster.forge(&forger().push().map_told(unknown_origin(2, 1)));
     cluster.pass(500 * MILLI);
-    let requests = asked(&cluster) - 1;
+    let requests = repair_requests(&cluster) - 1;
     assert!((9..=64).contains(&requests), "{requests} requests");
 }

@@ -41,7 +41,7 @@ fn assert_connected(a: &Agent, b: &Agent) {
         writer.wait_for("member_up", |_| true);
         writer.json(&["put", &format!("{key}=1")]);
         let deadline = Instant::now() + LIMIT;
-        while !reader.asked(&["get", key]).status.success() {
+        while !reader.cli(&["get", key]).status.success() {
             assert!(Instant::now() < deadline, "{key} is missing");
         }
     }
@@ -216,7 +216,7 @@ fn a_host_recognises_its_own_name_in_a_debian_hosts_file() {
                 &format!("--bind {bind}:7946 --advertise own --seed own"),
             );
             assert_eq!(advertised(&a), expected);
-            let ready = a.asked(&["wait", "--ready", "--timeout", "40s"]);
+            let ready = a.cli(&["wait", "--ready", "--timeout", "40s"]);
             assert!(ready.status.success(), "{bind}: {ready:?}");
         }
     });

@@ -126,7 +126,7 @@ impl Agent {
 
     /// Runs a command against this agent, and returns its output.
     #[cfg(unix)]
-    pub(crate) fn asked(&self, arguments: &[&str]) -> Output {
+    pub(crate) fn cli(&self, arguments: &[&str]) -> Output {
         let mut command = gossip(arguments);
         command.env("GOSSIP_SOCKET", &self.socket).output().unwrap()
     }
@@ -149,7 +149,7 @@ impl Agent {
     /// The JSON output of a command that must succeed.
     #[cfg(unix)]
     pub(crate) fn json(&self, arguments: &[&str]) -> Value {
-        let output = self.asked(&[arguments, &["--json"]].concat());
+        let output = self.cli(&[arguments, &["--json"]].concat());
         let text = String::from_utf8(output.stdout).unwrap();
         let error = String::from_utf8(output.stderr).unwrap();
         assert_eq!(

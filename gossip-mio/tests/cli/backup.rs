@@ -37,7 +37,7 @@ fn the_export_of_a_stopped_store_restores_deleted_keys() {
     );
     drop(a);
     assert_eq!(succeeded(&output(&["store", "export", store])), live);
-    assert_fails(&b.asked(&["import", store]), 2, "gossip store export");
+    assert_fails(&b.cli(&["import", store]), 2, "gossip store export");
 
     assert_eq!(run(&b, "delete --prefix cfg/"), "deleted 2 keys\n");
     let backup = succeeded(&output(&["store", "export", store, "cfg/"]));
@@ -69,20 +69,16 @@ fn a_dry_run_checks_against_the_map_and_writes_nothing() {
 fn a_ready_agent_that_reaches_no_seed_does_not_export() {
     let seed = UdpSocket::bind("127.0.0.1:0").unwrap();
     let a = ready("a", &[]);
-    let join = a.asked(&[
+    let join = a.cli(&[
         "join",
         &seed.local_addr().unwrap().to_string(),
         "--timeout",
         "1ms",
     ]);
     assert_fails(&join, 0, "use --wait");
-    assert_fails(&a.asked(&["export"]), 4, "no seed answers");
+    assert_fails(&a.cli(&["export"]), 4, "no seed answers");
     assert!(raw(&a, "GET /v1/export HTTP/1.1\r\n\r\n").starts_with("HTTP/1.1 503"));
-    assert_fails(
-        &a.asked(&["export", "--allow-unsynced"]),
-        0,
-        "may lack keys",
-    );
+    assert_fails(&a.cli(&["export", "--allow-unsynced"]), 0, "may lack keys");
 }
 
 #[test]

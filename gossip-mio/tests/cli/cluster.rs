@@ -14,13 +14,13 @@ use crate::control::{done, pair, stderr, stdout};
 #[test]
 fn agree_groups_members_by_attribute_value() {
     let (a, b) = pair();
-    let apart = a.asked(&["agree", "role"]);
+    let apart = a.cli(&["agree", "role"]);
     assert_eq!(apart.status.code(), Some(4), "{}", stderr(&apart));
     let table = stdout(&apart);
     assert!(table.starts_with("VALUE   COUNT  MEMBERS\n"), "{table}");
     assert!(table.contains("\n(none)  1      a\n"), "{table}");
     assert!(table.contains("\ndb      1      b\n"), "{table}");
-    let unknown = a.asked(&["agree", "rôle"]);
+    let unknown = a.cli(&["agree", "rôle"]);
     assert_eq!(unknown.status.code(), Some(4));
     assert!(stderr(&unknown).contains("no member has rôle"));
 
@@ -72,7 +72,7 @@ fn debug_writes_a_support_bundle_without_secrets() {
         assert!(!text.contains("SECRET") && !text.contains("5e5e"), "{name}");
     }
     assert_eq!(
-        a.asked(&out).status.code(),
+        a.cli(&out).status.code(),
         Some(2),
         "the file already exists"
     );
@@ -114,7 +114,7 @@ fn reach_reports_an_unresponsive_member() {
     assert_eq!(first["event"], "broadcast");
 
     b.signal("-STOP");
-    let hangs = a.asked(&["reach", "-c", "1"]);
+    let hangs = a.cli(&["reach", "-c", "1"]);
     b.signal("-CONT");
     assert_eq!(hangs.status.code(), Some(4), "{}", stderr(&hangs));
     let printed = stdout(&hangs);
@@ -134,7 +134,7 @@ fn reach_reports_a_broken_link_between_two_other_members() {
     // Retry until b has learned of c.
     let deadline = Instant::now() + LIMIT;
     let printed = loop {
-        let found = a.asked(&["reach", "-c", "1"]);
+        let found = a.cli(&["reach", "-c", "1"]);
         let printed = stdout(&found);
         assert_eq!(found.status.code(), Some(4), "{printed}{}", stderr(&found));
         if printed.contains("cannot reach each other") {
@@ -195,7 +195,7 @@ fn key_change_steps_that_would_cut_off_a_member_are_refused() {
     let added = a.json(&["keys", "add", "--key-file", &new]);
     let new_one = added["keys"][1].as_str().unwrap().to_owned();
     // Using the new key on a would now cut off b.
-    let listed = a.asked(&["keys", "list"]);
+    let listed = a.cli(&["keys", "list"]);
     assert_eq!(listed.status.code(), Some(4));
     let expected = format!("b may lack {new_one}, which no member uses");
     assert!(stderr(&listed).contains(&expected), "{}", stderr(&listed));
@@ -211,7 +211,7 @@ fn key_change_steps_that_would_cut_off_a_member_are_refused() {
             .contains(&"0b".repeat(32))
     );
     for refused in [["keys", "use", &new_one], ["keys", "remove", &old]] {
-        let refused = a.asked(&refused);
+        let refused = a.cli(&refused);
         assert_eq!(refused.status.code(), Some(4), "{}", stderr(&refused));
         assert!(stderr(&refused).contains("--force"), "{}", stderr(&refused));
     }
@@ -243,7 +243,7 @@ fn all_members_rotate_together() {
     let b = Agent::start("b", &["--key-file", &other, "--seed", &a.address]);
     done(&a, &["wait", "--members", "2", "--timeout", "40s"]);
     let rotate = ["keys", "rotate", "--key-file", &new];
-    let alone = a.asked(&[&rotate[..], &["--wait", "1ms"]].concat());
+    let alone = a.cli(&[&rotate[..], &["--wait", "1ms"]].concat());
     assert_eq!(alone.status.code(), Some(4), "{}", stderr(&alone));
     assert!(
         stderr(&alone).starts_with("error: b did not accept"),
@@ -274,7 +274,7 @@ fn a_world_writable_key_file_is_not_updated() {
     let (held, new) = (files.with("a", "0a"), files.with("new", "0b"));
     let a = Agent::start("a", &["--key-file", &held]);
     fs::set_permissions(&held, fs::Permissions::from_mode(0o666)).unwrap();
-    let refused = a.asked(&["keys", "add", "--key-file", &new]);
+    let refused = a.cli(&["keys", "add", "--key-file", &new]);
     assert_eq!(refused.status.code(), Some(1));
     let printed = stderr(&refused);
     assert!(
@@ -290,7 +290,7 @@ fn an_agent_without_a_key_file_refuses_to_add_a_key() {
     let new = files.with("new", "0b");
     let a = Agent::start("a", &[]);
     assert!(done(&a, &["keys", "list"]).starts_with("no member has a key"));
-    let refused = a.asked(&["keys", "add", "--key-file", &new]);
+    let refused = a.cli(&["keys", "add", "--key-file", &new]);
     assert_eq!(refused.status.code(), Some(1));
     assert!(stderr(&refused).contains("start it with gossip agent --key-file"));
 }
@@ -321,7 +321,7 @@ fn doctor_reports_each_check_and_fails_on_warnings_only_when_strict() {
     }
     b.signal("-KILL");
     a.wait_for("member_down", |_| true);
-    let strict = a.asked(&["doctor", "--strict"]);
+    let strict = a.cli(&["doctor", "--strict"]);
     assert_eq!(strict.status.code(), Some(4), "{}", stderr(&strict));
     let printed = stdout(&strict);
     assert!(

@@ -14,14 +14,14 @@ use crate::schema::check;
 
 /// The standard output of a command that must succeed.
 fn printed(agent: &Agent, arguments: &[&str]) -> String {
-    let output = agent.asked(arguments);
+    let output = agent.cli(arguments);
     assert!(output.status.success(), "{arguments:?}: {output:?}");
     stdout(&output)
 }
 
 /// The error message of a command that must exit with `code`.
 fn failure(agent: &Agent, arguments: &[&str], code: i32) -> String {
-    let output = agent.asked(arguments);
+    let output = agent.cli(arguments);
     assert_eq!(
         output.status.code(),
         Some(code),
@@ -165,7 +165,7 @@ fn rtt_is_estimated_between_members_that_opt_in() {
     let eventually = |arguments: &[&str], words: &str| {
         let deadline = Instant::now() + LIMIT;
         loop {
-            let output = a.asked(arguments);
+            let output = a.cli(arguments);
             if (stdout(&output) + &stderr(&output)).contains(words) {
                 return output;
             }

@@ -198,7 +198,7 @@ fn a_reload_applies_new_seeds_attributes_and_keys() {
     let seeds = format!("seeds = ['localhost:{port}']\n");
     let changed = format!("{seeds}[attributes]\nrole = 'web'\n{}", keys(&second));
     file.write(&format!("cluster = 'other'\n{changed}"));
-    let refused = a.asked(&["reload"]);
+    let refused = a.cli(&["reload"]);
     let error = String::from_utf8(refused.stderr).unwrap();
     assert_eq!(refused.status.code(), Some(1), "{error}");
     assert!(error.contains("cannot change cluster:"), "{error}");
@@ -256,7 +256,7 @@ fn ready_members_sets_the_member_count_needed_for_readiness() {
     let a = Agent::start("a", &["--config", file.path()]);
     a.wait_for("joined", |_| true);
     let check = || {
-        let output = a.asked(&["check", "--ready"]);
+        let output = a.cli(&["check", "--ready"]);
         let printed = String::from_utf8(output.stdout).unwrap();
         (output.status.code(), printed)
     };
@@ -275,7 +275,7 @@ fn ready_members_sets_the_member_count_needed_for_readiness() {
 
 #[cfg(unix)]
 fn succeeds(agent: &Agent, arguments: &[&str]) -> String {
-    let output = agent.asked(arguments);
+    let output = agent.cli(arguments);
     let error = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(0), "{error}");
     String::from_utf8(output.stdout).unwrap()

@@ -74,7 +74,7 @@ fn process_1_reaps_orphans_and_keeps_the_exit_statuses_of_handlers() {
     let a = Agent::spawn(unshare, "100ms", "a", &["--config", path.to_str().unwrap()]);
     let b = Agent::start("b", &["--seed", &a.address]);
     b.wait_for("member_up", |line| line["name"] == "a");
-    let answer = b.asked(&["query", "q", "--name", "a", "--timeout", "30s"]);
+    let answer = b.cli(&["query", "q", "--name", "a", "--timeout", "30s"]);
     let text = String::from_utf8([answer.stdout, answer.stderr].concat()).unwrap();
     assert!(text.contains("exit status: 7"), "{text}");
 }

@@ -65,7 +65,7 @@ fn members_member_and_status_describe_the_cluster() {
         let found = a.json(&[&["members"], filter].concat());
         assert_eq!(found.as_array().unwrap().len(), expected, "{filter:?}");
     }
-    let table = stdout(&a.asked(&["members"]));
+    let table = stdout(&a.cli(&["members"]));
     let lines: Vec<_> = table.lines().collect();
     assert_eq!(lines.len(), 3, "{table}");
     assert!(lines.iter().all(|line| line.len() <= 80), "{table}");
@@ -97,7 +97,7 @@ fn members_member_and_status_describe_the_cluster() {
         (&1.into(), &1.into())
     );
     assert_eq!(status["unreachable"][0]["name"], "b");
-    let printed = stdout(&a.asked(&["status"]));
+    let printed = stdout(&a.cli(&["status"]));
     assert!(
         printed.contains("1 up, 1 down") && printed.contains("down        b for "),
         "{printed}"
@@ -111,7 +111,7 @@ fn members_member_and_status_describe_the_cluster() {
     );
     let by_id = a.json(&["member", member["id"].as_str().unwrap()]);
     assert_eq!(by_id["name"], "b");
-    let unknown = a.asked(&["member", "x"]);
+    let unknown = a.cli(&["member", "x"]);
     assert_eq!(unknown.status.code(), Some(1));
     assert!(stderr(&unknown).contains("unknown member x: list the members"));
 }
@@ -142,11 +142,11 @@ fn an_event_cursor_misses_nothing_after_an_agent_restart() {
 #[test]
 fn the_output_and_color_flags_select_the_format() {
     let a = Agent::start("a", &[]);
-    let printed = |arguments: &[&str]| stdout(&a.asked(arguments));
+    let printed = |arguments: &[&str]| stdout(&a.cli(arguments));
     let is_json = |text: &str| serde_json::from_str::<Value>(text).is_ok();
     assert!(is_json(&printed(&["members", "-o", "json"])));
     assert!(!is_json(&printed(&["members", "-o", "text"])));
-    let wrong = a.asked(&["members", "-o", "xml"]);
+    let wrong = a.cli(&["members", "-o", "xml"]);
     assert_eq!(wrong.status.code(), Some(2));
     assert!(stderr(&wrong).contains("expected text or json"));
     // Output to a pipe has no colour by default.
@@ -280,7 +280,7 @@ fn a_command_is_refused_while_all_connections_are_busy() {
     };
     let _queries: Vec<_> = (0..32).map(query).collect();
     // The command reports the reason, and does not treat the agent as unreachable.
-    let refused = a.asked(&["put", "k=v", "--timeout", "40s"]);
+    let refused = a.cli(&["put", "k=v", "--timeout", "40s"]);
     assert_eq!(refused.status.code(), Some(1));
     let reason = stderr(&refused);
     assert!(reason.contains("too many concurrent requests"), "{reason}");
@@ -318,7 +318,7 @@ fn a_control_socket_is_exclusive_and_is_removed_on_exit() {
     a.signal("-KILL");
     let mut a = a;
     a.child.wait().unwrap();
-    let nobody = a.asked(&["status"]);
+    let nobody = a.cli(&["status"]);
     assert_eq!(nobody.status.code(), Some(3));
     let printed = stderr(&nobody);
     assert!(
@@ -378,14 +378,14 @@ fn an_agent_is_found_by_its_name_alone() {
 fn an_agent_without_control_has_no_socket() {
     let a = Agent::start("a", &["--no-control"]);
     assert!(!a.socket.exists());
-    assert_eq!(a.asked(&["members"]).status.code(), Some(3));
+    assert_eq!(a.cli(&["members"]).status.code(), Some(3));
 }
 
 #[test]
 fn a_command_times_out_when_the_agent_hangs() {
     let a = Agent::start("a", &[]);
     a.signal("-STOP");
-    let asked = a.asked(&["status", "--timeout", "100ms"]);
+    let asked = a.cli(&["status", "--timeout", "100ms"]);
     assert_eq!(asked.status.code(), Some(3));
     assert!(
         stderr(&asked).contains("did not respond within 100ms"),
@@ -396,7 +396,7 @@ fn a_command_times_out_when_the_agent_hangs() {
 
 /// Runs a command that must succeed, and returns its standard output.
 pub(crate) fn done(agent: &Agent, arguments: &[&str]) -> String {
-    let output = agent.asked(arguments);
+    let output = agent.cli(arguments);
     assert_eq!(
         output.status.code(),
         Some(0),
@@ -428,12 +428,12 @@ fn commands_change_attributes_write_the_map_and_broadcast() {
     done(&b, &["delete", "jobs/1"]);
     a.wait_for("map_changed", |line| line["new"].is_null());
     for word in ["get", "delete"] {
-        let missing = a.asked(&[word, "jobs/1"]);
+        let missing = a.cli(&[word, "jobs/1"]);
         assert_eq!(missing.status.code(), Some(1), "{word}");
     }
-    let deleted = stderr(&a.asked(&["get", "jobs/1"]));
+    let deleted = stderr(&a.cli(&["get", "jobs/1"]));
     assert!(deleted.contains("jobs/1 was deleted"), "{deleted}");
-    let unknown = stderr(&a.asked(&["get", "jobs/2"]));
+    let unknown = stderr(&a.cli(&["get", "jobs/2"]));
     assert!(unknown.contains("not found"), "{unknown}");
 
     done(&a, &["broadcast", "deploy=v5"]);
@@ -442,11 +442,11 @@ fn commands_change_attributes_write_the_map_and_broadcast() {
         (&heard["topic"], &heard["payload"]),
         (&"deploy".into(), &"v5".into())
     );
-    let unknown = a.asked(&["forget", "x"]);
+    let unknown = a.cli(&["forget", "x"]);
     assert_eq!(unknown.status.code(), Some(1));
     assert!(stderr(&unknown).contains("list the members with gossip members"));
     for wrong in [&["set", "role"][..], &["put", "k"], &["set"]] {
-        assert_eq!(a.asked(wrong).status.code(), Some(2), "{wrong:?}");
+        assert_eq!(a.cli(wrong).status.code(), Some(2), "{wrong:?}");
     }
 }
 
@@ -503,7 +503,7 @@ fn members_answer_a_query_or_are_named_as_missing() {
         &["query", "role", "--where", "role=db", "--need", "all"],
     );
     b.signal("-STOP");
-    let missed = a.asked(&["query", "role", "--need", "majority", "--timeout", "200ms"]);
+    let missed = a.cli(&["query", "role", "--need", "majority", "--timeout", "200ms"]);
     b.signal("-CONT");
     assert_eq!(missed.status.code(), Some(4), "{}", stderr(&missed));
     assert!(
@@ -520,7 +520,7 @@ fn wait_blocks_until_its_conditions_hold() {
         &a,
         &["wait", "--members", "1", "--up", "a", "--agree", "schema"],
     );
-    let late = a.asked(&["wait", "--members", "2", "--timeout", "100ms"]);
+    let late = a.cli(&["wait", "--members", "2", "--timeout", "100ms"]);
     assert_eq!(late.status.code(), Some(4));
     assert!(
         stderr(&late).contains("1 of 2 members are up"),
@@ -549,7 +549,7 @@ fn wait_blocks_until_its_conditions_hold() {
     assert_eq!(waiting.wait_with_output().unwrap().status.code(), Some(0));
     done(&b, &["set", "schema=2"]);
     a.wait_for("attribute_changed", |line| line["value"] == "2");
-    let apart = a.asked(&["wait", "--agree", "schema", "--timeout", "1ms"]);
+    let apart = a.cli(&["wait", "--agree", "schema", "--timeout", "1ms"]);
     assert_eq!(apart.status.code(), Some(4));
     assert!(
         stderr(&apart).contains("2 different values of schema"),
@@ -557,7 +557,7 @@ fn wait_blocks_until_its_conditions_hold() {
         stderr(&apart)
     );
     assert_eq!(
-        a.asked(&["wait"]).status.code(),
+        a.cli(&["wait"]).status.code(),
         Some(2),
         "a condition is required"
     );
@@ -566,7 +566,7 @@ fn wait_blocks_until_its_conditions_hold() {
 #[test]
 fn an_agent_that_expects_others_waits_for_them() {
     let a = Agent::start("a", &["--expect", "2"]);
-    let early = a.asked(&["wait", "--synced", "--timeout", "1ms"]);
+    let early = a.cli(&["wait", "--synced", "--timeout", "1ms"]);
     assert_eq!(early.status.code(), Some(4), "{}", stderr(&early));
     assert_eq!(a.json(&["status"])["standing"], "joining");
     let printed = done(&a, &["status"]);
@@ -582,12 +582,12 @@ fn an_agent_that_expects_others_waits_for_them() {
 fn check_applies_max_down_and_forget_removes_only_down_members() {
     let (a, b) = pair();
     assert!(done(&a, &["check"]).starts_with("OK a is up, 2 members up, 0 down"));
-    let alive = a.asked(&["forget", "b"]);
+    let alive = a.cli(&["forget", "b"]);
     assert_eq!(alive.status.code(), Some(1));
     b.signal("-KILL");
     a.wait_for("member_down", |_| true);
     assert!(done(&a, &["check", "--max-down", "1"]).starts_with("WARN "));
-    let critical = a.asked(&["check", "--max-down", "0"]);
+    let critical = a.cli(&["check", "--max-down", "0"]);
     assert_eq!(critical.status.code(), Some(4));
     assert!(stdout(&critical).starts_with("CRIT ") && critical.stderr.is_empty());
     done(&a, &["forget", "b"]);
@@ -597,7 +597,7 @@ fn check_applies_max_down_and_forget_removes_only_down_members() {
 #[test]
 fn expel_makes_a_live_member_leave_and_removes_it() {
     let (a, mut b) = pair();
-    let own = a.asked(&["forget", "a", "--expel"]);
+    let own = a.cli(&["forget", "a", "--expel"]);
     assert_eq!(own.status.code(), Some(1), "{}", stderr(&own));
     done(&a, &["forget", "b", "--expel", "--timeout", "40s"]);
     assert_eq!(a.json(&["members"]).as_array().unwrap().len(), 1);
@@ -660,11 +660,11 @@ fn an_agent_without_peers_lists_the_seeds_that_do_not_answer() {
     let a = Agent::start("a", &["--cluster", "this"]);
     let b = Agent::start("b", &["--cluster", "that", "--seed", &a.address]);
     b.wait_for("seed_silent", |_| true);
-    let status = stdout(&b.asked(&["status"]));
+    let status = stdout(&b.cli(&["status"]));
     let silent = format!("{} does not answer", a.address);
     assert!(status.contains(&silent), "{status}");
     a.wait_for("datagrams_refused", |_| true);
-    let status = stdout(&a.asked(&["status"]));
+    let status = stdout(&a.cli(&["status"]));
     assert!(status.contains("compare --cluster"), "{status}");
 }
 

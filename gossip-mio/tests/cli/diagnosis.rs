@@ -79,7 +79,7 @@ fn the_seed_lists_each_reason_for_rejected_datagrams_with_its_senders() {
     for joiner in &joiners {
         let line = logged(joiner, "seed_silent", |_| true);
         assert_eq!(line["cause"], "unknown");
-        let status = stdout(&joiner.asked(&["status"]));
+        let status = stdout(&joiner.cli(&["status"]));
         assert_contains(
             &status,
             &["key", "--cluster", "admit", "gossip doctor on the seed"],
@@ -138,7 +138,7 @@ fn a_closed_port_is_named_in_the_log_the_status_and_the_doctor() {
     let a = Agent::start("a", &["--seed", &closed]);
     assert_eq!(a.wait_for("seed_silent", |_| true)["cause"], "port_closed");
     let expected = [&closed, "port is closed", "--bind"];
-    assert_contains(&stdout(&a.asked(&["status"])), &expected);
+    assert_contains(&stdout(&a.cli(&["status"])), &expected);
     assert_contains(&warnings(&a, "seed").concat(), &expected);
 }
 
@@ -163,19 +163,19 @@ fn an_isolated_node_lists_its_dead_seed_but_not_itself() {
 fn join_prints_the_outcome_and_wait_makes_it_the_exit_code() {
     let (_socket, closed) = closed_port();
     let (a, b) = (Agent::start("a", &[]), Agent::start("b", &[]));
-    let waited = a.asked(&["join", "--wait", "--timeout", "2s", &closed]);
+    let waited = a.cli(&["join", "--wait", "--timeout", "2s", &closed]);
     assert_eq!(waited.status.code(), Some(4));
     assert_contains(&stderr(&waited), &["none of these seeds is a live peer"]);
-    let plain = a.asked(&["join", &closed]);
+    let plain = a.cli(&["join", &closed]);
     assert_eq!(plain.status.code(), Some(0));
     assert_contains(&stdout(&plain), &[&closed, "port is closed", "Next step"]);
 
-    let joined = a.asked(&["join", "--wait", "--timeout", "40s", &closed, &b.address]);
+    let joined = a.cli(&["join", "--wait", "--timeout", "40s", &closed, &b.address]);
     assert_eq!(joined.status.code(), Some(0));
     assert_contains(&stdout(&joined), &[&format!("{}: joined b", b.address)]);
     check("seeds", &a.json(&["join", &closed, &a.address, &b.address]));
     // Having a peer is not enough: one of the given seeds must answer.
-    let other = a.asked(&["join", "--wait", "--timeout", "100ms", &closed]);
+    let other = a.cli(&["join", "--wait", "--timeout", "100ms", &closed]);
     assert_eq!(other.status.code(), Some(4));
 }
 
@@ -187,10 +187,7 @@ fn an_unreachable_advertised_address_is_reported_on_both_nodes() {
     let line = logged(&b, "address_unreachable", |_| true);
     assert_eq!(line["address"], advertised);
     check("status", &b.json(&["status"]));
-    assert_contains(
-        &stdout(&b.asked(&["status"])),
-        &[&advertised, "--advertise"],
-    );
+    assert_contains(&stdout(&b.cli(&["status"])), &[&advertised, "--advertise"]);
     assert_eq!(seed.json(&["status"])["address_unreachable"], Value::Null);
     assert_contains(
         &warnings(&seed, "address").concat(),
@@ -199,7 +196,7 @@ fn an_unreachable_advertised_address_is_reported_on_both_nodes() {
     assert_eq!(seed.json(&["member", "b"])["source_address"], b.address);
     assert_eq!(b.json(&["member", "seed"])["source_address"], Value::Null);
     let sends_from = format!("sends from  {}", b.address);
-    assert_contains(&stdout(&seed.asked(&["member", "b"])), &[&sends_from]);
+    assert_contains(&stdout(&seed.cli(&["member", "b"])), &[&sends_from]);
 }
 
 /// The seed replies from 127.0.0.1, so nothing links it to the address that was given.
@@ -216,7 +213,7 @@ fn a_join_through_an_address_that_no_peer_advertises_is_unconfirmed() {
     ];
     let seed = Agent::run(crate::agent::gossip(&[]), "seed", &flags);
     let alias = seed.address.replace("0.0.0.0", "127.0.0.2");
-    let joined = Agent::start("b", &[]).asked(&["join", "--wait", "--timeout", "40s", &alias]);
+    let joined = Agent::start("b", &[]).cli(&["join", "--wait", "--timeout", "40s", &alias]);
     assert_eq!(joined.status.code(), Some(4));
     assert_contains(&stdout(&joined), &[&format!("{alias}: unconfirmed")]);
 }

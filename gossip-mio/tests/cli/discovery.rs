@@ -174,7 +174,7 @@ fn prometheus_scrapes_three_agents_and_drops_a_killed_one() {
         let common = ["--http-token-file", token, "--set", "role=web"];
         let (agent, address) = readable(name, &[&common, more].concat());
         let port = format!("metrics_port={}", address.port());
-        assert!(agent.asked(&["set", &port]).status.success());
+        assert!(agent.cli(&["set", &port]).status.success());
         (agent, address)
     };
     let (a, address) = start("a", &[]);

@@ -175,8 +175,8 @@ fn batch_files_are_stored_byte_for_byte() {
     let a = Agent::start("a", &[]);
     for contents in variants("value") {
         let file = format!("k={}", write(&folder, "value", &contents));
-        assert_exits(&a.asked(&["batch", "--file", &file]), 0, "");
-        assert_eq!(a.asked(&["get", "k", "--raw"]).stdout, contents);
+        assert_exits(&a.cli(&["batch", "--file", &file]), 0, "");
+        assert_eq!(a.cli(&["get", "k", "--raw"]).stdout, contents);
     }
 }
 

@@ -26,13 +26,13 @@ fn a_leave_waits_for_a_paused_peer_and_the_last_agent_leaves_without_an_error() 
     a.signal("-STOP");
     let large = b.piped(&["put", "k", "--file=-"], &vec![b'v'; 500_000]);
     assert!(large.status.success(), "{}", stderr(&large));
-    let early = b.asked(&["leave", "--timeout=1s"]);
+    let early = b.cli(&["leave", "--timeout=1s"]);
     assert_eq!(early.status.code(), Some(4), "{}", stderr(&early));
     a.signal("-CONT");
     assert_eq!(b.child.wait().unwrap().code(), Some(0));
     assert!(done(&a, &["get", "k"]).len() >= 500_000);
 
-    let last = a.asked(&["leave"]);
+    let last = a.cli(&["leave"]);
     assert_eq!(last.status.code(), Some(0));
     assert!(stderr(&last).contains("no member stays"), "{last:?}");
     assert_eq!(a.child.wait().unwrap().code(), Some(0));
@@ -45,7 +45,7 @@ fn an_incomplete_hand_over_fails_the_command_and_the_agent_and_keeps_the_store()
     let (a, mut b) = pair(&["--leave-timeout=200ms", "--state", state]);
     a.signal("-STOP");
     done(&b, &["put", "k=v"]);
-    let left = b.asked(&["leave", "--forget"]);
+    let left = b.cli(&["leave", "--forget"]);
     assert_eq!(left.status.code(), Some(1));
     assert!(stderr(&left).contains("map writes"), "{left:?}");
     let event = b.wait_for("hand_over_incomplete", |_| true);
@@ -59,7 +59,7 @@ fn a_script_waits_until_its_writes_are_replicated() {
     let (a, b) = pair(&[]);
     a.signal("-STOP");
     done(&b, &["put", "k=v"]);
-    let unmet = b.asked(&["wait", "--replicated=1", "--timeout=200ms"]);
+    let unmet = b.cli(&["wait", "--replicated=1", "--timeout=200ms"]);
     assert_eq!(unmet.status.code(), Some(4));
     assert!(stderr(&unmet).contains("0 of 1"), "{unmet:?}");
     a.signal("-CONT");

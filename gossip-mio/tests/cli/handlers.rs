@@ -50,7 +50,7 @@ fn a_configured_handler_runs_for_matching_events() {
     assert_eq!(lines.next(), Some("0"));
 
     settings.write(&writes("map_changed", "", &second));
-    let done = a.asked(&["reload"]);
+    let done = a.cli(&["reload"]);
     let done = String::from_utf8(done.stdout).unwrap();
     assert_eq!(done, "reloaded on\n");
     a.send_line("put other=2");
@@ -116,7 +116,7 @@ fn a_blocked_rule_keeps_its_order_across_a_reload_and_delays_no_other() {
     a.send_line("put k=1\nput k=2\nput k=3");
     a.wait_for("map_changed", |line| line["new"] == "3");
     settings.write(&(fast_rule + &slow_rule("event = 'map_changed'\nwhere.key = 'k'")));
-    assert!(a.asked(&["reload"]).status.success());
+    assert!(a.cli(&["reload"]).status.success());
     a.send_line("put k=end");
     assert_eq!(written(&fast), "1\n2\n3\nend\n");
     assert_eq!(fs::read_to_string(slow.path()).unwrap(), "");
@@ -227,7 +227,7 @@ fn query_pair(settings: &File) -> (Agent, Agent) {
 
 /// The `answer` event of a query to one member.
 fn answer(agent: &Agent, topic: &str, payload: &str) -> Value {
-    let asked = agent.asked(&["query", topic, payload, "--json", "--timeout", "30s"]);
+    let asked = agent.cli(&["query", topic, payload, "--json", "--timeout", "30s"]);
     let lines = String::from_utf8(asked.stdout).unwrap();
     let event: Value = serde_json::from_str(lines.lines().next().unwrap()).unwrap();
     assert_eq!(event["event"], "answer", "{lines}");
@@ -252,8 +252,8 @@ fn a_query_handler_answers_with_its_output_or_with_an_error() {
     let settings = File::new("query", &rules.concat());
     let (a, _b) = query_pair(&settings);
     // These send queries between the agents.
-    a.asked(&["reach"]);
-    a.asked(&["doctor"]);
+    a.cli(&["reach"]);
+    a.cli(&["doctor"]);
 
     let echoed = answer(&a, "echo/x", "$(id) <b>");
     assert_eq!(echoed["payload"], "a echo/x $(id) <b>\n");
@@ -269,14 +269,14 @@ fn a_query_handler_answers_with_its_output_or_with_an_error() {
     assert_eq!(answer(&a, "end", "")["payload"], "");
     assert_eq!(written(&observed), "echo/x\nrole\nfail\nhang\nflood\nend\n");
 
-    let echoed = a.asked(&["query", "echo/x", "\x1b[2J", "--need", "all"]);
+    let echoed = a.cli(&["query", "echo/x", "\x1b[2J", "--need", "all"]);
     assert_eq!(echoed.status.code(), Some(0));
     let table = String::from_utf8(echoed.stdout).unwrap();
     assert!(
         table.contains("[2J\n") && !table.contains('\x1b'),
         "{table}"
     );
-    let failed = a.asked(&["query", "fail", "--need", "all"]);
+    let failed = a.cli(&["query", "fail", "--need", "all"]);
     assert_eq!(failed.status.code(), Some(4));
     let table = String::from_utf8(failed.stdout).unwrap();
     assert!(table.contains("exit status: 3"), "{table}");

@@ -179,7 +179,7 @@ fn metrics_are_served_in_the_prometheus_format() {
     assert!(buckets.is_sorted(), "{buckets:?}");
     assert_eq!(series("gossip_loop_lag_seconds_count"), buckets[2]);
     // `gossip metrics` shows the same data.
-    let printed = |arguments: &[&str]| String::from_utf8(a.asked(arguments).stdout).unwrap();
+    let printed = |arguments: &[&str]| String::from_utf8(a.cli(arguments).stdout).unwrap();
     let exposed = printed(&["metrics", "--prometheus"]);
     assert_eq!(exposed.lines().count(), body.lines().count());
     let table = printed(&["metrics"]);
@@ -220,7 +220,7 @@ fn metrics_record_propagation_and_convergence_times() {
     let spread = "gossip_convergence_seconds_count";
     for (agent, name) in [(&a, "a"), (&b, "b")] {
         assert_eq!(metric(address, writes), 0.0);
-        let written = agent.asked(&["put", &format!("{name}=1")]);
+        let written = agent.cli(&["put", &format!("{name}=1")]);
         assert!(written.status.success());
         a.wait_for("map_changed", |line| line["key"] == name);
     }
@@ -235,7 +235,7 @@ fn metrics_record_propagation_and_convergence_times() {
     };
     until(1.0);
     let before = metric(address, spread);
-    assert!(b.asked(&["set", "role=db"]).status.success());
+    assert!(b.cli(&["set", "role=db"]).status.success());
     until(before + 1.0);
     assert!(metric(address, "gossip_convergence_seconds_sum") < LIMIT.as_secs_f64());
 }
@@ -266,7 +266,7 @@ fn http_probes_and_the_check_command_agree() {
         let verdict = probe["verdict"].as_str().unwrap();
         assert_eq!((status(address, target, ""), verdict), expected, "{target}");
         assert!(probe["checks"].is_null());
-        let output = a.asked(arguments);
+        let output = a.cli(arguments);
         let line = format!("{verdict} {}\n", probe["text"].as_str().unwrap());
         assert_eq!(String::from_utf8(output.stdout).unwrap(), line);
         let code = if expected.0 == 200 { 0 } else { 4 };
@@ -310,7 +310,7 @@ fn a_metric_and_check_report_how_long_the_views_have_differed() {
     let (a, address) = readable("a", &["--config", file.to_str().unwrap()]);
     let b = Agent::start("b", &["--seed", &a.address]);
     a.wait_for("member_up", |line| line["name"] == "b");
-    let check = || a.asked(&["check", "--unsettled", "1s"]).status.code();
+    let check = || a.cli(&["check", "--unsettled", "1s"]).status.code();
     let deadline = Instant::now() + LIMIT;
     let until = |code: i32| {
         while check() != Some(code) {
@@ -321,7 +321,7 @@ fn a_metric_and_check_report_how_long_the_views_have_differed() {
     // This exceeds the `max_state` of the other agent.
     for key in 0..9 {
         let long = format!("k{key}={}", "v".repeat(1000));
-        assert!(b.asked(&["set", &long]).status.success());
+        assert!(b.cli(&["set", &long]).status.success());
     }
     until(4);
     assert!(metric(address, "gossip_unsettled_seconds ") > 1.0);

@@ -214,7 +214,7 @@ fn blocked_output_stalls_no_handler_query_reload_or_exit() {
     });
     a.wait_for("member_up", |line| line["name"] == "b");
     b.send("frobnicate");
-    a.asked(&["query", "role"]);
+    a.cli(&["query", "role"]);
     a.wait_for("answer", |line| line["payload"] == "db");
     b.signal("-USR1");
     for zone in ["x", "y"] {
@@ -223,7 +223,7 @@ fn blocked_output_stalls_no_handler_query_reload_or_exit() {
         b.signal("-HUP");
         a.wait_for("attribute_changed", |line| line["value"] == zone);
     }
-    assert!(a.asked(&["broadcast", "deploy=v2"]).status.success());
+    assert!(a.cli(&["broadcast", "deploy=v2"]).status.success());
     a.wait_for("map_changed", |line| line["key"] == "handled");
     b.signal("-TERM");
     assert_eq!(ended(&mut b.child), Some(0));

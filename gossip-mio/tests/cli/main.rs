@@ -176,7 +176,7 @@ fn dissect_decodes_the_datagrams_of_an_agent() {
     );
     #[cfg(unix)]
     {
-        let named = agent.asked(&["dissect", "--names", &digits.concat()]);
+        let named = agent.cli(&["dissect", "--names", &digits.concat()]);
         let named = String::from_utf8(named.stdout).unwrap();
         assert_eq!(named, dissected.replace("96c20860cd93a249", "a"));
         assert_ne!(named, dissected);
@@ -387,7 +387,7 @@ fn an_agent_with_blocked_output_exits_on_leave() {
     let a = Agent::start("a", &[]);
     let more = ["--json", "--stdin", "--seed", &a.address];
     let places = ["--state", &state, "--socket", &socket];
-    let mut mute = speaking(&[more, places].concat());
+    let mut mute = spawn_with_text_output(&[more, places].concat());
     let mut input = mute.stdin.take().unwrap();
     // More than a pipe holds.
     for n in 0..2000 {
@@ -601,7 +601,7 @@ fn concurrent_writes_of_two_agents_are_kept_until_resolved() {
 
 /// Starts an agent with human-readable output, which can be read line by line.
 #[cfg(unix)]
-fn speaking(more: &[&str]) -> std::process::Child {
+fn spawn_with_text_output(more: &[&str]) -> std::process::Child {
     let base = [
         "agent",
         "--name",
@@ -629,7 +629,7 @@ fn a_burst_of_conflicts_is_summarised_in_text_and_complete_in_json() {
     a.send_line(keep(1).trim_end());
     a.wait_for("map_changed", |line| line["key"] == last[..4]);
     a.signal("-STOP");
-    let mut b = speaking(&["--stdin", "--seed", &a.address]);
+    let mut b = spawn_with_text_output(&["--stdin", "--seed", &a.address]);
     b.stdin
         .as_ref()
         .unwrap()
@@ -664,7 +664,7 @@ fn a_burst_of_conflicts_is_summarised_in_text_and_complete_in_json() {
 #[cfg(unix)]
 #[test]
 fn an_agent_prints_its_status_on_a_signal() {
-    let mut b = speaking(&["--no-control"]);
+    let mut b = spawn_with_text_output(&["--no-control"]);
     let mut lines = BufReader::new(b.stdout.take().unwrap()).lines();
     assert!(lines.any(|line| line.unwrap().contains("joined")));
     let pid = b.id().to_string();

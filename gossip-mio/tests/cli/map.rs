@@ -28,7 +28,7 @@ pub(crate) fn succeeded(output: &Output) -> String {
 
 #[track_caller]
 pub(crate) fn run(agent: &Agent, line: &str) -> String {
-    succeeded(&agent.asked(&line.split(' ').collect::<Vec<_>>()))
+    succeeded(&agent.cli(&line.split(' ').collect::<Vec<_>>()))
 }
 
 #[track_caller]
@@ -86,9 +86,9 @@ fn put_takes_a_key_and_a_value_or_pairs() {
         (&["put", "z", "--file", "/dev/zero"], "larger than 1048576"),
         (&["put", &long_key, "1"], "513 bytes long"),
     ] {
-        assert_fails(&a.asked(arguments), 2, reason);
+        assert_fails(&a.cli(arguments), 2, reason);
     }
-    assert_fails(&a.asked(&["get", "z", "--raw"]), 1, "not found");
+    assert_fails(&a.cli(&["get", "z", "--raw"]), 1, "not found");
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn a_binary_value_of_1_mib_reaches_another_agent_exactly() {
     let key = "é".repeat(256);
     succeeded(&a.piped(&["put", &key, "--file", "-"], &bytes));
     b.wait_for("map_changed", |line| line["key"] == key.as_str());
-    assert!(b.asked(&["get", &key, "--raw"]).stdout == bytes);
+    assert!(b.cli(&["get", &key, "--raw"]).stdout == bytes);
     let listed = run(&b, "ls");
     assert!(listed.len() < 1500 && listed.contains("1.0 MB"), "{listed}");
     let event = run(&b, "watch --since 1h --count 1");
@@ -133,9 +133,9 @@ fn counters_sum_and_siblings_have_no_raw_form() {
     run(&a, "add hits -50");
     assert_eq!(run(&a, "get hits"), "-8\n");
     assert_eq!(run(&a, "get hits --raw"), "-8");
-    assert_fails(&a.asked(&["add", "hits", "1.5"]), 2, "whole number");
-    assert_fails(&a.asked(&["add", "owner", "1"]), 1, "not a counter");
-    let siblings = a.asked(&["get", "owner", "--raw"]);
+    assert_fails(&a.cli(&["add", "hits", "1.5"]), 2, "whole number");
+    assert_fails(&a.cli(&["add", "owner", "1"]), 1, "not a counter");
+    let siblings = a.cli(&["get", "owner", "--raw"]);
     assert_fails(&siblings, 1, "2 concurrent values");
     assert!(siblings.stdout.is_empty());
     run(&a, "resolve owner both");
@@ -147,10 +147,10 @@ fn get_and_ls_show_the_remaining_ttl() {
     let a = ready("a", &[]);
     run(&a, "put lease db --ttl 630min");
     run(&a, "put plain v");
-    let got = a.asked(&["get", "lease"]);
+    let got = a.cli(&["get", "lease"]);
     assert_eq!(stdout(&got), "db\n");
     assert_eq!(stderr(&got), "expires in 10h\n");
-    assert_eq!(stderr(&a.asked(&["get", "plain"])), "");
+    assert_eq!(stderr(&a.cli(&["get", "plain"])), "");
     let listed = run(&a, "ls");
     let last_cells = listed.lines().map(|line| line.rsplit(' ').next().unwrap());
     assert_eq!(last_cells.collect::<Vec<_>>(), ["TTL", "10h", "-"]);
@@ -171,15 +171,15 @@ fn a_batch_applies_all_changes_or_none() {
     assert_eq!(listed.as_array().unwrap().len(), 2);
     assert_eq!(listed[0]["stamp"], listed[1]["stamp"]);
     assert_eq!(listed[1]["value"], "2");
-    assert_fails(&a.asked(&["batch"]), 2, "empty");
-    assert_fails(&a.asked(&["batch", "a=2", "--delete", "a"]), 2, "twice");
+    assert_fails(&a.cli(&["batch"]), 2, "empty");
+    assert_fails(&a.cli(&["batch", "a=2", "--delete", "a"]), 2, "twice");
 }
 
 #[test]
 fn deleting_an_empty_prefix_needs_confirmation() {
     let (a, _b) = with_siblings();
     run(&a, "put jobs/1=a jobs/2=b jobsite=c");
-    assert_fails(&a.asked(&["delete", "--prefix", ""]), 2, "--all");
+    assert_fails(&a.cli(&["delete", "--prefix", ""]), 2, "--all");
     assert_eq!(post(&a, "/v1/delete_prefix", r#"{"prefix":""}"#).0, 400);
     assert_eq!(post(&a, "/v1/delete_prefix", "").0, 400);
     assert_eq!(run(&a, "delete --prefix jobs/"), "deleted 2 keys\n");

@@ -44,7 +44,7 @@ fn a_watch_follows_a_member_from_its_first_key_until_it_leaves() {
 
     assert_eq!(run(&a, "state get shard/2 --member b"), "20\n");
     assert_fails(
-        &a.asked(&["state", "get", "shard/2"]),
+        &a.cli(&["state", "get", "shard/2"]),
         1,
         "not found in the state of a",
     );
@@ -85,7 +85,7 @@ fn a_listing_spans_pages_and_values_keep_their_bytes() {
         b"\xff\0\x1b[2J\n",
     );
     succeeded(&a.piped(&["state", "put", &key, "--file", "-"], binary));
-    assert_eq!(a.asked(&["state", "get", &key, "--raw"]).stdout, binary);
+    assert_eq!(a.cli(&["state", "get", &key, "--raw"]).stdout, binary);
     assert!(!run(&a, "state ls a/").contains('\x1b'));
 }
 
@@ -101,7 +101,7 @@ fn a_rejected_update_names_the_limit_and_changes_nothing() {
     let batch = ["state", "batch", "--file", "new=-", "--delete", "old"];
     assert_fails(&a.piped(&batch, &[b'x'; 1024]), 1, "raise max_member_state");
     assert!(a.json(&["state", "get", "old"])[0]["entries"][0]["ttl_s"].is_number());
-    let findings = crate::control::stdout(&a.asked(&["doctor"]));
+    let findings = crate::control::stdout(&a.cli(&["doctor"]));
     assert!(
         findings.contains("persistence") && !findings.contains("--state DIR"),
         "{findings}"
@@ -109,7 +109,7 @@ fn a_rejected_update_names_the_limit_and_changes_nothing() {
     run(&a, "state delete old absent");
     assert_eq!(a.json(&["state", "ls"]), json!([]));
     assert_fails(
-        &a.asked(&["state", "ls", "--member", "z"]),
+        &a.cli(&["state", "ls", "--member", "z"]),
         1,
         "unknown member z",
     );

@@ -22,7 +22,7 @@ fn finding(agent: &Agent, name: &str) -> Value {
 }
 
 fn printed(agent: &Agent, command: &str) -> String {
-    Outcome::from(agent.asked(&[command])).stdout
+    Outcome::from(agent.cli(&[command])).stdout
 }
 
 #[test]

@@ -17,12 +17,12 @@ use crate::settings::Site;
 fn a_query_that_needs_all_needs_at_least_one() {
     let a = ready("a", &[]);
     let query = ["query", "deploy", "--need", "all", "--timeout", "40s"];
-    assert_fails(&a.asked(&query), 4, "reached no other member");
+    assert_fails(&a.cli(&query), 4, "reached no other member");
     let _b = ready("b", &["--seed", &a.address]);
     run(&a, "wait --members 2 --timeout 40s");
     let filtered = [&query[..], &["--role", "none"]].concat();
-    assert_fails(&a.asked(&filtered), 4, "reached no other member");
-    assert_fails(&a.asked(&query), 0, "1 of 1 answers are empty");
+    assert_fails(&a.cli(&filtered), 4, "reached no other member");
+    assert_fails(&a.cli(&query), 0, "1 of 1 answers are empty");
 }
 
 #[test]
@@ -119,8 +119,8 @@ fn a_malformed_fingerprint_is_not_quoted() {
 fn reads_say_that_the_agent_is_not_synced() {
     let seed = UdpSocket::bind("127.0.0.1:0").unwrap();
     let a = Agent::start("a", &["--seed", &seed.local_addr().unwrap().to_string()]);
-    assert_fails(&a.asked(&["get", "k"]), 1, "not synced");
-    assert_fails(&a.asked(&["ls"]), 0, "not synced");
+    assert_fails(&a.cli(&["get", "k"]), 1, "not synced");
+    assert_fails(&a.cli(&["ls"]), 0, "not synced");
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn a_separate_value_may_contain_an_equals_sign() {
 #[test]
 fn a_timeout_ends_the_wait_for_a_count_of_events() {
     let a = ready("a", &[]);
-    let watch = a.asked(&["watch", "--count", "1", "--timeout", "1s"]);
+    let watch = a.cli(&["watch", "--count", "1", "--timeout", "1s"]);
     assert_fails(&watch, 4, "too few events");
 }
 

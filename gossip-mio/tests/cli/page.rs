@@ -71,7 +71,7 @@ fn the_page_follows_a_killed_member_and_a_restarted_agent() {
     browser.wait_for("document.querySelectorAll('#ring .dot.up').length === 3");
     browser.wait_for("document.querySelectorAll('#neighbours tr').length === 2");
     shows(browser, "events", "member up c");
-    a.asked(&["put", "colour=blue"]);
+    a.cli(&["put", "colour=blue"]);
     shows(browser, "map", "colourblue");
     c.signal("-KILL");
     let red = "(() => { const dot = document.querySelector('#ring .dot.down'); \
@@ -98,7 +98,7 @@ fn the_page_shows_markup_as_text() {
     let pair = format!("{key}={value}");
     let (a, address) = readable(name, &["--set", &pair, "--datacenter", "<s>d</s>"]);
     let _b = Agent::start("<b>\u{202e}", &["--seed", &a.address, "--set", &pair]);
-    assert!(a.asked(&["put", &pair]).status.success());
+    assert!(a.cli(&["put", &pair]).status.success());
     let browser = &mut open(address);
     for (id, text) in [
         ("name", name),
@@ -126,7 +126,7 @@ fn the_page_shows_markup_as_text() {
 fn a_page_of_the_map_has_at_most_the_requested_keys() {
     let (a, address) = readable("a", &[]);
     for pair in ["a=1", "b=2", "c=3"] {
-        assert!(a.asked(&["put", pair]).status.success());
+        assert!(a.cli(&["put", pair]).status.success());
     }
     let (_, body) = ask(address, "GET /v1/map?after=a&limit=1", "");
     let entries: Vec<Value> = serde_json::from_str(&body).unwrap();
@@ -220,7 +220,7 @@ fn the_page_shows_no_data_without_the_token() {
     let token = tempfile::NamedTempFile::new().unwrap();
     fs::write(&token, "secret\n").unwrap();
     let (a, address) = readable("a", &["--http-token-file", token.path().to_str().unwrap()]);
-    assert!(a.asked(&["put", "colour=magenta"]).status.success());
+    assert!(a.cli(&["put", "colour=magenta"]).status.success());
     let browser = &mut open(address);
     shows(browser, "ask", "Enter the token");
     enter(browser, "token", "wrong ✓");

@@ -27,7 +27,7 @@ fn run(agent: &Agent, line: &str, stderr: impl Into<Stdio>) -> Option<i32> {
         }
         // A stream notices the broken pipe when it has something to print.
         let change = format!("tick={:?}", Instant::now());
-        assert!(agent.asked(&["put", &change]).status.success());
+        assert!(agent.cli(&["put", &change]).status.success());
     }
     child.kill().unwrap();
     child.wait().unwrap();
@@ -37,7 +37,7 @@ fn run(agent: &Agent, line: &str, stderr: impl Into<Stdio>) -> Option<i32> {
 #[test]
 fn commands_exit_quietly_when_standard_output_is_closed() {
     let agent = Agent::start("a", &["--set", "role=db"]);
-    assert!(agent.asked(&["put", "key=value"]).status.success());
+    assert!(agent.cli(&["put", "key=value"]).status.success());
     let log = tempfile::NamedTempFile::new().unwrap();
     for line in [
         "--help",

@@ -34,9 +34,9 @@ fn a_target_passes_every_filter_and_globs_are_opt_in() {
     ] {
         assert_eq!(answered(filters), expected, "{filters}");
     }
-    let nobody = a.asked(&["query", "role", "--glob", "--where=rack=*", "--need=all"]);
-    assert_fails(&nobody, 4, "no other member matches");
-    assert_fails(&a.asked(&["query", "role", "--role=d*"]), 0, "--glob");
+    let unmatched = a.cli(&["query", "role", "--glob", "--where=rack=*", "--need=all"]);
+    assert_fails(&unmatched, 4, "no other member matches");
+    assert_fails(&a.cli(&["query", "role", "--role=d*"]), 0, "--glob");
 
     drop(d);
     a.wait_for("member_down", |line| line["name"] == "d");

@@ -41,11 +41,11 @@ fn an_agent_with_a_wrong_key_cluster_or_seed_port_is_not_ready() {
                 .1
                 .contains("\ngossip_ready 0\n")
         );
-        let check = a.asked(&["check"]);
+        let check = a.cli(&["check"]);
         assert_eq!(check.status.code(), Some(4));
         assert!(stdout(&check).contains("no seed answers"), "{check:?}");
         for condition in ["--synced", "--ready"] {
-            let wait = a.asked(&["wait", condition, "--timeout", "1ms"]);
+            let wait = a.cli(&["wait", condition, "--timeout", "1ms"]);
             assert_eq!(wait.status.code(), Some(4));
             assert!(stderr(&wait).contains("no seed"), "{wait:?}");
         }
@@ -94,11 +94,11 @@ fn an_agent_waits_for_a_dead_holder_until_the_operator_overrides_it() {
         &["doctor"],
         &["wait", "--synced", "--timeout", "1ms"],
     ] {
-        let output = b.asked(command);
+        let output = b.cli(command);
         let text = stdout(&output) + &stderr(&output);
         assert!(text.contains("gossip mark-synced"), "{command:?}: {text}");
     }
-    assert_eq!(b.asked(&["export"]).status.code(), Some(4));
+    assert_eq!(b.cli(&["export"]).status.code(), Some(4));
     done(&b, &["export", "--allow-unsynced"]);
     let counter = b.piped(&["import", "-"], br#"{"key":"n","counter":1}"#);
     assert!(stderr(&counter).contains("not synced"), "{counter:?}");
@@ -106,7 +106,7 @@ fn an_agent_waits_for_a_dead_holder_until_the_operator_overrides_it() {
     done(&b, &["mark-synced"]);
     done(&b, &["wait", "--ready", "--synced"]);
     // The agent is synced now, but still cut off.
-    assert!(stderr(&b.asked(&["export"])).starts_with("error: no seed answers"));
+    assert!(stderr(&b.cli(&["export"])).starts_with("error: no seed answers"));
     let c = Agent::start("c", &[]);
     done(&b, &["join", "--wait", "--timeout", "40s", &c.address]);
     done(&b, &["wait", "--synced", "--timeout", "40s"]);

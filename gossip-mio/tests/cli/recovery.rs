@@ -35,7 +35,7 @@ fn succeeds(output: &Output) -> String {
 }
 
 fn put(agent: &Agent, key: &str, value: &str) {
-    succeeds(&agent.asked(&["put", &format!("{key}={value}")]));
+    succeeds(&agent.cli(&["put", &format!("{key}={value}")]));
 }
 
 fn files(folder: &Path) -> Vec<PathBuf> {
@@ -187,7 +187,7 @@ fn dump_shows_everything_that_a_node_with_raised_limits_stored() {
     fs::write(&config, limits).unwrap();
     let agent = start("a", folder.path(), &["--config", text(&config)]);
     for n in 0..16 {
-        succeeds(&agent.asked(&["set", &format!("k{n}={}", "x".repeat(900))]));
+        succeeds(&agent.cli(&["set", &format!("k{n}={}", "x".repeat(900))]));
     }
     drop(agent);
     let dump = output(&["store", "dump", text(&folder.path().join("a.redb"))]);
@@ -209,7 +209,7 @@ fn a_long_name_has_a_store_and_a_roster_and_reset_removes_both() {
         wait_until("the roster", || find("members").is_some());
         drop(agent);
         let agent = start(&name, folder.path(), &[]);
-        assert!(succeeds(&agent.asked(&["get", "key"])).contains("value"));
+        assert!(succeeds(&agent.cli(&["get", "key"])).contains("value"));
         drop(agent);
         let store = find("redb").unwrap();
         succeeds(&output(&["store", "reset", text(&store), "--yes"]));
@@ -238,7 +238,7 @@ fn every_new_or_replaced_file_is_followed_by_a_sync_of_its_directory() {
     let flags = ["--state", &state, "--key-file", &keys];
     let flags = [&flags[..], &["--seed", &seed.address]].concat();
     let agent = Agent::spawn(strace, "100ms", "a", &flags);
-    succeeds(&agent.asked(&["keys", "add", "--key-file", &path("new")]));
+    succeeds(&agent.cli(&["keys", "add", "--key-file", &path("new")]));
 
     // Each pair is a system call with a path, and a sync that has to follow it.
     let roster = path("var/state/a.members");

@@ -53,7 +53,7 @@ impl Hosts {
     /// Runs `keys COMMAND --cluster` with a file that holds the key.
     fn change(&self, agent: &Agent, command: &[&str], byte: &str) -> Output {
         let file = write(&self.0, byte, key(byte));
-        agent.asked(&[&["keys"], command, &["--cluster", "--key-file", &file]].concat())
+        agent.cli(&[&["keys"], command, &["--cluster", "--key-file", &file]].concat())
     }
 
     #[track_caller]
@@ -68,13 +68,13 @@ impl Hosts {
 fn meet(agents: &[&Agent]) {
     let count = agents.len().to_string();
     for agent in agents {
-        let waited = agent.asked(&["wait", "--members", &count, "--timeout", "40s"]);
+        let waited = agent.cli(&["wait", "--members", &count, "--timeout", "40s"]);
         assert_exits(&waited, 0, "");
     }
 }
 
 fn step(agent: &Agent, change: &str, byte: &str) -> Output {
-    agent.asked(&["keys", change, "--cluster", &fingerprint(&key(byte))])
+    agent.cli(&["keys", change, "--cluster", &fingerprint(&key(byte))])
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn a_rotation_from_one_agent_survives_a_restart_and_reveals_no_key() {
     assert!(printed.ends_with(&last), "{printed}");
 
     // The queries of the rotation are not events, so handlers do not receive them either.
-    a.asked(&["query", "marker", "--timeout", "1s"]);
+    a.cli(&["query", "marker", "--timeout", "1s"]);
     let query = b.wait_for("query", |_| true).to_string();
     assert!(query.contains("marker"), "{query}");
     let log = hosts.read("log");
@@ -188,12 +188,12 @@ fn a_member_that_has_left_stops_a_rotation_even_after_a_restart() {
     a.signal("-TERM");
     a.child.wait().unwrap();
     let a = start();
-    assert_exits(&a.asked(&["wait", "--synced"]), 0, "");
+    assert_exits(&a.cli(&["wait", "--synced"]), 0, "");
     assert_exits(&hosts.change(&a, &["rotate"], "0b"), 4, "b (left");
     hosts.assert_only_key(&["a", "b"], "0a");
     let forced = hosts.change(&a, &["add", "--ignore-down"], "0b");
     assert_exits(&forced, 0, "left, and not changed: b");
-    assert_exits(&a.asked(&["forget", "b"]), 0, "");
+    assert_exits(&a.cli(&["forget", "b"]), 0, "");
     assert_exits(&hosts.change(&a, &["rotate"], "0b"), 0, "");
     hosts.assert_only_key(&["a"], "0b");
 }
@@ -212,7 +212,7 @@ fn agents_that_share_a_key_file_rotate_together() {
 /// One member's answer to a query between agents.
 fn query(from: &Agent, to: &str, topic: &str, payload: &Value) -> Value {
     let payload = payload.to_string();
-    let asked = from.asked(&["query", topic, &payload, "--name", to, "--json"]);
+    let asked = from.cli(&["query", topic, &payload, "--name", to, "--json"]);
     assert_exits(&asked, 0, "");
     let mut lines = serde_json::Deserializer::from_slice(&asked.stdout).into_iter::<Value>();
     let answer = lines.find_map(|line| line.unwrap().get("payload").cloned());

@@ -47,7 +47,7 @@ fn every_response_matches_the_schema() {
         agent
     };
     let (b, c) = (start("b"), start("c"));
-    assert!(b.asked(&["put", "k=v"]).status.success());
+    assert!(b.cli(&["put", "k=v"]).status.success());
     a.wait_for("map_changed", |_| true);
     let (_, config) = ask(address, "GET /v1/config", "");
     let (_, agreement) = ask(address, "GET /v1/agreement/role", "");
@@ -72,7 +72,7 @@ fn every_response_matches_the_schema() {
         check(definition, &a.json(arguments));
     }
     // This fails, because c is down.
-    let reach = a.asked(&["reach", "--json"]);
+    let reach = a.cli(&["reach", "--json"]);
     assert_eq!(reach.status.code(), Some(4));
     check("reach", &serde_json::from_slice(&reach.stdout).unwrap());
     for target in [
@@ -83,7 +83,7 @@ fn every_response_matches_the_schema() {
         let (_, probe) = ask(address, &format!("GET {target}"), "");
         check("probe", &serde_json::from_str(&probe).unwrap());
     }
-    let events = a.asked(&["events", "--since", "1h", "--count", "5", "--json"]);
+    let events = a.cli(&["events", "--since", "1h", "--count", "5", "--json"]);
     for line in String::from_utf8(events.stdout).unwrap().lines() {
         check("event", &serde_json::from_str(line).unwrap());
     }

@@ -182,7 +182,7 @@ fn a_path_that_is_not_utf8_does_not_hide_changes_from_a_reload() {
     command.env("GOSSIP_STATE", OsStr::from_bytes(b"caf\xe9"));
     let agent = Agent::spawn(command, "1s", "a", &[]);
     site.write("f.toml", "[admit]\nnames = ['a']");
-    Outcome::from(agent.asked(&["reload"])).is(1, "cannot change admit.names");
+    Outcome::from(agent.cli(&["reload"])).is(1, "cannot change admit.names");
 }
 
 fn accepts(address: SocketAddr, token: &str) -> bool {
@@ -213,7 +213,7 @@ fn a_replaced_token_stops_working_and_its_streams_end() {
     assert!(!lines.any(|line| line.contains("hunter2")));
 
     site.write("token", "");
-    Outcome::from(agent.asked(&["reload"])).is(1, "is empty");
+    Outcome::from(agent.cli(&["reload"])).is(1, "is empty");
     assert!(!accepts(address, "new") && !accepts(address, ""));
     // The file is also watched.
     site.write("token", "newer");

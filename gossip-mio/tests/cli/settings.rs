@@ -143,13 +143,13 @@ fn an_encryption_level_without_keys_is_reported_everywhere() {
 
     let agent = site.agent(&["--config", "f.toml"], &[]);
     for command in ["status", "doctor"] {
-        let shown = Outcome::from(agent.asked(&[command])).stdout;
+        let shown = Outcome::from(agent.cli(&[command])).stdout;
         assert!(shown.contains("NOT ENCRYPTED"), "{command}: {shown}");
     }
-    Outcome::from(agent.asked(&["reload"])).is(0, "NOT ENCRYPTED");
+    Outcome::from(agent.cli(&["reload"])).is(0, "NOT ENCRYPTED");
     // Removing the line is a valid reload, and clears the warning.
     site.write("f.toml", "");
-    Outcome::from(agent.asked(&["reload"])).is(0, "");
+    Outcome::from(agent.cli(&["reload"])).is(0, "");
     assert!(
         !agent
             .json(&["status"])
@@ -229,7 +229,7 @@ fn a_variable_that_the_first_release_ignores_does_not_stop_the_agent() {
 fn a_query_whose_filter_matches_nobody_gets_a_warning() {
     let site = Site::new();
     let agent = site.agent(&[], &[]);
-    Outcome::from(agent.asked(&["query", "role", "--role", "w*"])).is(0, "no other member matches");
+    Outcome::from(agent.cli(&["query", "role", "--role", "w*"])).is(0, "no other member matches");
 }
 
 #[test]
@@ -384,7 +384,7 @@ fn a_capital_m_in_a_duration_gets_a_warning() {
     );
     site.is_clean("[protocol]\nforget_after = '2months'\nmax_map = '8MB'", &[]);
     let agent = site.agent(&[], &[]);
-    let put = |ttl| Outcome::from(agent.asked(&["put", "k=30M", "--ttl", ttl]));
+    let put = |ttl| Outcome::from(agent.cli(&["put", "k=30M", "--ttl", ttl]));
     put("30M").is(0, "write \"30m\" for minutes");
     assert_eq!(put("30m").stderr, "");
 }
@@ -538,13 +538,13 @@ fn a_reload_follows_added_and_removed_files_of_a_config_map() {
 
     publish(&site, "..2", &[("zone.toml", "attributes.zone = 'x'")]);
     // Until the stale link is removed, the directory is incomplete.
-    Outcome::from(agent.asked(&["reload"])).is(1, "d/role.toml");
+    Outcome::from(agent.cli(&["reload"])).is(1, "d/role.toml");
     assert_eq!(
         (attribute("role"), attribute("zone")),
         (json!("db"), Value::Null)
     );
     fs::remove_file(site.path("d/role.toml")).unwrap();
-    Outcome::from(agent.asked(&["reload"])).is(0, "");
+    Outcome::from(agent.cli(&["reload"])).is(0, "");
     assert_eq!(
         (attribute("role"), attribute("zone")),
         (Value::Null, json!("x"))

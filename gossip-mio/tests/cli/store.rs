@@ -224,7 +224,7 @@ fn a_member_missing_after_a_full_outage_is_listed_until_it_is_forgotten() {
         .map(|(number, seed)| start(folder.path(), number, seed))
         .into();
     let done = |agent: &Agent, arguments: &[&str]| {
-        let output = agent.asked(arguments);
+        let output = agent.cli(arguments);
         assert_eq!(output.status.code(), Some(0), "{}", stderr(&output));
         stdout(&output)
     };
@@ -271,11 +271,11 @@ fn a_member_missing_after_a_full_outage_is_listed_until_it_is_forgotten() {
         check.starts_with("WARN") && check.ends_with("; missing: n14\n"),
         "{check}"
     );
-    assert_eq!(a.asked(&["check", "--max-down=0"]).status.code(), Some(4));
+    assert_eq!(a.cli(&["check", "--max-down=0"]).status.code(), Some(4));
 
     done(&a, &["forget", "n14"]);
     assert_eq!((missing(&a), missing(&b)), (vec![], vec![]));
-    assert_eq!(a.asked(&["forget", "n14"]).status.code(), Some(1));
+    assert_eq!(a.cli(&["forget", "n14"]).status.code(), Some(1));
 }
 
 #[test]
@@ -342,7 +342,7 @@ fn leave_keeps_the_store_unless_forget_is_given() {
     let folder = tempfile::tempdir().unwrap();
     for (more, stays) in [(&[][..], true), (&["--forget"], false)] {
         let mut agent = start(folder.path(), 16, None);
-        let left = agent.asked(&[&["leave", "--timeout", "40s"], more].concat());
+        let left = agent.cli(&[&["leave", "--timeout", "40s"], more].concat());
         assert_eq!(left.status.code(), Some(0), "{}", stderr(&left));
         assert_eq!(folder.path().join("n16.redb").exists(), stays);
         assert_eq!(agent.child.wait().unwrap().code(), Some(0));

@@ -91,7 +91,7 @@ fn the_unit_allows_every_system_call_of_an_agent_with_a_control_group() {
     let flags = [&flags[..], &["--http", "127.0.0.1:0"]].concat();
     let mut agent = Agent::spawn(strace, "100ms", "a", &flags);
     for command in [&["put", "k=v"][..], &["reload"], &["leave"]] {
-        assert!(agent.asked(command).status.success(), "{command:?}");
+        assert!(agent.cli(command).status.success(), "{command:?}");
     }
     assert!(agent.child.wait().unwrap().success());
 

@@ -78,7 +78,7 @@ impl Files {
 }
 
 fn printed(agent: &Agent, arguments: &[&str]) -> String {
-    let output = agent.asked(arguments);
+    let output = agent.cli(arguments);
     String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
 }
 
@@ -97,7 +97,7 @@ fn metric(agent: &Agent, name: &str) -> f64 {
 
 /// Writes until the reader has the value, which shows that the two are connected.
 fn replicate(writer: &Agent, reader: &Agent, value: &str) {
-    let put = writer.asked(&["put", &format!("k={value}")]);
+    let put = writer.cli(&["put", &format!("k={value}")]);
     assert!(put.status.success());
     reader.wait_for("map_changed", |line| line["new"] == value);
 }

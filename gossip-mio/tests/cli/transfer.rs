@@ -44,7 +44,7 @@ fn an_import_reproduces_an_export_and_repeats_without_effect() {
     let copy = ready("copy", &[]);
     run(&copy, "add hits 5");
     let file = File::new("export", &run(&a, "export"));
-    let first = copy.asked(&["import", file.path()]);
+    let first = copy.cli(&["import", file.path()]);
     assert_eq!(succeeded(&first), "imported 6 keys\n");
     assert!(stderr(&first).contains("skipped 1 older sibling"));
     let second = copy.json(&["import", file.path()]);
@@ -115,7 +115,7 @@ fn a_bad_line_is_reported_by_number_and_nothing_is_written() {
         assert_eq!(answered, status, "{body}");
         assert!(body["error"].as_str().unwrap().contains("line 3, "));
     }
-    assert_fails(&a.asked(&["import", "/dev/zero"]), 2, "longer than 8 MiB");
+    assert_fails(&a.cli(&["import", "/dev/zero"]), 2, "longer than 8 MiB");
 
     // The body ends at a line break, but before its declared length.
     let mut stream = UnixStream::connect(&a.socket).unwrap();
@@ -140,7 +140,7 @@ fn an_import_beyond_the_limits_of_the_agent_writes_nothing() {
     assert_fails(&import(&a, numbered(25_000, "v")), 1, "max_map");
     assert_eq!(run(&a, "export"), "");
     succeeded(&import(&a, numbered(4170, "v")));
-    assert_fails(&a.asked(&["put", "k99999", "v"]), 1, "max_map");
+    assert_fails(&a.cli(&["put", "k99999", "v"]), 1, "max_map");
     succeeded(&import(&a, numbered(4170, "w")));
     assert!(run(&a, "export") == numbered(4170, "w"));
 }
@@ -150,7 +150,7 @@ fn join(a: &Agent, b: &Agent) {
     run(b, "put last v");
     run(a, &format!("join {} --timeout 40s", b.address));
     let deadline = Instant::now() + Duration::from_secs(40);
-    while !a.asked(&["get", "last"]).status.success() {
+    while !a.cli(&["get", "last"]).status.success() {
         assert!(Instant::now() < deadline, "the map did not arrive");
     }
 }
@@ -229,7 +229,7 @@ fn earlier_writes_of_the_agent_count_against_max_map() {
     run(&a, "delete --all");
     assert_does_not_fit(&a, &numbered(4166, "v"));
     succeeded(&import(&a, numbered(4165, "v")));
-    assert_fails(&a.asked(&["put", "k99999", "v"]), 1, "max_map");
+    assert_fails(&a.cli(&["put", "k99999", "v"]), 1, "max_map");
     let full = run(&a, "export");
     succeeded(&import(&empty, &full));
     assert!(run(&empty, "export") == full);

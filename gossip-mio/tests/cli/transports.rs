@@ -80,9 +80,9 @@ fn a_reload_cannot_change_the_transport_but_may_spell_out_the_default() {
     let file = File::new("reload-transport", "");
     let a = Agent::start("a", &["--config", file.path()]);
     file.write("transport = 'udp'");
-    assert!(a.asked(&["reload"]).status.success());
+    assert!(a.cli(&["reload"]).status.success());
     file.write("transport = 'tcp'\n[streams]\nmax_inbound = 9");
-    let refused = stderr(&a.asked(&["reload"]));
+    let refused = stderr(&a.cli(&["reload"]));
     for part in ["cannot change", "transport", "streams.max_inbound"] {
         assert!(refused.contains(part), "{refused}");
     }
@@ -97,7 +97,7 @@ fn auto_reports_a_peer_that_has_only_tcp() {
     let event = b.json(&[&["events", "--kind", "tcp_fallback"], &since[..]].concat());
     check("event", &event);
     for agent in [&seed, &b] {
-        let waited = agent.asked(&["wait", "--members", "2", "--timeout", "40s"]);
+        let waited = agent.cli(&["wait", "--members", "2", "--timeout", "40s"]);
         assert!(waited.status.success(), "{waited:?}");
     }
 
@@ -105,7 +105,7 @@ fn auto_reports_a_peer_that_has_only_tcp() {
     check("status", &status);
     let expected = json!([{ "address": seed.address, "name": "seed" }]);
     assert_eq!(status["fallback"], expected);
-    assert!(stdout(&b.asked(&["status"])).contains("on TCP      seed"));
+    assert!(stdout(&b.cli(&["status"])).contains("on TCP      seed"));
     assert_eq!(finding(&b, "fallback")["value"], "on TCP: seed");
     assert_eq!(finding(&b, "transport")["value"], "auto on b; tcp on seed");
     for name in [

@@ -45,10 +45,10 @@ impl World {
             }
             Action::Command(id, command) => self.command(id, command).map(|_| id),
             Action::Forge(id, bytes) => self.forge(UNKNOWN_SOURCE, id, &bytes),
-            Action::Lie(id, lie) => {
-                let body = lie.body(&self.hosts, id)?;
+            Action::Lie(id, forgery) => {
+                let body = forgery.body(&self.hosts, id)?;
                 let datagram = forge::framed(&self.frame, &body.0);
-                let from = lie
+                let from = forgery
                     .comes_from()
                     .and_then(|from| self.hosts.get(from.position()));
                 let from = from.map_or(UNKNOWN_SOURCE, |host| host.attachment.advertised());

@@ -437,7 +437,7 @@ impl World {
         let truth = self.truth();
         let mut found = Vec::new();
         let mut first: Option<(View, MapView)> = None;
-        for host in self.hosts.iter().filter(|h| truth.lives(h.node_id())) {
+        for host in self.hosts.iter().filter(|h| truth.is_live(h.node_id())) {
             let Some(node) = host.node() else {
                 continue;
             };
@@ -451,10 +451,14 @@ impl World {
             wrong.extend(
                 self.inspector
                     .maps()
-                    .check(&map, wall, |id| truth.lives(id)),
+                    .check(&map, wall, |id| truth.is_live(id)),
             );
             let states = &self.inspector.member_states;
-            wrong.extend(states.check(node, |id| truth.lives(id)).map(Violation::Map));
+            wrong.extend(
+                states
+                    .check(node, |id| truth.is_live(id))
+                    .map(Violation::Map),
+            );
             if let Some((first, first_map)) = &first {
                 wrong.extend(Truth::compare(&view, first));
                 wrong.extend(match map.summary == first_map.summary {
@@ -463,7 +467,7 @@ impl World {
                 });
             }
             let now = self.now.since(Time::START);
-            let writers = truth.nodes.keys().filter(|writer| truth.lives(**writer));
+            let writers = truth.nodes.keys().filter(|writer| truth.is_live(**writer));
             let missing = |writer: &NodeId| self.broadcasts.missing(host.node_id(), *writer, now);
             wrong.extend(writers.filter_map(missing));
             wrong.extend(self.queries.late(host.node_id(), now));

@@ -10,16 +10,18 @@ use gossip_core::{Command, Key, Value};
 use crate::invariant::{MapViolation, Violation};
 use crate::num::{count, narrow};
 use crate::sim::network::{Effect, Fault, FaultId, Links, Scope};
-use crate::sim::{Action, Disk, Finding, Host, HostId, Scrutiny, Seeds, Step, Time, Untold, World};
+use crate::sim::{
+    Action, Disk, Finding, Host, HostId, PendingDetection, Scrutiny, Seeds, Step, Time, World,
+};
 use crate::swarm::equal_reads::EqualReads;
+use crate::swarm::final_crash::FinalCrash;
 use crate::swarm::hosts::Liveness;
-use crate::swarm::last_death::LastDeath;
 use crate::swarm::outcome::{Exploration, Failure, Line, Recording, panic_message};
 use crate::swarm::plan::Plan;
 use crate::swarm::sustained::{LatencyTracker, Sustained};
 use crate::swarm::trace_text::with_names;
 use crate::swarm::trial::Trial;
-use crate::swarm::{capacity, last_death, links, trace_text};
+use crate::swarm::{capacity, final_crash, links, trace_text};
 
 /// The intervals for which a cluster must stay converged.
 const STABLE_INTERVALS: u32 = 5;
@@ -179,12 +181,12 @@ impl Player {
     }
 
     /// Crashes one more node, and checks that all others report it in time.
-    fn check_final_crash(&mut self, plan: &Plan, death: &LastDeath) {
+    fn check_final_crash(&mut self, plan: &Plan, death: &FinalCrash) {
         self.run(self.world.now() + death.quiet);
-        let Some(victim) = last_death::victim(&self.world, plan.seed) else {
+        let Some(victim) = final_crash::victim(&self.world, plan.seed) else {
             return;
         };
-        let mut pending = Untold::of(&self.world, victim, Duration::ZERO);
+        let mut pending = PendingDetection::of(&self.world, victim, Duration::ZERO);
         let bound = death.bound * pending.timeout_factor(&self.world);
         let died = self.world.now();
         self.perform(Action::Crash(victim));
@@ -263,7 +265,7 @@ impl Player {
     fn check_sustained_load(&mut self, plan: &Plan, sustained: &Sustained) {
         let truth = self.world.truth();
         let hosts = self.world.hosts().iter();
-        let live = hosts.filter(|host| truth.lives(host.node_id()));
+        let live = hosts.filter(|host| truth.is_live(host.node_id()));
         let live: Vec<HostId> = live.map(Host::id).collect();
         // No episode uses this id.
         let fault = FaultId::new(u32::MAX);

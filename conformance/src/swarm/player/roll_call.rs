@@ -27,7 +27,7 @@ impl Player {
         let truth = self.world.truth();
         let hosts = self.world.hosts().iter();
         let hosts = hosts.map(|host| (host.id(), host.node_id()));
-        let live: Vec<(HostId, NodeId)> = hosts.filter(|(_, id)| truth.lives(*id)).collect();
+        let live: Vec<(HostId, NodeId)> = hosts.filter(|(_, id)| truth.is_live(*id)).collect();
         for (asker, _) in &live {
             let others = live.iter().filter(|(host, _)| host != asker);
             self.query(*asker, others.map(|(_, id)| *id).collect());

@@ -14,7 +14,7 @@ const PROPAGATION_INTERVALS: u32 = 12;
 /// Tracks each node's lifecycle state and the members that it has marked down, in order to check
 /// that the events which nodes emit are true.
 #[derive(Clone, Debug, Default)]
-pub struct Words {
+pub struct EventChecker {
     /// The nodes whose processes are running.
     running: BTreeSet<NodeId>,
     /// When each node's process last ended.
@@ -28,7 +28,7 @@ pub struct Words {
     lossy: Option<Duration>,
 }
 
-impl Words {
+impl EventChecker {
     /// Records from a node's view whether it has joined, and which members it has marked down.
     pub fn observe(&mut self, view: &View, now: Duration) {
         let viewer = view.viewer;
@@ -75,7 +75,7 @@ impl Words {
     /// agreement while not up, or to give a join cause that contradicts whether any datagram was
     /// accepted.
     #[must_use]
-    pub fn check_event(&self, by: &Teller, event: &Event, now: Duration) -> Option<Violation> {
+    pub fn check_event(&self, by: &Emitter, event: &Event, now: Duration) -> Option<Violation> {
         match event {
             Event::MemberUp { id, generation, .. } => {
                 self.check_member_up(by, *id, *generation, now)
@@ -99,13 +99,13 @@ impl Words {
     /// The same as [`check_event`](Self::check_event).
     #[must_use]
     #[deprecated(note = "use `check_event`")]
-    pub fn told(&self, by: &Teller, event: &Event, now: Duration) -> Option<Violation> {
+    pub fn told(&self, by: &Emitter, event: &Event, now: Duration) -> Option<Violation> {
         self.check_event(by, event, now)
     }
 
     fn check_member_up(
         &self,
-        by: &Teller,
+        by: &Emitter,
         about: NodeId,
         generation: Generation,
         now: Duration,
@@ -132,7 +132,7 @@ impl Words {
 
 /// The node that emitted an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Teller {
+pub struct Emitter {
     /// Its id.
     pub id: NodeId,
     /// Its lifecycle state.
@@ -143,7 +143,7 @@ pub struct Teller {
     pub interval: Duration,
 }
 
-impl Teller {
+impl Emitter {
     /// The number of datagrams that a node has accepted, according to its metrics.
     #[must_use]
     pub fn taken(metrics: &Metrics) -> u64 {
@@ -169,8 +169,8 @@ mod tests {
         Duration::from_secs(seconds)
     }
 
-    fn emitter(standing: Standing, taken: u64) -> Teller {
-        Teller {
+    fn emitter(standing: Standing, taken: u64) -> Emitter {
+        Emitter {
             id: id(9),
             standing,
             taken,
@@ -191,7 +191,7 @@ mod tests {
     }
 
     /// Records views of A and B in which the dead member has these statuses.
-    fn observe_statuses(checker: &mut Words, statuses: [Status; 2], now: u64) {
+    fn observe_statuses(checker: &mut EventChecker, statuses: [Status; 2], now: u64) {
         for (viewer, status) in [A, B].into_iter().zip(statuses) {
             let mut view = view(viewer, [member(viewer, 1, 1), member(DEAD, 5, 1)]);
             view.members[1].status = status;
@@ -202,10 +202,10 @@ mod tests {
     #[test]
     fn reporting_a_long_dead_member_as_up_is_caught() {
         let emitter = emitter(Standing::Up, 1);
-        let mut checker = Words::default();
+        let mut checker = EventChecker::default();
         observe_statuses(&mut checker, [Status::Down, Status::Up], 0);
         let found =
-            |checker: &Words, now| checker.check_event(&emitter, &up(DEAD, 5), seconds(now));
+            |checker: &EventChecker, now| checker.check_event(&emitter, &up(DEAD, 5), seconds(now));
         assert_eq!(found(&checker, 60), None, "B has not marked it down");
         observe_statuses(&mut checker, [Status::Down, Status::Down], 60);
         assert_eq!(found(&checker, 70), None, "it was marked down recently");
@@ -234,7 +234,7 @@ mod tests {
             key: Key::new("k").unwrap(),
             value: None,
         };
-        let checker = Words::default();
+        let checker = EventChecker::default();
         for (standing, is_fine) in [
             (Standing::Joining, false),
             (Standing::Up, true),
@@ -248,7 +248,7 @@ mod tests {
     #[test]
     fn a_join_cause_that_contradicts_the_received_datagrams_is_caught() {
         let joined = |cause| Event::Joined { members: 0, cause };
-        let checker = Words::default();
+        let checker = EventChecker::default();
         for (cause, taken, is_fine) in [
             (JoinCause::NoAnswer, 0, true),
             (JoinCause::NoAnswer, 1, false),

@@ -17,7 +17,7 @@ use crate::sim::{Host, HostId, Seeds, Stream, World, pick};
 
 /// A crash of one more node at the end of a run, and the time allowed for detecting it.
 #[derive(Clone, Debug, PartialEq)]
-pub struct LastDeath {
+pub struct FinalCrash {
     /// The quiet period before the crash.
     pub quiet: Duration,
     /// The time within which all nodes must report the crash. It is extended if the member has
@@ -47,7 +47,7 @@ pub(super) fn draw(
     episodes: &[Episode],
     places: &[usize],
     then: (Option<&Sustained>, Option<Links>),
-) -> LastDeath {
+) -> FinalCrash {
     let rng = &mut Seeds::new(seed).rng(Stream::LastDeath);
     let quiet = *choose(rng, &[0, 20, LOSS_MEMORY_INTERVALS]);
     let (sustained, links) = then;
@@ -59,7 +59,7 @@ pub(super) fn draw(
     } else {
         0
     };
-    LastDeath {
+    FinalCrash {
         quiet: config.interval * quiet,
         bound: config.interval * (DETECTION_INTERVALS + tolerance)
             + PROBE_TIME
@@ -90,7 +90,7 @@ fn vote_latency(config: &Config, places: &[usize]) -> Duration {
 pub(super) fn victim(world: &World, seed: u64) -> Option<HostId> {
     let truth = world.truth();
     let hosts = world.hosts().iter();
-    let live = hosts.filter(|host| truth.lives(host.node_id()));
+    let live = hosts.filter(|host| truth.is_live(host.node_id()));
     let live: Vec<HostId> = live.map(Host::id).collect();
     // This stream also gave the time of the crash. The correlation is harmless.
     let rng = &mut Seeds::new(seed).rng(Stream::LastDeath);
@@ -98,7 +98,7 @@ pub(super) fn victim(world: &World, seed: u64) -> Option<HostId> {
     live.get(drawn).copied().filter(|_| live.len() > 1)
 }
 
-impl fmt::Display for LastDeath {
+impl fmt::Display for FinalCrash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,

@@ -1,7 +1,7 @@
 //! Forged messages about the shared map.
 
 use conformance::forge::{self, Body, Known};
-use conformance::testkit::{LIAR, Loopback, MILLI, SECOND, key, liar, stamp};
+use conformance::testkit::{FORGER, Loopback, MILLI, SECOND, forger, key, stamp};
 use gossip_core::{Dissemination, Node};
 
 #[test]
@@ -9,7 +9,7 @@ fn a_map_writer_recovers_from_a_forged_version_beyond_its_log() {
     let mut cluster = Loopback::formed(3, |_| {});
     let receiver = Known::of(cluster.node(0), 0);
     let forged = Known::of(cluster.node(1), u64::MAX);
-    cluster.forge(&liar().map_delta(receiver).frontier(forged));
+    cluster.forge(&forger().map_delta(receiver).frontier(forged));
     assert_eq!(
         cluster.node(0).map().logs(),
         1,
@@ -42,7 +42,7 @@ fn a_map_writer_recovers_from_a_forged_pruning_of_its_log() {
         cluster.pass(5 * SECOND);
         let receiver = Known::of(cluster.node(0), 0);
         let forged = Known::of(cluster.node(writer), u64::MAX);
-        cluster.forge(&forgery(liar().map_delta(receiver), forged));
+        cluster.forge(&forgery(forger().map_delta(receiver), forged));
         cluster.pass(120 * SECOND);
         assert_eq!(readers(&cluster, "a"), [true; 3], "the value is rewritten");
         for key in ["c", "d"] {
@@ -67,7 +67,7 @@ fn a_map_writer_recovers_from_a_forged_pruning_sent_to_another_node() {
         cluster.pass(5 * SECOND);
         let receiver = Known::of(cluster.node(0), 0);
         let forged = Known::of(cluster.node(1), u64::MAX);
-        cluster.forge(&liar().map_delta(receiver).gone(forged));
+        cluster.forge(&forger().map_delta(receiver).gone(forged));
         cluster.pass(120 * SECOND);
         assert_eq!(readers(&cluster, "a"), [true; 3], "forged after {delay}");
     }
@@ -85,7 +85,7 @@ fn one_forged_datagram_erases_the_values_of_a_departed_writer() {
     cluster.stop(2);
     cluster.pass(20 * SECOND);
     assert_eq!(readers(&cluster, "a"), [true; 2]);
-    let forgery = liar().map_delta(receiver).gone(departed);
+    let forgery = forger().map_delta(receiver).gone(departed);
     let length = forgery.0.len() + forge::HEADER + forge::TRAILER;
     assert!(length <= 130, "{length}");
     cluster.forge(&forgery);
@@ -103,7 +103,7 @@ fn forged_future_prune_records_stay_bounded_and_block_no_writer() {
     let mut id = 0_u64;
     for generation in [u64::MAX, stamp(59_000), stamp(59_000)] {
         for _ in 0..20 {
-            let mut body = liar().map_delta(receiver);
+            let mut body = forger().map_delta(receiver);
             for _ in 0..15 {
                 id = id.wrapping_add(0x9e37_79b9_7f4a_7c15);
                 body = body.gone(Known {
@@ -136,13 +136,13 @@ fn a_map_request_with_the_maximum_cursor_is_answered() {
     cluster.put(0, "a", "value");
     let here = Body::default().entry(1, 0, &[0], Some(&[127, 0, 0, 1, 0, 91]));
     let member = Known {
-        origin: LIAR,
+        origin: FORGER,
         generation: stamp(1),
         frontier: 1,
     };
-    cluster.forge(&liar().exchange(2, 7).delta(member, 0, 1, 0, &here.0));
+    cluster.forge(&forger().exchange(2, 7).delta(member, 0, 1, 0, &here.0));
     for applied in [0, 1, u64::MAX - 1, u64::MAX] {
-        let pull = liar()
+        let pull = forger()
             .byte(forge::message::MAP_PULL)
             .varint(0)
             .fixed(0)
@@ -164,7 +164,7 @@ fn a_map_transfer_that_never_progresses_does_not_block_other_senders() {
     }
     let receiver = Known::of(cluster.node(0), 0);
     let chunk = |session: u8| {
-        let body = liar()
+        let body = forger()
             .byte(forge::message::MAP_CHUNK)
             .byte(session)
             .byte(0)
@@ -188,9 +188,9 @@ fn a_map_delta_from_an_unvalidated_address_is_ignored() {
     let mut cluster = Loopback::formed(3, |_| {});
     let receiver = Known::of(cluster.node(0), 0);
     let log = Known::of(cluster.node(1), 9);
-    cluster.forge_unproven(&liar().map_delta(receiver).frontier(log));
+    cluster.forge_unproven(&forger().map_delta(receiver).frontier(log));
     assert_eq!(cluster.node(0).map().logs(), 0);
-    cluster.forge(&liar().map_delta(receiver).frontier(log));
+    cluster.forge(&forger().map_delta(receiver).frontier(log));
     assert_eq!(cluster.node(0).map().logs(), 1);
 }
 
@@ -201,7 +201,7 @@ fn a_delta_that_contested_the_local_log_is_not_applied_twice() {
     let mut cluster = Loopback::formed(3, |_| {});
     let contested = cluster.node(0).map().own();
     let receiver = Known::of(cluster.node(0), 0);
-    let delta = liar()
+    let delta = forger()
         .map_delta(receiver)
         .frontier(Known::of(cluster.node(0), 8));
     cluster.forge(&delta);

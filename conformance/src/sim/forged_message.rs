@@ -18,7 +18,7 @@ const FORGED: u64 = 78 << 40;
 
 /// A forged shared map message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Lie {
+pub struct ForgedMessage {
     /// The kind of message.
     pub said: Said,
     /// The claimed sender: the node on this host if it is running, and otherwise an unknown one.
@@ -77,7 +77,7 @@ impl Number {
     }
 }
 
-impl Lie {
+impl ForgedMessage {
     /// The host whose address is the source, if any.
     pub(crate) fn comes_from(&self) -> Option<HostId> {
         self.sender.filter(|_| !self.is_elsewhere)
@@ -140,7 +140,7 @@ fn forged_batch(body: Body, writer: Known, after: u64, context: &[Known]) -> Bod
     body.runs(writer, after, &Body::default().bytes(&write.0).0)
 }
 
-impl fmt::Display for Lie {
+impl fmt::Display for ForgedMessage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "a forged message: {self:?}")
     }

@@ -9,12 +9,12 @@ use super::world::{Step, World};
 
 /// The nodes that consider a crashed member up and have not yet reported it as down.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Untold {
+pub struct PendingDetection {
     about: NodeId,
     by: Vec<HostId>,
 }
 
-impl Untold {
+impl PendingDetection {
     /// Collects the nodes that must report a crash. Call it at or just before the crash. They are
     /// those that:
     ///
