@@ -186,15 +186,20 @@ impl SharedMap {
         }
         let is_full_vector =
             (advertised.iter()).any(|item| matches!(item, VectorItem::Complete(..)));
+        let purpose = match self.map.is_synced() {
+            true => Purpose::AntiEntropy,
+            false => Purpose::InitialSync,
+        };
         if let Some(differs) = reply.ask {
             if may_request {
-                self.receiving.counter_request(env, effects, peer, differs);
+                self.receiving
+                    .counter_request(env, effects, peer, purpose, differs);
             }
         } else if reply.unexplained && !is_full_vector && !peer.awaits_vector {
             effects.send(Outgoing::Map(MapOutgoing::Vector {
                 to: peer.receiver(),
                 after: None,
-                ask: may_request && self.receiving.try_reserve(env, peer.origin),
+                ask: may_request && self.receiving.try_reserve(env, peer.origin, purpose),
             }));
         }
     }

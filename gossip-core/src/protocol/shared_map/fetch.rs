@@ -138,11 +138,6 @@ impl Fetch {
         self.peer().is_some() && !self.is_suspended
     }
 
-    /// Whether a chunk has been requested again since the delta last grew.
-    pub(super) const fn is_retransmitting(&self) -> bool {
-        self.retransmissions > 0
-    }
-
     /// Drops the buffered chunks of a delta that has ended.
     pub(super) fn clear(&mut self) {
         (self.ahead, self.ahead_bytes) = (BTreeMap::new(), 0);

@@ -209,7 +209,7 @@ impl Receiving {
         // A chunk may answer any copy of a repeated request, or none in a flow (Karn's algorithm).
         let is_ambiguous = fetch.is_some_and(|fetch| {
             fetch.is_window_over = false;
-            fetch.is_stalled || fetch.is_retransmitting() || fetch.delivery == Delivery::Flow
+            fetch.is_stalled || fetch.delivery == Delivery::Flow
         });
         self.requested
             .take_if(|(to, _)| *to == peer && is_ambiguous);
@@ -225,19 +225,18 @@ impl Receiving {
         purpose: Purpose,
         advertised: &[VectorItem],
     ) -> bool {
-        match (self.sources.get(peer), purpose) {
+        match self.sources.get(peer) {
             _ if self.avoids(env, peer) => false,
-            (Some(fetch), _) => fetch.is_stalled || advertised.is_empty(),
-            (None, Purpose::AntiEntropy) => self.try_reserve(env, peer),
-            (None, Purpose::Requested) => self.admits(env, purpose),
+            Some(fetch) => fetch.is_stalled || advertised.is_empty(),
+            None => self.try_reserve(env, peer, purpose),
         }
     }
 
-    /// Reserves the next delta for this peer, if anti-entropy may request one from it.
-    pub(super) fn try_reserve(&mut self, env: &Env, peer: Origin) -> bool {
+    /// Reserves the next delta for this peer, if one may be requested from it.
+    pub(super) fn try_reserve(&mut self, env: &Env, peer: Origin, purpose: Purpose) -> bool {
         self.sources.get(peer).is_none()
-            && self.admits(env, Purpose::AntiEntropy)
-            && self.sources.try_reserve(env, peer, self.rtt.smoothed())
+            && self.admits(env, purpose)
+            && (self.sources).try_reserve(env, peer, purpose, self.rtt.smoothed())
     }
 
     /// Whether a peer is currently avoided because its delta was too large.
@@ -265,16 +264,17 @@ impl Receiving {
         env: &Env,
         effects: &mut Effects,
         peer: Peer,
+        purpose: Purpose,
         advertised: Vec<VectorItem>,
     ) {
         let pause = part(env.config.interval, 2);
         let is_over = |requested| env.now.saturating_since(requested) >= pause;
         if self.counter_requested_at.is_none_or(is_over)
-            && self.admit_request(env, peer.origin, Purpose::AntiEntropy, &advertised)
+            && self.admit_request(env, peer.origin, purpose, &advertised)
         {
             self.counter_requested_at = Some(env.now);
             let to = (peer.address, peer.origin);
-            self.ask(env, effects, to, Purpose::AntiEntropy, advertised);
+            self.ask(env, effects, to, purpose, advertised);
         }
     }
 }

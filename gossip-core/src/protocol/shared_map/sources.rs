@@ -47,6 +47,8 @@ const ENDED_INTERVALS: u32 = 4;
 pub(super) enum Purpose {
     /// The peer's map differs.
     AntiEntropy,
+    /// The peer's map differs, and this node has no basis yet (rule M12a).
+    InitialSync,
     /// The peer has offered a write that no delta in progress carries, or was asked for a delta.
     Requested,
 }
@@ -98,8 +100,6 @@ pub(super) struct Sources {
     next_trial: Instant,
     /// The peer that anti-entropy has asked for a new delta, and until when no other is asked.
     candidate: Option<(Origin, Instant)>,
-    /// Whether any delta has been applied. The first is likely to carry the whole map.
-    has_applied: bool,
     /// The highest recent speed of the largest delta, in bytes per second.
     peak_speed: u64,
 }
@@ -129,7 +129,7 @@ impl Sources {
     /// Whether a delta from a further peer may begin. `rtt` is the time that a request takes.
     pub(super) fn admits(&self, env: &Env, purpose: Purpose, rtt: Duration) -> bool {
         let min_age = match purpose {
-            Purpose::AntiEntropy => trial_age(env, rtt),
+            Purpose::AntiEntropy | Purpose::InitialSync => trial_age(env, rtt),
             Purpose::Requested => part(env.config.interval, 4),
         };
         let is_slow = |fetch: &Fetch| {
@@ -141,11 +141,17 @@ impl Sources {
     /// Reserves the next delta for this peer, unless another has been asked for it. If the delta is
     /// likely to be large, anti-entropy asks one peer at a time, because each sends a whole window
     /// before it can be cancelled.
-    pub(super) fn try_reserve(&mut self, env: &Env, peer: Origin, rtt: Duration) -> bool {
-        let wait = match self.active().next() {
-            Some(_) => trial_age(env, rtt),
-            None if self.has_applied => return true,
-            None => env.config.interval,
+    pub(super) fn try_reserve(
+        &mut self,
+        env: &Env,
+        peer: Origin,
+        purpose: Purpose,
+        rtt: Duration,
+    ) -> bool {
+        let wait = match (purpose, self.active().next()) {
+            (Purpose::Requested, _) | (Purpose::AntiEntropy, None) => return true,
+            (Purpose::InitialSync, None) => env.config.interval,
+            (_, Some(_)) => trial_age(env, rtt),
         };
         self.candidate.take_if(|(_, until)| *until <= env.now);
         let until = env.now.saturating_add(wait);
@@ -154,7 +160,6 @@ impl Sources {
 
     /// Records that a peer's delta has been applied, and drops those that it has made redundant.
     pub(super) fn on_applied(&mut self, env: &Env, map: &Map, peer: Origin) {
-        self.has_applied = true;
         self.candidate.take_if(|(asked, _)| *asked == peer);
         self.discard(env, |fetch| fetch.is_redundant(map));
     }

@@ -643,9 +643,13 @@ fn a_delta_resumes_after_its_session_is_evicted() {
     let reply = sessions.on_pull(&a.map.map, b.peer().origin, &summary, core::iter::empty());
     assert!(reply.unexplained);
     let advertised = Vec::from([VectorItem::Complete(None, None)]);
-    b.map
-        .receiving
-        .counter_request(&b.context.env, &mut b.context.effects, a.peer(), advertised);
+    b.map.receiving.counter_request(
+        &b.context.env,
+        &mut b.context.effects,
+        a.peer(),
+        Purpose::AntiEntropy,
+        advertised,
+    );
     assert!(b.messages().is_empty());
     b.maintain(None);
     deliver(&mut a, &mut b);

@@ -107,6 +107,21 @@ fn a_late_chunk_does_not_start_a_second_transfer_of_a_large_write() {
 }
 
 #[test]
+fn a_peer_with_unknown_capabilities_gets_one_chunk_per_request() {
+    let (mut a, mut b) = offered();
+    let [(_, request)] = &b.datagrams()[..] else {
+        panic!("one request")
+    };
+    let (mut unknown, mut restarted) = (b.peer(), b.peer());
+    unknown.origin.id = NodeId::from_u64(10);
+    restarted.origin.generation = Generation::new(crate::Stamp::from_bits(u64::MAX));
+    for (peer, chunks) in [(b.peer(), 16), (unknown, 1), (restarted, 1)] {
+        a.take(peer, request);
+        assert_eq!(a.datagrams().len(), chunks);
+    }
+}
+
+#[test]
 fn a_sender_with_six_large_transfers_starts_only_initial_syncs() {
     let (mut a, mut b) = offered();
     let [(_, request)] = &b.datagrams()[..] else {
@@ -114,7 +129,7 @@ fn a_sender_with_six_large_transfers_starts_only_initial_syncs() {
     };
     for id in 10..16 {
         let mut peer = b.peer();
-        peer.origin.id = NodeId::from_u64(id);
+        peer.origin.id = a.context.learn(id);
         a.take(peer, request);
         assert_eq!(a.datagrams().len(), 16);
     }
