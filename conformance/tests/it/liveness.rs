@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use conformance::forge::{Body, Known};
 use conformance::scenario::{Loss, Scenario, Setup, Soak, Whose};
 use conformance::sim::Action;
-use conformance::sim::network::{Effect, Scope};
+use conformance::sim::network::{Delay, Effect, Scope};
 use conformance::testkit::{Cluster, Loopback, MILLI, RecordedEvent, SECOND, forger, host, hosts};
 use gossip_core::{DownReason, Event, Node, Status, SuspicionReason, UpCause};
 
@@ -431,4 +431,19 @@ fn forged_votes_of_one_member_mark_no_member_down() {
     let down = |event: &Event| matches!(event, Event::MemberDown { .. });
     assert_eq!(cluster.count_events(down), 0);
     assert!(cluster.is_converged());
+}
+
+#[test]
+fn overtaken_encrypted_heartbeats_do_not_count_as_lost() {
+    let mut cluster = Cluster::of(3)
+        .config(|config| config.keys = vec![gossip_core::SecretKey::new([7; 32])])
+        .delay(Delay::uniform(MILLI, 100 * MILLI))
+        .form();
+    for write in 0..1000 {
+        cluster.put(1, "k", write.to_string());
+        cluster.pass(30 * MILLI);
+    }
+    let writer = cluster.node(0).member(host(1).node_id()).unwrap();
+    let heartbeats = writer.heartbeats().unwrap();
+    assert!(heartbeats.suspect_after < 4 * SECOND, "{heartbeats:?}");
 }

@@ -168,7 +168,7 @@ fn random_encrypted_clusters_converge() {
     assert_all_pass([Trial::draw(1964).encrypted()]);
     // A covering tombstone exposes no part of the batch that has won.
     assert_all_pass([Trial::draw(20_149).encrypted()]);
-    // A window of four samples does not delay crash detection.
+    // Neither a window of four samples nor overtaken heartbeats delay crash detection.
     assert_all_pass([Trial::draw(31_382).encrypted()]);
 }
 

@@ -69,6 +69,9 @@ impl Node {
             }
             Some(Arrival::New) => self.take(from, datagram, budget, Weight::Full),
             Some(Arrival::Leap | Arrival::Late) => {
+                if let Some(counter) = datagram.beat() {
+                    self.failure.on_unproven_heartbeat(sender, counter);
+                }
                 self.take(from, datagram, budget, Weight::Contents);
             }
             Some(Arrival::Unnumbered) => self.take(from, datagram, budget, Weight::Repeatable),

@@ -185,6 +185,17 @@ impl Failure {
         }
     }
 
+    /// Records a heartbeat that may be old, for example because another datagram has overtaken it. It
+    /// is no evidence of liveness, but it was not lost either (rule F9).
+    #[cfg(feature = "encryption")]
+    pub(crate) fn on_unproven_heartbeat(&mut self, sender: Origin, counter: u64) {
+        if let Some(observation) = self.observation_mut(sender.id)
+            && observation.generation == sender.generation
+        {
+            observation.skip_heartbeat(counter);
+        }
+    }
+
     /// Ends the suspicion of a monitored member after a message from it. If this node had voted
     /// against it, also schedules a new decision on whether it is down.
     fn on_liveness_change(

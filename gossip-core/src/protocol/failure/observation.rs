@@ -281,6 +281,15 @@ impl Observation {
         Beat::Counted(expected)
     }
 
+    /// Excludes the next heartbeat from the loss rate and the samples, if it has this counter. No
+    /// deadline changes.
+    #[cfg(feature = "encryption")]
+    pub(super) fn skip_heartbeat(&mut self, counter: u64) {
+        if self.counter.and_then(|last| last.checked_add(1)) == Some(counter) {
+            (self.counter, self.last_beat) = (Some(counter), None);
+        }
+    }
+
     /// Records a message that proves that the member hears this node.
     pub(super) fn shows_hearing(&mut self, now: Instant) -> LivenessChange {
         self.last_hearing = self.last_hearing.max(now);
