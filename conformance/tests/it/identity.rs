@@ -362,7 +362,6 @@ fn two_nodes_with_the_same_name_detect_each_other_with_and_without_encryption() 
     for sealed in [false, true] {
         let mut cluster = Loopback::new(2).recording();
         let configure = |config: &mut Config| {
-            #[cfg(feature = "encryption")]
             if sealed {
                 config.keys = vec![gossip_core::SecretKey::new([7; 32])];
             }

@@ -114,7 +114,7 @@ fn a_peer_with_unknown_capabilities_gets_one_chunk_per_request() {
     };
     let (mut unknown, mut restarted) = (b.peer(), b.peer());
     unknown.origin.id = NodeId::from_u64(10);
-    restarted.origin.generation = Generation::new(crate::Stamp::from_bits(u64::MAX));
+    restarted.origin.generation = Generation::new(Stamp::from_bits(u64::MAX));
     for (peer, chunks) in [(b.peer(), 16), (unknown, 1), (restarted, 1)] {
         a.take(peer, request);
         assert_eq!(a.datagrams().len(), chunks);
