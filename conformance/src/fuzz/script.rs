@@ -347,7 +347,7 @@ mod tests {
                     Some(_) => "a member",
                     None => "a stranger",
                 };
-                let whose = forgery.claimed.of.map_or("nobody", |_| "a member");
+                let whose = forgery.claimed.of.map_or("a non-member", |_| "a member");
                 format!("{:?} by {who} of {whose}", forgery.said)
             })
             .collect();

@@ -310,8 +310,8 @@ impl Ledger {
             || self.knows_indirect_replacement(value, known)
     }
 
-    /// Whether a replica knows a write that replaced a replacement of the value. The context of that
-    /// write may list the value too (rule M2a).
+    /// Whether a replica knows a write that replaced a replacement of the value. The context of
+    /// that write may list the value too (rule M2a).
     fn knows_indirect_replacement(&self, value: Value, known: &Knowledge) -> bool {
         let mut chain = self.killers.get(&value).cloned().unwrap_or_default();
         while let Some((next, _)) = (self.direct.iter())

@@ -88,8 +88,8 @@ fn header(mut config: Config) -> Vec<u8> {
 
 /// Nodes that exchange datagrams instantly, and a forger that sends them forged ones.
 ///
-/// Node `n` has the address [`address`]`(n)`, and the forger has [`FORGER_ADDRESS`]. Datagrams to any
-/// address other than a node's are returned to the test.
+/// Node `n` has the address [`address`]`(n)`, and the forger has [`FORGER_ADDRESS`]. Datagrams to
+/// any address other than a node's are returned to the test.
 ///
 /// Advancing time does not allocate, unless datagrams and events are [recorded](Loopback::recording).
 /// A [gauge](Loopback::gauge) measures the memory that one node retains.

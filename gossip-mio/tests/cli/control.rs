@@ -318,9 +318,9 @@ fn a_control_socket_is_exclusive_and_is_removed_on_exit() {
     a.signal("-KILL");
     let mut a = a;
     a.child.wait().unwrap();
-    let nobody = a.cli(&["status"]);
-    assert_eq!(nobody.status.code(), Some(3));
-    let printed = stderr(&nobody);
+    let status = a.cli(&["status"]);
+    assert_eq!(status.status.code(), Some(3));
+    let printed = stderr(&status);
     assert!(
         printed.contains(&path) && printed.contains("gossip agent --name"),
         "{printed}"

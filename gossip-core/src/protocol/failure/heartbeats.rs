@@ -185,8 +185,8 @@ impl Failure {
         }
     }
 
-    /// Records a heartbeat that may be old, for example because another datagram has overtaken it. It
-    /// is no evidence of liveness, but it was not lost either (rule F9).
+    /// Records a heartbeat that may be old, for example because another datagram has overtaken it.
+    /// It is no evidence of liveness, but it was not lost either (rule F9).
     #[cfg(feature = "encryption")]
     pub(crate) fn on_unproven_heartbeat(&mut self, sender: Origin, counter: u64) {
         if let Some(observation) = self.observation_mut(sender.id)

@@ -263,8 +263,8 @@ impl Sources {
     }
 
     /// Whether a larger delta shares a writer with that of this peer, and that of its large write.
-    /// Until the node has a basis (rule M12a), any two count as duplicates: each peer sends its whole
-    /// map in its own order, so their beginnings may share nothing.
+    /// Until the node has a basis (rule M12a), any two count as duplicates: each peer sends its
+    /// whole map in its own order, so their beginnings may share nothing.
     fn is_duplicate(&self, map: &Map, peer: Origin) -> bool {
         self.get(peer).is_some_and(|fetch| {
             let bytes = fetch.receiver.bytes();
