@@ -18,6 +18,20 @@ jobs:
       - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends nftables prometheus qemu-system-arm strace
       - run: sudo systemctl disable --now prometheus
       - run: .ci/run --full --keep-going
+  swarm:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        flags: ["", --encrypt, --fleet, --fleet --encrypt]
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: cargo build --locked --profile checked -p gossip-conformance --features encryption --bin simulate
+      # Each run sweeps a new range, and prints it. If a seed hangs, `timeout` makes the sweep name it.
+      - run: timeout 40m target/checked/simulate swarm --sweep 30m ${{ matrix.flags }}
   mutations:
     runs-on: ubuntu-latest
     timeout-minutes: 300

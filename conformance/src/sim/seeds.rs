@@ -77,6 +77,7 @@ pub(crate) enum TrialStream {
     Procedure,
     ProcedureWrites,
     MemberState,
+    Fleet,
 }
 
 /// The seed of a whole run.
@@ -132,6 +133,7 @@ impl Seeds {
             TrialStream::Procedure => 109,
             TrialStream::ProcedureWrites => 110,
             TrialStream::MemberState => 111,
+            TrialStream::Fleet => 112,
         };
         self.keyed(purpose, 0, 0)
     }

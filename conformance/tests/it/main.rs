@@ -26,6 +26,7 @@ mod eviction;
 mod exchange;
 mod expiry;
 mod first_sync;
+mod fleet;
 mod floods;
 mod identity;
 mod invariants;
@@ -64,6 +65,8 @@ mod slow_links;
 mod stores;
 mod streams;
 mod swarm;
+#[cfg(feature = "simulate")]
+mod sweep;
 
 use conformance::scenario::{Clock, Figure, Gauges, Outcome, Scenario, Setup};
 use conformance::testkit::{Cluster, SECOND};

@@ -361,14 +361,18 @@ pub(crate) struct Common {
 }
 
 /// The flags of `swarm`.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct Swarm {
     /// Number of seeds
     #[arg(long, default_value_t = 100)]
     pub(crate) seeds: u64,
-    /// First seed
-    #[arg(long, default_value_t = 1)]
-    pub(crate) seed: u64,
+    /// First seed [default: 1; with --sweep, one that was never run]
+    #[arg(long)]
+    pub(crate) seed: Option<u64>,
+    /// Run fresh seeds on all cores for this long, like 10m. Ctrl-C stops early, with the summary
+    #[arg(long, value_name = "TIME", value_parser = parse::duration)]
+    #[arg(conflicts_with_all = ["seeds", "only", "shrink", "trace", "json"])]
+    pub(crate) sweep: Option<Duration>,
     /// Run only these comma-separated episodes of the plan, to replay a shrunk failure
     #[arg(long, value_delimiter = ',')]
     pub(crate) only: Option<Vec<usize>>,
@@ -378,6 +382,9 @@ pub(crate) struct Swarm {
     /// Run only the operator procedures: rolling restarts, replacements and leaves on slow links
     #[arg(long, conflicts_with_all = ["base", "only"])]
     pub(crate) procedures: bool,
+    /// Run only fleets: an orchestrator kills, replaces and scales pods, without an operator
+    #[arg(long, conflicts_with_all = ["base", "only", "procedures"])]
+    pub(crate) fleet: bool,
     /// Maximum number of runs spent on shrinking each failure
     #[arg(long, value_name = "RUNS", default_value_t = 200)]
     pub(crate) shrink: usize,
@@ -388,12 +395,35 @@ pub(crate) struct Swarm {
     /// Print the plan and a trace of the run
     #[arg(long)]
     pub(crate) trace: bool,
-    /// Number of threads
-    #[arg(long, default_value_t = 1)]
-    pub(crate) jobs: usize,
+    /// Number of threads [default: 1; with --sweep, one per core]
+    #[arg(long)]
+    pub(crate) jobs: Option<usize>,
     /// Print one JSON line per seed
     #[arg(long)]
     pub(crate) json: bool,
+}
+
+impl Swarm {
+    /// The flag that a replay needs to use the same keys, with a leading space.
+    pub(crate) const fn encrypt_flag(&self) -> &'static str {
+        #[cfg(feature = "encryption")]
+        if self.encrypt {
+            return " --encrypt";
+        }
+        ""
+    }
+
+    /// The flag that selects what a seed generates, with a leading space.
+    pub(crate) const fn kind_flag(&self) -> &'static str {
+        match self {
+            Self { fleet: true, .. } => " --fleet",
+            Self {
+                procedures: true, ..
+            } => " --procedures",
+            Self { base: true, .. } => " --base",
+            _ => "",
+        }
+    }
 }
 
 const SECOND: Duration = Duration::from_secs(1);

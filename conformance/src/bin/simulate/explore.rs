@@ -1,9 +1,7 @@
 //! The `swarm` subcommand: runs a range of seeds and reports the failures.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc;
 
 use conformance::scenario::Report;
 use conformance::sim::Time;
@@ -13,8 +11,10 @@ use conformance::swarm::{
 };
 
 use super::args::Swarm;
+use super::failures::Failures;
 use super::procedures::{self, Coverage};
 use super::runs::{self, progress};
+use super::sweep::Sweep;
 
 /// How much of a trace is printed: before the first violation, and after it.
 const LINES_BEFORE: usize = 40;
@@ -29,38 +29,23 @@ struct Run {
 
 /// Runs all seeds and prints their results in order. Returns whether all passed.
 pub(crate) fn explore(swarm: &Swarm) -> bool {
-    let next = AtomicU64::new(0);
-    let (sender, receiver) = mpsc::channel();
-    let bar = progress(swarm.seeds);
+    let sweep = Sweep::new(swarm);
+    let bar = progress(swarm.sweep.map_or(swarm.seeds, |time| time.as_secs()));
     let mut summary = Summary::default();
-    std::thread::scope(|scope| {
-        for _ in 0..swarm.jobs.max(1) {
-            let (sender, next) = (sender.clone(), &next);
-            scope.spawn(move || {
-                loop {
-                    let number = next.fetch_add(1, Ordering::Relaxed);
-                    if number >= swarm.seeds {
-                        return;
-                    }
-                    let run = run(swarm, swarm.seed.wrapping_add(number));
-                    if sender.send((number, run)).is_err() {
-                        return;
-                    }
-                }
-            });
-        }
-        drop(sender);
-        let mut early = BTreeMap::new();
-        for (number, run) in receiver {
-            early.insert(number, run);
-            while let Some(run) = early.remove(&summary.seeds) {
-                bar.suspend(|| summary.add(swarm, &run));
-                bar.inc(1);
-            }
-        }
-    });
+    let flags = swarm.clone();
+    sweep.run(
+        move |seed| run(&flags, seed),
+        |run| {
+            bar.suspend(|| summary.add(swarm, &run));
+            bar.set_position(
+                swarm
+                    .sweep
+                    .map_or(summary.seeds, |_| bar.elapsed().as_secs()),
+            );
+        },
+    );
     bar.finish_and_clear();
-    summary.finish(swarm)
+    summary.finish(swarm, sweep.first)
 }
 
 fn run(swarm: &Swarm, seed: u64) -> Run {
@@ -68,7 +53,7 @@ fn run(swarm: &Swarm, seed: u64) -> Run {
         true => Recording::On,
         false => Recording::Off,
     };
-    let trial = (!swarm.procedures).then(|| {
+    let trial = (!swarm.procedures && !swarm.fleet).then(|| {
         let trial = draw(swarm, seed);
         let outcome = trial.run(recording);
         (trial, outcome)
@@ -105,7 +90,7 @@ fn draw(swarm: &Swarm, seed: u64) -> Trial {
 #[derive(Default)]
 struct Summary {
     seeds: u64,
-    failed: BTreeSet<u64>,
+    failures: Failures,
     networks: BTreeMap<NetworkFeature, u64>,
     procedures: Coverage,
     recovery_times: Vec<f64>,
@@ -130,7 +115,7 @@ impl Summary {
                 print_trace(trial, &outcome.lines);
             }
             if let Some(failure) = &outcome.failure {
-                self.failed.insert(run.seed);
+                self.failures.add_trial(run.seed, failure);
                 print_failure(swarm, trial, failure);
             }
         }
@@ -140,8 +125,10 @@ impl Summary {
             if swarm.trace {
                 print_trace(procedure, &outcome.lines);
             }
+            for finding in &outcome.findings {
+                self.failures.add_procedure(run.seed, &finding.failure);
+            }
             if !outcome.findings.is_empty() {
-                self.failed.insert(run.seed);
                 procedures::print_failure(swarm, procedure, outcome);
             }
         }
@@ -152,7 +139,8 @@ impl Summary {
         self.virtual_s += ended.as_secs_f64();
     }
 
-    fn finish(self, swarm: &Swarm) -> bool {
+    fn finish(self, swarm: &Swarm, first: u64) -> bool {
+        let failed = self.failures.seeds();
         if !swarm.json {
             let times: Sample = self.recovery_times.iter().copied().collect();
             let show =
@@ -161,8 +149,8 @@ impl Summary {
                 "{} seeds from {}: {} failed; {:.0} virtual seconds, {} inputs; recovery time \
                  {} s (mean), {} s (p99), {} s (max)",
                 self.seeds,
-                swarm.seed,
-                self.failed.len(),
+                first,
+                failed.len(),
                 self.virtual_s,
                 self.steps,
                 show(times.mean()),
@@ -175,12 +163,15 @@ impl Summary {
                 println!("seeds by network: {}", counts.join(", "));
             }
             self.procedures.print();
-            if !self.failed.is_empty() {
-                let seeds: Vec<String> = self.failed.iter().map(u64::to_string).collect();
-                println!("failed: {}", seeds.join(" "));
+            if !failed.is_empty() {
+                self.failures.print();
+            }
+            if swarm.sweep.is_some() {
+                let (kind, encrypt, seeds) = (swarm.kind_flag(), swarm.encrypt_flag(), self.seeds);
+                println!("range: simulate swarm{kind}{encrypt} --seed {first} --seeds {seeds}");
             }
         }
-        self.failed.is_empty()
+        failed.is_empty()
     }
 }
 
@@ -231,7 +222,8 @@ fn print_failure(swarm: &Swarm, trial: &Trial, failure: &Failure) {
     for line in failure.describe(plan).lines().take(20) {
         eprintln!("  {line}");
     }
-    if swarm.trace || swarm.shrink == 0 {
+    // Shrinking takes minutes, during which a sweep could not be stopped.
+    if swarm.trace || swarm.shrink == 0 || swarm.sweep.is_some() {
         for line in trial.describe_network() {
             eprintln!("  {line}");
         }

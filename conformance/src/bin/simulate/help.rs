@@ -365,6 +365,12 @@ Each seed also generates an operator procedure, such as a rolling restart, for a
 on slow links. Seeds from 10000 on add long paths, unequal members, small queues and streams. \
 --procedures runs only those; --base and --only leave them out.
 
+With --fleet, a seed generates an orchestrator instead. It kills pods for good, starts others under \
+fresh names, and scales to one and to zero. Every pod must become ready and writable by itself.
+
+--sweep runs a new range of seeds for a given time. Its summary gives the exact range, and groups the \
+failed seeds by invariant. It does not shrink failures: run a failed seed again for that.
+
 A failure prints its seed, a shrunk plan that still fails, the end of the trace and the command that \
 replays it.
 

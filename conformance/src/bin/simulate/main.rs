@@ -5,6 +5,7 @@ mod book;
 mod choices;
 mod experiment;
 mod explore;
+mod failures;
 mod help;
 mod large_value;
 mod lifecycle;
@@ -13,6 +14,7 @@ mod parse;
 mod plot;
 mod procedures;
 mod runs;
+mod sweep;
 mod table;
 
 use std::process::ExitCode;

@@ -12,7 +12,10 @@ pub(crate) fn draw(swarm: &Swarm, seed: u64) -> Option<Procedure> {
     if swarm.base || swarm.only.is_some() {
         return None;
     }
-    let procedure = Procedure::draw(seed);
+    let procedure = match swarm.fleet {
+        true => Procedure::draw_fleet(seed),
+        false => Procedure::draw(seed),
+    };
     #[cfg(feature = "encryption")]
     if swarm.encrypt {
         return Some(procedure.encrypted());
@@ -20,7 +23,7 @@ pub(crate) fn draw(swarm: &Swarm, seed: u64) -> Option<Procedure> {
     Some(procedure)
 }
 
-/// The JSON line of a seed under `--procedures`.
+/// The JSON line of a seed under `--procedures` or `--fleet`.
 pub(crate) fn json(swarm: &Swarm, procedure: &Procedure, outcome: &ProcedureOutcome) -> Report {
     Report::default()
         .with("scenario", "swarm".to_owned())
@@ -41,13 +44,11 @@ pub(crate) fn print_failure(swarm: &Swarm, procedure: &Procedure, outcome: &Proc
     for line in procedure.describe(outcome).lines().take(20) {
         eprintln!("  {line}");
     }
-    #[cfg(feature = "encryption")]
-    let flags = if swarm.encrypt { " --encrypt" } else { "" };
-    #[cfg(not(feature = "encryption"))]
-    let flags = "";
+    let kind = if swarm.fleet { "fleet" } else { "procedures" };
+    let flags = swarm.encrypt_flag();
     if !swarm.trace {
         eprintln!(
-            "replay: cargo run --release -p gossip-conformance --bin simulate -- swarm --procedures --seed {seed} --seeds 1{flags} --trace\n"
+            "replay: cargo run --release -p gossip-conformance --bin simulate -- swarm --{kind} --seed {seed} --seeds 1{flags} --trace\n"
         );
     }
 }
@@ -59,6 +60,8 @@ pub(crate) struct Coverage {
     successful_leaves: u64,
     incomplete_leaves: u64,
     catch_up_time_used: f64,
+    ready_time_used: f64,
+    excused_seeds: u64,
 }
 
 impl Coverage {
@@ -67,6 +70,8 @@ impl Coverage {
         self.successful_leaves += u64::from(outcome.successful_leaves);
         self.incomplete_leaves += u64::from(outcome.incomplete_leaves);
         self.catch_up_time_used = self.catch_up_time_used.max(outcome.catch_up_time_used);
+        self.ready_time_used = self.ready_time_used.max(outcome.ready_time_used);
+        self.excused_seeds += u64::from(outcome.excused_waits > 0);
     }
 
     pub(crate) fn print(&self) {
@@ -83,5 +88,12 @@ impl Coverage {
             self.incomplete_leaves,
             100.0 * self.catch_up_time_used
         );
+        if self.ready_time_used > 0.0 {
+            println!(
+                "the slowest pod used {:.0} % of its time to become ready; {} seeds had an excused wait",
+                100.0 * self.ready_time_used,
+                self.excused_seeds
+            );
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! Applies external actions to the world.
 
-use gossip_core::{Command, CommandError, Identity, Node, RestoreError};
+use gossip_core::{Command, CommandError, Identity, Instant, Node, RestoreError};
 
 use super::{World, fate};
 use crate::forge;
@@ -214,6 +214,23 @@ impl World {
             node.withdraw_capabilities();
             self.settle(id);
         }
+    }
+
+    /// Calls a method that has no command, as one step. Returns `None` if the node is not running.
+    pub(crate) fn call<T>(
+        &mut self,
+        id: HostId,
+        method: impl FnOnce(&mut Node, Instant) -> T,
+    ) -> Option<T> {
+        self.outputs.begin();
+        let host = self.hosts.get_mut(id.position())?;
+        let now = host.instant(self.now);
+        let Process::Running(node) = &mut host.process else {
+            return None;
+        };
+        let result = method(node, now);
+        self.settle(id);
+        Some(result)
     }
 
     /// Submits a command. Returns `None` if the node is not running.

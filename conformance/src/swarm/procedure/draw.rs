@@ -53,6 +53,7 @@ pub(super) fn procedure(seed: u64) -> Procedure {
         RollingReplacement => script.rolling_replacement(),
         ScaleDown => script.scale_down(),
         HolderOutage => script.holder_outage(),
+        ProcedureKind::Fleet | ProcedureKind::FleetWithoutMap => unreachable!("not in `kinds`"),
     }
     let Script { seeds, steps, .. } = script;
 
@@ -81,10 +82,11 @@ pub(super) fn procedure(seed: u64) -> Procedure {
         links,
         load,
         steps,
+        fleet: None,
     }
 }
 
-fn config(rng: &mut ChaCha8Rng) -> Config {
+pub(super) fn config(rng: &mut ChaCha8Rng) -> Config {
     let mut config = Config::lan();
     config.cluster = "swarm".to_owned();
     config.interval = MILLI * *choose(rng, &[200, 1000, 1000]);

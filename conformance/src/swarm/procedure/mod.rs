@@ -4,6 +4,7 @@
 //! soon as the nodes report that the previous one is done, while transfers may still be running.
 
 mod draw;
+mod fleet;
 mod links;
 mod operator;
 mod outcome;
@@ -17,6 +18,7 @@ use gossip_core::Config;
 use super::outcome::Recording;
 use super::trace_text;
 use crate::sim::HostId;
+use fleet::Fleet;
 use links::Links;
 pub use outcome::{ProcedureFailure, ProcedureFinding, ProcedureOutcome};
 use workload::Load;
@@ -48,6 +50,8 @@ pub struct Procedure {
     links: Links,
     load: Load,
     steps: Vec<Step>,
+    /// The orchestrator that takes the place of `seeds` and `steps`.
+    fleet: Option<Fleet>,
 }
 
 /// What the operator does.
@@ -62,6 +66,10 @@ pub enum ProcedureKind {
     ScaleDown,
     /// The only holder of the map is paused or cut off while newcomers sync, and later leaves.
     HolderOutage,
+    /// An orchestrator kills, replaces and scales pods that write shared keys and member state.
+    Fleet,
+    /// The same for pods that write only member state.
+    FleetWithoutMap,
 }
 
 /// One step of a procedure. The next one starts when it has finished.
@@ -91,6 +99,16 @@ impl Procedure {
     #[must_use]
     pub fn draw(seed: u64) -> Self {
         draw::procedure(seed)
+    }
+
+    /// Draws a fleet: an orchestrator kills pods for good, starts others under fresh names, overlaps
+    /// rollouts, and scales to one and to zero.
+    ///
+    /// A run also checks that every pod becomes ready and accepts writes without an operator, unless
+    /// no pod is ready and a stopped one held shared keys that the others lack.
+    #[must_use]
+    pub fn draw_fleet(seed: u64) -> Self {
+        fleet::draw(seed)
     }
 
     /// The same procedure for nodes that share a key.
@@ -145,6 +163,8 @@ impl fmt::Display for ProcedureKind {
             Self::RollingReplacement => "rolling replacement",
             Self::ScaleDown => "scale-down",
             Self::HolderOutage => "holder outage",
+            Self::Fleet => "fleet",
+            Self::FleetWithoutMap => "member-state fleet",
         })
     }
 }
@@ -181,6 +201,12 @@ impl fmt::Display for Procedure {
             self.links,
             self.load,
         )?;
+        if let Some(fleet) = &self.fleet {
+            for (number, bandwidth) in self.links.bandwidths.iter().enumerate() {
+                write!(f, "\n      n{number}: {bandwidth}")?;
+            }
+            return write!(f, "\n      {fleet}");
+        }
         let hosts = self.seeds.iter().zip(&self.links.bandwidths);
         for (number, (seeds, bandwidth)) in hosts.enumerate() {
             let seeds: Vec<String> = seeds.iter().map(ToString::to_string).collect();

@@ -9,27 +9,28 @@ use rand_chacha::ChaCha8Rng;
 
 use super::outcome::{ProcedureFailure, ProcedureFinding, ProcedureOutcome};
 use super::workload::{Write, held, reads};
-use super::{AMPLE_LEAVE_INTERVALS, Procedure, Step};
+use super::{AMPLE_LEAVE_INTERVALS, Procedure, ProcedureKind, Step, fleet};
 use crate::invariant::{Conditions, Departure, Ledger, MissingWrite, Progress, Reads, Replica};
 use crate::num::count;
 use crate::sim::network::{Delay, Effect, Fault, FaultId, Scope};
 use crate::sim::{
-    Action, Disk, Durability, Finding, Host, HostId, HostSet, Seeds, Time, TrialStream, World,
+    Action, Disk, Durability, Finding, Host, HostId, HostSet, Scrutiny, Seeds, Time, TrialStream,
+    World,
 };
 use crate::swarm::outcome::{Line, Recording, panic_message};
 use crate::swarm::random::choose;
 use crate::swarm::trace_text;
 
 /// The intervals within which each wait must end. The slowest links carry the map in 20.
-const MAX_WAIT_INTERVALS: u32 = 400;
+pub(super) const MAX_WAIT_INTERVALS: u32 = 400;
 
 /// The intervals after an outage in which a member may still be marked down. A vote lasts twelve.
 const OUTAGE_GRACE_INTERVALS: u32 = 15;
 
 /// The time between writes at different nodes that gives the later one the higher stamp.
-const STAMP_GAP: Duration = Duration::from_millis(2);
+pub(super) const STAMP_GAP: Duration = Duration::from_millis(2);
 
-const LOSS: FaultId = FaultId::new(0);
+pub(super) const LOSS: FaultId = FaultId::new(0);
 const CUT: FaultId = FaultId::new(1);
 const DISTANCE: FaultId = FaultId::new(2);
 
@@ -45,6 +46,8 @@ pub(super) fn run(procedure: &Procedure, recording: Recording) -> ProcedureOutco
         successful_leaves: operator.successful_leaves,
         incomplete_leaves: operator.incomplete_leaves,
         catch_up_time_used: operator.progress.max_time_used(),
+        ready_time_used: operator.ready_time_used,
+        excused_waits: operator.excused_waits,
         ended: operator.world.now(),
         steps: operator.world.steps(),
         trace: operator.world.trace_hash(),
@@ -53,39 +56,45 @@ pub(super) fn run(procedure: &Procedure, recording: Recording) -> ProcedureOutco
 }
 
 /// A wait has timed out, which ends the run.
-struct Stalled;
+pub(super) struct Stalled;
 
-struct Operator<'a> {
-    procedure: &'a Procedure,
-    world: World,
-    rng: ChaCha8Rng,
-    ledger: Ledger,
-    progress: Progress,
+pub(super) struct Operator<'a> {
+    pub(super) procedure: &'a Procedure,
+    pub(super) world: World,
+    pub(super) rng: ChaCha8Rng,
+    pub(super) ledger: Ledger,
+    pub(super) progress: Progress,
     /// When progress is checked next. Never during an outage.
-    next_check: Time,
+    pub(super) next_check: Time,
     /// Until when members may be marked down because of an outage.
     outage_grace_until: Time,
     /// When the next background write is due.
-    next_write: Time,
+    pub(super) next_write: Time,
     /// The nodes that reported being synced after their latest input.
     synced: BTreeSet<HostId>,
     /// Whether the current leave has reported an incomplete hand-over.
     is_hand_over_incomplete: bool,
-    successful_leaves: u32,
-    incomplete_leaves: u32,
+    pub(super) successful_leaves: u32,
+    pub(super) incomplete_leaves: u32,
+    pub(super) ready_time_used: f64,
+    pub(super) excused_waits: u32,
     last_host: HostId,
     recording: Recording,
     lines: Vec<Line>,
-    findings: Vec<ProcedureFinding>,
+    pub(super) findings: Vec<ProcedureFinding>,
 }
 
 /// The steps.
 impl<'a> Operator<'a> {
-    fn new(procedure: &'a Procedure, recording: Recording) -> Self {
+    pub(super) fn new(procedure: &'a Procedure, recording: Recording) -> Self {
         let links = &procedure.links;
         let mut world = World::new(procedure.seed, links.delay);
         if links.has_streams {
             world.use_streams();
+        }
+        if procedure.kind == ProcedureKind::FleetWithoutMap {
+            // Views include member state, and are cheap without shared keys.
+            world.set_scrutiny(Scrutiny::Views);
         }
         for (number, seeds) in procedure.seeds.iter().enumerate() {
             let mut config = procedure.config.clone();
@@ -113,6 +122,8 @@ impl<'a> Operator<'a> {
             is_hand_over_incomplete: false,
             successful_leaves: 0,
             incomplete_leaves: 0,
+            ready_time_used: 0.0,
+            excused_waits: 0,
             last_host: HostId::at(0),
             recording,
             lines: Vec::new(),
@@ -121,11 +132,15 @@ impl<'a> Operator<'a> {
     }
 
     fn play(&mut self) -> Result<(), Stalled> {
+        if let Some(fleet) = &self.procedure.fleet {
+            return fleet::play(self, fleet);
+        }
         self.form_cluster()?;
         self.perform_steps()
     }
 
-    fn perform_steps(&mut self) -> Result<(), Stalled> {
+    /// Limits the links, and starts the background writes and the periodic checks.
+    pub(super) fn begin_load(&mut self) {
         let links = &self.procedure.links;
         for (number, bandwidth) in links.bandwidths.iter().enumerate() {
             self.world.set_bandwidth(HostId::at(number), *bandwidth);
@@ -133,6 +148,10 @@ impl<'a> Operator<'a> {
         self.set_fault(LOSS, Scope::Everywhere, Effect::Loss(links.loss));
         self.next_check = self.world.now();
         self.schedule_write();
+    }
+
+    fn perform_steps(&mut self) -> Result<(), Stalled> {
+        self.begin_load();
         let mut steps = self.procedure.steps.as_slice();
         while let [step, later @ ..] = steps {
             self.note(|| step.to_string());
@@ -144,12 +163,16 @@ impl<'a> Operator<'a> {
         self.converge()
     }
 
-    /// Starts the founding members and replicates the initial map, on unlimited links.
-    fn form_cluster(&mut self) -> Result<(), Stalled> {
+    pub(super) fn add_distance(&mut self) {
         if let Some((host, delay)) = self.procedure.links.distant {
             let effect = Effect::Delay(Delay::constant(delay));
             self.set_fault(DISTANCE, Scope::Around(HostSet::one(host)), effect);
         }
+    }
+
+    /// Starts the founding members and replicates the initial map, on unlimited links.
+    fn form_cluster(&mut self) -> Result<(), Stalled> {
+        self.add_distance();
         let founders: Vec<_> = (0..self.procedure.founders).map(HostId::at).collect();
         for host in &founders {
             self.start(*host);
@@ -354,7 +377,7 @@ impl Operator<'_> {
         }
     }
 
-    fn schedule_write(&mut self) {
+    pub(super) fn schedule_write(&mut self) {
         let period = self.procedure.load.period;
         self.next_write = period.map_or(Time::NEVER, |period| self.world.now() + period);
     }
@@ -365,11 +388,15 @@ impl Operator<'_> {
         if self.world.ask(host, write.command(number)) == Some(Ok(())) {
             let (key, change) = (&write.key, write.change);
             self.note(|| format!("{host} accepts write {number} to {key}: {change:?}"));
-            self.ledger.on_write(host.node_id(), key.clone(), change);
-            let (uplink, _) = self.procedure.links.rates(host);
-            self.progress.on_write(host.node_id(), uplink, write.size);
+            self.record_write(host, write);
         }
         self.observe(host);
+    }
+
+    pub(super) fn record_write(&mut self, host: HostId, write: &Write) {
+        (self.ledger).on_write(host.node_id(), write.key.clone(), write.change);
+        let (uplink, _) = self.procedure.links.rates(host);
+        self.progress.on_write(host.node_id(), uplink, write.size);
     }
 
     fn act(&mut self, action: Action) {
@@ -378,15 +405,14 @@ impl Operator<'_> {
         }
     }
 
-    fn elapsed(&self) -> Duration {
+    pub(super) fn elapsed(&self) -> Duration {
         self.world.now().since(Time::START)
     }
 }
 
 /// Observation.
 impl Operator<'_> {
-    /// Inspects a node after an input.
-    fn observe(&mut self, host: HostId) {
+    pub(super) fn observe_events(&mut self, host: HostId) {
         self.last_host = host;
         for event in self.world.events().to_vec() {
             self.is_hand_over_incomplete |= matches!(event, Event::HandOverIncomplete { .. });
@@ -395,6 +421,11 @@ impl Operator<'_> {
                 self.check_down(host, id, generation);
             }
         }
+    }
+
+    /// Inspects a node after an input.
+    fn observe(&mut self, host: HostId) {
+        self.observe_events(host);
         if !claims_cluster_map(self.world.host(host)) {
             self.synced.remove(&host);
         } else if self.synced.insert(host) {
@@ -405,7 +436,7 @@ impl Operator<'_> {
         }
     }
 
-    fn check_progress(&mut self) {
+    pub(super) fn check_progress(&mut self) {
         let replicas = self.running().map(|(host, node)| {
             let (uplink, downlink) = self.procedure.links.rates(host);
             let sources = node.members().filter(|member| {
@@ -444,7 +475,7 @@ impl Operator<'_> {
     }
 
     /// The nodes that are running or paused.
-    fn running(&self) -> impl Iterator<Item = (HostId, &Node)> {
+    pub(super) fn running(&self) -> impl Iterator<Item = (HostId, &Node)> {
         let hosts = self.world.hosts().iter();
         hosts.filter_map(|host| Some((host.id(), host.node()?)))
     }
@@ -454,18 +485,19 @@ impl Operator<'_> {
         nodes.map(|(_, node)| (node.id(), reads(node))).collect()
     }
 
-    fn report(&mut self, host: HostId, failure: ProcedureFailure) {
+    pub(super) fn report(&mut self, host: HostId, failure: ProcedureFailure) {
         let at = self.world.now();
+        self.note(|| format!("FAILURE at {host}: {failure:?}"));
         self.findings.push(ProcedureFinding { at, host, failure });
     }
 
-    fn report_missing(&mut self, host: HostId, missing: Option<MissingWrite>) {
+    pub(super) fn report_missing(&mut self, host: HostId, missing: Option<MissingWrite>) {
         if let Some(write) = missing {
             self.report(host, ProcedureFailure::Missing(write));
         }
     }
 
-    fn report_all(&mut self, findings: Vec<Finding>) {
+    pub(super) fn report_all(&mut self, findings: Vec<Finding>) {
         let findings = findings.into_iter().map(|finding| ProcedureFinding {
             at: finding.at,
             host: finding.host,
@@ -474,7 +506,7 @@ impl Operator<'_> {
         self.findings.extend(findings);
     }
 
-    fn note(&mut self, text: impl FnOnce() -> String) {
+    pub(super) fn note(&mut self, text: impl FnOnce() -> String) {
         if self.recording == Recording::On {
             let (at, text) = (self.world.now(), self.procedure.with_names(&text()));
             self.lines.push(Line { at, text });

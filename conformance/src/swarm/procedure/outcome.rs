@@ -2,6 +2,9 @@
 
 use core::fmt;
 
+use gossip_core::Key;
+
+use super::fleet::MAX_UNREADY_INTERVALS;
 use crate::invariant::{MissingWrite, SlowCatchUp, Violation};
 use crate::sim::{HostId, Time, TraceHash};
 use crate::swarm::outcome::Line;
@@ -18,6 +21,10 @@ pub struct ProcedureOutcome {
     pub incomplete_leaves: u32,
     /// The largest fraction of its deadline that a node needed to catch up.
     pub catch_up_time_used: f64,
+    /// The largest fraction of its deadline that a pod of a fleet needed to become ready.
+    pub ready_time_used: f64,
+    /// How often the orchestrator of a fleet found all pods waiting for the keys of a stopped one.
+    pub excused_waits: u32,
     /// The virtual time at the end of the run.
     pub ended: Time,
     /// The number of inputs that nodes handled.
@@ -58,6 +65,28 @@ pub enum ProcedureFailure {
     Slow(SlowCatchUp),
     /// A node marked this running, connected member down.
     MarkedDown(HostId),
+    /// A pod did not become ready in time. The text is its state.
+    NotReady(String),
+    /// A pod may wait for the keys of this stopped pod, but names no missing holder.
+    UnexplainedWait(HostId),
+    /// A ready pod refused a write. The text is the write and the error.
+    RefusedWhileReady(String),
+    /// A pod that is not ready refused member state. The text is the write and the error.
+    RefusedBeforeReady(String),
+    /// A pod does not read the member state that this pod has accepted.
+    WrongState(HostId),
+    /// A replication wait succeeded although no other pod had received a write to this key.
+    FalseConfirmation(Key),
+    /// A leave reported an incomplete hand-over although the shared map was never used.
+    NeedlessHandOver,
+    /// A counter is wrong after convergence.
+    #[non_exhaustive]
+    WrongCount {
+        /// The number of additions that the pod reads.
+        read: u64,
+        /// The number of additions that surviving pods have received.
+        expected: u64,
+    },
 }
 
 impl fmt::Display for ProcedureFinding {
@@ -75,6 +104,30 @@ impl fmt::Display for ProcedureFinding {
                     f,
                     "marked {member} down although it was running and connected"
                 )
+            }
+            ProcedureFailure::NotReady(state) => write!(
+                f,
+                "is not ready after {MAX_UNREADY_INTERVALS} intervals: {state}"
+            ),
+            ProcedureFailure::UnexplainedWait(holder) => write!(
+                f,
+                "may wait for the keys of {holder}, but names no missing holder"
+            ),
+            ProcedureFailure::RefusedWhileReady(write) => write!(f, "is ready but refused {write}"),
+            ProcedureFailure::RefusedBeforeReady(write) => write!(f, "refused {write}"),
+            ProcedureFailure::WrongState(owner) => write!(
+                f,
+                "does not read the member state that {owner} has accepted"
+            ),
+            ProcedureFailure::FalseConfirmation(key) => write!(
+                f,
+                "reported its write to {key} as replicated, but no other pod received it"
+            ),
+            ProcedureFailure::NeedlessHandOver => {
+                f.write_str("reported an incomplete hand-over although the map was never used")
+            }
+            ProcedureFailure::WrongCount { read, expected } => {
+                write!(f, "counts {read} additions, but {expected} have survived")
             }
             ProcedureFailure::Invariant(violation) => violation.fmt(f),
             ProcedureFailure::Panic(text) => {

@@ -74,12 +74,15 @@ impl Load {
 }
 
 impl Write {
-    pub(super) fn command(&self, number: usize) -> Command {
-        let key = self.key.clone();
+    pub(super) fn value(&self, number: usize) -> Value {
         let mut bytes = format!("{number} ").into_bytes();
         let size = usize::try_from(self.size).expect("values are small");
         bytes.resize(bytes.len().max(size), b'.');
-        let value = Value::new(bytes).expect("a valid value");
+        Value::new(bytes).expect("a valid value")
+    }
+
+    pub(super) fn command(&self, number: usize) -> Command {
+        let (key, value) = (self.key.clone(), self.value(number));
         match self.change {
             Change::Put => Command::put(key, value),
             Change::PutUntil(_) => Command::Put {
