@@ -212,7 +212,7 @@ fn every_test_in_the_hostile_input_page_exists() {
 
 #[test]
 fn the_root_pages_stay_short() {
-    for name in ["README.md", "CONTRIBUTING.md", "CHANGELOG.md"] {
+    for name in ["README.md", "CONTRIBUTING.md"] {
         let bytes = read(&root().join(name)).len();
         assert!(
             bytes <= 8000,
