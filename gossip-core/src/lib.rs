@@ -7,6 +7,7 @@
 //! - **attributes** that each node publishes about itself ([`Command::Set`],
 //!   [`Member::attributes`]), and notification when all members agree on one ([`Command::Watch`]);
 //! - a **shared map**, a CRDT that any node can write, even during a partition ([`map`]);
+//! - **member state**, larger keys that one node writes and that end with it ([`member_state`]);
 //! - best-effort **broadcasts** ([`Command::Broadcast`]) and **queries** ([`Command::Query`]);
 //! - **direct messages**, best effort ([`Command::Send`]) or acknowledged ([`Command::SendAcked`]).
 //!
@@ -15,7 +16,7 @@
 //!
 //! # Driving a node
 //!
-//! The crate opens no socket, reads no clock and starts no thread, so the same code runs in an
+//! A [`Node`] opens no socket, reads no clock and starts no thread, so the same code runs in an
 //! event loop, a simulator or a microcontroller. The caller supplies inputs and polls for outputs:
 //!
 //! | Input | Output |
@@ -131,7 +132,7 @@
 //!   never serialised.
 //! - `json`: `Value::from_json` and `Value::parse_json`. Implies `std` and `serde`.
 //! - `tracing`: logging through [`tracing`](https://docs.rs/tracing), under targets that start with
-//!   `gossip::`. The manual (`docs/embedding.md`, under Logging) lists the targets and levels.
+//!   `gossip::`. The manual (`docs/reference/logging.md`) lists the targets and levels.
 //! - `unstable`: map internals for tests, exempt from the compatibility promise.
 #![no_std]
 #![cfg_attr(docsrs, feature(doc_cfg))]

@@ -1,6 +1,6 @@
 //! Monotonic and wall-clock time, both supplied by the caller.
 //!
-//! The core reads no clock. [`Instant`] is the caller's monotonic time, measured from an origin of
+//! A node reads no clock. [`Instant`] is the caller's monotonic time, measured from an origin of
 //! its choice. [`UnixTime`] is the wall clock, which is used for timestamps. Arithmetic on both
 //! saturates, so no input can cause an overflow.
 
