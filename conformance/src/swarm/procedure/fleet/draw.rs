@@ -45,10 +45,8 @@ pub(in crate::swarm::procedure) fn procedure(seed: u64) -> Procedure {
         pods: Vec::new(),
         steps: Vec::new(),
     };
-    let fleet = Fleet {
-        steps: script.draw(),
-        lookup_period: interval * *choose(rng, &[1, 2, 8]),
-    };
+    let steps = script.draw();
+    let lookup_period = interval * *choose(rng, &[1, 2, 8]);
     let demand = Demand {
         hosts: HOSTS,
         interval,
@@ -68,7 +66,11 @@ pub(in crate::swarm::procedure) fn procedure(seed: u64) -> Procedure {
         links: links.with_loss(rng),
         load,
         steps: Vec::new(),
-        fleet: Some(fleet),
+        fleet: Some(Fleet {
+            lookup_period,
+            stale_time: interval * *choose(rng, &[0, 30]),
+            steps,
+        }),
     }
 }
 

@@ -6,6 +6,8 @@
 mod checks;
 mod draw;
 mod orchestrator;
+#[cfg(test)]
+mod tests;
 mod truth;
 mod writes;
 
@@ -24,6 +26,8 @@ pub(super) const MAX_UNREADY_INTERVALS: u32 = 120;
 pub(super) struct Fleet {
     /// The time between lookups of the name that lists all pods.
     lookup_period: Duration,
+    /// For how long that name still lists a pod that has stopped.
+    stale_time: Duration,
     steps: Vec<Step>,
 }
 
@@ -61,8 +65,8 @@ impl fmt::Display for Fleet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "seeds: all pods, looked up every {:?}",
-            self.lookup_period
+            "seeds: all pods, looked up every {:?}, stale for {:?}",
+            self.lookup_period, self.stale_time
         )?;
         for (number, step) in self.steps.iter().enumerate() {
             write!(f, "\n  {number:>2}: {step}")?;

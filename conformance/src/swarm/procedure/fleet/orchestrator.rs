@@ -15,7 +15,7 @@ pub(in crate::swarm::procedure) fn play(
     operator: &mut Operator<'_>,
     fleet: &Fleet,
 ) -> Result<(), Stalled> {
-    let mut orchestrator = Orchestrator::new(operator, fleet.lookup_period);
+    let mut orchestrator = Orchestrator::new(operator, fleet);
     orchestrator.perform_all(&fleet.steps)?;
     orchestrator.converge()
 }
@@ -29,12 +29,14 @@ pub(super) struct Orchestrator<'a, 'b> {
     pub(super) last_change: Time,
     /// Whether the latest check since then found all pods in the excused wait.
     pub(super) is_excused: bool,
-    lookup_period: Duration,
+    fleet: &'a Fleet,
+    /// The stopped pods, each with the time until which lookups list it.
+    stale_records: Vec<(HostId, Time)>,
     next_lookup: Time,
 }
 
 impl<'a, 'b> Orchestrator<'a, 'b> {
-    pub(super) fn new(base: &'a mut Operator<'b>, lookup_period: Duration) -> Self {
+    pub(super) fn new(base: &'a mut Operator<'b>, fleet: &'a Fleet) -> Self {
         base.add_distance();
         base.begin_load();
         Self {
@@ -43,7 +45,8 @@ impl<'a, 'b> Orchestrator<'a, 'b> {
             writes: Vec::new(),
             last_change: Time::START,
             is_excused: false,
-            lookup_period,
+            fleet,
+            stale_records: Vec::new(),
             next_lookup: Time::START,
         }
     }
@@ -103,8 +106,9 @@ impl<'a, 'b> Orchestrator<'a, 'b> {
     }
 
     fn terminate(&mut self, host: HostId) {
+        self.record_holders();
         let writes = self.writes.iter().enumerate();
-        let held = writes.filter(|(_, write)| write.is_known_to(self.node(host)));
+        let held = writes.filter(|(_, write)| write.holders.contains(&host));
         let leave = Leave {
             since: self.now(),
             held: held.map(|(index, _)| index).collect(),
@@ -130,6 +134,7 @@ impl<'a, 'b> Orchestrator<'a, 'b> {
             leave.lost_peers.extend(is_lost.then_some(host));
         }
         self.act(Action::Crash(host));
+        (self.stale_records).push((host, self.now() + self.fleet.stale_time));
         self.base.progress.on_interruption();
         (self.last_change, self.is_excused) = (self.now(), false);
         if let Some(leave) = finished {
@@ -184,13 +189,25 @@ impl<'a, 'b> Orchestrator<'a, 'b> {
         Ok(())
     }
 
-    /// What a headless Service lists: all running pods, ready or not, lowest address first.
+    /// What a headless Service lists, lowest address first: all running pods, ready or not, and
+    /// recently stopped ones. The first is always running, so that one pod may start a cluster.
     fn addresses(&self) -> Vec<SocketAddr> {
-        self.pods.keys().map(|host| host.address(0)).collect()
+        let stale = self
+            .stale_records
+            .iter()
+            .filter(|(_, until)| self.now() < *until);
+        let hosts: BTreeSet<_> = stale
+            .map(|(host, _)| host)
+            .chain(self.pods.keys())
+            .collect();
+        let listed = hosts
+            .into_iter()
+            .skip_while(|host| !self.pods.contains_key(host));
+        listed.map(|host| host.address(0)).collect()
     }
 
     fn look_up_seeds(&mut self) {
-        self.next_lookup = self.now() + self.lookup_period;
+        self.next_lookup = self.now() + self.fleet.lookup_period;
         for host in self.staying().collect::<Vec<_>>() {
             let seeds = self.addresses();
             self.act(Action::Command(host, Command::SetSeeds { seeds }));

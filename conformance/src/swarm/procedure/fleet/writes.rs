@@ -121,7 +121,7 @@ impl Orchestrator<'_, '_> {
         self.observe(host);
     }
 
-    fn add(&mut self, host: HostId) {
+    pub(super) fn add(&mut self, host: HostId) {
         let command = Command::Add {
             key: key(COUNTER),
             by: -1,
