@@ -109,6 +109,10 @@ pub(super) fn vary(seed: u64, config: &mut Config, hosts: usize) {
     v.vary(&mut config.coordinates, &[true]);
     v.vary(&mut config.leave_timeout, &[Duration::ZERO, SECOND, HOUR]);
     v.vary(&mut config.max_member_state, &[1 << 10, 64 << 20]);
+    v.vary(
+        &mut config.sync_timeout,
+        &[Duration::ZERO, SECOND, YEAR].map(Some),
+    );
 }
 
 pub(super) fn name_of(host: usize) -> gossip_core::Name {

@@ -1,9 +1,9 @@
-//! A node is not synced while it lacks data that a member has, whatever happens to that member.
+//! Which holders of data a syncing node waits for, and what ends each wait.
 
 use std::time::Duration;
 
 use conformance::sim::Durability;
-use conformance::sim::network::Delay;
+use conformance::sim::network::{Bandwidth, Delay};
 use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND};
 use gossip_core::{Command, Event, Readiness, Status};
 
@@ -124,20 +124,118 @@ fn newcomers_wait_for_a_paused_holder_without_a_timeout() {
     }
 }
 
+/// Starts a further node whose only seed is another one.
+fn join_through(
+    cluster: &mut Cluster,
+    name: &str,
+    seed: usize,
+    timeout: Option<Duration>,
+) -> usize {
+    let mut config = cluster.config().clone();
+    config.seeds = vec![
+        cluster
+            .node(seed)
+            .member(cluster.id(seed))
+            .unwrap()
+            .address(),
+    ];
+    config.sync_timeout = timeout;
+    let number = cluster.add_with(name, config);
+    cluster.start(number);
+    number
+}
+
 #[test]
 fn a_newcomer_stays_unready_while_its_peers_wait_for_a_crashed_map_holder() {
+    for marked in 0..3 {
+        let mut cluster = cluster(1, 1, None);
+        start_transfers(&mut cluster, &[1, 2]);
+        cluster.crash(0);
+        let waiting = [1, 2, join_through(&mut cluster, "late", 1, None)];
+        assert_unready_for(&mut cluster, 2 * MINUTE, &waiting);
+        for number in waiting {
+            assert_eq!(cluster.node(number).missing_map_holders(), [cluster.id(0)]);
+        }
+
+        cluster.command(waiting[marked], Command::MarkSynced);
+        assert_eq!(cluster.node(waiting[marked]).readiness(), Readiness::Ready);
+        cluster.until(10 * SECOND, |it| {
+            waiting.iter().all(|number| is_ready(it, *number))
+        });
+    }
+}
+
+#[test]
+fn the_wait_for_a_holder_outlasts_its_log_and_the_nodes_that_saw_it() {
     let mut cluster = cluster(1, 1, None);
     start_transfers(&mut cluster, &[1]);
-    cluster.crash(0);
-    let mut config = cluster.config().clone();
-    config.seeds = vec![cluster.node(1).member(cluster.id(1)).unwrap().address()];
-    let late = cluster.add_with("late", config);
-    cluster.start(late);
-    assert_unready_for(&mut cluster, 2 * MINUTE, &[1, late]);
+    cluster.restart(0);
+    cluster.pass(10 * SECOND);
+    cluster.crash(1);
+    cluster.start(2);
+    assert_unready_for(&mut cluster, MINUTE, &[0, 2]);
+    assert_eq!(cluster.node(2).missing_map_holders(), [cluster.id(0)]);
+}
 
-    cluster.command(1, Command::MarkSynced);
-    assert_eq!(cluster.node(1).readiness(), Readiness::Ready);
-    assert_eq!(keys_when_ready(&mut cluster, late, 2), 0);
+#[test]
+fn the_sync_timeout_bounds_the_wait_and_a_late_holder_is_merged() {
+    let mut cluster = cluster(1, 1, None);
+    let waiting = ["a", "b"].map(|name| join_through(&mut cluster, name, 0, Some(MINUTE)));
+    run_until(&mut cluster, |it| {
+        waiting.iter().all(|n| it.node(*n).members().count() == 3)
+    });
+    cluster.pause(0);
+    assert_unready_for(&mut cluster, MINUTE, &waiting);
+    cluster.until(20 * SECOND, |it| {
+        waiting.iter().all(|number| is_ready(it, *number))
+    });
+    cluster.resume(0);
+    run_until(&mut cluster, |it| {
+        assert!(waiting.iter().all(|number| is_ready(it, *number)));
+        waiting.iter().all(|number| keys(it, *number) == KEYS)
+    });
+}
+
+#[test]
+fn a_write_that_died_with_its_writer_does_not_block_a_newcomer() {
+    let mut cluster = cluster(2, 1, None);
+    cluster.set_bandwidth(1, Bandwidth::asymmetric(20_000, 1_000_000));
+    cluster.put(1, "last", vec![7; 900_000]);
+    cluster.start(2);
+    assert_unready_for(&mut cluster, 15 * SECOND, &[2]);
+    cluster.crash(1);
+    cluster.until(10 * SECOND, |it| is_ready(it, 2));
+    assert_eq!(cluster.node(2).map_hash(), cluster.node(0).map_hash());
+}
+
+#[test]
+fn the_state_of_a_dead_member_does_not_block_a_newcomer() {
+    for (newcomers, restarts) in [(&[1][..], false), (&[1, 2], false), (&[1, 2], true)] {
+        let options = Cluster::of(1).spare(2).seeds([0]);
+        let mut cluster = options.delay(Delay::uniform(40 * MILLI, 50 * MILLI)).form();
+        cluster.put_state(0, "shards", vec![7; 900_000]);
+        start_transfers(&mut cluster, newcomers);
+        match restarts {
+            true => cluster.restart(0),
+            false => cluster.crash(0),
+        }
+        cluster.until(15 * SECOND, |it| {
+            newcomers.iter().all(|number| is_ready(it, *number))
+        });
+    }
+}
+
+#[test]
+fn an_old_crash_does_not_block_the_replacements_of_a_cluster_without_keys() {
+    for delay in [100, 300, 500, 700] {
+        let mut cluster = Cluster::of(3).spare(2).seeds(0..5).form();
+        cluster.crash(2);
+        cluster.pass(20 * SECOND);
+        (0..2).for_each(|number| cluster.command(number, Command::Leave));
+        cluster.pass(delay * MILLI);
+        (3..5).for_each(|number| cluster.start(number));
+        cluster.until(15 * SECOND, |it| (3..5).all(|number| is_ready(it, number)));
+    }
 }
 
 #[test]
@@ -154,7 +252,9 @@ fn a_holder_that_returns_ends_the_wait_only_if_it_has_its_data() {
         // New writes do not make up for the lost ones.
         cluster.put(0, "new", "value");
         assert_unready_for(&mut cluster, MINUTE, &[0, 1]);
-        assert_eq!(cluster.node(1).missing_map_holders(), [cluster.id(0)]);
+        for number in [0, 1] {
+            assert_eq!(cluster.node(number).missing_map_holders(), [cluster.id(0)]);
+        }
     }
 }
 

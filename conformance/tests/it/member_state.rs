@@ -287,3 +287,48 @@ fn an_old_member_blocks_puts_until_it_is_upgraded() {
     cluster.command(0, put("k", "v"));
     await_state(&mut cluster, &[2], 0, "k=v");
 }
+
+#[test]
+fn state_from_before_the_join_is_published_unless_a_member_is_outdated() {
+    for is_outdated in [false, true] {
+        let mut cluster = form(Cluster::of(2).spare(1));
+        if is_outdated {
+            cluster.world.withdraw_capabilities(host(1));
+            cluster.pass(2 * SECOND);
+        }
+        cluster.start(2);
+        cluster.command(2, put("k", "v"));
+        assert_eq!(state(&cluster, 2, 2), "k=v");
+        if is_outdated {
+            cluster.pass(10 * SECOND);
+            assert_eq!((held(&cluster, 2), &*state(&cluster, 2, 2)), (0, "k=v"));
+            assert!(cluster.has_emitted(2, |it| matches!(it, Event::MemberOutdated { .. })));
+            cluster.restart(1);
+        }
+        await_state(&mut cluster, &[0, 1, 2], 2, "k=v");
+    }
+}
+
+#[test]
+fn a_node_accepts_every_kind_of_write_as_soon_as_it_is_ready_after_a_full_restart() {
+    for returning in 1..=3 {
+        let mut cluster = form(Cluster::of(3).seeds(0..3).disks(Durability::Synced));
+        (0..3).for_each(|number| cluster.crash(number));
+        (0..returning).for_each(|number| cluster.start(number));
+        let (mut waiting, deadline) = (Vec::from_iter(0..returning), cluster.now() + 10 * SECOND);
+        while !waiting.is_empty() {
+            assert!(cluster.now() < deadline, "{waiting:?}");
+            cluster.pass(SECOND / 1000);
+            let ready = waiting.extract_if(.., |it| cluster.node(*it).readiness().is_ready());
+            for number in ready.collect::<Vec<_>>() {
+                let batch = AtomicBatch::new()
+                    .put(key("a"), value("1"))
+                    .delete(key("b"));
+                cluster.command(number, Command::batch(batch));
+                cluster.put(number, "large", [7; 2000]);
+                cluster.command(number, put("k", "v"));
+                assert!(held(&cluster, number) > 0);
+            }
+        }
+    }
+}

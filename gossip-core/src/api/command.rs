@@ -297,12 +297,15 @@ pub enum Command {
     /// that it is waiting for. Use it after
     /// [`Event::MapSyncStalled`](crate::Event::MapSyncStalled), if the holder will not return. If
     /// the holder does return, its data is merged as usual.
+    ///
+    /// The other waiting nodes then sync from this one, so they need no command.
     MarkSynced,
     /// Applies puts and deletes to this node's member state atomically. Construct it with
     /// [`Command::update_state`]. The state has one writer, so conflict policies are ignored.
     ///
-    /// A put needs [`Capability::MemberState`] on every member, so it fails until this node has
-    /// joined. The state must fit [`Config::max_member_state`](crate::Config::max_member_state).
+    /// A node accepts state from its start, and publishes it once it has joined. From then on, a
+    /// put fails while a member lacks [`Capability::MemberState`]. The state must fit
+    /// [`Config::max_member_state`](crate::Config::max_member_state).
     #[non_exhaustive]
     UpdateState {
         /// The puts and deletes.
@@ -486,7 +489,8 @@ pub enum CommandError {
         others: usize,
     },
     /// The command needs a capability on every member, but this node has not yet learned which
-    /// members there are: it is joining, or its seeds or stored members have not responded.
+    /// members there are: it is joining, or its seeds have not responded. A
+    /// [ready](crate::Node::readiness) node does not return this.
     #[error(
         "this node does not know yet whether all members support {capability}: wait until it has joined its cluster, or set bootstrap if it is the only member"
     )]

@@ -256,6 +256,13 @@ pub struct Config {
     ///
     /// Open queries and pending direct messages get at most half of it.
     pub leave_timeout: Duration,
+    /// How long a node waits for absent members that held shared keys, if no member is ready. It
+    /// then becomes ready without those keys. Range 0 s to 1 year, or never. Default never.
+    ///
+    /// The time counts from [`Event::MapSyncStalled`](crate::Event::MapSyncStalled). The oldest
+    /// waiting node decides for all, so set it on every node. With `None`, the wait ends only if
+    /// the keys arrive, or by [`Command::MarkSynced`](crate::Command::MarkSynced).
+    pub sync_timeout: Option<Duration>,
     /// The maximum UDP payload in bytes. Must match on all nodes. Range 512 to 8192. Default 1400,
     /// which fits the Ethernet MTU with tunnel overhead and holds a 1 KiB value.
     pub max_datagram: u16,
@@ -346,6 +353,7 @@ impl Config {
             broadcast_ttl: Duration::from_secs(60),
             broadcast_buffer: 32 << 20,
             leave_timeout: Duration::from_secs(20),
+            sync_timeout: None,
             max_datagram: 1400,
             safe_datagram: DEFAULT_SAFE_DATAGRAM,
             max_members: 20_000,

@@ -484,11 +484,12 @@ pub enum Event {
         /// The number of values.
         count: u64,
     },
-    /// This node cannot finish its initial sync, because a member that may hold map data is down,
-    /// has left or has restarted without it. Bring the member back, or give the data up with
-    /// [`Command::MarkSynced`](crate::Command::MarkSynced).
+    /// This node cannot finish its initial sync: it reaches no ready member, and a member that held
+    /// shared keys is down, has left or has restarted without them. Bring the member back, or give
+    /// the keys up with [`Command::MarkSynced`](crate::Command::MarkSynced) on any one node.
+    /// [`Config::sync_timeout`](crate::Config::sync_timeout) bounds the wait.
     ///
-    /// `Node::missing_map_holders` lists all such members.
+    /// `Node::missing_map_holders` lists up to 16 such members.
     #[non_exhaustive]
     MapSyncStalled {
         /// The member.

@@ -6,7 +6,7 @@ use core::net::SocketAddr;
 use super::view::{Member, Status};
 use crate::base::identity::{Generation, Name, NodeId};
 use crate::base::key_value::{Key, Value};
-use crate::model::replica::{Reading, Section};
+use crate::model::replica::{OwnState, Reading, Section};
 
 /// The member to which some [state](crate::member_state) belongs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,13 +59,24 @@ impl<'a> Member<'a> {
     /// The section that readers see (rule O3).
     pub(super) fn section(&self) -> Option<Section> {
         let map = self.node().shared_map.map();
-        let section = map.section_of(self.id(), self.generation());
+        let pending = self.pending_state().map(|(section, _)| section);
+        let section = pending.or_else(|| map.section_of(self.id(), self.generation()));
         section.filter(|_| self.status() != Status::Left)
+    }
+
+    /// The unpublished state, if the member is this node (rule O7).
+    fn pending_state(&self) -> Option<(Section, &'a OwnState)> {
+        let pending = self.node().shared_map.pending_state();
+        pending.filter(|(section, _)| section.owner == self.id() && self.status() != Status::Left)
     }
 
     /// The value of a key in the member's [state](crate::member_state). O(log keys).
     #[must_use]
     pub fn state(&self, key: &str) -> Option<Reading<'a>> {
+        if self.pending_state().is_some() {
+            let (first, reading) = self.state_entries(key).next()?;
+            return (first == key).then_some(reading);
+        }
         (self.node().shared_map.map()).section_value(self.section()?, key)
     }
 
@@ -76,7 +87,8 @@ impl<'a> Member<'a> {
     ) -> impl Iterator<Item = (&'a str, Reading<'a>)> + use<'a> {
         let map = self.node().shared_map.map();
         let entries = self.section().map(|it| map.section_entries(it, prefix));
-        entries.into_iter().flatten()
+        let pending = self.pending_state().map(|(_, it)| it.entries(map, prefix));
+        (entries.into_iter().flatten()).chain(pending.into_iter().flatten())
     }
 
     /// An owned copy of [`Member::state_entries`].

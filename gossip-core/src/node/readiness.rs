@@ -69,10 +69,23 @@ impl Node {
         }
     }
 
+    /// Advances the initial sync and what depends on it, at the end of an input.
     pub(super) fn review_readiness(&mut self) {
-        self.local.review_learned(&self.env, &mut self.members);
+        self.review_learned();
+        #[cfg(feature = "map")]
+        (self.shared_map).review_sync(&self.env, &mut self.members, &mut self.effects);
         self.local
             .review_readiness(&self.env, &self.members, self.map_sync());
+        // A timeout or `MarkSynced` can make a node ready without a peer's member table.
+        self.review_learned();
+    }
+
+    fn review_learned(&mut self) {
+        if !self.members.is_learned && self.local.has_learned(&self.env) {
+            self.members.is_learned = true;
+            #[cfg(feature = "store")]
+            (self.local).classify(&self.env, &mut self.members, &mut self.effects);
+        }
     }
 
     #[cfg(feature = "map")]

@@ -43,11 +43,6 @@ impl Node {
         if take(&mut self.effects.stale.generation) {
             self.raise_generation();
         }
-        #[cfg(feature = "map")]
-        if self.local.standing() != Standing::Leaving {
-            self.shared_map
-                .keep_state_published(&self.env, &mut self.effects);
-        }
         let mut deferred = None;
         let mut is_settled = false;
         for _ in 0..MAX_SETTLE_PASSES {
@@ -101,11 +96,11 @@ impl Node {
             #[cfg(feature = "map")]
             self.shared_map.on_joined();
         }
+        self.review_readiness();
         #[cfg(feature = "map")]
-        (self.shared_map).set_awaits_table(self.local.awaits_table(&self.env));
-        #[cfg(feature = "map")]
-        self.shared_map
-            .review_sync(&self.env, &self.members, &mut self.effects);
+        if self.local.standing() != Standing::Leaving {
+            (self.shared_map).keep_state_published(&self.env, &self.members, &mut self.effects);
+        }
         let vote_counts_at = self.failure.next_effective_vote(now);
         let next = deferred.into_iter().chain(vote_counts_at);
         let reports_at = reports_at.filter(|at| *at > now);
@@ -113,7 +108,6 @@ impl Node {
         self.effects.timers.set(Timer::Verdicts, next);
         self.local
             .review_agreements(&self.env, &mut self.members, &mut self.effects);
-        self.review_readiness();
     }
 
     /// Reports members to the application as up, with their attributes: all that are ready, or only

@@ -95,13 +95,13 @@ impl Node {
             let other = below(&mut node.effects.rng, known.len());
             known.swap(at, other);
         }
-        let ids = known.iter().map(|(id, _)| *id).collect();
-        // A later format shows that no member was outdated when it was first used.
-        let is_unclassified = stored.outdated.is_none() && stored.format == Some(BASE_FORMAT);
-        let unclassified_since = is_unclassified.then_some(stored.stamp);
-        (node.local).set_stored_members(&node.env, ids, unclassified_since);
         let outdated = stored.outdated.clone().unwrap_or_default();
         (node.local).await_members(&node.env, &mut node.members, &mut node.effects, outdated);
+        // A later format shows that no member was outdated when it was first used.
+        if stored.outdated.is_none() && stored.format == Some(BASE_FORMAT) && !known.is_empty() {
+            let ids = known.iter().map(|(id, _)| *id).collect();
+            node.local.set_unclassified(ids, stored.stamp);
+        }
         for (id, address) in known {
             node.removal.removed_addresses.record(id, address);
         }

@@ -472,9 +472,8 @@ impl Node {
         self.shared_map.is_synced()
     }
 
-    /// The members whose map data this node lacks, and which are down, have left or have restarted
-    /// without it. The node is not [synced](Self::is_map_synced) until the data arrives, or until
-    /// [`Command::MarkSynced`](crate::Command::MarkSynced) gives it up.
+    /// Up to 16 absent members that held shared keys which this node lacks, while it reaches no
+    /// ready member. See [`Event::MapSyncStalled`](crate::Event::MapSyncStalled).
     #[must_use]
     pub fn missing_map_holders(&self) -> &[NodeId] {
         self.shared_map.missing_holders()

@@ -92,6 +92,20 @@ pub(crate) fn check_map_write(
     if !is_large_write(key, value) {
         return Ok(());
     }
+    check_map_limits(env, key, value)?;
+    require_all(members, Capability::LargeWrites)
+}
+
+/// Checks a local write against `max_key` and `max_value`.
+///
+/// # Errors
+/// [`CommandError::KeyTooLong`] or [`CommandError::ValueTooLarge`].
+#[cfg(feature = "map")]
+pub(crate) fn check_map_limits(
+    env: &Env,
+    key: &Key,
+    value: Option<&Value>,
+) -> Result<(), CommandError> {
     let bytes = |limit| usize::try_from(limit).unwrap_or(usize::MAX);
     let (size, limit) = (key.as_str().len(), bytes(env.config.max_key));
     if size > limit {
@@ -101,5 +115,5 @@ pub(crate) fn check_map_write(
     if size > limit {
         return Err(CommandError::ValueTooLarge { size, limit });
     }
-    require_all(members, Capability::LargeWrites)
+    Ok(())
 }

@@ -73,7 +73,7 @@ pub(crate) fn describe_stall(holders: &[String]) -> Option<String> {
     };
     Some(format!(
         "{} may hold keys that this agent lacks, and {is} unavailable or restarted without them: \
-         bring {it} back, or give those keys up with gossip mark-synced",
+         bring {it} back, or give those keys up with gossip mark-synced on any one agent",
         holders.join(", ")
     ))
 }

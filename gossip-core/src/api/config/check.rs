@@ -153,6 +153,13 @@ impl Config {
             "0 s to 1 h",
         )?;
         time(
+            "sync_timeout",
+            self.sync_timeout.unwrap_or_default(),
+            Duration::ZERO,
+            YEAR,
+            "0 s to 1 year, or never",
+        )?;
+        time(
             "broadcast_ttl",
             self.broadcast_ttl,
             Duration::from_secs(1),

@@ -51,6 +51,9 @@ pub(crate) const CHANNEL_MARKER: &[u8] = &[14];
 /// number of further ones, and its name. Absent if there is none.
 pub(crate) const AWAITED_MEMBER: &[u8] = &[16];
 
+/// The dot of a write of a shared key, followed by its holder unless that is this member.
+pub(crate) const MAP_WITNESS: &[u8] = &[17];
+
 /// The key as text, or `None` if it is not an application key.
 pub(crate) fn user_key(key: &[u8]) -> Option<&str> {
     core::str::from_utf8(key)

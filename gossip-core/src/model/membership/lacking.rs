@@ -31,6 +31,8 @@ impl Lacking {
     /// The capabilities whose counts include a member.
     pub(super) fn of(record: &Record) -> CapabilitySet {
         match awaited_by(record) {
+            // It counts as unknown: if it has died, the rest of its log never arrives.
+            _ if !record.shows_capabilities() => CapabilitySet::EMPTY,
             Some(_) => outdated_in(record).union(CapabilitySet::OF_MAP),
             None => outdated_in(record),
         }

@@ -262,9 +262,11 @@ impl Record {
         self.lacking().contains(capability)
     }
 
-    /// Whether the log has arrived up to the status, which follows the capabilities.
-    pub(super) fn has_status(&self) -> bool {
-        self.log.get(STATUS).is_some()
+    /// Whether enough of the log has arrived to show the capabilities. They precede the status, and
+    /// are among the first entries.
+    pub(super) fn shows_capabilities(&self) -> bool {
+        const MAX_FIRST_ENTRIES: u64 = 8;
+        self.log.known().1 >= MAX_FIRST_ENTRIES || self.log.get(STATUS).is_some()
     }
 
     /// How many neighbours the member observes.

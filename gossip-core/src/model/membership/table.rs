@@ -279,8 +279,9 @@ impl Table {
 
     /// The members that count under rule U1a and are known to lack a capability. O(members).
     pub(crate) fn outdated(&self, capability: Capability) -> impl Iterator<Item = &Record> {
-        self.iter()
-            .filter(move |record| outdated_in(record).contains(capability) && record.has_status())
+        self.iter().filter(move |record| {
+            outdated_in(record).contains(capability) && record.shows_capabilities()
+        })
     }
 
     /// Which members are in which datacenter.

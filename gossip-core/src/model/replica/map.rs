@@ -261,6 +261,11 @@ impl Map {
         self.logs.frontier(origin)
     }
 
+    /// Whether a write is unknown here, and would be accepted.
+    pub(crate) fn lacks(&self, (origin, version): (Origin, u64)) -> bool {
+        self.known(origin) < version && !self.rejects_origin(origin)
+    }
+
     /// Every write that is held, with its writer, in no particular order.
     pub fn held(&self) -> impl Iterator<Item = (Origin, Write<'_>)> {
         self.writes

@@ -71,6 +71,14 @@ impl Map {
         self.writes.siblings(first).next().map(|_| first)
     }
 
+    /// The dot of a write of the first key, unless the map holds only member state.
+    pub(crate) fn first_shared_write(&self) -> Option<(Origin, u64)> {
+        let (Ok(start) | Err(start)) = self.writes.find(&[]);
+        let mut firsts = self.writes.firsts_from(start);
+        let (origin, write) = firsts.find_map(|first| self.writes_of(first).next())?;
+        (!is_reserved(write.key)).then_some((origin, write.version))
+    }
+
     /// Whether a key has no value, but its tombstone or expired write is still held.
     #[must_use]
     pub fn is_deleted(&self, key: &[u8]) -> bool {

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use super::delta::codec::EncodedItems;
-use super::section::Section;
+use super::section::{Section, is_reserved};
 use crate::base::hlc::Stamp;
 use crate::base::key_value::{
     MAX_KEY, MAX_MAP_KEY, MAX_MAP_VALUE, MAX_VALUE, Policy, is_printable,
@@ -137,6 +137,11 @@ impl<'a> Write<'a> {
     pub fn version_in(prefix: &[u8]) -> Option<u64> {
         let ((_key, _stamp, version), _): ((&[u8], [u8; 8], u64), _) = codec::take(prefix)?;
         Some(version)
+    }
+
+    /// Whether an encoded write, of which only a prefix may be known, is not member state.
+    pub(crate) fn has_shared_key(prefix: &[u8]) -> bool {
+        !is_reserved(key_of(prefix))
     }
 
     /// Encodes the write.

@@ -220,10 +220,10 @@ fn a_member_that_declares_no_map_does_not_block_large_writes() {
 }
 
 #[test]
-fn a_node_with_silent_seeds_accepts_no_large_write() {
+fn a_node_with_silent_seeds_accepts_large_writes_only_if_it_is_ready() {
     for (ports, bootstrap, expected) in [
         (&[1][..], false, UNKNOWN),
-        (&[2, 1], false, UNKNOWN),
+        (&[2, 1], false, Ok(())),
         (&[2], false, Ok(())),
         (&[1], true, Ok(())),
     ] {
@@ -234,6 +234,7 @@ fn a_node_with_silent_seeds_accepts_no_large_write() {
         assert_eq!(put_large(&mut nodes[0]), UNKNOWN, "joining");
         play(&mut nodes, 0, 4000);
         assert_eq!(put_large(&mut nodes[0]), expected, "{ports:?}");
+        assert_eq!(nodes[0].readiness().is_ready(), expected.is_ok());
         let [alone] = nodes;
         let mut nodes = [alone, node()];
         play(&mut nodes, 4000, 9000);
@@ -242,25 +243,25 @@ fn a_node_with_silent_seeds_accepts_no_large_write() {
 }
 
 #[test]
-fn a_restored_node_accepts_no_large_write_until_a_stored_member_responds() {
-    let restore = |records: &[(Vec<u8>, Vec<u8>)]| {
-        let identity = Identity::new("a", address(1)).unwrap();
-        let wall = WALL.saturating_add(Duration::from_secs(u64::from(!records.is_empty())));
-        let records = records.iter().cloned();
-        Node::restore(config(|_| {}), identity, [2; 32], at(0), wall, records).unwrap()
-    };
-    let mut nodes = [restore(&[]), node_with_seed("b", 2, 1)];
-    play(&mut nodes, 0, 2000);
-    let batch = nodes[0].poll_store().unwrap();
-    let records = batch
-        .iter()
-        .filter_map(|(key, value)| Some((key.to_vec(), value?.to_vec())));
-    nodes[0] = restore(&records.collect::<Vec<_>>());
-    play(&mut nodes[..1], 2000, 40_000);
-    assert!(nodes[0].readiness().is_ready());
-    assert_eq!(put_large(&mut nodes[0]), UNKNOWN);
-    play(&mut nodes, 40_000, 46_000);
-    assert_eq!(put_large(&mut nodes[0]), Ok(()));
+fn a_restored_node_that_is_ready_alone_is_blocked_only_by_an_outdated_member() {
+    for is_outdated in [false, true] {
+        let mut nodes = [restored(&store_with(is_outdated), 4)];
+        play(&mut nodes, 4000, 8000);
+        assert!(nodes[0].readiness().is_ready());
+        assert_eq!(blocker(&mut nodes[0]).is_some(), is_outdated);
+    }
+}
+
+#[test]
+fn a_log_that_ends_before_the_capabilities_does_not_block_large_writes() {
+    use crate::model::member_log::attribute::NAME;
+    use crate::model::member_log::log::Log;
+
+    let [mut node, other] = pair();
+    let table = &mut node.members.table;
+    table.replace_log(other.id(), |log| Log::new(log.generation()));
+    table.change_log(other.id(), |log| log.write(0, NAME, Some(b"b")));
+    assert_eq!(put_large(&mut node), Ok(()));
 }
 
 #[test]

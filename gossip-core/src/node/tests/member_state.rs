@@ -107,3 +107,47 @@ fn a_watch_coalesces_writes_and_overflows_only_within_its_prefix() {
     node.end_state_watch(watcher);
     assert!(node.map().section_watches().is_empty());
 }
+
+#[test]
+fn a_joining_node_reads_watches_and_expires_its_state_without_publishing_it() {
+    let mut node = node_with_seed("b", 2, 1);
+    let mut watcher = node.begin_state_watch("in/");
+    assert_eq!(changes(&mut node, &mut watcher), []);
+    let (key, value) = (Key::new("in/k").unwrap(), Value::new("1").unwrap());
+    let ttl = Duration::from_secs(2);
+    update(
+        &mut node,
+        put("out", "v").put_with_ttl(key.clone(), value.clone(), ttl),
+    )
+    .unwrap();
+    assert_eq!(own(&node).state("in/k").unwrap().value, b"1");
+    assert_eq!(own(&node).state("in/"), None);
+    assert_eq!(
+        changes(&mut node, &mut watcher),
+        [StateChange::Snapshot([(key.clone(), value)].into())]
+    );
+
+    node.handle_timeout(at(4000));
+    assert_eq!(
+        changes(&mut node, &mut watcher),
+        [StateChange::Changes([(key, None)].into())]
+    );
+    update(&mut node, AtomicBatch::new().delete("out".parse().unwrap())).unwrap();
+    assert_eq!(own(&node).state_entries("").count(), 0);
+    assert_eq!(node.map().logs(), 0);
+}
+
+#[test]
+fn a_replication_wait_covers_state_that_is_not_published_yet() {
+    let expecting = node_with("b", 2, |config| {
+        (config.seeds, config.expect) = ([address(1)].into(), 3);
+    });
+    let mut nodes = [node(), expecting, node_with_seed("c", 3, 1)];
+    update(&mut nodes[1], put("k", "v")).unwrap();
+    let wait = nodes[1].begin_replication_wait(at(1), 2).unwrap();
+    play(&mut nodes[..2], 1, 2000);
+    assert_eq!(nodes[1].replicas(&wait), 0);
+    play(&mut nodes, 2000, 6000);
+    assert_eq!(nodes[1].replicas(&wait), 2);
+    assert!(nodes[2].member(nodes[1].id()).unwrap().state("k").is_some());
+}

@@ -8,7 +8,7 @@ use crate::api::event::Event;
 use crate::base::key_value::{Key, Value};
 use crate::context::{Effects, Env, Members};
 use crate::model::member_log::attribute::{
-    AWAITED_MEMBER, CAPABILITIES, CHANNEL_MARKER, COORDINATE, LOG_TOMBSTONE_DIVISOR,
+    AWAITED_MEMBER, CAPABILITIES, CHANNEL_MARKER, COORDINATE, LOG_TOMBSTONE_DIVISOR, MAP_WITNESS,
     MEMBERSHIP_SETTINGS,
 };
 use crate::model::member_log::log::Log;
@@ -105,6 +105,7 @@ fn check(env: &Env, own: &Log, key: &[u8], value: Option<&[u8]>) -> Result<(), C
         .saturating_add(own.size_of(CAPABILITIES))
         .saturating_add(own.size_of(CHANNEL_MARKER))
         .saturating_add(own.size_of(AWAITED_MEMBER))
+        .saturating_add(own.size_of(MAP_WITNESS))
         .saturating_add(own.size_of(COORDINATE))
         .saturating_add(own.size_of(MEMBERSHIP_SETTINGS));
     let size = own.size_with(env.age(), key, value);

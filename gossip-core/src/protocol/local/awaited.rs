@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 use super::machine::{Awaited, Local};
 use crate::base::capability::{Capability, MemberName};
 use crate::base::codec;
+use crate::base::hlc::Stamp;
 use crate::base::identity::NodeId;
 use crate::context::{Effects, Env, Members};
 use crate::model::member_log::attribute::{AWAITED_MEMBER, Declared};
@@ -35,6 +36,7 @@ impl Local {
         self.awaited = Awaited {
             members: outdated,
             deadline: Some(env.now.saturating_add(env.config.remove_after)),
+            unclassified: None,
         };
         self.awaited.publish(env, members, effects);
     }
@@ -56,17 +58,34 @@ impl Local {
         at.is_some()
     }
 
-    /// Begins to await the members of an earlier release's store, and gives up overdue ones.
+    /// Records the members of a store that does not say which are outdated, and its last stamp.
+    pub(crate) fn set_unclassified(&mut self, ids: Vec<NodeId>, stopped: Stamp) {
+        self.awaited.unclassified = Some((ids, stopped));
+    }
+
+    /// Begins to await those of them that the member table lacks. Call it once that is learned.
+    pub(crate) fn classify(&mut self, env: &Env, members: &mut Members, effects: &mut Effects) {
+        let Some((mut ids, stopped)) = self.awaited.unclassified.take() else {
+            return;
+        };
+        // A peer that kept running knows every member that was not removed.
+        let kept_running = members.table.iter().any(|record| {
+            record.id() != env.own_id
+                && record.heard().is_some()
+                && record.log().generation().stamp() < stopped
+        });
+        ids.retain(|id| !kept_running && members.table.get(*id).is_none());
+        let outdated = ids.into_iter().map(|id| (id, id.to_string())).collect();
+        self.await_members(env, members, effects, outdated);
+    }
+
+    /// Gives up the awaited members once they are overdue.
     pub(crate) fn review_awaited(
         &mut self,
         env: &Env,
         members: &mut Members,
         effects: &mut Effects,
     ) {
-        if let Some(ids) = self.learning.take_unclassified(env, members) {
-            let outdated = ids.into_iter().map(|id| (id, id.to_string())).collect();
-            self.await_members(env, members, effects, outdated);
-        }
         if self.awaited.deadline.take_if(|at| *at <= env.now).is_some() {
             self.awaited.members = Vec::new();
             self.awaited.publish(env, members, effects);
@@ -75,7 +94,7 @@ impl Local {
 
     /// The outdated members to store. `None` while those of an earlier release's store are unknown.
     pub(crate) fn outdated_members(&self, env: &Env, members: &Members) -> Option<Outdated> {
-        if self.learning.has_unclassified() {
+        if self.awaited.unclassified.is_some() {
             return None;
         }
         let known = members.table.outdated(Capability::LargeWrites);

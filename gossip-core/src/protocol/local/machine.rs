@@ -2,6 +2,7 @@
 
 #[cfg(feature = "store")]
 use alloc::string::String;
+#[cfg(feature = "store")]
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
@@ -11,10 +12,11 @@ use super::departure::{Departure, LeaveStage};
 use super::readiness::Tracker;
 use super::standing::Standing;
 use crate::api::event::JoinCause;
-use crate::base::hlc::Stamp;
-use crate::base::identity::{Generation, NodeId};
+use crate::base::identity::Generation;
 use crate::base::key_value::Key;
 use crate::base::time::{Instant, UnixTime};
+#[cfg(feature = "store")]
+use crate::base::{hlc::Stamp, identity::NodeId};
 use crate::context::{Effects, Env, Members};
 use crate::model::member_log::attribute::Declared;
 use crate::protocol::clock_skew::ClockSkew;
@@ -25,7 +27,6 @@ pub(crate) struct Local {
     pub(super) standing: Standing,
     pub(super) joining: Joining,
     pub(super) readiness: Tracker,
-    pub(super) learning: Learning,
     #[cfg(feature = "store")]
     pub(super) awaited: Awaited,
     /// When this node came up, by the clocks of the members that it knew.
@@ -40,19 +41,6 @@ pub(crate) struct Local {
     pub(crate) watches: Watches,
 }
 
-/// The evidence that the member table is complete.
-#[derive(Debug, Default)]
-pub(super) struct Learning {
-    /// Whether an exchange has shown that this node knows all members that a peer knows.
-    pub(super) has_peer_table: bool,
-    /// Stored members that may be missing from the table.
-    pub(super) stored_members: Vec<NodeId>,
-    pub(super) stored_members_deadline: Option<Instant>,
-    /// The last stamp of a store that does not say which of its members are outdated, until that
-    /// is decided.
-    pub(super) unclassified_since: Option<Stamp>,
-}
-
 /// The members that this node awaits. See [`awaited`](super::awaited).
 #[cfg(feature = "store")]
 #[derive(Debug, Default)]
@@ -60,6 +48,8 @@ pub(super) struct Awaited {
     pub(super) members: Vec<(NodeId, String)>,
     /// When they would have been removed, had they been down since they were first awaited.
     pub(super) deadline: Option<Instant>,
+    /// The members and the last stamp of a store that does not say which members are outdated.
+    pub(super) unclassified: Option<(Vec<NodeId>, Stamp)>,
 }
 
 impl Local {
@@ -68,7 +58,6 @@ impl Local {
             standing: Standing::Joining,
             joining: Joining::default(),
             readiness: Tracker::default(),
-            learning: Learning::default(),
             #[cfg(feature = "store")]
             awaited: Awaited::default(),
             up_since: UnixTime::from_millis(0),

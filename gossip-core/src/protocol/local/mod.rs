@@ -11,7 +11,6 @@
 //! | [`lifecycle`] | joins, leaves, refutes votes, raises the generation |
 //! | [`departure`] | decides when the hand-over of a leave ends |
 //! | [`readiness`] | decides whether the node is ready to serve |
-//! | [`learned`] | decides whether the node knows all members of its cluster |
 //! | `awaited` | remembers outdated members across a restart |
 //! | [`name_conflict`] | decides which of two live nodes keeps a name |
 //! | [`attributes`] | writes the application's attributes |
@@ -31,7 +30,6 @@ pub(crate) mod attributes;
 pub(crate) mod awaited;
 pub(crate) mod broadcast;
 pub(crate) mod departure;
-mod learned;
 pub(crate) mod lifecycle;
 mod machine;
 mod name_conflict;

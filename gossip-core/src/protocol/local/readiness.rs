@@ -1,4 +1,5 @@
-//! Whether this node is ready to serve, and whether it may start a cluster on its own (rule N3b).
+//! Whether this node has found its cluster or may start one, and whether it is ready to serve
+//! (rules N3b, U1a).
 
 use core::fmt;
 use core::net::SocketAddr;
@@ -29,7 +30,8 @@ pub enum Readiness {
     /// The node has joined and is waiting for the shared map. See
     /// `Node::missing_map_holders` if that does not end.
     Syncing,
-    /// The node has joined or started a cluster, and has the shared map.
+    /// The node has joined or started a cluster, has the shared map, and accepts every kind of
+    /// write.
     Ready,
     /// The node is announcing its departure.
     Leaving,
@@ -91,6 +93,8 @@ enum FirstSeed {
 #[derive(Debug, Default)]
 pub(super) struct Tracker {
     was_ready: bool,
+    /// Whether an exchange has shown that this node knows all members that a peer knows.
+    has_peer_table: bool,
     first_seed: FirstSeed,
     /// A seed address that leads back to this node, although the node advertises another one.
     alias: Option<SocketAddr>,
@@ -109,13 +113,12 @@ impl Tracker {
         is_same(seed, env.address) || Some(seed) == self.alias
     }
 
-    /// Whether this node may start a cluster, and has no seed but itself.
-    pub(super) fn is_own_only_seed(&self, env: &Env) -> bool {
-        let mut seeds = env.config.seeds.iter();
-        self.may_start_cluster(env) && seeds.all(|seed| self.is_own(env, *seed))
+    /// Whether this node has learned a peer's member table, or needs none.
+    fn knows_cluster(&self, env: &Env) -> bool {
+        self.has_peer_table || self.may_start_cluster(env)
     }
 
-    pub(super) fn may_start_cluster(&self, env: &Env) -> bool {
+    fn may_start_cluster(&self, env: &Env) -> bool {
         let config = &env.config;
         let is_own = |seed| self.is_own(env, seed);
         config.bootstrap
@@ -146,7 +149,7 @@ impl Local {
             _ if self.readiness.was_ready || map == MapSync::Forced => Readiness::Ready,
             Standing::Joining if awaits_members(env, members) => Readiness::AwaitingMembers,
             _ if !self.has_joined() => Readiness::Joining,
-            _ if is_alone && !self.readiness.may_start_cluster(env) => {
+            _ if is_alone && !self.readiness.knows_cluster(env) => {
                 match env.config.seeds.is_empty() {
                     true => Readiness::SeedsUnresolved,
                     false => Readiness::NoSeedAnswered,
@@ -161,6 +164,18 @@ impl Local {
     /// service.
     pub(crate) fn review_readiness(&mut self, env: &Env, members: &Members, map: MapSync) {
         self.readiness.was_ready |= self.readiness(env, members, map).is_ready();
+    }
+
+    /// Whether this node has learned which members its cluster has. Every ready node has, so that
+    /// it accepts every kind of write.
+    pub(crate) fn has_learned(&self, env: &Env) -> bool {
+        self.standing == Standing::Up
+            && (self.readiness.was_ready || self.readiness.knows_cluster(env))
+    }
+
+    /// Records that this node knows all members that a peer knows.
+    pub(super) const fn on_peer_table(&mut self) {
+        self.readiness.has_peer_table = true;
     }
 
     /// Records the addresses of the first listed seed.

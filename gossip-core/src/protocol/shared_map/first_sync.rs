@@ -1,24 +1,19 @@
-//! The initial sync: deciding when a node has its cluster's map (rules M12a, M12b, M12d, M12e).
-//!
-//! Applying a peer's whole delta yields that peer's map, but the peer may be new too. A node
-//! therefore needs three things:
-//!
-//! - A *basis*. A member that has one marks the end of its delta, and a node that applies that
-//!   delta inherits it. It originates at the oldest member, which has no older member to ask.
-//! - The maps of its live peers, or of a sample of them, because they may hold writes that have not
-//!   spread yet.
-//! - Everything that a peer has shown it. No timeout ends this wait; only the operator can.
+//! The initial sync: gathers the facts for its [rule](super::sync_rule), and acts on the decision
+//! (rules M12b, M12d, M12e).
 
 use alloc::vec::Vec;
 
-use smallvec::SmallVec;
-
-use super::sync_evidence::{Availability, Dot, Evidence};
-use super::sync_peers::{age, candidates, has_map, may_hold_map, older, pick_any, pick_older};
+use super::sync_evidence::{Dot, Evidence};
+use super::sync_peers::{
+    age, candidates, has_map, is_live, may_hold_map, older, pick_any, pick_older,
+};
+use super::sync_rule::{Dependency, Facts, Ids, Reason, Wait, decide, distinct};
+use super::sync_witness::{Witness, Witnesses};
 use crate::api::event::Event;
 use crate::base::identity::NodeId;
+use crate::base::logging::log;
 use crate::base::origin::Origin;
-use crate::base::time::UnixTime;
+use crate::base::time::{Instant, UnixTime};
 use crate::context::{Effects, Env, Members};
 use crate::model::membership::{MemberState, Record};
 use crate::model::replica::Map;
@@ -27,41 +22,36 @@ use crate::protocol::local::readiness::MapSync;
 /// The number of live members whose maps a node must have received.
 const SAMPLE_PEERS: usize = 8;
 
-/// The idle rounds after which a node without a basis stops waiting for members that have shown no
-/// data and may have no map.
+/// The rounds in which a node expects to hear from a member that may have the whole map. Without a
+/// basis, it waits that long for members that have shown no data. Once synced, it restarts the sync
+/// for that long if it finds an older cluster.
 const SILENT_ROUNDS: u8 = 30;
 
-/// The same for a node with a basis, which lacks at most the latest writes of those members.
+/// The idle rounds after which a node with a basis stops waiting for members that have shown no
+/// data. It lacks at most their latest writes.
 const SILENT_ROUNDS_WITH_BASIS: u8 = 10;
 
-/// The idle rounds after which a node also asks members that are not older for a basis.
-const OLDER_SOURCE_ROUNDS: u8 = 3;
-
-/// The idle rounds after which a node reports the unavailable members that it waits for.
+/// The idle rounds after which a node asks members of any age for a basis, and reports the absent
+/// members that it waits for.
 const STALL_ROUNDS: u8 = 3;
-
-/// The rounds after the sync in which the discovery of an older cluster restarts it. Later, such a
-/// merge is treated like a healed partition, which must not take a serving cluster out of service.
-const PROVISIONAL_ROUNDS: u8 = 30;
-
-/// The members to request a delta from.
-pub(super) type Sources = SmallVec<[NodeId; SAMPLE_PEERS]>;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Phase {
-    /// The node has not joined yet.
     #[default]
     Joining,
     Syncing,
-    /// Synced, because no other member is live. Any member that appears restarts the sync.
-    Alone,
-    /// Synced. A member that came up before `oldest`, and so before every member that the node knew,
-    /// restarts the sync.
-    Provisional {
-        oldest: UnixTime,
-        rounds_left: u8,
-    },
-    Done,
+    Synced(Restart),
+}
+
+/// Which new member restarts the sync (rule M12e).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Restart {
+    /// The node has started a cluster alone.
+    Any,
+    /// One that came up before every member that the node knew.
+    OlderThan(UnixTime),
+    /// A merge is now a healed partition, which must not take a serving cluster out of service.
+    Never,
 }
 
 /// The state of the initial sync.
@@ -69,30 +59,33 @@ enum Phase {
 pub(super) struct FirstSync {
     phase: Phase,
     evidence: Evidence,
-    /// The rounds since the sync last made progress.
+    witnesses: Witnesses,
+    /// The rounds since the sync last made progress, or ended.
     idle_rounds: u8,
-    /// The member to ask again. Each is asked twice unless it answers, because the first request may only
-    /// trigger address validation.
+    /// The facts of the last review, or `None` before the first.
+    reviewed: Option<Facts>,
+    /// The decision of the last review.
+    wait: Option<Wait>,
+    /// The member to ask again. Each is asked twice unless it answers, because the first request
+    /// may only trigger address validation.
     retry: Option<NodeId>,
-    /// Whether something has changed since the last review.
+    /// Whether the dependencies may have changed since the last review.
     is_stale: bool,
-    /// Whether the next review sends requests.
+    /// Whether this round's requests have yet to be sent.
     should_request: bool,
-    /// Whether the last review found a basis.
-    had_basis: bool,
     /// Whether the application has declared the map synced.
     is_forced: bool,
     has_emitted: bool,
-    /// Whether the node may know only a part of its cluster, and may not start one itself.
-    awaits_table: bool,
-    /// The unavailable members that have been reported, in id order.
+    /// The absent members that have been reported, in id order.
     missing: Vec<NodeId>,
+    /// When the first of them was reported.
+    stalled_at: Option<Instant>,
 }
 
 /// Views.
 impl FirstSync {
     pub(super) const fn is_synced(&self) -> bool {
-        !matches!(self.phase, Phase::Joining | Phase::Syncing)
+        matches!(self.phase, Phase::Synced(_))
     }
 
     pub(super) const fn progress(&self) -> MapSync {
@@ -103,14 +96,14 @@ impl FirstSync {
         }
     }
 
-    /// The members that the sync waits for and that cannot deliver their maps.
+    /// The absent members that the sync waits for.
     pub(super) fn missing(&self) -> &[NodeId] {
         &self.missing
     }
 
     /// Whether facts about the peers' maps can still matter.
     pub(super) const fn needs_evidence(&self) -> bool {
-        matches!(self.phase, Phase::Joining | Phase::Syncing | Phase::Alone)
+        !self.is_synced() || matches!(self.phase, Phase::Synced(Restart::Any))
     }
 }
 
@@ -127,20 +120,14 @@ impl FirstSync {
             map.revoke_synced();
         }
         map.set_syncing(true);
-        (self.phase, self.idle_rounds, self.had_basis) = (Phase::Syncing, 0, false);
-        (self.is_stale, self.should_request) = (true, true);
-    }
-
-    /// Sets whether the node has yet to learn a peer's whole member table.
-    pub(super) const fn set_awaits_table(&mut self, awaits: bool) {
-        self.is_stale |= core::mem::replace(&mut self.awaits_table, awaits) != awaits;
+        (self.phase, self.reviewed) = (Phase::Syncing, None);
     }
 
     /// Ends the sync whatever is missing.
-    pub(super) fn force(&mut self) {
+    pub(super) const fn force(&mut self) {
         (self.is_forced, self.is_stale) = (true, true);
-        if self.is_synced() {
-            self.phase = Phase::Done;
+        if let Phase::Synced(restart) = &mut self.phase {
+            *restart = Restart::Never;
         }
     }
 
@@ -154,6 +141,7 @@ impl FirstSync {
     /// Records a complete delta, which may also have provided the basis.
     pub(super) fn on_delta(&mut self, peer: Origin) {
         self.on_covered(peer);
+        self.witnesses.on_delta(peer);
         self.retry.take_if(|id| *id == peer.id);
         self.is_stale = true;
     }
@@ -164,170 +152,180 @@ impl FirstSync {
         members: &Members,
         peer: Origin,
         hash: Option<u128>,
-        witness: Option<Dot>,
+        lacked: Option<Dot>,
     ) {
-        (self.evidence).record_holder(&members.table, peer, hash, witness);
+        (self.evidence).record_holder(&members.table, peer, hash, lacked);
+    }
+
+    /// Records that a peer has begun to send a write of a shared key.
+    pub(super) fn on_witness(&mut self, members: &Members, map: &Map, witness: Witness) {
+        // Otherwise a peer that keeps writing would keep the node waiting.
+        if !self.evidence.covers_origin(witness.holder) {
+            self.witnesses.record(&members.table, map, witness);
+        }
     }
 
     /// Handles a change to a member's log.
-    pub(super) fn on_member(&mut self, record: &Record, map: &mut Map) {
+    pub(super) fn on_member(&mut self, members: &Members, record: &Record, map: &mut Map) {
         let restarts = match self.phase {
-            Phase::Alone => may_hold_map(record),
-            Phase::Provisional { oldest, .. } => may_hold_map(record) && age(record).0 < oldest,
+            Phase::Synced(Restart::Any) => may_hold_map(record),
+            Phase::Synced(Restart::OlderThan(oldest)) => {
+                may_hold_map(record) && age(record).0 < oldest
+            }
+            Phase::Synced(Restart::Never) => false,
             Phase::Joining | Phase::Syncing => {
                 // The member may have handed its map over to a peer that is already covered.
                 if record.state() == MemberState::Left && !self.evidence.covers(record) {
                     self.evidence.forget_covered();
                 }
+                self.witnesses.read(&members.table, map, record);
                 false
             }
-            Phase::Done => false,
         };
         if restarts {
             self.restart(map);
         }
     }
 
-    /// Counts a round. `is_advancing` says whether a delta is in transit or waits for space.
-    pub(super) fn on_round(&mut self, members: &Members, map: &mut Map, is_advancing: bool) {
-        match &mut self.phase {
-            Phase::Syncing => {
-                self.idle_rounds = match is_advancing {
-                    true => 0,
-                    false => self.idle_rounds.saturating_add(1),
-                };
-                (self.is_stale, self.should_request) = (true, true);
-            }
+    /// Records that a delta of `peer` is in transit. That is progress only if the sync needs it:
+    /// continuous writes must not postpone its timeouts for ever.
+    pub(super) fn on_transfer(&mut self, peer: Origin) {
+        if self.phase == Phase::Syncing && !self.evidence.covers_origin(peer) {
+            self.idle_rounds = 0;
+        }
+    }
+
+    /// Counts a round. It is not idle if a delta is in transit or waits for space.
+    pub(super) fn on_round(&mut self, members: &Members, map: &mut Map, is_idle: bool) {
+        let counts = is_idle || self.is_synced();
+        self.idle_rounds = self.idle_rounds.saturating_add(counts.into());
+        match self.phase {
+            Phase::Syncing => (self.is_stale, self.should_request) = (true, true),
             // A down member can return without a change to its log.
-            Phase::Alone if members.table.live_len() > 1 => self.restart(map),
-            Phase::Provisional { rounds_left: 0, .. } => self.phase = Phase::Done,
-            Phase::Provisional { rounds_left, .. } => *rounds_left = rounds_left.saturating_sub(1),
-            Phase::Joining | Phase::Alone | Phase::Done => {}
+            Phase::Synced(Restart::Any) if members.table.live_len() > 1 => self.restart(map),
+            Phase::Synced(Restart::OlderThan(_)) if self.idle_rounds > SILENT_ROUNDS => {
+                self.phase = Phase::Synced(Restart::Never);
+            }
+            Phase::Joining | Phase::Synced(_) => {}
         }
     }
 }
 
 /// The decision.
 impl FirstSync {
-    /// Ends the sync if nothing is missing. Otherwise returns the members to request a delta from
-    /// now.
+    /// Ends the sync if nothing is missing.
     pub(super) fn review(
         &mut self,
         env: &Env,
         members: &Members,
         effects: &mut Effects,
         map: &mut Map,
-    ) -> Sources {
-        if self.phase != Phase::Syncing || !core::mem::take(&mut self.is_stale) {
-            return Sources::new();
+    ) {
+        if self.phase != Phase::Syncing {
+            return;
         }
-        if self.is_forced {
-            self.finish(effects, map, Phase::Done);
-            return Sources::new();
-        }
-        let has_basis = map.is_synced();
-        if has_basis != core::mem::replace(&mut self.had_basis, has_basis) {
+        if self.reviewed.map(|it| it.has_basis) != Some(map.is_synced()) {
             (self.idle_rounds, self.should_request) = (0, true);
         }
-        let should_request = core::mem::take(&mut self.should_request);
-        let has_timed_out = self.idle_rounds
-            >= match has_basis {
-                true => SILENT_ROUNDS_WITH_BASIS,
-                false => SILENT_ROUNDS,
-            };
-        let awaits_basis = !has_basis
-            && older(env, members, MemberState::Live).any(|it| has_map(it) || !has_timed_out);
-        if awaits_basis && !should_request {
-            return Sources::new();
+        let facts = self.facts(env, members, map);
+        let has_changed = self.reviewed.replace(facts) != Some(facts);
+        if !core::mem::take(&mut self.is_stale) && !has_changed {
+            return;
         }
         self.evidence.cover_equal(map);
-        let (mut sources, mut missing) = self.awaited_holders(members, map, has_timed_out);
-        if awaits_basis {
-            self.report(effects, missing);
-            return self.basis_sources(env, members, effects);
-        }
-        if !has_basis {
-            // An older member that is down may be the only one that has the map.
-            let down = older(env, members, MemberState::Down);
-            missing.extend(down.filter(|it| !self.evidence.covers(it)).map(Record::id));
-        }
-        let is_blocked = !sources.is_empty() || !missing.is_empty();
-        add(&mut sources, self.uncovered_sample(env, members));
-        // The members that it knows may all be new, and a member that it does not may have the map.
-        let may_miss_holder = !has_basis && self.awaits_table && members.table.live_len() > 1;
-        if !is_blocked && (sources.is_empty() && !may_miss_holder || has_timed_out) {
-            self.finish(effects, map, synced_phase(members));
-            return Sources::new();
-        }
-        self.report(effects, missing);
-        sources.retain(|_| should_request);
-        sources
-    }
-
-    /// The holders that the sync waits for: the live ones, and the unavailable ones.
-    fn awaited_holders(
-        &self,
-        members: &Members,
-        map: &Map,
-        has_timed_out: bool,
-    ) -> (Sources, Vec<NodeId>) {
-        let (mut live, mut missing) = (Sources::new(), Vec::new());
-        for (holder, availability) in self.evidence.holders(&members.table) {
-            // A differing digest alone does not prove that the holder has more.
-            let is_awaited = holder.is_ahead_of(map)
-                || match availability {
-                    Availability::Live => !(map.is_synced() && has_timed_out),
-                    Availability::Down => !map.is_synced(),
-                    Availability::Ended => false,
-                };
-            match availability {
-                _ if !is_awaited => {}
-                Availability::Live => live.push(holder.id()),
-                Availability::Down | Availability::Ended => missing.push(holder.id()),
+        self.wait = decide(facts, &self.dependencies(env, members, map));
+        // The list of witnesses is bounded, so check all logs before originating a basis.
+        if !facts.has_basis && (self.wait.is_none() || self.should_request) {
+            for record in members.table.iter() {
+                self.witnesses.read(&members.table, map, record);
             }
+            self.wait = decide(facts, &self.dependencies(env, members, map));
         }
-        (live, missing)
+        self.wait.take_if(|_| self.is_forced);
+        self.report(env, effects);
+        if self.wait.is_none() {
+            self.finish(members, effects, map);
+        }
     }
 
-    /// The members that would complete the sample.
-    fn uncovered_sample(&self, env: &Env, members: &Members) -> Sources {
+    fn facts(&self, env: &Env, members: &Members, map: &Map) -> Facts {
+        let has_basis = map.is_synced();
+        let silent_rounds = match has_basis {
+            true => SILENT_ROUNDS_WITH_BASIS,
+            false => SILENT_ROUNDS,
+        };
+        Facts {
+            has_basis,
+            awaits_table: !members.is_learned && members.table.live_len() > 1,
+            has_timed_out: self.idle_rounds >= silent_rounds,
+            is_overdue: (self.stalled_at.zip(env.config.sync_timeout))
+                .is_some_and(|(at, timeout)| env.now.saturating_since(at) >= timeout),
+        }
+    }
+
+    fn dependencies(&self, env: &Env, members: &Members, map: &Map) -> Vec<Dependency> {
+        let holders = self.evidence.holders(map);
+        let witnesses = (self.witnesses.lacked(map)).map(|it| (it.holder, Reason::HeldKeys));
+        let shown = holders.chain(witnesses).map(|(peer, reason)| Dependency {
+            id: peer.id,
+            reason,
+            is_live: is_live(&members.table, peer),
+        });
+
+        let with_map = older(env, members).find(|it| has_map(it));
+        let older = (with_map.map(|it| (it, Reason::Older)))
+            .or_else(|| Some((older(env, members).next()?, Reason::OlderWithUnknownMap)));
         let covered = candidates(env, members).filter(|it| self.evidence.covers(it));
         let lacking = SAMPLE_PEERS.saturating_sub(covered.take(SAMPLE_PEERS).count());
         let uncovered = candidates(env, members).filter(|it| !self.evidence.covers(it));
-        uncovered.map(Record::id).take(lacking).collect()
-    }
-
-    /// The members to ask for a basis in this round.
-    fn basis_sources(&mut self, env: &Env, members: &Members, effects: &mut Effects) -> Sources {
-        let older = self.retry.take().or_else(|| {
-            self.retry = pick_older(env, members, effects);
-            self.retry
+        let sample = uncovered.take(lacking).map(|it| (it, Reason::Sampled));
+        let live = sample.chain(older).map(|(record, reason)| Dependency {
+            id: record.id(),
+            reason,
+            is_live: true,
         });
-        let mut sources = Sources::from_iter(older);
-        if self.idle_rounds >= OLDER_SOURCE_ROUNDS {
-            add(
-                &mut sources,
-                pick_any(env, members, effects).into_iter().flatten(),
-            );
-        }
-        sources
+        shown.chain(live).collect()
     }
 
-    /// Reports the unavailable members, unless another member may be about to deliver their writes.
-    fn report(&mut self, effects: &mut Effects, mut missing: Vec<NodeId>) {
-        missing.retain(|id| self.idle_rounds >= STALL_ROUNDS || self.missing.contains(id));
+    /// Reports the absent members, unless another member may be about to deliver their writes.
+    fn report(&mut self, env: &Env, effects: &mut Effects) {
+        let mut missing = match &self.wait {
+            Some(Wait::Absent(ids)) => ids.to_vec(),
+            _ => Vec::new(),
+        };
+        if self.stalled_at.is_none() && self.idle_rounds < STALL_ROUNDS {
+            missing.clear();
+        }
         missing.sort_unstable();
-        missing.dedup();
         if let Some(id) = missing.iter().find(|id| !self.missing.contains(id)) {
+            self.stalled_at.get_or_insert(env.now);
             effects.emit(Event::MapSyncStalled { id: *id });
         }
         self.missing = missing;
     }
 
-    fn finish(&mut self, effects: &mut Effects, map: &mut Map, phase: Phase) {
+    fn finish(&mut self, members: &Members, effects: &mut Effects, map: &mut Map) {
+        let gives_up = !map.is_synced() && self.witnesses.lacked(map).next().is_some();
+        if gives_up {
+            log!(
+                warn,
+                effects.logger,
+                "repair",
+                "stopped waiting for the keys of absent members"
+            );
+        }
+        let known = members.table.iter().filter(|record| may_hold_map(record));
+        self.phase = Phase::Synced(match known.map(age).min() {
+            _ if self.is_forced || gives_up => Restart::Never,
+            Some((oldest, _)) if map.is_synced() || members.table.live_len() > 1 => {
+                Restart::OlderThan(oldest)
+            }
+            _ => Restart::Any,
+        });
         map.set_synced();
         map.set_syncing(false);
-        (self.phase, self.missing) = (phase, Vec::new());
+        (self.idle_rounds, self.stalled_at) = (0, None);
+        self.witnesses.clear();
         if !self.needs_evidence() {
             self.evidence = Evidence::default();
         }
@@ -337,24 +335,49 @@ impl FirstSync {
     }
 }
 
-/// Adds the members that are not among the sources yet.
-fn add(sources: &mut Sources, members: impl IntoIterator<Item = NodeId>) {
-    for id in members {
-        if !sources.contains(&id) {
-            sources.push(id);
+/// Outputs.
+impl FirstSync {
+    /// The members to request a delta from. Returns them once per round.
+    pub(super) fn poll_sources(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+    ) -> Ids {
+        match &self.wait {
+            _ if !core::mem::take(&mut self.should_request) => Ids::new(),
+            None | Some(Wait::Table) => Ids::new(),
+            Some(Wait::Peers(ids)) => {
+                let ids = ids.iter().copied();
+                ids.filter(|id| members.table.reaches(env.own_id, *id))
+                    .collect()
+            }
+            // Any member that becomes ready ends these waits, also by `MarkSynced`.
+            Some(Wait::Basis | Wait::Absent(_)) => {
+                let older = self.retry.take().or_else(|| {
+                    self.retry = pick_older(env, members, effects);
+                    self.retry
+                });
+                let any =
+                    (self.idle_rounds >= STALL_ROUNDS).then(|| pick_any(env, members, effects));
+                distinct(older.into_iter().chain(any.into_iter().flatten().flatten()))
+            }
         }
     }
-}
 
-/// The phase of a node whose sync has just ended.
-fn synced_phase(members: &Members) -> Phase {
-    let known = members.table.iter().filter(|record| may_hold_map(record));
-    match known.map(age).min() {
-        Some((oldest, _)) if members.table.live_len() > 1 => Phase::Provisional {
-            oldest,
-            rounds_left: PROVISIONAL_ROUNDS,
-        },
-        _ => Phase::Alone,
+    /// Keeps the witness in this node's log up to date.
+    pub(super) fn publish_witness(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+        map: &Map,
+    ) {
+        let awaited = match self.wait {
+            Some(Wait::Absent(_)) => self.witnesses.lacked(map).last().copied(),
+            _ => None,
+        };
+        self.witnesses.publish(env, members, effects, map, awaited);
     }
 }
 
@@ -380,13 +403,20 @@ mod tests {
             let mut map = Map::new(origin(context.env.own_id), "", 0);
             let mut sync = FirstSync::default();
             sync.begin(&mut map);
+            sync.review(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                &mut map,
+            );
             Self { context, map, sync }
         }
 
-        fn round(&mut self) -> Sources {
+        fn round(&mut self) -> Ids {
             let Self { context, map, sync } = self;
-            sync.on_round(&context.members, map, false);
-            sync.review(&context.env, &context.members, &mut context.effects, map)
+            sync.on_round(&context.members, map, true);
+            sync.review(&context.env, &context.members, &mut context.effects, map);
+            sync.poll_sources(&context.env, &context.members, &mut context.effects)
         }
     }
 
@@ -414,6 +444,20 @@ mod tests {
     }
 
     #[test]
+    fn only_deltas_of_members_that_are_not_covered_postpone_the_timeout() {
+        for (sender, is_synced) in [(1, true), (2, false)] {
+            let mut node = Syncing::among([1, 2]);
+            node.map.set_synced();
+            node.sync.on_delta(origin(NodeId::from_u64(1)));
+            for _ in 0..=SILENT_ROUNDS_WITH_BASIS {
+                node.sync.on_transfer(origin(NodeId::from_u64(sender)));
+                node.round();
+            }
+            assert_eq!(node.sync.is_synced(), is_synced);
+        }
+    }
+
+    #[test]
     fn first_sync_tries_each_older_member_twice() {
         let mut node = Syncing::among(1..=10);
         for _ in 0..10 {
@@ -427,7 +471,7 @@ mod tests {
     fn younger_members_are_asked_if_the_older_ones_do_not_answer() {
         let mut node = Syncing::among([1, u16::MAX]);
         let younger = NodeId::from_u64(u16::MAX.into());
-        assert!((1..OLDER_SOURCE_ROUNDS).all(|_| !node.round().contains(&younger)));
+        assert!((1..STALL_ROUNDS).all(|_| !node.round().contains(&younger)));
         assert!((0..10).any(|_| node.round().contains(&younger)));
     }
 

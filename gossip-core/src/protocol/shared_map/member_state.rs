@@ -9,7 +9,8 @@ use crate::base::capability::Capability;
 use crate::base::identity::NodeId;
 use crate::base::logging::log_limited;
 use crate::context::{Effects, Env, Members};
-use crate::protocol::capabilities::{check_map_write, require_all};
+use crate::model::replica::{OwnState, Section};
+use crate::protocol::capabilities::{all_have, check_map_limits, require_all};
 use crate::protocol::clock_skew::ClockSkew;
 
 impl SharedMap {
@@ -22,21 +23,27 @@ impl SharedMap {
         effects: &mut Effects,
         batch: &AtomicBatch,
     ) -> Result<(), CommandError> {
-        self.own_state.expire(env.now);
+        self.own_state.expire(env.now, &mut self.map);
         let mut operations = distinct_operations(batch)?;
         operations.retain(|operation| !self.own_state.is_redundant(operation));
         if operations.is_empty() {
             return Ok(());
         }
         for put in operations.iter().filter(|it| it.value().is_some()) {
-            require_all(members, Capability::MemberState)?;
-            check_map_write(env, members, put.key(), put.value())?;
+            if members.is_learned {
+                require_all(members, Capability::MemberState)?;
+            }
+            check_map_limits(env, put.key(), put.value())?;
         }
         self.check_state_capacity(env, &operations)?;
         if let Some(ahead) = clocks.next_stamp_excess(env, members, effects) {
             return Err(CommandError::ClockAhead { ahead });
         }
         let stamp = self.begin_write(env, effects);
+        if self.own_state.section().is_none() && !all_have(members, Capability::MemberState) {
+            (self.own_state).hold(env.now, &mut self.map, stamp, &operations);
+            return Ok(());
+        }
         (self.own_state).update(env.now, &mut self.map, stamp, env.generation, &operations);
         self.on_written(env, effects);
         Ok(())
@@ -55,8 +62,9 @@ impl SharedMap {
             return Err(CommandError::MemberStateFull { size, limit });
         }
         let growth = size.saturating_sub(self.own_state.bytes_after(&[]));
+        let added = self.pending_state().map_or(growth, |_| size);
         let (size, limit) = (
-            used_bytes(env, &self.map).saturating_add(growth),
+            used_bytes(env, &self.map).saturating_add(added),
             max_map(env),
         );
         if growth > 0 && size > limit {
@@ -65,8 +73,20 @@ impl SharedMap {
         Ok(())
     }
 
-    /// Publishes this node's state again if it has lost its section (rule O5).
-    pub(crate) fn keep_state_published(&mut self, env: &Env, effects: &mut Effects) {
+    /// This node's state while it is not published yet, with the section that stands for it.
+    pub(crate) fn pending_state(&self) -> Option<(Section, &OwnState)> {
+        Some((self.own_state.pending_section(&self.map)?, &self.own_state))
+    }
+
+    /// Publishes this node's state once all members support it (rule O7), and again if it has lost
+    /// its section (rule O5).
+    pub(crate) fn keep_state_published(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+    ) {
+        let is_pending = self.pending_state().is_some();
         if self.own_state.needs_section(&self.map, env.generation) {
             log_limited!(
                 info,
@@ -75,10 +95,22 @@ impl SharedMap {
                 "repair",
                 "published the member state again"
             );
-            let stamp = self.begin_write(env, effects);
-            (self.own_state).publish(env.now, &mut self.map, stamp, env.generation);
-            self.on_written(env, effects);
+            self.publish_state(env, effects);
+        } else if is_pending && all_have(members, Capability::MemberState) {
+            self.publish_state(env, effects);
         }
+        // State that waits for an upgrade must not block the confirmation of map writes.
+        if is_pending && !members.is_learned {
+            self.waits.suspend();
+        } else {
+            self.waits.resume(&self.map);
+        }
+    }
+
+    fn publish_state(&mut self, env: &Env, effects: &mut Effects) {
+        let stamp = self.begin_write(env, effects);
+        (self.own_state).publish(env.now, &mut self.map, stamp, env.generation);
+        self.on_written(env, effects);
     }
 
     /// Ends the state of an absent member soon. Returns whether it has any.
@@ -94,8 +126,8 @@ impl SharedMap {
         clocks: &ClockSkew,
         effects: &mut Effects,
     ) {
-        self.own_state.expire(env.now);
-        if self.map.state_bytes() > 0 {
+        self.own_state.expire(env.now, &mut self.map);
+        if self.map.state_bytes() > 0 || self.pending_state().is_some() {
             effects.capabilities.mark_in_use(Capability::MemberState);
         }
         let own = self.own_state.section();

@@ -61,6 +61,8 @@ mod stepping;
 mod streaming;
 mod sync_evidence;
 mod sync_peers;
+mod sync_rule;
+mod sync_witness;
 mod syncing;
 mod upkeep;
 

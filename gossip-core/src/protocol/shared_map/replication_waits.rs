@@ -26,6 +26,8 @@ pub struct ReplicationWait(u64);
 pub(super) struct ReplicationWaits {
     waits: BTreeMap<u64, Wait>,
     next_id: u64,
+    /// Whether accepted member state has yet to be written to the map.
+    is_suspended: bool,
     /// Each member's generation, and its frontiers of this node's logs.
     confirmed: BTreeMap<NodeId, (Generation, BTreeMap<Origin, u64>)>,
 }
@@ -80,6 +82,20 @@ impl ReplicationWaits {
         }
     }
 
+    /// Keeps all waits from being met, until [`resume`](Self::resume).
+    pub(super) const fn suspend(&mut self) {
+        self.is_suspended = true;
+    }
+
+    /// Extends suspended waits to what has been written since.
+    pub(super) fn resume(&mut self, map: &Map) {
+        if core::mem::take(&mut self.is_suspended) {
+            for wait in self.waits.values_mut() {
+                wait.upto = map.frontier(wait.log);
+            }
+        }
+    }
+
     /// Records that a staying peer holds a log up to a version.
     pub(super) fn record(&mut self, map: &Map, peer: Origin, origin: Origin, upto: u64) {
         if self.is_empty() || origin.id != map.own().id {
@@ -109,7 +125,7 @@ impl ReplicationWaits {
         map: &Map,
         wait: &ReplicationWait,
     ) -> usize {
-        let wait = self.waits.get(&wait.0);
+        let wait = self.waits.get(&wait.0).filter(|_| !self.is_suspended);
         wait.map_or(0, |wait| self.count(env, members, &wait.required(map)))
     }
 

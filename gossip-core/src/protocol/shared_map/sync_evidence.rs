@@ -5,10 +5,10 @@
 
 use alloc::vec::Vec;
 
+use super::sync_rule::Reason;
 use crate::base::bounded::Bounded;
-use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
-use crate::model::membership::{MemberState, Record, Table};
+use crate::model::membership::{Record, Table};
 use crate::model::replica::Map;
 
 /// The maximum number of covered peers that are remembered.
@@ -23,43 +23,19 @@ pub(super) type Dot = (Origin, u64);
 
 /// A peer that may have writes that this node lacks.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Holder {
+struct Holder {
     peer: Origin,
     /// The hash in its latest digest.
     hash: Option<u128>,
-    /// A write of its map that this node lacked when it saw it.
-    witness: Option<Dot>,
-}
-
-/// Whether a holder can still deliver its map.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Availability {
-    Live,
-    Down,
-    /// It has left, has been removed or has restarted.
-    Ended,
+    /// The first write that it showed and this node lacked. Later ones would move the target.
+    lacked: Option<Dot>,
 }
 
 impl Holder {
-    pub(super) const fn id(&self) -> NodeId {
-        self.peer.id
-    }
-
     /// Whether `map` certainly lacks something that this holder had.
-    pub(super) fn is_ahead_of(&self, map: &Map) -> bool {
-        let lacks = |(origin, version)| map.frontier(origin) < version;
-        self.witness.is_some_and(lacks) || (self.hash.is_some() && map.summary().hash == 0)
-    }
-
-    /// `None` if the peer is not a member.
-    fn availability(&self, table: &Table) -> Option<Availability> {
-        let record = table.get(self.peer.id)?;
-        Some(match record.state() {
-            _ if record.log().generation() > self.peer.generation => Availability::Ended,
-            MemberState::Live => Availability::Live,
-            MemberState::Down => Availability::Down,
-            MemberState::Left | MemberState::Removed => Availability::Ended,
-        })
+    fn is_ahead_of(&self, map: &Map) -> bool {
+        self.lacked.is_some_and(|dot| map.lacks(dot))
+            || (self.hash.is_some() && map.summary().hash == 0)
     }
 }
 
@@ -75,8 +51,13 @@ pub(super) struct Evidence {
 impl Evidence {
     /// Whether the current incarnation of a member is covered.
     pub(super) fn covers(&self, record: &Record) -> bool {
-        let generation = record.log().generation();
-        (self.covered.iter()).any(|peer| peer.id == record.id() && peer.generation >= generation)
+        let (id, generation) = (record.id(), record.log().generation());
+        self.covers_origin(Origin { id, generation })
+    }
+
+    /// Whether this or a later incarnation of a member is covered.
+    pub(super) fn covers_origin(&self, peer: Origin) -> bool {
+        (self.covered.iter()).any(|it| it.id == peer.id && it.generation >= peer.generation)
     }
 
     /// Records that this node has everything that `peer` had. Returns whether that is new.
@@ -111,10 +92,10 @@ impl Evidence {
         table: &Table,
         peer: Origin,
         hash: Option<u128>,
-        witness: Option<Dot>,
+        lacked: Option<Dot>,
     ) {
         if let Some(holder) = self.holders.iter_mut().find(|holder| holder.peer == peer) {
-            (holder.hash, holder.witness) = (hash.or(holder.hash), witness.or(holder.witness));
+            (holder.hash, holder.lacked) = (hash.or(holder.hash), holder.lacked.or(lacked));
             return;
         }
         if self.covered.contains(&peer) {
@@ -123,22 +104,18 @@ impl Evidence {
         let capacity = MAX_HOLDERS.saturating_sub(self.resolved);
         if self.holders.len() >= capacity {
             // Senders that never became members must not displace those that are.
-            (self.holders).retain(|holder| holder.availability(table).is_some());
+            (self.holders).retain(|holder| table.get(holder.peer.id).is_some());
         }
         if self.holders.len() < capacity {
-            self.holders.push(Holder {
-                peer,
-                hash,
-                witness,
-            });
+            self.holders.push(Holder { peer, hash, lacked });
         }
     }
 
-    /// The holders that are members.
-    pub(super) fn holders<'a>(
-        &'a self,
-        table: &'a Table,
-    ) -> impl Iterator<Item = (&'a Holder, Availability)> {
-        (self.holders.iter()).filter_map(|holder| Some((holder, holder.availability(table)?)))
+    /// The holders, each with what it has shown.
+    pub(super) fn holders(&self, map: &Map) -> impl Iterator<Item = (Origin, Reason)> {
+        self.holders.iter().map(|it| match it.is_ahead_of(map) {
+            true => (it.peer, Reason::Ahead),
+            false => (it.peer, Reason::Differs),
+        })
     }
 }

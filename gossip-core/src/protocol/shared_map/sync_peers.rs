@@ -5,10 +5,11 @@ use alloc::vec::Vec;
 
 use crate::base::capability::Capability;
 use crate::base::identity::NodeId;
+use crate::base::origin::Origin;
 use crate::base::rng::below;
 use crate::base::time::UnixTime;
 use crate::context::{Effects, Env, Members};
-use crate::model::membership::{MemberState, Record};
+use crate::model::membership::{MemberState, Record, Table};
 
 /// The start time assumed for a member that is not up, which makes it younger than any other.
 const NOT_UP: UnixTime = UnixTime::from_millis(u64::MAX);
@@ -29,15 +30,19 @@ pub(super) fn age(record: &Record) -> (UnixTime, NodeId) {
     (record.up_since().unwrap_or(NOT_UP), record.id())
 }
 
-/// The members in `state` that are older than this node and may hold a map.
-pub(super) fn older<'a>(
-    env: &Env,
-    members: &'a Members,
-    state: MemberState,
-) -> impl Iterator<Item = &'a Record> {
+/// Whether a process can still deliver its map: it is a live member, and has not restarted.
+pub(super) fn is_live(table: &Table, peer: Origin) -> bool {
+    table.get(peer.id).is_some_and(|record| {
+        record.state() == MemberState::Live && record.log().generation() <= peer.generation
+    })
+}
+
+/// The live members that are older than this node and may hold a map.
+pub(super) fn older<'a>(env: &Env, members: &'a Members) -> impl Iterator<Item = &'a Record> {
     let own = members.table.get(env.own_id).map(age);
-    (members.table.iter())
-        .filter(move |it| it.state() == state && Some(age(it)) < own && may_hold_map(it))
+    (members.table.iter()).filter(move |it| {
+        it.state() == MemberState::Live && Some(age(it)) < own && may_hold_map(it)
+    })
 }
 
 /// The live members with which this node exchanges and which may hold a map. They start at its

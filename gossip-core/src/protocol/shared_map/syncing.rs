@@ -3,7 +3,7 @@
 use super::machine::SharedMap;
 use super::sending::summary_of;
 use super::sources::Purpose;
-use super::sync_evidence::Dot;
+use super::sync_witness::Witness;
 use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
 use crate::context::{Effects, Env, Members};
@@ -33,11 +33,6 @@ impl SharedMap {
         self.first_sync.begin(&mut self.map);
     }
 
-    /// Sets whether the node has yet to learn a peer's whole member table.
-    pub(crate) const fn set_awaits_table(&mut self, awaits: bool) {
-        self.first_sync.set_awaits_table(awaits);
-    }
-
     /// Declares the map synced, whatever is missing.
     pub(crate) fn mark_synced(&mut self) {
         self.first_sync.force();
@@ -46,12 +41,12 @@ impl SharedMap {
     /// Handles a change to a member's log.
     pub(crate) fn on_member_changed(&mut self, members: &Members, id: NodeId) {
         if let Some(record) = members.table.get(id) {
-            self.first_sync.on_member(record, &mut self.map);
+            self.first_sync.on_member(members, record, &mut self.map);
         }
     }
 
     /// Ends the initial sync, or requests what it lacks. Call this at the end of each input.
-    pub(crate) fn review_sync(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+    pub(crate) fn review_sync(&mut self, env: &Env, members: &mut Members, effects: &mut Effects) {
         if let Some(peer) = self.receiving.take_applied() {
             self.first_sync.on_delta(peer);
         }
@@ -62,9 +57,14 @@ impl SharedMap {
         {
             self.first_sync.on_covered(peer);
         }
-        let sources = (self.first_sync).review(env, members, effects, &mut self.map);
-        if self.receiving.admits(env, Purpose::AntiEntropy) {
-            for member in sources {
+        (self.first_sync).review(env, members, effects, &mut self.map);
+        (self.first_sync).publish_witness(env, members, effects, &self.map);
+        // The requests stay due until they can be sent, however busy other deltas keep the node.
+        if !self.is_synced()
+            && !self.map.is_busy()
+            && self.receiving.admits(env, Purpose::AntiEntropy)
+        {
+            for member in self.first_sync.poll_sources(env, members, effects) {
                 self.request_delta(env, members, effects, member);
             }
         }
@@ -72,12 +72,9 @@ impl SharedMap {
 
     /// Counts a round of the initial sync.
     pub(super) fn count_sync_round(&mut self, members: &Members) {
-        let is_advancing = self.is_transferring() || self.overflow_peers() > 0;
-        (self.first_sync).on_round(members, &mut self.map, is_advancing);
-    }
-
-    fn is_transferring(&self) -> bool {
-        self.receiving.is_busy() || self.map.is_busy()
+        let is_idle =
+            !self.receiving.is_busy() && !self.map.is_busy() && self.overflow_peers() == 0;
+        (self.first_sync).on_round(members, &mut self.map, is_idle);
     }
 
     /// Records what a SYN shows about its sender's map.
@@ -89,11 +86,12 @@ impl SharedMap {
         if hash == 0 || hash == self.map.summary().hash {
             return self.first_sync.on_covered(peer);
         }
-        let witness = self.first_lacking(syn.items.filter_map(|item| match item {
+        let mut frontiers = syn.items.filter_map(|item| match item {
             Item::MapTold(VectorItem::Frontier(origin, version)) => Some((origin, version)),
             _ => None,
-        }));
-        (self.first_sync).on_holder(members, peer, Some(hash), witness);
+        });
+        let lacked = frontiers.find(|dot| self.map.lacks(*dot));
+        (self.first_sync).on_holder(members, peer, Some(hash), lacked);
     }
 
     /// Records what a chunk shows about its sender's map.
@@ -102,21 +100,22 @@ impl SharedMap {
             return;
         }
         let pieces = read_chunk(chunk).into_iter().flat_map(|(_, pieces)| pieces);
-        let witness = self.first_lacking(pieces.filter_map(|piece| match piece {
+        let writes = pieces.filter_map(|piece| match piece {
             DeltaPiece::Write {
                 origin,
                 offset: 0,
                 bytes,
                 ..
-            } => Some((origin, Write::version_in(bytes)?)),
+            } => Some(((origin, Write::version_in(bytes)?), bytes)),
             _ => None,
-        }));
-        if witness.is_some() {
-            self.first_sync.on_holder(members, peer, None, witness);
+        });
+        for (dot, bytes) in writes.filter(|(dot, _)| self.map.lacks(*dot)) {
+            self.first_sync.on_transfer(peer);
+            self.first_sync.on_holder(members, peer, None, Some(dot));
+            if Write::has_shared_key(bytes) {
+                let witness = Witness { holder: peer, dot };
+                return self.first_sync.on_witness(members, &self.map, witness);
+            }
         }
-    }
-
-    fn first_lacking(&self, mut dots: impl Iterator<Item = Dot>) -> Option<Dot> {
-        dots.find(|(origin, version)| self.map.frontier(*origin) < *version)
     }
 }

@@ -130,6 +130,28 @@ impl Form<Duration> for Plain {
     }
 }
 
+/// A duration, or `never`.
+pub(super) struct Timeout;
+
+impl Form<Option<Duration>> for Timeout {
+    fn read(raw: &Raw) -> Result<Option<Duration>, Problem> {
+        let text = raw.scalar().unwrap_or_default();
+        if text.eq_ignore_ascii_case("never") {
+            return Ok(None);
+        }
+        let form = "a duration with a unit (ms, s, m, h or d), or never";
+        parse_duration(&text)
+            .map(Some)
+            .ok_or(Problem::Expected(form))
+    }
+
+    fn write(value: &Option<Duration>) -> Raw {
+        value
+            .as_ref()
+            .map_or_else(|| Raw::text("never"), Plain::write)
+    }
+}
+
 /// Numbers are refused, because their text is lost: `1.10` arrives as 1.1, and `007` as 7.
 impl Form<String> for Plain {
     fn read(raw: &Raw) -> Result<String, Problem> {

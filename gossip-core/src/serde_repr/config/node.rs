@@ -11,7 +11,7 @@ use serde::ser::{Serialize, Serializer};
 
 #[cfg(feature = "encryption")]
 use super::form::Secrets;
-use super::form::{Form, List, Plain, Preset, Size, unknown};
+use super::form::{Form, List, Plain, Preset, Size, Timeout, unknown};
 use super::table::{Fields, Table, read_table, read_value, write_table};
 use crate::api::config::{Admission, Config, Dissemination, Mode, PhiModel};
 use crate::base::identity::Name;
@@ -184,6 +184,7 @@ settings! {
         broadcast_ttl: Duration as Plain,
         broadcast_buffer: u32 as Size,
         leave_timeout: Duration as Plain,
+        sync_timeout: Option<Duration> as Timeout,
         max_map: u32 as Size,
         max_key: u32 as Size,
         max_value: u32 as Size,
