@@ -1,5 +1,5 @@
 //! Real agents in Linux network namespaces: NAT, several interfaces, IPv6, firewalls that drop UDP,
-//! the Kubernetes manifest, and the manual's procedures on slow links.
+//! the Kubernetes manifest, and the manual's procedures and a fleet of pods on slow links.
 //!
 //! `cargo test -p gossip-mio --all-features --test namespaces`
 //!
@@ -14,6 +14,7 @@
 
 mod agent;
 mod containers;
+mod fleet;
 mod network;
 mod procedures;
 mod topologies;
@@ -54,6 +55,7 @@ type Test = (&'static str, &'static [&'static str], fn());
 const TESTS: &[Test] = &[
     ("rolling_restart_without_stores", &[SHAPING], || procedures::restart(Memory)),
     ("rolling_restart_with_stores", &[SHAPING], || procedures::restart(Disk)),
+    ("fleet_survives_kills", &[SHAPING], fleet::kills),
     ("forty_agents_over_tcp", &[FILTER], transports::forty_agents),
     ("udp_outage_of_one_node_in_ten", &[FILTER], transports::udp_outage),
     ("low_path_mtu_over_tcp", &[FILTER], transports::low_path_mtu),

@@ -61,6 +61,21 @@ impl Host {
         router
     }
 
+    /// Hosts with the addresses `10.0.N.2`, each with a link of this rate to one router.
+    pub(crate) fn shaped_network(hosts: usize, rate: &str) -> Vec<Self> {
+        let router = Self::router("router");
+        let host = |n| {
+            let (host, link) = (Self::new(&format!("host{n}")), format!("eth{n}"));
+            let [own, gateway] = [2, 1].map(|last| format!("10.0.{n}.{last}/24"));
+            host.connect(&link, &[&own], &router, &[&gateway]);
+            host.run(&format!("ip route add default via 10.0.{n}.1"));
+            host.shape(&link, rate);
+            router.shape(&link, rate);
+            host
+        };
+        (0..hosts).map(host).collect()
+    }
+
     pub(crate) fn command(&self, program: &str) -> Command {
         let mut command = Command::new("nsenter");
         command.args([&format!("--net=/run/netns/{}", self.0), program]);
@@ -91,7 +106,14 @@ impl Host {
     /// Limits the rate at which the host sends on a link, such as `100mbit`.
     pub(crate) fn shape(&self, link: &str, rate: &str) {
         self.run(&format!(
-            "tc qdisc add dev {link} root tbf rate {rate} burst 128kb latency 50ms"
+            "tc qdisc replace dev {link} root tbf rate {rate} burst 128kb latency 50ms"
+        ));
+    }
+
+    /// Like `shape`, but with a bucket of only a few packets, which suits a very low rate.
+    pub(crate) fn throttle(&self, link: &str, rate: &str) {
+        self.run(&format!(
+            "tc qdisc replace dev {link} root tbf rate {rate} burst 8kb latency 50ms"
         ));
     }
 

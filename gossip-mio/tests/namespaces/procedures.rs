@@ -77,18 +77,8 @@ impl Cluster {
             let line = format!("gossip {command}");
             assert!(manual.contains(&line), "the manual lacks `{line}`");
         }
-        let router = Host::router("router");
-        let host = |n| {
-            let (host, link) = (Host::new(&format!("host{n}")), format!("eth{n}"));
-            let [own, gateway] = [2, 1].map(|last| format!("10.0.{n}.{last}/24"));
-            host.connect(&link, &[&own], &router, &[&gateway]);
-            host.run(&format!("ip route add default via 10.0.{n}.1"));
-            host.shape(&link, load.rate);
-            router.shape(&link, load.rate);
-            host
-        };
         let mut cluster = Self {
-            hosts: (0..3).map(host).collect(),
+            hosts: Host::shaped_network(3, load.rate),
             agents: Vec::new(),
             storage,
             load,
@@ -192,14 +182,14 @@ impl Cluster {
 }
 
 /// The line that the manual's command prints. A request is cheaper to poll than a process.
-fn hash(agent: &Agent) -> String {
+pub(crate) fn hash(agent: &Agent) -> String {
     let metrics = agent.request("GET /metrics", "");
     let line = metrics.lines().find(|line| line.starts_with(HASH_METRIC));
     line.unwrap().to_owned()
 }
 
 /// The map, with large values cut short.
-fn previews(agent: &Agent) -> BTreeMap<String, String> {
+pub(crate) fn previews(agent: &Agent) -> BTreeMap<String, String> {
     let mut map = BTreeMap::<String, String>::new();
     loop {
         let after = map.last_key_value().map_or("", |(key, _)| key);
