@@ -77,6 +77,8 @@ struct Write {
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     writes: Vec<Write>,
+    /// The numbers of the writes to each key, in order.
+    by_key: BTreeMap<Key, Vec<usize>>,
     /// For each node, the writes that members held when it started, each with one such member.
     required: BTreeMap<NodeId, BTreeMap<usize, NodeId>>,
 }
@@ -89,6 +91,8 @@ impl Ledger {
 
     /// Records an accepted write.
     pub(crate) fn on_write(&mut self, writer: NodeId, key: Key, change: Change) {
+        let numbers = self.by_key.entry(key.clone()).or_default();
+        numbers.push(self.writes.len());
         self.writes.push(Write {
             key,
             writer,
@@ -181,7 +185,7 @@ impl Ledger {
 
     /// Whether `reads` shows the effect of a write, or of a later one to the same key.
     fn includes(&self, now: Duration, reads: &Reads, number: usize) -> bool {
-        let Some(later @ [Write { key, .. }, ..]) = self.writes.get(number..) else {
+        let Some(Write { key, .. }) = self.writes.get(number) else {
             return false;
         };
         let read = reads.get(key);
@@ -190,8 +194,12 @@ impl Ledger {
             Change::PutUntil(expiry) => expiry <= now,
             Change::Delete => read.is_none(),
         };
-        read.is_some_and(|read| *read >= number)
-            || later.iter().any(|it| it.key == *key && explains(it))
+        if read.is_some_and(|read| *read >= number) {
+            return true;
+        }
+        let numbers = self.by_key.get(key).into_iter().flatten().rev();
+        let later = numbers.take_while(|it| **it >= number);
+        later.filter_map(|it| self.writes.get(*it)).any(explains)
     }
 }
 
