@@ -27,7 +27,10 @@
 //!
 //! # Features
 //!
+//! - `encryption`: authenticated encryption with shared keys.
+//! - `fast-encryption`: the same, with the assembly of `ring`. Needs a C compiler.
 //! - `json`: typed values in the shared map.
+//! - `serde`: Serde support for configuration, events, commands, members and metrics.
 //! - `store`: persistence, with `gossip-store`.
 //! - `srv`: seeds that are DNS SRV names, such as `_gossip._udp.example`.
 //! - `tls`: mutual TLS over TCP, with rustls and ring.
@@ -57,6 +60,8 @@ mod udp;
 use std::net::{SocketAddr, UdpSocket};
 
 pub use gossip_core;
+#[cfg(feature = "encryption")]
+pub use gossip_core::SecretKey;
 pub use gossip_core::adapter::{
     Answer, Clock, Config, Counter, Durations, Faults, LeaveError, MapCopy, MapUpdate, MapView,
     MapWatch, MemberFilter, Message, Next, NoAgreement, NotReady, NotReplicated, Query,
