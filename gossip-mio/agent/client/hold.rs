@@ -47,7 +47,8 @@ pub(crate) struct Wait {
     #[arg(long, group = "what")]
     ready: bool,
 
-    /// At least this many other members hold every map write that the agent has accepted
+    /// At least this many other members hold every map write that the agent has accepted. An agent
+    /// that is not a bridge counts only the members of its own datacenter
     #[arg(long, value_name = "N", group = "what")]
     replicated: Option<u32>,
 
