@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use std::{env, io, thread};
 
 use rustix::process::{Pid, Signal, kill_process};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// Bounds every wait. Only a failing test reaches it.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
@@ -84,6 +84,16 @@ impl Control {
                 page => entries.extend_from_slice(page),
             }
         }
+    }
+
+    /// Writes a key of the member state. It retries, because a ready agent of 0.4.0 can refuse.
+    pub(crate) fn put_member_state(&self, key: &str, value: &str) {
+        let put = json!({ "operation": "put", "key": key, "value": value });
+        let body = json!({ "operations": [put] }).to_string();
+        eventually("member state to be accepted", || {
+            let (status, _) = self.try_request("POST /v1/update_state", &body).unwrap();
+            (status == 200).then_some(())
+        });
     }
 
     /// The value of a metric without labels.

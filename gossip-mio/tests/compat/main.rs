@@ -19,6 +19,7 @@ mod options;
 mod release;
 mod schema;
 mod since_0_3;
+mod since_0_4;
 mod state;
 mod transfer;
 mod version;

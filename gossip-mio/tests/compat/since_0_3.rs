@@ -13,7 +13,7 @@ use crate::release::{current_agent, released_agent};
 /// More broadcasts of 100 bytes than a member log holds.
 const BROADCASTS: usize = 150;
 
-fn wait_until_ready(agents: &[Agent]) {
+pub(crate) fn wait_until_ready(agents: &[Agent]) {
     wait_until_all_are_up(agents);
     for agent in agents {
         eventually("the agent to be ready", || {

@@ -27,6 +27,9 @@ const CLUSTER: &str = "fixture";
 /// Enough keys for a tree of several pages.
 const BULK_KEYS: usize = 200;
 
+/// The size of the member state of `b` in a store of format 3. It far exceeds that of `a`.
+const PEER_STATE_BYTES: usize = 5000;
+
 const TTL: Duration = Duration::from_secs(3600);
 
 /// Well above the default `max_clock_skew`.
@@ -54,7 +57,11 @@ impl Shutdown {
 
 /// The store formats that a release writes.
 fn formats(version: &str) -> RangeInclusive<u8> {
-    1..=if has_capabilities(version) { 2 } else { 1 }
+    match version {
+        "0.2.0" => 1..=1,
+        "0.3.0" => 1..=2,
+        _ => 1..=3,
+    }
 }
 
 fn check_recordings(shutdown: Shutdown) {
@@ -173,6 +180,15 @@ fn write(program: &Path, format: u8, shutdown: Shutdown, archive: &Path) {
         let put = |key| json!({ "operation": "put", "key": key, "value": "atomic" });
         let batch = json!({ "operations": [put("batch/1"), put("batch/2")] });
         b.control.post("/v1/batch", &batch);
+    }
+
+    if format >= 3 {
+        a.control.put_member_state("shard", "own");
+        b.control
+            .put_member_state("shard", &"s".repeat(PEER_STATE_BYTES));
+        eventually("the member state of both agents", || {
+            (a.control.get("/v1/state/shard").as_array()?.len() == 2).then_some(())
+        });
     }
 
     for key in ["overwritten", "deleted"] {
@@ -308,7 +324,7 @@ fn destinations(node: &mut Node) -> BTreeSet<String> {
     destinations
 }
 
-fn check_agent(dir: &Path, _format: u8, manifest: &Value) {
+fn check_agent(dir: &Path, format: u8, manifest: &Value) {
     // Admitting only itself keeps the agent from sending to the recorded ports, which may belong
     // to another process by now.
     let args = [
@@ -328,6 +344,16 @@ fn check_agent(dir: &Path, _format: u8, manifest: &Value) {
         .map(|member| (member["name"].as_str().unwrap(), member["address"].clone()))
         .collect();
     assert_eq!(missing, manifest["members"], "the roster");
+    if format >= 3 {
+        // The state of `b` is kept, but only its size is visible while `b` is not a member.
+        let bytes = a.control.metric("gossip_map_member_state_bytes");
+        assert!(
+            bytes.as_f64().unwrap() >= PEER_STATE_BYTES as f64,
+            "only {bytes} bytes of member state"
+        );
+        let own = a.control.get("/v1/state/shard?member=a");
+        assert_eq!(own, json!([]), "member state ends with its process");
+    }
     // A write proves that the store is not only readable. It leaves the checked contents alone.
     a.control
         .post("/v1/set", &json!({ "key": "role", "value": "web" }));

@@ -136,7 +136,7 @@ impl Cluster {
             self.stop(n);
             self.start_agent(n, program);
             self.agents[n].run(WAIT);
-            if program != GOSSIP {
+            if needs_hash_check(program) {
                 self.await_equal_hashes();
             }
             self.assert_has_every_key(n);
@@ -144,7 +144,7 @@ impl Cluster {
     }
 
     fn stop(&mut self, n: usize) {
-        if self.agents[n].program() != GOSSIP {
+        if needs_hash_check(self.agents[n].program()) {
             self.await_equal_hashes();
         }
         let mut agent = self.agents.remove(n);
@@ -213,6 +213,13 @@ pub(crate) fn released_agent() -> Option<String> {
 /// Whether the release under test has the limits of 0.2.0.
 pub(crate) fn has_small_values() -> bool {
     env::var("COMPAT_VERSION").is_ok_and(|version| version == "0.2.0")
+}
+
+/// Whether the manual compares hashes before this agent stops and after it starts. Later releases
+/// hand over their writes, and are not synced without the map.
+fn needs_hash_check(program: &str) -> bool {
+    let predates_hand_over = |version: String| matches!(version.as_str(), "0.2.0" | "0.3.0");
+    program != GOSSIP && env::var("COMPAT_VERSION").is_ok_and(predates_hand_over)
 }
 
 pub(crate) fn restart(storage: Storage) {
