@@ -91,6 +91,29 @@ fn broadcasts_in_the_log_outlive_a_restart() {
     assert_eq!(cluster.count_events(is_outdated), 0);
 }
 
+/// Nodes 1 and 2 hold the broadcasts, and their clocks are set before the sender restarts.
+#[test]
+fn broadcasts_in_a_replaced_log_expire_regardless_of_wall_clocks() {
+    for (ahead_ms, downtime, expected) in [(25_000, SECOND, (3, 0)), (-50_000, 2 * TTL, (0, 3))] {
+        let mut cluster = Cluster::of(4).config(brief).form();
+        cluster.world.withdraw_capabilities(host(1));
+        cluster.pass(SECOND);
+        cluster.cut_off([3]);
+        send(&mut cluster, 3);
+        cluster.pass(SECOND);
+        cluster.crash(0);
+        for holder in [1, 2] {
+            cluster.set_clock(holder, ahead_ms);
+        }
+        cluster.pass(downtime);
+        cluster.start(0);
+        cluster.pass(3 * SECOND);
+        cluster.heal();
+        cluster.pass(TTL);
+        assert_eq!(outcome(&cluster, 3), expected, "{ahead_ms} ms ahead");
+    }
+}
+
 #[test]
 fn broadcasts_that_expired_in_the_log_are_reported() {
     let mut cluster = Cluster::of(4).config(brief).form();

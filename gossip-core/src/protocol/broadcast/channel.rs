@@ -2,6 +2,7 @@
 
 mod log_changes;
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -52,6 +53,9 @@ pub(crate) struct Channel {
     /// When this process started.
     started: Instant,
     streams: Streams,
+    /// For each member without a stream, when the broadcasts delivered from its log have expired at
+    /// the latest. Their own expiry times depend on two wall clocks, which may differ or be set.
+    logged_expiries: BTreeMap<NodeId, Instant>,
     sending: Sending,
     repair: Repair,
     confirmation: Confirmation,
@@ -73,6 +77,7 @@ impl Channel {
         Self {
             started: now,
             streams: Streams::default(),
+            logged_expiries: BTreeMap::new(),
             sending: Sending::default(),
             repair: Repair::default(),
             confirmation: Confirmation::default(),
@@ -432,6 +437,7 @@ impl Channel {
 
     /// Drops a member's streams. Call it before the removal is reported to the application.
     pub(crate) fn on_removed(&mut self, env: &Env, effects: &mut Effects, id: NodeId) {
+        self.logged_expiries.remove(&id);
         self.streams.on_removed(env, effects, id);
     }
 

@@ -1,7 +1,6 @@
 //! The channel's inputs from member logs: markers, and broadcasts that travel in a log.
 
 use alloc::vec::Vec;
-use core::time::Duration;
 
 use super::{Channel, encode_content};
 use crate::api::event::Event;
@@ -75,6 +74,8 @@ impl Channel {
         current: Origin,
         old: &Log,
     ) {
+        let expires = self.logged_expiries.remove(&current.id);
+        let expires = expires.unwrap_or(env.now).max(env.now);
         let delivered = logged.position(current.id, old);
         let origin = Origin {
             generation: delivered.incarnation_start,
@@ -87,13 +88,10 @@ impl Channel {
         {
             return;
         }
-        let now = env.clock.wall(env.now).as_millis();
         self.streams.change(origin, |stream| {
-            for (body, it) in held_in(old).filter(|(_, it)| {
+            for (_, it) in held_in(old).filter(|(_, it)| {
                 it.incarnation_start == origin.generation && it.number <= delivered.number
             }) {
-                let left = Duration::from_millis(body.until.saturating_sub(now));
-                let expires = env.now.saturating_add(left.min(env.config.broadcast_ttl));
                 stream.hold(it.number, &encode_content(it.name, it.payload), expires);
             }
             let oldest = stream
@@ -136,7 +134,10 @@ impl Channel {
                     (self.streams)
                         .change(origin, |stream| stream.insert(number, &content, expires));
                 }
-                event => effects.emit(event),
+                event => {
+                    self.logged_expiries.insert(id, expires);
+                    effects.emit(event);
+                }
             }
         }
         if let Some(generation) = current {
