@@ -127,6 +127,27 @@ fn gateways_configured_as_bridges_connect_the_datacenters() {
     cluster.until(6 * SECOND, |cluster| cluster.is_whole(&rest));
 }
 
+/// Without a live bridge, the other nodes probe the remote datacenter themselves, and fail.
+#[test]
+fn no_member_stays_down_after_an_outage_of_all_local_gateways() {
+    let mut cluster = with_gateways(12);
+    for gateway in [0, 2] {
+        cluster.crash(gateway);
+    }
+    cluster.pass(40 * SECOND);
+    assert_eq!(cluster.status(4, 5), Some(Status::Down));
+    for gateway in [0, 2] {
+        cluster.start(gateway);
+    }
+    cluster.pass(60 * SECOND);
+    // A gateway goes on suspecting remote members that it has observed and cannot reach (F16).
+    for by in cluster.numbers() {
+        let shown: Vec<_> = (0..12).filter_map(|n| cluster.status(by, n)).collect();
+        let is_whole = shown.len() == 12 && !shown.contains(&Status::Down);
+        assert!(is_whole, "n{by}: {shown:?}");
+    }
+}
+
 /// Other nodes cannot probe remote members, so they rely on their bridges and wait until no vote is
 /// left. The votes of former observers last for twelve intervals (F47).
 #[test]

@@ -482,7 +482,10 @@ impl Failure {
             // may be the first to hear it again. A vote stands until its subject is heard.
             let is_open = match members.table.state(id) {
                 Some(MemberState::Down) => true,
-                Some(MemberState::Live) => observation.is_silent(),
+                // A node that stood in for a configured bridge may have no route to the member.
+                Some(MemberState::Live) => {
+                    observation.is_silent() && members.table.reaches(env.own_id, id)
+                }
                 _ => false,
             };
             let keep = is_open || new.contains(&id);

@@ -1,5 +1,6 @@
 //! The failure detector's state and its views. The sibling modules implement its inputs.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -55,9 +56,11 @@ pub(crate) struct Failure {
     /// The members that have shown a sign of life since this node last decided which are down.
     /// Those that are down may come back up.
     pub(super) revivable: SmallVec<[NodeId; 8]>,
-    /// Members that this node cannot probe and whose voter has restarted or gone, with the time at
-    /// which it did (rule D11).
-    pub(super) lost_votes: Vec<(NodeId, Instant)>,
+    /// Down members that this node cannot probe and that come back up unless a vote arrives, each
+    /// with the start of that wait (rule D11).
+    pub(super) awaiting_votes: BTreeMap<NodeId, Instant>,
+    /// Whether this node was allowed to contact other datacenters in its last round.
+    pub(super) has_crossed: bool,
     /// The earliest time at which this node next decides which members are down.
     pub(super) next_verdicts: Instant,
     /// Whether all other members are down.
@@ -108,7 +111,8 @@ impl Failure {
             congestion: Congestion::default(),
             waits_until: None,
             revivable: SmallVec::new(),
-            lost_votes: Vec::new(),
+            awaiting_votes: BTreeMap::new(),
+            has_crossed: false,
             next_verdicts: Instant::ORIGIN,
             isolated: false,
             up_reports: UpReports::default(),

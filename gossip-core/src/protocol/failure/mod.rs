@@ -17,7 +17,8 @@
 //!
 //! - Observations are sorted by id, with at most one per member.
 //! - Only a verdict marks a member down. It comes back up when it is heard or publishes something
-//!   new, or when a voter withdraws its vote. The disappearance of a voter revives no member.
+//!   new, or when a voter withdraws its vote. The disappearance of a voter revives no member,
+//!   except on a node that [cannot probe it](remote_recovery).
 //! - Heartbeats go to neighbours, and for a while to former neighbours. No member is both.
 
 mod congestion;
@@ -31,6 +32,7 @@ pub(crate) mod own_votes;
 mod phi;
 mod probe_targets;
 mod probes;
+mod remote_recovery;
 mod reporting;
 mod up_checks;
 mod verdict;

@@ -250,67 +250,8 @@ impl Failure {
         if is_overdue(env, members, id) {
             return;
         }
-        // A node that cannot probe the member has inferred its silence from the votes of
-        // its bridges. If that inference outlasted them, it would keep the member down.
-        if !members.table.reaches(env.own_id, id)
-            && !self.evidence(env, members).is_silent_to_own_bridges(id)
-        {
-            self.probes.refuted(id);
-        }
+        self.end_inferred_silences(env, members, id);
         self.revivable.push(id);
-    }
-
-    /// Remembers the subjects of lost votes that this node cannot probe. No withdrawal will follow,
-    /// and nothing else would bring them back up.
-    fn on_votes_lost(
-        &mut self,
-        env: &Env,
-        members: &Members,
-        subjects: impl IntoIterator<Item = NodeId>,
-    ) {
-        for id in subjects {
-            if members.table.is_down(id) && !members.table.reaches(env.own_id, id) {
-                self.lost_votes.retain(|(other, _)| *other != id);
-                self.lost_votes.push((id, env.now));
-            }
-        }
-    }
-
-    /// Treats a lost vote against an unreachable datacenter as withdrawn if the live bridges have
-    /// had time to vote again and have not (rule D11).
-    pub(super) fn review_lost_votes(
-        &mut self,
-        env: &Env,
-        members: &Members,
-        effects: &mut Effects,
-    ) {
-        if self.lost_votes.is_empty() {
-            return;
-        }
-        let table = &members.table;
-        let bridges = table
-            .datacenters()
-            .bridges_of(table.datacenter_of(env.own_id));
-        let has_bridge = bridges.iter().any(|bridge| table.is_live(*bridge));
-        for (id, since) in core::mem::take(&mut self.lost_votes) {
-            let ring = table.local_ring(id);
-            if !table.is_down(id) || !ring.live().is_empty() {
-                continue;
-            }
-            let evidence = self.evidence(env, members);
-            if !has_bridge {
-                self.lost_votes.push((id, env.now));
-            } else if since > env.intervals_ago(SETTLING_INTERVALS) {
-                self.lost_votes.push((id, since));
-            } else if !ring
-                .down()
-                .iter()
-                .any(|id| evidence.is_silent_to_own_bridges(*id))
-            {
-                self.on_withdrawn(env, members, id);
-                effects.stale.verdicts = true;
-            }
-        }
     }
 }
 

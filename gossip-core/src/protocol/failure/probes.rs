@@ -206,6 +206,11 @@ impl Probes {
         self.remove(id);
     }
 
+    /// Discards the probes of some members, finished or not. Inferred silences stay.
+    pub(super) fn discard(&mut self, of: impl Fn(NodeId) -> bool) {
+        self.0.retain(|(id, probe)| probe.is_inferred() || !of(*id));
+    }
+
     /// Cancels a probe in progress because other evidence has marked the member up or down. A
     /// silent member stays silent.
     pub(super) fn cancel_probe(&mut self, id: NodeId) {

@@ -2,6 +2,7 @@
 
 mod discontinuities;
 mod hearing;
+mod remote_recovery;
 mod removals;
 
 use core::time::Duration;

@@ -45,7 +45,7 @@ impl Failure {
     /// - members that have lost the observers that could vouch for them;
     /// - members that are down without a vote against them.
     pub(crate) fn sweep(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
-        self.review_lost_votes(env, members, effects);
+        self.review_remote(env, members, effects);
         if !self.has_silence_reports() && members.table.down_len() == 0 {
             return self.maintain_probes(env, members, effects);
         }

@@ -1,0 +1,95 @@
+//! Brings members of other datacenters back up on a node that cannot probe them (rule D11).
+//!
+//! A node behind configured bridges judges those members by votes alone. A withdrawal revives its
+//! subject at once, but a member can be down without any vote that is left to withdraw. Each round
+//! therefore reviews the down members, as other nodes do by probing them.
+
+use alloc::vec::Vec;
+
+use super::machine::{Failure, SETTLING_INTERVALS};
+use super::verdict::Evidence;
+use crate::base::identity::NodeId;
+use crate::context::{Effects, Env, Members};
+
+impl Failure {
+    /// Ends the silences that were inferred from the votes against `id`, if no local bridge votes
+    /// against it any more. The votes against a bridge stand for its whole datacenter.
+    pub(super) fn end_inferred_silences(&mut self, env: &Env, members: &Members, id: NodeId) {
+        let table = &members.table;
+        if table.reaches(env.own_id, id) || self.evidence(env, members).is_silent_to_own_bridges(id)
+        {
+            return;
+        }
+        self.probes.refuted(id);
+        let bridges = table.datacenters().bridges_of(table.datacenter_of(id));
+        if bridges.contains(&id) {
+            let is_there = |other: &NodeId| table.share_datacenter(id, *other);
+            let silent: Vec<NodeId> = self.probes.silent().filter(is_there).collect();
+            for other in silent {
+                self.probes.refuted(other);
+                self.revivable.push(other);
+            }
+        }
+    }
+
+    /// Remembers the subjects of lost votes that this node cannot probe. No withdrawal will follow.
+    pub(super) fn on_votes_lost(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        subjects: impl IntoIterator<Item = NodeId>,
+    ) {
+        for id in subjects {
+            if members.table.is_down(id) && !members.table.reaches(env.own_id, id) {
+                self.awaiting_votes.insert(id, env.now);
+            }
+        }
+    }
+
+    /// Lets down members that this node cannot probe come back up, if those that would vote against
+    /// them have had time to do so and have not.
+    pub(super) fn review_remote(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        let table = &members.table;
+        if table.may_cross(env.own_id) {
+            self.has_crossed = true;
+            return self.awaiting_votes.clear();
+        }
+        // What this node found while it had no bridge shows only that it has no route of its own.
+        self.probes.discard(|id| !table.reaches(env.own_id, id));
+        if core::mem::take(&mut self.has_crossed) {
+            self.on_votes_lost(env, members, table.down());
+        }
+        let before = core::mem::take(&mut self.awaiting_votes);
+        let evidence = self.evidence(env, members);
+        let mut unvoted = Vec::new();
+        for (_, ring) in (table.datacenters()).others(table.datacenter_of(env.own_id), 0) {
+            let down = ring.down().iter().copied();
+            if !ring.live().is_empty() {
+                unvoted.extend(down.filter(|id| evidence.is_vouched_for(*id)));
+            } else if !down.clone().any(|id| evidence.is_silent_to_own_bridges(id)) {
+                // The local bridges may not observe this datacenter, so the absence of their votes
+                // counts only where evidence was lost.
+                unvoted.extend(down.filter(|id| before.contains_key(id)));
+            }
+        }
+        for id in unvoted {
+            let since = before.get(&id).copied().unwrap_or(env.now);
+            if env.now.saturating_since(since) < env.intervals(SETTLING_INTERVALS) {
+                self.awaiting_votes.insert(id, since);
+            } else {
+                self.probes.refuted(id);
+                self.revivable.push(id);
+                effects.stale.verdicts = true;
+            }
+        }
+    }
+}
+
+impl Evidence<'_> {
+    /// Whether no vote against a member is valid, and most of its observers could have cast one.
+    fn is_vouched_for(&self, id: NodeId) -> bool {
+        !self.has_valid_vote(id)
+            && !self.lacks_votes_around(id)
+            && !self.tally_alone(id).is_doubtful()
+    }
+}
