@@ -74,3 +74,4 @@ jobs:
           target/checked/map --schedules 10000 --seed 17592186044416
           target/checked/map --schedules 2000 --seed 35184372088832
           target/checked/map --schedules 20000 --seed 140737488355328
+          target/checked/map --schedules 20000 --seed 281474976710656

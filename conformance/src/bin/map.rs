@@ -22,8 +22,8 @@ struct Cli {
     /// early tombstone collection from 2199023255552 (2^41), stores from 4398046511104 (2^42), TTLs
     /// and wrong clocks from 8796093022208 (2^43), merges in small steps from
     /// 17592186044416 (2^44), atomic batches, large values and long keys from 35184372088832
-    /// (2^45), freeing losers from 70368744177664 (2^46), and member state from 140737488355328
-    /// (2^47).
+    /// (2^45), freeing losers from 70368744177664 (2^46), member state from 140737488355328
+    /// (2^47), and frequent merges at the sender of a delta from 281474976710656 (2^48).
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Disable one rule, to show that schedules fail without it: lists, all-origins, contexts,

@@ -18,6 +18,7 @@ mod expiry;
 mod explore;
 mod member_state;
 mod reclaim;
+mod relay;
 mod replica;
 mod score;
 mod script;
@@ -104,6 +105,8 @@ struct Replicas {
     /// Whether replicas free losing values, and stop early collection at a random size.
     reclaims: bool,
     has_member_state: bool,
+    /// Whether some steps interleave a whole delta with merges at its sender.
+    relays: bool,
     /// The size limit above which a causal context lists only the directly replaced writes.
     max_context: usize,
     /// A hash of everything received by replicas that have since restarted.
@@ -155,6 +158,9 @@ pub const RECLAIM: u64 = 1 << 46;
 /// The first seed whose schedules also write, end and free member state.
 pub const MEMBER_STATE: u64 = 1 << 47;
 
+/// The first seed whose schedules often have a replica merge deltas while it sends one.
+pub const RELAY: u64 = 1 << 48;
+
 /// Runs the schedule of a seed, with the rule `missing` disabled. Returns the failure, if any.
 #[must_use]
 pub fn play(seed: u64, missing: Missing) -> Option<Flaw> {
@@ -205,6 +211,7 @@ impl Replicas {
             has_small_steps: seed >= STEPS,
             reclaims: seed >= RECLAIM,
             has_member_state: seed >= MEMBER_STATE,
+            relays: seed >= RELAY,
             max_context: match seed.rem_euclid(3) {
                 0 if repairs => 0,
                 1 if repairs => 2,
@@ -375,6 +382,9 @@ impl Replicas {
             && self.rng.random_bool(often)
         {
             return self.forget(at);
+        }
+        if self.relays && self.rng.random_bool(0.1) {
+            return self.relay_step(at);
         }
         if self.has_member_state && self.rng.random_bool(0.25) {
             return self.random_state_step(at);

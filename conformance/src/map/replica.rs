@@ -46,7 +46,7 @@ pub(super) struct Replica {
     pub(super) map: Map,
     pub(super) state: member_state::State,
     serving: DeltaSender,
-    staging: DeltaReceiver,
+    pub(super) staging: DeltaReceiver,
     /// The cache of recent write batches, in schedules with repair.
     runs: Option<RecentBatches>,
     /// How far its clock is ahead of the others', in milliseconds.

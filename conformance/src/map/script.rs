@@ -169,7 +169,7 @@ impl Replicas {
     }
 
     /// Puts datagrams in flight.
-    fn fly(&mut self, from: usize, to: usize, datagrams: Vec<Datagram>) {
+    pub(super) fn fly(&mut self, from: usize, to: usize, datagrams: Vec<Datagram>) {
         let sender = self.replicas[from].id();
         let flights = datagrams.into_iter().filter(|_| from != to);
         self.flying.extend(flights.map(|datagram| Flight {

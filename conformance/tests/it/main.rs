@@ -67,6 +67,7 @@ mod streams;
 mod swarm;
 #[cfg(feature = "simulate")]
 mod sweep;
+mod sync_under_writes;
 
 use conformance::scenario::{Clock, Figure, Gauges, Outcome, Scenario, Setup};
 use conformance::testkit::{Cluster, SECOND};

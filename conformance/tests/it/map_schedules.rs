@@ -2,8 +2,8 @@
 //! With any one rule disabled, some schedule must fail.
 
 use conformance::map::{
-    BATCHES, Budget, EARLY_GC, EXPIRY, MEMBER_STATE, Missing, RECLAIM, REPAIR, STEPS, STORE, Score,
-    explore, play,
+    BATCHES, Budget, EARLY_GC, EXPIRY, MEMBER_STATE, Missing, RECLAIM, RELAY, REPAIR, STEPS, STORE,
+    Score, explore, play,
 };
 
 const SCHEDULES: u64 = 1_500;
@@ -21,6 +21,7 @@ fn replicas_converge_without_losing_or_resurrecting_writes() {
         BATCHES,
         RECLAIM,
         MEMBER_STATE,
+        RELAY,
     ] {
         let tally = Score::of(seed, SCHEDULES, Missing::Nothing, true);
         assert!(

@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 
 use smallvec::SmallVec;
 
+use super::delta::died::DeadRun;
 use super::map::Map;
 use super::section::is_reserved;
 use super::storage::apply_order::Applied;
@@ -62,7 +63,7 @@ impl Map {
             let first = self.writes.first(key_pos);
             let siblings = self.writes.siblings(first);
             let Some(found) = self.replaced_by((origin, log), &write, siblings, moved) else {
-                self.died.record(origin, version);
+                self.record_death(DeadRun::single(origin, version));
                 return None;
             };
             replaced = found;
@@ -221,6 +222,11 @@ impl Map {
         }
     }
 
+    /// Records dead versions for the deltas that are being sent (rule M6a).
+    pub(super) fn record_death(&mut self, run: DeadRun) {
+        self.died.record(run, self.writes());
+    }
+
     fn drop_write(&mut self, key_pos: KeyPosition, slot: WriteSlot) -> bool {
         // Neither peers nor the store need to learn of a hidden write: they never saw it, or the
         // commit that hid it has accounted for it.
@@ -230,7 +236,7 @@ impl Map {
             return false;
         };
         if was_visible && let Some(origin) = self.origin_of(&held) {
-            self.died.record(origin, held.version);
+            self.record_death(DeadRun::single(origin, held.version));
             let (unstored, source) = self.unstored();
             unstored.record_removal(source, origin, held.version);
         }

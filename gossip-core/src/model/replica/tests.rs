@@ -3,6 +3,7 @@
 
 mod atomic;
 mod contexts;
+mod deaths;
 #[cfg(feature = "store")]
 mod drops;
 mod expiry;

@@ -196,6 +196,18 @@ impl Fetch {
         is_mostly_held || held > 0 && needed == 0
     }
 
+    /// Whether the map already holds the write that is arriving.
+    pub(super) fn repeats_write(&self, map: &Map) -> bool {
+        let latest = self.receiver.sample().next();
+        latest.is_some_and(|(origin, version, _)| version <= map.frontier(origin))
+    }
+
+    /// Whether most of it is a long live set, which another source would have to repeat.
+    pub(super) fn is_mostly_live_set(&self) -> bool {
+        let half = self.receiver.bytes().div_euclid(2);
+        self.receiver.live_set_bytes() >= FIRST_WINDOW_BYTES.max(half)
+    }
+
     /// Buffers a chunk that has overtaken others. Returns `false` if there is no room.
     pub(super) fn keep_ahead(&mut self, head: ChunkHead, chunk: &[u8]) -> bool {
         self.is_window_over |= head.end != ChunkEnd::More;

@@ -418,7 +418,8 @@ impl Receiving {
             && total > LARGE_TRANSFER_OFFSET
         {
             fetch.large_writer = Some(origin);
-            if offset == 0 && fetch.is_redundant(map) {
+            // Pushes may have overtaken its other writes, but would overtake a new delta's too.
+            if offset == 0 && fetch.is_redundant(map) && fetch.repeats_write(map) {
                 // The delta answers a request from before this write arrived (rule M6g).
                 fetch.receiver.discard();
             }

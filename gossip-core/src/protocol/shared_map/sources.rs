@@ -264,7 +264,8 @@ impl Sources {
 
     /// Whether a larger delta shares a writer with that of this peer, and that of its large write.
     /// Until the node has a basis (rule M12a), any two count as duplicates: each peer sends its
-    /// whole map in its own order, so their beginnings may share nothing.
+    /// whole map in its own order, so their beginnings may share nothing. Two long live sets are
+    /// duplicates too.
     fn is_duplicate(&self, map: &Map, peer: Origin) -> bool {
         self.get(peer).is_some_and(|fetch| {
             let bytes = fetch.receiver.bytes();
@@ -272,6 +273,7 @@ impl Sources {
             larger.any(|larger| {
                 let writers: Vec<Origin> = larger.needed_writers(map).collect();
                 !map.is_synced()
+                    || larger.is_mostly_live_set() && fetch.receiver.live_set_bytes() > 0
                     || fetch.needed_writers(map).any(|it| writers.contains(&it))
                         && (fetch.large_writer).is_none_or(|it| writers.contains(&it))
             })

@@ -8,7 +8,8 @@
 //!    doomed. Local writes apply to the visible version, so they are concurrent with the delta.
 //! 2. *Commit.* The slab switches versions, the version vector advances, and the delta's change
 //!    events and store records are released. O(logs + capacity of the change queue).
-//! 3. *Sweep.* The writes that are now hidden are freed.
+//! 3. *Sweep.* The writes that are now hidden are freed, and the deaths are
+//!    [recorded](super::died) for the deltas that this replica is sending.
 //!
 //! An aborted merge skips the commit, so the sweep frees the new writes instead.
 
@@ -17,6 +18,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use super::chunk::ChunkEnd;
+use super::died::{DeadRun, StagedDeaths};
 use super::live_set::LiveSet;
 use super::merge::{DeltaChanges, DeltaFrontier, Effect, Merge, MergePhase, ReceivedDelta};
 use super::receiver::ChunkOutcome;
@@ -69,6 +71,8 @@ impl Map {
             position: self.apply_order.latest(),
             rising: BTreeMap::new(),
             gc_watermarks: BTreeMap::new(),
+            deaths: StagedDeaths::new(self.writes()),
+            records_deaths: false,
             changes: DeltaChanges::default(),
             merged: 0,
             is_contested: false,
@@ -112,7 +116,9 @@ impl Map {
                     None => outcome = Some(self.commit(&mut merge)),
                 },
                 MergePhase::Sweep => {
-                    if self.free_hidden(&mut merge, budget) {
+                    if self.record_deaths(&mut merge, budget)
+                        && self.free_hidden(&mut merge, budget)
+                    {
                         return outcome;
                     }
                 }
@@ -181,6 +187,12 @@ impl Map {
             let listed = self.logs.slot(*origin).inspect(|log| self.logs.hold(*log));
             if let Some(log) = listed.or_else(|| self.logs.reserve(*origin)) {
                 merge.rising.insert(*origin, log);
+                // A peer may hold a write that the delta omits, and that never arrives here.
+                merge.deaths.add(DeadRun {
+                    origin: *origin,
+                    first: self.known(*origin).saturating_add(1),
+                    last: received.frontier,
+                });
             }
         }
         merge.delta.frontiers = frontiers;
@@ -221,13 +233,18 @@ impl Map {
         };
         let first = self.writes.first(key_pos);
         self.record_delta_change(&mut merge.changes, first, slot, Effect::Drops);
-        self.drop_at_commit(key_pos, slot);
+        self.drop_at_commit(merge, key_pos, slot);
         self.writes.count_doomed_key(first);
         self.record_next_hider(first);
     }
 
     /// Removes a write from the map as it will be after the commit.
-    fn drop_at_commit(&mut self, key_pos: KeyPosition, slot: WriteSlot) {
+    fn drop_at_commit(&mut self, merge: &mut Merge, key_pos: KeyPosition, slot: WriteSlot) {
+        if let Some(held) = self.writes.get(slot)
+            && let Some(origin) = self.origin_of(held)
+        {
+            merge.deaths.add(DeadRun::single(origin, held.version));
+        }
         let (unstored, source) = self.unstored();
         unstored.stage_removal(source, slot);
         if self.writes.is_hidden(slot) {
@@ -265,12 +282,13 @@ impl Map {
         }
         let slot = self.hold(key_pos, log, bytes)?;
         self.writes.hide(slot, key_pos.is_err());
+        merge.deaths.spare(origin, version);
         let (unstored, source) = self.unstored();
         unstored.stage_write(source, slot);
         self.record_delta_change(&mut merge.changes, slot, slot, Effect::Inserts);
         if let (Ok(key_pos), Some(replaced)) = (key_pos, replaced) {
             for slot in replaced.slots {
-                self.drop_at_commit(key_pos, slot);
+                self.drop_at_commit(merge, key_pos, slot);
             }
             for (log, version) in replaced.collected {
                 merge.raise_gc_watermark(log, version);
@@ -289,8 +307,10 @@ impl Map {
         unstored.commit_staged(source);
         self.commit_slab(core::mem::take(&mut merge.changes));
         self.count_merged(merge.merged);
-        // Writes that the delta omits as dead were never held, so `died` does not record them.
-        self.died.count_unrecorded();
+        merge.records_deaths = !merge.deaths.has_overflowed();
+        if !merge.records_deaths {
+            self.died.count_unrecorded();
+        }
         for (origin, log) in core::mem::take(&mut merge.rising) {
             if self.logs.slot(origin).is_none() {
                 self.logs.list(log);
@@ -361,6 +381,9 @@ impl Map {
                 && !is_spared(origin)
                 && !self.rejects_origin(origin)
             {
+                if upto > self.pruned_origins.upto(origin) {
+                    self.died.invalidate_live_sets();
+                }
                 self.pruned_origins.insert(origin, upto);
             }
         }
@@ -374,18 +397,27 @@ impl Map {
         frontiers: &BTreeMap<Origin, DeltaFrontier>,
         prune_stamp: Generation,
     ) {
-        let mut collected = false;
         for (origin, received) in frontiers {
             if let Some(log) = self.logs.slot(*origin) {
                 self.raise(log, received.frontier);
                 let floor = received.floor.min(received.frontier);
-                collected |= self.logs.raise_gc_watermark(log, floor);
+                self.record_collected(log, floor);
             }
         }
-        collected |= self.pruned_origins.raise(prune_stamp);
-        if collected {
+        if self.pruned_origins.raise(prune_stamp) {
             self.died.invalidate_live_sets();
         }
+    }
+
+    /// Records the deaths of a committed merge, or else frees them. Returns whether none is left.
+    fn record_deaths(&mut self, merge: &mut Merge, budget: &mut Budget) -> bool {
+        budget.free(|| {
+            let run = merge.deaths.pop()?;
+            if merge.records_deaths {
+                self.record_death(run);
+            }
+            Some(run)
+        })
     }
 
     /// Frees the writes that the commit or abort has left invisible, then the merge's own data.

@@ -6,22 +6,115 @@
 //!
 //! # Invariant
 //!
-//! Every write that this replica drops, or that is dead on arrival, is recorded once. Deaths that a
-//! delta conveys in another way are not recorded: see [`RecentDeaths::unrecorded`].
+//! Every write that this replica drops, that is dead on arrival, or that a merged delta omits is
+//! recorded before the next chunk is built. Otherwise [`RecentDeaths::unrecorded`] rises.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 
 use crate::base::origin::Origin;
 
-/// The maximum number of dropped writes that are remembered: one second's worth at 1,000 overwrites
-/// per second. A list of live versions that falls further behind is rebuilt.
-const MAX_RECORDED_DEATHS: usize = 1024;
+/// The number of runs that even a small map remembers.
+const MIN_RECORDED_RUNS: usize = 1024;
 
-/// The writer and version of the most recently dropped writes, oldest first, and counts of the
-/// changes that this list does not show.
+/// A large map tracks one death per this many writes. A live set takes about two bytes per write,
+/// so rebuilding it after more deaths costs less than sending the writes that caused them.
+pub(super) const WRITES_PER_TRACKED_DEATH: usize = 16;
+
+/// The number of runs that a map with this many writes remembers.
+fn capacity(writes: usize) -> usize {
+    MIN_RECORDED_RUNS.max(writes.div_euclid(WRITES_PER_TRACKED_DEATH))
+}
+
+/// Consecutive dead versions of one writer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct DeadRun {
+    pub(super) origin: Origin,
+    pub(super) first: u64,
+    pub(super) last: u64,
+}
+
+impl DeadRun {
+    pub(crate) const fn single(origin: Origin, version: u64) -> Self {
+        Self {
+            origin,
+            first: version,
+            last: version,
+        }
+    }
+}
+
+/// The versions that a merge leaves dead if it commits: the writes that it drops, and the versions
+/// that it adds to a log without a write.
+#[derive(Clone, Debug)]
+pub(super) struct StagedDeaths {
+    /// The first version of each run, by writer and last version. The runs are disjoint.
+    runs: BTreeMap<(Origin, u64), u64>,
+    capacity: usize,
+    has_overflowed: bool,
+}
+
+impl StagedDeaths {
+    /// `writes` is the size of the map.
+    pub(super) fn new(writes: usize) -> Self {
+        Self {
+            runs: BTreeMap::new(),
+            capacity: capacity(writes),
+            has_overflowed: false,
+        }
+    }
+
+    pub(super) fn add(&mut self, run: DeadRun) {
+        self.has_overflowed |= self.runs.len() >= self.capacity;
+        if !self.has_overflowed {
+            self.runs.insert((run.origin, run.last), run.first);
+        }
+    }
+
+    /// Removes a version for which the delta has a live write.
+    pub(super) fn spare(&mut self, origin: Origin, version: u64) {
+        if self.has_overflowed {
+            return;
+        }
+        let next = self.runs.range_mut((origin, version)..).next();
+        let Some((&(_, last), start)) =
+            next.filter(|((of, _), first)| *of == origin && **first <= version)
+        else {
+            return;
+        };
+        let first = core::mem::replace(start, version.saturating_add(1));
+        if version == last {
+            self.runs.remove(&(origin, last));
+        }
+        if first < version {
+            let last = version.saturating_sub(1);
+            self.add(DeadRun {
+                origin,
+                first,
+                last,
+            });
+        }
+    }
+
+    /// Whether there were too many runs to track, so that the remaining ones mean nothing.
+    pub(super) const fn has_overflowed(&self) -> bool {
+        self.has_overflowed
+    }
+
+    pub(super) fn pop(&mut self) -> Option<DeadRun> {
+        let ((origin, last), first) = self.runs.pop_first()?;
+        Some(DeadRun {
+            origin,
+            first,
+            last,
+        })
+    }
+}
+
+/// The versions that have died most recently, oldest first, and counts of the changes that this
+/// list does not show.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RecentDeaths {
-    dots: VecDeque<(Origin, u64)>,
+    runs: VecDeque<DeadRun>,
     /// The number of older entries that have been evicted.
     before: u64,
     unrecorded: u64,
@@ -51,32 +144,36 @@ impl RecentDeaths {
         self.epoch = self.epoch.saturating_add(1);
     }
 
-    /// Starts an epoch and invalidates the existing lists of live versions. Call this after garbage
-    /// collection or log removal whose deaths are not recorded.
+    /// Starts an epoch and invalidates the existing lists of live versions. Call this when the
+    /// pruned origins or the prune stamp change, which no list of deaths can express.
     pub(crate) const fn invalidate_live_sets(&mut self) {
         self.next_epoch();
         self.count_unrecorded();
     }
 
-    pub(crate) fn record(&mut self, origin: Origin, version: u64) {
-        if self.dots.len() >= MAX_RECORDED_DEATHS && self.dots.pop_front().is_some() {
-            self.before = self.before.saturating_add(1);
+    /// Records a run. `writes` is the size of the map.
+    pub(crate) fn record(&mut self, run: DeadRun, writes: usize) {
+        let capacity = capacity(writes);
+        let excess = self.runs.len().saturating_add(1).saturating_sub(capacity);
+        self.runs.drain(..excess);
+        self.before = (self.before).saturating_add(u64::try_from(excess).unwrap_or(u64::MAX));
+        if self.runs.capacity() > capacity.saturating_mul(2) {
+            self.runs.shrink_to(capacity);
         }
-        self.dots.push_back((origin, version));
+        self.runs.push_back(run);
     }
 
-    /// The number of dropped writes ever recorded, including evicted entries.
+    /// The number of runs ever recorded, including evicted entries.
     pub(crate) fn count(&self) -> u64 {
-        let kept = u64::try_from(self.dots.len()).unwrap_or(u64::MAX);
+        let kept = u64::try_from(self.runs.len()).unwrap_or(u64::MAX);
         self.before.saturating_add(kept)
     }
 
-    /// The dropped writes recorded after the first `count`. `None` if some of them have been
-    /// evicted.
-    pub(crate) fn after(&self, count: u64) -> Option<impl Iterator<Item = (Origin, u64)>> {
+    /// The runs recorded after the first `count`. `None` if some of them have been evicted.
+    pub(crate) fn after(&self, count: u64) -> Option<impl Iterator<Item = DeadRun>> {
         let known = count.checked_sub(self.before)?;
         let known = usize::try_from(known).unwrap_or(usize::MAX);
-        Some(self.dots.iter().skip(known).copied())
+        Some(self.runs.iter().skip(known).copied())
     }
 }
 
@@ -94,16 +191,16 @@ mod tests {
             generation: Generation::new(Stamp::from_bits(1)),
         };
         let mut died = RecentDeaths::default();
-        let max = u64::try_from(MAX_RECORDED_DEATHS).unwrap();
+        let max = u64::try_from(MIN_RECORDED_RUNS).unwrap();
         for version in 1..=max + 10 {
-            died.record(origin, version);
+            died.record(DeadRun::single(origin, version), 0);
         }
         assert_eq!(died.count(), max + 10);
         assert!(died.after(9).is_none());
         let all = died.after(10).map(Iterator::count);
-        assert_eq!(all, Some(MAX_RECORDED_DEATHS));
+        assert_eq!(all, Some(MIN_RECORDED_RUNS));
         let last: Vec<_> = died.after(max + 9).into_iter().flatten().collect();
-        assert_eq!(last, [(origin, max + 10)]);
+        assert_eq!(last, [DeadRun::single(origin, max + 10)]);
         assert_eq!(died.after(max + 10).map(Iterator::count), Some(0));
     }
 }

@@ -4,10 +4,11 @@
 //! collected. The peer therefore lists the live versions, and the replica drops every write that
 //! the peer knew of and did not list.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use super::chunk::{DeltaPiece, LiveSegment};
+use super::died::DeadRun;
 use crate::base::codec;
 use crate::base::origin::Origin;
 use crate::model::replica::budget::{Budget, LOOKUP_COST};
@@ -89,34 +90,18 @@ impl LiveSetPart {
 }
 
 /// Appends parts that list the writes dropped since the list of live versions was built.
-pub(super) fn push_died(parts: &mut Paged<LiveSetPart>, died: impl Iterator<Item = (Origin, u64)>) {
-    let mut versions: BTreeMap<Origin, BTreeSet<u64>> = BTreeMap::new();
-    for (origin, version) in died {
-        versions.entry(origin).or_default().insert(version);
+pub(super) fn push_died(parts: &mut Paged<LiveSetPart>, died: impl Iterator<Item = DeadRun>) {
+    let mut died: Vec<DeadRun> = died.collect();
+    died.sort_unstable();
+    for runs in died.chunk_by(|one, other| one.origin == other.origin) {
+        if let Some(latest) = runs.iter().max_by_key(|run| run.last) {
+            let mut writer = SegmentWriter::new(latest.origin, latest.last, LivePartKind::Died);
+            for run in runs {
+                writer.push_run(parts, run.first, run.last);
+            }
+            writer.finish(parts);
+        }
     }
-    for (origin, versions) in versions {
-        let last = versions.last().copied().unwrap_or(0);
-        push_segments(
-            parts,
-            origin,
-            versions.into_iter(),
-            last,
-            LivePartKind::Died,
-        );
-    }
-}
-
-/// Appends the segments that encode `versions`, a subset of one log's `1..=upto`.
-fn push_segments(
-    parts: &mut Paged<LiveSetPart>,
-    origin: Origin,
-    versions: impl Iterator<Item = u64>,
-    upto: u64,
-    kind: LivePartKind,
-) {
-    let mut writer = SegmentWriter::new(origin, upto, kind);
-    versions.for_each(|version| writer.push(parts, version));
-    writer.finish(parts);
 }
 
 /// A run-length encoder for the versions of one log.
@@ -150,12 +135,18 @@ impl SegmentWriter {
 
     /// Adds a version. Versions must be ascending; those above `upto` are ignored.
     pub(crate) fn push(&mut self, parts: &mut Paged<LiveSetPart>, version: u64) {
+        if version <= self.part.upto {
+            self.push_run(parts, version, version);
+        }
+    }
+
+    /// Adds the versions `first..=last`. Runs must ascend by `first`, and may overlap.
+    fn push_run(&mut self, parts: &mut Paged<LiveSetPart>, first: u64, last: u64) {
         match &mut self.run {
-            _ if version > self.part.upto => {}
-            Some((_, last)) if last.checked_add(1) == Some(version) => *last = version,
+            Some((_, end)) if first <= end.saturating_add(1) => *end = last.max(*end),
             _ => {
                 self.end_run(parts);
-                self.run = Some((version, version));
+                self.run = Some((first, last));
             }
         }
     }
@@ -308,6 +299,7 @@ mod tests {
     use super::*;
     use crate::base::hlc::Stamp;
     use crate::base::identity::{Generation, NodeId};
+    use alloc::collections::BTreeSet;
     use proptest::prelude::*;
 
     fn origin(id: u64) -> Origin {
@@ -332,11 +324,15 @@ mod tests {
         fn a_live_set_classifies_every_version(
             live in proptest::collection::btree_set(1..3000_u64, 0..1000),
             beyond in 0..10_u64,
-            died in proptest::collection::btree_set(1..3020_u64, 0..100),
+            died in proptest::collection::vec((1..3020_u64, 0..20_u64), 0..200),
         ) {
             let frontier = live.last().copied().unwrap_or(0) + beyond;
             let mut parts = Paged::new();
-            push_segments(&mut parts, origin(1), live.iter().copied(), frontier, LivePartKind::Live);
+            let mut writer = SegmentWriter::new(origin(1), frontier, LivePartKind::Live);
+            for version in &live {
+                writer.push(&mut parts, *version);
+            }
+            writer.finish(&mut parts);
             prop_assert!(parts.iter_from(0).all(|part| part.size() <= size_of::<LiveSetPart>() + MAX_LIVE_SEGMENT_BYTES));
             parts.push(LiveSetPart::pruned(origin(2), 7));
             let set = indexed(&parts);
@@ -345,12 +341,14 @@ mod tests {
                 .collect();
             let expected: BTreeSet<u64> = (1..=frontier).filter(|v| !live.contains(v)).collect();
             prop_assert_eq!(&dead, &expected);
-            push_died(&mut parts, died.iter().map(|version| (origin(1), *version)));
+            let run = |&(first, more)| DeadRun { origin: origin(1), first, last: first + more };
+            push_died(&mut parts, died.iter().map(run));
             let later = indexed(&parts);
             let dead: BTreeSet<u64> = (1..=frontier + 5)
                 .filter(|version| later.is_dead(origin(1), *version))
                 .collect();
-            let died = died.into_iter().filter(|version| *version <= frontier + 5);
+            let died = died.into_iter().flat_map(|(first, more)| first..=first + more);
+            let died = died.filter(|version| *version <= frontier + 5);
             prop_assert_eq!(dead, expected.into_iter().chain(died).collect::<BTreeSet<u64>>());
             prop_assert!(set.is_dead(origin(2), 7) && !set.is_dead(origin(2), 8));
             prop_assert_eq!((set.known(origin(1)), set.known(origin(2))), (frontier, 7));

@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 
 use super::chunk::ChunkEnd;
+use super::died::StagedDeaths;
 use super::live_set::{LiveSet, LiveSetPart};
 use crate::base::hlc::Stamp;
 use crate::base::identity::Generation;
@@ -82,6 +83,9 @@ pub(crate) struct Merge {
     pub(super) rising: BTreeMap<Origin, LogSlot>,
     /// The GC watermarks that rise because writes are dropped.
     pub(super) gc_watermarks: BTreeMap<LogSlot, u64>,
+    pub(super) deaths: StagedDeaths,
+    /// Whether the sweep records `deaths`, because they are complete and have taken effect.
+    pub(super) records_deaths: bool,
     pub(crate) changes: DeltaChanges,
     /// The number of new writes.
     pub(crate) merged: u64,

@@ -172,6 +172,11 @@ impl DeltaReceiver {
         self.delta.as_ref().map_or(0, |delta| delta.bytes(0))
     }
 
+    /// The part of [`bytes`](Self::bytes) that is the sender's list of live versions.
+    pub(crate) fn live_set_bytes(&self) -> usize {
+        self.delta.as_ref().map_or(0, |delta| delta.live_set_bytes)
+    }
+
     /// Drops the partly received delta.
     pub fn discard(&mut self) {
         if let Some(delta) = self.delta.take() {

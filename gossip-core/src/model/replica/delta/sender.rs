@@ -349,8 +349,8 @@ impl DeltaSender {
     }
 
     /// Whether a list of live versions is being built after an earlier attempt was discarded.
-    /// Merging a delta would discard this one too, so a node that merges often would never finish
-    /// one.
+    /// Merging a large delta would discard this one too, so a node that merges many would never
+    /// finish one.
     #[must_use]
     pub fn is_rebuilding(&self) -> bool {
         let is_building = |session: &Session| session.live_set.is_building();

@@ -2,6 +2,7 @@
 
 use super::chunk::{ChunkEnd, ChunkHead, Cursor};
 use super::codec::DeltaWriter;
+use super::died::WRITES_PER_TRACKED_DEATH;
 use super::live_set::push_died;
 use super::live_set_builder::LiveSetBuilder;
 use super::pull::{Ask, VectorItem};
@@ -51,14 +52,17 @@ pub(super) enum DeathEvidence {
         /// The map's counter [`Map::unrecorded_deaths`](Map) when the list was built. The list is
         /// obsolete once that changes.
         unrecorded_deaths: u64,
-        /// The number of dropped writes that the map had recorded when the list was last updated.
+        /// How many of the map's recorded deaths the list reflects.
         died: u64,
     },
 }
 
 /// A list of live versions is rebuilt once the appended parts, which report writes dropped since,
-/// outnumber both this and its original parts.
+/// outnumber this, its original parts, and one per [`WRITES_PER_TRACKED_DEATH`] writes.
 const MAX_DEATH_PARTS: usize = 256;
+
+/// The maximum number of recorded deaths that are appended at once.
+const MAX_DEATHS_PER_STEP: u16 = 1024;
 
 impl Session {
     /// Whether the peer needs several windows to fetch a snapshot.
@@ -139,7 +143,7 @@ impl Session {
         is_needed
     }
 
-    /// Appends the writes dropped since the last call to the list of live versions. Returns `false`
+    /// Appends the next recorded deaths to the list of live versions. Returns `false`
     /// if there is no such list, or if it must be rebuilt.
     pub(super) fn add_deaths(&mut self, map: &Map) -> bool {
         let DeathEvidence::LiveSet {
@@ -150,14 +154,19 @@ impl Session {
         else {
             return false;
         };
+        let max_appended = MAX_DEATH_PARTS.max(map.writes().div_euclid(WRITES_PER_TRACKED_DEATH));
         let is_short = self.live_set.is_building()
-            || self.live_set.parts.len() <= parts.saturating_add(MAX_DEATH_PARTS.max(*parts));
+            || self.live_set.parts.len() <= parts.saturating_add(max_appended.max(*parts));
         let is_current = *unrecorded_deaths == map.died.unrecorded() && is_short;
         let Some(dots) = map.died.after(*died).filter(|_| is_current) else {
             return false;
         };
+        let dots = dots.take(MAX_DEATHS_PER_STEP.into());
         push_died(&mut self.live_set.parts, dots);
-        *died = map.died.count();
+        *died = map
+            .died
+            .count()
+            .min(died.saturating_add(MAX_DEATHS_PER_STEP.into()));
         true
     }
 
@@ -253,6 +262,10 @@ impl Session {
     ) -> bool {
         if let Some(snapshot) = &mut self.snapshot {
             return snapshot.write(cursor, writer);
+        }
+        if matches!(self.basis, DeathEvidence::LiveSet { died, .. } if died < map.died.count()) {
+            // The delta must not end, or take its snapshot, before it has listed every death.
+            return false;
         }
         let start = self.start(map).max(cursor.position);
         if start > cursor.position {
