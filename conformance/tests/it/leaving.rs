@@ -191,6 +191,101 @@ fn a_member_that_is_down_is_awaited_only_if_it_lacks_writes() {
 }
 
 #[test]
+fn stopping_all_nodes_does_not_wait_for_the_dead() {
+    for (running, dead, since) in [(3, 1, SECOND), (1, 1, MINUTE), (2, 4, MINUTE)] {
+        for is_simultaneous in [true, false] {
+            let mut cluster = Cluster::of(running + dead).form();
+            (running..running + dead).for_each(|node| cluster.crash(node));
+            cluster.pass(15 * SECOND + since);
+            cluster.put(0, "k", "v");
+            cluster.broadcast(0, "topic", "payload");
+            cluster.pass(SECOND);
+            if is_simultaneous {
+                (0..running).for_each(|node| cluster.leave(node));
+            }
+            for node in 0..running {
+                if !is_simultaneous {
+                    cluster.leave(node);
+                }
+                let (outcome, took) = finish(&mut cluster, node);
+                assert!(
+                    took <= 2 * SECOND,
+                    "{running} and {dead}: {outcome:?} after {took:?}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn a_newcomer_does_not_wait_for_members_that_died_before_it_started() {
+    let mut cluster = Cluster::of(4).seeds([0]).spare(1).form();
+    (1..4).for_each(|node| cluster.crash(node));
+    cluster.pass(15 * SECOND);
+    cluster.start(4);
+    cluster.pass(15 * SECOND);
+    cluster.put(4, "k", "v");
+    assert_eq!(leave(&mut cluster, 0).0, HandOver::Complete);
+    assert_eq!(leave(&mut cluster, 4), (HandOver::NoPeer, SECOND));
+}
+
+#[test]
+fn nodes_that_are_cut_off_report_their_writes() {
+    for (minority, since) in [(1, 10 * MINUTE), (2, 30 * SECOND)] {
+        let mut cluster = Cluster::of(5).form();
+        cluster.cut_off(0..minority);
+        cluster.pass(since);
+        cluster.put(0, "k", "v");
+        (0..minority).for_each(|node| cluster.leave(node));
+        assert!(lacks_map(finish(&mut cluster, 0).0));
+    }
+}
+
+#[test]
+fn a_leave_waits_for_a_peer_that_has_synced_before_its_log_arrives() {
+    for dies in [false, true] {
+        let options = Cluster::of(2).seeds([0]).disks(Durability::Synced);
+        let mut cluster = options
+            .delay(Delay::uniform(400 * MILLI, 400 * MILLI))
+            .form();
+        leave(&mut cluster, 1);
+        cluster.pass(3 * SECOND);
+        cluster.restart(1);
+        cluster.until(MINUTE, |it| it.status(1, 0).is_some());
+        assert_eq!(cluster.status(0, 1), Some(Status::Left));
+        cluster.put(0, "k0", vec![b'v'; 10_000]);
+        if dies {
+            cluster.crash(1);
+            assert_ne!(leave(&mut cluster, 0).0, HandOver::Complete);
+        } else {
+            assert_eq!(leave(&mut cluster, 0).0, HandOver::Complete);
+            assert_eq!(keys(&cluster, 1, 1), 1);
+        }
+    }
+}
+
+#[test]
+fn member_state_does_not_delay_a_leave() {
+    for (has_keys, is_peer_down) in [(false, false), (true, false), (false, true), (true, true)] {
+        let mut cluster = Cluster::of(2).form();
+        fill(&mut cluster, 0, has_keys.into(), 10);
+        cluster.pass(3 * SECOND);
+        if is_peer_down {
+            cluster.crash(1);
+            cluster.until(MINUTE, |it| it.status(0, 1) == Some(Status::Down));
+        }
+        limit_uplink(&mut cluster, 0, 30_000);
+        cluster.put_state(0, "large", vec![b'v'; 900_000]);
+        cluster.pass(SECOND);
+        let (outcome, took) = leave(&mut cluster, 0);
+        assert!(
+            took < 2 * SECOND,
+            "{has_keys}, {is_peer_down}: {outcome:?} after {took:?}"
+        );
+    }
+}
+
+#[test]
 fn a_node_that_never_reached_its_seeds_reports_its_writes() {
     let mut cluster = Cluster::of(1).seeds([0]).spare(1).form();
     cluster.cut_off([1]);
@@ -228,7 +323,7 @@ fn a_leave_waits_until_a_peer_has_the_broadcasts() {
 }
 
 #[test]
-fn an_open_query_is_answered_before_the_leave_is_announced() {
+fn an_open_query_is_answered_during_a_leave() {
     for (after, is_first_answer_lost) in [(2 * SECOND, false), (50 * MILLI, true)] {
         let mut cluster = Cluster::of(2).form();
         let payload = value("answer");

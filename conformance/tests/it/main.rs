@@ -22,6 +22,8 @@ mod coordinates;
 mod counters;
 mod datacenters;
 mod documents;
+#[cfg(feature = "service")]
+mod draining;
 mod eviction;
 mod exchange;
 mod expiry;

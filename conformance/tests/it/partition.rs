@@ -136,7 +136,7 @@ fn a_node_that_is_cut_off_emits_isolated_and_then_rejoined() {
 
 /// One peer crashes and the other leaves, in either order.
 #[test]
-fn the_last_node_is_isolated_if_any_peer_crashed() {
+fn the_last_node_is_isolated_only_if_its_last_peer_crashed() {
     for leaves_first in [true, false] {
         let mut cluster = Cluster::of(3).form();
         for step in [leaves_first, !leaves_first] {
@@ -146,10 +146,33 @@ fn the_last_node_is_isolated_if_any_peer_crashed() {
             }
             cluster.pass(15 * SECOND);
         }
-        assert!(
-            cluster.node(0).is_isolated(),
-            "leaves first: {leaves_first}"
-        );
+        assert_eq!(cluster.node(0).is_isolated(), leaves_first);
+        assert!(!cluster.has_emitted(1, |event| *event == Event::Isolated));
+    }
+}
+
+#[test]
+fn forgetting_all_down_members_ends_the_isolation() {
+    for is_one_command in [true, false] {
+        let mut cluster = Cluster::of(3).form();
+        (1..3).for_each(|node| cluster.crash(node));
+        cluster.until(30 * SECOND, |it| it.node(0).is_isolated());
+        let each = [1, 2].map(|node| Command::Forget {
+            id: cluster.id(node),
+        });
+        let commands = if is_one_command {
+            vec![Command::ForgetDown]
+        } else {
+            each.into()
+        };
+        for command in commands {
+            assert!(cluster.node(0).is_isolated());
+            cluster.command(0, command);
+        }
+        cluster.pass(5 * SECOND);
+        assert_eq!(cluster.node(0).members().count(), 1);
+        assert!(!cluster.node(0).is_isolated());
+        assert!(cluster.has_emitted(0, |event| *event == Event::Rejoined));
     }
 }
 

@@ -222,10 +222,11 @@ pub enum Command {
     /// [`Event::LeaveCompleted`](crate::Event::LeaveCompleted) when it is safe to stop. It sends
     /// nothing after that.
     ///
-    /// First it waits, for at most [`Config::leave_timeout`](crate::Config::leave_timeout), until
-    /// members that stay have its map and broadcasts, open queries are answered and pending
-    /// messages have finished. [`Node::hand_over`](crate::Node::hand_over) has the outcome.
-    /// Meanwhile it accepts no command but [`Command::Answer`].
+    /// Peers see it as leaving at once, and it refuses new queries and messages. While it has
+    /// unanswered queries it *drains*: it still accepts all commands, for at most half of
+    /// [`Config::leave_timeout`](crate::Config::leave_timeout). After that it accepts only
+    /// [`Command::Answer`], and waits for the rest of the timeout until members that stay have its
+    /// map and broadcasts. [`Node::hand_over`](crate::Node::hand_over) has the outcome.
     Leave,
     /// Removes a member that is down or has left, without waiting for `remove_after`. Every node
     /// that also sees it as down or left removes it within seconds. If the member is in fact alive,
@@ -311,6 +312,8 @@ pub enum Command {
         /// The puts and deletes.
         operations: AtomicBatch,
     },
+    /// Applies [`Forget`](Self::Forget) to every member that is down. It succeeds if there is none.
+    ForgetDown,
 }
 
 impl From<AtomicBatch> for Command {

@@ -294,7 +294,8 @@ pub enum Event {
     },
     /// Every other member is down in this node's view. Most likely this node is partitioned.
     Isolated,
-    /// This node has reached another member again after [`Event::Isolated`].
+    /// This node has reached another member again after [`Event::Isolated`], or the members that
+    /// were down have been forgotten.
     Rejoined,
     /// An older live node has this node's name, so this node stops sending. It does not announce a
     /// departure, which peers would attribute to the older node.

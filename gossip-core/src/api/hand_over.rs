@@ -10,7 +10,7 @@ pub enum HandOver {
     /// Members that stay have confirmed the node's map and broadcasts, or it had none.
     Complete,
     /// No member stays to take the node's data: it was alone or the last to leave, or all members
-    /// are leaving. Without a store, the map ends with the cluster.
+    /// are leaving or presumed dead. Without a store, the map ends with the cluster.
     NoPeer,
     /// [`Config::leave_timeout`](crate::Config::leave_timeout) passed first, so data may be lost.
     Incomplete(Unconfirmed),

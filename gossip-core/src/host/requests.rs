@@ -19,7 +19,7 @@ use crate::api::event::Event;
 use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, Value};
 use crate::base::query_id::{AnswerToken, MAX_QUERIES, MAX_QUERY_TIMEOUT, Targets, Ticket};
-use crate::node::{Node, Status};
+use crate::node::{Node, Standing, Status};
 
 impl State {
     /// Applies an answer whose token names this node as the requester.
@@ -39,7 +39,14 @@ impl State {
         let request = request.ok_or(CommandError::QuestionOver)?;
         request.answer = Some(answer);
         self.waiters.wake_one(request.requester);
+        self.count_own_requests();
         Ok(())
+    }
+
+    fn count_own_requests(&mut self) {
+        let unanswered = self.own_requests.values().filter(|it| it.answer.is_none());
+        let unanswered = unanswered.count();
+        self.node.set_own_requests(unanswered);
     }
 }
 
@@ -55,6 +62,9 @@ impl OwnRequestWait {
         let payload = Value::new(payload).map_err(SendError::from)?;
         let waiter = Waiter::new(host, Interest::Item);
         let mut state = host.lock();
+        if state.node.standing() == Standing::Leaving {
+            return Err(RequestError::NotUp);
+        }
         if (state.router.served_topics()).is_some_and(|topics| !topics.contains(&name)) {
             return Err(RequestError::Refused);
         }
@@ -65,6 +75,7 @@ impl OwnRequestWait {
         let [a, b, c, d, e, f, ..] = state.router.random_id(requester).to_le_bytes();
         let (ticket, answer) = (Ticket([a, b, c, d, e, f]), None);
         (state.own_requests).insert(ticket, OwnRequest { requester, answer });
+        state.count_own_requests();
         state.node.emit_event(Event::Query {
             from,
             token: AnswerToken {
@@ -90,7 +101,9 @@ impl OwnRequestWait {
 
 impl Drop for OwnRequestWait {
     fn drop(&mut self) {
-        self.waiter.lock().own_requests.remove(&self.ticket);
+        let mut state = self.waiter.lock();
+        state.own_requests.remove(&self.ticket);
+        state.count_own_requests();
     }
 }
 
@@ -122,7 +135,10 @@ impl Host {
             let status = state.node.member(to).map(|member| member.status());
             match status {
                 _ if (answers.outcome()).is_some_and(|it| !it.overloaded.is_empty()) => {
-                    RequestError::Refused
+                    match status {
+                        Some(Status::Leaving | Status::Left) => RequestError::NotUp,
+                        _ => RequestError::Refused,
+                    }
                 }
                 _ if !state.is_running() => SendError::from(CommandError::Stopped).into(),
                 Some(Status::Up | Status::Suspect) => RequestError::TimedOut,

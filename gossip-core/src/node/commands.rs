@@ -11,7 +11,7 @@ use crate::base::identity::{NodeId, is_reachable};
 use crate::base::key_value::Key;
 use crate::base::time::Instant;
 use crate::model::member_log::attribute::{ADDRESS, encode_address};
-use crate::model::membership::MemberState;
+use crate::model::membership::{MemberState, Record};
 #[cfg(feature = "map")]
 use crate::protocol::capabilities::{check_map_write, is_large_write};
 use crate::protocol::local::Standing;
@@ -36,9 +36,9 @@ impl Node {
 
     fn on_command(&mut self, command: Command) -> Result<(), CommandError> {
         match (self.local.standing(), &command) {
-            (Standing::Joining | Standing::Up, _) | (Standing::Leaving, Command::Answer { .. }) => {
-            }
-            (_, Command::Leave) => return Ok(()),
+            (Standing::Leaving | Standing::Left, Command::Leave) => return Ok(()),
+            (Standing::Leaving, Command::Answer { .. }) => {}
+            _ if self.local.accepts_commands() => {}
             _ => return Err(CommandError::Left),
         }
         check_sizes(&command)?;
@@ -184,6 +184,7 @@ impl Node {
                 Ok(())
             }
             Command::Forget { id } => self.forget(id),
+            Command::ForgetDown => self.forget_down(),
             Command::SetAddress { address } => self.set_address(address),
             Command::SetSeeds { seeds } => {
                 self.set_seeds(seeds);
@@ -247,9 +248,23 @@ impl Node {
             Some(MemberState::Down | MemberState::Left) => {
                 self.remove(id);
                 self.removal.removed_addresses.forget(id);
+                self.failure.on_forgotten(&self.members, &mut self.effects);
                 Ok(())
             }
         }
+    }
+
+    /// Forgets every member that is down, or is awaited since a restart.
+    fn forget_down(&mut self) -> Result<(), CommandError> {
+        #[cfg(feature = "store")]
+        (self.local).await_members(&self.env, &mut self.members, &mut self.effects, Vec::new());
+        let down = (self.members.table.iter()).filter(|it| it.state() == MemberState::Down);
+        for id in down.map(Record::id).collect::<Vec<_>>() {
+            self.forget(id)?;
+        }
+        // The members that isolated this node may have been removed already.
+        self.failure.on_forgotten(&self.members, &mut self.effects);
+        Ok(())
     }
 
     /// Publishes a new address for this node (rule N20a).

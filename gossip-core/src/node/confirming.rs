@@ -55,9 +55,9 @@ impl Node {
         peers: usize,
     ) -> Result<ReplicationWait, CommandError> {
         self.advance(now);
-        let wait = match self.local.standing() {
-            Standing::Joining | Standing::Up => self.shared_map.begin_replication_wait(peers),
-            Standing::Leaving | Standing::Left => Err(CommandError::Left),
+        let wait = match self.local.accepts_commands() {
+            true => self.shared_map.begin_replication_wait(peers),
+            false => Err(CommandError::Left),
         };
         if wait.is_ok() {
             self.begin_confirming();

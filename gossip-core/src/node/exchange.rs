@@ -42,6 +42,7 @@ impl Node {
         if trust == StepTrust::Ignored {
             return;
         }
+        (self.local.arrivals).on_exchange(&self.env, &self.members, source.sender);
         if head.is_syn() {
             self.on_map_message(source, datagram, budget);
         }

@@ -122,6 +122,11 @@ impl Node {
         self.queries.responder.set_served(topics);
     }
 
+    /// Sets the number of unanswered requests of this node to itself, for which a leave waits.
+    pub(crate) fn set_own_requests(&mut self, unanswered: usize) {
+        self.queries.responder.set_own_requests(unanswered);
+    }
+
     /// Gives up an incoming query that no consumer will read.
     pub(crate) fn abandon_request(&mut self, token: AnswerToken) {
         self.queries.responder.abandon(token);

@@ -15,16 +15,11 @@ impl Node {
     pub fn hand_over(&self) -> Option<HandOver> {
         match self.local.departure()?.stage {
             LeaveStage::Ended(outcome) => Some(outcome),
-            LeaveStage::Answering | LeaveStage::HandingOver => None,
+            LeaveStage::Draining | LeaveStage::HandingOver => None,
         }
     }
 
     pub(super) fn leave(&mut self) {
-        // The last marker must be pushed before the status, after which only that is pushed.
-        #[cfg(feature = "broadcast-channel")]
-        if (self.channel).update_marker(&self.env, &mut self.members, &mut self.effects) {
-            self.flush();
-        }
         let knows_cluster = self.members.is_learned || self.readiness() == super::Readiness::Ready;
         self.local
             .leave(&self.env, &mut self.effects, knows_cluster);
@@ -32,20 +27,45 @@ impl Node {
         self.shared_map.begin_hand_over();
         #[cfg(any(feature = "map", feature = "broadcast-channel"))]
         self.begin_confirming();
-        self.announce_leaving();
+        self.drain();
+        if self.local.is_draining() {
+            self.flush();
+            (self.local).declare(&self.env, &mut self.members, &mut self.effects);
+            self.push_status();
+        }
     }
 
-    /// Declares `Leaving`, unless answers to open queries have to go first (rule N5c).
-    fn announce_leaving(&mut self) {
+    /// Whether the application has queries to answer, or a receiver has messages to take.
+    fn has_open_work(&self) -> bool {
+        #[cfg(feature = "queries")]
+        if self.queries.responder.is_answering(&self.env) {
+            return true;
+        }
+        #[cfg(feature = "std")]
+        if self.direct.inbox.has_claimed_message() {
+            return true;
+        }
+        false
+    }
+
+    /// Declares `Leaving`, unless the application has work to finish first (rule N5c).
+    fn drain(&mut self) {
+        let has_work = self.has_open_work();
+        if let Some(departure) = self.local.departure_mut()
+            && departure.keeps_draining(&self.env, has_work)
+        {
+            return;
+        }
         #[cfg(feature = "queries")]
         if let Some(departure) = self.local.departure_mut() {
-            let responder = &self.queries.responder;
-            if departure.waits_for_applications(&self.env) && responder.is_answering(&self.env) {
-                return;
-            }
-            departure.has_unsent_answers = responder.has_unsent_answers(self.env.now);
+            departure.has_unsent_answers = self.queries.responder.has_unsent_answers(self.env.now);
         }
-        // Until now, other members could count on this one to stay.
+        // The last marker must be pushed before the status, after which only that is pushed.
+        #[cfg(feature = "broadcast-channel")]
+        if (self.channel).update_marker(&self.env, &mut self.members, &mut self.effects) {
+            self.flush();
+        }
+        // Until now, members of earlier releases could count on this one to stay.
         #[cfg(feature = "map")]
         self.shared_map.begin_hand_over();
         self.local
@@ -60,7 +80,7 @@ impl Node {
         };
         schedule_leave_step(&self.env, &mut self.effects);
         match departure.stage {
-            LeaveStage::Answering => return self.announce_leaving(),
+            LeaveStage::Draining => return self.drain(),
             LeaveStage::HandingOver => {
                 let Some(outcome) = self.hand_over_outcome(&departure) else {
                     return;
@@ -97,7 +117,7 @@ impl Node {
         }
         let progress = |holding: Option<Holding<'_>>| {
             holding.map_or(Progress::Confirmed, |holding| {
-                departure.progress(&self.env, &self.members, holding)
+                departure.progress(&self.env, &self.members, &self.local.arrivals, holding)
             })
         };
         #[cfg(feature = "map")]

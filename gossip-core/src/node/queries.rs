@@ -12,7 +12,7 @@ use crate::wire::datagram::Datagram;
 use crate::wire::message::Message;
 
 impl Node {
-    /// Passes a request or a response to the query component. A leaving node takes no new request,
+    /// Passes a request or a response to the query component. A leaving node refuses new requests,
     /// but repeats its answers.
     pub(super) fn on_query_message(&mut self, source: Source, datagram: &Datagram<'_>) {
         let is_repeated = matches!(datagram.message, Message::Ask { ticket, .. }
@@ -65,7 +65,11 @@ impl Node {
     fn query_access(&self, source: Source) -> Access {
         match self.local.standing() {
             Standing::Up => self.source_access(source),
-            _ => Access::Unavailable,
+            Standing::Leaving => match self.source_access(source) {
+                Access::Granted => Access::Closed,
+                other => other,
+            },
+            Standing::Joining | Standing::Left => Access::Unavailable,
         }
     }
 

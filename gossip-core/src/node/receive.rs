@@ -182,6 +182,9 @@ impl Node {
             // This node's own datagram, looped back or delayed.
             return count(&mut effects.metrics.dropped.own);
         }
+        if self.local.yields_name_to(env, rival.generation) {
+            return count(&mut effects.metrics.dropped.own);
+        }
         match datagram.message {
             Message::NameClaim { since } => {
                 if self.local.on_name_claim(env, effects, from, rival, since) == NameClaim::Unproven

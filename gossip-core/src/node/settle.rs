@@ -24,7 +24,7 @@ impl Node {
     /// Recomputes the state that an input has made stale.
     pub(super) fn settle(&mut self) {
         #[cfg(feature = "queries")]
-        if matches!(self.local.standing(), Standing::Leaving | Standing::Left) {
+        if !self.local.accepts_commands() {
             self.queries.requester.end(&self.env, &mut self.effects);
         }
         #[cfg(feature = "messages")]

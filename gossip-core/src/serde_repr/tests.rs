@@ -303,6 +303,7 @@ fn commands() -> Vec<Command> {
         },
         Command::Resolve { key, value: None },
         Command::MarkSynced,
+        Command::ForgetDown,
         Command::update_state(crate::AtomicBatch::new().delete(Key::new("k").unwrap())),
         Command::Leave,
         Command::Forget { id: id() },

@@ -147,7 +147,7 @@ fn describe(event: &Event, f: &mut Escaping<'_, '_>) -> fmt::Result {
             )
         }
         Event::Isolated => f.write_str("all other members are down: this node may be partitioned"),
-        Event::Rejoined => f.write_str("other members are reachable again"),
+        Event::Rejoined => f.write_str("other members are reachable again, or were forgotten"),
         Event::IdentityConflict { address } => {
             write!(
                 f,

@@ -61,6 +61,10 @@ pub(crate) fn user_key(key: &[u8]) -> Option<&str> {
         .filter(|text| !text.chars().any(char::is_control))
 }
 
+/// The status of a leaving member that still answers the queries that it has. Releases up to 0.4.0
+/// read it as `Up`, so they too keep waiting for those answers.
+const DRAINING: u8 = 4;
+
 /// The status that a member declares for itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Declared {
@@ -89,7 +93,7 @@ impl Declared {
     pub(crate) const fn decode(value: &[u8]) -> Self {
         match value {
             [0, ..] | [] => Self::Joining,
-            [2, ..] => Self::Leaving,
+            [2 | DRAINING, ..] => Self::Leaving,
             [3, ..] => Self::Left,
             _ => Self::Up,
         }
@@ -101,6 +105,18 @@ pub(crate) fn encode_up(since: UnixTime) -> [u8; 7] {
     let [a, b, c, d, e, f] = since.to_bytes();
     let status = Declared::Up.encode().first().copied();
     [status.unwrap_or_default(), a, b, c, d, e, f]
+}
+
+/// Encodes the draining status. The time is for the releases that read it as `Up`.
+pub(crate) fn encode_draining(up_since: UnixTime) -> [u8; 7] {
+    let [_, a, b, c, d, e, f] = encode_up(up_since);
+    [DRAINING, a, b, c, d, e, f]
+}
+
+/// Whether a status is that of a leaving member that still answers the queries that it has.
+#[cfg(feature = "queries")]
+pub(crate) const fn is_draining(status: &[u8]) -> bool {
+    matches!(status, [DRAINING, ..])
 }
 
 /// Decodes the time at which a member reports that it came up.

@@ -21,6 +21,7 @@ pub(crate) mod capacity;
 pub(crate) mod change;
 pub(crate) mod datacenter;
 pub(crate) mod lacking;
+pub(crate) mod loss;
 pub(crate) mod member;
 pub(crate) mod observers;
 pub(crate) mod ownership;

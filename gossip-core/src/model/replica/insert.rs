@@ -155,6 +155,9 @@ impl Map {
         let write = Write::parse(&bytes)?;
         let (version, dies) = (write.version, write.dies_at());
         let (has_value, size) = (write.value.is_some(), bytes.len());
+        if !is_reserved(write.key) {
+            self.logs.mark_shared(log, version);
+        }
         let slot = self.writes.insert(key_pos, bytes, log, version)?;
         self.logs.hold(log);
         if let Some(at) = dies {

@@ -222,6 +222,21 @@ impl Map {
         self.logs.iter().map(OriginLog::to_frontier)
     }
 
+    /// For each log that has changed a shared key, the latest version that may have done so. A
+    /// replica that has reached them all lacks at most member state.
+    pub(crate) fn shared_frontiers(&self) -> impl Iterator<Item = (Origin, u64)> {
+        let frontiers = self
+            .logs
+            .iter()
+            .map(|log| (log.origin, log.shared_frontier()));
+        frontiers.filter(|(_, frontier)| *frontier > 0)
+    }
+
+    /// Changes whenever one of the [shared frontiers](Self::shared_frontiers) rises.
+    pub(crate) fn shared_revision(&self) -> u64 {
+        self.logs.shared_revision()
+    }
+
     /// The latest known version of a writer's log, even if that log has been removed and only a
     /// record of it remains.
     pub(super) fn known(&self, origin: Origin) -> u64 {

@@ -108,6 +108,27 @@ fn older_node_keeps_a_contested_name_and_both_report_it() {
     );
 }
 
+#[test]
+fn a_leaving_node_yields_its_name_to_its_successor() {
+    for start in [5_010, 5_300, 5_900] {
+        let mut nodes = std::vec![node(), node_with_seed("b", 2, 1), node_with_seed("c", 3, 1)];
+        play(&mut nodes, 0, 5_000);
+        nodes[1].handle_command(at(5_000), Command::Leave).unwrap();
+        play(&mut nodes, 5_000, start);
+        let config = config(|config| config.seeds = [address(1), address(2)].into());
+        let identity = Identity::new("b", address(4)).unwrap();
+        let wall = WALL.saturating_add(Duration::from_millis(start));
+        nodes.push(Node::new(config, identity, [4; 32], at(start), wall).unwrap());
+        let reported = play(&mut nodes, start, 12_000);
+        assert!(reported[1].contains(&Event::LeaveCompleted));
+        assert!(nodes[3].readiness().is_ready(), "{:?}", reported[3]);
+        for peer in [0, 2] {
+            let b = nodes[peer].member(nodes[3].id()).unwrap();
+            assert_eq!((b.address(), b.status()), (address(4), Status::Up));
+        }
+    }
+}
+
 /// A duplicate process is started repeatedly and fails each time. No node mistakes it for the
 /// original.
 #[test]

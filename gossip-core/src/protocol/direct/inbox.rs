@@ -230,6 +230,11 @@ impl Inbox {
         self.claimed.get_mut(topic)?.pop_front()
     }
 
+    /// Whether the consumer of any claimed topic has messages to take.
+    pub(crate) fn has_claimed_message(&self) -> bool {
+        self.claimed.values().any(|queue| !queue.is_empty())
+    }
+
     pub(crate) fn has_topic_message(&self, topic: &Key) -> bool {
         self.claimed
             .get(topic)

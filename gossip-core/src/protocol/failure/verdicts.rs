@@ -16,6 +16,7 @@ use crate::base::rng::below;
 use crate::base::time::{Instant, millis, part};
 use crate::context::{Effects, Env, Members, Timer, count};
 use crate::model::member_log::attribute::{VOTES, decode_votes};
+use crate::model::membership::loss::Loss;
 use crate::model::membership::ring::Neighbours;
 use crate::model::membership::{Contact, MemberState, Record};
 use crate::protocol::member_events::emit_down;
@@ -280,12 +281,31 @@ impl Failure {
                 self.revive(env, members, effects, id);
             }
         }
+        self.review_isolation(env, members, effects);
+    }
+
+    /// Reports when this node loses its last peer to a failure, and when it has one again (rule
+    /// F29).
+    fn review_isolation(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        // A node that has declared `Left` no longer counts itself as live.
+        if members.table.state(env.own_id) == Some(MemberState::Left) {
+            return;
+        }
         let is_alone = members.table.live_len() <= 1;
-        if is_alone && members.table.down_len() > 0 && !self.isolated {
+        let others = || members.table.iter().filter(|it| it.id() != env.own_id);
+        if is_alone && !self.isolated && Loss::latest(others).is_some_and(|it| it.survivors == 0) {
             self.isolated = true;
             effects.emit(Event::Isolated);
         } else if !is_alone && self.isolated {
             self.isolated = false;
+            effects.emit(Event::Rejoined);
+        }
+    }
+
+    /// Ends the isolation once the application has forgotten all down members. Their removal by
+    /// timeout does not end it, because a partition can last longer.
+    pub(crate) fn on_forgotten(&mut self, members: &Members, effects: &mut Effects) {
+        if members.table.down_len() == 0 && core::mem::take(&mut self.isolated) {
             effects.emit(Event::Rejoined);
         }
     }

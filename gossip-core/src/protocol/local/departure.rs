@@ -1,20 +1,26 @@
-//! The stages and deadlines of a graceful leave, and the decision when its hand-over ends (rules
+//! The stages and deadlines of a graceful leave, and the facts that end its hand-over (rules
 //! N5 to N5c).
 
+use super::arrivals::Arrivals;
+use super::leave_rule::{LeaveFacts, LeaveWait, LossAge, LossFacts, leave_wait};
 use crate::api::hand_over::{HandOver, Unconfirmed};
 use crate::base::identity::NodeId;
 use crate::base::time::Instant;
-#[cfg(any(feature = "queries", feature = "messages"))]
 use crate::base::time::part;
 use crate::context::{Env, Members};
+use crate::model::membership::loss::Loss;
 use crate::model::membership::{MemberState, Record};
+
+/// Intervals for which a loss of members is recent. Members that are marked down within this time
+/// count as lost together.
+const RECENT_LOSS_INTERVALS: u32 = 60;
 
 /// How far a leave has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LeaveStage {
-    /// Open queries are being answered. The node still declares `Up`, because a requester stops
-    /// waiting for a member that is leaving.
-    Answering,
+    /// The application finishes the work that it has, and may still issue commands. The node takes
+    /// no new work.
+    Draining,
     /// The node declares `Leaving`, and waits for members to confirm its data.
     HandingOver,
     /// The hand-over has ended, and the node pushes `Left`.
@@ -27,9 +33,16 @@ pub(crate) enum Progress {
     /// There is none, or members that stay have it.
     Confirmed,
     /// A member may still confirm it.
-    Awaited,
+    Awaited(LeaveWait),
     /// There is no member to take it.
     NoPeer,
+}
+
+impl Progress {
+    /// Whether a member that lacks the data may be running, so that giving up is a failure.
+    fn is_owed(self) -> bool {
+        matches!(self, Self::Awaited(wait) if wait != LeaveWait::MemberTables)
+    }
 }
 
 /// What is known about the copies of unconfirmed data.
@@ -54,39 +67,64 @@ pub(crate) struct Departure {
     pub(super) joins_until: Instant,
     /// Whether an answer was still unsent when the node declared `Leaving`.
     pub(crate) has_unsent_answers: bool,
+    /// Whether the application had work at the previous step.
+    pub(super) had_work: bool,
 }
 
 impl Departure {
     /// Whether the node still waits for answers and direct messages. They get half of the timeout,
     /// because they may depend on an application that never responds.
-    #[cfg(any(feature = "queries", feature = "messages"))]
     pub(crate) fn waits_for_applications(&self, env: &Env) -> bool {
         env.now.saturating_since(self.began) < part(env.config.leave_timeout, 2)
     }
 
+    /// Decides whether draining goes on (rule N5c). It outlasts the work by one step, in which the
+    /// application can handle the last message that it has taken.
+    pub(crate) fn keeps_draining(&mut self, env: &Env, has_work: bool) -> bool {
+        let had_work = core::mem::replace(&mut self.had_work, has_work);
+        (has_work || had_work) && self.waits_for_applications(env)
+    }
+
     /// Decides whether unconfirmed data is worth waiting for (rule N5b). O(members).
-    pub(crate) fn progress(&self, env: &Env, members: &Members, holding: Holding<'_>) -> Progress {
-        let (mut is_alone, mut has_down, mut has_copy) = (true, false, false);
-        for record in members.table.iter().filter(|it| it.id() != env.own_id) {
-            is_alone = false;
-            if !(holding.accepts)(record) {
-                continue;
+    pub(crate) fn progress(
+        &self,
+        env: &Env,
+        members: &Members,
+        arrivals: &Arrivals,
+        holding: Holding<'_>,
+    ) -> Progress {
+        let others = || members.table.iter().filter(|it| it.id() != env.own_id);
+        let able = || others().filter(|it| (holding.accepts)(it));
+        let recent = env.intervals(RECENT_LOSS_INTERVALS);
+        let loss = Loss::latest(able).map(|loss| {
+            let lost = || able().filter(|it| loss.includes(it, recent));
+            LossFacts {
+                age: match loss.at {
+                    at if at > self.began => LossAge::DuringLeave,
+                    at if self.began.saturating_since(at) < recent => LossAge::Recent,
+                    _ => LossAge::Old,
+                },
+                lost: lost().count(),
+                survivors: loss.survivors,
+                has_copy: lost().any(|it| holding.copies.contains(&it.id())),
             }
-            if record.is_staying() {
-                return Progress::Awaited;
-            }
-            if record.state() == MemberState::Down {
-                has_down = true;
-                has_copy |= holding.copies.contains(&record.id());
-            }
-        }
-        let awaits_seeds =
-            is_alone && !self.knows_cluster && (holding.is_new || env.now < self.joins_until);
-        if awaits_seeds || (has_down && !has_copy) {
-            Progress::Awaited
-        } else {
-            Progress::NoPeer
-        }
+        });
+        let leaves_too = |record: &Record| match record.state() {
+            MemberState::Live => !record.is_staying(),
+            MemberState::Left => record.since() > self.began,
+            MemberState::Down | MemberState::Removed => false,
+        };
+        let facts = LeaveFacts {
+            has_staying: able().any(Record::is_staying),
+            has_arriving: arrivals.is_pending(env, members),
+            seeks_cluster: others().next().is_none()
+                && !self.knows_cluster
+                && (holding.is_new || env.now < self.joins_until),
+            may_lack_members: env.now.saturating_since(self.began) < env.config.interval
+                && others().any(leaves_too),
+            loss,
+        };
+        leave_wait(facts).map_or(Progress::NoPeer, Progress::Awaited)
     }
 
     /// The outcome of the hand-over, or `None` if it has to go on.
@@ -97,16 +135,17 @@ impl Departure {
         broadcasts: Progress,
     ) -> Option<HandOver> {
         let unconfirmed = Unconfirmed {
-            map: map == Progress::Awaited,
-            broadcasts: broadcasts == Progress::Awaited,
+            map: map.is_owed(),
+            broadcasts: broadcasts.is_owed(),
             answers: self.has_unsent_answers,
         };
         let has_time = env.now.saturating_since(self.began) < env.config.leave_timeout;
-        if has_time && (unconfirmed.map || unconfirmed.broadcasts) {
+        let is_awaited = |progress| matches!(progress, Progress::Awaited(_));
+        if has_time && (is_awaited(map) || is_awaited(broadcasts)) {
             None
         } else if unconfirmed != Unconfirmed::default() {
             Some(HandOver::Incomplete(unconfirmed))
-        } else if map == Progress::NoPeer || broadcasts == Progress::NoPeer {
+        } else if map != Progress::Confirmed || broadcasts != Progress::Confirmed {
             Some(HandOver::NoPeer)
         } else {
             Some(HandOver::Complete)

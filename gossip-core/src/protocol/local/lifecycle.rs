@@ -12,7 +12,9 @@ use crate::base::identity::Generation;
 use crate::base::logging::{log, log_limited};
 use crate::base::time::{Instant, part};
 use crate::context::{Effects, Env, Members, Timer, count};
-use crate::model::member_log::attribute::{Declared, PublishedVote, STATUS, encode_up};
+use crate::model::member_log::attribute::{
+    Declared, PublishedVote, STATUS, encode_draining, encode_up,
+};
 use crate::model::member_log::log::Log;
 use crate::model::membership::MemberState;
 use crate::protocol::clock_skew::ClockSkew;
@@ -202,11 +204,12 @@ impl Local {
         self.standing = Standing::Leaving;
         log!(debug, effects.logger, "join", "leaving");
         self.departure = Some(Departure {
-            stage: LeaveStage::Answering,
+            stage: LeaveStage::Draining,
             began: env.now,
             knows_cluster,
             joins_until: effects.timers.get(Timer::Announce).unwrap_or(env.now),
             has_unsent_answers: false,
+            had_work: false,
         });
         effects.timers.set(Timer::Announce, None);
         schedule_leave_step(env, effects);
@@ -320,9 +323,12 @@ impl Local {
     }
 
     /// Writes this node's status, even if unchanged, since any new entry refutes a vote.
-    fn declare(&self, env: &Env, members: &mut Members, effects: &mut Effects) {
+    pub(crate) fn declare(&self, env: &Env, members: &mut Members, effects: &mut Effects) {
         match self.declared() {
             Declared::Up => effects.publish(env, members, STATUS, Some(&encode_up(self.up_since))),
+            Declared::Leaving if self.is_draining() => {
+                effects.publish(env, members, STATUS, Some(&encode_draining(self.up_since)));
+            }
             other => effects.publish(env, members, STATUS, Some(other.encode())),
         }
     }

@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use super::agreement::Watches;
+use super::arrivals::Arrivals;
 use super::broadcast::Broadcasts;
 use super::departure::{Departure, LeaveStage};
 use super::readiness::Tracker;
@@ -33,6 +34,7 @@ pub(crate) struct Local {
     pub(super) up_since: UnixTime,
     /// The leave that was requested, if any.
     pub(super) departure: Option<Departure>,
+    pub(crate) arrivals: Arrivals,
     /// How many times `Left` has been pushed.
     pub(super) leave_pushes: u8,
     /// The open conflict with another node of this name, if any.
@@ -62,6 +64,7 @@ impl Local {
             awaited: Awaited::default(),
             up_since: UnixTime::from_millis(0),
             departure: None,
+            arrivals: Arrivals::default(),
             leave_pushes: 0,
             conflict: None,
             broadcasts: Broadcasts::default(),
@@ -84,7 +87,19 @@ impl Local {
         self.departure
     }
 
-    #[cfg(feature = "queries")]
+    /// Whether this node is leaving, but its application is still finishing its work.
+    pub(crate) fn is_draining(&self) -> bool {
+        !self.has_left()
+            && self
+                .departure
+                .is_some_and(|it| it.stage == LeaveStage::Draining)
+    }
+
+    /// Whether the application may write, send and query.
+    pub(crate) fn accepts_commands(&self) -> bool {
+        matches!(self.standing, Standing::Joining | Standing::Up) || self.is_draining()
+    }
+
     pub(crate) const fn departure_mut(&mut self) -> Option<&mut Departure> {
         self.departure.as_mut()
     }
@@ -96,13 +111,7 @@ impl Local {
             Standing::Up => Declared::Up,
             // Once `Left` is published, it must not revert to `Leaving`.
             Standing::Leaving if self.leave_pushes > 0 => Declared::Left,
-            Standing::Leaving => match self.departure {
-                Some(Departure {
-                    stage: LeaveStage::Answering,
-                    ..
-                }) => Declared::Up,
-                _ => Declared::Leaving,
-            },
+            Standing::Leaving => Declared::Leaving,
             Standing::Left => Declared::Left,
         }
     }

@@ -9,7 +9,9 @@
 //! |---|---|
 //! | [`machine`], [`standing`] | the state |
 //! | [`lifecycle`] | joins, leaves, refutes votes, raises the generation |
-//! | [`departure`] | decides when the hand-over of a leave ends |
+//! | [`departure`] | tracks the stages of a leave, and collects the facts for [`leave_rule`] |
+//! | [`leave_rule`] | decides what the hand-over of a leave waits for |
+//! | [`arrivals`] | remembers the joining processes that the table does not show yet |
 //! | [`readiness`] | decides whether the node is ready to serve |
 //! | `awaited` | remembers outdated members across a restart |
 //! | [`name_conflict`] | decides which of two live nodes keeps a name |
@@ -25,11 +27,13 @@
 //! - The generation only grows, except when a skewed clock is corrected (rule C4).
 
 pub(crate) mod agreement;
+mod arrivals;
 pub(crate) mod attributes;
 #[cfg(feature = "store")]
 pub(crate) mod awaited;
 pub(crate) mod broadcast;
 pub(crate) mod departure;
+pub(crate) mod leave_rule;
 pub(crate) mod lifecycle;
 mod machine;
 mod name_conflict;

@@ -52,6 +52,9 @@ impl Local {
         debug_assert_eq!(delta.origin, env.own_id);
         let is_ahead = (delta.generation, delta.frontier) > members.known(env.own_id);
         let address = last_address(delta.entries);
+        if address != Some(env.address) && self.yields_name_to(env, delta.generation) {
+            return;
+        }
         let elsewhere = |address: &SocketAddr| *address != env.address;
         match address.filter(is_reachable).filter(elsewhere) {
             None if is_own_tombstone(env, members, delta) => {
@@ -71,6 +74,12 @@ impl Local {
             }
             Some(_) => {}
         }
+    }
+
+    /// Whether another process with this name is the successor of this leaving node, which then
+    /// ignores it (rule N19a). Peers accept the successor once this node has left.
+    pub(crate) fn yields_name_to(&self, env: &Env, rival: Generation) -> bool {
+        self.departure.is_some() && rival > env.generation
     }
 
     /// Whether a conflict with the node at this address is open.

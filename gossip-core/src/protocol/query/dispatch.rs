@@ -5,6 +5,7 @@ use super::responder::{QueryRequest, Reply};
 use crate::base::capability::Capability;
 use crate::base::logging::log_limited;
 use crate::base::origin::Origin;
+use crate::base::query_id::Ticket;
 use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing, count};
 use crate::protocol::trust::Source;
 use crate::wire::datagram::{Datagram, read_query};
@@ -16,7 +17,9 @@ pub(crate) enum Access {
     Granted,
     /// The source address is not known to belong to the member.
     Unauthorised,
-    /// This node is not up. It ignores the request, which is retransmitted.
+    /// This node is leaving. It refuses the request, so that the requester can turn elsewhere.
+    Closed,
+    /// This node is not up yet. It ignores the request, which is retransmitted.
     Unavailable,
 }
 
@@ -58,6 +61,10 @@ impl Queries {
                     Access::Unauthorised => {
                         self.defer(env, members, source, request);
                         FollowUp::Validate
+                    }
+                    Access::Closed => {
+                        refuse(members, effects, source, ticket);
+                        FollowUp::None
                     }
                     Access::Unavailable => FollowUp::None,
                 }
@@ -105,15 +112,7 @@ impl Queries {
                 "refused a query because too many are open or its topic has no consumer",
                 peer = %sender.id, topic = %request.name);
             count(&mut effects.metrics.questions_refused);
-            // An older requester would count the refusal as an unknown message.
-            let record = members.table.get(sender.id);
-            if record.is_some_and(|it| it.has_capability(Capability::QueryRefusals)) {
-                effects.send(Outgoing::Query(QueryOutgoing::Refusal {
-                    to: address,
-                    requester: sender,
-                    ticket,
-                }));
-            }
+            refuse(members, effects, source, ticket);
             return FollowUp::None;
         }
         let reply = self
@@ -137,6 +136,19 @@ impl Queries {
         self.responder.forget(env);
         self.responder.forget_retired(env);
         self.deferred.expire(env.now);
+    }
+}
+
+/// Queues the refusal of a request.
+fn refuse(members: &Members, effects: &mut Effects, source: Source, ticket: Ticket) {
+    // An older requester would count the refusal as an unknown message.
+    let record = members.table.get(source.sender.id);
+    if record.is_some_and(|it| it.has_capability(Capability::QueryRefusals)) {
+        effects.send(Outgoing::Query(QueryOutgoing::Refusal {
+            to: source.address,
+            requester: source.sender,
+            ticket,
+        }));
     }
 }
 

@@ -22,7 +22,7 @@ use crate::base::query_id::{
 use crate::base::rtt::RttEstimator;
 use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing, Timer};
-use crate::model::member_log::attribute::Declared;
+use crate::model::member_log::attribute::{Declared, STATUS, is_draining};
 use crate::model::membership::{MemberState, Record, Reported, Table};
 
 /// The maximum number of requests sent per [`QUERY_BATCH_PAUSE`]: 1,000 in 50 ms.
@@ -413,11 +413,11 @@ fn choose(env: &Env, members: &Members, targets: &Targets) -> Vec<Target> {
     ids.into_iter().enumerate().map(target).collect()
 }
 
-/// Whether a member can no longer answer. One that has restarted still can.
+/// Whether a member can no longer answer. One that has restarted or is draining still can.
 fn has_gone(record: Option<&Record>) -> bool {
     record.is_none_or(|record| {
         record.state() != MemberState::Live
-            || matches!(record.declared(), Declared::Leaving | Declared::Left)
+            || !(record.is_staying() || record.log().get(STATUS).is_some_and(is_draining))
     })
 }
 

@@ -45,6 +45,8 @@ pub(crate) struct Responder {
     answered_at: Option<Instant>,
     /// The only topics that have a consumer. `None` if the application reads all queries.
     served: Option<BTreeSet<Key>>,
+    /// Whether a request of this node to itself is unanswered. The host keeps those.
+    has_own_requests: bool,
 }
 
 #[derive(Debug)]
@@ -165,6 +167,11 @@ impl Responder {
     #[cfg(feature = "std")]
     pub(crate) fn set_served(&mut self, topics: Option<BTreeSet<Key>>) {
         self.served = topics;
+    }
+
+    #[cfg(feature = "std")]
+    pub(crate) const fn set_own_requests(&mut self, unanswered: usize) {
+        self.has_own_requests = unanswered > 0;
     }
 
     /// Gives up a request that the application will never see. Its retransmission is refused.
@@ -306,11 +313,12 @@ impl Responder {
     pub(crate) fn is_answering(&self, env: &Env) -> bool {
         let is_recent = |at| env.now.saturating_since(at) < part(env.config.interval, 4);
         let mut open = self.requests.iter().filter(|it| env.now < it.until);
-        open.any(|request| match request.answer {
-            AnswerState::Awaited | AnswerState::Unsent(_) => true,
-            AnswerState::Cached(_) => self.answered_at.is_some_and(is_recent),
-            AnswerState::Dropped => false,
-        })
+        self.has_own_requests
+            || open.any(|request| match request.answer {
+                AnswerState::Awaited | AnswerState::Unsent(_) => true,
+                AnswerState::Cached(_) => self.answered_at.is_some_and(is_recent),
+                AnswerState::Dropped => false,
+            })
     }
 
     /// Whether the answer to an open request is held for address validation.

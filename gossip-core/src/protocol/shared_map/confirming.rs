@@ -44,6 +44,10 @@ impl SharedMap {
             true => {
                 let mut peers = self.hand_over.peers_to_ask(env, members, effects);
                 peers.retain(|peer| !flows.is_streaming_to(*peer));
+                if peers.is_empty() && self.map.state_bytes() > 0 {
+                    // The deltas may hold only member state, which is not worth waiting for.
+                    peers = self.hand_over.silent_peers(env, members, effects);
+                }
                 peers
             }
             false => (self.waits).peers_to_ask(env, members, effects, &self.map),
@@ -83,6 +87,9 @@ impl SharedMap {
         }
         let implied = is_equal.then(|| self.map.frontiers_after(None));
         for item in implied.into_iter().flatten().chain(advertised) {
+            if matches!(item, VectorItem::Complete(..)) {
+                self.hand_over.on_whole_vector(peer.id);
+            }
             if let VectorItem::Frontier(origin, upto) = item
                 && self.map.frontier(origin) > 0
             {
@@ -107,7 +114,10 @@ impl SharedMap {
             |origin: Origin| origin.id == env.own_id && origin.generation >= env.incarnation_start;
         let is_pending = self.hand_over.is_pending(env, members, &self.map);
         is_pending.then(|| Holding {
-            is_new: self.map.origins_after(None).any(is_own),
+            is_new: self
+                .map
+                .shared_frontiers()
+                .any(|(origin, _)| is_own(origin)),
             accepts: Record::has_map,
             copies: self.hand_over.copies(&self.map),
         })

@@ -1,7 +1,7 @@
 //! The map's part of a graceful leave: which versions no staying member has confirmed, and which
 //! peer gets the bandwidth (rules N5a and M25a).
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
 
 use smallvec::SmallVec;
@@ -32,14 +32,16 @@ pub(super) struct MapHandOver {
     /// Whether this node has begun to leave.
     has_begun: bool,
     preferred: Option<Preferred>,
-    /// The members whose version vector was equal to this node's at `copies_position`.
+    /// The staying members that have sent a whole version vector during the hand-over.
+    responders: BTreeSet<NodeId>,
+    /// The members whose version vector was equal to this node's at `copies_revision`.
     copies: heapless::Vec<NodeId, MAX_COPIES>,
-    copies_position: u64,
+    copies_revision: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct LogState {
-    /// This node's frontier when it declared `Leaving`.
+    /// This node's shared frontier when it declared `Leaving`.
     held: u64,
     /// The highest frontier that a staying member has advertised, and that member.
     confirmed: Option<(u64, Origin)>,
@@ -86,8 +88,8 @@ impl MapHandOver {
     pub(super) fn begin(&mut self, map: &Map) {
         self.has_begun = true;
         let logs = self.logs.get_or_insert_default();
-        for log in map.frontiers() {
-            logs.entry(log.origin).or_default().held = log.frontier;
+        for (origin, frontier) in map.shared_frontiers() {
+            logs.entry(origin).or_default().held = frontier;
         }
     }
 
@@ -104,19 +106,38 @@ impl MapHandOver {
         }
     }
 
-    /// Whether the map holds a version that no staying member has confirmed. O(logs).
+    /// Whether the map holds a version that no staying member has confirmed. Member state does not
+    /// count: its owner publishes it again, or it ends with its owner. O(logs).
     pub(super) fn is_pending(&self, env: &Env, members: &Members, map: &Map) -> bool {
         let Some(logs) = &self.logs else { return false };
-        map.frontiers().any(|log| {
-            let state = logs.get(&log.origin).copied().unwrap_or_default();
+        map.shared_frontiers().any(|(origin, frontier)| {
+            let state = logs.get(&origin).copied().unwrap_or_default();
             // A member that leaves at the same time may have handed its writes to this one.
-            let required = match may_grow(env, members, log.origin) {
-                true => state.held.min(log.frontier),
-                false => log.frontier,
+            let required = match may_grow(env, members, origin) {
+                true => state.held.min(frontier),
+                false => frontier,
             };
             let confirmed = (state.confirmed).filter(|(_, by)| members.table.is_staying(*by));
             confirmed.map_or(0, |(upto, _)| upto) < required
         })
+    }
+
+    /// Records that a staying member has sent the end of its version vector.
+    pub(super) fn on_whole_vector(&mut self, peer: NodeId) {
+        if self.is_active() {
+            self.responders.insert(peer);
+        }
+    }
+
+    /// Some of the members that have not sent their version vectors yet.
+    pub(super) fn silent_peers(
+        &self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+    ) -> SmallVec<[NodeId; 16]> {
+        let is_silent = |it: &Record| it.has_map() && !self.responders.contains(&it.id());
+        sample_staying(env, members, effects, PEERS_PER_REQUEST, is_silent)
     }
 
     /// The members to ask for their version vectors. A request would disturb a transfer.
@@ -169,8 +190,8 @@ impl MapHandOver {
 
     /// Records that a member has the same version vector as this node.
     pub(super) fn on_equal_map(&mut self, map: &Map, peer: NodeId) {
-        let position = map.latest_position();
-        if core::mem::replace(&mut self.copies_position, position) != position {
+        let revision = map.shared_revision();
+        if core::mem::replace(&mut self.copies_revision, revision) != revision {
             self.copies.clear();
         }
         if !self.copies.contains(&peer) {
@@ -181,9 +202,9 @@ impl MapHandOver {
         }
     }
 
-    /// Some of the members that were last seen with the map as it is now.
+    /// Some of the members that were last seen with the shared keys as they are now.
     pub(super) fn copies(&self, map: &Map) -> &[NodeId] {
-        match self.copies_position == map.latest_position() {
+        match self.copies_revision == map.shared_revision() {
             true => &self.copies,
             false => &[],
         }
@@ -192,10 +213,12 @@ impl MapHandOver {
 
 /// Whether the writer of a log may keep writing, so that the hand-over could never catch up with it.
 fn may_grow(env: &Env, members: &Members, origin: Origin) -> bool {
-    let record = members.table.get(origin.id);
-    origin.id != env.own_id
-        && record.is_some_and(|record| {
-            (record.is_staying() || record.state() == MemberState::Down)
-                && record.log().generation() <= origin.generation
-        })
+    if origin.id == env.own_id {
+        // A successor may have started under this node's name.
+        return origin.generation > env.generation;
+    }
+    members.table.get(origin.id).is_some_and(|record| {
+        (record.is_staying() || record.state() == MemberState::Down)
+            && record.log().generation() <= origin.generation
+    })
 }

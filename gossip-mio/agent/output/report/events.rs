@@ -139,7 +139,7 @@ impl Line {
             Event::Isolated => line("isolated", "isolated", Tone::Bad)
                 .with_details("all other members are down: this node is probably partitioned"),
             Event::Rejoined => {
-                line("rejoined", "rejoined", Tone::Good).with_details("other members are reachable again")
+                line("rejoined", "rejoined", Tone::Good).with_details("other members are reachable again, or were forgotten")
             }
             Event::IdentityConflict { address } => line("identity_conflict", "conflict", Tone::Bad)
                 .with_details(format!(

@@ -399,6 +399,7 @@ impl Map {
     ) {
         for (origin, received) in frontiers {
             if let Some(log) = self.logs.slot(*origin) {
+                self.logs.mark_unseen(log, received.floor);
                 self.raise(log, received.frontier);
                 let floor = received.floor.min(received.frontier);
                 self.record_collected(log, floor);

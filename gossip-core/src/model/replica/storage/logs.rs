@@ -36,6 +36,9 @@ pub(crate) struct OriginLog {
     pub(crate) origin: Origin,
     pub(crate) frontier: u64,
     pub(crate) floor: u64,
+    /// The latest version that may have changed a shared key. Later ones are member state. It
+    /// exceeds the frontier while writes are being applied.
+    shared: u64,
     /// The number of held writes, including tombstones.
     pub(crate) held: u32,
     /// Whether the log is in `Logs::index`, and so part of the version vector.
@@ -60,12 +63,18 @@ impl OriginLog {
             origin,
             frontier: 0,
             floor: 0,
+            shared: 0,
             held: 0,
             is_listed: false,
             position: 0,
             empty_since: None,
             marks: SmallVec::new(),
         }
+    }
+
+    /// The frontier, without the member state at the end of the log.
+    pub(crate) fn shared_frontier(&self) -> u64 {
+        self.shared.min(self.frontier)
     }
 
     /// The log's wire form.
@@ -118,6 +127,8 @@ pub(crate) struct Logs {
     index: Vec<LogSlot>,
     hash_key: HashKey,
     hash: u128,
+    /// How often a shared frontier has risen. `None` until a shared key is written.
+    shared_revision: Option<u64>,
     /// The number of logs that have lost their writer and hold no writes.
     empty: usize,
     /// The logs that have changed since the last store batch. `None` without a store.
@@ -132,6 +143,7 @@ impl Logs {
             index: Vec::new(),
             hash_key,
             hash: 0,
+            shared_revision: None,
             empty: 0,
             touched: None,
         }
@@ -271,6 +283,27 @@ impl Logs {
         }
     }
 
+    /// Changes whenever a [shared frontier](OriginLog::shared_frontier) rises.
+    pub(crate) fn shared_revision(&self) -> u64 {
+        self.shared_revision.unwrap_or(0)
+    }
+
+    /// Records a write of a shared key. Call this before raising the log's latest version.
+    pub(crate) fn mark_shared(&mut self, slot: LogSlot, version: u64) {
+        self.shared_revision.get_or_insert(0);
+        if let Some(log) = self.at_mut(slot) {
+            log.shared = log.shared.max(version);
+        }
+    }
+
+    /// Records a GC watermark from a peer or a store, before the log's latest version rises. In a
+    /// map with shared keys, the collected versions that this process never saw may be their deletes.
+    pub(crate) fn mark_unseen(&mut self, slot: LogSlot, floor: u64) {
+        if self.shared_revision.is_some() && self.at(slot).is_some_and(|it| it.frontier < floor) {
+            self.mark_shared(slot, floor);
+        }
+    }
+
     /// Raises the latest known version of a log and updates the hash. Returns whether it rose.
     pub(crate) fn raise(&mut self, slot: LogSlot, frontier: u64) -> bool {
         let Some(log) = self.at(slot) else {
@@ -280,6 +313,9 @@ impl Logs {
             return false;
         }
         let (origin, before) = (log.origin, log.frontier);
+        if before < log.shared {
+            self.shared_revision = self.shared_revision.map(|it| it.wrapping_add(1));
+        }
         self.hash = self
             .hash
             .wrapping_sub(self.contribution(origin, before))

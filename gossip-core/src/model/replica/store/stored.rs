@@ -122,6 +122,7 @@ impl Map {
         }
         for (origin, log) in logs {
             let slot = self.logs.slot(origin).ok_or(Damaged)?;
+            self.logs.mark_unseen(slot, log.floor);
             self.raise(slot, log.frontier);
             self.logs
                 .raise_gc_watermark(slot, log.floor.min(log.frontier));
