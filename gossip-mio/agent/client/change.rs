@@ -107,8 +107,12 @@ pub(crate) struct Leave {
 #[derive(Args, Debug)]
 pub(crate) struct Forget {
     /// The member's name
-    #[arg(value_parser = Name::new)]
-    name: Name,
+    #[arg(value_parser = Name::new, required_unless_present = "all_down")]
+    name: Option<Name>,
+
+    /// Remove every member that is down, or missing since a restart
+    #[arg(long, conflicts_with_all = ["name", "expel"])]
+    all_down: bool,
 
     /// If the member is alive, make its agent leave first
     #[arg(long)]
@@ -209,38 +213,51 @@ impl Leave {
 impl Forget {
     pub(super) fn run(self) -> Result<(), Failure> {
         let link = self.client.link()?;
-        let answer = if self.expel {
-            link.post("/v1/expel", &json!({ "name": self.name.as_str() }))?
-        } else {
-            // The agent knows an unknown member only by the id in the request.
-            let id = NodeId::of(&self.name);
-            let named = |failure| match failure {
-                Failure::Runtime(sentence) => {
-                    Failure::Runtime(sentence.replace(&id.to_string(), self.name.as_str()))
-                }
-                other => other,
-            };
-            link.post("/v1/forget", &json!({ "id": id }))
-                .map_err(named)?
+        let answer = match &self.name {
+            None => link.post("/v1/forget_down", &json!({}))?,
+            Some(name) if self.expel => {
+                link.post("/v1/expel", &json!({ "name": name.as_str() }))?
+            }
+            Some(name) => {
+                // The agent knows an unknown member only by the id in the request.
+                let id = NodeId::of(name);
+                let named = |failure| match failure {
+                    Failure::Runtime(sentence) => {
+                        Failure::Runtime(sentence.replace(&id.to_string(), name.as_str()))
+                    }
+                    other => other,
+                };
+                link.post("/v1/forget", &json!({ "id": id }))
+                    .map_err(named)?
+            }
+        };
+        let names: Vec<String> = match &self.name {
+            Some(name) => vec![name.to_string()],
+            None => items(part(&answer, "names"))
+                .iter()
+                .map(display_value)
+                .collect(),
         };
         let kept: Vec<String> = items(part(&answer, "kept_by"))
             .iter()
             .map(display_value)
             .collect();
         if !kept.is_empty() {
-            return Err(Failure::Unmet(format!(
-                "{} may still list {} and gossip it back: run this command again, here or there",
-                kept.join(", "),
-                self.name
-            )));
+            let (kept, names) = (kept.join(", "), names.join(", "));
+            return Err(Failure::Unmet(match self.all_down {
+                true => format!("{kept} may still list {names}: run this command there"),
+                false => format!(
+                    "{kept} may still list {names} and gossip it back: run this command again, here or there"
+                ),
+            }));
         }
         let mut report = self.client.report();
-        Ok(match self.client.is_json() {
-            true => report.text(&answer.to_string()),
-            false => report.text(&format!(
-                "{} was removed from all agents",
-                plain(self.name.as_str())
-            )),
+        Ok(match names.as_slice() {
+            _ if self.client.is_json() => report.text(&answer.to_string()),
+            [] => report.text("no member is down"),
+            names => names.iter().try_for_each(|name| {
+                report.text(&format!("{} was removed from all agents", plain(name)))
+            }),
         }?)
     }
 }

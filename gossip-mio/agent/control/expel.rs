@@ -1,5 +1,6 @@
 //! Removes members from the cluster. A live member is asked to leave first.
 
+use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -73,27 +74,57 @@ impl Control {
             Err(CommandError::UnknownMember(_)) if was_missing => {}
             forgotten => forgotten?,
         }
-        let replies = self
-            .peers
-            .ask_about(
-                Question::Forget,
-                &json!(id),
-                Targets::All,
-                PEER_QUERY_TIMEOUT,
-            )
-            .map_err(|e| Refusal::new(503, e))?;
-        let forgotten = |id: NodeId| {
-            let mut replies = replies.iter();
-            replies.any(|reply| {
-                reply.from == id && reply.body.get("forgotten") == Some(&Value::Bool(true))
-            })
-        };
-        let kept: Vec<String> = self.handle.read(|node| {
-            let others = node.members().filter(|one| one.id() != node.id());
-            let live = others.filter(|one| !is_gone(one.status()) && !forgotten(one.id()));
-            live.map(|one| one.name().to_string()).collect()
-        });
+        let kept = self.forget_on_peers([id])?;
         Ok(timed(json!({ "name": name, "kept_by": kept })))
+    }
+
+    /// Removes all members that are down, or missing since this agent started, on all agents.
+    pub(super) fn forget_down(&self) -> Result<Value, Refusal> {
+        let roster = self.peers.roster();
+        let missing = roster.iter().flat_map(|roster| roster.missing());
+        let mut names: Vec<Name> = missing.map(|one| one.name).collect();
+        self.handle.read(|node| {
+            // The roster lags behind the member table.
+            names.retain(|name| node.member(NodeId::of(name)).is_none());
+            let down = node.members().filter(|one| one.status() == Status::Down);
+            names.extend(down.map(|one| one.name()));
+        });
+        names.sort();
+        self.handle.command(Command::ForgetDown)?;
+        if let Some(roster) = roster {
+            for name in &names {
+                roster.forget(NodeId::of(name));
+            }
+        }
+        let kept = self.forget_on_peers(names.iter().map(NodeId::of))?;
+        Ok(timed(json!({ "names": names, "kept_by": kept })))
+    }
+
+    /// Asks the other agents to forget members. Returns the names of those that may have kept any.
+    fn forget_on_peers(
+        &self,
+        ids: impl IntoIterator<Item = NodeId>,
+    ) -> Result<BTreeSet<String>, Refusal> {
+        let (mut targets, mut kept) = (Targets::All, BTreeSet::new());
+        for id in ids {
+            let replies = (self.peers)
+                .ask_about(Question::Forget, &json!(id), targets, PEER_QUERY_TIMEOUT)
+                .map_err(|e| Refusal::new(503, e))?;
+            let forgotten = |id: NodeId| {
+                let mut replies = replies.iter();
+                replies.any(|reply| {
+                    reply.from == id && reply.body.get("forgotten") == Some(&Value::Bool(true))
+                })
+            };
+            self.handle.read(|node| {
+                let others = node.members().filter(|one| one.id() != node.id());
+                let live = others.filter(|one| !is_gone(one.status()) && !forgotten(one.id()));
+                kept.extend(live.map(|one| one.name().to_string()));
+            });
+            // A silent agent costs one timeout, not one for each member.
+            targets = Targets::Members(replies.iter().map(|reply| reply.from).collect());
+        }
+        Ok(kept)
     }
 }
 

@@ -204,6 +204,7 @@ impl Control {
             ("POST", ["v1", "cluster_keys"]) => self.change_cluster_keys(&request.body)?,
             ("POST", ["v1", "reach"]) => self.reach(request)?,
             ("POST", ["v1", "doctor"]) => self.doctor()?,
+            ("POST", ["v1", "forget_down"]) => self.forget_down()?,
             ("POST", ["v1", "expel"]) => self.expel(request)?,
             ("POST", ["v1", "forget"]) => match command("forget", &request.body)? {
                 Command::Forget { id } => self.forget(id)?,

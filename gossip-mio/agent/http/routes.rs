@@ -123,6 +123,7 @@ pub(crate) const ROUTES: &[Route] = &[
     post("/v1/seeds", &["seeds"], "Add seeds; repeat the request to follow their outcome").returning("seeds"),
     post("/v1/leave", &["[forget]", "[wait_s]"], "Leave the cluster and stop the agent; 409 if the hand-over fails within wait_s").returning("leave"),
     post("/v1/forget", &["id"], "Remove a down or departed member from all agents"),
+    post("/v1/forget_down", &[], "Remove all down and missing members from all agents"),
     post("/v1/expel", &["name"], "Make a member leave, then remove it"),
     post("/v1/mark_synced", &[], "Become ready without the map data that the agent waits for"),
     post("/v1/reload", &[], "Reload the config file"),

@@ -78,3 +78,34 @@ fn a_script_waits_until_its_writes_are_replicated() {
         assert!(response.starts_with(&expected), "{body}: {response}");
     }
 }
+
+#[test]
+#[ignore = "long"]
+fn one_command_forgets_all_down_members_on_all_agents() {
+    let (a, b) = pair(&[]);
+    let killed = ["dead-1", "dead-2"].map(|name| Agent::start(name, &["--seed", &a.address]));
+    for agent in [&a, &b] {
+        done(agent, &["wait", "--members=4", "--timeout=30s"]);
+    }
+    assert_eq!(done(&a, &["forget", "--all-down"]), "no member is down\n");
+    for (agent, name) in killed.iter().zip(["dead-1", "dead-2"]) {
+        agent.signal("-KILL");
+        for survivor in [&a, &b] {
+            survivor.wait_for("member_down", |event| event["name"] == name);
+        }
+    }
+    for wrong in [
+        &["forget"][..],
+        &["forget", "b", "--all-down"],
+        &["forget", "--expel", "--all-down"],
+    ] {
+        assert_eq!(a.cli(wrong).status.code(), Some(2), "{wrong:?}");
+    }
+    assert_eq!(
+        done(&a, &["forget", "--all-down"]),
+        "dead-1 was removed from all agents\ndead-2 was removed from all agents\n"
+    );
+    for agent in [&a, &b] {
+        assert!(!done(agent, &["members"]).contains("dead-"));
+    }
+}
