@@ -2,6 +2,7 @@
 //! against the source tree.
 
 use std::collections::BTreeSet;
+use std::collections::HashSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -146,11 +147,13 @@ fn every_cited_test_exists() {
     let sources = ["gossip-core", "gossip-mio", "conformance"]
         .map(|package| read_all(&root().join(package), "rs"))
         .concat();
+    // A test with a custom harness has its name in a string literal.
+    let functions = sources
+        .split("fn ")
+        .filter_map(|rest| Some(rest.split_once('(')?.0));
+    let names: HashSet<&str> = functions.chain(sources.split('"')).collect();
     for test in tests {
-        // A test with a custom harness has its name in a string literal.
-        let exists = [format!("fn {test}("), format!("\"{test}\"")]
-            .iter()
-            .any(|form| sources.contains(form));
+        let exists = names.contains(test);
         assert!(exists, "a page names {test}, which does not exist");
     }
 }
