@@ -22,7 +22,8 @@ impl Orchestrator<'_, '_> {
     pub(super) fn check_waits(&mut self) -> Result<(), Stalled> {
         self.record_holders();
         let (now, interval) = (self.now(), self.base.procedure.config.interval);
-        let absent = self.awaited_holder();
+        let may_wait = self.base.procedure.config.sync_timeout.is_none();
+        let absent = self.awaited_holder().filter(|_| may_wait);
         let mut is_excused = absent.is_some();
         for host in self.staying().collect::<Vec<_>>() {
             let names_cause = !self.node(host).missing_map_holders().is_empty();
@@ -55,7 +56,7 @@ impl Orchestrator<'_, '_> {
     }
 
     /// A stopped pod that excuses a wait: no pod is ready, and it held a shared write that no running
-    /// pod has. Pods of an earlier cluster, of which nobody has heard, do not count.
+    /// pod has. Pods of an earlier cluster, that no waiting pod knows, do not count.
     fn awaited_holder(&self) -> Option<HostId> {
         if self.staying().any(|host| self.is_ready(host)) {
             return None;

@@ -56,6 +56,10 @@ pub(in crate::swarm::procedure) fn procedure(seed: u64) -> Procedure {
         true => Links::varied(rng, demand),
         false => Links::short(rng, demand),
     };
+    let links = links.with_loss(rng);
+    let stale_time = interval * *choose(rng, &[0, 30]);
+    config.sync_timeout =
+        choose(rng, &[None, None, None, Some(0), Some(10)]).map(|it| interval * it);
     Procedure {
         seed,
         kind,
@@ -63,12 +67,12 @@ pub(in crate::swarm::procedure) fn procedure(seed: u64) -> Procedure {
         seeds: vec![Vec::new(); HOSTS],
         founders: replicas,
         has_stores: false,
-        links: links.with_loss(rng),
+        links,
         load,
         steps: Vec::new(),
         fleet: Some(Fleet {
             lookup_period,
-            stale_time: interval * *choose(rng, &[0, 30]),
+            stale_time,
             steps,
         }),
     }
