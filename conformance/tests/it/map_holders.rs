@@ -197,6 +197,32 @@ fn the_sync_timeout_bounds_the_wait_and_a_late_holder_is_merged() {
 }
 
 #[test]
+fn the_sync_timeout_starts_again_if_the_holder_has_returned() {
+    let mut cluster = cluster(1, 1, None);
+    cluster.set_bandwidth(0, Bandwidth::asymmetric(5000, 1_000_000));
+    let waiting = join_through(&mut cluster, "a", 0, Some(20 * SECOND));
+    for _ in 0..2 {
+        assert_unready_for(&mut cluster, 15 * SECOND, &[waiting]);
+        cluster.pause(0);
+        assert_unready_for(&mut cluster, 18 * SECOND, &[waiting]);
+        assert_eq!(cluster.node(waiting).missing_map_holders(), [cluster.id(0)]);
+        cluster.resume(0);
+    }
+}
+
+#[test]
+fn a_first_node_is_ready_again_if_its_first_peer_dies_with_unsent_keys() {
+    let mut cluster = cluster(1, 1, None);
+    cluster.set_bandwidth(1, Bandwidth::asymmetric(20_000, 1_000_000));
+    cluster.start(1);
+    write(&mut cluster, 1, "early");
+    cluster.pass(8 * SECOND);
+    assert!(!is_ready(&cluster, 0));
+    cluster.crash(1);
+    cluster.until(20 * SECOND, |it| is_ready(it, 0));
+}
+
+#[test]
 fn a_write_that_died_with_its_writer_does_not_block_a_newcomer() {
     let mut cluster = cluster(2, 1, None);
     cluster.set_bandwidth(1, Bandwidth::asymmetric(20_000, 1_000_000));

@@ -87,7 +87,7 @@ fn range(name: &str) -> String {
     if let Some(choices) = choices["enum"].as_array() {
         return codes(choices.iter().filter_map(Value::as_str));
     }
-    let configs = ["0", "1000.0", "\"0s\"", "\"2h\""]
+    let configs = ["0", "1000.0", "\"0s\"", "\"2h\"", "\"400d\""]
         .into_iter()
         .filter_map(|value| {
             let file = format!("name = \"a\"\nprotocol.{name} = {value}");

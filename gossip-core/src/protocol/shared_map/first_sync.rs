@@ -75,7 +75,8 @@ pub(super) struct FirstSync {
     should_request: bool,
     /// Whether the application has declared the map synced.
     is_forced: bool,
-    has_emitted: bool,
+    /// Once the sync has ended, whether that made the node ready.
+    was_ready: Option<bool>,
     /// The absent members that have been reported, in id order.
     missing: Vec<NodeId>,
     /// When the first of them was reported.
@@ -134,7 +135,8 @@ impl FirstSync {
     /// Records that this node has everything that `peer` had.
     pub(super) fn on_covered(&mut self, peer: Origin) {
         if self.needs_evidence() {
-            self.is_stale |= self.evidence.cover(peer);
+            // A review is O(members), and only this wait can end.
+            self.is_stale |= self.evidence.cover(peer) && matches!(self.wait, Some(Wait::Peers(_)));
         }
     }
 
@@ -160,7 +162,7 @@ impl FirstSync {
     /// Records that a peer has begun to send a write of a shared key.
     pub(super) fn on_witness(&mut self, members: &Members, map: &Map, witness: Witness) {
         // Otherwise a peer that keeps writing would keep the node waiting.
-        if !self.evidence.covers_origin(witness.holder) {
+        if self.evidence.has_never_covered(witness.holder) {
             self.witnesses.record(&members.table, map, witness);
         }
     }
@@ -190,14 +192,15 @@ impl FirstSync {
     /// Records that a delta of `peer` is in transit. That is progress only if the sync needs it:
     /// continuous writes must not postpone its timeouts for ever.
     pub(super) fn on_transfer(&mut self, peer: Origin) {
-        if self.phase == Phase::Syncing && !self.evidence.covers_origin(peer) {
+        if self.phase == Phase::Syncing && self.evidence.has_never_covered(peer) {
             self.idle_rounds = 0;
         }
     }
 
-    /// Counts a round. It is not idle if a delta is in transit or waits for space.
+    /// Counts a round. It is not idle if a delta is in transit or waits for space, which may hold
+    /// back the requests to live members.
     pub(super) fn on_round(&mut self, members: &Members, map: &mut Map, is_idle: bool) {
-        let counts = is_idle || self.is_synced();
+        let counts = is_idle || matches!(self.wait, None | Some(Wait::Absent(_)));
         self.idle_rounds = self.idle_rounds.saturating_add(counts.into());
         match self.phase {
             Phase::Syncing => (self.is_stale, self.should_request) = (true, true),
@@ -235,13 +238,19 @@ impl FirstSync {
         self.evidence.cover_equal(map);
         self.wait = decide(facts, &self.dependencies(env, members, map));
         // The list of witnesses is bounded, so check all logs before originating a basis.
-        if !facts.has_basis && (self.wait.is_none() || self.should_request) {
+        if !facts.has_basis && (self.wait.is_none() || has_changed) {
             for record in members.table.iter() {
                 self.witnesses.read(&members.table, map, record);
             }
             self.wait = decide(facts, &self.dependencies(env, members, map));
         }
         self.wait.take_if(|_| self.is_forced);
+        let has_returned = |it: &Witness| {
+            self.missing.contains(&it.holder.id) && is_live(&members.table, it.holder)
+        };
+        if self.witnesses.lacked(map).any(has_returned) {
+            self.stalled_at = None;
+        }
         self.report(env, effects);
         if self.wait.is_none() {
             self.finish(members, effects, map);
@@ -265,7 +274,14 @@ impl FirstSync {
 
     fn dependencies(&self, env: &Env, members: &Members, map: &Map) -> Vec<Dependency> {
         let holders = self.evidence.holders(map);
-        let witnesses = (self.witnesses.lacked(map)).map(|it| (it.holder, Reason::HeldKeys));
+        // A member that started later must not take a ready node out of service by dying.
+        let has_served_before = |holder: Origin| {
+            self.was_ready == Some(true) && env.incarnation_start < holder.generation
+        };
+        let witnesses = (self.witnesses.lacked(map)).map(|it| match has_served_before(it.holder) {
+            true => (it.holder, Reason::Differs),
+            false => (it.holder, Reason::HeldKeys),
+        });
         let shown = holders.chain(witnesses).map(|(peer, reason)| Dependency {
             id: peer.id,
             reason,
@@ -329,7 +345,7 @@ impl FirstSync {
         if !self.needs_evidence() {
             self.evidence = Evidence::default();
         }
-        if !core::mem::replace(&mut self.has_emitted, true) {
+        if self.was_ready.replace(members.is_learned).is_none() {
             effects.emit(Event::MapSynced);
         }
     }
@@ -455,6 +471,34 @@ mod tests {
             }
             assert_eq!(node.sync.is_synced(), is_synced);
         }
+    }
+
+    #[test]
+    fn a_stall_is_reported_although_other_deltas_are_always_in_transit() {
+        let Syncing {
+            mut context,
+            mut map,
+            mut sync,
+        } = Syncing::among([1]);
+        let holder = origin(NodeId::from_u64(2));
+        sync.on_witness(
+            &context.members,
+            &map,
+            Witness {
+                holder,
+                dot: (holder, 1),
+            },
+        );
+        for _ in 0..=STALL_ROUNDS {
+            sync.on_round(&context.members, &mut map, false);
+            sync.review(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                &mut map,
+            );
+        }
+        assert_eq!(sync.missing(), [holder.id]);
     }
 
     #[test]

@@ -56,8 +56,13 @@ impl Evidence {
     }
 
     /// Whether this or a later incarnation of a member is covered.
-    pub(super) fn covers_origin(&self, peer: Origin) -> bool {
+    fn covers_origin(&self, peer: Origin) -> bool {
         (self.covered.iter()).any(|it| it.id == peer.id && it.generation >= peer.generation)
+    }
+
+    /// Whether a peer is not covered, and cannot have been evicted from the covered ones either.
+    pub(super) fn has_never_covered(&self, peer: Origin) -> bool {
+        self.covered.iter().count() < MAX_COVERED_PEERS && !self.covers_origin(peer)
     }
 
     /// Records that this node has everything that `peer` had. Returns whether that is new.

@@ -99,6 +99,7 @@ impl SharedMap {
         if !self.first_sync.needs_evidence() {
             return;
         }
+        self.first_sync.on_transfer(peer);
         let pieces = read_chunk(chunk).into_iter().flat_map(|(_, pieces)| pieces);
         let writes = pieces.filter_map(|piece| match piece {
             DeltaPiece::Write {
@@ -110,7 +111,6 @@ impl SharedMap {
             _ => None,
         });
         for (dot, bytes) in writes.filter(|(dot, _)| self.map.lacks(*dot)) {
-            self.first_sync.on_transfer(peer);
             self.first_sync.on_holder(members, peer, None, Some(dot));
             if Write::has_shared_key(bytes) {
                 let witness = Witness { holder: peer, dot };
