@@ -56,7 +56,7 @@ pub(crate) enum LeaveWait {
     MemberTables,
 }
 
-/// What a node with unconfirmed data waits for. `None` if there is nobody to take the data.
+/// What a node with unconfirmed data waits for. `None` if no member can take the data.
 pub(crate) fn leave_wait(facts: LeaveFacts) -> Option<LeaveWait> {
     if facts.has_staying {
         Some(LeaveWait::Confirmation)
@@ -75,7 +75,7 @@ pub(crate) fn leave_wait(facts: LeaveFacts) -> Option<LeaveWait> {
 
 const fn may_be_cut_off(loss: LossFacts) -> bool {
     match loss.age {
-        // Whoever ordered the leave counted on these members.
+        // These members were expected to take the data when the leave was ordered.
         LossAge::DuringLeave => true,
         // This node and the survivors are no majority.
         LossAge::Recent => loss.lost > loss.survivors,

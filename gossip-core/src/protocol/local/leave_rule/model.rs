@@ -372,7 +372,7 @@ fn every_leave_among_three_nodes_with_several_faults_is_honest_and_prompt() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "takes minutes: cargo test -p gossip-core --lib among_four_nodes -- --ignored"]
 fn every_leave_among_four_nodes_is_honest_and_prompt() {
     assert_eq!(search::<4>(leave_wait, 1, BOTH), None);
 }

@@ -349,7 +349,7 @@ fn three_processes_hide_no_key_and_wait_only_for_a_missing_one() {
 }
 
 #[test]
-#[ignore = "takes minutes: cargo test --profile long -p gossip-core --features map --lib four_processes -- --ignored"]
+#[ignore = "takes minutes: cargo test -p gossip-core --lib four_processes -- --ignored"]
 fn four_processes_hide_no_key_and_wait_only_for_a_missing_one() {
     assert_eq!(explore::<4>(decide), HashMap::new());
 }
