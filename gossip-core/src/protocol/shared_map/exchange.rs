@@ -248,7 +248,7 @@ impl SharedMap {
     ) -> FlowAction {
         let chunk = items.bytes();
         self.observe_chunk(members, peer.origin, chunk);
-        if self.map.is_busy() || self.sending.sessions.is_rebuilding() {
+        if self.map.is_busy() {
             return FlowAction::Nothing;
         }
         let before = self.map.latest_position();

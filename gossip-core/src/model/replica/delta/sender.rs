@@ -56,8 +56,6 @@ pub struct DeltaSender {
     latest: u32,
     /// The number given to the latest live set (a list of the versions that the map still holds).
     live_sets: u32,
-    /// Whether a list of live versions was discarded unfinished, and none has been finished since.
-    was_interrupted: bool,
     /// Obsolete lists of live versions that are too large to free at once.
     dropped: Vec<LiveSetBuilder>,
     /// The sessions that are being streamed, least recently used first.
@@ -309,10 +307,7 @@ impl DeltaSender {
                 let live_set = session.take_live_set();
                 match is_current {
                     true => inherited = Some((basis, live_set)),
-                    false => {
-                        self.was_interrupted |= live_set.is_building();
-                        self.dropped.push(live_set);
-                    }
+                    false => self.dropped.push(live_set),
                 }
             }
         }
@@ -348,15 +343,6 @@ impl DeltaSender {
         session.is_some_and(|session| map.is_busy() || session.live_set.is_building())
     }
 
-    /// Whether a list of live versions is being built after an earlier attempt was discarded.
-    /// Merging a large delta would discard this one too, so a node that merges many would never
-    /// finish one.
-    #[must_use]
-    pub fn is_rebuilding(&self) -> bool {
-        let is_building = |session: &Session| session.live_set.is_building();
-        self.was_interrupted && self.sessions.iter().any(is_building)
-    }
-
     /// Whether [`work`](Self::work) has something to do.
     #[must_use]
     pub fn has_work(&self) -> bool {
@@ -387,9 +373,7 @@ impl DeltaSender {
             }
             if session.add_deaths(map) {
                 session.build_live_set(map, &mut budget);
-                self.was_interrupted &= session.live_set.is_building();
             } else {
-                self.was_interrupted = true;
                 // The next chunk starts a new one, if the peer is still requesting.
                 self.dropped.push(session.take_live_set());
             }
