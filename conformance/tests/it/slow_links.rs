@@ -306,6 +306,25 @@ fn a_transfer_resumes_after_its_source_was_cut_off() {
     resumes_after("a partition", |it| it.cut_off([0]), Cluster::heal);
 }
 
+#[test]
+fn the_lag_ends_after_the_only_holder_of_a_write_has_died() {
+    for count in [2, 4] {
+        let mut cluster = members(count)
+            .bandwidth([0], Bandwidth::symmetric(KBIT_512))
+            .form();
+        Values::new(1, 1_000_000).put_all(&mut cluster, 0);
+        cluster.put(0, "flag", "1");
+        let lag = |it: &Cluster| (1..count).map(|n| it.node(n).map_lag()).max().unwrap();
+        cluster.until(10 * SECOND, |it| lag(it) >= 3 * SECOND);
+        cluster.crash(0);
+        cluster.until(60 * SECOND, |it| lag(it).is_zero());
+        for _ in 0..60 {
+            cluster.pass(SECOND);
+            assert_eq!(lag(&cluster), Duration::ZERO);
+        }
+    }
+}
+
 /// The writes need 180 kB/s, and the link carries 125 kB/s, or the whole map in 3.6 s.
 #[test]
 #[ignore = "long"]

@@ -13,7 +13,7 @@ use crate::model::replica::Wanted;
 const MAX_LAG_WITNESSES: usize = 64;
 
 /// The number of rounds for which a witness is kept while its version is not reported missing and
-/// no transfer runs. Its only holder may have failed, or it may never have existed.
+/// no transfer may bring it. Its only holder may have failed, or it may never have existed.
 const MAX_UNCONFIRMED_ROUNDS: u8 = 5;
 
 /// A version that this node lacks.
@@ -43,10 +43,13 @@ impl Lag {
         missing: &[Wanted],
         transfer: Option<Instant>,
         known: impl Fn(Origin) -> u64,
+        is_live: impl Fn(Origin) -> bool,
     ) {
         self.witnesses.retain_mut(|witness| {
             let confirms = |it: &Wanted| it.origin == witness.origin && it.upto >= witness.version;
-            witness.unconfirmed_rounds = match transfer.is_some() || missing.iter().any(confirms) {
+            // In a busy cluster some transfer always runs, but none brings what died with a writer.
+            let may_arrive = transfer.is_some() && is_live(witness.origin);
+            witness.unconfirmed_rounds = match may_arrive || missing.iter().any(confirms) {
                 true => 0,
                 false => witness.unconfirmed_rounds.saturating_add(1),
             };
@@ -91,7 +94,7 @@ mod tests {
 
     /// Runs the round at `second`, and returns the lag in seconds.
     fn round(lag: &mut Lag, second: u64, missing: &[Wanted], known: u64) -> u64 {
-        lag.on_round(at(1000 * second), missing, None, |_| known);
+        lag.on_round(at(1000 * second), missing, None, |_| known, |_| true);
         lag.current.as_secs()
     }
 
@@ -122,9 +125,19 @@ mod tests {
         round(&mut lag, 0, &[wanted(1, 0, 9)], 0);
         for second in 1..=30 {
             let now = at(1000 * second);
-            lag.on_round(now, &[], (second % 3 > 0).then_some(now), |_| 0);
+            lag.on_round(now, &[], (second % 3 > 0).then_some(now), |_| 0, |_| true);
         }
         assert_eq!(lag.current.as_secs(), 30);
+    }
+
+    #[test]
+    fn other_transfers_do_not_prolong_the_lag_behind_a_dead_writer() {
+        let mut lag = Lag::default();
+        round(&mut lag, 0, &[wanted(1, 0, 9)], 0);
+        for now in (1..=6).map(|second| at(1000 * second)) {
+            lag.on_round(now, &[], Some(now), |_| 0, |_| false);
+        }
+        assert_eq!(lag.current, Duration::ZERO);
     }
 
     #[test]

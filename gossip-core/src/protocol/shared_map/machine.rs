@@ -32,6 +32,7 @@ use crate::base::origin::Origin;
 use crate::base::time::{Instant, UnixTime};
 use crate::context::{Effects, Env, Members, Receiver, SharedBatch, Timer, count};
 #[cfg(feature = "store")]
+use crate::model::membership::MemberState;
 use crate::model::replica::StoredReplica;
 use crate::model::replica::{
     BatchOutcome, Map, OwnLog, OwnState, Pushed, Run, SectionWatches, VectorItem, Wanted,
@@ -220,7 +221,7 @@ impl SharedMap {
         }
         self.emit_changes(effects);
         self.count_sync_round(members);
-        self.measure_lag(env.now);
+        self.measure_lag(env.now, members);
     }
 
     /// Handles the retransmission timeout of the delta in progress.
@@ -233,11 +234,22 @@ impl SharedMap {
 /// Lag.
 impl SharedMap {
     /// Updates the lag, once per round.
-    fn measure_lag(&mut self, now: Instant) {
+    fn measure_lag(&mut self, now: Instant, members: &Members) {
+        let is_live = |origin: Origin| {
+            members.table.get(origin.id).is_some_and(|record| {
+                record.state() == MemberState::Live
+                    && record.log().generation() <= origin.generation
+            })
+        };
         let missing = self.repair.batches.missing(&self.map);
-        let transfer = self.receiving.progress().map(|(.., began)| began).min();
-        self.lag
-            .on_round(now, &missing, transfer, |origin| self.map.frontier(origin));
+        // The delta of a sender that is down is kept for its return, but is not in progress.
+        let transfers = self
+            .receiving
+            .progress()
+            .filter(|(sender, ..)| is_live(*sender));
+        let transfer = transfers.map(|(.., began)| began).min();
+        let known = |origin| self.map.frontier(origin);
+        self.lag.on_round(now, &missing, transfer, known, is_live);
     }
 
     /// The lag as of the last round.
