@@ -193,6 +193,25 @@ fn a_newcomer_changes_from_a_slow_source_to_a_fast_one() {
     figures.assert_within_bounds();
 }
 
+#[test]
+fn a_slow_member_does_not_hold_up_a_hand_over_to_a_fast_one() {
+    let mut figures = Figures::default();
+    // The slow member is already fetching when the leave begins, and needs 31 s.
+    let map = Values::new(10, 100_000);
+    let slow = Bandwidth::symmetric(KBIT_256).with_queue(500 * MILLI);
+    let options = members(2).delay(Delay::constant(100 * MILLI));
+    let mut cluster = options.bandwidth([1], slow).form();
+    map.put_all(&mut cluster, 0);
+    cluster.pass(3 * SECOND);
+    cluster.start(2);
+    cluster.until(5 * SECOND, |it| it.status(0, 2).is_some());
+    cluster.leave(0);
+    figures.wait("hand-over", &mut cluster, 8 * SECOND, |it| {
+        map.are_at(it, 2)
+    });
+    figures.assert_within_bounds();
+}
+
 /// Syncs a newcomer over 200 kbit/s, and records the time and the traffic.
 fn sync_over_slow_link(figures: &mut Figures, options: Options, holders: usize, map: Values) {
     let slow = Bandwidth::symmetric(KBIT_200);

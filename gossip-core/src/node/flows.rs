@@ -201,10 +201,19 @@ impl Node {
         let has_loss = flow.on_ack(env.now, ack);
         if flow.stream.is_some() {
             let timeout = flow.probe_timeout().saturating_mul(2);
-            match (self.shared_map).on_stream_ack(env, members, peer, has_loss, timeout) {
-                Share::Normal => flow.limit_window(u32::MAX, streams),
-                Share::Whole => flow.limit_window(u32::MAX, 1),
-                Share::AtMost(chunks) => flow.limit_window(chunks, 1),
+            let share = (self.shared_map).on_stream_ack(env, members, peer, has_loss, timeout);
+            let is_independent = |preferred| self.flows.is_independent(peer, preferred);
+            let (limit, sharing) = match share {
+                Share::Whole => (u32::MAX, 1),
+                Share::AtMost(chunks)
+                    if !self.shared_map.preferred_peer().is_some_and(is_independent) =>
+                {
+                    (chunks, 1)
+                }
+                Share::Normal | Share::AtMost(_) => (u32::MAX, streams),
+            };
+            if let Some(flow) = self.flows.get_mut(peer) {
+                flow.limit_window(limit, sharing);
             }
         }
         self.flows.set_timer(env.now, env, effects);

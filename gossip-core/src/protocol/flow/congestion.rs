@@ -48,6 +48,12 @@ const DRAIN_RTTS: u32 = 3;
 
 /// The probe timeout until the first RTT sample. A probe that is early costs one datagram.
 const INITIAL_PROBE_TIMEOUT: Duration = Duration::from_millis(100);
+/// The probe timeout is at most this multiple of the latest RTT, or [`MIN_PROBE_TIMEOUT_CAP`]. A
+/// pause of either process inflates the smoothed RTT for dozens of samples.
+const MAX_PROBE_TIMEOUT_RTTS: u32 = 4;
+const MIN_PROBE_TIMEOUT_CAP: Duration = Duration::from_millis(500);
+/// The ratio of two flows' queueing delays from which they cannot be in the same queue.
+const SEPARATE_QUEUE_RATIO: u32 = 4;
 /// The resolution of a runtime's timers.
 const TIMER_GRANULARITY: Duration = Duration::from_millis(2);
 
@@ -143,7 +149,9 @@ impl Congestion {
     pub(super) fn probe_timeout(&self) -> Duration {
         self.rtt.map_or(INITIAL_PROBE_TIMEOUT, |rtt| {
             let margin = TIMER_GRANULARITY.max(part(rtt.smoothed(), 8));
-            rtt.timeout().max(rtt.smoothed().saturating_add(margin))
+            let timeout = rtt.timeout().max(rtt.smoothed().saturating_add(margin));
+            let [latest, ..] = self.latest;
+            timeout.min(MIN_PROBE_TIMEOUT_CAP.max(latest.saturating_mul(MAX_PROBE_TIMEOUT_RTTS)))
         })
     }
 
@@ -197,8 +205,7 @@ impl Congestion {
         if !self.is_current(sent_at) {
             return;
         }
-        let is_queueing = self.queueing_delay() > part(self.target_delay(), 2);
-        if is_queueing || self.lost.saturating_mul(2) > self.delivered {
+        if self.is_queueing() || self.lost.saturating_mul(2) > self.delivered {
             self.reduce(now, 0);
             self.threshold = self.window;
             return;
@@ -256,6 +263,17 @@ impl Congestion {
 
     fn queueing_delay(&self) -> Duration {
         self.current_rtt().saturating_sub(self.base)
+    }
+
+    fn is_queueing(&self) -> bool {
+        self.queueing_delay() > part(self.target_delay(), 2)
+    }
+
+    /// Whether `other` fills a queue that this flow does not pass through.
+    pub(super) fn bypasses_queue_of(&self, other: &Self) -> bool {
+        let [latest, ..] = self.latest;
+        let delay = latest.saturating_sub(self.base);
+        other.is_queueing() && delay.saturating_mul(SEPARATE_QUEUE_RATIO) < other.queueing_delay()
     }
 
     /// Jitter raises the target, because it is indistinguishable from a queue.
@@ -409,6 +427,23 @@ mod tests {
         let mut path = Path::new();
         path.round_trip(50);
         assert_eq!([(); 9].map(|()| path.lose())[4..], [16, 8, 4, 2, 2]);
+    }
+
+    #[test]
+    fn a_pause_does_not_delay_later_retransmissions() {
+        for earlier_rounds in [0, 2] {
+            let mut path = Path::new();
+            (0..earlier_rounds).for_each(|_| _ = path.round_trip(160));
+            path.round_trip(2000);
+            let (oldest, newest) = (at(path.now), at(path.now));
+            let acked = Acked {
+                count: 1,
+                oldest,
+                newest,
+            };
+            path.congestion.on_acked(at(path.now + 160), acked, 1);
+            assert!(path.congestion.loss_delay() < Duration::from_secs(1));
+        }
     }
 
     #[test]

@@ -272,6 +272,11 @@ impl Flow {
         self.congestion.probe_timeout()
     }
 
+    /// Whether `other` carries a delta through a bottleneck that this flow does not share.
+    pub(super) fn bypasses(&self, other: &Self) -> bool {
+        other.stream.is_some() && self.congestion.bypasses_queue_of(&other.congestion)
+    }
+
     /// Drops the delta and its datagrams.
     pub(crate) fn stop_stream(&mut self) {
         self.stream = None;

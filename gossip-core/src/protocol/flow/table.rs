@@ -58,6 +58,11 @@ impl Flows {
         (self.0.iter()).any(|flow| flow.peer.id == peer && flow.stream.is_some())
     }
 
+    /// Whether the flow to `peer` takes no bandwidth from the delta to `other`.
+    pub(crate) fn is_independent(&self, peer: Origin, other: Origin) -> bool {
+        (self.get(peer).zip(self.get(other))).is_some_and(|(flow, other)| flow.bypasses(other))
+    }
+
     /// Whether a response to this peer can have a flow.
     pub(crate) fn has_capacity(&self, peer: Origin, lane: Lane) -> bool {
         let is_usable = |flow: &Flow| flow.peer == peer || flow.is_idle();

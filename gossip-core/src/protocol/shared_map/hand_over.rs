@@ -155,6 +155,11 @@ impl MapHandOver {
         peers
     }
 
+    /// The peer that fetches at full speed.
+    pub(super) fn preferred_peer(&self) -> Option<Origin> {
+        self.preferred.map(|it| it.peer)
+    }
+
     /// Decides a peer's share of the link when it requests the next window of a delta. `timeout` is
     /// the time that its next request may take, as far as that is known.
     pub(super) fn on_window_request(

@@ -87,6 +87,11 @@ impl SharedMap {
             .on_window_request(env, members, peer, timeout)
     }
 
+    /// The peer for whose sake a hand-over limits the other deltas (rule M25a).
+    pub(crate) fn preferred_peer(&self) -> Option<Origin> {
+        self.hand_over.preferred_peer()
+    }
+
     /// Whether a message is a push that its receiver has asked not to get.
     pub(crate) fn withholds(&self, env: &Env, members: &Members, message: &MapOutgoing) -> bool {
         self.pauses.withholds(env, members, message)
