@@ -94,6 +94,8 @@ pub(super) struct Congestion {
     draining_until: Instant,
     /// When pacing allows the next datagram.
     next_send: Instant,
+    /// The time of the first RTT sample, without which there is no pacing.
+    paced_since: Instant,
 }
 
 impl Congestion {
@@ -114,6 +116,7 @@ impl Congestion {
             base_since: now,
             draining_until: now,
             next_send: now,
+            paced_since: now,
         }
     }
 
@@ -200,6 +203,13 @@ impl Congestion {
 
     /// Handles the loss of a datagram that was sent at `sent_at`.
     pub(super) fn on_lost(&mut self, now: Instant, sent_at: Instant) {
+        if sent_at < self.paced_since && !self.is_queueing() {
+            // A burst overflows a short queue however fast the link is, so slow start continues.
+            if self.window > MIN_INITIAL_WINDOW {
+                self.window = self.window.saturating_sub(1);
+            }
+            return;
+        }
         self.count(0, 1);
         self.lost_at = now;
         if !self.is_current(sent_at) {
@@ -237,6 +247,7 @@ impl Congestion {
         let fastest = now.saturating_since(acked.newest);
         let rtt = self.rtt.get_or_insert_with(|| {
             self.latest.fill(fastest);
+            self.paced_since = now;
             RttEstimator::new(slowest)
         });
         rtt.update(slowest);
@@ -444,6 +455,20 @@ mod tests {
             path.congestion.on_acked(at(path.now + 160), acked, 1);
             assert!(path.congestion.loss_delay() < Duration::from_secs(1));
         }
+    }
+
+    #[test]
+    fn loss_in_the_unpaced_first_window_does_not_end_slow_start() {
+        let mut path = Path::new();
+        let acked = Acked {
+            count: 3,
+            oldest: at(0),
+            newest: at(0),
+        };
+        path.congestion.on_acked(at(150), acked, INITIAL_WINDOW);
+        path.now = 300;
+        (0..7).for_each(|_| path.congestion.on_lost(at(300), at(0)));
+        assert_eq!([(); 3].map(|()| path.round_trip(150)), [12, 24, 48]);
     }
 
     #[test]
