@@ -348,7 +348,7 @@ fn check_agent(dir: &Path, format: u8, manifest: &Value) {
         // The state of `b` is kept, but only its size is visible while `b` is not a member.
         let bytes = a.control.metric("gossip_map_member_state_bytes");
         assert!(
-            bytes.as_f64().unwrap() >= PEER_STATE_BYTES as f64,
+            bytes.as_f64().unwrap() >= f64::from(u32::try_from(PEER_STATE_BYTES).unwrap()),
             "only {bytes} bytes of member state"
         );
         let own = a.control.get("/v1/state/shard?member=a");

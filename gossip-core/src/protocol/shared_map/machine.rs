@@ -20,6 +20,7 @@ use super::replication_waits::ReplicationWaits;
 use super::sending::{Peer, Sending};
 use super::sources::Purpose;
 use super::stepping::{Stepping, settle_allocator};
+use super::sync_peers::is_live;
 use super::upkeep::{Upkeep, keep_own_log_open};
 use crate::api::config::Config;
 #[cfg(feature = "store")]
@@ -32,7 +33,6 @@ use crate::base::origin::Origin;
 use crate::base::time::{Instant, UnixTime};
 use crate::context::{Effects, Env, Members, Receiver, SharedBatch, Timer, count};
 #[cfg(feature = "store")]
-use crate::model::membership::MemberState;
 use crate::model::replica::StoredReplica;
 use crate::model::replica::{
     BatchOutcome, Map, OwnLog, OwnState, Pushed, Run, SectionWatches, VectorItem, Wanted,
@@ -235,12 +235,7 @@ impl SharedMap {
 impl SharedMap {
     /// Updates the lag, once per round.
     fn measure_lag(&mut self, now: Instant, members: &Members) {
-        let is_live = |origin: Origin| {
-            members.table.get(origin.id).is_some_and(|record| {
-                record.state() == MemberState::Live
-                    && record.log().generation() <= origin.generation
-            })
-        };
+        let is_live = |origin| is_live(&members.table, origin);
         let missing = self.repair.batches.missing(&self.map);
         // The delta of a sender that is down is kept for its return, but is not in progress.
         let transfers = self
