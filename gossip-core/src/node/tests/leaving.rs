@@ -121,6 +121,30 @@ mod confirmations {
     }
 
     #[test]
+    fn the_request_of_a_leaving_peer_confirms_nothing_even_if_its_status_is_lost() {
+        use crate::context::{MapOutgoing, Outgoing, Receiver};
+
+        for (peer_leaves, expected) in [(false, Some(HandOver::Complete)), (true, None)] {
+            let (mut nodes, now) = (trio(), FORMED + 100);
+            put(&mut nodes[0], FORMED, 1);
+            play(&mut nodes[..2], FORMED, now);
+            let [node, peer, _] = &mut nodes;
+            node.handle_command(at(now), Command::Leave).unwrap();
+            if peer_leaves {
+                peer.handle_command(at(now), Command::Leave).unwrap();
+            }
+            sent(peer, at(now));
+            let (to, after, ask) = (Receiver::Member(node.id()), None, false);
+            peer.outbox
+                .push(Outgoing::Map(MapOutgoing::Vector { to, after, ask }));
+            let (_, request) = next(peer, at(now)).unwrap();
+            node.handle_datagram(at(now), address(2), &request);
+            play(&mut nodes[..1], now, now + 600);
+            assert_eq!(nodes[0].hand_over(), expected);
+        }
+    }
+
+    #[test]
     fn replication_waits_are_limited() {
         let mut node = node();
         let begin = |node: &mut Node| node.begin_replication_wait(at(1), 1);

@@ -5,6 +5,7 @@ use super::machine::SharedMap;
 use super::replication_waits::ReplicationWait;
 use super::sending::summary_of;
 use crate::api::command::CommandError;
+use crate::base::identity::{Generation, NodeId};
 use crate::base::origin::Origin;
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, Receiver};
 use crate::model::membership::Record;
@@ -21,6 +22,18 @@ const VECTOR_REQUEST_HASH: u128 = u128::MAX;
 /// Whether a delta request is a request for this node's version vector.
 pub(super) fn is_vector_request(pull: &Pull) -> bool {
     pull.hash == VECTOR_REQUEST_HASH.to_le_bytes()
+}
+
+/// The item by which a leaving node says that its request confirms nothing, because its status may
+/// not have arrived. Earlier releases read it as the absence of a log that never exists.
+pub(super) const fn leaving_mark(id: NodeId) -> VectorItem {
+    VectorItem::Frontier(
+        Origin {
+            id,
+            generation: Generation::ZERO,
+        },
+        0,
+    )
 }
 
 impl SharedMap {

@@ -1,10 +1,13 @@
 //! Encoding of map messages, from the state of the map at the time of sending.
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
+use super::confirming::leaving_mark;
 use super::machine::SharedMap;
 use super::pushing::PRIMARY_TREE;
 use super::sending::Postponed;
+use crate::base::codec;
 use crate::context::{Env, MapOutgoing, Receiver, SharedBatch};
 use crate::model::membership::segment::Segment;
 use crate::model::replica::{ChunkEnd, Pull, VectorItem, write_pull, write_wanted};
@@ -13,6 +16,23 @@ use crate::wire::flow::FLOW_HEADER_BYTES;
 use crate::wire::message::{Item, Message, PushHead};
 
 impl SharedMap {
+    /// Encodes a request with `write`, which returns its length. A leaving node appends its mark.
+    fn write_request<T>(
+        &self,
+        buffer: &mut [u8],
+        write: impl FnOnce(&mut [u8]) -> Option<(usize, T)>,
+    ) -> Option<(usize, T)> {
+        let mut mark = Vec::new();
+        if self.hand_over.has_begun() {
+            codec::append(&mut mark, &leaving_mark(self.map.own().id));
+        }
+        let available = buffer.len().checked_sub(mark.len())?;
+        let (len, rest) = write(buffer.get_mut(..available)?)?;
+        let end = len.saturating_add(mark.len());
+        buffer.get_mut(len..end)?.copy_from_slice(&mark);
+        Some((end, rest))
+    }
+
     /// Encodes one datagram of a message. Returns its length and the remainder of the message.
     pub(crate) fn write_message(
         &mut self,
@@ -47,7 +67,8 @@ impl SharedMap {
             } => {
                 let pull = self.receiving.pull(&self.map, peer);
                 let (head, buffer) = Encoder::split(space, sender, Message::MapPull)?;
-                let (len, written) = write_pull(&pull, &advertised, buffer)?;
+                let (len, written) =
+                    self.write_request(buffer, |it| write_pull(&pull, &advertised, it))?;
                 // A partial list cannot account for the hash, so follow it with the full vector,
                 // which may take several datagrams.
                 let whole = MapOutgoing::Vector {
@@ -68,7 +89,8 @@ impl SharedMap {
                     _ => self.map.pull(ask),
                 };
                 let (head, buffer) = Encoder::split(space, sender, Message::MapPull)?;
-                let (len, next) = self.map.write_vector(&pull, after, buffer)?;
+                let (len, next) =
+                    self.write_request(buffer, |it| self.map.write_vector(&pull, after, it))?;
                 let rest = next.map(|next| MapOutgoing::Vector {
                     to,
                     after: Some(next),

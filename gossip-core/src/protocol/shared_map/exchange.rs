@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use smallvec::SmallVec;
 
-use super::confirming::is_vector_request;
+use super::confirming::{is_vector_request, leaving_mark};
 use super::fetch::{Delivery, Receipt};
 use super::hand_over::Share;
 use super::machine::SharedMap;
@@ -118,7 +118,9 @@ impl SharedMap {
             return action;
         }
         let hash = u128::from_le_bytes(pull.hash);
-        self.on_peer_vector(members, peer.origin, hash, advertised.iter().copied());
+        if advertised.last() != Some(&leaving_mark(peer.origin.id)) {
+            self.on_peer_vector(members, peer.origin, hash, advertised.iter().copied());
+        }
         let log = members.table.get(peer.origin.id).map(Record::log);
         let is_known = log.is_some_and(|log| log.generation() == peer.origin.generation);
         let share = match pull.session {
