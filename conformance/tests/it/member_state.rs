@@ -218,7 +218,16 @@ fn stored_state_of_a_member_that_no_node_knows_is_freed() {
 
 #[test]
 fn a_full_map_evicts_the_state_of_the_member_that_has_been_down_longest() {
-    let mut cluster = form(Cluster::of(5).config(|config| config.max_map = 10_000));
+    // The order of the nodes' rounds decides who sees an ended section that is not freed yet.
+    (1..=8).for_each(assert_evicts_one_section_at_a_time);
+}
+
+fn assert_evicts_one_section_at_a_time(seed: u64) {
+    let mut cluster = form(
+        Cluster::of(5)
+            .seed(seed)
+            .config(|config| config.max_map = 10_000),
+    );
     for owner in [4, 3] {
         cluster.command(owner, put("k", [b'x'; 3500]));
         cluster.pass(SECOND);

@@ -117,7 +117,8 @@ impl Orphans {
     /// cannot be read go first.
     fn evicted(&self, env: &Env, map: &Map) -> Option<Section> {
         let free = max_map(env).saturating_sub(used_bytes(env, map));
-        if free >= max_map(env).div_euclid(HEADROOM_DIVISOR) {
+        // A section that has just ended may free enough.
+        if free >= max_map(env).div_euclid(HEADROOM_DIVISOR) || map.has_ended_entries() {
             return None;
         }
         let grace = env.intervals(REFUTATION_ROUNDS);

@@ -100,6 +100,11 @@ impl Map {
         }
     }
 
+    /// Whether entries of ended sections have yet to be freed. O(sections).
+    pub(crate) fn has_ended_entries(&self) -> bool {
+        self.writes.sections().ended().next().is_some()
+    }
+
     /// Frees one step's worth of the entries of ended sections, and of the tombstones of member
     /// state that are at least `grace` old. Without a grace period, their age does not matter.
     /// Returns how many writes it has freed.
