@@ -99,8 +99,13 @@ impl SharedMap {
         if !self.first_sync.needs_evidence() {
             return;
         }
-        self.first_sync.on_transfer(peer);
-        let pieces = read_chunk(chunk).into_iter().flat_map(|(_, pieces)| pieces);
+        let Some((head, pieces)) = read_chunk(chunk) else {
+            return;
+        };
+        // The empty delta of a peer without a basis must not delay the requests to others.
+        if !head.end.is_complete() {
+            self.first_sync.on_transfer(peer);
+        }
         let writes = pieces.filter_map(|piece| match piece {
             DeltaPiece::Write {
                 origin,
