@@ -123,7 +123,9 @@ fn replicas_read_the_same_after_one_of_them_collects_a_tombstone_early() {
 #[test]
 #[ignore = "long"]
 fn only_a_few_nodes_write_a_new_tombstone_to_free_a_hidden_value() {
-    let mut cluster = Cluster::of(50).form();
+    // Nodes that start together run their rounds together at first, and so all draw before the
+    // first tombstone has spread.
+    let mut cluster = Cluster::of(50).warm_up(60 * SECOND).form();
     cluster.put(0, "k", "first");
     cluster.pass(SECOND);
     cluster.isolate([1]);
