@@ -197,6 +197,12 @@ impl FirstSync {
         }
     }
 
+    /// Records that a delta holds back this round's requests. Those to specific peers stay due. A
+    /// request for a basis does not, because it would compete with a delta that may bring one.
+    pub(super) const fn on_busy(&mut self) {
+        self.should_request &= matches!(self.wait, Some(Wait::Peers(_)));
+    }
+
     /// Counts a round. It is not idle if a delta is in transit or waits for space, which may hold
     /// back the requests to live members.
     pub(super) fn on_round(&mut self, members: &Members, map: &mut Map, is_idle: bool) {

@@ -59,7 +59,6 @@ impl SharedMap {
         }
         (self.first_sync).review(env, members, effects, &mut self.map);
         (self.first_sync).publish_witness(env, members, effects, &self.map);
-        // The requests stay due until they can be sent, however busy other deltas keep the node.
         if !self.is_synced()
             && !self.map.is_busy()
             && self.receiving.admits(env, Purpose::AntiEntropy)
@@ -67,6 +66,8 @@ impl SharedMap {
             for member in self.first_sync.poll_sources(env, members, effects) {
                 self.request_delta(env, members, effects, member);
             }
+        } else {
+            self.first_sync.on_busy();
         }
     }
 
