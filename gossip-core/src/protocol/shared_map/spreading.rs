@@ -67,7 +67,11 @@ impl SharedMap {
             return;
         }
         self.offers.forward(env, members, effects, votes, &self.map);
-        if !self.receiving.admits(env, Purpose::Requested) {
+        // Without a basis, the response would be a second copy of the whole map.
+        let awaits_basis = self.map.serves_initial_sync() && !self.map.is_synced();
+        if awaits_basis && self.receiving.is_busy()
+            || !self.receiving.admits(env, Purpose::Requested)
+        {
             return;
         }
         let timeout = self.receiving.timeout(self.repair.timing.timeout());
