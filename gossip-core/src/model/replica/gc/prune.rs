@@ -67,7 +67,7 @@ impl Map {
         let mut logs: Vec<(Origin, UnixTime)> = self
             .logs
             .iter()
-            .filter_map(|log| Some((log.origin, log.empty_since?)))
+            .filter_map(|log| Some((log.origin, log.empty_since()?)))
             .collect();
         debug_assert_eq!(logs.len(), empty, "every empty log is counted");
         logs.sort_unstable_by_key(|(origin, _)| (origin.generation, origin.id));

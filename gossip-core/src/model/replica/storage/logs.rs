@@ -46,8 +46,10 @@ pub(crate) struct OriginLog {
     /// The position in the replica's sequence of applied changes at which this log's latest version
     /// last rose, or 0.
     pub(crate) position: u64,
-    /// When the log was found to have lost its writer and to hold no writes.
-    pub(crate) empty_since: Option<UnixTime>,
+    /// The parts of [`empty_since`](Self::empty_since). An `Option` would take eight bytes more, and
+    /// exceed the memory budget of a log (rule M13).
+    is_empty: bool,
+    emptied_at: UnixTime,
     /// Pairs (version, position in the apply order): all later versions were applied after that
     /// position. They let a delta skip what the peer already knows.
     marks: SmallVec<[(u64, u64); 1]>,
@@ -67,9 +69,15 @@ impl OriginLog {
             held: 0,
             is_listed: false,
             position: 0,
-            empty_since: None,
+            is_empty: false,
+            emptied_at: UnixTime::from_millis(0),
             marks: SmallVec::new(),
         }
+    }
+
+    /// When the log was found to have lost its writer and to hold no writes.
+    pub(crate) fn empty_since(&self) -> Option<UnixTime> {
+        self.is_empty.then_some(self.emptied_at)
     }
 
     /// The frontier, without the member state at the end of the log.
@@ -358,7 +366,7 @@ impl Logs {
         };
         log.held = log.held.saturating_add(1);
         let origin = log.origin;
-        if log.empty_since.take().is_some() {
+        if core::mem::take(&mut log.is_empty) {
             debug_assert!(self.empty > 0, "every empty log is counted");
             self.empty = self.empty.saturating_sub(1);
             self.touch(origin);
@@ -383,9 +391,9 @@ impl Logs {
         };
         if let Some(log) = self.at_mut(slot)
             && log.held == 0
-            && log.empty_since.is_none()
+            && !log.is_empty
         {
-            log.empty_since = Some(wall);
+            (log.is_empty, log.emptied_at) = (true, wall);
             self.empty = self.empty.saturating_add(1);
             self.touch(origin);
         }
@@ -396,7 +404,7 @@ impl Logs {
         let slot = self.index.remove(self.find(origin).ok()?);
         self.at_mut(slot)?.is_listed = false;
         let log = self.at(slot)?.clone();
-        if log.empty_since.is_some() {
+        if log.is_empty {
             debug_assert!(self.empty > 0, "every empty log is counted");
             self.empty = self.empty.saturating_sub(1);
         }
@@ -439,7 +447,7 @@ impl Logs {
             .filter(|log| !log.is_listed && log.held > 0);
         let used = self.index.len() + unlisted.count();
         assert_eq!(used + self.free.len(), self.logs.len());
-        let is_empty = |log: &&OriginLog| log.empty_since.is_some();
+        let is_empty = |log: &&OriginLog| log.is_empty;
         assert_eq!(self.iter().filter(is_empty).count(), self.empty);
         assert!(self.iter().filter(is_empty).all(|log| log.held == 0));
         for log in self.iter() {

@@ -169,7 +169,7 @@ impl Map {
                 &encode(&StoredLog {
                     frontier: log.frontier,
                     floor: log.floor,
-                    empty_since: log.empty_since.map(UnixTime::as_millis),
+                    empty_since: log.empty_since().map(UnixTime::as_millis),
                 }),
             );
         }
