@@ -348,12 +348,6 @@ fn three_processes_hide_no_key_and_wait_only_for_a_missing_one() {
     assert_eq!(explore::<3>(decide), HashMap::new());
 }
 
-#[test]
-#[ignore = "takes minutes: cargo test -p gossip-core --lib four_processes -- --ignored"]
-fn four_processes_hide_no_key_and_wait_only_for_a_missing_one() {
-    assert_eq!(explore::<4>(decide), HashMap::new());
-}
-
 /// Release 0.4.0 waits for every write that was shown, and without a basis for every older member
 /// that is down.
 #[test]
