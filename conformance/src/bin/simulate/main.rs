@@ -17,13 +17,15 @@ mod procedures;
 mod runs;
 mod sweep;
 mod table;
+mod task;
 
 use std::process::ExitCode;
 
-use args::{Cli, Task};
+use args::Cli;
 use cap::Cap;
 use clap::Parser;
 use conformance::scenario::{Gauges, Memory};
+use task::Task;
 
 /// The exit code for an invalid command line.
 const USAGE: u8 = 2;
