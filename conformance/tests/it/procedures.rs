@@ -78,6 +78,13 @@ fn a_newcomer_on_a_slow_link_asks_one_source_at_a_time() {
     }
 }
 
+#[cfg(feature = "encryption")]
+#[test]
+#[ignore = "long"]
+fn a_resumed_holder_serves_newcomers_through_its_congested_downlink() {
+    run(&Procedure::draw(1_798_516_500_001_541).encrypted());
+}
+
 #[test]
 #[ignore = "long"]
 fn a_restarted_node_is_not_flooded_before_its_capabilities_are_known() {

@@ -9,6 +9,8 @@ mod broadcasts;
 #[cfg(all(feature = "std", feature = "unstable"))]
 mod capabilities;
 mod exchange_cost;
+#[cfg(feature = "map")]
+mod flows;
 mod identity;
 pub(crate) mod inputs;
 mod joining;

@@ -14,6 +14,7 @@ use super::congestion::{Acked, Congestion};
 use super::cubic::MAX_WINDOW;
 use super::delay::Priority;
 use crate::base::backoff::Backoff;
+use crate::base::bounded::Bounded;
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, part};
 use crate::context::{Env, Outgoing, Receiver};
@@ -24,6 +25,10 @@ use crate::wire::flow::{FlowAck, FlowHead};
 pub(crate) const MAX_UNACKED_DATAGRAMS: usize = 1024;
 /// The maximum size of those datagrams, which matters only if they are unusually large.
 const MAX_UNACKED_BYTES: usize = 2 << 20;
+
+/// The number of acknowledged chunks by which a flow recognises an outdated request. A flow that
+/// delivers more while a request is on the way is fast enough to repeat them.
+const MAX_DELIVERED_CHUNKS: usize = 64;
 
 /// The number of acknowledgements that the sender requests per window, and the largest distance
 /// between two.
@@ -145,6 +150,8 @@ pub(crate) struct Flow {
     unsent_bytes: usize,
     sent: VecDeque<Sent>,
     sent_bytes: usize,
+    /// Where the latest chunks begin that were acknowledged with no gap before them.
+    delivered: Bounded<Cursor, MAX_DELIVERED_CHUNKS>,
     in_flight: u32,
     lost: u32,
     congestion: Congestion,
@@ -193,6 +200,7 @@ impl Flow {
             unsent_bytes: 0,
             sent: VecDeque::new(),
             sent_bytes: 0,
+            delivered: Bounded::default(),
             in_flight: 0,
             lost: 0,
             congestion: Congestion::new(now, window),
@@ -299,6 +307,11 @@ impl Flow {
     pub(crate) fn unacked_chunks(&self) -> impl Iterator<Item = Cursor> {
         let chunks = self.unacked().filter(|payload| payload.lane == Lane::Delta);
         chunks.map(|chunk| chunk.after)
+    }
+
+    /// Whether acknowledgements show that the receiver has recently moved on from this cursor.
+    pub(crate) fn has_delivered(&self, cursor: Cursor) -> bool {
+        self.delivered.iter().any(|it| cursor.is_continued_at(it))
     }
 
     /// The time without an acknowledgement after which the flow probes.
@@ -454,10 +467,17 @@ impl Flow {
     pub(crate) fn on_ack(&mut self, now: Instant, ack: FlowAck) -> bool {
         let in_flight = self.in_flight;
         let mut acked: Option<Acked> = None;
+        let mut has_gap = false;
         for sent in &mut self.sent {
+            let is_chunk = sent.payload.lane == Lane::Delta;
             let Some((number, at)) = sent.covered_by(ack) else {
+                has_gap |= is_chunk && sent.fate != Fate::Acked;
                 continue;
             };
+            // The receiver only buffers a chunk behind a gap, and may yet drop it.
+            if is_chunk && !has_gap {
+                self.delivered.push(sent.payload.after);
+            }
             let counter = match core::mem::replace(&mut sent.fate, Fate::Acked) {
                 Fate::Lost => &mut self.lost,
                 _ => &mut self.in_flight,
@@ -521,6 +541,9 @@ impl Flow {
         let is_encoded = self.stream.is_some_and(|stream| stream.is_encoded);
         if is_encoded && self.unacked_chunks().next().is_none() {
             self.stream = None;
+        }
+        if self.stream.is_none() {
+            self.delivered = Bounded::default();
         }
         if self.is_idle() {
             (self.sent, self.unsent) = (VecDeque::new(), VecDeque::new());

@@ -128,6 +128,9 @@ impl SharedMap {
         let Some((pull, advertised)) = read_pull(items.bytes()) else {
             return FlowAction::Nothing;
         };
+        if peer.streaming.is_some_and(|it| it.is_request_outdated) {
+            return FlowAction::Nothing;
+        }
         let action = if peer.streaming.take_if(|it| it.is_ended_by(&pull)).is_some() {
             self.sending.sessions.release(peer.origin);
             FlowAction::StopStream

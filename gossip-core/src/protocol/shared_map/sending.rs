@@ -45,6 +45,9 @@ pub(crate) struct Streaming {
     pub(super) session: u32,
     /// Whether a chunk that is still to be delivered continues from the cursor in the peer's request.
     has_requested_chunk: bool,
+    /// Whether the acknowledgement of that chunk has overtaken the request. Over TCP, short
+    /// datagrams overtake longer ones by up to seconds.
+    pub(super) is_request_outdated: bool,
     /// Whether all of it has had time to arrive.
     is_sent: bool,
 }
@@ -55,10 +58,13 @@ impl Streaming {
         let stream = flow.stream?;
         let mut chunks = (flow.unacked_chunks()).chain((!stream.is_encoded).then_some(stream.next));
         let resumed = request.filter(|pull| pull.session == stream.session);
+        let has_requested_chunk =
+            resumed.is_some_and(|pull| chunks.any(|after| pull.cursor.is_continued_at(&after)));
         Some(Self {
             session: stream.session,
-            has_requested_chunk: resumed
-                .is_some_and(|pull| chunks.any(|after| pull.cursor.is_continued_at(&after))),
+            has_requested_chunk,
+            is_request_outdated: (resumed.filter(|_| !has_requested_chunk))
+                .is_some_and(|pull| pull.ask != Ask::Nothing && flow.has_delivered(pull.cursor)),
             is_sent: flow.has_sent_stream(now),
         })
     }

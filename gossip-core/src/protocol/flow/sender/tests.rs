@@ -59,6 +59,29 @@ fn only_the_lost_datagram_is_retransmitted_and_under_a_new_number() {
 }
 
 #[test]
+fn a_chunk_counts_as_delivered_only_without_a_gap_and_until_its_delta_ends() {
+    let cursors = [1, 2, 3].map(|position| Cursor {
+        position,
+        ..Cursor::default()
+    });
+    let flow = &mut flow(0);
+    for after in cursors {
+        flow.push(Payload {
+            after,
+            ..payload(0)
+        });
+    }
+    send(flow, 0);
+    ack(flow, 20, 0, 0b10);
+    assert_eq!(
+        cursors.map(|it| flow.has_delivered(it)),
+        [true, false, false]
+    );
+    flow.stop_stream();
+    assert!(!flow.has_delivered(cursors[0]));
+}
+
+#[test]
 fn a_probe_carries_new_data_if_there_is_any() {
     let flow = &mut flow(11);
     assert_eq!(send(flow, 0).len(), 10);

@@ -1,0 +1,66 @@
+//! Deltas in a flow whose receiver's datagrams are reordered.
+
+use super::*;
+use crate::model::replica::{Cursor, read_chunk, read_pull};
+use crate::wire::datagram::Datagram;
+
+fn decode(datagram: &[u8]) -> Option<Datagram<'_>> {
+    Datagram::decode(frame::open(ClusterTag::of("test"), usize::MAX, datagram).ok()?).ok()
+}
+
+/// Where a chunk in a flow begins.
+fn chunk_in(datagram: &[u8]) -> Option<Cursor> {
+    let chunk = decode(datagram).filter(|it| matches!(it.message, Message::MapChunk))?;
+    chunk.found.flow?;
+    Some(read_chunk(chunk.items.bytes())?.0.after)
+}
+
+fn is_request_to_resume(datagram: &[u8]) -> bool {
+    let request = decode(datagram).filter(|it| matches!(it.message, Message::MapPull));
+    request.is_some_and(|it| read_pull(it.items.bytes()).unwrap().0.session != 0)
+}
+
+fn step(node: &mut Node, now: Instant) -> Vec<Vec<u8>> {
+    if node.poll_timeout().is_some_and(|due| due <= now) {
+        node.handle_timeout(now);
+    }
+    events(node);
+    sent(node, now).into_iter().map(|(_, it)| it).collect()
+}
+
+#[test]
+fn a_request_that_acknowledgements_have_overtaken_does_not_rewind_the_delta() {
+    let (mut holder, mut newcomer) = (node(), node_with_seed("b", 2, 1));
+    for n in 0..300 {
+        let key = Key::new(&std::format!("k{n}")).unwrap();
+        let put = Command::put(key, Value::new([7; 900]).unwrap());
+        holder.handle_command(at(0), put).unwrap();
+    }
+    play(core::slice::from_mut(&mut holder), 0, 2000);
+
+    let (mut chunks, mut queued) = (Vec::new(), Vec::new());
+    let (mut has_stalled, mut late_request) = (false, None);
+    for now in (2000..10_000).map(at) {
+        for datagram in step(&mut holder, now) {
+            if let Some(chunk) = chunk_in(&datagram) {
+                assert!(!chunks.contains(&chunk), "{chunk:?} was sent twice");
+                chunks.push(chunk);
+            }
+            newcomer.handle_datagram(now, address(1), &datagram);
+        }
+        queued.extend(step(&mut newcomer, now));
+        // After the first window, the return path is blocked until the newcomer repeats its request.
+        if !chunks.is_empty() && !has_stalled {
+            let Some(at) = queued.iter().position(|it| is_request_to_resume(it)) else {
+                continue;
+            };
+            (has_stalled, late_request) = (true, Some((queued.remove(at), chunks.len() + 10)));
+        }
+        let due = late_request.take_if(|(_, after)| chunks.len() >= *after);
+        for datagram in queued.drain(..).chain(due.map(|(request, _)| request)) {
+            holder.handle_datagram(now, address(2), &datagram);
+        }
+    }
+    assert!(has_stalled && late_request.is_none());
+    assert_eq!(newcomer.metrics().map_keys, 300);
+}
