@@ -14,8 +14,11 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+          # .ci/compat builds earlier releases from the history.
+          fetch-depth: 0
       # For its copyright notice.
       - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends musl
+      - run: cargo install --locked cargo-semver-checks
       - run: .ci/release
       - run: .ci/binaries
       - run: .ci/publish
