@@ -93,16 +93,32 @@ impl Outputs {
                 return Some(violation);
             }
         }
-        let mut taken = 0_usize;
+        let (mut taken, mut direct) = (0_usize, 0_usize);
         while let Some(event) = node.poll_event() {
+            let has_own_queue = direct < MAX_DIRECT_EVENTS && is_direct(&event);
+            let count = if has_own_queue {
+                &mut direct
+            } else {
+                &mut taken
+            };
+            *count = count.saturating_add(1);
             self.events.push(event);
-            taken = taken.saturating_add(1);
             if let Some(violation) = limits.drain(Output::Events, taken) {
                 return Some(violation);
             }
         }
         found
     }
+}
+
+/// The most outcomes and incoming messages that a node holds besides its event queue (rule U7).
+const MAX_DIRECT_EVENTS: usize = 32_768 + 2048;
+
+const fn is_direct(event: &Event) -> bool {
+    matches!(
+        event,
+        Event::Message { .. } | Event::MessageDelivered { .. } | Event::MessageFailed { .. }
+    )
 }
 
 /// Checks that handling a timeout has advanced the node's deadline.

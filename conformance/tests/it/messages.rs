@@ -143,3 +143,14 @@ fn a_send_names_a_member_without_the_capability_until_it_is_upgraded() {
     cluster.pass(SECOND);
     assert_eq!(received(&cluster), 1);
 }
+
+#[test]
+fn outcomes_are_not_limited_by_the_event_queue() {
+    let mut cluster = Cluster::of(2)
+        .config(|config| config.event_queue = 16)
+        .form();
+    cluster.crash(1);
+    (0..40).for_each(|number| send(&mut cluster, 0, 1, number, MINUTE));
+    cluster.pass(20 * SECOND);
+    assert_eq!(failures(&cluster), [SendFailure::MemberDown; 40]);
+}
