@@ -214,3 +214,25 @@ fn a_store_full_of_expired_values_accepts_a_write_at_once() {
     cluster.command(0, put_with_ttl("new", 1000, MINUTE));
     assert_eq!(keys(&cluster, 0, ""), 1);
 }
+
+/// The node's clock is first so far behind that it refuses all members, so its store lists none.
+#[test]
+fn a_node_that_has_refused_all_members_is_not_its_own_majority() {
+    let options = Cluster::of(2).spare(1).disks(Durability::Synced);
+    let mut cluster = options.config(|config| config.max_map = MAX_MAP).form();
+    cluster.set_clock(2, -HOUR_MS);
+    cluster.start(2);
+    cluster.pass(15 * SECOND);
+    let count = fill(&mut cluster, 0, "kept", 30 * MINUTE);
+    cluster.pass(5 * SECOND);
+    assert_eq!(cluster.node(2).members().count(), 1);
+    cluster.cut_off([2]);
+    restart_with_clock(&mut cluster, 2, HOUR_MS);
+    cluster.pass(5 * SECOND);
+    assert!(fill(&mut cluster, 2, "more", MINUTE) > 0);
+    cluster.pass(5 * SECOND);
+    cluster.set_clock(2, 0);
+    cluster.heal();
+    cluster.pass(2 * MINUTE);
+    assert_eq!(keys(&cluster, 2, "kept"), count);
+}

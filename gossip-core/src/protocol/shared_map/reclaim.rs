@@ -45,6 +45,13 @@ pub(super) fn is_chosen(members: &Members, effects: &mut Effects, rounds: u32) -
     rng::chance(&mut effects.rng, odds, members.table.live_len().max(1))
 }
 
+/// Whether a node that knows no member belongs to a cluster all the same. With a late clock, it
+/// may have accepted their writes but refused their member records.
+fn has_unknown_peers(env: &Env, map: &Map) -> bool {
+    env.config.seeds.iter().any(|seed| *seed != env.address)
+        && map.frontiers().any(|log| log.origin.id != env.own_id)
+}
+
 /// Schedules expiry and garbage collection of the replica.
 #[derive(Debug, Default)]
 pub(super) struct Reclaim {
@@ -92,6 +99,8 @@ impl Reclaim {
         self.peak_members = self.peak_members.max(cluster_size);
         if map.expired_bytes() > 0 {
             let majority = self.peak_members.div_euclid(2).saturating_add(1);
+            let needs_peer = majority == 1 && has_unknown_peers(env, map);
+            let majority = if needs_peer { 2 } else { majority };
             self.quorum.on_round(env, members, now, majority);
         } else {
             self.quorum = ClockQuorum::default();
