@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 use crate::base::identity::NodeId;
 use crate::base::logging::log;
 use crate::base::origin::Origin;
-use crate::base::time::Instant;
+use crate::base::time::{Instant, part};
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, Receiver, Timer, add, count};
 use crate::model::replica::{Map, RecentBatches, VectorItem, Wanted};
 use crate::protocol::dissemination::retries::RetryTable;
@@ -24,6 +24,9 @@ const REPAIR_ATTEMPTS_BEFORE_DELTA: u32 = 24;
 
 /// The number of requests after which a version that a peer advertised is assumed not to exist.
 const MAX_MAP_REPAIR_ATTEMPTS: u32 = 64;
+
+/// How often per interval, at most, the node checks whether a repair still has to wait for a delta.
+const MAX_RECHECKS_PER_INTERVAL: u32 = 100;
 
 /// The maximum number of ranges per request.
 const MAX_WANTED_RANGES: usize = 24;
@@ -52,6 +55,8 @@ const ALL_TREES_ROUNDS: u32 = 4;
 pub(super) struct Repair {
     pub(super) batches: RecentBatches,
     pending: RetryTable<Origin>,
+    /// When the repair that was last postponed for a delta is due again.
+    recheck_at: Instant,
     pub(super) timing: RepairTiming,
     /// The remaining rounds for which to push down all trees.
     lossy: u32,
@@ -176,7 +181,14 @@ impl Repair {
                 continue;
             };
             if is_expected(first) {
-                pending.postpone(self.timing.next(env, pending.tries));
+                // All origins wait for the initial sync, and for long. Later, each waits for its own
+                // delta and keeps its own backoff.
+                if self.recheck_at <= now || map.is_synced() {
+                    let pause = part(env.config.interval, MAX_RECHECKS_PER_INTERVAL);
+                    let retry_at = self.timing.next(env, pending.tries);
+                    self.recheck_at = retry_at.max(now.saturating_add(pause));
+                }
+                pending.postpone(self.recheck_at);
                 continue;
             }
             let to = pending.attempt(env, members, &self.timing, origin.id, other);
@@ -306,10 +318,12 @@ impl Repair {
 
 #[cfg(test)]
 mod tests {
+    use core::time::Duration;
+
     use super::*;
     use crate::base::identity::Generation;
     use crate::model::replica::Run;
-    use crate::protocol::testing::{at, context};
+    use crate::protocol::testing::{Context, at, context};
 
     #[test]
     fn pushes_advertise_more_origins_under_loss() {
@@ -344,5 +358,33 @@ mod tests {
         assert_eq!(advertised(&mut repair, at(2)), [12, 11, 10, 9, 3, 4]);
         context.env.now = context.env.in_intervals(3);
         assert_eq!(advertised(&mut repair, context.env.now), [12, 11]);
+    }
+
+    #[test]
+    fn repairs_that_wait_for_the_initial_sync_share_their_wakeups() {
+        for (interval, max_wakeups) in [(1, 26), (60, 101)] {
+            let mut context = context(|config| config.interval = Duration::from_secs(interval));
+            let Context {
+                env,
+                members,
+                effects,
+                ..
+            } = &mut context;
+            let (map, mut repair) = (Map::new(env.sender(), "test", 16), Repair::default());
+            for writer in 2..10 {
+                let id = NodeId::from_u64(writer);
+                let advertised = VectorItem::Frontier(Origin { id, ..env.sender() }, 1);
+                env.now = at(5 * writer);
+                repair.record_advertised(env, effects, &map, advertised, id);
+            }
+            let counted = env.in_intervals(1)..env.in_intervals(2);
+            let mut wakeups = 0;
+            while env.now < counted.end {
+                env.now = repair.pending.deadline(env.now).unwrap();
+                repair.on_due(env, members, effects, &map, |_| true, |_| None);
+                wakeups += u32::from(counted.contains(&env.now));
+            }
+            assert!((1..=max_wakeups).contains(&wakeups), "{wakeups}");
+        }
     }
 }
