@@ -497,3 +497,20 @@ fn a_node_that_knows_its_clock_is_late_refuses_a_ttl_that_peers_would_cut_short(
         cluster.until(5 * SECOND, |cluster| all_read(cluster, "lease", "v"));
     }
 }
+
+#[test]
+#[ignore = "long"]
+fn an_idle_cluster_soon_notices_that_most_clocks_were_corrected() {
+    for seed in 1..=3 {
+        let mut cluster = Cluster::of(20).seed(seed).form();
+        (2..20).for_each(|number| cluster.set_clock(number, -45_000));
+        cluster.pass(60 * SECOND);
+        cluster.take_events();
+        (2..20).for_each(|number| cluster.set_clock(number, 0));
+        cluster.pass(12 * SECOND);
+        for number in 0..20 {
+            let agrees = cluster.has_emitted(number, |it| matches!(it, Event::OwnClockAgrees));
+            assert!(agrees, "seed {seed}, n{number}");
+        }
+    }
+}

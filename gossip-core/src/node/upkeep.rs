@@ -27,6 +27,9 @@ impl Node {
             self.trim();
         }
         self.anti_entropy.begin_round();
+        if self.clocks.has_skewed_sample(&self.env) {
+            self.anti_entropy.on_skew();
+        }
         self.start_exchanges();
         let required_pings = self.failure.loss_now(&self.env).pings();
         self.path_mtu

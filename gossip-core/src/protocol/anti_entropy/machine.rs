@@ -32,6 +32,8 @@ pub(crate) struct AntiEntropy {
     pub(crate) backlog: Backlog,
     /// The number of gossip rounds started so far. It wraps around.
     pub(super) round: u32,
+    /// The number of rounds, this one included, in which every SYN carries the local clock.
+    skewed_rounds: u8,
     /// The estimated bytes of the deltas in this node's responses since the current round began.
     pub(super) answered: usize,
 }
@@ -42,6 +44,9 @@ const MAX_PULL_REPLIES_PER_ROUND: usize = 64;
 /// SYNs carry the local clock once per this many rounds (rule C1). Skew is long-lived, and the
 /// clock adds eight bytes to each SYN.
 const CLOCK_ROUNDS: u32 = 5;
+/// The rounds for which all SYNs carry it after clocks have differed. An idle node reaches each of
+/// its eight neighbours within that time.
+const SKEWED_CLOCK_ROUNDS: u8 = 10;
 
 impl AntiEntropy {
     /// Resets the per-round state.
@@ -49,11 +54,18 @@ impl AntiEntropy {
         self.contacted.clear();
         self.answered = 0;
         self.round = self.round.wrapping_add(1);
+        self.skewed_rounds = self.skewed_rounds.saturating_sub(1);
     }
 
-    /// Whether this round's SYNs carry the local clock, as in one round of [`CLOCK_ROUNDS`].
+    /// Records that clocks differ. Peers keep acting on the sample of a wrong clock until newer
+    /// samples replace it, so they need those soon after a correction.
+    pub(crate) const fn on_skew(&mut self) {
+        self.skewed_rounds = SKEWED_CLOCK_ROUNDS;
+    }
+
+    /// Whether this round's SYNs carry the local clock.
     pub(super) const fn sends_clock(&self) -> bool {
-        self.round.is_multiple_of(CLOCK_ROUNDS)
+        self.skewed_rounds > 0 || self.round.is_multiple_of(CLOCK_ROUNDS)
     }
 
     /// Starts an exchange with an unknown peer that only pulls, which this node would otherwise

@@ -93,6 +93,12 @@ impl ClockSkew {
         self.samples.is_any_known(env.now, env.clock.wall(env.now))
     }
 
+    /// Whether the local clock deviates from that of any sampled peer.
+    pub(crate) fn has_skewed_sample(&self, env: &Env) -> bool {
+        let wall = env.clock.wall(env.now);
+        (self.samples).is_any_skewed(env.now, wall, env.config.max_clock_skew)
+    }
+
     /// The earliest and latest current time among the local clock and the known clocks of peers.
     pub(crate) fn range(&self, env: &Env) -> [UnixTime; 2] {
         self.samples.range(env.now, env.clock.wall(env.now))

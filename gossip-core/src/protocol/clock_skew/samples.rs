@@ -129,6 +129,13 @@ impl PeerClocks {
         each_ahead(&self.offsets, now, time).next().is_some()
     }
 
+    /// Whether the clock of any peer differs from `time` by more than half of `max_skew`.
+    pub(super) fn is_any_skewed(&self, now: Instant, time: UnixTime, max_skew: Duration) -> bool {
+        let limit = part(max_skew, 2).max(MAX_NETWORK_DELAY);
+        each_ahead(&self.offsets, now, time)
+            .any(|by| Duration::from_millis(by.unsigned_abs()) > limit)
+    }
+
     /// Returns the earliest and latest of `time` and the known clocks of peers. Without samples,
     /// the latest may be the local clock as it ran before it last jumped.
     pub(super) fn range(&self, now: Instant, time: UnixTime) -> [UnixTime; 2] {
