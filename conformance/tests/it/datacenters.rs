@@ -288,3 +288,20 @@ fn a_gateway_that_crashes_after_losing_its_local_links_is_down_everywhere() {
     let shown: Vec<_> = (1..10).map(|by| cluster.status(by, 0)).collect();
     assert_eq!(shown, [Some(Status::Down); 9]);
 }
+
+/// Each recovery of the gateway would also end the other member's turn as a bridge, and with it
+/// that member's evidence about the other datacenter.
+#[test]
+fn a_gateway_stays_down_for_its_only_local_member_while_their_link_is_broken() {
+    let gateway = |number: usize, config: &mut Config| config.bridge = number == 0;
+    let mut cluster = Cluster::of(5).datacenters(&[2, 3]).each(gateway).form();
+    cluster.break_link(0, 2);
+    cluster.pass(40 * SECOND);
+    let recoveries = cluster.node(2).metrics().flaps;
+    for value in ["1", "2", "3"] {
+        cluster.set(0, "key", value);
+        cluster.pass(10 * SECOND);
+    }
+    assert_eq!(cluster.node(2).metrics().flaps, recoveries);
+    assert_eq!(cluster.status(2, 0), Some(Status::Down));
+}

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use conformance::sim::network::{Effect, Scope};
+use conformance::sim::network::{Delay, Effect, Scope};
 use conformance::sim::{Action, World};
 use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND, host, hosts, key, value};
 use gossip_core::{Command, Event, JoinCause, Mode, NodeId, Standing, Status};
@@ -551,4 +551,29 @@ fn a_stale_refutation_does_not_bring_a_crashed_member_up() {
             .filter(|emitted| matches!(emitted.event, Event::MemberUp { id, .. } if id == dead));
         assert_eq!(wrong.count(), 0, "seed {seed}");
     }
+}
+
+/// The survivor's vote alone is no majority, and the newcomer's pings take 50 intervals.
+#[test]
+#[ignore = "long"]
+fn a_newcomer_with_a_short_interval_does_not_report_dead_members_as_up() {
+    let options = Cluster::of(12)
+        .datacenters(&[5, 4, 4])
+        .config(|config| config.interval = 10 * MILLI);
+    let mut cluster = options
+        .delay(Delay::uniform(MILLI / 20, MILLI / 10))
+        .spare(1)
+        .form();
+    (1..12).for_each(|number| cluster.crash(number));
+    cluster.pass(2 * SECOND);
+    cluster.start(12);
+    cluster.pass(2 * SECOND);
+    let reported = (0..12).filter(|number| {
+        let member = cluster.id(*number);
+        cluster.has_emitted(
+            12,
+            |it| matches!(it, Event::MemberUp { id, .. } if *id == member),
+        )
+    });
+    assert_eq!(reported.collect::<Vec<_>>(), [0]);
 }

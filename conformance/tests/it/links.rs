@@ -170,3 +170,25 @@ fn nodes_behind_bridges_learn_that_a_datacenter_is_down_and_up_again() {
     let all: Vec<usize> = cluster.numbers().collect();
     cluster.until(14 * SECOND, |cluster| cluster.is_whole(&all));
 }
+
+#[test]
+#[ignore = "long"]
+fn a_crowded_table_keeps_a_down_member_only_while_it_writes() {
+    let mut cluster = Cluster::of(7)
+        .config(|config| (config.max_members, config.neighbours) = (7, 2))
+        .form();
+    for near in 0..4 {
+        (5..7).for_each(|far| cluster.break_link(near, far));
+    }
+    for round in 0..8 {
+        (0..7).for_each(|number| cluster.set(number, "round", round.to_string()));
+        cluster.pass(50 * SECOND);
+    }
+    assert!((0..7).any(|by| (0..7).any(|of| cluster.status(by, of) == Some(Status::Down))));
+    let is_removal = |event: &Event| matches!(event, Event::MemberRemoved { .. });
+    assert_eq!(cluster.count_events(is_removal), 0);
+    (5..7).for_each(|far| cluster.crash(far));
+    cluster.pass(350 * SECOND);
+    // With one free slot for one down member, the table is no longer crowded.
+    assert_eq!(cluster.node(0).members().count(), 6);
+}

@@ -150,6 +150,15 @@ impl Datacenters {
         len <= self.quota && datacenter.candidates().len() == len
     }
 
+    /// Whether the bridges of other datacenters are witnesses for a member (rule D6). That must not
+    /// depend on its own status, or each verdict on a configured bridge would overturn the last.
+    pub(crate) fn has_remote_witnesses(&self, datacenter: DatacenterId, id: NodeId) -> bool {
+        let has_stand_in = |here: &Datacenter| {
+            here.named.contains(Liveness::Down, id) && here.named.len() < here.ring.len()
+        };
+        self.is_small(datacenter) && !self.get(datacenter).is_some_and(has_stand_in)
+    }
+
     /// Whether a member may contact other datacenters: it is a configured bridge, or its datacenter
     /// has no live one.
     pub(crate) fn may_cross(&self, datacenter: DatacenterId, id: NodeId) -> bool {

@@ -88,7 +88,8 @@ pub(crate) fn observers(
 ) -> Neighbours {
     let mut found = table.local_ring(id).around(id, k, recently_down);
     found.retain(|other| observes(table, *other, id, k));
-    if table.datacenters().is_small(table.datacenter_of(id)) {
+    let datacenter = table.datacenter_of(id);
+    if table.datacenters().has_remote_witnesses(datacenter, id) {
         found.extend(remote_only(
             table,
             id,

@@ -125,8 +125,8 @@ impl Failure {
     /// The time is shortened if the vote against it takes a slot in a crowded vote list (rule F41),
     /// or if there are more down members than free slots in the table (rule N9c).
     ///
-    /// A refuted vote does not shorten it: the member is alive, and only unreachable from this
-    /// node.
+    /// A refuted vote does not shorten it, nor does a full table while the member writes: it is
+    /// alive, and only unreachable from this node.
     pub(crate) fn removal_delay(&self, env: &Env, members: &Members, down: &Record) -> Duration {
         let own = &self.votes.own;
         let capacity = max_votes(env).saturating_mul(3);
@@ -136,7 +136,13 @@ impl Failure {
                 .iter()
                 .any(|vote| vote.subject == down.id() && vote.frontier >= down.log().frontier());
         let retention = env.config.remove_after;
-        let is_table_full = members.table.is_crowded(&env.config);
+        let has_written_lately = || {
+            let age = env.age_of(down.log().generation());
+            // An entry far in the future must not keep a dead member in its slot.
+            let distance = (down.log().entries().last()).map(|entry| entry.age.abs_diff(age));
+            distance.is_some_and(|it| Duration::from_millis(it) < env.intervals(STEADY_INTERVALS))
+        };
+        let is_table_full = members.table.is_crowded(&env.config) && !has_written_lately();
         if occupies_slot || is_table_full {
             retention.min(env.intervals(STEADY_INTERVALS))
         } else {

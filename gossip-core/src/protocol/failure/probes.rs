@@ -26,9 +26,9 @@ use heapless::Vec;
 
 use super::loss::{MIN_PROBE_PINGS, PINGS_AT_HALF_LOSS};
 use crate::base::identity::NodeId;
-use crate::base::time::{Instant, nanos};
+use crate::base::time::{Instant, nanos, part};
 
-/// The time between two pings to the same member.
+/// The minimum time between two pings to the same member.
 const PROBE_PING_SPACING: Duration = Duration::from_millis(80);
 /// The time between two turns (batches of probe pings). A turn sends as many pings as one full
 /// probe takes, so 25 members are probed per second regardless of loss.
@@ -185,7 +185,8 @@ impl Probes {
         let Probe::Pinging { pings, .. } = *self.get(id)? else {
             return None;
         };
-        let in_flight = u32::try_from(nanos(timeout).div_ceil(nanos(PROBE_PING_SPACING))).ok()?;
+        let in_flight =
+            u32::try_from(nanos(timeout).div_ceil(nanos(ping_spacing(timeout)))).ok()?;
         (pings > 0).then_some(pings.saturating_sub(in_flight))
     }
 
@@ -374,7 +375,7 @@ impl Probes {
             let pause = if awaits_all {
                 timeout
             } else {
-                PROBE_PING_SPACING
+                ping_spacing(timeout)
             };
             if !has_waited(now, *pings, *last, pause) {
                 continue;
@@ -424,6 +425,12 @@ fn pings_per_turn(required_pings: u32) -> usize {
         MIN_PROBE_PINGS
     };
     usize::try_from(pings).map_or(MAX_PINGS_PER_TURN, |pings| pings.min(MAX_PINGS_PER_TURN))
+}
+
+/// The time between two pings to the same member. The pings of a probe span more than its timeout,
+/// and so more than an RTT. Otherwise a NAT that rebinds could drop all responses at once.
+fn ping_spacing(timeout: Duration) -> Duration {
+    PROBE_PING_SPACING.max(part(timeout, 3))
 }
 
 /// Whether `pause` has elapsed since the last ping. True before the first.

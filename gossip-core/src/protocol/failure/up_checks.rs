@@ -11,6 +11,8 @@
 //! synchronisation does not happen although others are heard, this node probes the member and the
 //! bridges of its datacenter. A member that goes down in the meantime is never reported.
 
+use core::time::Duration;
+
 use super::verdict::Evidence;
 use super::votes::LATE_VOTE_INTERVALS;
 use crate::base::identity::NodeId;
@@ -27,6 +29,9 @@ const SYNC_WAIT_INTERVALS: u32 = 3;
 /// up anyway, if it has neither responded nor gone down. Marking a member down takes twelve, and
 /// several times that under partial connectivity.
 const DOUBT_INTERVALS: u32 = 12 * 4;
+/// The lower bound of that time. A verdict can need a ping burst and then a probe, each of which
+/// takes half a second however short the interval is.
+const MIN_DOUBT_TIME: Duration = Duration::from_millis(1500);
 
 /// State for the members that have yet to be reported as up.
 #[derive(Debug, Default)]
@@ -130,7 +135,7 @@ impl UpReports {
         }
         let waited = env.now.saturating_since(record.since());
         if record.is_doubted() || has_evidence_against() {
-            return match waited < env.intervals(DOUBT_INTERVALS) {
+            return match waited < env.intervals(DOUBT_INTERVALS).max(MIN_DOUBT_TIME) {
                 true => ReportAction::SendProbe,
                 false => ReportAction::Report,
             };

@@ -362,3 +362,25 @@ fn down_members_and_recent_voters_are_pinged_last() {
     );
     assert_eq!((turn.ping[0], turn.ping.len()), (last, PINGS_PER_TURN));
 }
+
+/// A NAT that rebinds drops the responses to all pings of the last RTT.
+#[test]
+fn the_pings_of_a_probe_span_more_than_its_timeout() {
+    let (own, member) = (NodeId::from_u64(1), NodeId::from_u64(2));
+    for timeout in [200, 600, 12_000].map(Duration::from_millis) {
+        let (mut probes, mut now) = (Probes::default(), Instant::ORIGIN);
+        let mut last_ping = now;
+        probes.start(member, now);
+        while probes.is_probing() {
+            let turn = probes.turn(now, own, Some(MIN_PROBE_PINGS), timeout, |_| {
+                Inference::None
+            });
+            if !turn.ping.is_empty() {
+                last_ping = now;
+            }
+            now = now.saturating_add(PROBE_TURN_PERIOD);
+        }
+        let span = last_ping.saturating_since(Instant::ORIGIN);
+        assert!(span > timeout, "{span:?} with a timeout of {timeout:?}");
+    }
+}
