@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use conformance::sim::Durability;
-use conformance::testkit::{Cluster, MINUTE, SECOND, key, value};
+use conformance::testkit::{Cluster, MINUTE, SECOND, host, key, value};
 use gossip_core::{Command, Config, Event, Policy};
 
 const HOUR_MS: i64 = 3_600_000;
@@ -218,21 +218,31 @@ fn a_store_full_of_expired_values_accepts_a_write_at_once() {
 /// The node's clock is first so far behind that it refuses all members, so its store lists none.
 #[test]
 fn a_node_that_has_refused_all_members_is_not_its_own_majority() {
-    let options = Cluster::of(2).spare(1).disks(Durability::Synced);
-    let mut cluster = options.config(|config| config.max_map = MAX_MAP).form();
-    cluster.set_clock(2, -HOUR_MS);
-    cluster.start(2);
-    cluster.pass(15 * SECOND);
-    let count = fill(&mut cluster, 0, "kept", 30 * MINUTE);
-    cluster.pass(5 * SECOND);
-    assert_eq!(cluster.node(2).members().count(), 1);
-    cluster.cut_off([2]);
-    restart_with_clock(&mut cluster, 2, HOUR_MS);
-    cluster.pass(5 * SECOND);
-    assert!(fill(&mut cluster, 2, "more", MINUTE) > 0);
-    cluster.pass(5 * SECOND);
-    cluster.set_clock(2, 0);
-    cluster.heal();
-    cluster.pass(2 * MINUTE);
-    assert_eq!(keys(&cluster, 2, "kept"), count);
+    for has_seed_names in [false, true] {
+        let options = Cluster::of(2).spare(1).disks(Durability::Synced);
+        let settings = |number: usize, config: &mut Config| {
+            config.max_map = MAX_MAP;
+            if has_seed_names && number == 2 {
+                (config.seeds, config.seeds_to_come) = (vec![host(2).address(0)], true);
+            }
+        };
+        let mut cluster = options.each(settings).form();
+        cluster.set_clock(2, -HOUR_MS);
+        cluster.start(2);
+        let seeds = cluster.node(1).seeds().to_vec();
+        cluster.command(2, Command::SetSeeds { seeds });
+        cluster.pass(15 * SECOND);
+        let count = fill(&mut cluster, 0, "kept", 30 * MINUTE);
+        cluster.pass(5 * SECOND);
+        assert_eq!(cluster.node(2).members().count(), 1);
+        cluster.cut_off([2]);
+        restart_with_clock(&mut cluster, 2, HOUR_MS);
+        cluster.pass(5 * SECOND);
+        assert!(fill(&mut cluster, 2, "more", MINUTE) > 0);
+        cluster.pass(5 * SECOND);
+        cluster.set_clock(2, 0);
+        cluster.heal();
+        cluster.pass(2 * MINUTE);
+        assert_eq!(keys(&cluster, 2, "kept"), count, "{has_seed_names}");
+    }
 }

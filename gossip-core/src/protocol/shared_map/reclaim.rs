@@ -48,7 +48,8 @@ pub(super) fn is_chosen(members: &Members, effects: &mut Effects, rounds: u32) -
 /// Whether a node that knows no member belongs to a cluster all the same. With a late clock, it
 /// may have accepted their writes but refused their member records.
 fn has_unknown_peers(env: &Env, map: &Map) -> bool {
-    env.config.seeds.iter().any(|seed| *seed != env.address)
+    let mut seeds = env.config.seeds.iter();
+    (env.config.seeds_to_come || seeds.any(|seed| *seed != env.address))
         && map.frontiers().any(|log| log.origin.id != env.own_id)
 }
 
