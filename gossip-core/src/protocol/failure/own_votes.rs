@@ -137,9 +137,11 @@ impl Failure {
                 .any(|vote| vote.subject == down.id() && vote.frontier >= down.log().frontier());
         let retention = env.config.remove_after;
         let has_written_lately = || {
-            let age = env.age_of(down.log().generation());
+            let start = down.log().generation().stamp().time().as_millis();
+            let now = env.clock.wall(env.now).as_millis();
             // An entry far in the future must not keep a dead member in its slot.
-            let distance = (down.log().entries().last()).map(|entry| entry.age.abs_diff(age));
+            let distance = (down.log().entries().last())
+                .map(|entry| start.saturating_add(entry.age).abs_diff(now));
             distance.is_some_and(|it| Duration::from_millis(it) < env.intervals(STEADY_INTERVALS))
         };
         let is_table_full = members.table.is_crowded(&env.config) && !has_written_lately();

@@ -30,6 +30,8 @@ use crate::base::time::{Instant, nanos, part};
 
 /// The minimum time between two pings to the same member.
 const PROBE_PING_SPACING: Duration = Duration::from_millis(80);
+/// The maximum number of pings to the same member within one probe timeout.
+const MAX_PINGS_PER_TIMEOUT: u32 = 3;
 /// The time between two turns (batches of probe pings). A turn sends as many pings as one full
 /// probe takes, so 25 members are probed per second regardless of loss.
 pub(super) const PROBE_TURN_PERIOD: Duration = Duration::from_millis(40);
@@ -185,8 +187,8 @@ impl Probes {
         let Probe::Pinging { pings, .. } = *self.get(id)? else {
             return None;
         };
-        let in_flight =
-            u32::try_from(nanos(timeout).div_ceil(nanos(ping_spacing(timeout)))).ok()?;
+        let in_flight = u32::try_from(nanos(timeout).div_ceil(nanos(PROBE_PING_SPACING))).ok()?;
+        let in_flight = in_flight.min(MAX_PINGS_PER_TIMEOUT);
         (pings > 0).then_some(pings.saturating_sub(in_flight))
     }
 
@@ -430,7 +432,7 @@ fn pings_per_turn(required_pings: u32) -> usize {
 /// The time between two pings to the same member. The pings of a probe span more than its timeout,
 /// and so more than an RTT. Otherwise a NAT that rebinds could drop all responses at once.
 fn ping_spacing(timeout: Duration) -> Duration {
-    PROBE_PING_SPACING.max(part(timeout, 3))
+    PROBE_PING_SPACING.max(part(timeout, MAX_PINGS_PER_TIMEOUT))
 }
 
 /// Whether `pause` has elapsed since the last ping. True before the first.
