@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use conformance::sim::Durability;
+use conformance::sim::network::Shape;
 use conformance::testkit::{Cluster, MINUTE, SECOND, host, key, value};
 use gossip_core::{Command, Config, Event, Policy};
 
@@ -223,7 +224,8 @@ fn a_node_that_has_refused_all_members_is_not_its_own_majority() {
         let settings = |number: usize, config: &mut Config| {
             config.max_map = MAX_MAP;
             if has_seed_names && number == 2 {
-                (config.seeds, config.seeds_to_come) = (vec![host(2).address(0)], true);
+                config.seeds = Shape::default().addresses(host(2));
+                config.seeds_to_come = true;
             }
         };
         let mut cluster = options.each(settings).form();
