@@ -69,6 +69,8 @@ pub(crate) struct Inspector {
     /// The hosts whose wall clocks are off by more than half of `max_clock_skew`.
     wrong_clocks: BTreeSet<HostId>,
     is_majority_of_clocks_wrong: bool,
+    /// The largest number of members that each node has listed since it last started without a store.
+    peak_members: BTreeMap<HostId, usize>,
 }
 
 /// What a node last reported about a member that it doubts: suspected or down.
@@ -120,6 +122,8 @@ impl Inspector {
         }
         if durability.is_some() {
             self.maps.interrupt(host.node_id());
+        } else {
+            self.peak_members.remove(&host.id());
         }
         self.events.end(host.node_id(), now.since(Time::START));
         if let Some(checked) = self.checked.get_mut(host.id().position()) {
@@ -168,13 +172,18 @@ impl Inspector {
         self.sync_clocks(now, host);
     }
 
-    /// Whether a node's map is full, its clock is ahead, and at least half of all are wrong (rule M4a).
+    /// Whether a node's map is full, its clock is ahead, and the wrong clocks are at least half
+    /// of all, or a majority of the members that it has known (rule M4a).
     fn may_erase_early(&self, host: &Host, node: &Node) -> bool {
         let is_ahead = host.wall.ahead_ms > 0 && self.wrong_clocks.contains(&host.id());
         // The step that exceeded the limit has already freed a sixty-fourth, rounded up to a write.
         let max_map = position(host.config().max_map);
         let is_full = node.map().bytes().saturating_add(MAX_VALUE) >= max_map - max_map / 32;
-        is_ahead && self.is_majority_of_clocks_wrong && is_full
+        let is_outnumbered = || {
+            (self.peak_members.get(&host.id()))
+                .is_some_and(|known| self.wrong_clocks.len() * 2 > *known)
+        };
+        is_ahead && is_full && (self.is_majority_of_clocks_wrong || is_outnumbered())
     }
 
     fn sync_clocks(&mut self, now: Time, host: &Host) {
@@ -197,6 +206,10 @@ impl Inspector {
             return;
         }
         if let Some(node) = host.node() {
+            if matches!(event, Event::MemberUp { .. } | Event::Lagged) {
+                let peak = self.peak_members.entry(host.id()).or_insert(2);
+                *peak = node.members().count().max(*peak);
+            }
             let emitter = Emitter {
                 id: host.node_id(),
                 standing: node.standing(),

@@ -221,14 +221,13 @@ fn a_store_full_of_expired_values_accepts_a_write_at_once() {
 fn a_node_that_has_refused_all_members_is_not_its_own_majority() {
     for has_seed_names in [false, true] {
         let options = Cluster::of(2).spare(1).disks(Durability::Synced);
-        let settings = |number: usize, config: &mut Config| {
-            config.max_map = MAX_MAP;
-            if has_seed_names && number == 2 {
-                config.seeds = Shape::default().addresses(host(2));
-                config.seeds_to_come = true;
-            }
-        };
-        let mut cluster = options.each(settings).form();
+        // The spare node has only the common settings.
+        let options = options.seeds(if has_seed_names { [2] } else { [0] });
+        let options =
+            options.config(|it| (it.max_map, it.seeds_to_come) = (MAX_MAP, has_seed_names));
+        let first = Shape::default().addresses(host(0));
+        let options = options.each(|_, it| (it.seeds, it.seeds_to_come) = (first.clone(), false));
+        let mut cluster = options.form();
         cluster.set_clock(2, -HOUR_MS);
         cluster.start(2);
         let seeds = cluster.node(1).seeds().to_vec();
@@ -237,6 +236,7 @@ fn a_node_that_has_refused_all_members_is_not_its_own_majority() {
         let count = fill(&mut cluster, 0, "kept", 30 * MINUTE);
         cluster.pass(5 * SECOND);
         assert_eq!(cluster.node(2).members().count(), 1);
+        assert_eq!(keys(&cluster, 2, "kept"), count, "{has_seed_names}");
         cluster.cut_off([2]);
         restart_with_clock(&mut cluster, 2, HOUR_MS);
         cluster.pass(5 * SECOND);

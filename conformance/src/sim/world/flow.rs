@@ -141,10 +141,17 @@ impl World {
         if let Some(violation) = violation {
             self.inspector.report(now, id, violation);
         }
-        for event in self.outputs.events.get(first..).unwrap_or_default() {
+        let events = self.outputs.events.get(first..).unwrap_or_default();
+        for event in events {
             self.trace.event(now, id, event);
             let since = now.since(Time::START);
-            let is_removed = |id| host.node().is_some_and(|node| node.member(id).is_none());
+            // The input that removes a member can add it again under a corrected generation.
+            let is_removed = |member| {
+                host.node()
+                    .is_some_and(|node| node.member(member).is_none())
+                    || (events.iter())
+                        .any(|it| matches!(it, Event::MemberRemoved { id, .. } if *id == member))
+            };
             if let Event::BroadcastsMissed { from, .. } = event
                 && is_removed(*from)
             {
