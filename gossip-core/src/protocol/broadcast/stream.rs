@@ -78,6 +78,9 @@ pub(super) struct Stream {
     /// Skipping broadcasts up to this number is not reported: they predate this node's join, or it
     /// had passed them before it removed the sender.
     backlog: u64,
+    /// The position before it was moved back (rule B15). The marker may only be late, so numbers
+    /// up to this one are not reported again.
+    rewound_from: u64,
     /// When everything up to `position` has expired.
     horizon: Instant,
     /// The highest number that this node has seen expire.
@@ -105,6 +108,7 @@ impl Stream {
             confirmed_expires: now,
             advertised: 0,
             backlog: 0,
+            rewound_from: 0,
             horizon: now,
             expired: 0,
             last_expires: now,
@@ -265,7 +269,7 @@ impl Stream {
         loop {
             let first = self.position.checked_add(1)?;
             if let Some(held) = self.held.get(&first) {
-                (self.position, self.backlog) = (first, 0);
+                (self.position, self.backlog, self.rewound_from) = (first, 0, 0);
                 self.horizon = self.horizon.max(held.expires).max(now);
                 return Some(Delivery::Event {
                     number: first,
@@ -279,11 +283,12 @@ impl Stream {
             let gap_end = next_held.map_or(u64::MAX, |(number, _)| number.saturating_sub(1));
             let last = gap_end.min(self.floor);
             self.horizon = self.horizon.max(now);
-            if first > self.backlog {
+            let unreported = self.backlog.max(self.rewound_from);
+            if first > unreported {
                 self.position = last;
                 return Some(Delivery::Missed { first, last });
             }
-            self.position = last.min(self.backlog);
+            self.position = last.min(unreported);
         }
     }
 
@@ -357,6 +362,7 @@ impl Stream {
         let patience = interval.saturating_mul(FORGERY_INTERVALS);
         let is_over = |at: Instant| at.max(live_since).saturating_add(patience) <= now;
         if self.position > self.confirmed && is_over(self.horizon) {
+            self.rewound_from = self.rewound_from.max(self.position);
             self.position = self.confirmed;
             self.floor = self.floor.min(self.confirmed);
             self.expired = self.expired.min(self.confirmed);

@@ -182,3 +182,16 @@ fn a_forged_marker_masks_a_sender_only_temporarily() {
     insert(&mut stream, 8, 60_000);
     assert_eq!(drain(&mut stream, at(30_000)), [(8, true)]);
 }
+
+#[test]
+fn a_very_late_marker_does_not_report_delivered_broadcasts_as_missed() {
+    let mut stream = stream();
+    for number in 1..=3 {
+        insert(&mut stream, number, 1000);
+    }
+    assert_eq!(drain(&mut stream, at(0)).len(), 3);
+    stream.expire(at(31_000));
+    stream.forget_unconfirmed(at(31_000), SECOND, at(0));
+    stream.on_marker(at(40_000), &marker(4, 4));
+    assert_eq!(drain(&mut stream, at(40_000)), [(4, false)]);
+}
