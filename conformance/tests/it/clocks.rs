@@ -514,3 +514,34 @@ fn an_idle_cluster_soon_notices_that_most_clocks_were_corrected() {
         }
     }
 }
+
+/// Node 0 collects a tombstone by its fast clock. Node 2 is stopped meanwhile, and so still holds
+/// the tombstone when its stamp has come to lie in the future.
+#[test]
+fn a_write_replaces_a_future_tombstone_that_its_node_has_collected() {
+    for restarts in [false, true] {
+        let options = Cluster::of(3).disks(Durability::Synced);
+        let mut cluster = options.config(|it| it.gc_grace = 60 * SECOND).form();
+        (0..3).for_each(|node| cluster.set_clock(node, HOUR));
+        if restarts {
+            cluster.crash(1);
+            cluster.start(1);
+        }
+        cluster.pass(15 * SECOND);
+        cluster.put(1, "k", "old");
+        cluster.command(1, Command::Delete { key: key("k") });
+        cluster.pass(5 * SECOND);
+        cluster.crash(2);
+        cluster.pass(70 * SECOND);
+        (0..3).for_each(|node| cluster.set_clock(node, 0));
+        cluster.start(2);
+        if restarts {
+            cluster.crash(0);
+            cluster.start(0);
+        }
+        cluster.pass(30 * SECOND);
+        cluster.put(0, "k", "new");
+        cluster.pass(10 * SECOND);
+        assert!(all_read(&cluster, "k", "new"), "restarts: {restarts}");
+    }
+}

@@ -279,8 +279,20 @@ impl Map {
     pub(super) fn drop_collected(&mut self, slot: WriteSlot) {
         if let Some(held) = self.writes.get(slot) {
             let (log, version) = (held.log, held.version);
+            self.record_collected_stamp(slot);
             self.discard(slot);
             self.record_collected(log, version);
+        }
+    }
+
+    /// Records the stamp of a write that is dropped although peers may keep it as a tombstone.
+    pub(super) fn record_collected_stamp(&mut self, slot: WriteSlot) {
+        if let Some(held) = self.writes.get(slot)
+            && let (Some(origin), write) = (self.origin_of(held), held.write())
+            && write.dies_at().is_some()
+            && !is_reserved(write.key)
+        {
+            self.logs.collected.record(origin, write.stamp);
         }
     }
 

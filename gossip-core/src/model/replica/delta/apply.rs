@@ -258,6 +258,7 @@ impl Map {
         };
         let first = self.writes.first(key_pos);
         self.record_delta_change(&mut merge.changes, first, slot, Effect::Drops);
+        self.record_collected_stamp(slot);
         self.drop_at_commit(merge, key_pos, slot);
         self.writes.count_doomed_key(first);
         self.record_next_hider(first);

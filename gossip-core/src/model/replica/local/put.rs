@@ -9,6 +9,7 @@ use crate::base::key_value::{Key, Policy, parse_count};
 use crate::base::origin::Origin;
 use crate::model::replica::map::Map;
 use crate::model::replica::push::unpushed::BatchStamp;
+use crate::model::replica::section::is_reserved;
 use crate::model::replica::storage::key_index::KeyPosition;
 use crate::model::replica::storage::slab::WriteSlot;
 use crate::model::replica::write::{CausalContext, DotList, ENDLESS_TTL, Replaces, Write};
@@ -124,10 +125,8 @@ impl Map {
         put: Put<'_>,
     ) -> u64 {
         let key_pos = self.writes.find(key);
-        let dots = match key_pos {
-            Ok(key_pos) => self.context_to_replace(self.writes.first(key_pos), stamp),
-            Err(_) => DotList::new(),
-        };
+        let first = key_pos.ok().map(|key_pos| self.writes.first(key_pos));
+        let dots = self.context_of_put(stamp, key, first, put);
         self.append(
             stamp,
             (key, key_pos),
@@ -160,13 +159,10 @@ impl Map {
     /// The bytes that [`put`](Self::put) would add to the map and free. `None` if it would replace
     /// no live value.
     pub(crate) fn overwrite(&self, stamp: Stamp, key: &Key, put: Put<'_>) -> Option<Overwrite> {
-        let first = self.first_of(key.as_str().as_bytes())?;
-        self.measure(
-            stamp,
-            first,
-            put.plain(),
-            &self.context_to_replace(first, stamp),
-        )
+        let key = key.as_str().as_bytes();
+        let first = self.first_of(key)?;
+        let dots = self.context_of_put(stamp, key, Some(first), put);
+        self.measure(stamp, first, put.plain(), &dots)
     }
 
     /// Like [`overwrite`](Self::overwrite), for [`put_beside`](Self::put_beside).
@@ -183,8 +179,8 @@ impl Map {
     /// The encoded size of the write that [`put`](Self::put) would make.
     pub(crate) fn put_size(&self, stamp: Stamp, key: &Key, put: Put<'_>) -> usize {
         let key = key.as_str().as_bytes();
-        let dots = (self.first_of(key)).map(|first| self.context_to_replace(first, stamp));
-        let context = CausalContext::encode(&dots.unwrap_or_default());
+        let dots = self.context_of_put(stamp, key, self.first_of(key), put);
+        let context = CausalContext::encode(&dots);
         encoded_size(&self.next_write(stamp, key, put.plain(), &context))
     }
 
@@ -251,14 +247,14 @@ impl Map {
     #[must_use]
     pub fn estimate_write(&self, stamp: Stamp, key: &Key, value: Option<&[u8]>) -> (usize, usize) {
         let key = key.as_str().as_bytes();
-        let (siblings, context) = match self.first_of(key) {
-            Some(first) => {
-                let dots = self.context_to_replace(first, stamp);
-                (self.read(first).len(), dots.len())
-            }
-            None => (0, 0),
+        let first = self.first_of(key);
+        let siblings = first.map_or(0, |first| self.read(first).len());
+        let put = Put {
+            value,
+            ..Put::delete(Policy::LastWriteWins)
         };
-        (siblings, max_size(key, value, context))
+        let dots = self.context_of_put(stamp, key, first, put);
+        (siblings, max_size(key, value, dots.len()))
     }
 
     /// An upper bound on the size of the write that [`put_beside`](Self::put_beside) would make.
@@ -268,7 +264,33 @@ impl Map {
         max_size(key, value, dots)
     }
 
-    /// The causal context for a new write of a key: the existing writes that it replaces.
+    /// The causal context for a new write of a key whose held writes start at `first`. It also
+    /// covers the collected tombstones that would win over `stamp` (rule M2c).
+    fn context_of_put(
+        &self,
+        stamp: Stamp,
+        key: &[u8],
+        first: Option<WriteSlot>,
+        put: Put<'_>,
+    ) -> DotList {
+        let held = first.map(|first| self.context_to_replace(first, stamp));
+        let mut dots = held.unwrap_or_default();
+        if put.policy != Policy::LastWriteWins || put.value.is_none() || is_reserved(key) {
+            return dots;
+        }
+        for origin in self.logs.collected.since(stamp) {
+            // The versions of a forked own log identify other writes elsewhere (rule M28c).
+            if let Some(log) = self.logs.get(origin)
+                && log.floor > 0
+                && !self.is_own(origin)
+            {
+                add_dot(&mut dots, (origin, log.floor));
+            }
+        }
+        dots
+    }
+
+    /// The causal context that covers the held writes which a new write of their key replaces.
     ///
     /// Many concurrent writers leave many concurrent writes. Under last-write-wins only the newest
     /// is read, so the oldest can safely be left to later writes. Those with another policy must

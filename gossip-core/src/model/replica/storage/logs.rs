@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use super::activity::{Activity, Baseline, MIN_BASELINE_LOGS};
+use super::collected_stamps::CollectedStamps;
 use crate::base::fingerprint::CHECKS_LOGS;
 use crate::base::growth::reserve_more;
 use crate::base::origin::Origin;
@@ -154,6 +155,7 @@ pub(crate) struct Logs {
     touched: Option<BTreeSet<Origin>>,
     /// `None` while the vector is short, and until the next round after it has mostly changed.
     activity: Option<Activity>,
+    pub(crate) collected: CollectedStamps,
 }
 
 impl Logs {
@@ -161,6 +163,7 @@ impl Logs {
         Self {
             logs: Vec::new(),
             free: Vec::new(),
+            collected: CollectedStamps::new(),
             index: Vec::new(),
             hash_key,
             hash: 0,
@@ -426,6 +429,8 @@ impl Logs {
         let (origin, rises) = (log.origin, floor > log.floor);
         log.floor = log.floor.max(floor);
         if rises {
+            // This is all that is known of the writes that a peer or an earlier process collected.
+            self.collected.record(origin, origin.generation.stamp());
             self.touch(origin);
         }
         rises
@@ -499,6 +504,7 @@ impl Logs {
             .hash
             .wrapping_sub(self.contribution(origin, log.frontier));
         self.record_activity(origin, log.frontier, 0);
+        self.collected.remove(origin);
         if log.held == 0 {
             self.free.push(slot);
         }

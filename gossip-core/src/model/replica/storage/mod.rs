@@ -2,6 +2,7 @@
 
 pub(super) mod activity;
 pub(super) mod apply_order;
+mod collected_stamps;
 pub(super) mod key_index;
 pub(super) mod logs;
 mod marks;

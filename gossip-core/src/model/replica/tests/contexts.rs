@@ -173,3 +173,24 @@ fn a_delta_completes_during_overwrites() {
     assert_eq!(held(target), held(source));
     target.check();
 }
+
+#[test]
+fn a_write_covers_the_eight_latest_tombstones_that_a_live_set_has_dropped() {
+    let [mut collector, mut writer] = [20, 21].map(map);
+    for id in [3, 9, 1, 4, 0, 2, 5, 6, 7, 8] {
+        let mut deleter = map(id);
+        delete(&mut deleter, 1000 + id, &format!("k{id}"));
+        for map in [&mut collector, &mut writer] {
+            sync_from(map, &deleter);
+        }
+    }
+    delete(&mut collector, 2, "unseen");
+    collect(&mut collector, 2000);
+    sync_from(&mut writer, &collector);
+    assert_eq!(writer.writes(), 0);
+    put(&mut writer, 10, "k9", "new");
+    let covered = BTreeSet::from_iter(context(&writer, "k9"));
+    assert_eq!(covered, (2..10).map(|id| (origin(id, 1), 1)).collect());
+    put(&mut writer, 1010, "later", "new");
+    assert_eq!(context(&writer, "later"), []);
+}
