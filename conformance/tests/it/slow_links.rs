@@ -228,6 +228,61 @@ fn a_source_that_was_slow_leaves_the_next_trial_to_another() {
     figures.assert_within_bounds();
 }
 
+/// At a short queue, the first source often loses a datagram and slows down for some RTTs.
+#[test]
+#[ignore = "long"]
+fn a_brief_slowdown_of_the_first_source_does_not_end_a_trial() {
+    let mut figures = Figures::default();
+    let map = Values::new(20, 100_000);
+    for rate in (100_000..200_000).step_by(2_500) {
+        let options = members(2).delay(Delay::constant(75 * MILLI));
+        let mut cluster = holding(options.config(|it| it.interval = 200 * MILLI), map);
+        cluster.set_bandwidth(0, Bandwidth::symmetric(rate).with_queue(20 * MILLI));
+        cluster.start(2);
+        let what = format!("a slow holder with a short queue, {rate} B/s");
+        figures.wait(&what, &mut cluster, 6 * SECOND, |it| map.are_at(it, 2));
+    }
+    figures.assert_within_bounds();
+}
+
+#[test]
+#[ignore = "long"]
+fn a_source_that_was_overtaken_during_an_outage_is_soon_tried_again() {
+    let mut figures = Figures::default();
+    let map = Values::new(20, 50_000);
+    let received = |cluster: &Cluster| cluster.world.host(host(2)).traffic().bytes_in;
+    for seed in 1..=4 {
+        let mut cluster = holding(members(2).seed(seed), map);
+        cluster.set_bandwidth(1, Bandwidth::asymmetric(KBIT_256, MBIT_100));
+        cluster.start(2);
+        while received(&cluster) < 5_000 {
+            cluster.pass(MILLI);
+        }
+        cluster.cut_off([0]);
+        cluster.until(20 * SECOND, |it| received(it) > 70_000);
+        cluster.heal();
+        let what = format!("a fast holder that returns, seed {seed}");
+        figures.wait(&what, &mut cluster, 4 * SECOND, |it| map.are_at(it, 2));
+    }
+    figures.assert_within_bounds();
+}
+
+#[test]
+#[ignore = "long"]
+fn a_newcomer_with_spare_capacity_tries_its_sources_without_pauses() {
+    let mut figures = Figures::default();
+    let map = Values::new(20, 50_000);
+    for seed in 1..=8 {
+        let options = members(4).seed(seed).config(|it| it.interval = 200 * MILLI);
+        let mut cluster = holding(options, map);
+        (0..3).for_each(|it| cluster.set_bandwidth(it, Bandwidth::asymmetric(KBIT_512, MBIT_100)));
+        cluster.start(4);
+        let what = format!("three slow holders of four, seed {seed}");
+        figures.wait(&what, &mut cluster, 5 * SECOND, |it| map.are_at(it, 4));
+    }
+    figures.assert_within_bounds();
+}
+
 /// A write that is followed by silence makes its node check for a revert (rule M28b).
 #[test]
 #[ignore = "long"]

@@ -70,11 +70,22 @@ const fn key_of(head: &ChunkHead) -> ChunkKey {
     (after.position, after.offset, after.live_set, after.segments)
 }
 
+/// The speed of a transfer, or 0 if no time has elapsed.
+pub(super) fn bytes_per_second(bytes: usize, elapsed: Duration) -> u64 {
+    let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
+    (bytes
+        .saturating_mul(1_000_000_000)
+        .checked_div(nanos(elapsed)))
+    .unwrap_or(0)
+}
+
 /// What a delta has to achieve if it duplicates another.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Trial {
     /// The speed at which deltas arrived before it began, in bytes per second.
     pub(super) rival_speed: u64,
+    /// The bytes that those deltas had by then.
+    pub(super) rival_bytes: usize,
     /// When its slow start should be over.
     pub(super) ends_at: Instant,
     /// When it is next compared with the others.
@@ -144,7 +155,7 @@ impl Fetch {
     }
 
     /// The received bytes, including those behind a gap.
-    fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         self.receiver.bytes().saturating_add(self.ahead_bytes)
     }
 
@@ -162,9 +173,10 @@ impl Fetch {
     /// The bytes per second over the last one to two rounds.
     pub(super) fn speed(&self, now: Instant) -> u64 {
         let [(since, before), _] = self.marks;
-        let bytes = u64::try_from(self.bytes().saturating_sub(before)).unwrap_or(u64::MAX);
-        let elapsed = nanos(now.saturating_since(since));
-        (bytes.saturating_mul(1_000_000_000).checked_div(elapsed)).unwrap_or(0)
+        bytes_per_second(
+            self.bytes().saturating_sub(before),
+            now.saturating_since(since),
+        )
     }
 
     /// The writers of a sample of the received writes that the map lacks.

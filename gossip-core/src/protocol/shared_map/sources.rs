@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
 
-use super::fetch::{Delivery, Fetch, Receipt, Trial};
+use super::fetch::{Delivery, Fetch, Receipt, Trial, bytes_per_second};
 use crate::base::backoff::Backoff;
 use crate::base::bounded::Bounded;
 use crate::base::origin::Origin;
@@ -205,10 +205,13 @@ impl Sources {
             _ => part(env.config.interval, 4),
         };
         let ramp_up = rtt.max(response_time).saturating_mul(TRIAL_RTTS);
+        // Speeds over an RTT or less show only bursts, however short the interval is.
+        let first_sample = part(ramp_up.min(MIN_TRIAL_AGE).max(env.config.interval), 2);
         fetch.trial = Trial {
             rival_speed,
+            rival_bytes: self.iter().map(Fetch::bytes).sum(),
             ends_at: env.now.saturating_add(ramp_up),
-            compare_at: env.now.saturating_add(part(env.config.interval, 2)),
+            compare_at: env.now.saturating_add(first_sample),
         };
         fetch
     }
@@ -276,9 +279,18 @@ impl Sources {
             return;
         };
         if !self.is_promising(env.now, peer, trial) {
-            self.tried_peers.push(peer);
+            let continues = self.continues_search(env.now, peer, trial);
+            // An outage says nothing about the speed of a source, or about this node's link.
+            let has_failed = self.get(peer).is_some_and(Fetch::is_active);
             self.discard(env, |fetch| fetch.peer() == Some(peer));
-            self.failed_trials = self.failed_trials.saturating_add(1);
+            if has_failed {
+                self.tried_peers.push(peer);
+                if continues {
+                    (self.next_trial, self.candidate) = (env.now, None);
+                    return;
+                }
+                self.failed_trials = self.failed_trials.saturating_add(1);
+            }
         }
         let pause = TRIAL_BACKOFF.delay(trial_age(env, Duration::ZERO), self.failed_trials);
         self.next_trial = env.now.saturating_add(pause);
@@ -315,9 +327,34 @@ impl Sources {
     /// their speed, or the total has doubled.
     fn has_spare_capacity(&self, now: Instant, peer: Origin, trial: Trial) -> bool {
         let total = self.speed(now);
-        let others = total.saturating_sub(self.get(peer).map_or(0, |fetch| fetch.speed(now)));
-        others.saturating_mul(4) >= trial.rival_speed.saturating_mul(3)
+        let recent = total.saturating_sub(self.get(peer).map_or(0, |fetch| fetch.speed(now)));
+        // A round can be shorter than an RTT. One burst or loss then dominates the recent speed.
+        let [_, average] = self.average_speeds(now, peer);
+        recent.max(average).saturating_mul(4) >= trial.rival_speed.saturating_mul(3)
             || total >= trial.rival_speed.saturating_mul(2)
+    }
+
+    /// Whether the next source is tried without a pause. If a failed trial has raised the total
+    /// speed by half, the sources are the bottleneck, and another may be faster.
+    fn continues_search(&self, now: Instant, peer: Origin, trial: Trial) -> bool {
+        let [own, others] = self.average_speeds(now, peer);
+        now >= trial.ends_at
+            && own.saturating_add(others).saturating_mul(2) >= trial.rival_speed.saturating_mul(3)
+            && self.tried_peers.len() < MAX_FETCHES
+            && !self.tried_peers.contains(&peer)
+    }
+
+    /// The speeds of a peer's delta and of all others together, since the former began.
+    fn average_speeds(&self, now: Instant, peer: Origin) -> [u64; 2] {
+        self.get(peer).map_or([0; 2], |fetch| {
+            let others = self.iter().filter(|it| it.peer() != Some(peer));
+            let others: usize = others.map(Fetch::bytes).sum();
+            let gained = [
+                fetch.bytes(),
+                others.saturating_sub(fetch.trial.rival_bytes),
+            ];
+            gained.map(|bytes| bytes_per_second(bytes, now.saturating_since(fetch.began)))
+        })
     }
 
     /// Remembers that a flow's delta has ended.
