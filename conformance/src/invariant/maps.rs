@@ -119,7 +119,7 @@ pub enum MapViolation {
         /// The key.
         key: String,
     },
-    /// A replica holds more than two writes per key and writer, which is more than can be live.
+    /// A replica holds more writes per key and writer than can be live.
     TooMany {
         /// The number of writes held.
         held: usize,

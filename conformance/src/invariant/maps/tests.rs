@@ -237,6 +237,17 @@ fn more_than_two_writes_per_key_and_writer_are_caught() {
 }
 
 #[test]
+fn only_tombstones_for_distinct_losers_raise_the_limit() {
+    let cover = |stamp| Held {
+        stamp,
+        lifetime: Some(1),
+        ..write(A, 1, None)
+    };
+    let limit = |stamps: [u64; 3]| view(B, [1, 0], stamps.map(Stamp::from_bits).map(cover)).limit();
+    assert_eq!([[1, 2, 3], [1, 1, 1]].map(limit), [3, 2]);
+}
+
+#[test]
 fn maps_that_differ_at_quiescence_are_caught() {
     let one = view(A, [1, 0], [write(A, 1, Some("1"))]);
     let mut other = view(B, [1, 0], [write(A, 1, Some("1"))]);

@@ -130,16 +130,17 @@ impl MapView {
     }
 
     /// The maximum number of writes that the replica may hold: two per key and writer, namely the
-    /// writer's latest write and a tombstone that deletes other writers' losing values.
+    /// writer's latest write and a tombstone that deletes other writers' losing values. Each value
+    /// that arrives later needs another such tombstone, whose stamp derives from it (rule M15).
     pub(super) fn limit(&self) -> usize {
-        let mut pairs: Vec<_> = self
-            .held
-            .iter()
-            .map(|held| (&held.key, held.origin))
+        let cover = |it: &Held| (it.value.is_none() && it.lifetime.is_some()).then_some(it.stamp);
+        let mut writes: Vec<_> = (self.held.iter())
+            .map(|held| ((&held.key, held.origin), cover(held)))
             .collect();
-        pairs.sort_unstable();
-        pairs.dedup();
-        pairs.len().saturating_mul(2)
+        writes.sort_unstable();
+        writes.dedup();
+        let by_writer = writes.chunk_by(|one, next| one.0 == next.0);
+        by_writer.map(|distinct| distinct.len().max(2)).sum()
     }
 
     /// The values that a read of a key returns, newest first.
