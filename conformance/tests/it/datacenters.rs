@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use conformance::scenario::{Datacenters, Scenario, Setup};
 use conformance::sim::network::{Effect, Scope};
 use conformance::testkit::{Cluster, SECOND, host, hosts};
-use gossip_core::{Config, Dissemination, Status};
+use gossip_core::{Config, Dissemination, Mode, Status};
 
 use super::{figure, play};
 
@@ -304,4 +304,81 @@ fn a_gateway_stays_down_for_its_only_local_member_while_their_link_is_broken() {
     }
     assert_eq!(cluster.node(2).metrics().flaps, recoveries);
     assert_eq!(cluster.status(2, 0), Some(Status::Down));
+}
+
+/// The members that replace the bridges know only the dead bridges of the other datacenter, and no
+/// seed is left to connect them.
+#[test]
+#[ignore = "long"]
+fn datacenters_reconnect_after_losing_their_bridges() {
+    let mut failed = Vec::new();
+    for mode in [Mode::PushPull, Mode::Push, Mode::Pull] {
+        for dissemination in [Dissemination::Eager, Dissemination::Periodic] {
+            for crashed in [&[0][..], &[0, 1]] {
+                let configure = move |number: usize, config: &mut Config| {
+                    (config.mode, config.dissemination) = (mode, dissemination);
+                    config.bridge = number < 2;
+                    config.seeds.truncate(1);
+                };
+                let mut cluster = Cluster::of(10).datacenters(&[5, 5]).each(configure).form();
+                cluster.pass(20 * SECOND);
+                for bridge in crashed {
+                    cluster.crash(*bridge);
+                }
+                cluster.pass(40 * SECOND);
+                let is_right = |by, of| {
+                    (cluster.status(by, of) == Some(Status::Down)) == crashed.contains(&of)
+                };
+                if !(2..10).all(|by| (0..10).all(|of| is_right(by, of))) {
+                    failed.push((mode, dissemination, crashed));
+                }
+            }
+        }
+    }
+    assert_eq!(failed, []);
+}
+
+/// Dead members vouch for each other, and a node behind a gateway cannot probe them.
+#[test]
+#[ignore = "long"]
+fn a_node_behind_a_gateway_learns_which_remote_members_have_died_together() {
+    let mut failed = Vec::new();
+    // The size of the remote datacenter, its configured bridges, and the members that die.
+    let cases = [
+        (3, 2, 0..2),
+        (3, 1, 1..3),
+        (5, 0, 0..3),
+        (5, 0, 2..5),
+        (5, 1, 1..5),
+        (12, 1, 0..1),
+        (12, 3, 0..3),
+        (12, 2, 2..10),
+    ];
+    for (size, gateways, dying) in cases {
+        let mut remote: Vec<usize> = [1].into_iter().chain(3..size + 2).collect();
+        let configure = |number: usize, config: &mut Config| {
+            config.bridge = number == 0 || remote[..gateways].contains(&number);
+        };
+        let options = Cluster::of(size + 2).datacenters(&[2, size]);
+        let mut cluster = options.each(configure).form();
+        remote[gateways..].sort_by_key(|it| cluster.id(*it));
+        cluster.pass(20 * SECOND);
+        let dead = &remote[dying.clone()];
+        for member in dead {
+            cluster.crash(*member);
+        }
+        cluster.pass(80 * SECOND);
+        let is_right = |of: &usize| {
+            let status = if dead.contains(of) {
+                Status::Down
+            } else {
+                Status::Up
+            };
+            cluster.status(2, *of) == Some(status)
+        };
+        if !remote.iter().all(is_right) {
+            failed.push((size, gateways, dying));
+        }
+    }
+    assert_eq!(failed, []);
 }

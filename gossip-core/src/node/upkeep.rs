@@ -129,8 +129,16 @@ impl Node {
         let (fanout, node) = (self.fanout(), self.facts());
         let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
         let removed_addresses = self.removal.removed_addresses.len();
-        let removed_addresses =
-            contact_peers(env, members, effects, node, fanout, removed_addresses);
+        let is_silent = |id| self.failure.finds_silent(id);
+        let removed_addresses = contact_peers(
+            env,
+            members,
+            effects,
+            node,
+            fanout,
+            removed_addresses,
+            is_silent,
+        );
         if node.is_joining() {
             // A joining node keeps asking seeds until it has learned the table.
             self.local.contact_seeds(env, members, effects);

@@ -6,9 +6,10 @@ use core::ops::Range;
 use super::machine::AntiEntropy;
 use super::step::capacity;
 use crate::api::config::{DEFAULT_NEIGHBOURS, Dissemination, Mode};
+use crate::base::identity::NodeId;
 use crate::base::time::{Instant, part};
 use crate::context::{Effects, Env, Members};
-use crate::model::membership::peers::{Peers, Seeds, choose};
+use crate::model::membership::peers::{Peers, Seeds, choose, sample};
 use crate::protocol::local::Standing;
 use crate::protocol::removal::may_return;
 
@@ -147,6 +148,7 @@ pub(crate) fn contact_peers(
     node: NodeFacts,
     fanout: usize,
     removed_addresses: usize,
+    is_silent: impl Fn(NodeId) -> bool,
 ) -> Range<usize> {
     let Peers {
         live,
@@ -165,8 +167,18 @@ pub(crate) fn contact_peers(
     );
     let down = down.filter(|id| may_return(env, members, effects, *id));
     let down_remote = down_remote.filter(|id| may_return(env, members, effects, *id));
+    // Its datacenter may have replaced a silent bridge, which only a member there can report
+    // (rule D3a).
+    let behind_bridge = (live_remote.filter(|id| is_silent(*id))).and_then(|bridge| {
+        let ring = members.table.local_ring(bridge);
+        sample(ring.live(), bridge, 1, &mut effects.rng).pop()
+    });
     let here = live.into_iter().chain(down);
-    for id in here.chain(live_remote).chain(down_remote) {
+    for id in here
+        .chain(live_remote)
+        .chain(behind_bridge)
+        .chain(down_remote)
+    {
         effects.begin_exchange_with(env, members, id);
     }
     if let Some(id) = down_remote {

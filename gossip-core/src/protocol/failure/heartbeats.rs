@@ -291,6 +291,11 @@ impl Failure {
         all.find(is_local)
     }
 
+    /// Whether this node finds a member silent, by its observation or by a probe.
+    pub(crate) fn finds_silent(&self, id: NodeId) -> bool {
+        self.observation(id).is_some_and(Observation::is_silent) || self.probes.is_silent(id)
+    }
+
     /// Pings all silent observed members when a partition appears to heal, so that the votes
     /// against them are withdrawn together.
     pub(crate) fn ping_silent(&self, effects: &mut Effects) {

@@ -92,11 +92,20 @@ impl Evidence<'_> {
                 if crosses {
                     self.finds_silent(*id)
                 } else {
-                    self.is_silent_to_own_bridges(*id)
+                    self.is_silent_to_own_bridges(*id) && !self.may_be_replaced(*id)
                 }
             };
             !ring.live().is_empty() && bridges.iter().all(is_silent)
         })
+    }
+
+    /// Whether a bridge is about to go down, or may once the late votes of its datacenter take
+    /// effect (rule F20). Its silence then says nothing about the other members there.
+    fn may_be_replaced(&self, bridge: NodeId) -> bool {
+        self.tally_alone(bridge).is_majority()
+            || self.votes.against(bridge).iter().any(|vote| {
+                vote.is_delayed(self.now) && self.table.share_datacenter(vote.observer, bridge)
+            })
     }
 
     /// Counts the members of a datacenter that probes have found silent.

@@ -3,8 +3,8 @@
 //! The *observers* of a member are its neighbours on the ring. Its *witnesses* are:
 //!
 //! - its observers, except those that are down, those that this node finds silent, and those that
-//!   neither vote nor can vouch: their vote list is full, they keep a refuted vote published, or
-//!   they are new after a mass failure;
+//!   neither vote nor can vouch: their vote list is full, they keep a refuted vote published,
+//!   they are new after a mass failure, or they cannot be probed and have an unrefuted vote;
 //! - this node, if it has evidence of its own.
 //!
 //! The member is down if a strict majority of its witnesses is against it. The clearest case is
@@ -151,7 +151,7 @@ impl Tally {
         debug_assert!(self.vouching <= self.observers, "not an observer: {self:?}");
     }
 
-    fn is_majority(self) -> bool {
+    pub(super) fn is_majority(self) -> bool {
         self.against.saturating_mul(2) > self.witnesses
     }
 
@@ -331,6 +331,7 @@ impl Evidence<'_> {
                 vote.is_some_and(|vote| vote.is_refuted(record.log()))
                     || self.votes.is_full(observer)
                     || self.is_new_among_dead(observer)
+                    || self.is_remote_and_unrefuted(observer)
             };
             if !votes_against && cannot_vouch() {
                 continue;
@@ -381,6 +382,19 @@ impl Evidence<'_> {
             && self.table.get(observer).is_some_and(|record| {
                 (record.is_doubted() || is_new(record)) && self.lacks_votes_around(observer)
             })
+    }
+
+    /// Whether an observer that this node cannot probe is probably dead (rule D8a). A vote from its
+    /// own datacenter has long been unrefuted, or a local bridge confirms that vote.
+    fn is_remote_and_unrefuted(&self, observer: NodeId) -> bool {
+        let is_voted_against_by = |time| {
+            (self.votes.valid_against(self.table.get(observer), time))
+                .any(|vote| self.table.share_datacenter(vote.observer, observer))
+        };
+        self.table.datacenters().len() > 1
+            && !self.table.reaches(self.own, observer)
+            && (is_voted_against_by(self.settled_before)
+                || is_voted_against_by(self.now) && self.is_silent_to_own_bridges(observer))
     }
 
     /// Whether more members have died in this member's datacenter than a survivor can vote against.

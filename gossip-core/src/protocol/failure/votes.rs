@@ -57,6 +57,11 @@ impl HeldVote {
             && self.counts_from <= now
     }
 
+    /// Whether the vote has yet to take effect (rule F20).
+    pub(super) fn is_delayed(&self, now: Instant) -> bool {
+        self.counts_from > now
+    }
+
     /// Whether the accused member has written a newer entry, in the same generation, than the voter
     /// knew. The voter still does not hear it, or it would have withdrawn the vote.
     pub(crate) fn is_refuted(&self, subject: &Log) -> bool {
