@@ -3,12 +3,12 @@
 //! Reachability depends only on the links. With a constant pattern, every node must therefore reach
 //! some stable view within a bound, even while nodes write.
 
-use gossip_core::{Config, Event, NodeId, UpCause};
+use gossip_core::{Command, Config, Event, Key, NodeId, UpCause, Value};
 
 use super::random::choose;
 use crate::invariant::Violation;
 use crate::sim::network::{Links, PATTERNS};
-use crate::sim::{Finding, Seeds, Step, Stream, World, between};
+use crate::sim::{Finding, HostId, Seeds, Step, Stream, Time, World, between};
 
 /// The intervals within which views must stabilise.
 pub(super) const SETTLE_INTERVALS: u32 = 300;
@@ -54,4 +54,21 @@ pub(super) fn changes(world: &World, step: Step) -> Vec<Finding> {
         violation: Violation::Unsteady { about },
     };
     about.map(finding).collect()
+}
+
+/// The commands that make a member write to its log. Until it has accepted one, they first delete
+/// another attribute, because its attributes may be full. A member that writes nothing can be
+/// removed from a crowded table, which changes views (rule F50).
+pub(super) fn update(world: &World, host: HostId, now: Time) -> Vec<Command> {
+    let key = Key::new("links").expect("a valid key");
+    let value = Value::new(now.as_nanos().to_string()).expect("a valid value");
+    let own = (world.host(host).node()).and_then(|node| node.member(node.id()));
+    let other = own
+        .filter(|own| own.attribute(&key).is_none())
+        .and_then(|own| Key::new(own.attributes().next()?.0).ok());
+    let unset = other.map(|key| Command::Unset { key });
+    unset
+        .into_iter()
+        .chain([Command::Set { key, value }])
+        .collect()
 }

@@ -5,8 +5,6 @@ mod roll_call;
 use core::time::Duration;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use gossip_core::{Command, Key, Value};
-
 use crate::invariant::{MapViolation, Violation};
 use crate::num::{count, narrow};
 use crate::sim::network::{Effect, Fault, FaultId, Links, Scope};
@@ -245,15 +243,11 @@ impl Player {
             }
             // An update from a member must not change its status in any view.
             writer = (writer + 1) % plan.hosts;
-            let command = Command::Set {
-                key: Key::new("links").expect("a valid key"),
-                value: Value::new(next.as_nanos().to_string()).expect("a valid value"),
-            };
-            if let Some(step) = self
-                .world
-                .perform(Action::Command(HostId::at(writer), command))
-            {
-                self.note_events(step);
+            let host = HostId::at(writer);
+            for command in links::update(&self.world, host, next) {
+                if let Some(step) = self.world.perform(Action::Command(host, command)) {
+                    self.note_events(step);
+                }
             }
         }
         for id in ids() {
