@@ -403,3 +403,36 @@ fn values_that_arrive_expired_use_no_capacity() {
     }
     cluster.put(2, "next", "v");
 }
+
+/// A node learns only from the last parts of a log that it has to refuse it.
+#[test]
+#[ignore = "long"]
+fn a_large_log_that_is_refused_is_not_fetched_in_a_loop() {
+    let mut excessive = Vec::new();
+    for (max_members, max_state) in [(2, 100_000), (20, 40_000)] {
+        for values in [20, 45, 60, 90] {
+            let limits = |number: usize, config: &mut Config| {
+                (config.max_members, config.max_state) = match number {
+                    2 => (max_members, max_state),
+                    _ => (20, 100_000),
+                };
+            };
+            let mut cluster = Cluster::of(3).seeds([1]).each(limits).start();
+            cluster.crash(2);
+            for index in 0..values {
+                cluster.set(0, &format!("k{index}"), [b'v'; 1000]);
+            }
+            cluster.pass(10 * SECOND);
+            cluster.start(2);
+            cluster.pass(10 * SECOND);
+            let before = cluster.traffic().bytes_in;
+            cluster.pass(10 * SECOND);
+            // Each exchange may deliver the log once.
+            let copies_per_round = (cluster.traffic().bytes_in - before) / (10 * values * 1000);
+            if copies_per_round > 10 {
+                excessive.push((max_members, values, copies_per_round));
+            }
+        }
+    }
+    assert_eq!(excessive, []);
+}

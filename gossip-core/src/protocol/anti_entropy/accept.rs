@@ -7,6 +7,7 @@ use super::step::DeltaOutcome;
 use crate::base::identity::{Name, NodeId};
 use crate::base::logging::log_limited;
 use crate::base::memory_budget::MemoryBudget;
+use crate::base::origin::Origin;
 use crate::context::{Effects, Env, Members, count};
 use crate::model::member_log::attribute::{
     HELD_VOTE_BYTES, NAME, VOTES, decode_votes, last_address, max_log_bytes,
@@ -19,6 +20,9 @@ use crate::wire::message::Delta;
 
 /// The bytes that a new member takes in the table, excluding its log.
 pub(crate) const NEW_MEMBER_BYTES: usize = 112;
+
+/// The number of refused logs that are remembered. From then on, the parts of all are ignored.
+const MAX_REFUSED: usize = 64;
 
 /// A received delta of a member's log, with the facts that decide whether it is accepted.
 #[derive(Clone, Copy, Debug)]
@@ -92,18 +96,22 @@ impl AntiEntropy {
                 DeltaOutcome::Done,
                 admit_and_apply(env, members, effects, delta.origin, &complete, max_bytes),
             ),
-            Acceptance::Completed(staged) => (
-                DeltaOutcome::Done,
-                admit_and_apply(
-                    env,
-                    members,
-                    effects,
-                    delta.origin,
-                    &staged.complete(),
-                    max_bytes,
-                ),
-            ),
+            Acceptance::Completed(staged) => {
+                let complete = staged.complete();
+                let change =
+                    admit_and_apply(env, members, effects, delta.origin, &complete, max_bytes);
+                if change.is_none() {
+                    self.record_refused(delta);
+                }
+                (DeltaOutcome::Done, change)
+            }
             Acceptance::Stale => nothing,
+            Acceptance::Kept | Acceptance::Gap | Acceptance::Duplicate
+                if self.was_refused(delta) =>
+            {
+                self.staging.discard(delta.origin);
+                nothing
+            }
             // A node that is far behind expects duplicates from several peers (rule T8).
             Acceptance::Duplicate if self.is_behind() => nothing,
             Acceptance::Duplicate => (DeltaOutcome::Lacks, None),
@@ -113,9 +121,29 @@ impl AntiEntropy {
                 count(&mut effects.metrics.refused_state);
                 log_oversized(env, effects, delta.origin);
                 self.staging.discard(delta.origin);
+                self.record_refused(delta);
                 nothing
             }
         }
+    }
+
+    /// Whether the parts of a delta's log are ignored. As progress or as gaps, they would trigger
+    /// requests for that log without end (rule E12a).
+    fn was_refused(&self, delta: &Delta<'_>) -> bool {
+        self.refused.len() >= MAX_REFUSED || self.refused.contains(&writer_of(delta))
+    }
+
+    fn record_refused(&mut self, delta: &Delta<'_>) {
+        if !self.was_refused(delta) {
+            self.refused.push(writer_of(delta));
+        }
+    }
+}
+
+const fn writer_of(delta: &Delta<'_>) -> Origin {
+    Origin {
+        id: delta.origin,
+        generation: delta.generation,
     }
 }
 

@@ -10,6 +10,7 @@ use super::relocations::Relocations;
 use super::staging::{StagedPrefix, Staging};
 use super::step::ExchangeStep;
 use crate::base::identity::NodeId;
+use crate::base::origin::Origin;
 use crate::base::time::Instant;
 use crate::context::{Effects, Members, Receiver};
 use crate::model::member_log::log::Log;
@@ -20,6 +21,8 @@ use crate::model::membership::{MemberState, Record, Region, Table};
 #[derive(Debug, Default)]
 pub(crate) struct AntiEntropy {
     pub(super) staging: Staging,
+    /// The logs that were recently refused after parts of them had been staged (rule E12a).
+    pub(super) refused: Vec<Origin>,
     /// When the table hashes in an exchange last differed by more than the logs that the peer
     /// mentioned.
     pub(super) differed: Option<Instant>,
@@ -41,6 +44,9 @@ pub(crate) struct AntiEntropy {
 /// The maximum number of exchanges per round that unknown pull-mode peers can trigger (rule E17).
 const MAX_PULL_REPLIES_PER_ROUND: usize = 64;
 
+/// Refused logs are fetched again once per this many rounds, since they may fit by then.
+const REFUSAL_ROUNDS: u32 = 12;
+
 /// SYNs carry the local clock once per this many rounds (rule C1). Skew is long-lived, and the
 /// clock adds eight bytes to each SYN.
 const CLOCK_ROUNDS: u32 = 5;
@@ -55,6 +61,9 @@ impl AntiEntropy {
         self.answered = 0;
         self.round = self.round.wrapping_add(1);
         self.skewed_rounds = self.skewed_rounds.saturating_sub(1);
+        if self.round.is_multiple_of(REFUSAL_ROUNDS) {
+            self.refused = Vec::new();
+        }
     }
 
     /// Records that clocks differ. Peers keep acting on the sample of a wrong clock until newer
