@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use conformance::sim::Durability;
 use conformance::sim::network::Shape;
-use conformance::testkit::{Cluster, MINUTE, SECOND, host, key, value};
+use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND, host, key, value};
 use gossip_core::{Command, Config, Event, Policy};
 
 const HOUR_MS: i64 = 3_600_000;
@@ -247,4 +247,24 @@ fn a_node_that_has_refused_all_members_is_not_its_own_majority() {
         cluster.pass(2 * MINUTE);
         assert_eq!(keys(&cluster, 2, "kept"), count, "{has_seed_names}");
     }
+}
+
+#[test]
+fn a_majority_of_clocks_no_longer_counts_once_more_members_are_known() {
+    let options = Cluster::of(2).spare(3).seeds([0]);
+    let mut cluster = options.config(|it| it.max_map = MAX_MAP).form();
+    let count = fill(&mut cluster, 0, "kept", 30 * MINUTE);
+    cluster.pass(5 * SECOND);
+    (0..2).for_each(|node| cluster.set_clock(node, HOUR_MS));
+    cluster.pass(20 * SECOND);
+    (2..5).for_each(|node| cluster.start(node));
+    while cluster.node(0).members().count() < 5 {
+        cluster.pass(MILLI);
+    }
+    cluster.cut_off([0]);
+    assert!(fill(&mut cluster, 0, "more", MINUTE) > 0);
+    (0..2).for_each(|node| cluster.set_clock(node, 0));
+    cluster.heal();
+    cluster.pass(20 * SECOND);
+    assert_eq!(keys(&cluster, 0, "kept"), count);
 }

@@ -255,6 +255,10 @@ impl Node {
         debug_assert_ne!(id, env.own_id);
         debug_assert!(members.table.get(id).is_some());
         effects.stale.verdicts |= change.is_new && self.failure.has_silence_reports();
+        #[cfg(feature = "map")]
+        if change.is_new {
+            self.shared_map.on_new_member(members);
+        }
         #[cfg(feature = "broadcast-channel")]
         if change.is_removed {
             self.channel.on_removed(env, effects, id);

@@ -26,6 +26,11 @@ impl ClockQuorum {
         self.confirmed
     }
 
+    /// Discards the confirmed time. The count for the next one continues.
+    pub(super) const fn revoke(&mut self) {
+        self.confirmed = None;
+    }
+
     pub(super) fn on_peer_clock(
         &mut self,
         env: &Env,

@@ -304,6 +304,11 @@ impl SharedMap {
         }
     }
 
+    /// Handles the addition of a member to the table.
+    pub(crate) fn on_new_member(&mut self, members: &Members) {
+        self.reclaim.count_members(members);
+    }
+
     /// Does the next step, if one is due.
     pub(crate) fn work(&mut self, env: &Env, effects: &mut Effects) {
         if !self.has_work() {

@@ -84,6 +84,17 @@ impl Reclaim {
         self.peak_members = members;
     }
 
+    /// Returns the size of the cluster. If that is a new peak, the clocks that have confirmed an
+    /// expiry may no longer be a majority.
+    pub(super) fn count_members(&mut self, members: &Members) -> usize {
+        let cluster_size = (members.table.live_len()).saturating_add(members.table.down_len());
+        if cluster_size > self.peak_members {
+            self.peak_members = cluster_size;
+            self.quorum.revoke();
+        }
+        cluster_size
+    }
+
     /// Hides the values that have expired, and starts this round's work.
     pub(super) fn on_round(
         &mut self,
@@ -96,8 +107,7 @@ impl Reclaim {
         let now = clocks.expiry_time(env, members);
         map.tick(now);
         self.retry_at_bytes = 0;
-        let cluster_size = (members.table.live_len()).saturating_add(members.table.down_len());
-        self.peak_members = self.peak_members.max(cluster_size);
+        let cluster_size = self.count_members(members);
         if map.expired_bytes() > 0 {
             let majority = self.peak_members.div_euclid(2).saturating_add(1);
             let needs_peer = majority == 1 && has_unknown_peers(env, map);
