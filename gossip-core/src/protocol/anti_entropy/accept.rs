@@ -21,7 +21,8 @@ use crate::wire::message::Delta;
 /// The bytes that a new member takes in the table, excluding its log.
 pub(crate) const NEW_MEMBER_BYTES: usize = 112;
 
-/// The number of refused logs that are remembered. From then on, the parts of all are ignored.
+/// The number of refused logs from which on the parts of all non-members are ignored. That bounds
+/// the list by this plus the size of the table.
 const MAX_REFUSED: usize = 64;
 
 /// A received delta of a member's log, with the facts that decide whether it is accepted.
@@ -101,13 +102,13 @@ impl AntiEntropy {
                 let change =
                     admit_and_apply(env, members, effects, delta.origin, &complete, max_bytes);
                 if change.is_none() {
-                    self.record_refused(delta);
+                    self.record_refused(members, delta);
                 }
                 (DeltaOutcome::Done, change)
             }
             Acceptance::Stale => nothing,
             Acceptance::Kept | Acceptance::Gap | Acceptance::Duplicate
-                if self.was_refused(delta) =>
+                if self.was_refused(members, delta) =>
             {
                 self.staging.discard(delta.origin);
                 nothing
@@ -121,7 +122,7 @@ impl AntiEntropy {
                 count(&mut effects.metrics.refused_state);
                 log_oversized(env, effects, delta.origin);
                 self.staging.discard(delta.origin);
-                self.record_refused(delta);
+                self.record_refused(members, delta);
                 nothing
             }
         }
@@ -129,12 +130,14 @@ impl AntiEntropy {
 
     /// Whether the parts of a delta's log are ignored. As progress or as gaps, they would trigger
     /// requests for that log without end (rule E12a).
-    fn was_refused(&self, delta: &Delta<'_>) -> bool {
-        self.refused.len() >= MAX_REFUSED || self.refused.contains(&writer_of(delta))
+    fn was_refused(&self, members: &Members, delta: &Delta<'_>) -> bool {
+        self.refused.len() >= MAX_REFUSED && !members.table.is_living(delta.origin)
+            || self.refused.contains(&writer_of(delta))
     }
 
-    fn record_refused(&mut self, delta: &Delta<'_>) {
-        if !self.was_refused(delta) {
+    fn record_refused(&mut self, members: &Members, delta: &Delta<'_>) {
+        if !self.was_refused(members, delta) {
+            self.refused.retain(|it| it.id != delta.origin);
             self.refused.push(writer_of(delta));
         }
     }

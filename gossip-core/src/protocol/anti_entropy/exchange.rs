@@ -268,6 +268,7 @@ impl AntiEntropy {
                 let start = below(&mut effects.rng, step.plan.len());
                 step.plan.rotate_left(start);
             }
+            self.postpone_refused(&mut step.plan);
             effects.send(Outgoing::Answer(Answer {
                 to,
                 echo: step.echo,
@@ -280,6 +281,25 @@ impl AntiEntropy {
             }));
         }
         is_done
+    }
+
+    /// Moves the requests for refused logs to the front of a plan, which is encoded last. Their
+    /// responses would displace other logs (rule E12a).
+    fn postpone_refused(&self, plan: &mut [Planned]) {
+        let mut front = 0_usize;
+        for at in 0..plan.len() {
+            let prefix = match plan.get(at) {
+                Some(Planned::Want(id)) => id.prefix(),
+                Some(Planned::WantUnknown(prefix)) => *prefix,
+                _ => continue,
+            };
+            if self.refused.iter().any(|it| it.id.prefix() == prefix)
+                && let Some(moved) = plan.get_mut(front..=at)
+            {
+                moved.rotate_right(1);
+                front = front.saturating_add(1);
+            }
+        }
     }
 
     /// Returns the maximum number of datagrams for a response, and counts its size against this
