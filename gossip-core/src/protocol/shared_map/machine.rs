@@ -304,8 +304,8 @@ impl SharedMap {
         }
     }
 
-    /// Handles the addition of a member to the table.
-    pub(crate) fn on_new_member(&mut self, members: &Members) {
+    /// Handles a change to a member, which may have joined or returned.
+    pub(crate) fn on_member_change(&mut self, members: &Members) {
         self.reclaim.count_members(members);
     }
 
