@@ -94,6 +94,23 @@ pub(super) fn max_latency(
     config.interval.mul_f64(rounds)
 }
 
+/// The latency that tiny map steps add in the plans that have them. On each hop, the sender may
+/// build a live set and the receiver merge it, at one step per millisecond (rule M5b).
+pub(super) fn stepping_time(world: &World) -> Duration {
+    const UNITS_PER_WRITE: usize = 16;
+    let hosts = world.hosts();
+    let steps = hosts.iter().filter_map(|host| {
+        Some(
+            host.node()?
+                .map()
+                .writes()
+                .div_ceil(host.map_step?.div_ceil(UNITS_PER_WRITE)),
+        )
+    });
+    let hops = amount(hosts.len()).log2().ceil();
+    Duration::from_millis(2).mul_f64(hops * amount(steps.max().unwrap_or(0)))
+}
+
 /// The bound on the p90 latency of pushed writes.
 ///
 /// It is the longest of half an interval, the time to traverse a push tree and, with loss, the time

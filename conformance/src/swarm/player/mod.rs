@@ -16,7 +16,7 @@ use crate::swarm::final_crash::FinalCrash;
 use crate::swarm::hosts::Liveness;
 use crate::swarm::outcome::{Exploration, Failure, Line, Recording, panic_message};
 use crate::swarm::plan::Plan;
-use crate::swarm::sustained::{LatencyTracker, Sustained};
+use crate::swarm::sustained::{LatencyTracker, Sustained, stepping_time};
 use crate::swarm::trace_text::with_names;
 use crate::swarm::trial::Trial;
 use crate::swarm::{capacity, final_crash, links, trace_text};
@@ -268,7 +268,8 @@ impl Player {
             effect: Effect::Loss(sustained.loss),
         };
         self.world.perform(Action::Set(fault, lossy));
-        let mut tracker = LatencyTracker::new(sustained.bound, live.clone());
+        let bound = sustained.bound + stepping_time(&self.world);
+        let mut tracker = LatencyTracker::new(bound, live.clone());
         let begins = self.world.now();
         for (after, writer, command) in sustained.writes.within(sustained.lasts, &live) {
             self.read(&mut tracker, begins + after);
@@ -292,7 +293,7 @@ impl Player {
                 break;
             }
         }
-        let until = self.world.now() + sustained.bound + plan.config.interval;
+        let until = self.world.now() + bound + plan.config.interval;
         while !tracker.is_all_read() && tracker.late.is_none() && self.world.now() < until {
             let next = self.world.now() + plan.config.interval / 4;
             self.read(&mut tracker, next);
