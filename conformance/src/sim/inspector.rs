@@ -69,7 +69,7 @@ pub(crate) struct Inspector {
     /// The hosts whose wall clocks are off by more than half of `max_clock_skew`.
     wrong_clocks: BTreeSet<HostId>,
     is_majority_of_clocks_wrong: bool,
-    /// The largest number of members that each node has listed since it last started without a store.
+    /// The largest number of members that each node has listed since it may last have lost its store.
     peak_members: BTreeMap<HostId, usize>,
 }
 
@@ -119,11 +119,10 @@ impl Inspector {
         let durability = host.disk.as_ref().map(Disk::durability);
         if durability != Some(Durability::Synced) {
             self.maps.end(host.node_id());
+            self.peak_members.remove(&host.id());
         }
         if durability.is_some() {
             self.maps.interrupt(host.node_id());
-        } else {
-            self.peak_members.remove(&host.id());
         }
         self.events.end(host.node_id(), now.since(Time::START));
         if let Some(checked) = self.checked.get_mut(host.id().position()) {
@@ -180,8 +179,12 @@ impl Inspector {
         let max_map = position(host.config().max_map);
         let is_full = node.map().bytes().saturating_add(MAX_VALUE) >= max_map - max_map / 32;
         let is_outnumbered = || {
-            (self.peak_members.get(&host.id()))
-                .is_some_and(|known| self.wrong_clocks.len() * 2 > *known)
+            let is_alone = node
+                .map()
+                .frontiers()
+                .all(|log| log.origin.id == host.node_id());
+            let known = self.peak_members.get(&host.id()).copied();
+            self.wrong_clocks.len() * 2 > known.unwrap_or(0).max(if is_alone { 1 } else { 2 })
         };
         is_ahead && is_full && (self.is_majority_of_clocks_wrong || is_outnumbered())
     }
@@ -207,7 +210,7 @@ impl Inspector {
         }
         if let Some(node) = host.node() {
             if matches!(event, Event::MemberUp { .. } | Event::Lagged) {
-                let peak = self.peak_members.entry(host.id()).or_insert(2);
+                let peak = self.peak_members.entry(host.id()).or_default();
                 *peak = node.members().count().max(*peak);
             }
             let emitter = Emitter {
