@@ -2,8 +2,8 @@
 
 use core::time::Duration;
 
-use conformance::sim::Answers;
-use conformance::sim::network::{Nat, Shape, Stack};
+use conformance::sim::network::{Delay, Nat, Shape, Stack};
+use conformance::sim::{Answers, Durability};
 use conformance::testkit::{Cluster, MILLI, MINUTE, Options, SECOND, host, key, value};
 use gossip_core::{Command, Event, QueryId, Status, Targets, Value};
 
@@ -294,4 +294,27 @@ fn a_node_that_is_paused_while_its_seeds_are_corrected_joins_when_it_resumes() {
     cluster.resume(1);
     cluster.until(SECOND, |cluster| cluster.status(0, 1).is_some());
     cluster.until(10 * SECOND, Cluster::is_converged);
+}
+
+/// Both nodes suspect a fork (rule M28b). Each response comes from another port, and so does the
+/// check that ends the suspicion.
+#[test]
+fn writes_of_a_partition_merge_between_two_per_peer_nats() {
+    let nat = Shape::nat(Nat::PER_PEER);
+    let options = Cluster::of(2)
+        .shape(0, nat)
+        .shape(1, nat)
+        .disks(Durability::Synced);
+    let mut cluster = options.delay(Delay::constant(50 * MILLI)).form();
+    cluster.cut_off([0]);
+    cluster.restart(0);
+    cluster.restart(1);
+    cluster.pass(10 * SECOND);
+    for write in 0..12 {
+        cluster.put(write % 2, &format!("k{write}"), [b'a'; 1000]);
+    }
+    cluster.pass(200 * SECOND);
+    cluster.heal();
+    cluster.pass(30 * SECOND);
+    cluster.assert_maps_agree();
 }

@@ -12,6 +12,7 @@ use crate::protocol::shared_map::answers_checks;
 use crate::protocol::trust::{Action, Source};
 use crate::wire::check::{Check, MemberCheck};
 use crate::wire::datagram::Datagram;
+use crate::wire::message::Message;
 
 /// SYNs carry all checks in one interval of this many. A prime does not keep meeting the same turn
 /// of a rotation among neighbours.
@@ -78,7 +79,14 @@ impl Node {
     /// log too.
     pub(super) fn on_checks(&mut self, source: Source, datagram: &Datagram<'_>) {
         let Source { address, sender } = source;
-        if !CHECKS_LOGS || !datagram.found.check || !self.allows(address, sender, Action::Respond) {
+        if !CHECKS_LOGS || !datagram.found.check {
+            return;
+        }
+        if !self.allows(address, sender, Action::Respond) {
+            // A NAT may use a port for nothing but a requested check, for which a transfer waits.
+            if matches!(datagram.message, Message::Push(_)) {
+                self.challenge_if_unproven(source);
+            }
             return;
         }
         for check in Check::all_in(datagram) {
