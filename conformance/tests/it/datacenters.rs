@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use conformance::scenario::{Datacenters, Scenario, Setup};
 use conformance::sim::network::{Effect, Scope};
 use conformance::testkit::{Cluster, SECOND, host, hosts};
-use gossip_core::{Config, Dissemination, Mode, Status};
+use gossip_core::{Config, Dissemination, Event, Mode, Status};
 
 use super::{figure, play};
 
@@ -381,4 +381,25 @@ fn a_node_behind_a_gateway_learns_which_remote_members_have_died_together() {
         }
     }
     assert_eq!(failed, []);
+}
+
+/// Only the gateway has voted against them, and its votes end with its process.
+#[test]
+fn a_restarted_gateway_does_not_report_a_dead_datacenter_as_up() {
+    for dead in [&[1][..], &[1, 3]] {
+        let options = Cluster::of(2 + dead.len()).datacenters(&[2, dead.len()]);
+        let mut cluster = options.each(|n, config| config.bridge = n == 0).form();
+        for member in dead {
+            cluster.crash(*member);
+        }
+        cluster.pass(30 * SECOND);
+        cluster.take_events();
+        cluster.restart(0);
+        cluster.pass(30 * SECOND);
+        for member in dead {
+            let is_up = |event: &Event| matches!(event, Event::MemberUp { id, .. } if *id == cluster.id(*member));
+            assert_eq!(cluster.count_events(is_up), 0);
+            assert_eq!(cluster.status(0, *member), Some(Status::Down));
+        }
+    }
 }

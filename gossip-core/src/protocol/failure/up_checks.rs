@@ -149,7 +149,8 @@ impl UpReports {
         // Only local members vote against local members. If all have died, there are no votes.
         let is_alone = self.is_alone(env, members)
             && record.datacenter_id() == members.table.datacenter_of(env.own_id);
-        if is_fresh(env, record) || !is_alone && has_learned {
+        if is_fresh(env, record) || !is_alone && has_learned && !is_unobserved(env, members, record)
+        {
             ReportAction::Report
         } else if is_late {
             ReportAction::SendProbe
@@ -174,6 +175,16 @@ pub(super) struct Scan {
     pub(super) is_truncated: bool,
     /// Whether any unreported member still awaits evidence that it is alive.
     pub(super) has_pending: bool,
+}
+
+/// Whether a member's whole datacenter could have died without a vote: this node is the only live
+/// bridge outside it, and has never heard a bridge there.
+fn is_unobserved(env: &Env, members: &Members, record: &Record) -> bool {
+    let datacenters = members.table.datacenters();
+    let remote = datacenters.bridges_of(record.datacenter_id());
+    let bridges = datacenters.bridges().live().iter();
+    let was_heard = |id: &NodeId| members.table.get(*id).and_then(Record::heard).is_some();
+    bridges.filter(|id| !remote.contains(id)).eq([&env.own_id]) && !remote.iter().any(was_heard)
 }
 
 /// Whether a member's latest entry is so recent that its failure could not be known yet. False if
