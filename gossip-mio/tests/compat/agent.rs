@@ -14,18 +14,22 @@ use serde_json::{Value, json};
 /// Bounds every wait. Only a failing test reaches it.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+// Polling backs off, because each request costs an unoptimised agent much CPU time.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(160);
 
 /// Polls until `probe` returns a value.
 #[track_caller]
 pub(crate) fn eventually<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + TIMEOUT;
+    let mut pause = MIN_POLL_INTERVAL;
     loop {
         if let Some(value) = probe() {
             return value;
         }
         assert!(Instant::now() < deadline, "timed out waiting for {what}");
-        thread::sleep(POLL_INTERVAL);
+        thread::sleep(pause);
+        pause = (pause * 2).min(MAX_POLL_INTERVAL);
     }
 }
 
