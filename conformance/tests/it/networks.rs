@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use conformance::sim::network::{Delay, Nat, Shape, Stack};
+use conformance::sim::network::{Bandwidth, Delay, Nat, Shape, Stack};
 use conformance::sim::{Answers, Durability};
 use conformance::testkit::{Cluster, MILLI, MINUTE, Options, SECOND, host, key, value};
 use gossip_core::{Command, Event, QueryId, Status, Targets, Value};
@@ -317,4 +317,21 @@ fn writes_of_a_partition_merge_between_two_per_peer_nats() {
     cluster.heal();
     cluster.pass(30 * SECOND);
     cluster.assert_maps_agree();
+}
+
+/// The transfer takes 20 s, so it cannot complete if it restarts with every new port.
+#[test]
+#[ignore = "long"]
+fn a_transfer_follows_its_receiver_to_a_new_port() {
+    for nat in [Nat::STABLE, Nat::PER_PEER, Nat::SYMMETRIC] {
+        let shape = Shape::nat(nat.rebinding(REBINDS));
+        let mut cluster = Cluster::of(1).spare(1).seeds([0]).shape(1, shape).form();
+        for write in 0..1000 {
+            cluster.put(0, &format!("k{write}"), [b'a'; 1000]);
+        }
+        cluster.pass(MINUTE);
+        cluster.set_bandwidth(1, Bandwidth::symmetric(50_000));
+        cluster.start(1);
+        cluster.until(MINUTE, |cluster| cluster.node(1).map().writes() >= 1000);
+    }
 }

@@ -84,7 +84,8 @@ impl Node {
             }
             FlowAction::KeepStream => {
                 if let Some(flow) = self.flows.get_mut(source.sender) {
-                    flow.on_awaited(self.env.now);
+                    let from = Receiver::Peer(source.address, source.sender);
+                    flow.on_resume_request(self.env.now, from);
                 }
             }
             FlowAction::StopStream => {
