@@ -383,23 +383,50 @@ fn a_node_behind_a_gateway_learns_which_remote_members_have_died_together() {
     assert_eq!(failed, []);
 }
 
-/// Only the gateway has voted against them, and its votes end with its process.
+/// Only the gateways have voted against them, and their votes end with their processes.
 #[test]
 fn a_restarted_gateway_does_not_report_a_dead_datacenter_as_up() {
-    for dead in [&[1][..], &[1, 3]] {
-        let options = Cluster::of(2 + dead.len()).datacenters(&[2, dead.len()]);
-        let mut cluster = options.each(|n, config| config.bridge = n == 0).form();
+    let cases: [(&[usize], &[usize], &[usize]); 4] = [
+        (&[2, 1], &[0], &[1]),
+        (&[2, 2], &[0], &[1, 3]),
+        (&[2, 1, 1], &[0], &[1, 2]),
+        (&[3, 1], &[0, 2], &[1]),
+    ];
+    for (sizes, gateways, dead) in cases {
+        let options = Cluster::of(sizes.iter().sum()).datacenters(sizes);
+        let mut cluster = options
+            .each(|n, config| config.bridge = gateways.contains(&n))
+            .form();
         for member in dead {
             cluster.crash(*member);
         }
         cluster.pass(30 * SECOND);
         cluster.take_events();
-        cluster.restart(0);
+        for gateway in gateways {
+            cluster.restart(*gateway);
+        }
         cluster.pass(30 * SECOND);
         for member in dead {
             let is_up = |event: &Event| matches!(event, Event::MemberUp { id, .. } if *id == cluster.id(*member));
-            assert_eq!(cluster.count_events(is_up), 0);
+            assert_eq!(cluster.count_events(is_up), 0, "{sizes:?}");
             assert_eq!(cluster.status(0, *member), Some(Status::Down));
         }
     }
+}
+
+#[test]
+fn a_down_member_does_not_hide_its_datacenter_from_a_node_behind_a_gateway() {
+    let options = Cluster::of(6).datacenters(&[3, 3]);
+    let mut cluster = options
+        .each(|n, config| {
+            config.bridge = n < 2;
+            config.seeds.truncate(1);
+        })
+        .form();
+    cluster.crash(5);
+    cluster.pass(30 * SECOND);
+    cluster.restart(2);
+    cluster.pass(8 * SECOND);
+    let statuses = [1, 3, 5].map(|member| cluster.status(2, member));
+    assert_eq!(statuses, [Status::Up, Status::Up, Status::Down].map(Some));
 }

@@ -112,7 +112,7 @@ impl Failure {
             };
             match self
                 .up_reports
-                .next_step(env, members, &evidence, record, doubts)
+                .next_step(env, members, &evidence, record, settled, doubts)
             {
                 ReportAction::Report => {
                     ready.push(record.id());

@@ -16,7 +16,7 @@ use core::time::Duration;
 use super::verdict::Evidence;
 use super::votes::LATE_VOTE_INTERVALS;
 use crate::base::identity::NodeId;
-use crate::base::time::{Instant, millis};
+use crate::base::time::{Instant, UnixTime, millis};
 use crate::context::{Env, Members};
 use crate::model::member_log::entry::Entry;
 use crate::model::membership::Record;
@@ -127,6 +127,7 @@ impl UpReports {
         members: &Members,
         evidence: &Evidence<'_>,
         record: &Record,
+        settled: UnixTime,
         has_evidence_against: impl FnOnce() -> bool,
     ) -> ReportAction {
         let is_heard = evidence.has_heard(record) && record.heard() >= Some(self.trusted_from);
@@ -134,8 +135,9 @@ impl UpReports {
             return ReportAction::Report;
         }
         let waited = env.now.saturating_since(record.since());
+        let may_wait = waited < env.intervals(DOUBT_INTERVALS).max(MIN_DOUBT_TIME);
         if record.is_doubted() || has_evidence_against() {
-            return match waited < env.intervals(DOUBT_INTERVALS).max(MIN_DOUBT_TIME) {
+            return match may_wait {
                 true => ReportAction::SendProbe,
                 false => ReportAction::Report,
             };
@@ -149,8 +151,8 @@ impl UpReports {
         // Only local members vote against local members. If all have died, there are no votes.
         let is_alone = self.is_alone(env, members)
             && record.datacenter_id() == members.table.datacenter_of(env.own_id);
-        if is_fresh(env, record) || !is_alone && has_learned && !is_unobserved(env, members, record)
-        {
+        let is_unobserved = || may_wait && evidence.is_unobserved(record, settled);
+        if is_fresh(env, record) || !is_alone && has_learned && !is_unobserved() {
             ReportAction::Report
         } else if is_late {
             ReportAction::SendProbe
@@ -175,16 +177,6 @@ pub(super) struct Scan {
     pub(super) is_truncated: bool,
     /// Whether any unreported member still awaits evidence that it is alive.
     pub(super) has_pending: bool,
-}
-
-/// Whether a member's whole datacenter could have died without a vote: this node is the only live
-/// bridge outside it, and has never heard a bridge there.
-fn is_unobserved(env: &Env, members: &Members, record: &Record) -> bool {
-    let datacenters = members.table.datacenters();
-    let remote = datacenters.bridges_of(record.datacenter_id());
-    let bridges = datacenters.bridges().live().iter();
-    let was_heard = |id: &NodeId| members.table.get(*id).and_then(Record::heard).is_some();
-    bridges.filter(|id| !remote.contains(id)).eq([&env.own_id]) && !remote.iter().any(was_heard)
 }
 
 /// Whether a member's latest entry is so recent that its failure could not be known yet. False if

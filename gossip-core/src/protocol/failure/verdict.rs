@@ -442,15 +442,34 @@ impl Evidence<'_> {
             let down = datacenters.ring(member.datacenter_id()).down();
             !down.is_empty() || bridges.iter().any(|bridge| self.is_voted_against(*bridge))
         };
-        let started_at = |bridge: &Record| bridge.log().generation().stamp().time();
-        let heard = |id: &NodeId| {
-            self.table
-                .get(*id)
-                .is_some_and(|bridge| self.has_heard(bridge) && started_at(bridge) <= settled)
+        let local = self.table.datacenter_of(self.own);
+        // A node behind a gateway hears no remote bridge, so it relies on the gateway's votes.
+        let has_gateway = || {
+            let mut gateways = datacenters.bridges_of(local).iter();
+            !self.table.may_cross(self.own) && gateways.any(|id| self.started_by(*id, settled))
         };
-        member.datacenter_id() != self.table.datacenter_of(self.own)
-            && is_shaken()
-            && !bridges.iter().any(heard)
+        let is_reliable = |id: &NodeId| {
+            self.started_by(*id, settled)
+                && (self.hears(*id) || has_gateway() && !self.is_voted_against(*id))
+        };
+        member.datacenter_id() != local && is_shaken() && !bridges.iter().any(is_reliable)
+    }
+
+    /// Whether a remote member's whole datacenter could have died without a vote. This node is a
+    /// bridge, but hears neither a bridge there nor any other that started before `settled`.
+    pub(super) fn is_unobserved(&self, member: &Record, settled: UnixTime) -> bool {
+        let datacenters = self.table.datacenters();
+        let remote = datacenters.bridges_of(member.datacenter_id());
+        let bridges = datacenters.bridges().live();
+        let is_observer =
+            |id: &NodeId| self.hears(*id) && (remote.contains(id) || self.started_by(*id, settled));
+        bridges.contains(&self.own)
+            && !remote.contains(&self.own)
+            && !bridges.iter().any(is_observer)
+    }
+
+    fn started_by(&self, id: NodeId, time: UnixTime) -> bool {
+        (self.table.get(id)).is_some_and(|it| it.log().generation().stamp().time() <= time)
     }
 
     /// Whether there is a vote against a member's current generation, even a delayed or refuted
