@@ -335,3 +335,20 @@ fn a_transfer_follows_its_receiver_to_a_new_port() {
         cluster.until(MINUTE, |cluster| cluster.node(1).map().writes() >= 1000);
     }
 }
+
+#[test]
+#[ignore = "long"]
+fn broadcast_repair_follows_its_receiver_to_a_new_port() {
+    let shape = Shape::nat(Nat::STABLE.rebinding(REBINDS));
+    let mut cluster = Cluster::of(2).shape(1, shape).form();
+    cluster.set_bandwidth(1, Bandwidth::symmetric(20_000));
+    cluster.cut_off([0]);
+    for _ in 0..500 {
+        cluster.broadcast(0, "topic", [b'a'; 800]);
+    }
+    cluster.pass(2 * SECOND);
+    cluster.heal();
+    cluster.until(MINUTE, |cluster| {
+        cluster.count_events(|event| matches!(event, Event::Broadcast { .. })) == 500
+    });
+}

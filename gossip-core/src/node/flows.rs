@@ -75,7 +75,8 @@ impl Node {
         message: Outgoing,
         space: Space<'_>,
     ) -> Option<usize> {
-        if self.flows.get(peer).is_some_and(|flow| flow.is_busy(lane)) {
+        if let Some(flow) = self.flows.get_mut(peer).filter(|flow| flow.is_busy(lane)) {
+            flow.on_repeated_request(now, message.receiver());
             return None;
         }
         let to = (peer, message.receiver());

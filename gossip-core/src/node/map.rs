@@ -85,7 +85,8 @@ impl Node {
             FlowAction::KeepStream => {
                 if let Some(flow) = self.flows.get_mut(source.sender) {
                     let from = Receiver::Peer(source.address, source.sender);
-                    flow.on_resume_request(self.env.now, from);
+                    flow.on_awaited(self.env.now);
+                    flow.on_repeated_request(self.env.now, from);
                 }
             }
             FlowAction::StopStream => {

@@ -240,14 +240,13 @@ impl Flow {
 
     /// Keeps the flow, because the peer still waits for it. A new flow would repeat the datagrams
     /// that are queued on the way, and could not use their acknowledgements.
-    const fn on_awaited(&mut self, now: Instant) {
+    pub(crate) const fn on_awaited(&mut self, now: Instant) {
         self.awaited_at = now;
     }
 
-    /// Handles a request, from a validated address, for a chunk that is on the way. A flow that is
+    /// Handles a request, from a validated address, for data that is on the way. A flow that is
     /// not being acknowledged moves there, because a NAT may have replaced the peer's port.
-    pub(crate) fn on_resume_request(&mut self, now: Instant, from: Receiver) {
-        self.on_awaited(now);
+    pub(crate) fn on_repeated_request(&mut self, now: Instant, from: Receiver) {
         if self.timeouts > 0 && self.to != from {
             self.to = from;
             self.on_dropped(now);
