@@ -62,9 +62,11 @@ pub(crate) fn check(tree: &Tree, list: &List, faults: &[Fault], fix: bool) -> Re
 fn problems(fault: &Fault, code: &[(&str, String)]) -> Vec<Problem> {
     let mut problems = Vec::new();
     let holds = |(_, text): &&(&str, String)| fault.find(text).is_some();
-    let files: Vec<&str> = code.iter().filter(holds).map(|(file, _)| *file).collect();
+    let applies = code.iter().any(|it| it.0 == fault.file && holds(&it));
+    let elsewhere = code.iter().filter(|it| !applies && holds(it));
+    let files: Vec<&str> = elsewhere.map(|(file, _)| *file).collect();
     match files.as_slice() {
-        files if files.contains(&fault.file.as_str()) => {}
+        [] if applies => {}
         [] => problems.push(Problem::Gone),
         [file] => problems.push(Problem::Moved((*file).to_owned())),
         files => {
