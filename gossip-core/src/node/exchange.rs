@@ -256,7 +256,7 @@ impl Node {
         debug_assert!(members.table.get(id).is_some());
         effects.stale.verdicts |= change.is_new && self.failure.has_silence_reports();
         #[cfg(feature = "map")]
-        self.shared_map.on_member_change(members);
+        self.shared_map.on_member_change(members, change);
         #[cfg(feature = "broadcast-channel")]
         if change.is_removed {
             self.channel.on_removed(env, effects, id);

@@ -34,6 +34,7 @@ use crate::base::identity::{Generation, NodeId};
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, UnixTime};
 use crate::context::{Effects, Env, Members, Receiver, SharedBatch, Timer, count};
+use crate::model::membership::change::MemberChange;
 #[cfg(feature = "store")]
 use crate::model::replica::StoredReplica;
 use crate::model::replica::{
@@ -305,8 +306,11 @@ impl SharedMap {
     }
 
     /// Handles a change to a member, which may have joined or returned.
-    pub(crate) fn on_member_change(&mut self, members: &Members) {
+    pub(crate) fn on_member_change(&mut self, members: &Members, change: &MemberChange) {
         self.reclaim.count_members(members);
+        if change.restarted {
+            self.offers.on_restart(change.id);
+        }
     }
 
     /// Does the next step, if one is due.

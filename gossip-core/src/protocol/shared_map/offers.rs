@@ -139,6 +139,15 @@ impl Offers {
         }
     }
 
+    /// Leaves the offers of a restarted member to repair and anti-entropy. It may no longer hold
+    /// those versions, and each request to it would keep this node from asking others.
+    pub(super) fn on_restart(&mut self, member: NodeId) {
+        self.request.take_if(|request| request.to == member);
+        for offer in self.offers.iter_mut().filter(|it| it.source == member) {
+            offer.tries = MAX_OFFER_REQUESTS;
+        }
+    }
+
     /// Whether the first of these versions will arrive in an offered delta.
     pub(super) fn expects(&self, wanted: Wanted) -> bool {
         let mut prompt = self

@@ -148,3 +148,17 @@ fn a_sender_with_six_large_transfers_starts_only_initial_syncs() {
     assert!(admitted(0, Ask::Delta, 0) && admitted(0, Ask::News, 1));
     assert!(admitted(500, Ask::News, 0), "the transfers have stalled");
 }
+
+#[test]
+fn a_source_that_has_restarted_no_longer_delays_requests_to_others() {
+    let (_, mut b) = offered();
+    let (other, now) = (b.context.learn(3), b.context.env.now);
+    assert_eq!(b.messages().len(), 1);
+    assert!(b.map.offers.awaits_other_than(now, other));
+    b.map.offers.on_restart(OWN);
+    for _ in 0..100 {
+        assert!(!b.map.offers.awaits_other_than(b.context.env.now, other));
+        b.wait(20);
+        b.flush();
+    }
+}
