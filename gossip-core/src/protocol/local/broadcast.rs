@@ -47,8 +47,8 @@ pub(crate) struct Broadcasts {
     /// writer's log. This prevents duplicates if the process rewrites its broadcasts after clocks
     /// were set back.
     delivered_ahead: Bounded<(NodeId, BroadcastNumber), MAX_DELIVERY_POSITIONS>,
-    /// Writers whose broadcasts look expired by the local clock alone, each with the last one
-    /// delivered. Whether to deliver or drop them is decided once a peer's clock is known.
+    /// Writers whose broadcasts look expired, each with the last one delivered. Those broadcasts
+    /// are dropped once a peer's clock is known and the writer is not live.
     undecided: Vec<(NodeId, BroadcastNumber)>,
 }
 
@@ -275,9 +275,8 @@ impl Broadcasts {
         self.deliver(env, members, clocks, position, authority)
     }
 
-    /// Retries the broadcasts that were held back because they looked expired while no peer's clock
-    /// was known. They are delivered if unexpired by the earliest known clock, dropped if the
-    /// peers' clocks confirm the expiry, and otherwise held back again.
+    /// Retries the broadcasts that were held back because they looked expired. They are delivered
+    /// if they are now unexpired by the earliest known clock.
     pub(crate) fn review_undecided(
         &mut self,
         env: &Env,
@@ -333,8 +332,10 @@ impl Broadcasts {
             })
         });
         let events: Vec<Event> = events.collect();
+        // A live writer would have expired them, so all clocks known so far may be ahead.
+        let is_doubtful = || record.state() == MemberState::Live || !clocks.knows_peer_clock(env);
         // Once a later broadcast is delivered, the skipped ones would be out of order.
-        if has_skipped && events.is_empty() && !clocks.knows_peer_clock(env) {
+        if has_skipped && events.is_empty() && is_doubtful() {
             self.undecided.push((from, last_delivered));
         }
         events
