@@ -1,4 +1,4 @@
-//! Deltas in a flow whose receiver's datagrams are reordered.
+//! Deltas in a flow whose datagrams are reordered or delayed.
 
 use super::*;
 use crate::model::replica::{Cursor, read_chunk, read_pull};
@@ -63,4 +63,38 @@ fn a_request_that_acknowledgements_have_overtaken_does_not_rewind_the_delta() {
     }
     assert!(has_stalled && late_request.is_none());
     assert_eq!(newcomer.metrics().map_keys, 300);
+}
+
+#[test]
+fn repeated_requests_add_at_most_one_copy_of_a_delta_to_a_queue() {
+    let mut nodes = [node(), node_with_seed("b", 2, 1)];
+    let put = |key, len| {
+        let value = Value::new(std::vec![7; len]).unwrap();
+        Command::put(Key::new(key).unwrap(), value)
+    };
+    play(&mut nodes, 0, 5000);
+    // This gives the flow an RTT, and a window that holds all of the next delta.
+    nodes[0].handle_command(at(5000), put("a", 99_000)).unwrap();
+    play(&mut nodes, 5000, 6000);
+    let [holder, peer] = &mut nodes;
+    holder.handle_command(at(6000), put("b", 20_000)).unwrap();
+
+    let (mut queue, mut chunks) = (Vec::new(), Vec::new());
+    for now in (6000..9000).map(at) {
+        let datagrams = step(holder, now);
+        chunks.extend(datagrams.iter().filter_map(|it| chunk_in(it)));
+        queue.extend(datagrams);
+        // As over TCP, short datagrams overtake the chunks.
+        for datagram in queue.extract_if(.., |it| now >= at(7000) || it.len() < 400) {
+            peer.handle_datagram(now, address(1), &datagram);
+        }
+        for datagram in step(peer, now) {
+            holder.handle_datagram(now, address(2), &datagram);
+        }
+    }
+    assert_eq!(peer.metrics().map_keys, 2);
+    // Probes repeat the earliest chunks.
+    let last = chunks.iter().max_by_key(|it| it.offset).unwrap();
+    let copies = chunks.iter().filter(|it| *it == last).count();
+    assert!(copies <= 2, "{copies} copies");
 }

@@ -83,6 +83,12 @@ impl Congestion {
         self.delay.as_ref().map_or(Duration::MAX, |it| it.base)
     }
 
+    /// The time before which no response to a datagram is expected, even if the queue shrinks.
+    pub(super) fn min_response_time(&self) -> Duration {
+        let latest = self.delay.as_ref().map(Delay::latest_rtt);
+        self.base_rtt().max(part(latest.unwrap_or_default(), 2))
+    }
+
     pub(super) const fn next_send(&self) -> Instant {
         self.next_send
     }
@@ -93,7 +99,11 @@ impl Congestion {
         let timeout = self.probe_timeout();
         self.delay.as_ref().map_or(timeout, |delay| {
             let latest = delay.latest_rtt();
+            // A queue inflates the deviation, but reorders nothing. RFC 8985, 6.2 also limits the
+            // allowance for reordering to one RTT.
+            let max = latest.max(delay.rtt.smoothed()).saturating_mul(2);
             timeout
+                .min(max.max(MIN_PROBE_TIMEOUT_CAP))
                 .max(latest.saturating_add(part(latest, 8)))
                 .saturating_add(delay.jitter_range())
         })

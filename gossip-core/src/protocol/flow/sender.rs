@@ -158,6 +158,9 @@ pub(crate) struct Flow {
     next_number: u32,
     /// The highest acknowledged number.
     acked: Option<u32>,
+    /// The latest number when a delta was stopped with datagrams in flight, until acknowledgements
+    /// reach it. Those datagrams no longer count against the window, but may still be queued.
+    abandoned: Option<u32>,
     /// The datagrams since the last request for an acknowledgement.
     unrequested: u32,
     sent_at: Instant,
@@ -175,6 +178,8 @@ pub(crate) struct Flow {
     next_probe: Instant,
     /// The same for a probe that the peer causes.
     next_early_probe: Instant,
+    /// Whether the peer has caused the next probe.
+    is_probe_early: bool,
 }
 
 /// Whether `number` was sent before `other`.
@@ -206,6 +211,7 @@ impl Flow {
             congestion: Congestion::new(now, window),
             next_number: first,
             acked: None,
+            abandoned: None,
             unrequested: 0,
             sent_at: now,
             heard_at: now,
@@ -215,6 +221,7 @@ impl Flow {
             probes: 0,
             next_probe: now,
             next_early_probe: now,
+            is_probe_early: false,
         }
     }
 
@@ -257,7 +264,7 @@ impl Flow {
     /// After a probe timeout, it would often have written again and need another check.
     pub(crate) fn on_dropped(&mut self, now: Instant) {
         if self.in_flight > 0 && self.next_early_probe <= now {
-            self.probes = self.probes.max(1);
+            (self.probes, self.is_probe_early) = (self.probes.max(1), true);
             // Reports that follow sooner are about datagrams that were already on the way.
             let silence = now.saturating_since(self.heard_at);
             let spacing = (MIN_PROBE_SPACING.max(silence)).max(part(self.probe_timeout(), 2));
@@ -303,13 +310,17 @@ impl Flow {
     }
 
     /// Whether the whole delta has had time to arrive, so that only acknowledgements may be missing.
+    /// It has not while an earlier delta may be queued in front of it.
     pub(crate) fn has_sent_stream(&self, now: Instant) -> bool {
         let last = self
             .sent
             .iter()
             .rfind(|sent| sent.payload.lane == Lane::Delta);
         !self.has_unsent(Lane::Delta)
-            && last.is_some_and(|last| now.saturating_since(last.at) >= self.congestion.base_rtt())
+            && self.abandoned.is_none()
+            && last.is_some_and(|last| {
+                now.saturating_since(last.at) >= self.congestion.min_response_time()
+            })
     }
 
     /// Where the unacknowledged chunks of the delta begin.
@@ -340,6 +351,9 @@ impl Flow {
         self.unsent_bytes = self.unsent.iter().map(|payload| payload.body.len()).sum();
         self.sent.retain(|sent| sent.payload.lane != Lane::Delta);
         self.sent_bytes = self.sent.iter().map(|sent| sent.payload.body.len()).sum();
+        if self.count(Fate::InFlight) < self.in_flight {
+            self.abandoned = Some(self.next_number.wrapping_sub(1));
+        }
         (self.in_flight, self.lost) = (self.count(Fate::InFlight), self.count(Fate::Lost));
         self.release();
     }
@@ -409,11 +423,11 @@ impl Flow {
         self.lost == 0 && self.may_send_new()
     }
 
-    /// Numbers the next datagram: a lost one, or else a new one. A probe repeats the oldest in
+    /// Numbers the next datagram: a lost one, or else a new one. A probe repeats one that is in
     /// flight only if there is neither, because a stream transport would queue both copies. Call
     /// this only if the flow [is open](Self::is_open).
     pub(crate) fn poll_send(&mut self, now: Instant) -> Option<(FlowHead, &[u8])> {
-        let is_probe = self.probes > 0;
+        let (is_probe, is_early) = (self.probes > 0, core::mem::take(&mut self.is_probe_early));
         let at = if self.lost > 0 {
             self.lost = self.lost.saturating_sub(1);
             self.sent.iter().position(|sent| sent.fate == Fate::Lost)?
@@ -431,10 +445,13 @@ impl Flow {
             });
             self.sent.len().saturating_sub(1)
         } else {
-            let in_flight = self.sent.iter().enumerate();
-            let oldest = (in_flight.filter(|(_, sent)| is_probe && sent.fate == Fate::InFlight))
-                .min_by_key(|(_, sent)| sent.at);
-            let Some((at, _)) = oldest else {
+            let in_flight = (self.sent.iter().enumerate())
+                .filter(|(_, sent)| is_probe && sent.fate == Fate::InFlight);
+            // Of a delta, the peer drops only the chunk that completes it (rule M28b).
+            let dropped =
+                (in_flight.clone()).rfind(|(_, it)| is_early && it.payload.lane == Lane::Delta);
+            let repeated = dropped.or_else(|| in_flight.min_by_key(|(_, sent)| sent.at));
+            let Some((at, _)) = repeated else {
                 self.probes = 0;
                 return None;
             };
@@ -474,6 +491,7 @@ impl Flow {
 
     /// Handles an acknowledgement. Returns whether it shows that a datagram was lost.
     pub(crate) fn on_ack(&mut self, now: Instant, ack: FlowAck) -> bool {
+        self.abandoned.take_if(|last| !precedes(ack.number, *last));
         let in_flight = self.in_flight;
         let mut acked: Option<Acked> = None;
         let mut has_gap = false;

@@ -183,3 +183,39 @@ fn probes_add_few_copies_to_a_long_queue() {
     }
     assert_eq!(copies, 5, "after the peer has dropped them for a check");
 }
+
+#[test]
+fn a_request_for_a_check_repeats_the_chunk_that_completes_the_delta() {
+    let flow = &mut flow(5);
+    send(flow, 0);
+    flow.on_dropped(at(20));
+    assert_eq!(send(flow, 20), [(3, 4)]);
+}
+
+/// A flow with an RTT of 10 ms, whose second acknowledgement has waited in a queue for 4 s.
+fn queued_flow() -> Flow {
+    let mut flow = flow(6);
+    let sent = send(&mut flow, 0);
+    ack(&mut flow, 10, sent[0].0, 0);
+    ack(&mut flow, 4000, sent[1].0, 0);
+    flow
+}
+
+#[test]
+fn a_delta_has_not_had_time_to_arrive_while_it_waits_in_a_queue() {
+    let flow = &mut queued_flow();
+    flow.push(payload(6));
+    assert_eq!(send(flow, 4000).len(), 1);
+    assert!(!flow.has_sent_stream(at(5000)));
+    assert!(flow.has_sent_stream(at(8000)));
+}
+
+#[test]
+fn a_queue_that_has_drained_does_not_delay_loss_detection() {
+    let flow = &mut queued_flow();
+    flow.push(payload(6));
+    let (number, _) = send(flow, 4000)[0];
+    ack(flow, 4010, 0, 0);
+    ack(flow, 6000, number, 0);
+    assert_eq!(flow.lost, 3);
+}
