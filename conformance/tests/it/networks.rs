@@ -352,3 +352,38 @@ fn broadcast_repair_follows_its_receiver_to_a_new_port() {
         cluster.count_events(|event| matches!(event, Event::Broadcast { .. })) == 500
     });
 }
+
+/// Node 1 needs a clock sample to forget the future generation of node 0. Only SYNs carry one, and
+/// they do not come from the address that node 1 contacts.
+#[test]
+fn a_member_behind_a_nat_returns_after_all_clocks_were_set_back() {
+    for nat in [Nat::STABLE, Nat::PER_PEER, Nat::SYMMETRIC] {
+        let shape = Shape::nat(nat.with_conntrack());
+        let mut cluster = Cluster::of(2).shape(0, shape).shape(1, shape).form();
+        (0..2).for_each(|node| cluster.set_clock(node, 3_600_000));
+        cluster.restart(0);
+        cluster.pass(20 * SECOND);
+        cluster.crash(0);
+        cluster.pass(20 * SECOND);
+        (0..2).for_each(|node| cluster.set_clock(node, 0));
+        cluster.start(0);
+        cluster.until(MINUTE, Cluster::is_converged);
+    }
+}
+
+/// The member returns on a port that its seed has never contacted.
+#[test]
+fn a_former_member_with_a_late_clock_does_not_mislead_its_lone_seed() {
+    let shape = Shape::nat(Nat::STABLE.rebinding(REBINDS));
+    let mut cluster = Cluster::of(2).seeds([0]).shape(1, shape).form();
+    cluster.command(1, Command::Leave);
+    cluster.pass(60 * SECOND);
+    cluster.set_clock(1, -3_600_000);
+    cluster.restart(1);
+    cluster.pass(20 * SECOND);
+    let deviates = |event: &Event| matches!(event, Event::OwnClockDeviates { .. });
+    assert_eq!(
+        [0, 1].map(|it| cluster.has_emitted(it, deviates)),
+        [false, true]
+    );
+}

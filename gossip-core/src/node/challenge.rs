@@ -9,6 +9,7 @@ use crate::base::logging::log;
 use crate::base::origin::Origin;
 use crate::context::{Outgoing, Receiver, count};
 use crate::model::member_log::attribute::Declared;
+use crate::protocol::anti_entropy::step::is_skewed;
 use crate::protocol::trust::{Action, Proof, Source};
 use crate::wire::datagram::Datagram;
 use crate::wire::message::ExchangeHead;
@@ -82,7 +83,11 @@ impl Node {
             self.trust.on_syn_answered(&self.members.table, source);
         }
         let clock = datagram.found.clock;
-        if let Some(wall) = clock.filter(|_| self.allows(from, sender, Action::ReportClock)) {
+        let action = |wall| match is_skewed(&self.env, wall) {
+            true => Action::ReportClock,
+            false => Action::ConfirmClock,
+        };
+        if let Some(wall) = clock.filter(|wall| self.allows(from, sender, action(*wall))) {
             self.on_peer_clock(sender.id, wall);
         }
         // Only the receiver of a SYN can echo its token, whichever address it answers from.

@@ -498,7 +498,7 @@ impl ExchangeStep {
 }
 
 /// Whether a time differs from the local clock by more than half of `max_clock_skew`.
-fn is_skewed(env: &Env, theirs: UnixTime) -> bool {
+pub(crate) fn is_skewed(env: &Env, theirs: UnixTime) -> bool {
     let own = env.clock.wall(env.now).as_millis();
     let by = Duration::from_millis(own.abs_diff(theirs.as_millis()));
     by.saturating_mul(2) > env.config.max_clock_skew

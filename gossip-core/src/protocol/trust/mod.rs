@@ -14,6 +14,7 @@
 //! | `Respond` | validated, or contacted recently, or an own address of a member |
 //! | `IntroduceAddress` | validated, or an own address of a member in its current generation |
 //! | `ReportClock` | an own address of a live member; if there is none, contacted recently |
+//! | `ConfirmClock` | the same; if no member is live, also validated with a known sender |
 //! | `RequestMap`, `RequestBroadcasts` | validated, and an own address of a member |
 //! | `Query` | an own address of a member in its current generation |
 //!
@@ -61,6 +62,8 @@ pub(crate) enum Action {
     IntroduceAddress,
     /// Accept a reading of the sender's wall clock.
     ReportClock,
+    /// Accept such a reading that agrees with the local clock.
+    ConfirmClock,
     /// Serve a map delta or recent write batches.
     #[cfg(feature = "map")]
     RequestMap,
@@ -135,6 +138,12 @@ impl Trust {
             // A wrong local clock may be the reason why this node knows no live member.
             Action::ReportClock if table.live_len() <= 1 => contacted(),
             Action::ReportClock => member().is_some_and(|it| it.state() == MemberState::Live),
+            // A member with a future generation stays down until the local clock is confirmed (rule
+            // C4), and its SYNs may come through a NAT.
+            Action::ConfirmClock => {
+                self.allows(table, source, Action::ReportClock)
+                    || table.live_len() <= 1 && record.is_some() && validated()
+            }
             #[cfg(feature = "map")]
             Action::RequestMap => member().is_some() && validated(),
             #[cfg(feature = "broadcast-channel")]
