@@ -430,3 +430,20 @@ fn a_down_member_does_not_hide_its_datacenter_from_a_node_behind_a_gateway() {
     let statuses = [1, 3, 5].map(|member| cluster.status(2, member));
     assert_eq!(statuses, [Status::Up, Status::Up, Status::Down].map(Some));
 }
+
+/// The gateway whose turn it is would have to forward the votes against itself.
+#[test]
+fn the_crash_of_a_gateway_is_pushed_to_other_datacenters_with_one_tree() {
+    for (seed, dead) in (1..=4).flat_map(|seed| [(seed, 0), (seed, 2)]) {
+        let options = Cluster::of(12).seed(seed).datacenters(&[8, 4]);
+        let mut cluster = options
+            .each(|n, config| (config.bridge, config.push_trees) = (n < 3, 1))
+            .form();
+        cluster.pass(20 * SECOND);
+        cluster.crash(dead);
+        let is_down = |cluster: &Cluster, by| cluster.status(by, dead) == Some(Status::Down);
+        cluster.until(6 * SECOND, |cluster| is_down(cluster, 4));
+        cluster.pass(SECOND / 5);
+        assert_eq!([3, 5, 7].map(|by| is_down(&cluster, by)), [true; 3]);
+    }
+}

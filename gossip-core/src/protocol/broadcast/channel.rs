@@ -421,7 +421,7 @@ impl Channel {
             let Some((sender, _)) = run.first() else {
                 continue;
             };
-            let bridges = bridge_delegations(env, members, effects, *sender, head.tree);
+            let bridges = bridge_delegations(env, members, effects, votes, *sender, head.tree);
             if !bridges.is_empty() {
                 let run: Vec<_> = run.iter().map(|(_, item)| item.clone()).collect();
                 BroadcastItem::send(effects, head.tree, bridges, &run);

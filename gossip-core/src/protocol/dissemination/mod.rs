@@ -204,7 +204,7 @@ impl Push {
     ) {
         let Arrived { updates, early } = arrived;
         for (origin, after) in &updates {
-            let bridges = bridge_delegations(env, members, effects, *origin, head.tree);
+            let bridges = bridge_delegations(env, members, effects, votes, *origin, head.tree);
             LogUpdate::send(effects, head.tree, bridges, &[(*origin, *after)]);
         }
         let live = members.table.local_ring(env.own_id).live();

@@ -36,11 +36,13 @@ pub(super) const fn full_delegation(to: NodeId) -> Delegation {
 
 /// Selects the members of other datacenters to which this node forwards a write of `origin`, a
 /// local member that may not contact them itself. The local members that are configured to do so
-/// divide the push trees among themselves (rule D1a).
+/// divide the push trees among themselves (rule D1a), and take over the turns of those with votes
+/// against them (rule P9).
 pub(crate) fn bridge_delegations(
     env: &Env,
     members: &Members,
     effects: &mut Effects,
+    votes: &Votes,
     origin: NodeId,
     tree: u8,
 ) -> SmallVec<[Delegation; 4]> {
@@ -50,8 +52,9 @@ pub(crate) fn bridge_delegations(
         return SmallVec::new();
     }
     let bridges = datacenters.bridges_of(datacenter);
-    let turn = usize::from(tree).checked_rem(bridges.len());
-    if turn.and_then(|turn| bridges.get(turn)) != Some(&own) {
+    let mut in_turn = bridges.iter().cycle().skip(tree.into()).take(bridges.len());
+    // A bridge never skips itself, because the next one may not know of the votes.
+    if in_turn.find(|id| **id == own || !votes.has_any_against(table, **id)) != Some(&own) {
         return SmallVec::new();
     }
     let all = remote_delegations(env, members, effects).filter(|(of, _)| *of == tree);

@@ -320,7 +320,7 @@ impl Offer {
                 let bridges = bridges.filter(|(tree, _)| *tree == PRIMARY_TREE);
                 delegations.extend(bridges.map(|(_, delegation)| delegation));
             }
-            let beyond = bridge_delegations(env, members, effects, writer, PRIMARY_TREE);
+            let beyond = bridge_delegations(env, members, effects, votes, writer, PRIMARY_TREE);
             delegations.extend(beyond);
         }
         for waiting in self.waiting.iter_mut().filter(|it| it.first <= held) {

@@ -173,7 +173,7 @@ impl Pushing {
             self.load.on_batch(env, writer);
         }
         self.schedule_advertisement(env, effects, 1);
-        let beyond = bridge_delegations(env, members, effects, writer, head.tree);
+        let beyond = bridge_delegations(env, members, effects, votes, writer, head.tree);
         SharedBatch::send(effects, head.tree, beyond, core::slice::from_ref(&batch));
         let live = members.table.local_ring(env.own_id).live();
         if head.segment.is_empty_but_for(env.own_id, live) {
