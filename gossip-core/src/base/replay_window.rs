@@ -9,6 +9,9 @@ const MAX_SEQUENCE_JUMP: u64 = 1 << 16;
 /// replayed.
 pub(crate) const NO_SEQUENCE: u64 = 0;
 
+/// The length up to which a datagram overtakes longer ones in the queue of a stream (rule L13).
+const MAX_SHORT_BYTES: usize = 96;
+
 /// The classification of a sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Arrival {
@@ -32,11 +35,18 @@ pub(crate) struct ReplayWindow {
     latest: u64,
     /// Bit `n` is set if the number `latest - n` has been received.
     seen: u64,
+    /// No long datagram with a higher number has been received. Short ones overtake them by far
+    /// more than the window, but the long ones stay in order.
+    latest_long: u64,
 }
 
 impl ReplayWindow {
     pub(crate) const fn new() -> Self {
-        Self { latest: 0, seen: 0 }
+        Self {
+            latest: 0,
+            seen: 0,
+            latest_long: 0,
+        }
     }
 
     /// The highest number received.
@@ -50,7 +60,21 @@ impl ReplayWindow {
         self.latest == 0
     }
 
-    /// Classifies a sequence number and records it, unless it needs confirmation.
+    /// Classifies the number of a datagram of `len` bytes and records it, unless it needs
+    /// confirmation.
+    pub(crate) fn record_datagram(&mut self, sequence: u64, len: usize) -> Arrival {
+        let arrival = self.record(sequence);
+        if len <= MAX_SHORT_BYTES || sequence <= self.latest_long || arrival == Arrival::Leap {
+            return arrival;
+        }
+        self.latest_long = sequence;
+        match self.latest.saturating_sub(sequence) >= u64::BITS.into() {
+            true => Arrival::Late,
+            false => arrival,
+        }
+    }
+
+    /// The same for a datagram that is accepted only within the window.
     pub(crate) fn record(&mut self, sequence: u64) -> Arrival {
         if sequence == NO_SEQUENCE {
             return Arrival::Unnumbered;
@@ -82,7 +106,7 @@ impl ReplayWindow {
 
     /// Resets the window to a confirmed sequence number.
     pub(crate) const fn confirm(&mut self, sequence: u64) {
-        (self.latest, self.seen) = (sequence, u64::MAX);
+        (self.latest, self.seen, self.latest_long) = (sequence, u64::MAX, sequence);
     }
 }
 
@@ -105,6 +129,30 @@ mod tests {
         assert_eq!(arrivals, [Arrival::Late, Arrival::Replay, Arrival::Replay]);
         let unnumbered = [(); 2].map(|()| window.record(NO_SEQUENCE));
         assert_eq!(unnumbered, [Arrival::Unnumbered; 2], "they may be repeated");
+    }
+
+    #[test]
+    fn only_the_latest_long_datagram_is_accepted_below_the_window() {
+        let mut window = ReplayWindow::default();
+        let (short, long) = (MAX_SHORT_BYTES, MAX_SHORT_BYTES + 1);
+        for (sequence, len, arrival) in [
+            (10, short, Arrival::New),
+            (1000, short, Arrival::New),
+            (9, long, Arrival::Replay),
+            (u64::MAX, long, Arrival::Leap),
+            (20, long, Arrival::Late),
+            (20, long, Arrival::Replay),
+            (19, long, Arrival::Replay),
+            (21, short, Arrival::Replay),
+            (990, long, Arrival::Late),
+            (2000, short, Arrival::New),
+            (990, long, Arrival::Replay),
+            (2001, long, Arrival::New),
+            (3000, short, Arrival::New),
+            (2001, long, Arrival::Replay),
+        ] {
+            assert_eq!(window.record_datagram(sequence, len), arrival, "{sequence}");
+        }
     }
 
     #[test]

@@ -48,13 +48,13 @@ impl Node {
         from: SocketAddr,
         datagram: Datagram<'_>,
         budget: MemoryBudget,
-        Seal { to, sequence }: Seal,
+        Seal { to, sequence, len }: Seal,
     ) {
         if !self.keys.is_for_this_node(to) {
             return self.on_misaddressed(from, &datagram, to);
         }
         let sender = datagram.sender;
-        match self.record_arrival(from, &datagram, sequence) {
+        match self.record_arrival(from, &datagram, sequence, len) {
             None => {
                 let has_echoed = self.echoes(from, &datagram);
                 let weight = match has_echoed {
@@ -173,6 +173,7 @@ impl Node {
         from: SocketAddr,
         datagram: &Datagram<'_>,
         sequence: u64,
+        len: usize,
     ) -> Option<Arrival> {
         let may_be_forgotten = self.may_be_forgotten(datagram.sender);
         let sender = datagram.sender;
@@ -180,7 +181,11 @@ impl Node {
         let replay_window = members.table.replay_window(sender.id, sender.generation)?;
         let arrival = match replay_window.is_new() && may_be_forgotten {
             true => Arrival::Leap,
-            false => replay_window.record(sequence),
+            // A query that arrives after its ticket is forgotten would be handled twice (rule Q4).
+            false if matches!(datagram.message, Message::Ask { .. }) => {
+                replay_window.record(sequence)
+            }
+            false => replay_window.record_datagram(sequence, len),
         };
         if arrival != Arrival::Leap {
             return Some(arrival);

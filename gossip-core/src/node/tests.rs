@@ -24,6 +24,8 @@ mod member_state;
 mod messages;
 #[cfg(feature = "map")]
 mod nat;
+#[cfg(all(feature = "map", feature = "encryption"))]
+mod overtaking;
 #[cfg(feature = "std")]
 mod padding;
 mod queries;

@@ -13,7 +13,7 @@
 //! can then repeat a nonce, and an eavesdropper learns only that it was repeated.
 //!
 //! **The sequence number** increases with every datagram that a node seals. A receiver drops
-//! duplicates and numbers below its window, and requires confirmation of numbers that are far ahead
+//! any number that may be a duplicate, and requires confirmation of numbers that are far ahead
 //! ([`ReplayWindow`]).
 
 use alloc::boxed::Box;
@@ -62,6 +62,8 @@ impl Addressee {
 pub(crate) struct Seal {
     pub(crate) to: Addressee,
     pub(crate) sequence: u64,
+    /// The length of the whole datagram.
+    pub(crate) len: usize,
 }
 
 /// A node's keys. The first one encrypts, and any of them decrypts.
@@ -240,7 +242,8 @@ impl Keyring {
             .split_first_chunk::<SEQUENCE_BYTES>()
             .filter(|_| fits)?;
         let sequence = u64::from_le_bytes(*sequence);
-        Some((Seal { to, sequence }, body))
+        let len = body.len().saturating_add(MAX_FRAME_OVERHEAD_BYTES);
+        Some((Seal { to, sequence, len }, body))
     }
 }
 

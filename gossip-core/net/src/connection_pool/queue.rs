@@ -10,7 +10,7 @@ const MAX_QUEUED_AGE: Duration = Duration::from_secs(3);
 /// The bytes charged for each queued datagram in addition to its payload.
 const QUEUED_OVERHEAD_BYTES: usize = 32;
 /// Datagrams up to this length may overtake others. Heartbeats, pings and pongs are this short even
-/// when encrypted.
+/// when encrypted. Replay protection allows for this length (rule W7).
 const MAX_URGENT_BYTES: usize = 96;
 
 pub(super) const fn is_urgent(payload: &[u8]) -> bool {
