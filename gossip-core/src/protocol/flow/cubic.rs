@@ -70,6 +70,11 @@ impl Cubic {
         self.window < self.threshold
     }
 
+    /// Whether loss or delay has shown what the path carries.
+    pub(super) const fn has_threshold(&self) -> bool {
+        self.threshold.is_finite()
+    }
+
     /// When a loss last reduced the window.
     pub(super) const fn recovery_start(&self) -> Option<Instant> {
         self.recovery_start

@@ -528,9 +528,14 @@ impl Flow {
         (self.heard_at, self.timeouts, self.probes) = (now, 0, 0);
         self.congestion.on_acked(now, acked, in_flight);
         self.release();
+        let had_threshold = self.congestion.cubic.has_threshold();
         let has_loss = self.detect_loss(now);
         if has_loss && is_persistent {
             self.congestion.cubic.on_persistent_congestion();
+            // The window at which an outage began says nothing about the capacity of the path.
+            if !had_threshold {
+                self.congestion.cubic.resume_slow_start();
+            }
         }
         self.check();
         has_loss

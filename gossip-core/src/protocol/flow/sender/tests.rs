@@ -219,3 +219,26 @@ fn a_queue_that_has_drained_does_not_delay_loss_detection() {
     ack(flow, 6000, number, 0);
     assert_eq!(flow.lost, 3);
 }
+
+#[test]
+fn an_outage_limits_slow_start_only_if_the_flow_has_met_congestion() {
+    for was_congested in [false, true] {
+        let flow = &mut flow(200);
+        let (first, _) = send(flow, 0)[0];
+        ack(flow, 20, first, 0);
+        if was_congested {
+            flow.congestion.cubic.on_lost(at(20), at(0));
+        }
+        let (mut acks, mut max_window) = (VecDeque::new(), 0);
+        for now in 20..2000 {
+            time_out(flow, now);
+            let delivered = send(flow, now).into_iter().filter(|_| now > 1000);
+            acks.extend(delivered.map(|(number, _)| (now + 20, number)));
+            while acks.front().is_some_and(|(due, _)| *due <= now) {
+                ack(flow, now, acks.pop_front().unwrap().1, 0);
+            }
+            max_window = max_window.max(flow.window(at(now)));
+        }
+        assert_eq!(max_window < 40, was_congested, "{max_window}");
+    }
+}
