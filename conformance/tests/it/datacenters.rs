@@ -447,3 +447,16 @@ fn the_crash_of_a_gateway_is_pushed_to_other_datacenters_with_one_tree() {
         assert_eq!([3, 5, 7].map(|by| is_down(&cluster, by)), [true; 3]);
     }
 }
+
+/// The voters may contact other datacenters only once their votes have taken the gateway down.
+#[test]
+fn the_crash_of_the_only_bridge_is_pushed_to_other_datacenters() {
+    let options = Cluster::of(9).datacenters(&[5, 1, 1, 1, 1]);
+    let mut cluster = options.each(|n, config| config.bridge = n == 0).form();
+    cluster.pass(20 * SECOND);
+    cluster.crash(0);
+    let is_down = |cluster: &Cluster, by| cluster.status(by, 0) == Some(Status::Down);
+    cluster.until(6 * SECOND, |cluster| is_down(cluster, 8));
+    cluster.pass(SECOND / 5);
+    assert_eq!([1, 2, 3, 4].map(|by| is_down(&cluster, by)), [true; 4]);
+}

@@ -58,6 +58,9 @@ impl Node {
             if neighbours {
                 self.failure
                     .refresh_neighbours(&self.env, &self.members, &mut self.effects);
+                let votes = self.failure.votes();
+                self.push
+                    .on_members_changed(&self.env, &self.members, &mut self.effects, votes);
                 #[cfg(feature = "queries")]
                 self.queries
                     .requester

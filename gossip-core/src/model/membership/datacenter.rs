@@ -166,6 +166,11 @@ impl Datacenters {
         named.live().is_empty() || named.contains(Liveness::Live, id)
     }
 
+    /// The configured bridges of a datacenter that are down.
+    pub(crate) fn down_configured_bridges(&self, datacenter: DatacenterId) -> &[NodeId] {
+        self.get(datacenter).map_or(&[], |here| here.named.down())
+    }
+
     /// How many datacenters there are.
     pub(crate) const fn len(&self) -> usize {
         self.all.len()

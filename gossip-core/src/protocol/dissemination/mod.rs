@@ -63,6 +63,7 @@ pub(crate) struct Push {
     /// The last peers that answered this node while it was joining. They know it, and other nodes
     /// know them.
     announcers: SmallVec<[NodeId; 2]>,
+    is_bridge: bool,
 }
 
 /// A pushed delta to forward once the missing versions before it have arrived (rule P8).
@@ -145,6 +146,37 @@ impl Push {
         let trees = env.config.push_trees;
         self.push_after(env, members, effects, frontier.saturating_sub(1), trees);
         self.relay.forward(env, members, effects, votes);
+    }
+
+    /// Pushes the local votes against configured bridges to other datacenters, if this node has just
+    /// become a bridge. There may have been none to forward them (rule D4).
+    pub(crate) fn on_members_changed(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        votes: &Votes,
+    ) {
+        let (table, own) = (&members.table, env.own_id);
+        let was_bridge = core::mem::replace(&mut self.is_bridge, table.is_bridge(own));
+        if was_bridge || !self.is_bridge || !env.is_eager() || members.is_joining(env) {
+            return;
+        }
+        let failed = (table.datacenters()).down_configured_bridges(table.datacenter_of(own));
+        let against = failed.iter().flat_map(|id| votes.against(*id));
+        let mut updates: Vec<LogUpdate> = (against.map(|vote| vote.observer))
+            .filter(|voter| table.share_datacenter(own, *voter))
+            .chain(failed.first().map(|_| own))
+            // If the votes are not the latest entry, the receiver requests the gap (rule P8).
+            .map(|voter| (voter, members.known(voter).1.saturating_sub(1)))
+            .collect();
+        updates.sort_unstable();
+        updates.dedup();
+        if !updates.is_empty() {
+            for (tree, delegation) in remote_delegations(env, members, effects) {
+                LogUpdate::send(effects, tree, [delegation], &updates);
+            }
+        }
     }
 
     /// Records a peer that answered this node while it is joining, and can announce it to others.
