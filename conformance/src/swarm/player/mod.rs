@@ -328,6 +328,7 @@ impl Player {
     /// `within`.
     fn await_quiescence(&mut self, within: Duration) -> Vec<Finding> {
         let interval = self.input_rate.interval;
+        let within = within + stepping_time(&self.world);
         let ended = self.world.now();
         let mut stable = 0;
         let mut wrong = Vec::new();
