@@ -69,15 +69,8 @@ pub(crate) struct Inspector {
     /// The hosts whose wall clocks are off by more than half of `max_clock_skew`.
     wrong_clocks: BTreeSet<HostId>,
     is_majority_of_clocks_wrong: bool,
-    member_counts: BTreeMap<HostId, MemberCount>,
-}
-
-/// The number of members that a node lists.
-#[derive(Clone, Copy, Debug, Default)]
-struct MemberCount {
-    latest: usize,
-    /// The largest in this process, or in the store from which it started (rule M4a).
-    peak: usize,
+    /// The largest number of members that each node has listed since it may last have lost its store.
+    peak_members: BTreeMap<HostId, usize>,
 }
 
 /// What a node last reported about a member that it doubts: suspected or down.
@@ -126,9 +119,7 @@ impl Inspector {
         let durability = host.disk.as_ref().map(Disk::durability);
         if durability != Some(Durability::Synced) {
             self.maps.end(host.node_id());
-            self.member_counts.remove(&host.id());
-        } else if let Some(count) = self.member_counts.get_mut(&host.id()) {
-            count.peak = count.latest;
+            self.peak_members.remove(&host.id());
         }
         if durability.is_some() {
             self.maps.interrupt(host.node_id());
@@ -192,7 +183,7 @@ impl Inspector {
                 .map()
                 .frontiers()
                 .all(|log| log.origin.id == host.node_id());
-            let known = self.member_counts.get(&host.id()).map(|it| it.peak);
+            let known = self.peak_members.get(&host.id()).copied();
             self.wrong_clocks.len() * 2 > known.unwrap_or(0).max(if is_alone { 1 } else { 2 })
         };
         is_ahead && is_full && (self.is_majority_of_clocks_wrong || is_outnumbered())
@@ -218,13 +209,9 @@ impl Inspector {
             return;
         }
         if let Some(node) = host.node() {
-            if matches!(
-                event,
-                Event::MemberUp { .. } | Event::MemberRemoved { .. } | Event::Lagged
-            ) {
-                let count = self.member_counts.entry(host.id()).or_default();
-                count.latest = node.members().count();
-                count.peak = count.peak.max(count.latest);
+            if matches!(event, Event::MemberUp { .. } | Event::Lagged) {
+                let peak = self.peak_members.entry(host.id()).or_default();
+                *peak = node.members().count().max(*peak);
             }
             let emitter = Emitter {
                 id: host.node_id(),

@@ -268,3 +268,49 @@ fn a_majority_of_clocks_no_longer_counts_once_more_members_are_known() {
     cluster.pass(20 * SECOND);
     assert_eq!(keys(&cluster, 0, "kept"), count);
 }
+
+/// Five nodes with a full map, of which the last two have been cut off and have removed the others.
+fn split_for_good(ttl: Duration) -> (Cluster, usize) {
+    let options = Cluster::of(5).disks(Durability::Synced);
+    let settings = |config: &mut Config| (config.max_map, config.remove_after) = (MAX_MAP, MINUTE);
+    let mut cluster = options.config(settings).form();
+    let count = fill(&mut cluster, 0, "kept", ttl);
+    cluster.pass(10 * SECOND);
+    cluster.cut_off(3..5);
+    cluster.pass(3 * MINUTE);
+    assert_eq!(cluster.node(3).members().count(), 2);
+    (cluster, count)
+}
+
+#[test]
+fn a_minority_that_has_removed_the_others_stays_a_minority_after_restarts() {
+    let (mut cluster, count) = split_for_good(30 * MINUTE);
+    for _ in 0..3 {
+        (3..5).for_each(|node| restart_with_clock(&mut cluster, node, HOUR_MS));
+        cluster.pass(30 * SECOND);
+        fill(&mut cluster, 3, "more", MINUTE);
+        cluster.pass(30 * SECOND);
+    }
+    (3..5).for_each(|node| cluster.set_clock(node, 0));
+    cluster.heal();
+    cluster.pass(2 * MINUTE);
+    for node in 0..5 {
+        assert_eq!(keys(&cluster, node, "kept"), count, "n{node}");
+    }
+}
+
+#[test]
+fn a_cluster_that_has_shrunk_frees_expired_values_although_it_keeps_restarting() {
+    let (mut cluster, count) = split_for_good(5 * MINUTE);
+    (0..3).for_each(|node| cluster.crash(node));
+    for _ in 0..20 {
+        (3..5).for_each(|node| restart_with_clock(&mut cluster, node, 0));
+        cluster.pass(30 * SECOND);
+    }
+    let mut written = 0;
+    for part in 0..4 {
+        written += fill(&mut cluster, 3, &format!("new/{part}"), 5 * MINUTE);
+        cluster.pass(20 * SECOND);
+    }
+    assert!(written * 10 >= count * 9, "{written} of {count}");
+}

@@ -16,7 +16,7 @@
 //!
 //! | Key | Value | Purpose |
 //! |---|---|---|
-//! | `Format` | format version, names and outdated members | rejecting another node's store; capabilities |
+//! | `Format` | format version, names, outdated members and peak size | rejecting another node's store; capabilities; expiry |
 //! | `Stamp` | the latest stamp | monotonic generations and stamps, even if the clock went back |
 //! | `Attributes` | the attributes set by the application | advertising them from the start |
 //! | `Member`, by id | the member's address | finding the cluster if no seed responds |

@@ -98,6 +98,8 @@ mod snapshot;
 mod state_watcher;
 #[cfg(feature = "store")]
 mod stored;
+#[cfg(all(feature = "store", feature = "map"))]
+mod stored_peak;
 #[cfg(feature = "store")]
 mod storing;
 #[cfg(test)]

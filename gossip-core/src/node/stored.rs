@@ -5,6 +5,8 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
+#[cfg(feature = "map")]
+use super::stored_peak::StoredPeak;
 use crate::api::config::Config;
 use crate::api::store::{Damaged, FORMAT, RecordKey, RestoreError};
 use crate::base::hlc::Stamp;
@@ -24,9 +26,15 @@ pub(super) struct Stored {
     pub(super) configured: Vec<Key>,
     /// The format in the `Format` record, which also names the owner, once that is written.
     pub(super) format: Option<u8>,
-    /// The outdated members at the end of that record. Releases up to 0.3.0 write no list, and
+    /// The outdated members in that record. Releases up to 0.3.0 write no list, and
     /// ignore one.
     pub(super) outdated: Option<Outdated>,
+    /// Follows that list.
+    #[cfg(feature = "map")]
+    pub(super) peak: StoredPeak,
+    /// The number of stored members that had not left at the last scan.
+    #[cfg(feature = "map")]
+    pub(super) remaining: usize,
     pub(super) stamp: Stamp,
     /// The generation and latest version of this node's log when its attributes were last compared
     /// with the stored ones.
@@ -60,9 +68,13 @@ impl Records {
             let key = RecordKey::decode(key.as_ref()).ok_or(Damaged)?;
             match key {
                 RecordKey::Format => {
-                    let (format, rest) = check_owner(config, identity, value)?;
+                    let (format, mut rest) = check_owner(config, identity, value)?;
                     read.stored.format = Some(format);
-                    read.stored.outdated = read_outdated(rest)?;
+                    read.stored.outdated = take_outdated(&mut rest)?;
+                    #[cfg(feature = "map")]
+                    {
+                        read.stored.peak = StoredPeak::decode(rest)?;
+                    }
                 }
                 RecordKey::Stamp => {
                     let bits = value.try_into().map_err(|_| Damaged)?;
@@ -86,8 +98,8 @@ impl Records {
     }
 }
 
-/// Decodes the list of outdated members, if there is one. Further bytes are left to later versions.
-fn read_outdated(bytes: &[u8]) -> Result<Option<Outdated>, Damaged> {
+/// Decodes the list of outdated members, if there is one, and advances `bytes` past it.
+fn take_outdated(bytes: &mut &[u8]) -> Result<Option<Outdated>, Damaged> {
     let Some((count, mut rest)) = bytes.split_first() else {
         return Ok(None);
     };
@@ -97,6 +109,7 @@ fn read_outdated(bytes: &[u8]) -> Result<Option<Outdated>, Damaged> {
         ((id, name), rest) = postcard::take_from_bytes(rest).map_err(|_| Damaged)?;
         outdated.push((NodeId::from_u64(id), name.to_string()));
     }
+    *bytes = rest;
     Ok(Some(outdated))
 }
 

@@ -89,7 +89,8 @@ impl Node {
         node.env.clock.set(now, wall);
         node.effects.hlc.resume(stored.stamp);
         #[cfg(feature = "map")]
-        node.shared_map.restore(replica, stored.addresses.len())?;
+        node.shared_map
+            .restore(replica, stored.peak.restore(stored.addresses.len()))?;
         // The list of addresses is bounded, so shuffle to give each node a different sample.
         for at in 0..known.len() {
             let other = below(&mut node.effects.rng, known.len());
@@ -121,13 +122,20 @@ impl Node {
         #[cfg(feature = "map")]
         self.shared_map.poll_store(&mut batch);
         self.store_attributes(&mut stored, &mut batch);
+        let mut has_new_owner_record = false;
         if self.is_scan_due(&mut stored) {
             self.store_addresses(&mut stored, &mut batch);
             let outdated = self.local.outdated_members(&self.env, &self.members);
-            if outdated != stored.outdated {
-                stored.outdated = outdated;
-                self.store_owner(&mut stored, &mut batch);
-            }
+            has_new_owner_record = outdated != stored.outdated;
+            stored.outdated = outdated;
+        }
+        #[cfg(feature = "map")]
+        {
+            let hold = self.shared_map.map().longest_ttl();
+            has_new_owner_record |= stored.peak.update(self.env.now, stored.remaining, hold);
+        }
+        if has_new_owner_record {
+            self.store_owner(&mut stored, &mut batch);
         }
         let stamp = self.effects.hlc.next(&self.env.clock, self.env.now);
         let is_late = stamp.time() >= stored.stamp.time().saturating_add(STAMP_STORE_PERIOD);
@@ -156,6 +164,8 @@ impl Node {
             for (id, name) in outdated {
                 codec::append(&mut owner, &(id.as_u64(), name.as_str()));
             }
+            #[cfg(feature = "map")]
+            stored.peak.encode(&mut owner);
         }
         batch.put(RecordKey::Format, &owner);
     }
@@ -244,6 +254,11 @@ impl Node {
             {
                 batch.put(RecordKey::Member(record.id()), &encode_address(address));
             }
+        }
+        #[cfg(feature = "map")]
+        {
+            let states = stored.addresses.keys().map(|id| table.state(*id));
+            stored.remaining = states.filter(|it| *it != Some(MemberState::Left)).count();
         }
     }
 }

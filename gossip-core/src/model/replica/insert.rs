@@ -163,13 +163,13 @@ impl Map {
         if !is_reserved(write.key) {
             self.logs.mark_shared(log, version);
         }
-        let term = write.checksum_term();
+        let (term, ttl_ms) = (write.checksum_term(), write.lifetime.unwrap_or(0));
         let slot = self.writes.insert(key_pos, bytes, log, version)?;
         self.logs.hold(log);
         self.logs.toggle_checksum(log, term);
         if let Some(at) = dies {
             if has_value {
-                self.expiries.insert((at, slot), size);
+                self.expiries.insert((at, slot), size, ttl_ms);
             } else {
                 self.garbage.add_tombstone(slot, self.writes.get(slot)?);
             }

@@ -38,6 +38,12 @@ impl Map {
         !self.expiries.is_empty()
     }
 
+    /// An upper bound on the TTLs of the held values. Zero if none has a TTL.
+    #[cfg(feature = "store")]
+    pub(crate) const fn longest_ttl(&self) -> Duration {
+        Duration::from_millis(self.expiries.longest_ttl_ms)
+    }
+
     /// The time at which the next value's TTL ends, if any.
     #[must_use]
     pub fn next_death(&self) -> Option<UnixTime> {

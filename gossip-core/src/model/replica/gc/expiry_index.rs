@@ -31,10 +31,13 @@ pub(crate) struct Expiries {
     cursor: Position,
     /// The total size of the expired values: those before `cursor`.
     expired_bytes: usize,
+    /// The longest TTL that was inserted since the index was last empty.
+    pub(super) longest_ttl_ms: u64,
 }
 
 impl Expiries {
-    pub(crate) fn insert(&mut self, position: Position, bytes: usize) {
+    pub(crate) fn insert(&mut self, position: Position, bytes: usize, ttl_ms: u64) {
+        self.longest_ttl_ms = self.longest_ttl_ms.max(ttl_ms);
         self.by_expiry.insert(position, UNSCHEDULED);
         self.by_deadline.insert((UNSCHEDULED, position.1));
         self.resize(position, 0, bytes);
@@ -46,6 +49,9 @@ impl Expiries {
         if let Some(deadline) = deadline {
             self.by_deadline.remove(&(deadline, position.1));
             self.resize(position, bytes, 0);
+        }
+        if self.is_empty() {
+            self.longest_ttl_ms = 0;
         }
     }
 
@@ -133,12 +139,14 @@ impl Expiries {
             by_deadline,
             cursor,
             expired_bytes,
+            longest_ttl_ms,
         } = self;
         let (mut positions, mut expired) = (BTreeSet::new(), 0);
         for (slot, held) in slab.all_slots() {
             let write = held.write();
             if let (Some(at), Some(_)) = (write.dies_at(), write.value) {
                 positions.insert((at, slot));
+                assert!(write.lifetime <= Some(*longest_ttl_ms));
                 expired += usize::from((at, slot) < *cursor) * held.bytes.len();
             }
         }
