@@ -129,6 +129,15 @@ mod tests {
     }
 
     #[test]
+    fn the_stored_encoding_is_stable_and_can_be_extended() {
+        let mut record = Vec::new();
+        run(&mut record, &[(300, 1), (7, 5)]);
+        assert_eq!(record, [0xac, 0x02, 7, 4]);
+        assert_eq!(restored(&[0xac, 0x02, 7, 4, 0xff]), 300);
+        assert!(StoredPeak::decode(&[0xac, 0x02, 7]).is_err());
+    }
+
+    #[test]
     fn a_decline_costs_few_writes_and_growth_costs_none() {
         assert_eq!(run(&mut Vec::new(), &[(1, 10), (5, 5000)]), 0);
         assert_eq!(run(&mut Vec::new(), &[(5, 10), (2, 5000)]), 12);
