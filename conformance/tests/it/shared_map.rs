@@ -2,8 +2,8 @@
 
 use core::time::Duration;
 
-use conformance::sim::network::{Effect, Scope};
-use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND, key, value};
+use conformance::sim::network::{Delay, Effect, Scope};
+use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND, hosts, key, value};
 use gossip_core::{Command, CommandError, Config, Dissemination, Event, Mode, Policy};
 
 /// A cluster that formed ten seconds ago.
@@ -381,5 +381,39 @@ fn a_pull_only_node_catches_up_however_many_frontiers_it_must_list() {
         cluster.until(20 * SECOND, |cluster| {
             (0..writers).all(|by| !cluster.read(25, &by.to_string()).is_empty())
         });
+    }
+}
+
+/// The nearest peer answers first in every round, and always has new writes.
+#[test]
+fn without_pushes_the_writes_of_distant_members_are_fetched_while_near_ones_keep_writing() {
+    let interval = 100 * MILLI;
+    for (mode, seed) in [Mode::Pull, Mode::Push, Mode::PushPull]
+        .into_iter()
+        .flat_map(|mode| (1..=3).map(move |seed| (mode, seed)))
+    {
+        let options = Cluster::of(6).seed(seed).config(|config| {
+            (config.mode, config.dissemination) = (mode, Dissemination::Periodic);
+            (config.interval, config.fanout) = (interval, 5);
+        });
+        let mut cluster = options.delay(Delay::constant(2 * MILLI)).form();
+        let far = Effect::Delay(Delay::constant(MILLI));
+        cluster.disturb(Scope::From(hosts(3..6)), far);
+        for round in 0..25 {
+            for writer in 0..6 {
+                for part in 0..3 {
+                    cluster.put(writer, &format!("{writer}/{round}/{part}"), [b'v'; 600]);
+                }
+            }
+            cluster.pass(interval);
+            for (reader, writer) in (0..36).map(|n| (n / 6, n % 6)).filter(|_| round >= 5) {
+                let read = cluster.read(reader, &format!("{writer}/{}/0", round - 5));
+                assert_eq!(
+                    read.len(),
+                    1,
+                    "{mode:?} {seed}: n{writer} to n{reader} in round {round}"
+                );
+            }
+        }
     }
 }

@@ -50,6 +50,11 @@ impl<K: Copy + Ord, V> RetryTable<K, V> {
         self.entries.len()
     }
 
+    #[cfg(feature = "map")]
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Retry<K, V>> {
+        self.entries.iter()
+    }
+
     pub(crate) fn get_mut(&mut self, key: K) -> Option<&mut Retry<K, V>> {
         let at = self.position(key).ok()?;
         self.entries.get_mut(at)

@@ -629,10 +629,12 @@ impl SharedMap {
                 || self.receiving.carries(&self.map, wanted.origin)
         };
         let check_for = self.check_before_repair(members);
-        if let Some(member) =
-            self.repair
-                .on_due(env, members, effects, &self.map, is_expected, check_for)
-        {
+        let mut source =
+            (self.repair).on_due(env, members, effects, &self.map, is_expected, check_for);
+        if self.map.is_synced() && !self.map.is_busy() && !self.receiving.is_busy() {
+            source = source.or_else(|| self.repair.next_delta_source(env));
+        }
+        if let Some(member) = source {
             self.request_delta(env, members, effects, member);
         }
     }

@@ -22,6 +22,9 @@ use crate::protocol::dissemination::timing::{
 /// eight succeeds, 96 % of repairs have succeeded by then.
 const REPAIR_ATTEMPTS_BEFORE_DELTA: u32 = 24;
 
+/// The same on a node that does not push. Its peers probably keep no batches either.
+const REPAIR_ATTEMPTS_WITHOUT_PUSHES: u32 = 2;
+
 /// The number of requests after which a version that a peer advertised is assumed not to exist.
 const MAX_MAP_REPAIR_ATTEMPTS: u32 = 64;
 
@@ -63,6 +66,8 @@ pub(super) struct Repair {
     /// The writer last advertised by the round-robin over all recent writers, which runs under
     /// loss.
     turn: Option<Origin>,
+    /// Without pushes: the writer for which a delta was last requested, and when the next may be.
+    delta_turn: Option<(Origin, Instant)>,
 }
 
 impl Repair {
@@ -93,7 +98,24 @@ impl Repair {
             && self.batches.record_advertised(map, origin, upto)
         {
             self.schedule_request(env, effects, origin, by);
+            if let Some(pending) = self.pending.get_mut(origin).filter(|_| !env.is_eager()) {
+                pending.source = by;
+            }
         }
+    }
+
+    /// On a node that does not push, returns a peer with missing writes, for each writer in turn.
+    /// Anti-entropy continues only with the first peer to respond, which may always be the same.
+    pub(super) fn next_delta_source(&mut self, env: &Env) -> Option<NodeId> {
+        if env.is_eager() || self.delta_turn.is_some_and(|(_, at)| env.now < at) {
+            return None;
+        }
+        let last = self.delta_turn.map(|(origin, _)| origin);
+        let failed = (self.pending.iter()).filter(|it| it.tries >= REPAIR_ATTEMPTS_WITHOUT_PUSHES);
+        let next = failed.min_by_key(|it| (Some(it.key()) <= last, it.key()))?;
+        let pause = part(env.config.interval, env.config.fanout.into());
+        self.delta_turn = Some((next.key(), env.now.saturating_add(pause)));
+        Some(next.source)
     }
 
     /// The latest versions of recent writers, to piggyback on a push so that its receiver can
