@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use conformance::sim::network::{Delay, Effect, Scope};
+use conformance::sim::network::{Bandwidth, Delay, Effect, Scope};
 use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND, hosts, key, value};
 use gossip_core::{Command, CommandError, Config, Dissemination, Event, Mode, Policy};
 
@@ -415,5 +415,34 @@ fn without_pushes_the_writes_of_distant_members_are_fetched_while_near_ones_keep
                 );
             }
         }
+    }
+}
+
+#[test]
+fn a_delta_that_begins_after_another_has_brought_its_writes_is_cancelled() {
+    for seed in 1..=4 {
+        let options = Cluster::of(3)
+            .seed(seed)
+            .config(|config| config.dissemination = Dissemination::Periodic);
+        let mut cluster = options.delay(Delay::constant(20 * MILLI)).form();
+        cluster.cut_off([2]);
+        (0..600).for_each(|n| cluster.put(0, &format!("k{n}"), [b'v'; 300]));
+        let has_map = |it: &Cluster, node| !it.read(node, "k599").is_empty();
+        cluster.until(5 * SECOND, |it| has_map(it, 1));
+        cluster.set_bandwidth(1, Bandwidth::symmetric(12_000));
+        let lose_chunks_of_n1 = |it: &mut Cluster| {
+            it.heal();
+            it.disturb(Scope::From(hosts([1])), Effect::Longer(600));
+        };
+        lose_chunks_of_n1(&mut cluster);
+        cluster.break_link(0, 2);
+        cluster.pass(1200 * MILLI);
+        lose_chunks_of_n1(&mut cluster);
+        cluster.until(5 * SECOND, |it| has_map(it, 2));
+        cluster.heal();
+        let before = cluster.node(1).metrics().bytes_out;
+        cluster.pass(30 * SECOND);
+        let sent = cluster.node(1).metrics().bytes_out - before;
+        assert!(sent < 600 * 300 / 2, "seed {seed}: {sent} bytes");
     }
 }

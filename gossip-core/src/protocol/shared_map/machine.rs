@@ -631,8 +631,8 @@ impl SharedMap {
         let check_for = self.check_before_repair(members);
         let mut source =
             (self.repair).on_due(env, members, effects, &self.map, is_expected, check_for);
-        if self.map.is_synced() && !self.map.is_busy() && !self.receiving.is_busy() {
-            source = source.or_else(|| self.repair.next_delta_source(env));
+        if self.map.is_synced() && !self.map.is_busy() && self.receiving.is_idle() {
+            source = source.or_else(|| self.repair.next_delta_source(env, members));
         }
         if let Some(member) = source {
             self.request_delta(env, members, effects, member);

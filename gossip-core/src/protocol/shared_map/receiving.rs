@@ -76,6 +76,7 @@ pub(super) struct Receiving {
     large_arrival: Option<(Origin, NodeId)>,
     /// The sender of a delta that has just been applied.
     applied: Option<Origin>,
+    applied_at: Instant,
     /// The sender of a delta that has just been rejected for a timestamp in the future.
     skewed: Option<Origin>,
 }
@@ -85,6 +86,11 @@ impl Receiving {
     /// Whether a delta is in progress and not suspended.
     pub(super) fn is_busy(&self) -> bool {
         self.sources.active().next().is_some()
+    }
+
+    /// Whether no delta is in progress, and no request since the last one awaits its response.
+    pub(super) fn is_idle(&self) -> bool {
+        !self.is_busy() && self.requested.is_none_or(|(_, at)| at < self.applied_at)
     }
 
     /// Whether a delta from a further peer may begin.
@@ -511,7 +517,7 @@ impl Receiving {
         own: OwnLog,
     ) {
         self.overflow.on_applied(peer.id);
-        self.counter_requested_at = None;
+        (self.counter_requested_at, self.applied_at) = (None, env.now);
         self.requested.take_if(|(to, _)| *to == peer);
         // A delta that contests the own log may have been abandoned.
         self.applied = Some(peer).filter(|_| own != OwnLog::Contested);
@@ -598,6 +604,7 @@ impl Receiving {
         map: &Map,
         max_retries: Option<u32>,
     ) {
+        self.sources.discard_outdated(env, map);
         self.sources.on_round(env.now);
         // A peer with nothing to send does not answer, so a later chunk is no RTT sample.
         self.requested.take_if(|(peer, at)| {

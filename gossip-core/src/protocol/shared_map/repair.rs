@@ -98,7 +98,10 @@ impl Repair {
             && self.batches.record_advertised(map, origin, upto)
         {
             self.schedule_request(env, effects, origin, by);
-            if let Some(pending) = self.pending.get_mut(origin).filter(|_| !env.is_eager()) {
+            if !env.is_eager()
+                && self.batches.highest_advertised(origin) == Some(upto)
+                && let Some(pending) = self.pending.get_mut(origin)
+            {
                 pending.source = by;
             }
         }
@@ -106,12 +109,14 @@ impl Repair {
 
     /// On a node that does not push, returns a peer with missing writes, for each writer in turn.
     /// Anti-entropy continues only with the first peer to respond, which may always be the same.
-    pub(super) fn next_delta_source(&mut self, env: &Env) -> Option<NodeId> {
+    pub(super) fn next_delta_source(&mut self, env: &Env, members: &Members) -> Option<NodeId> {
         if env.is_eager() || self.delta_turn.is_some_and(|(_, at)| env.now < at) {
             return None;
         }
         let last = self.delta_turn.map(|(origin, _)| origin);
-        let failed = (self.pending.iter()).filter(|it| it.tries >= REPAIR_ATTEMPTS_WITHOUT_PUSHES);
+        let failed = (self.pending.iter()).filter(|it| {
+            it.tries >= REPAIR_ATTEMPTS_WITHOUT_PUSHES && members.table.is_live(it.source)
+        });
         let next = failed.min_by_key(|it| (Some(it.key()) <= last, it.key()))?;
         let pause = part(env.config.interval, env.config.fanout.into());
         self.delta_turn = Some((next.key(), env.now.saturating_add(pause)));

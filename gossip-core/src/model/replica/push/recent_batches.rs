@@ -331,6 +331,11 @@ impl RecentBatches {
         !self.batches.contains_key(&(origin, upto))
     }
 
+    /// The highest missing version that a peer has advertised for a writer.
+    pub(crate) fn highest_advertised(&self, origin: Origin) -> Option<u64> {
+        self.advertised.get(&origin).copied()
+    }
+
     /// Forgets the version that peers advertised for a writer, because none could supply the
     /// writes.
     pub fn forget_advertised(&mut self, origin: Origin) {
