@@ -577,3 +577,27 @@ fn a_newcomer_with_a_short_interval_does_not_report_dead_members_as_up() {
     });
     assert_eq!(reported.collect::<Vec<_>>(), [0]);
 }
+
+#[test]
+#[ignore = "long"]
+fn members_that_return_to_a_dead_datacenter_do_not_vouch_for_the_rest_of_it() {
+    for (seed, seeds) in [(1, 1), (2, 1), (3, 16), (4, 16), (5, 16)] {
+        let options = Cluster::of(16).seed(seed).datacenters(&[8, 8]);
+        let mut cluster = options.seeds(0..seeds).form();
+        let mut dead: Vec<usize> = cluster
+            .ring()
+            .into_iter()
+            .filter(|it| it % 2 == 1)
+            .collect();
+        dead.iter().for_each(|number| cluster.crash(*number));
+        cluster.pass(MINUTE);
+        cluster.take_events();
+        for number in dead.drain(..2) {
+            cluster.start(number);
+            cluster.pass(SECOND);
+        }
+        cluster.pass(MINUTE);
+        let is_dead_up = |event: &Event| matches!(event, Event::MemberUp { id, .. } if dead.contains(&cluster.number(*id)));
+        assert_eq!(cluster.count_events(is_dead_up), 0, "seed {seed}");
+    }
+}

@@ -249,3 +249,10 @@ fn a_crashed_member_is_not_reported_up_by_its_only_voter_after_a_rejoin() {
     let plan = Plan::draw_milder(1529).only(&[13, 4]);
     assert_eq!(run(&plan, Recording::Off).failure, None);
 }
+
+/// A node hears a restarted member of its dead datacenter before it learns of the restart.
+#[test]
+#[ignore = "long"]
+fn a_restarted_member_does_not_vouch_for_others_with_its_previous_uptime() {
+    assert_all_pass([Trial::draw(1_798_628_959_001_787)]);
+}

@@ -86,8 +86,7 @@ impl Failure {
                 return;
             }
         }
-        self.up_reports
-            .record_heard_locally(env, members, sender.id);
+        self.up_reports.record_heard_locally(env, members, sender);
         let lately = env.intervals_ago(1);
         let Some(record) = members.table.get_mut(sender.id) else {
             return;

@@ -15,7 +15,7 @@ use core::time::Duration;
 
 use super::verdict::Evidence;
 use super::votes::LATE_VOTE_INTERVALS;
-use crate::base::identity::NodeId;
+use crate::base::origin::Origin;
 use crate::base::time::{Instant, UnixTime, millis};
 use crate::context::{Env, Members};
 use crate::model::member_log::entry::Entry;
@@ -49,8 +49,8 @@ pub(super) struct UpReports {
     heard_at: Option<Instant>,
     /// When this node began to hear members again after the last long gap.
     hears_since: Instant,
-    /// A member that this node has heard, preferably one in its own datacenter.
-    heard: Option<NodeId>,
+    /// A member that this node has heard, preferably the oldest in its own datacenter.
+    heard: Option<Origin>,
     /// Datagrams received before this time may have been queued during a process pause, so they do
     /// not prove that their senders are still alive.
     trusted_from: Instant,
@@ -106,18 +106,23 @@ impl UpReports {
         self.heard_at = Some(env.now);
     }
 
-    /// Remembers a message's sender, unless a member of the local datacenter has been heard
+    /// Remembers a message's sender, unless an older member of the local datacenter has been heard
     /// already.
-    pub(super) fn record_heard_locally(&mut self, env: &Env, members: &Members, id: NodeId) {
-        if self.is_alone(env, members) {
-            self.heard = Some(id);
+    pub(super) fn record_heard_locally(&mut self, env: &Env, members: &Members, sender: Origin) {
+        let is_older = self
+            .heard
+            .is_some_and(|it| sender.generation < it.generation);
+        if self.is_alone(env, members)
+            || is_older && members.table.share_datacenter(env.own_id, sender.id)
+        {
+            self.heard = Some(sender);
         }
     }
 
     /// Whether this node has heard no member of its own datacenter since it started.
     fn is_alone(&self, env: &Env, members: &Members) -> bool {
         let datacenter = |id| members.table.datacenter_of(id);
-        self.heard.map(datacenter) != Some(datacenter(env.own_id))
+        self.heard.map(|it| datacenter(it.id)) != Some(datacenter(env.own_id))
     }
 
     /// Decides whether to report a member as up now, to wait or to probe it.
@@ -151,7 +156,19 @@ impl UpReports {
         // Only local members vote against local members. If all have died, there are no votes.
         let is_alone = self.is_alone(env, members)
             && record.datacenter_id() == members.table.datacenter_of(env.own_id);
-        let is_unobserved = || may_wait && evidence.is_unobserved(record, settled);
+        // Nor have the first members to return had the time to vote.
+        let predates_observers = || {
+            let (table, is_settled) = (&members.table, |id| evidence.started_by(id, settled));
+            // The table may still hold the previous generation of a member that was heard.
+            let is_recent = |it: Origin| it.generation.stamp().time() > settled;
+            table.live_in_datacenter(env.own_id) < table.live_len()
+                && table.share_datacenter(env.own_id, record.id())
+                && is_settled(record.id())
+                && !is_settled(env.own_id)
+                && self.heard.is_none_or(is_recent)
+        };
+        let is_unobserved =
+            || may_wait && (predates_observers() || evidence.is_unobserved(record, settled));
         if is_fresh(env, record) || !is_alone && has_learned && !is_unobserved() {
             ReportAction::Report
         } else if is_late {

@@ -468,7 +468,7 @@ impl Evidence<'_> {
             && !bridges.iter().any(is_observer)
     }
 
-    fn started_by(&self, id: NodeId, time: UnixTime) -> bool {
+    pub(super) fn started_by(&self, id: NodeId, time: UnixTime) -> bool {
         (self.table.get(id)).is_some_and(|it| it.log().generation().stamp().time() <= time)
     }
 
