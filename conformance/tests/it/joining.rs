@@ -5,7 +5,7 @@ use core::time::Duration;
 use conformance::sim::network::{Delay, Effect, Scope};
 use conformance::sim::{Action, World};
 use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND, host, hosts, key, value};
-use gossip_core::{Command, Event, JoinCause, Mode, NodeId, Standing, Status};
+use gossip_core::{Command, Dissemination, Event, JoinCause, Mode, NodeId, Standing, Status};
 
 /// Measurements of a new node fetching all member state.
 #[derive(Clone, Copy)]
@@ -600,4 +600,23 @@ fn members_that_return_to_a_dead_datacenter_do_not_vouch_for_the_rest_of_it() {
         let is_dead_up = |event: &Event| matches!(event, Event::MemberUp { id, .. } if dead.contains(&cluster.number(*id)));
         assert_eq!(cluster.count_events(is_dead_up), 0, "seed {seed}");
     }
+}
+
+#[test]
+fn duplicate_parts_of_a_long_log_do_not_multiply_its_transfer() {
+    let bytes_sent = |duplicated| {
+        let options = Cluster::of(2).config(|config| {
+            (config.max_datagram, config.max_state) = (512, 32 * 1024);
+            config.dissemination = Dissemination::Periodic;
+        });
+        let mut cluster = options.delay(Delay::constant(10 * MILLI)).form();
+        cluster.disturb(Scope::From(hosts([0])), Effect::Duplicate(duplicated));
+        (0..70).for_each(|n| cluster.set(0, &format!("k{n}"), [b'v'; 150]));
+        cluster.pass(5 * SECOND);
+        assert!(cluster.attribute(1, 0, "k69").is_some());
+        cluster.node(0).metrics().bytes_out
+    };
+    let (once, twice) = (bytes_sent(0.0), bytes_sent(1.0));
+    // The log takes three responses, and the network itself doubles each.
+    assert!(twice < once * 8, "{once} and {twice} bytes");
 }

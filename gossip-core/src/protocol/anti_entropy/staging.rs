@@ -200,8 +200,9 @@ impl Staging {
         }
         if !partial.add(delta, held) {
             self.partials.push(partial);
-            // Parts from an earlier response are still incomplete.
-            let lacks = sent == Sent::Alone || !attaches;
+            // Parts from an earlier response are still incomplete. Only the last part reports that,
+            // because every request draws a whole response.
+            let lacks = sent == Sent::Alone || !attaches && delta.upto == delta.frontier;
             return if lacks {
                 Acceptance::Duplicate
             } else {
