@@ -545,3 +545,15 @@ fn a_write_replaces_a_future_tombstone_that_its_node_has_collected() {
         assert!(all_read(&cluster, "k", "new"), "restarts: {restarts}");
     }
 }
+
+#[test]
+fn a_node_writes_again_once_its_only_peer_has_left_with_a_late_clock() {
+    let mut cluster = Cluster::of(2).form();
+    cluster.set_clock(1, -3_600_000);
+    cluster.pass(10 * SECOND);
+    assert!(cluster.has_emitted(0, |event| matches!(event, Event::OwnClockDeviates { .. })));
+    cluster.leave(1);
+    cluster.pass(5 * SECOND);
+    cluster.put(0, "k", "v");
+    assert!(cluster.has_emitted(0, |event| matches!(event, Event::OwnClockAgrees)));
+}

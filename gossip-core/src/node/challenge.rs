@@ -9,6 +9,7 @@ use crate::base::logging::log;
 use crate::base::origin::Origin;
 use crate::context::{Outgoing, Receiver, count};
 use crate::model::member_log::attribute::Declared;
+use crate::model::membership::MemberState;
 use crate::protocol::anti_entropy::step::is_skewed;
 use crate::protocol::trust::{Action, Proof, Source};
 use crate::wire::datagram::Datagram;
@@ -82,7 +83,13 @@ impl Node {
         } else if head.is_ack() {
             self.trust.on_syn_answered(&self.members.table, source);
         }
-        let clock = datagram.found.clock;
+        // A member that has left could never correct a skewed sample (rule C2).
+        let has_left = || {
+            self.members.table.state(sender.id) == Some(MemberState::Left)
+                && self.members.known(sender.id).0 == sender.generation
+        };
+        let clock =
+            (datagram.found.clock).filter(|wall| !(is_skewed(&self.env, *wall) && has_left()));
         let action = |wall| match is_skewed(&self.env, wall) {
             true => Action::ReportClock,
             false => Action::ConfirmClock,

@@ -261,6 +261,9 @@ impl Node {
         if change.is_removed {
             self.channel.on_removed(env, effects, id);
         }
+        if members.table.state(id) == Some(MemberState::Left) {
+            self.clocks.on_left(env, members, effects, id);
+        }
         if let Some(name) = change.removed_name.clone() {
             emit_removed(members, effects, id, name);
         }

@@ -49,6 +49,21 @@ impl ClockSkew {
         }
     }
 
+    /// Forgets the clock of a member that has left, if clocks disagree. No further sample may
+    /// arrive to replace it.
+    pub(crate) fn on_left(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        member: NodeId,
+    ) {
+        if self.has_skewed_sample(env) {
+            self.samples.forget(|id| id == member);
+            self.review_own_clock(env, members, effects);
+        }
+    }
+
     /// Sets the local wall clock.
     pub(crate) fn set_wall_clock(
         &mut self,
