@@ -263,7 +263,14 @@ impl LatencyTracker {
 
     /// Records an accepted command. `before` is the previous position of the node's log, which a
     /// delete of an absent key does not change.
-    pub(super) fn wrote(&mut self, world: &World, writer: HostId, to: Target, before: Option<Dot>) {
+    pub(super) fn wrote(
+        &mut self,
+        world: &World,
+        writer: HostId,
+        to: Target,
+        key: Option<Key>,
+        before: Option<Dot>,
+    ) {
         let after = Self::own_position(world, writer, to);
         let Some((node, dot)) = world.host(writer).node().zip(after) else {
             return;
@@ -277,25 +284,30 @@ impl LatencyTracker {
             dot,
             by: by.filter(|reader| *reader != writer).collect(),
         });
-        if to == Target::Map(Policy::LastWriteWins) {
-            self.note_last(node, dot);
+        if to == Target::Map(Policy::LastWriteWins)
+            && let Some(key) = key
+        {
+            self.note_last(node, key, before);
         }
     }
 
-    fn note_last(&mut self, node: &Node, dot: Dot) {
-        let Dot::Map(own, version) = dot else { return };
-        let mut held = node.map().held();
-        let Some((origin, write)) =
-            held.find(|(origin, write)| *origin == own && write.version == version)
-        else {
+    fn note_last(&mut self, node: &Node, key: Key, before: Option<Dot>) {
+        let own = node.map().own();
+        let after = match before {
+            Some(Dot::Map(origin, version)) if origin == own => version,
+            _ => 0,
+        };
+        // The same call may also write covering tombstones, which have earlier stamps (rule M16).
+        let new = node.map().held().filter(|(origin, write)| {
+            *origin == own && write.version > after && write.key_text() == key.as_str()
+        });
+        let Some((origin, write)) = new.max_by_key(|(_, write)| write.stamp) else {
             // A full map has collected the tombstone in the call that wrote it.
-            let is_deleted = |key: &Key| node.get(key).is_none();
-            for (_, concurrent) in self.last.iter_mut().filter(|(key, _)| is_deleted(key)) {
+            if node.get(&key).is_none()
+                && let Some(concurrent) = self.last.get_mut(&key)
+            {
                 concurrent.retain(|last| !Dot::Map(last.origin, last.version).is_known(node));
             }
-            return;
-        };
-        let Ok(key) = Key::new(write.key_text()) else {
             return;
         };
         // A write replaces those that its writer knew, even one with a higher stamp from a fast
@@ -305,7 +317,7 @@ impl LatencyTracker {
         concurrent.push(Last {
             stamp: write.stamp,
             origin,
-            version,
+            version: write.version,
             value: write.value.map(<[u8]>::to_vec),
         });
     }

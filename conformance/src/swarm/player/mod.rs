@@ -5,6 +5,8 @@ mod roll_call;
 use core::time::Duration;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use gossip_core::Command;
+
 use crate::invariant::{MapViolation, Violation};
 use crate::num::{count, narrow};
 use crate::sim::network::{Effect, Fault, FaultId, Links, Scope};
@@ -280,6 +282,12 @@ impl Player {
                 );
             }
             let to = sustained.writes.to;
+            let key = match &command {
+                Command::Put { key, .. }
+                | Command::Delete { key }
+                | Command::Resolve { key, .. } => Some(key.clone()),
+                _ => None,
+            };
             let before = LatencyTracker::own_position(&self.world, writer, to);
             let accepted = self.world.ask(writer, command);
             self.note_events(Step {
@@ -287,7 +295,7 @@ impl Player {
                 host: writer,
             });
             if matches!(accepted, Some(Ok(()))) {
-                tracker.wrote(&self.world, writer, to, before);
+                tracker.wrote(&self.world, writer, to, key, before);
             }
             if tracker.late.is_some() {
                 break;
