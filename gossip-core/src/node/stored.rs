@@ -29,7 +29,7 @@ pub(super) struct Stored {
     /// The outdated members in that record. Releases up to 0.3.0 write no list, and
     /// ignore one.
     pub(super) outdated: Option<Outdated>,
-    /// Follows that list.
+    /// The former size of the cluster, which ends the `Format` record.
     #[cfg(feature = "map")]
     pub(super) peak: StoredPeak,
     /// The number of stored members that had not left at the last scan.

@@ -156,7 +156,7 @@ impl UpReports {
         // Only local members vote against local members. If all have died, there are no votes.
         let is_alone = self.is_alone(env, members)
             && record.datacenter_id() == members.table.datacenter_of(env.own_id);
-        // Nor have the first members to return had the time to vote.
+        // The first members to return to a dead datacenter have had no time to vote.
         let predates_observers = || {
             let (table, is_settled) = (&members.table, |id| evidence.started_by(id, settled));
             // The table may still hold the previous generation of a member that was heard.

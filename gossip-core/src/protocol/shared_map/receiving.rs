@@ -76,6 +76,7 @@ pub(super) struct Receiving {
     large_arrival: Option<(Origin, NodeId)>,
     /// The sender of a delta that has just been applied.
     applied: Option<Origin>,
+    /// When a delta was last applied.
     applied_at: Instant,
     /// The sender of a delta that has just been rejected for a timestamp in the future.
     skewed: Option<Origin>,

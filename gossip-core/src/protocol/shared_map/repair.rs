@@ -107,7 +107,7 @@ impl Repair {
         }
     }
 
-    /// On a node that does not push, returns a peer with missing writes, for each writer in turn.
+    /// On a node that does not push, returns a peer to ask for a delta, for each writer in turn.
     /// Anti-entropy continues only with the first peer to respond, which may always be the same.
     pub(super) fn next_delta_source(&mut self, env: &Env, members: &Members) -> Option<NodeId> {
         if env.is_eager() || self.delta_turn.is_some_and(|(_, at)| env.now < at) {
