@@ -1,4 +1,4 @@
-//! Checks the rules in `docs/protocol/` against `docs/internals/traceability.md`, and that page
+//! Checks the rules in `docs/protocol/` against `conformance/tests/traceability.md`, and that page
 //! against the source tree.
 
 use std::collections::BTreeSet;
@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const TRACEABILITY: &str = "docs/internals/traceability.md";
+const TRACEABILITY: &str = "conformance/tests/traceability.md";
 
 const CLASSES: [&str; 3] = ["(wire contract)", "(safety invariant)", "(local policy)"];
 
