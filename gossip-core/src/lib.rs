@@ -25,9 +25,9 @@
 //! | [`handle_command`](Node::handle_command) | [`poll_event`](Node::poll_event): what changed |
 //! | [`handle_timeout`](Node::handle_timeout) | [`poll_timeout`](Node::poll_timeout): the next deadline |
 //!
-//! Most applications use an adapter instead: `gossip-mio` for threads and any async runtime, or
-//! `gossip-async-std`. To write your own loop, start from `examples/std_udp.rs` or
-//! `examples/tokio_udp.rs`.
+//! Most applications use an adapter instead: `gossip_net::tokio` for a tokio task, or `gossip-mio`
+//! for a thread that serves blocking code and any async runtime. To write your own loop, start from
+//! `examples/std_udp.rs` or `examples/tokio_udp.rs`.
 //!
 //! # Example
 //!

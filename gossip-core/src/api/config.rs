@@ -108,8 +108,9 @@ pub struct Config {
     /// can still vouch for each other when one fails.
     pub bridges: u8,
     /// Whether this node is a designated bridge. If a datacenter has designated bridges, only they
-    /// contact other datacenters, at most `bridges` of them at a time. Set it on the gateways when
-    /// only some nodes can reach other datacenters. Default `false`.
+    /// gossip with other datacenters, at most `bridges` of them at a time. Set it on the gateways
+    /// when only some nodes can reach other datacenters. Bridges do not relay queries or direct
+    /// messages. Default `false`.
     pub bridge: bool,
     /// The node's initial attributes. No member ever sees the node without them. If a key is
     /// repeated, the last value wins. Use [`Command::Set`](crate::Command::Set) to change them

@@ -78,7 +78,7 @@ pub(crate) struct Flags {
     #[arg(long, env = "GOSSIP_DATACENTER", value_name = "NAME", value_parser = Name::new)]
     datacenter: Option<Name>,
 
-    /// Make this node a designated bridge. If a datacenter has any, only they contact other
+    /// Make this node a designated bridge. If a datacenter has any, only they gossip with other
     /// datacenters
     #[arg(long, env = "GOSSIP_BRIDGE", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::truth)]
     bridge: Option<bool>,
