@@ -1,9 +1,11 @@
 //! The longest single call into a node while it works through a large map, in thread CPU time:
 //!
 //! ```sh
-//! cargo bench -p gossip-conformance --bench catch_up             # 200,000 and 2,000,000 keys
-//! cargo bench -p gossip-conformance --bench catch_up -- 500000   # other sizes
+//! cargo bench -p gossip-conformance --bench catch_up
+//! cargo bench -p gossip-conformance --bench catch_up -- 500000
 //! ```
+//!
+//! The argument replaces the default sizes of 200,000 and 2,000,000 keys.
 //!
 //! Two nodes run with the default interval and share one virtual clock, which every call advances by
 //! its CPU time. So a long call delays heartbeats, as it would on a real machine. The run fails if a

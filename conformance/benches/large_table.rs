@@ -1,9 +1,11 @@
 //! The CPU time, memory and longest call of one node with a very large member table.
 //!
 //! ```sh
-//! cargo bench -p gossip-conformance --bench large_table           # 66,000 members
-//! cargo bench -p gossip-conformance --bench large_table -- 5000   # another size
+//! cargo bench -p gossip-conformance --bench large_table
+//! cargo bench -p gossip-conformance --bench large_table -- 5000
 //! ```
+//!
+//! The argument replaces the default of 66,000 members.
 //!
 //! The measured node joins through a real seed. All other members are scripted: they send
 //! heartbeats and answer pings, and the seed answers their exchanges. A call is one input together

@@ -8,8 +8,8 @@
 use std::collections::hash_map::RandomState;
 use std::error::Error;
 use std::hash::BuildHasher;
-use std::io::ErrorKind;
-use std::net::UdpSocket;
+use std::io::{self, ErrorKind};
+use std::net::{SocketAddr, UdpSocket};
 use std::time::{Duration, Instant as Clock, SystemTime};
 
 use gossip_core::{Command, Config, Identity, Instant, Node};
@@ -34,37 +34,48 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut wall_set_at = now();
 
     loop {
-        // Drain the outputs of the last input.
         while let Some(datagram) = node.poll_transmit(now(), &mut out) {
-            // UDP may lose any datagram, so a failed send is one more lost datagram.
+            // A failed send is one more lost datagram.
             let _ = socket.send_to(datagram.payload, datagram.to);
         }
         while let Some(event) = node.poll_event() {
-            println!("{event:?}");
+            println!("{event}");
         }
-        // Wait for a datagram or the next deadline.
         let Some(deadline) = node.poll_timeout() else {
             return Ok(());
         };
-        let wait = deadline
-            .saturating_since(now())
-            .max(Duration::from_millis(1));
-        socket.set_read_timeout(Some(wait))?;
-        match socket.recv_from(&mut input) {
-            Ok((length, from)) => {
-                node.handle_datagram(now(), from, input.get(..length).unwrap_or_default());
-            }
-            Err(error) if is_fatal(error.kind()) => return Err(error.into()),
-            Err(_) => {}
+        let wait = deadline.saturating_since(now());
+        if let Some((from, payload)) = receive(&socket, &mut input, wait)? {
+            node.handle_datagram(now(), from, payload);
         }
-        // The wall clock can be stepped, and keeps running while the machine is suspended.
-        if now().saturating_since(wall_set_at) >= Duration::from_secs(1) {
-            wall_set_at = now();
-            let wall = SystemTime::now().into();
-            // Fails only if the node is leaving, when it needs no clock.
-            let _ = node.handle_command(wall_set_at, Command::SetWallClock { wall });
-        }
+        sync_wall_clock(now(), &mut node, &mut wall_set_at);
         node.handle_timeout(now());
+    }
+}
+
+/// Waits for one datagram, for at most `wait`.
+fn receive<'a>(
+    socket: &UdpSocket,
+    buffer: &'a mut [u8],
+    wait: Duration,
+) -> io::Result<Option<(SocketAddr, &'a [u8])>> {
+    // The socket rejects a timeout of zero.
+    socket.set_read_timeout(Some(wait.max(Duration::from_millis(1))))?;
+    match socket.recv_from(buffer) {
+        Ok((length, from)) => Ok(buffer.get(..length).map(|payload| (from, payload))),
+        Err(error) if is_fatal(error.kind()) => Err(error),
+        Err(_) => Ok(None),
+    }
+}
+
+/// Passes the wall clock to the node once a second. That clock can be stepped, and keeps running
+/// while the machine is suspended.
+fn sync_wall_clock(now: Instant, node: &mut Node, set_at: &mut Instant) {
+    if now.saturating_since(*set_at) >= Duration::from_secs(1) {
+        *set_at = now;
+        let wall = SystemTime::now().into();
+        // Fails only if the node is leaving, when it needs no clock.
+        let _ = node.handle_command(now, Command::SetWallClock { wall });
     }
 }
 

@@ -1,4 +1,4 @@
-//! The README's example: joins a cluster, reads and writes the shared map, and leaves.
+//! Joins a cluster, reads and writes the shared map, and leaves.
 //!
 //! `cargo run -p gossip-mio --example join -- SEED…`
 
@@ -7,7 +7,7 @@ use std::time::Duration;
 use gossip_net::Config;
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
+async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut config = Config::new("example", "127.0.0.1:0".parse()?);
     config.seeds = std::env::args().skip(1).collect();
     let (node, _) = gossip_net::tokio::spawn(config).await?;

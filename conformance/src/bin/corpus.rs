@@ -1,10 +1,12 @@
 //! Unpacks the fuzz corpora into directories for the fuzzer, and packs them back into text files.
 //!
 //! ```sh
-//! cargo run -p gossip-conformance --bin corpus -- unpack          # all targets
-//! cargo run -p gossip-conformance --bin corpus -- unpack script   # fuzz/corpus/script.txt into fuzz/corpus/script
-//! cargo run -p gossip-conformance --bin corpus -- pack script     # and back
+//! cargo run -p gossip-conformance --bin corpus -- unpack
+//! cargo run -p gossip-conformance --bin corpus -- unpack script
+//! cargo run -p gossip-conformance --bin corpus -- pack script
 //! ```
+//!
+//! `fuzz/corpus/script.txt` unpacks into `fuzz/corpus/script`. The default is all targets.
 
 use std::env;
 use std::io;

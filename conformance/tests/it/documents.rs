@@ -169,15 +169,88 @@ fn every_chapter_is_listed_in_the_summary() {
 #[test]
 fn every_rust_block_is_an_excerpt_of_compiled_code() {
     let (sources, mut seen) = (sources(), 0);
-    for page in pages(&book()) {
+    let readme = root().join("README.md");
+    for page in pages(&book()).into_iter().chain([readme.clone()]) {
         for block in read(&page).split("```rust\n").skip(1) {
             let (code, _) = block.split_once("```").unwrap();
+            // The test of the manual compiles and runs the README's whole programs.
+            if page == readme && (code.contains("fn main") || code.starts_with("#[test]")) {
+                continue;
+            }
             let is_excerpt = sources.contains(&normalized(code));
             assert!(is_excerpt, "{}: no source has\n{code}", page.display());
             seen += 1;
         }
     }
     assert!(seen >= 5, "only {seen} blocks were found");
+}
+
+/// The lines of all shell blocks, in Markdown or in doc comments.
+fn shell_lines(text: &str) -> impl Iterator<Item = &str> {
+    let mut is_shell = false;
+    let lines = text.lines().map(|line| {
+        let line = line.trim_start();
+        let line = line.trim_start_matches("//!").trim_start_matches("///");
+        line.trim_start()
+    });
+    lines.filter(move |line| match line.strip_prefix("```") {
+        Some(language) => {
+            is_shell = ["sh", "bash", "zsh", "shell"].contains(&language);
+            false
+        }
+        None => is_shell,
+    })
+}
+
+/// Why a line of a script would go wrong in an interactive bash or zsh with default options.
+fn paste_hazard(line: &str) -> Option<&'static str> {
+    let (mut quote, mut previous) = (None, ' ');
+    let mut letters = line.chars().peekable();
+    while let Some(letter) = letters.next() {
+        let ends_word = letters.peek().is_none_or(|next| next.is_whitespace());
+        match (quote, letter) {
+            (Some(open), _) if open == letter => quote = None,
+            (Some('\''), _) => {}
+            (_, '\\') => _ = letters.next(),
+            (None, '\'' | '"') => quote = Some(letter),
+            (None, '#') if previous.is_whitespace() => {
+                return Some("zsh passes the comment to the command: move it out of the block");
+            }
+            _ if previous == '$' || ends_word => {}
+            (None, '?' | '[') => return Some("zsh fails on an unmatched pattern: quote it"),
+            (_, '!') if letters.peek() != Some(&'=') => {
+                return Some("`!` expands the history: use single quotes");
+            }
+            _ => {}
+        }
+        previous = letter;
+    }
+    None
+}
+
+#[test]
+fn paste_hazards_are_found_only_where_the_shell_sees_them() {
+    for line in ["a # b", "# a", "a 'b' # c", "a b?c", "a [::]:1", "a \"!b\""] {
+        assert!(paste_hazard(line).is_some(), "{line}");
+    }
+    for line in ["a b#c", "a ' # ?b !c'", "a \\#", "a $!; b", "[ a != b ]"] {
+        assert_eq!(paste_hazard(line), None, "{line}");
+    }
+}
+
+#[test]
+fn every_shell_block_can_be_pasted_into_bash_and_zsh() {
+    let (mut wrong, mut seen) = (Vec::new(), 0);
+    for file in [pages(&root()), files(&root(), "rs")].concat() {
+        for line in shell_lines(&read(&file)) {
+            seen += 1;
+            if let Some(hazard) = paste_hazard(line) {
+                wrong.push(format!("{}: {line}\n  {hazard}", file.display()));
+            }
+        }
+    }
+    assert!(seen > 100, "only {seen} lines were found");
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 #[test]

@@ -1,17 +1,14 @@
 //! Runs the commands and programs of the README, the getting-started page, the simulation
 //! tutorial and the procedures for nodes and backups.
 //!
-//! Each page becomes one shell script, with free ports and private control sockets. A line that
-//! ends in `# prints TEXT` is retried until its output contains the text. One that ends in
-//! `# fails with TEXT` must fail with that output.
+//! Each page becomes one shell script, with free ports and private control sockets. The paragraph
+//! after a block states the outcome of its last command: see [`expectation`].
 //!
 //! The quick tests skip the commands that download or compile, and run the binaries that Cargo has
 //! already built (see `prelude.sh`). The ignored `long::` tests run those commands too, against the
-//! committed `HEAD` where a page uses a git URL.
+//! committed `HEAD` where a page uses a git URL. `linked::` compiles only the programs of a page.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
-#[path = "../../examples/join.rs"]
-mod join;
 #[path = "../../examples/service.rs"]
 mod service;
 
@@ -34,14 +31,17 @@ const GETTING_STARTED: &str = "docs/getting-started.md";
 #[derive(Clone, Copy)]
 struct Page {
     path: &'static str,
-    /// The source of the program that the page lists.
+    /// The prebuilt example that stands in for the program on the page.
     example: Option<&'static str>,
     start: Start,
+    /// The minimum number of outcomes that the page states, so that rewording drops no check.
+    outcomes: usize,
 }
 
 /// Where the reader runs the commands.
 #[derive(Clone, Copy)]
 enum Start {
+    /// A checkout in an otherwise empty directory. The quick test ends where the page leaves it.
     Checkout,
     EmptyDirectory,
     /// An empty directory, after starting the three nodes of the getting-started page.
@@ -53,37 +53,40 @@ enum Start {
 const PAGES: [Page; 5] = [
     Page {
         path: "README.md",
-        example: Some(include_str!("../../examples/join.rs")),
+        example: None,
         start: Start::Checkout,
+        outcomes: 4,
     },
     Page {
         path: GETTING_STARTED,
         example: Some(include_str!("../../examples/service.rs")),
         start: Start::EmptyDirectory,
+        outcomes: 6,
     },
     Page {
         path: "docs/operations/nodes.md",
         example: None,
         start: Start::Cluster,
+        outcomes: 2,
     },
     Page {
         path: "docs/operations/backup.md",
         example: None,
         start: Start::Cluster,
+        outcomes: 5,
     },
     Page {
         path: "docs/simulation.md",
         example: None,
         start: Start::BesideCheckout,
+        outcomes: 1,
     },
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
-    // The scripts run this executable in place of the examples, which Cargo does not always build.
-    match env::var("MANUAL_EXAMPLE").as_deref() {
-        Ok("join") => return join::main(),
-        Ok("service") => return service::main(),
-        _ => {}
+    // The scripts run this executable in place of the example, which Cargo does not always build.
+    if env::var("MANUAL_EXAMPLE").as_deref() == Ok("service") {
+        return service::main();
     }
     let trials = PAGES.into_iter().flat_map(|page| {
         let long = format!("long::{}", page.path);
@@ -94,10 +97,15 @@ fn main() -> Result<(), Box<dyn Error>> {
         if matches!(page.start, Start::BesideCheckout) {
             return vec![Trial::test(long, move || run(page, "linked")).with_ignored_flag(true)];
         }
-        vec![
+        let mut trials = vec![
             Trial::test(page.path, move || run(page, "quick")).with_ignored_flag(!cfg!(unix)),
             Trial::test(long, move || run(page, "long")).with_ignored_flag(true),
-        ]
+        ];
+        if matches!(page.start, Start::Checkout) {
+            let name = format!("linked::{}", page.path);
+            trials.push(Trial::test(name, move || run(page, "linked")).with_ignored_flag(true));
+        }
+        trials
     });
     libtest_mimic::run(&Arguments::from_args(), trials.collect()).exit()
 }
@@ -114,16 +122,21 @@ fn run(page: Page, mode: &str) -> Result<(), Failed> {
     if matches!(page.start, Start::BesideCheckout) {
         text.truncate(text.find("## Fuzz your service").unwrap());
     }
-    let script = isolate(script(page, &text));
+    let mut script = isolate(script(page, &text));
+    if matches!(page.start, Start::Checkout) && mode == "quick" {
+        script.truncate(script.find("cd ..").unwrap());
+    }
+    let enter = match page.start {
+        Start::Checkout => "link_checkout\ncd gossip\n",
+        Start::BesideCheckout => "link_checkout\n",
+        Start::EmptyDirectory | Start::Cluster => "",
+    };
     // A file, unlike a pipe, does not make this process wait for the script's background jobs.
     let log_path = scratch.path().join("log");
     let log = fs::File::create(&log_path)?;
     let status = Command::new("bash")
-        .args(["-c", &[include_str!("prelude.sh"), &script].concat()])
-        .current_dir(match page.start {
-            Start::Checkout => root,
-            Start::EmptyDirectory | Start::Cluster | Start::BesideCheckout => scratch.path(),
-        })
+        .args(["-c", &[include_str!("prelude.sh"), enter, &script].concat()])
+        .current_dir(scratch.path())
         .env_remove("GOSSIP_SOCKET")
         .env("MODE", mode)
         .env("SCRATCH", scratch.path())
@@ -144,40 +157,51 @@ fn run(page: Page, mode: &str) -> Result<(), Failed> {
 
 /// Translates every code block of a page to shell commands.
 fn script(page: Page, text: &str) -> String {
-    let mut commands = Vec::new();
-    for block in text.split("```").skip(1).step_by(2) {
+    let (mut commands, mut outcomes) = (Vec::new(), 0);
+    let mut parts = text.split("```").skip(1);
+    while let (Some(block), Some(prose)) = (parts.next(), parts.next()) {
         match block.split_once('\n').unwrap() {
-            ("sh", code) => commands.extend(code.lines().map(command)),
-            ("text", _) => {}
-            // Excerpts are compared with their sources by the test of the documents.
-            ("rust", code) if !code.contains("fn main") => {}
-            ("rust", code) => {
-                let (_header, program) = page.example.unwrap().split_once("\n\n").unwrap();
-                assert_eq!(code, program.replace("pub(crate) ", ""));
-                if matches!(page.start, Start::EmptyDirectory) {
-                    commands.push(format!("cat > src/main.rs <<'END'\n{code}END"));
+            ("sh", code) => {
+                // `set -e` ignores a failure on the left of `&&`.
+                commands.extend(code.lines().map(|line| line.replace(" && ", "; ")));
+                if let Some(check) = expectation(prose.trim().split("\n\n").next().unwrap()) {
+                    commands.last_mut().unwrap().insert_str(0, &check);
+                    outcomes += 1;
                 }
             }
+            ("rust", code) if code.contains("fn main") => {
+                if let Some(example) = page.example {
+                    let (_header, program) = example.split_once("\n\n").unwrap();
+                    assert_eq!(code, program.replace("pub(crate) ", ""));
+                }
+                commands.push(format!("cat > src/main.rs <<'END'\n{code}END"));
+            }
+            ("rust", code)
+                if code.starts_with("#[test]") && matches!(page.start, Start::Checkout) =>
+            {
+                commands.push(format!("cat > src/lib.rs <<'END'\n{code}END"));
+            }
+            // Excerpts are compared with their sources by the test of the documents.
+            ("rust" | "text", _) => {}
             (language, _) => panic!("{}: cannot run a `{language}` block", page.path),
         }
     }
-    assert!(
-        commands
-            .iter()
-            .any(|line| line.starts_with("prints ") || line.starts_with("fails "))
-    );
+    assert!(outcomes >= page.outcomes, "only {outcomes} outcomes found");
     commands.join("\n")
 }
 
-fn command(line: &str) -> String {
-    if let Some((command, output)) = line.split_once("# fails with ") {
-        return format!("fails '{output}' {command}");
-    }
-    match line.split_once("# prints ") {
-        Some((command, output)) => format!("prints '{output}' {command}"),
-        // `set -e` ignores a failure on the left of `&&`.
-        None => line.replace(" && ", "; "),
-    }
+/// The function of `prelude.sh` that checks what a paragraph says, with its first argument.
+///
+/// The expected output is the code span after "prints" or "fails with". A command that the reader
+/// ends with Ctrl-C runs until it has printed that text.
+fn expectation(paragraph: &str) -> Option<String> {
+    let span_after = |words| Some(paragraph.split_once(words)?.1.split_once('`')?.0);
+    let (function, text) = match span_after("fails with `") {
+        Some(text) => ("fails", text),
+        None if paragraph.contains("Ctrl-C") => ("runs_until", span_after("prints `")?),
+        None => ("prints", span_after("prints `")?),
+    };
+    Some(format!("{function} '{text}' "))
 }
 
 /// Keeps the script away from other tests, and from agents that the developer is running.

@@ -17,6 +17,25 @@ prints() {
   done
 }
 
+# runs_until TEXT COMMAND...: kills the command once it has printed the text.
+runs_until() {
+  local text=$1 output=$SCRATCH/output deadline
+  shift
+  # The deadline allows for compiling one program, but not its dependencies.
+  [ "$MODE" != long ] || cargo build
+  deadline=$((SECONDS + 180))
+  : >"$output"
+  "$@" >>"$output" &
+  until grep -qF "$text" "$output"; do
+    if ((SECONDS > deadline)) || ! kill -0 $!; then
+      echo "$* printed '$(<"$output")', expected '$text'"
+      return 1
+    fi
+    sleep 0.2
+  done
+  kill $!
+}
+
 # fails TEXT COMMAND...: the command must fail with the text, and so must its `Replay:` line.
 fails() {
   local text=$1 command=${*:2} output
@@ -29,9 +48,11 @@ fails() {
   done
 }
 
+link_checkout() { ln -s "${REPOSITORY#file://}" gossip; }
+
 # Prints the libraries that this test was built with, which would take minutes to compile again.
 built_libraries() (
-  cd "$SCRATCH/gossip" && cd -P . || exit
+  cd -P "${REPOSITORY#file://}" || exit
   unset CARGO_MANIFEST_DIR "${!CARGO_PKG_@}"
   build=(env cargo test --workspace --all-features)
   [[ $BUILD_CACHE != */optimised/tmp ]] || build=(.ci/long --)
@@ -40,14 +61,15 @@ built_libraries() (
 
 # run_linked RUSTC_FLAG ARGUMENT...: builds the current package against those libraries, and runs it.
 run_linked() {
-  local flags=("$1") name library
+  local flags=("$1") source=src/main.rs name library
+  [ -e $source ] || source=src/lib.rs
   for name in $(sed -nE '/^\[dependencies/,/^$/s/^([a-z-]+) = .*/\1/p' Cargo.toml | tr - _); do
     name=${name/gossip_conformance/conformance}
     library=$(grep -m1 "/lib$name-" "$SCRATCH/libraries")
     flags+=(--extern "$name=$library" -L "dependency=${library%/*}")
   done
-  rustc --edition 2024 "${flags[@]}" src/main.rs -o program &&
-    ./program "${@:2}"
+  rustc --edition 2024 "${flags[@]}" $source -o program &&
+    launch ./program "${@:2}"
 }
 
 # Replaces a subshell with the command, so that `$!` is the command's own process.
@@ -62,7 +84,7 @@ if [ "$MODE" = long ]; then
   unset CARGO_MANIFEST_DIR "${!CARGO_PKG_@}"
   PATH=$SCRATCH/bin:$PATH
 elif [ "$MODE" = linked ]; then
-  ln -s "${REPOSITORY#file://}" gossip
+  PATH=$(dirname "$BUILT_AGENT"):$PATH
   built_libraries >libraries
 else
   PATH=$(dirname "$BUILT_AGENT"):$PATH
@@ -73,13 +95,14 @@ cargo() {
   case "$MODE: $*" in
     # This is the command that is running.
     *": test --workspace --all-features") ;;
+    # The quick test covers it.
+    "linked: run "*" -- demo") ;;
     *": run -p gossip-mio --features cli -- "*) launch "$BUILT_AGENT" "${@:7}" ;;
-    *": run -p gossip-mio --example join -- "*) launch MANUAL_EXAMPLE=join "$BUILT_EXAMPLES" "${@:7}" ;;
     # With the `dev` profile, CI can supply the dependencies that it has already compiled.
     "long: install "*) launch nice -n 19 cargo "$@" --debug ;;
     # Builds yield to the tests with deadlines that CI runs meanwhile.
     "long: build") launch nice -n 19 cargo build ;;
-    "linked: run") run_linked --crate-type=bin ;;
+    "linked: run" | "linked: run -- "*) run_linked --crate-type=bin "${@:3}" ;;
     "linked: test") run_linked --test ;;
     "linked: test "*" -- "*) run_linked --test "$2" "${@:4}" ;;
     long:* | "linked: new "* | "linked: add "*) launch cargo "$@" ;;

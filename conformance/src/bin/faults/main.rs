@@ -2,12 +2,15 @@
 //! and checks that its test fails.
 //!
 //! ```sh
-//! cargo run -p gossip-conformance --bin faults                     # all faults
-//! cargo run -p gossip-conformance --bin faults -- vote             # those with "vote" in the name
-//! cargo run -p gossip-conformance --bin faults -- --sample 40      # a random sample
-//! cargo run -p gossip-conformance --bin faults -- --lines          # only check that all apply
-//! cargo run -p gossip-conformance --bin faults -- --lines --fix    # and follow moved code
+//! cargo run -p gossip-conformance --bin faults
+//! cargo run -p gossip-conformance --bin faults -- vote
+//! cargo run -p gossip-conformance --bin faults -- --sample 40
+//! cargo run -p gossip-conformance --bin faults -- --lines
+//! cargo run -p gossip-conformance --bin faults -- --lines --fix
 //! ```
+//!
+//! A word selects the faults with that word in their name. `--lines` only checks that all apply,
+//! and with `--fix` follows moved code.
 
 mod lines;
 mod list;
