@@ -36,4 +36,4 @@ jobs:
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0 kernel.yama.ptrace_scope=0
       - run: bash .ci/run
         env:
-          CI_REQUIRES: ipv6 mount namespaces ptrace strace
+          CI_REQUIRES: ipv6 mount namespaces ptrace strace thumbv7m-none-eabi x86_64-pc-windows-msvc

@@ -21,7 +21,9 @@ jobs:
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0 kernel.yama.ptrace_scope=0
       - run: .ci/run --full --keep-going
         env:
-          CI_REQUIRES: ipv6 mount namespaces ptrace strace
+          CI_REQUIRES: >-
+            ipv6 mount namespaces ptrace strace thumbv7m-none-eabi x86_64-pc-windows-msvc
+            aarch64-apple-darwin wasm32-unknown-unknown x86_64-unknown-linux-musl
   swarm:
     runs-on: ubuntu-latest
     timeout-minutes: 60
