@@ -1,4 +1,16 @@
 //! Draws how hosts are attached to the network, and what their seeds resolve to.
+//!
+//! Every network meets the protocol's two assumptions:
+//!
+//! - Datagrams to an advertised address arrive, so every host has the IP version of every
+//!   advertised address.
+//! - A reply to a datagram's source address arrives until the mapping is replaced. A symmetric NAT
+//!   drops replies from an address that it did not contact, so it shares a cluster only with direct
+//!   hosts and NATs with conntrack.
+//!
+//! A seed resolves to any of its addresses. With stale DNS, a node starts with dead addresses and
+//! gets the right ones later through `Command::SetSeeds`. Rebinding goes on while liveness is
+//! checked. A failing trial prints its network, and a sweep prints how many had each shape.
 
 use core::time::Duration;
 

@@ -44,7 +44,8 @@ impl World {
     /// Datagrams between two hosts then arrive in order. A slow link makes them wait instead of
     /// dropping them, and random loss delays them by a round trip. As in the connection pool, the
     /// queue of a connection holds 1 MiB for up to 3 s, and datagrams of up to 96 bytes overtake
-    /// all but 16 KiB of it. A cut still loses datagrams. Handshakes and slow start are not modelled.
+    /// all but 16 KiB of it. A cut still loses datagrams. Connections share a link equally.
+    /// Handshakes, slow start and connection limits are not modelled.
     pub fn use_streams(&mut self) {
         self.connections.get_or_insert_default();
     }
