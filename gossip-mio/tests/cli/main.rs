@@ -46,6 +46,7 @@ mod load;
 mod logs;
 #[cfg(unix)]
 mod map;
+#[cfg(unix)]
 mod member_state;
 #[cfg(unix)]
 mod mistakes;
