@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gossip_core::{Event, Generation, JoinCause, Metrics, NodeId, Standing, Status};
 
-use super::{View, Violation};
+use super::{Deadline, Timings, View, Violation};
 
 /// The number of gossip intervals within which a node learns what the others know. Once all others
 /// have had a dead member marked down for this long, no node may report it as up.
@@ -26,9 +26,32 @@ pub struct EventChecker {
     down: BTreeMap<(NodeId, NodeId), (Generation, Duration)>,
     /// When the network last had heavy packet loss.
     lossy: Option<Duration>,
+    /// Whether [`PROPAGATION_INTERVALS`] is a [`Deadline`] instead of an absolute limit.
+    is_relaxed: bool,
+    timings: Timings,
 }
 
 impl EventChecker {
+    /// Tolerates a verdict that spreads slowly, up to [`Deadline::MAX_RATIO`].
+    pub(crate) const fn relax_deadline(&mut self) {
+        self.is_relaxed = true;
+    }
+
+    pub(crate) const fn timings(&self) -> &Timings {
+        &self.timings
+    }
+
+    /// Records how outdated an event is, if it reports a member as up.
+    pub(crate) fn time_event(&mut self, by: &Emitter, event: &Event, now: Duration) {
+        if let Event::MemberUp { id, generation, .. } = event {
+            let age = self
+                .verdict_age(by, *id, *generation, now)
+                .unwrap_or_default();
+            let allowed = by.interval * PROPAGATION_INTERVALS;
+            self.timings.record(Deadline::VerdictSpread, age, allowed);
+        }
+    }
+
     /// Records from a node's view whether it has joined, and which members it has marked down.
     pub fn observe(&mut self, view: &View, now: Duration) {
         let viewer = view.viewer;
@@ -78,7 +101,14 @@ impl EventChecker {
     pub fn check_event(&self, by: &Emitter, event: &Event, now: Duration) -> Option<Violation> {
         match event {
             Event::MemberUp { id, generation, .. } => {
-                self.check_member_up(by, *id, *generation, now)
+                let held = self.verdict_age(by, *id, *generation, now)?;
+                let ratio = if self.is_relaxed {
+                    Deadline::MAX_RATIO
+                } else {
+                    1
+                };
+                let limit = by.interval * PROPAGATION_INTERVALS * ratio;
+                (held >= limit).then_some(Violation::DeadToldUp { about: *id, held })
             }
             Event::AgreementReached { .. } if by.standing != Standing::Up => {
                 let standing = by.standing;
@@ -103,13 +133,14 @@ impl EventChecker {
         self.check_event(by, event, now)
     }
 
-    fn check_member_up(
+    /// For how long the emitter could have known that all others have marked a dead member down.
+    fn verdict_age(
         &self,
         by: &Emitter,
         about: NodeId,
         generation: Generation,
         now: Duration,
-    ) -> Option<Violation> {
+    ) -> Option<Duration> {
         if self.running.contains(&about) {
             return None;
         }
@@ -122,11 +153,7 @@ impl EventChecker {
         // The emitter may have heard from the member until it crashed, and may have heard from no
         // peer during heavy loss.
         let since = self.ended.get(&about).copied().max(self.lossy);
-        let shortest = since.map_or(shortest, |at| shortest.min(now.saturating_sub(at)));
-        (shortest >= by.interval * PROPAGATION_INTERVALS).then_some(Violation::DeadToldUp {
-            about,
-            held: shortest,
-        })
+        Some(since.map_or(shortest, |at| shortest.min(now.saturating_sub(at))))
     }
 }
 
@@ -226,6 +253,18 @@ mod tests {
         checker.end(id(A), seconds(84));
         checker.end(id(B), seconds(84));
         assert_eq!(found(&checker, 84), None, "there are no others");
+    }
+
+    #[test]
+    fn a_relaxed_checker_records_a_slow_verdict_and_fails_at_the_maximum_ratio() {
+        let (emitter, event) = (emitter(Standing::Up, 1), up(DEAD, 5));
+        let mut checker = EventChecker::default();
+        checker.relax_deadline();
+        observe_statuses(&mut checker, [Status::Down, Status::Down], 0);
+        checker.time_event(&emitter, &event, seconds(24));
+        assert_eq!(checker.timings().ratio(Deadline::VerdictSpread), Some(2.0));
+        assert_eq!(checker.check_event(&emitter, &event, seconds(59)), None);
+        assert!(checker.check_event(&emitter, &event, seconds(60)).is_some());
     }
 
     #[test]

@@ -16,8 +16,10 @@
 //! - [`EventChecker`]: the events that nodes emit are true.
 //! - [`Truth`]: all views match the ground truth at quiescence, that is, once the faults have ended
 //!   and updates have had time to spread.
+//! - [`SweepTimings`]: most runs of a sweep meet each [`Deadline`] that no guarantee states.
 
 mod broadcasts;
+mod deadlines;
 mod documents;
 mod events;
 #[cfg(test)]
@@ -39,6 +41,7 @@ use core::time::Duration;
 use gossip_core::{Generation, Instant, NodeId, Standing, Status};
 
 pub use broadcasts::Broadcasts;
+pub use deadlines::{Deadline, MissedPercentile, SweepTimings, Timings};
 pub(crate) use documents::{DOCUMENT_PREFIX, Documents};
 pub use events::{Emitter, EventChecker};
 pub use history::History;

@@ -3,11 +3,14 @@
 //! When a node lacks values that members hold, it gets a deadline for all of them:
 //!
 //! - [`TRANSFER_FACTOR`] times the transfer time of all values that members store and it does not.
-//!   The rate for a value is that of the node's downlink, or its share of the fastest holder's
-//!   uplink if that is lower, less the loss rate. All other nodes share an uplink equally,
-//!   including those that start meanwhile. Writes accepted later extend the deadline likewise.
+//!   The rate for a value is that of the node's downlink, or its share of a holder's uplink if
+//!   that is lower, less the loss rate. That uplink is the slowest holder's, but at least the
+//!   fastest one's divided by [`SOURCE_FACTOR`]. All other nodes share it equally, including those
+//!   that start meanwhile. Writes accepted later extend the deadline likewise.
 //!   Under loss, the rate is at most that of a TCP connection on the same path.
 //! - [`ROUND_TRIPS`] round trips and [`INTERVALS`] intervals, and as much again per 10 % of loss.
+//!
+//! No guarantee states this deadline, so a run fails only at [`Deadline::MAX_RATIO`] times it.
 
 use core::fmt;
 use core::time::Duration;
@@ -15,11 +18,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gossip_core::NodeId;
 
+use super::deadlines::{Deadline, Timings};
 use super::ledger::{Ledger, Reads};
 use crate::num::{amount, real};
 
 /// Allows for headers, acknowledgements, other traffic and a transfer that is already running.
 const TRANSFER_FACTOR: f64 = 3.0;
+/// A node need not change to a source that is less than this many times as fast (rule M6i).
+const SOURCE_FACTOR: u64 = 3;
 /// Allows for the requests, slow start and retransmissions of two consecutive transfers.
 const ROUND_TRIPS: u32 = 20;
 /// Allows for finding a source, and for changing to a faster one.
@@ -65,7 +71,7 @@ pub(crate) struct Replica {
     pub(crate) is_leaving: bool,
 }
 
-/// A node that has missed its deadline for catching up.
+/// A node that has not caught up within [`Deadline::MAX_RATIO`] times its deadline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SlowCatchUp {
@@ -97,22 +103,21 @@ pub(crate) struct Progress {
     /// The size of each write, by its number in the [`Ledger`].
     sizes: Vec<u64>,
     backlogs: BTreeMap<NodeId, Backlog>,
-    max_time_used: f64,
+    timings: Timings,
 }
 
 impl Progress {
-    pub(crate) const fn new(conditions: Conditions) -> Self {
+    pub(crate) fn new(conditions: Conditions) -> Self {
         Self {
             conditions,
             sizes: Vec::new(),
             backlogs: BTreeMap::new(),
-            max_time_used: 0.0,
+            timings: Timings::default(),
         }
     }
 
-    /// The largest fraction of its allowed time that any backlog has lasted.
-    pub(crate) const fn max_time_used(&self) -> f64 {
-        self.max_time_used
+    pub(crate) const fn timings(&self) -> &Timings {
+        &self.timings
     }
 
     /// Records an accepted write, which competes with the transfers to all other nodes.
@@ -151,12 +156,12 @@ impl Progress {
             let Some(&write) = backlog.writes.first() else {
                 continue;
             };
-            let (bytes, allowed) = (backlog.bytes, backlog.allowed(self.conditions));
-            let time_used = (now - backlog.since).div_duration_f64(allowed);
-            self.max_time_used = self.max_time_used.max(time_used);
-            if time_used > 1.0 {
+            let (taken, deadline) = (now - backlog.since, backlog.allowed(self.conditions));
+            self.timings.record(Deadline::CatchUp, taken, deadline);
+            let allowed = deadline * Deadline::MAX_RATIO;
+            if taken > allowed {
                 let slow = SlowCatchUp {
-                    bytes,
+                    bytes: backlog.bytes,
                     allowed,
                     write,
                 };
@@ -169,15 +174,16 @@ impl Progress {
 
     /// What a node lacks now, and the time that it has for that.
     fn backlog(&self, now: Duration, ledger: &Ledger, node: &Replica, all: &[Replica]) -> Backlog {
-        let (mut writes, mut fastest_uplinks) = (BTreeSet::new(), BTreeMap::new());
+        let (mut writes, mut uplinks) = (BTreeSet::new(), BTreeMap::new());
         for source in all {
             let is_source = node.sources.contains(&source.id);
             if !is_source && !source.is_leaving {
                 continue;
             }
             for write in source.held.difference(&node.held) {
-                let uplink = fastest_uplinks.entry(*write).or_insert(0);
-                *uplink = source.uplink.max(*uplink);
+                let (slowest, fastest) = uplinks.entry(*write).or_insert((u64::MAX, 0));
+                *slowest = source.uplink.min(*slowest);
+                *fastest = source.uplink.max(*fastest);
                 if is_source && ledger.is_missing(now, &node.reads, *write) {
                     writes.insert(*write);
                 }
@@ -191,10 +197,10 @@ impl Progress {
             downlink: node.downlink,
             receivers: all.len() - 1,
         };
-        for (write, uplink) in fastest_uplinks {
+        for (write, (slowest, fastest)) in uplinks {
             let size = self.sizes.get(write).copied().unwrap_or(0);
             backlog.bytes += size;
-            backlog.allow(size, uplink);
+            backlog.allow(size, slowest.max(fastest / SOURCE_FACTOR));
         }
         backlog
     }
@@ -284,36 +290,42 @@ mod tests {
             self.progress.on_write(HOLDER, RATE, size);
         }
 
-        /// The first of these seconds at which the reader is reported.
-        fn fails_at(&mut self, mut seconds: core::ops::Range<u32>) -> Option<u32> {
+        /// The first of these seconds at which the reader has missed its deadline.
+        fn misses_at(&mut self, mut seconds: core::ops::Range<u32>) -> Option<u32> {
             seconds.find(|second| {
                 let now = SECOND * *second + MILLI * u32::from(*second > 0);
                 let found = self.progress.check(now, &self.ledger, &self.replicas);
-                found.is_some_and(|(node, _)| node == READER)
+                assert_eq!(found, None);
+                self.progress.timings().ratio(Deadline::CatchUp) > Some(1.0)
             })
         }
     }
 
     #[test]
-    fn a_stalled_node_is_reported_at_its_deadline() {
-        assert_eq!(Case::new(0.0).fails_at(0..100), Some(42));
+    fn a_stalled_node_is_reported_at_a_multiple_of_its_deadline() {
+        let mut case = Case::new(0.0);
+        assert_eq!(case.misses_at(0..100), Some(42));
+        for (second, reported) in [(209, None), (211, Some(READER))] {
+            let found = (case.progress).check(SECOND * second, &case.ledger, &case.replicas);
+            assert_eq!(found.map(|(node, _)| node), reported);
+        }
     }
 
     #[test]
     fn a_node_that_catches_up_in_time_is_not_reported() {
         let mut case = Case::new(0.0);
-        assert_eq!(case.fails_at(0..42), None);
+        assert_eq!(case.misses_at(0..42), None);
         case.replicas[1].reads = case.replicas[0].reads.clone();
-        assert_eq!(case.fails_at(42..200), None);
+        assert_eq!(case.misses_at(42..200), None);
     }
 
     #[test]
     fn loss_and_concurrent_writes_extend_the_deadline() {
-        assert_eq!(Case::new(0.1).fails_at(0..100), Some(58));
+        assert_eq!(Case::new(0.1).misses_at(0..100), Some(58));
         let mut case = Case::new(0.0);
-        assert_eq!(case.fails_at(0..10), None);
+        assert_eq!(case.misses_at(0..10), None);
         case.write("b", 10_000);
-        assert_eq!(case.fails_at(10..100), Some(45));
+        assert_eq!(case.misses_at(10..100), Some(45));
     }
 
     /// TCP carries 21 kB/s at an RTT of 100 ms and 10 % loss.
@@ -322,17 +334,20 @@ mod tests {
         for (loss, deadline) in [(0.0, 13), (0.1, 39)] {
             let mut case = Case::new(loss);
             case.replicas[0].uplink = 100 * RATE;
-            assert_eq!(case.fails_at(0..100), Some(deadline));
+            assert_eq!(case.misses_at(0..100), Some(deadline));
         }
     }
 
     #[test]
-    fn the_deadline_assumes_a_share_of_the_fastest_holder() {
-        let mut case = Case::new(0.0);
-        let (fast, reads) = (NodeId::from_u64(3), case.replicas[0].reads.clone());
-        case.replicas.push(replica(fast, 20 * RATE, reads, &[]));
-        case.replicas[1].sources.push(fast);
-        assert_eq!(case.fails_at(0..100), Some(15));
+    fn only_a_much_faster_holder_shortens_the_deadline() {
+        for (speedup, deadline) in [(1, 72), (3, 72), (30, 18)] {
+            let mut case = Case::new(0.0);
+            let (fast, reads) = (NodeId::from_u64(3), case.replicas[0].reads.clone());
+            case.replicas
+                .push(replica(fast, speedup * RATE, reads, &[]));
+            case.replicas[1].sources.push(fast);
+            assert_eq!(case.misses_at(0..100), Some(deadline));
+        }
     }
 
     #[test]
@@ -341,22 +356,22 @@ mod tests {
         case.write("a", 0);
         case.replicas[1].reads.insert(key("a"), 1);
         case.write("b", 0);
-        assert_eq!(case.fails_at(0..100), Some(42));
+        assert_eq!(case.misses_at(0..100), Some(42));
     }
 
     #[test]
     fn a_node_that_starts_meanwhile_takes_its_share_of_the_uplink() {
         let mut case = Case::new(0.0);
-        assert_eq!(case.fails_at(0..10), None);
+        assert_eq!(case.misses_at(0..10), None);
         (case.replicas).push(replica(NodeId::from_u64(3), RATE, Reads::new(), &[]));
-        assert_eq!(case.fails_at(10..100), Some(72));
+        assert_eq!(case.misses_at(10..100), Some(72));
     }
 
     #[test]
     fn an_interruption_restarts_the_deadline() {
         let mut case = Case::new(0.0);
-        assert_eq!(case.fails_at(0..40), None);
+        assert_eq!(case.misses_at(0..40), None);
         case.progress.on_interruption();
-        assert_eq!(case.fails_at(40..100), Some(83));
+        assert_eq!(case.misses_at(40..100), Some(83));
     }
 }

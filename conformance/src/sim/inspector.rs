@@ -61,7 +61,7 @@ pub(crate) struct Inspector {
     maps: Maps,
     pub(crate) documents: Documents,
     pub(crate) member_states: MemberStates,
-    events: EventChecker,
+    pub(crate) events: EventChecker,
     checked: Vec<CheckState>,
     /// For each node, the members that it last reported as suspected or down.
     doubts: BTreeMap<NodeId, BTreeMap<NodeId, Word>>,
@@ -219,9 +219,9 @@ impl Inspector {
                 taken: Emitter::taken(&node.metrics()),
                 interval: host.config().interval,
             };
-            let violation = self
-                .events
-                .check_event(&emitter, event, now.since(Time::START));
+            let elapsed = now.since(Time::START);
+            self.events.time_event(&emitter, event, elapsed);
+            let violation = self.events.check_event(&emitter, event, elapsed);
             if let Some(violation) = violation {
                 self.report(now, host.id(), violation);
             }

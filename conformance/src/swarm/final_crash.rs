@@ -20,8 +20,8 @@ use crate::sim::{Host, HostId, Seeds, Stream, World, pick};
 pub struct FinalCrash {
     /// The quiet period before the crash.
     pub quiet: Duration,
-    /// The time within which all nodes must report the crash. It is extended if the member has
-    /// repeatedly been marked down and recovered.
+    /// The [deadline](crate::invariant::Deadline) for all nodes to report the crash. It is extended
+    /// if the member has repeatedly been marked down and recovered.
     pub bound: Duration,
 }
 

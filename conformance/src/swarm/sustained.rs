@@ -14,13 +14,13 @@ use rand_chacha::ChaCha8Rng;
 
 use super::random::choose;
 use super::writes::{Target, Writes, draw_rate};
-use crate::invariant::{MapViolation, Mark, Violation};
+use crate::invariant::{Deadline, MapViolation, Mark, Timings, Violation};
 use crate::num::amount;
 use crate::sim::network::Delay;
 use crate::sim::{Finding, HostId, Time, World, nanos};
 use crate::stats::Sample;
 
-/// A sustained write load, with its latency bounds.
+/// A sustained write load, with its latency bounds. Each bound is a [`Deadline`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sustained {
     /// The writes.
@@ -338,8 +338,8 @@ impl LatencyTracker {
             }
             !write.by.is_empty()
         });
-        let first = self.unread.first();
-        if let Some(late) = first.filter(|late| now.since(late.at) > self.bound)
+        let (first, limit) = (self.unread.first(), self.bound * Deadline::MAX_RATIO);
+        if let Some(late) = first.filter(|late| now.since(late.at) > limit)
             && let Some(host) = late.by.first()
         {
             self.late.get_or_insert(Finding {
@@ -347,7 +347,7 @@ impl LatencyTracker {
                 host: *host,
                 violation: Violation::Late {
                     age: now.since(late.at),
-                    limit: self.bound,
+                    limit,
                 },
             });
         }
@@ -358,7 +358,12 @@ impl LatencyTracker {
     }
 
     /// Checks the p90 latency, and that all nodes read the last write of each key.
-    pub(super) fn finish(self, world: &World, sustained: &Sustained) -> Vec<Finding> {
+    pub(super) fn finish(
+        self,
+        world: &World,
+        sustained: &Sustained,
+        timings: &mut Timings,
+    ) -> Vec<Finding> {
         let mut found: Vec<Finding> = self.late.into_iter().collect();
         let finding = |host, violation| Finding {
             at: world.now(),
@@ -366,13 +371,20 @@ impl LatencyTracker {
             violation,
         };
         let latencies: Sample = self.latencies.iter().copied().collect();
+        let unread = self.unread.iter().find(|write| !write.by.is_empty());
+        let pending = unread.map(|write| world.now().since(write.at));
+        if let Some(worst) = latencies.max().map(Duration::from_secs_f64).max(pending) {
+            timings.record(Deadline::WriteLatency, worst, self.bound);
+        }
         let p90 = latencies
             .percentile(PERCENTILE)
             .map(Duration::from_secs_f64);
-        if let (Some(late), Some(limit), Some(host)) = (p90, sustained.soon, self.readers.first())
-            && late > limit
-        {
-            found.push(finding(*host, Violation::Slow { late, limit }));
+        if let (Some(late), Some(soon), Some(host)) = (p90, sustained.soon, self.readers.first()) {
+            timings.record(Deadline::PushLatency, late, soon);
+            let limit = soon * Deadline::MAX_RATIO;
+            if late > limit {
+                found.push(finding(*host, Violation::Slow { late, limit }));
+            }
         }
         if !found.is_empty() {
             return found;

@@ -11,6 +11,7 @@ use super::outcome::{Exploration, Failure, Recording};
 use super::plan::Plan;
 use super::shrink::shrink_with;
 use super::{hosts, networks, player};
+use crate::invariant::Timings;
 use crate::sim::network::{Shape, Stack};
 
 /// One swarm run: a [`Plan`] of faults and commands, per-host settings, and the checks that apply.
@@ -136,6 +137,12 @@ impl Trial {
     /// Runs the trial and checks its invariants.
     #[must_use]
     pub fn run(&self, recording: Recording) -> Exploration {
+        self.run_timed(recording).0
+    }
+
+    /// Like [`Trial::run`], but also returns the ratios to the deadlines that no guarantee states.
+    #[must_use]
+    pub fn run_timed(&self, recording: Recording) -> (Exploration, Timings) {
         player::run(self, recording)
     }
 

@@ -1,15 +1,20 @@
 //! Fleets without an operator. Replay a seed with
 //! `simulate swarm --fleet --seeds 1 --seed N --trace`.
 
+use conformance::invariant::SweepTimings;
 use conformance::swarm::{Procedure, ProcedureKind, Recording};
 
 fn assert_all_pass(fleets: impl Iterator<Item = Procedure>) {
+    let mut timings = SweepTimings::default();
     let failures = fleets.filter_map(|fleet| {
-        let findings = fleet.describe(&fleet.run(Recording::Off));
+        let outcome = fleet.run(Recording::Off);
+        timings.add(fleet.seed(), &outcome.timings);
+        let findings = fleet.describe(&outcome);
         (!findings.is_empty()).then(|| format!("seed {}:\n{findings}", fleet.seed()))
     });
     let failures: Vec<String> = failures.collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+    assert_eq!(timings.check(), [], "\n{timings}");
 }
 
 #[test]

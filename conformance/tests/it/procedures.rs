@@ -1,6 +1,7 @@
 //! Operator procedures on slow links. Replay a seed with
 //! `simulate swarm --procedures --seeds 1 --seed N --trace`.
 
+use conformance::invariant::SweepTimings;
 use conformance::swarm::{Procedure, ProcedureOutcome, Recording};
 
 fn run(procedure: &Procedure) -> ProcedureOutcome {
@@ -10,10 +11,22 @@ fn run(procedure: &Procedure) -> ProcedureOutcome {
     outcome
 }
 
+/// Runs many seeds, and checks the percentiles of their deadlines too.
+fn sweep(seeds: impl Iterator<Item = u64>) -> Vec<ProcedureOutcome> {
+    let (mut outcomes, mut timings) = (Vec::new(), SweepTimings::default());
+    for seed in seeds {
+        let outcome = run(&Procedure::draw(seed));
+        timings.add(seed, &outcome.timings);
+        outcomes.push(outcome);
+    }
+    assert_eq!(timings.check(), [], "\n{timings}");
+    outcomes
+}
+
 #[test]
 #[ignore = "long"]
 fn restarts_replacements_and_leaves_lose_no_write_and_finish() {
-    let outcomes: Vec<_> = (1..=100).map(|seed| run(&Procedure::draw(seed))).collect();
+    let outcomes = sweep(1..=100);
     assert!(outcomes.iter().any(|it| it.successful_leaves > 0));
     assert!(outcomes.iter().any(|it| it.incomplete_leaves > 0));
 }
@@ -21,9 +34,7 @@ fn restarts_replacements_and_leaves_lose_no_write_and_finish() {
 #[test]
 #[ignore = "long"]
 fn procedures_finish_in_time_on_long_unequal_and_stream_links() {
-    for seed in (Procedure::FIRST_VARIED_SEED..).take(50) {
-        run(&Procedure::draw(seed));
-    }
+    sweep((Procedure::FIRST_VARIED_SEED..).take(50));
 }
 
 /// Each of these depends on one mechanism.

@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 
+use conformance::invariant::Deadline;
 use conformance::swarm::{Exploration, Plan, Recording, Trial};
 
 const SEEDS: u64 = 40;
@@ -117,10 +118,15 @@ fn run(plan: &Plan, recording: Recording) -> Exploration {
     Trial::from(plan.clone()).run(recording)
 }
 
+/// Many regression seeds show their bug as a narrowly missed deadline, so no miss is tolerated.
 fn assert_all_pass<T: Into<Trial>>(trials: impl IntoIterator<Item = T>) {
     for trial in trials.into_iter().map(T::into) {
-        if let Some(failure) = trial.run(Recording::Off).failure {
+        let (outcome, timings) = trial.run_timed(Recording::Off);
+        if let Some(failure) = outcome.failure {
             panic!("{trial}\n{}", failure.describe(&trial.plan));
+        }
+        for (deadline, ratio) in timings.ratios() {
+            assert!(ratio <= 1.0, "{trial}\n{deadline}: ratio {ratio}");
         }
     }
 }
@@ -202,19 +208,22 @@ fn plans_with_pushed_streams() -> impl Iterator<Item = Plan> {
 #[test]
 #[ignore = "long"]
 fn random_clusters_keep_up_with_streams_of_writes() {
-    for plan in plans_with_pushed_streams().take(6) {
-        let came = run(&plan, Recording::Off);
-        if let Some(failure) = came.failure {
-            panic!("{plan}\n{}", failure.describe(&plan));
-        }
-    }
+    assert_all_pass(plans_with_pushed_streams().take(6));
 }
 
 #[test]
 #[ignore = "long"]
 fn a_late_crash_detection_is_caught() {
     let mut plan = Plan::draw(1);
-    plan.last_death.as_mut().expect("all have one").bound = Duration::from_secs(1);
+    let (_, timings) = Trial::from(plan.clone()).run_timed(Recording::Off);
+    let ratio = timings.ratio(Deadline::CrashDetection).unwrap();
+    let crash = plan.last_death.as_mut().expect("all have one");
+    crash.bound = crash.bound.mul_f64(ratio / 2.0);
+    let (outcome, timings) = Trial::from(plan.clone()).run_timed(Recording::Off);
+    assert_eq!(outcome.failure, None);
+    assert!(timings.ratio(Deadline::CrashDetection) > Some(1.0));
+
+    plan.last_death.as_mut().expect("all have one").bound /= Deadline::MAX_RATIO;
     let failure = run(&plan, Recording::Off).failure;
     let failure = failure.map(|failure| failure.describe(&plan));
     assert!(failure.is_some_and(|words| words.contains("has not reported")));
@@ -246,8 +255,7 @@ fn late_writes_are_caught() {
 #[test]
 #[ignore = "long"]
 fn a_crashed_member_is_not_reported_up_by_its_only_voter_after_a_rejoin() {
-    let plan = Plan::draw_milder(1529).only(&[13, 4]);
-    assert_eq!(run(&plan, Recording::Off).failure, None);
+    assert_all_pass([Plan::draw_milder(1529).only(&[13, 4])]);
 }
 
 /// A node hears a restarted member of its dead datacenter before it learns of the restart.

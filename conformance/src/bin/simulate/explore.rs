@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
+use conformance::invariant::{SweepTimings, Timings};
 use conformance::scenario::Report;
 use conformance::sim::Time;
 use conformance::stats::Sample;
@@ -24,6 +25,7 @@ const LINES_AFTER: usize = 10;
 struct Run {
     seed: u64,
     trial: Option<(Trial, Exploration)>,
+    trial_timings: Timings,
     procedure: Option<(Procedure, ProcedureOutcome)>,
 }
 
@@ -53,9 +55,11 @@ fn run(swarm: &Swarm, seed: u64) -> Run {
         true => Recording::On,
         false => Recording::Off,
     };
+    let mut trial_timings = Timings::default();
     let trial = (!swarm.procedures && !swarm.fleet).then(|| {
         let trial = draw(swarm, seed);
-        let outcome = trial.run(recording);
+        let (outcome, timings) = trial.run_timed(recording);
+        trial_timings = timings;
         (trial, outcome)
     });
     let procedure = procedures::draw(swarm, seed).map(|procedure| {
@@ -65,6 +69,7 @@ fn run(swarm: &Swarm, seed: u64) -> Run {
     Run {
         seed,
         trial,
+        trial_timings,
         procedure,
     }
 }
@@ -91,6 +96,7 @@ fn draw(swarm: &Swarm, seed: u64) -> Trial {
 struct Summary {
     seeds: u64,
     failures: Failures,
+    timings: SweepTimings,
     networks: BTreeMap<NetworkFeature, u64>,
     procedures: Coverage,
     recovery_times: Vec<f64>,
@@ -107,6 +113,7 @@ impl Summary {
         }
         if let Some((trial, outcome)) = &run.trial {
             self.add_cost(outcome.steps, outcome.ended);
+            self.timings.add(run.seed, &run.trial_timings);
             (self.recovery_times).extend(outcome.rest.map(|time| time.as_secs_f64()));
             for feature in trial.network_features() {
                 *self.networks.entry(feature).or_default() += 1;
@@ -121,6 +128,7 @@ impl Summary {
         }
         if let Some((procedure, outcome)) = &run.procedure {
             self.add_cost(outcome.steps, outcome.ended);
+            self.timings.add(run.seed, &outcome.timings);
             self.procedures.add(procedure, outcome);
             if swarm.trace {
                 print_trace(procedure, &outcome.lines);
@@ -163,6 +171,7 @@ impl Summary {
                 println!("seeds by network: {}", counts.join(", "));
             }
             self.procedures.print();
+            print!("{}", self.timings);
             if !failed.is_empty() {
                 self.failures.print();
             }
@@ -171,7 +180,11 @@ impl Summary {
                 println!("range: simulate swarm{kind}{encrypt} --seed {first} --seeds {seeds}");
             }
         }
-        failed.is_empty()
+        let missed = self.timings.check();
+        for percentile in &missed {
+            eprintln!("the sweep fails: {percentile}");
+        }
+        failed.is_empty() && missed.is_empty()
     }
 }
 

@@ -402,6 +402,10 @@ fresh names, and scales to one and to zero. Every pod must become ready and writ
 --sweep runs a new range of seeds for a given time. Its summary gives the exact range, and groups the \
 failed seeds by invariant. It does not shrink failures: run a failed seed again for that.
 
+Safety and promised liveness must hold for every seed. For a deadline that no guarantee states, the \
+summary gives the time taken as a ratio to it. A seed fails at a ratio of 5. A range of seeds fails if \
+its p95 exceeds 1 or its p99 exceeds 2, allowing for the sampling error.
+
 A failure prints its seed, a shrunk plan that still fails, the end of the trace and the command that \
 replays it.
 

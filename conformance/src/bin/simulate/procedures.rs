@@ -59,7 +59,6 @@ pub(crate) struct Coverage {
     kinds: BTreeMap<ProcedureKind, u64>,
     successful_leaves: u64,
     incomplete_leaves: u64,
-    catch_up_time_used: f64,
     ready_time_used: f64,
     excused_seeds: u64,
 }
@@ -69,7 +68,6 @@ impl Coverage {
         *self.kinds.entry(procedure.kind()).or_default() += 1;
         self.successful_leaves += u64::from(outcome.successful_leaves);
         self.incomplete_leaves += u64::from(outcome.incomplete_leaves);
-        self.catch_up_time_used = self.catch_up_time_used.max(outcome.catch_up_time_used);
         self.ready_time_used = self.ready_time_used.max(outcome.ready_time_used);
         self.excused_seeds += u64::from(outcome.excused_waits > 0);
     }
@@ -81,12 +79,10 @@ impl Coverage {
         let kinds = self.kinds.iter();
         let kinds: Vec<String> = kinds.map(|(kind, n)| format!("{kind} {n}")).collect();
         println!(
-            "seeds by procedure: {}; {} successful leaves, {} incomplete hand-overs; the slowest \
-             catch-up used {:.0} % of its time",
+            "seeds by procedure: {}; {} successful leaves, {} incomplete hand-overs",
             kinds.join(", "),
             self.successful_leaves,
-            self.incomplete_leaves,
-            100.0 * self.catch_up_time_used
+            self.incomplete_leaves
         );
         if self.ready_time_used > 0.0 {
             println!(

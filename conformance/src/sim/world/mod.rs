@@ -26,7 +26,9 @@ use super::queue::{Due, Queue};
 use super::seeds::{Seeds, Stream, between};
 use super::time::{Time, nanos};
 use super::trace::TraceHash;
-use crate::invariant::{Broadcasts, Fate, MapView, Messages, Queries, Truth, View, Violation};
+use crate::invariant::{
+    Broadcasts, EventChecker, Fate, MapView, Messages, Queries, Truth, View, Violation,
+};
 use crate::num::{narrow, position};
 use streams::Connections;
 
@@ -267,6 +269,10 @@ impl World {
     /// Whether a node last reported a member as down.
     pub(crate) fn has_reported_down(&self, by: NodeId, about: NodeId) -> bool {
         self.inspector.has_reported_down(by, about)
+    }
+
+    pub(crate) const fn event_checker(&mut self) -> &mut EventChecker {
+        &mut self.inspector.events
     }
 
     /// Records a violation that the caller has found.

@@ -7,7 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use gossip_core::Command;
 
-use crate::invariant::{MapViolation, Violation};
+use crate::invariant::{Deadline, MapViolation, Timings, Violation};
 use crate::num::{count, narrow};
 use crate::sim::network::{Effect, Fault, FaultId, Links, Scope};
 use crate::sim::{
@@ -33,7 +33,7 @@ const SAFETY_INTERVALS: u32 = 30;
 /// and a message storm thousands.
 const MAX_INPUTS_PER_INTERVAL: u64 = 5000;
 
-pub(super) fn run(trial: &Trial, recording: Recording) -> Exploration {
+pub(super) fn run(trial: &Trial, recording: Recording) -> (Exploration, Timings) {
     let mut player = Player::new(trial, recording);
     let panicked = catch_unwind(AssertUnwindSafe(|| player.play(trial)));
     let failure = match panicked {
@@ -41,7 +41,10 @@ pub(super) fn run(trial: &Trial, recording: Recording) -> Exploration {
         Ok(()) if player.findings.is_empty() => None,
         Ok(()) => Some(Failure::Violations(player.findings)),
     };
-    Exploration {
+    if trial.liveness != Liveness::None {
+        player.timings.merge(player.world.event_checker().timings());
+    }
+    let exploration = Exploration {
         failure,
         rest: player.rest,
         told: player.detection_time,
@@ -49,7 +52,8 @@ pub(super) fn run(trial: &Trial, recording: Recording) -> Exploration {
         steps: player.world.steps(),
         trace: player.world.trace_hash(),
         lines: player.lines,
-    }
+    };
+    (exploration, player.timings)
 }
 
 struct Player {
@@ -59,6 +63,7 @@ struct Player {
     findings: Vec<Finding>,
     rest: Option<Duration>,
     detection_time: Option<Duration>,
+    timings: Timings,
     input_rate: InputRate,
 }
 
@@ -96,6 +101,7 @@ impl Player {
         let plan = &trial.plan;
         let mut world = World::new(plan.seed, plan.delay);
         world.set_scrutiny(Scrutiny::Views);
+        world.event_checker().relax_deadline();
         world.set_answers(Some(plan.answers.clone()));
         for host in 0..plan.hosts {
             let id = world
@@ -117,6 +123,7 @@ impl Player {
             findings: Vec::new(),
             rest: None,
             detection_time: None,
+            timings: Timings::default(),
             input_rate: InputRate::of(plan),
         }
     }
@@ -191,7 +198,7 @@ impl Player {
         let died = self.world.now();
         self.perform(Action::Crash(victim));
         while !pending.by().is_empty()
-            && let Some(step) = self.step(died + bound)
+            && let Some(step) = self.step(died + bound * Deadline::MAX_RATIO)
         {
             if pending.observe(&self.world, step) {
                 self.detection_time = Some(step.at.since(died));
@@ -200,6 +207,7 @@ impl Player {
         let at = self.world.now();
         let about = pending.about();
         let ago = at.since(died);
+        self.timings.record(Deadline::CrashDetection, ago, bound);
         self.findings
             .extend(pending.by().iter().map(|host| Finding {
                 at,
@@ -301,13 +309,14 @@ impl Player {
                 break;
             }
         }
-        let until = self.world.now() + bound + plan.config.interval;
+        let until = self.world.now() + bound * Deadline::MAX_RATIO + plan.config.interval;
         while !tracker.is_all_read() && tracker.late.is_none() && self.world.now() < until {
             let next = self.world.now() + plan.config.interval / 4;
             self.read(&mut tracker, next);
         }
         self.world.perform(Action::Mend(fault));
-        self.findings.extend(tracker.finish(&self.world, sustained));
+        let found = tracker.finish(&self.world, sustained, &mut self.timings);
+        self.findings.extend(found);
     }
 
     fn read(&mut self, tracker: &mut LatencyTracker, until: Time) {

@@ -4,11 +4,11 @@ use core::time::Duration;
 
 use gossip_core::{Command, Event, Key, NodeId, QueryId, Targets, Value};
 
-use crate::invariant::QueryViolation;
+use crate::invariant::{Deadline, QueryViolation};
 use crate::sim::{Action, Answers, Finding, HostId};
 use crate::swarm::player::Player;
 
-/// No episode uses this id.
+/// No episode uses this id, or those just below it, which retries take.
 const QUERY: QueryId = QueryId(u64::MAX);
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -30,16 +30,18 @@ impl Player {
         let live: Vec<(HostId, NodeId)> = hosts.filter(|(_, id)| truth.is_live(*id)).collect();
         for (asker, _) in &live {
             let others = live.iter().filter(|(host, _)| host != asker);
-            self.query(*asker, others.map(|(_, id)| *id).collect());
+            self.call_roll(*asker, others.map(|(_, id)| *id).collect());
             if !self.findings.is_empty() {
                 break;
             }
         }
     }
 
-    fn query(&mut self, asker: HostId, mut missing: Vec<NodeId>) {
+    /// Runs one query until the `missing` nodes have answered or it times out, and removes those
+    /// that answer.
+    fn query(&mut self, asker: HostId, id: QueryId, missing: &mut Vec<NodeId>) {
         let query = Command::Query {
-            id: QUERY,
+            id,
             targets: Targets::All,
             name: Key::new("roll").expect("a valid key"),
             payload: Value::default(),
@@ -47,20 +49,33 @@ impl Player {
         };
         let deadline = self.world.now() + TIMEOUT;
         self.perform(Action::Command(asker, query));
-        let mut answered = Vec::new();
         while !missing.is_empty()
             && let Some(step) = self.step(deadline)
         {
             for event in self.world.events().iter().filter(|_| step.host == asker) {
                 if let Event::Answer { query, from, .. } = event
-                    && *query == QUERY
+                    && *query == id
                 {
                     missing.retain(|id| id != from);
-                    answered.push(*from);
                 }
             }
         }
+    }
+
+    /// Repeats a query until each of the `others` has answered once.
+    fn call_roll(&mut self, asker: HostId, others: Vec<NodeId>) {
+        let (began, mut missing) = (self.world.now(), others.clone());
+        for attempt in 0..u64::from(Deadline::MAX_RATIO) {
+            self.query(asker, QueryId(QUERY.0 - attempt), &mut missing);
+            if missing.is_empty() {
+                break;
+            }
+        }
+        let taken = self.world.now().since(began);
+        self.timings.record(Deadline::RollCall, taken, TIMEOUT);
         if !missing.is_empty() {
+            let mut answered = others;
+            answered.retain(|id| !missing.contains(id));
             let wrong = QueryViolation::WrongResult {
                 query: QUERY,
                 counted: answered.len(),

@@ -10,7 +10,9 @@ use rand_chacha::ChaCha8Rng;
 use super::outcome::{ProcedureFailure, ProcedureFinding, ProcedureOutcome};
 use super::workload::{Write, held, reads};
 use super::{AMPLE_LEAVE_INTERVALS, Procedure, ProcedureKind, Step, fleet};
-use crate::invariant::{Conditions, Departure, Ledger, MissingWrite, Progress, Reads, Replica};
+use crate::invariant::{
+    Conditions, Deadline, Departure, Ledger, MissingWrite, Progress, Reads, Replica,
+};
 use crate::num::count;
 use crate::sim::network::{Delay, Effect, Fault, FaultId, Scope};
 use crate::sim::{
@@ -41,11 +43,14 @@ pub(super) fn run(procedure: &Procedure, recording: Recording) -> ProcedureOutco
         operator.report(operator.last_host, failure);
     }
     operator.report_all(operator.world.findings().to_vec());
+    let mut timings = operator.progress.timings().clone();
+    timings.merge(operator.world.event_checker().timings());
     ProcedureOutcome {
         findings: operator.findings,
         successful_leaves: operator.successful_leaves,
         incomplete_leaves: operator.incomplete_leaves,
-        catch_up_time_used: operator.progress.max_time_used(),
+        catch_up_time_used: timings.ratio(Deadline::CatchUp).unwrap_or(0.0),
+        timings,
         ready_time_used: operator.ready_time_used,
         excused_waits: operator.excused_waits,
         ended: operator.world.now(),
@@ -95,6 +100,7 @@ impl<'a> Operator<'a> {
         if procedure.kind == ProcedureKind::FleetWithoutMap {
             // Views include member state, and are cheap without shared keys.
             world.set_scrutiny(Scrutiny::Views);
+            world.event_checker().relax_deadline();
         }
         for (number, seeds) in procedure.seeds.iter().enumerate() {
             let mut config = procedure.config.clone();

@@ -5,7 +5,7 @@ use core::fmt;
 use gossip_core::Key;
 
 use super::fleet::MAX_UNREADY_INTERVALS;
-use crate::invariant::{MissingWrite, SlowCatchUp, Violation};
+use crate::invariant::{MissingWrite, SlowCatchUp, Timings, Violation};
 use crate::sim::{HostId, Time, TraceHash};
 use crate::swarm::outcome::Line;
 
@@ -19,6 +19,8 @@ pub struct ProcedureOutcome {
     pub successful_leaves: u32,
     /// The number of leaves that reported an incomplete hand-over.
     pub incomplete_leaves: u32,
+    /// The ratios to the deadlines that no guarantee states.
+    pub timings: Timings,
     /// The largest fraction of its deadline that a node needed to catch up.
     pub catch_up_time_used: f64,
     /// The largest fraction of its deadline that a pod of a fleet needed to become ready.
