@@ -3,13 +3,14 @@
 //! It is only reported, and no decision of the protocol depends on it.
 
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 use core::time::Duration;
 
 use crate::base::origin::Origin;
 use crate::base::time::Instant;
 use crate::model::replica::Wanted;
 
-/// The maximum number of witnesses. The oldest are kept, because they determine the lag.
+/// The maximum number of witnesses that a round keeps, and that it adds.
 const MAX_LAG_WITNESSES: usize = 64;
 
 /// The number of rounds for which a witness is kept while its version is not reported missing and
@@ -22,6 +23,8 @@ struct Witness {
     origin: Origin,
     version: u64,
     since: Instant,
+    /// Whether its log had no other witness at that time.
+    was_first_of_log: bool,
     unconfirmed_rounds: u8,
 }
 
@@ -56,21 +59,45 @@ impl Lag {
             known(witness.origin) < witness.version
                 && witness.unconfirmed_rounds <= MAX_UNCONFIRMED_ROUNDS
         });
+        let capacity = self.witnesses.len().saturating_add(MAX_LAG_WITNESSES);
         let logs = missing.chunk_by(|one, other| one.origin == other.origin);
         for latest in logs.filter_map(<[Wanted]>::last) {
             let covers = |it: &Witness| it.origin == latest.origin && it.version >= latest.upto;
-            if self.witnesses.len() < MAX_LAG_WITNESSES && !self.witnesses.iter().any(covers) {
+            if self.witnesses.len() < capacity && !self.witnesses.iter().any(covers) {
                 self.witnesses.push(Witness {
                     origin: latest.origin,
                     version: latest.upto,
                     since: now,
+                    was_first_of_log: self.witnesses.iter().all(|it| it.origin != latest.origin),
                     unconfirmed_rounds: 0,
                 });
             }
         }
+        self.thin_out();
         let oldest = self.witnesses.first().map(|witness| witness.since);
         let since = oldest.into_iter().chain(transfer).min();
         self.current = since.map_or(Duration::ZERO, |since| now.saturating_since(since));
+    }
+
+    /// Drops the excess witnesses that are closest in time to their predecessor. If the newest were
+    /// dropped instead, the lag would restart from zero once the others are reached.
+    fn thin_out(&mut self) {
+        while self.witnesses.len() > MAX_LAG_WITNESSES {
+            let pairs = self
+                .witnesses
+                .iter()
+                .zip(self.witnesses.iter().enumerate().skip(1));
+            let closest = pairs.min_by_key(|(previous, (at, it))| {
+                // A log that has stalled may have no other witness.
+                (
+                    it.since.saturating_since(previous.since),
+                    it.was_first_of_log,
+                    Reverse(*at),
+                )
+            });
+            let Some((_, (at, _))) = closest else { return };
+            self.witnesses.remove(at);
+        }
     }
 }
 
@@ -108,6 +135,35 @@ mod tests {
                 assert_eq!(measured, second.min(behind) - 1);
             }
             assert_eq!(round(&mut lag, 200, &[], 200), 0);
+        }
+    }
+
+    /// The replica applies one version of each log per two that are written, in steps.
+    #[test]
+    fn a_node_that_falls_ever_further_behind_reports_a_growing_lag() {
+        for (writers, step) in [(1, 1), (1, 20), (16, 1), (16, 20), (100, 1), (100, 20)] {
+            let mut lag = Lag::default();
+            for second in 1..300_u64 {
+                let known = (second - second % step).div_euclid(2);
+                let missing: Vec<_> = (0..writers).map(|n| wanted(n, known, second)).collect();
+                let measured = round(&mut lag, second, &missing, known);
+                let actual = second - known - 1;
+                assert!(
+                    measured <= actual && 10 * measured >= 9 * actual,
+                    "{writers} writers, steps of {step} s: {measured} s instead of {actual} s"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn a_stalled_log_is_not_hidden_by_logs_that_advance() {
+        let mut lag = Lag::default();
+        let stalled = wanted(20, 0, u64::MAX);
+        for second in 10..200 {
+            let advancing = (0..20).map(|n| wanted(n, second - 10, second));
+            let missing: Vec<_> = advancing.chain((second >= 50).then_some(stalled)).collect();
+            assert!(round(&mut lag, second, &missing, second - 10) + 50 >= second);
         }
     }
 
