@@ -1,6 +1,8 @@
 //! Paths with a low MTU: data still replicates, entries that cannot pass are reported, and retries
 //! are bounded.
 
+use std::time::Duration;
+
 use conformance::sim::network::{Effect, Scope};
 use conformance::testkit::{Cluster, RecordedEvent, SECOND, hosts};
 use gossip_core::Event;
@@ -143,4 +145,73 @@ fn a_newcomer_promptly_learns_an_attribute_larger_than_safe_datagram() {
             cluster.attribute(newcomer, 0, "large").is_some()
         });
     }
+}
+
+/// Node 0 makes five writes a second, of these sizes in turn.
+fn write_steadily(cluster: &mut Cluster, sizes: &[usize], seconds: usize) {
+    for (n, size) in sizes.iter().cycle().take(5 * seconds).enumerate() {
+        cluster.put(0, &format!("k{}", n % 50), vec![b'v'; *size]);
+        cluster.pass(SECOND / 5);
+    }
+}
+
+/// Lowers the MTU around a node while the writes continue. Returns the seconds until a later write
+/// is on every node, or `None` after a minute.
+fn narrow(cluster: &mut Cluster, around: usize, carries: u64, sizes: &[usize]) -> Option<usize> {
+    cluster.disturb(Scope::Around(hosts([around])), Effect::Longer(carries));
+    write_steadily(cluster, sizes, 1);
+    let marker = format!("marker-{carries}");
+    cluster.put(0, &marker, vec![b'm'; sizes[0]]);
+    (2..=60).find(|_| {
+        write_steadily(cluster, sizes, 1);
+        (cluster.numbers()).all(|by| !cluster.read(by, &marker).is_empty())
+    })
+}
+
+/// Loss makes the nodes measure their paths beforehand, and lengthens each search. The sizes are
+/// those of pushes, of deltas, and of a mix in which most datagrams still arrive.
+#[test]
+#[ignore = "long"]
+fn steady_writes_resume_within_a_minute_whenever_the_mtu_shrinks() {
+    let mut stalled = Vec::new();
+    for (nodes, around) in [(2, 0), (3, 1)] {
+        for loss in [0.0, 0.1] {
+            for sizes in [&[1000][..], &[3000], &[1000, 10, 10, 10, 10]] {
+                let mut cluster = Cluster::of(nodes).loss(loss).form();
+                write_steadily(&mut cluster, sizes, 35);
+                let took = [1000, 520].map(|to| narrow(&mut cluster, around, to, sizes));
+                if took.contains(&None) {
+                    stalled.push((nodes, around, loss, sizes, took));
+                }
+                assert!(cluster.downs().is_empty());
+            }
+        }
+    }
+    assert_eq!(stalled, []);
+}
+
+/// Each time, the flow holds encoded chunks that no longer fit.
+#[test]
+#[ignore = "long"]
+fn a_catch_up_resumes_within_a_minute_whenever_the_mtu_shrinks() {
+    let mut cluster = Cluster::of(1).form();
+    for n in 0..2000 {
+        cluster.put(0, &format!("k{n}"), [b'v'; 1000]);
+    }
+    cluster.pass(10 * SECOND);
+    let newcomer = cluster.add("newcomer");
+    cluster.start(newcomer);
+    let received = |cluster: &Cluster| cluster.node(newcomer).metrics().bytes_in;
+    for carries in [1000, 700, 520] {
+        let (before, mut waited) = (received(&cluster), Duration::ZERO);
+        while received(&cluster) < before + 200_000 {
+            assert!(waited < 60 * SECOND, "stalled above {carries} bytes");
+            cluster.pass(SECOND / 1000);
+            waited += SECOND / 1000;
+        }
+        assert!(cluster.read(newcomer, "k1999").is_empty());
+        cluster.disturb(Scope::Around(hosts([0])), Effect::Longer(carries));
+    }
+    cluster.until(60 * SECOND, Cluster::is_converged);
+    cluster.assert_maps_agree();
 }

@@ -5,20 +5,22 @@
 //! more. The only sign of a lower path MTU is that the receiver keeps requesting the same data, so
 //! a path is *searched* when large repair datagrams go to one address repeatedly.
 //!
-//! Each turn of a search sends a small and a large probe, both to be answered by a `Pong`. If only
-//! the small ones are answered, the search continues with a smaller size (RFC 8899, 5.3:
-//! packetization layer path MTU discovery). A result holds until a later search replaces it.
+//! Each turn of a search sends a small probe and one of the size in use, both to be answered by a
+//! `Pong`. While only the small ones are answered, all sizes in between are probed too (RFC 8899,
+//! 5.3: packetization layer path MTU discovery). A route can change at any time, so an earlier
+//! result never postpones a search.
 //!
 //! # Invariants
 //!
-//! - One path is searched at a time, with one large probe per interval. An idle node probes only to
-//!   check whether a low path MTU has risen.
+//! - One path is searched at a time, with one turn per interval. An idle node probes only to check
+//!   whether a low path MTU has risen.
 //! - No limit is below [`MIN_PATH_BYTES`]. A cluster works over any path that carries that size.
 //! - Nothing is concluded if the small probes go unanswered too, since the peer is then gone. A
 //!   size fails only after enough large probes to rule out chance at the current loss rate.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::cmp::Ordering;
 use core::net::SocketAddr;
 use core::time::Duration;
 
@@ -56,10 +58,7 @@ const MIN_PATH_SPAN_INTERVALS: u32 = 10;
 /// restarts. In a cluster of 1000 nodes, two members exchange about once in 160 intervals.
 const MAX_PATH_GAP_INTERVALS: u32 = 300;
 
-/// Intervals before a path's MTU is measured again.
-const PATH_RECHECK_INTERVALS: u32 = 300;
-/// Intervals before a low MTU is measured again. Shorter, since an entry may be waiting for it to
-/// rise.
+/// Intervals before the sizes above a low MTU are tried again.
 const LOW_MTU_RECHECK_INTERVALS: u32 = 60;
 
 /// The maximum number of paths that are tracked as candidates for an MTU search.
@@ -118,8 +117,8 @@ struct PathCandidate {
     counted: Instant,
     /// The largest datagram sent.
     longest: usize,
-    /// When the path was last searched, and the size up to which the result holds.
-    searched: Option<(Instant, usize)>,
+    /// When the sizes above a low MTU may be tried again.
+    raise_at: Instant,
 }
 
 impl PathCandidate {
@@ -130,7 +129,7 @@ impl PathCandidate {
             intervals: 0,
             counted: now,
             longest: 0,
-            searched: None,
+            raise_at: now,
         }
     }
 }
@@ -165,7 +164,7 @@ impl PathMtu {
         let (interval, max) = (env.config.interval, env.max_datagram());
         let (found, probes) =
             self.on_round(env.now, interval, max, required_pings, &mut effects.rng);
-        for probe in probes.into_iter().flatten() {
+        for probe in probes {
             effects.send(Outgoing::PathProbe(probe));
         }
         if let Some(MtuChange { address, limit }) = found {
@@ -178,11 +177,7 @@ impl PathMtu {
 
     /// Returns the size limits for an address, given the `usual` ones for an unrestricted path.
     fn lengths(&self, to: SocketAddr, usual: Lengths) -> Lengths {
-        let limit = self.limit(to);
-        let tried = self.search.as_ref().filter(|search| search.to == to);
-        let tried = tried.and_then(Search::reduced_size);
-        let limits = limit.into_iter().chain(tried);
-        limits.fold(usual, Lengths::within)
+        self.limit(to).map_or(usual, |limit| usual.within(limit))
     }
 
     fn limit(&self, to: SocketAddr) -> Option<usize> {
@@ -260,24 +255,20 @@ impl PathMtu {
         max: usize,
         required_pings: Option<u32>,
         rng: &mut ChaCha8Rng,
-    ) -> (Option<MtuChange>, Option<[PathProbe; 2]>) {
+    ) -> (Option<MtuChange>, Vec<PathProbe>) {
         let mut found = None;
-        if let Some(mut search) = self.search.take() {
-            match search.step(required_pings) {
-                SearchStep::Continue => self.search = Some(search),
-                SearchStep::Over => {
-                    found = self.conclude(now, &search);
-                    if found.is_none() {
-                        self.next = now
-                            .saturating_add(interval.saturating_mul(PATH_SEARCH_SPACING_INTERVALS));
-                    }
-                }
+        if let Some(search) = self.search.take_if(|search| search.is_over(required_pings)) {
+            found = self.conclude(now, interval, &search, required_pings);
+            if found.is_none() {
+                self.next =
+                    now.saturating_add(interval.saturating_mul(PATH_SEARCH_SPACING_INTERVALS));
             }
         }
         if self.has_frequent && self.search.is_none() && self.next <= now {
             self.search = self.begin(now, interval, max, rng);
         }
-        (found, self.search.as_mut().map(Search::probe))
+        let probes = self.search.as_mut().map(Search::probe);
+        (found, probes.unwrap_or_default())
     }
 
     /// Starts an MTU search on the busiest of the paths that are due for one.
@@ -289,15 +280,7 @@ impl PathMtu {
         rng: &mut ChaCha8Rng,
     ) -> Option<Search> {
         let is_due = |candidate: &&PathCandidate| {
-            let recheck_intervals = if self.limit(candidate.to).is_some() {
-                LOW_MTU_RECHECK_INTERVALS
-            } else {
-                PATH_RECHECK_INTERVALS
-            };
-            let is_in_doubt = candidate.searched.is_none_or(|(at, upto)| {
-                let since = now.saturating_since(at);
-                since >= interval.saturating_mul(recheck_intervals) || candidate.longest > upto
-            });
+            let is_in_doubt = candidate.longest > MIN_PATH_BYTES || candidate.raise_at <= now;
             let lasts = now.saturating_since(candidate.since);
             let is_lasting = lasts >= interval.saturating_mul(MIN_PATH_SPAN_INTERVALS);
             is_lasting && is_in_doubt
@@ -309,44 +292,46 @@ impl PathMtu {
         let due = frequent.filter(is_due);
         let candidate = due.max_by_key(|candidate| candidate.intervals)?;
         let limit = self.limit(candidate.to);
-        // If the MTU is low, the sizes sent are already capped, so start from the maximum.
-        let length = match limit {
-            Some(_) => max,
-            None => candidate.longest.min(max),
-        };
+        let in_use = limit.unwrap_or(candidate.longest).min(max);
+        let may_rise = limit.is_some() && candidate.raise_at <= now;
+        let largest = if may_rise { max } else { in_use };
+        let smaller = PATH_PROBE_SIZES.into_iter().filter(|size| *size < largest);
         Some(Search {
             to: candidate.to,
             token: rng.next_u32(),
-            length,
-            limit,
-            sent: SmallVec::new(),
+            sizes: [largest].into_iter().chain(smaller).chain([0]).collect(),
+            in_use,
+            may_rise,
             tried: 0,
             heard: 0,
-            arrived: None,
+            arrived: 0,
         })
     }
 
     /// Stores the result of a finished search, and returns it if it changed.
-    fn conclude(&mut self, now: Instant, search: &Search) -> Option<MtuChange> {
+    fn conclude(
+        &mut self,
+        now: Instant,
+        interval: Duration,
+        search: &Search,
+        required_pings: Option<u32>,
+    ) -> Option<MtuChange> {
         let address = search.to;
-        let first = search.sent.first().copied();
-        // If nothing arrived, the peer is gone and the previous limit holds.
-        let limit = match search.arrived {
-            Some(arrived) => Some(arrived).filter(|_| Some(arrived) != first),
-            None => search.limit,
-        };
-        // With a low MTU, larger datagrams are never sent, so the result holds for all sizes.
-        let upto = search.arrived.filter(|_| limit.is_none());
-        self.take_candidate(now, address);
+        let before = self.limit(address);
+        let limit = search.limit(before, required_pings);
+        let mut raise_at = self.take_candidate(now, address).raise_at;
+        if search.may_rise || limit != before {
+            raise_at = now.saturating_add(interval.saturating_mul(LOW_MTU_RECHECK_INTERVALS));
+        }
         self.candidates.push(PathCandidate {
-            searched: Some((now, upto.unwrap_or(usize::MAX))),
+            raise_at,
             ..PathCandidate::new(now, address)
         });
         self.set_limit(address, limit);
         if self.limits.len() > MAX_LOW_MTU_PATHS {
             self.limits.pop_first();
         }
-        (search.limit != limit).then_some(MtuChange { address, limit })
+        (before != limit).then_some(MtuChange { address, limit })
     }
 }
 
@@ -354,93 +339,64 @@ impl PathMtu {
 #[derive(Debug)]
 struct Search {
     to: SocketAddr,
-    /// The token of the first probe. Later ones count up from it: each turn's small probe, then its
-    /// large one.
+    /// The token of the probes of the first size. Those of the other sizes count up from it.
     token: u32,
-    /// The size being tried.
-    length: usize,
-    /// The result of the previous search. Larger sizes are tried only once each.
-    limit: Option<usize>,
-    /// The size of each large probe so far.
-    sent: SmallVec<[usize; 8]>,
-    /// The number of turns at the current size.
+    /// The sizes that may be probed, largest first. The last is 0, for the small probe.
+    sizes: SmallVec<[usize; 8]>,
+    /// The path's limit or, without one, the largest datagram sent.
+    in_use: usize,
+    /// Whether the sizes above the limit are tried.
+    may_rise: bool,
+    /// The number of turns so far.
     tried: u32,
-    /// The number of small probes answered in those turns.
+    /// The number of small probes answered.
     heard: u32,
-    /// The largest probe that has arrived.
-    arrived: Option<usize>,
-}
-
-/// Whether a search continues after a turn.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum SearchStep {
-    Continue,
-    Over,
+    /// The size of the largest probe answered.
+    arrived: usize,
 }
 
 impl Search {
-    /// The size being tried, if a larger one has failed.
-    fn reduced_size(&self) -> Option<usize> {
-        let first = self.sent.first()?;
-        (self.length < *first).then_some(self.length)
-    }
-
-    /// Returns this interval's small and large probe, and records them as sent.
-    fn probe(&mut self) -> [PathProbe; 2] {
-        let turn = u32::try_from(self.sent.len()).unwrap_or(u32::MAX);
-        let short = self.token.wrapping_add(turn.saturating_mul(2));
-        self.sent.push(self.length);
+    /// Returns this interval's probes. The largest goes first, because a full queue drops the end
+    /// of a burst.
+    fn probe(&mut self) -> Vec<PathProbe> {
         self.tried = self.tried.saturating_add(1);
-        let to = self.to;
-        [(short, 0), (short.wrapping_add(1), self.length)].map(|(token, len)| PathProbe {
-            to,
-            token,
-            len,
-        })
+        let is_wanted = |len: usize| match len.cmp(&self.in_use) {
+            // These have failed before.
+            Ordering::Greater => self.tried == 1,
+            Ordering::Equal => true,
+            // Ruling out one size after another would take over a minute under loss.
+            Ordering::Less => len == 0 || self.heard > 0 && len > self.arrived,
+        };
+        let probes = self.sizes.iter().zip(0..).map(|(len, index)| PathProbe {
+            to: self.to,
+            token: self.token.wrapping_add(index),
+            len: *len,
+        });
+        probes.filter(|probe| is_wanted(probe.len)).collect()
     }
 
     fn on_pong(&mut self, token: u32) {
-        let number = token.wrapping_sub(self.token);
-        let turn = usize::try_from(number.div_euclid(2)).unwrap_or(usize::MAX);
-        let Some(length) = self.sent.get(turn) else {
-            return;
-        };
-        if number.rem_euclid(2) == 1 {
-            self.arrived = self.arrived.max(Some(*length));
-        } else if *length == self.length {
-            self.heard = self.heard.saturating_add(1);
+        let index = usize::try_from(token.wrapping_sub(self.token)).unwrap_or(usize::MAX);
+        match self.sizes.get(index) {
+            Some(0) => self.heard = self.heard.saturating_add(1),
+            Some(size) => self.arrived = self.arrived.max(*size),
+            None => {}
         }
     }
 
-    /// Evaluates the responses so far: keeps the probe size, moves to a smaller one or ends the
-    /// search.
-    fn step(&mut self, required_pings: Option<u32>) -> SearchStep {
-        if self.arrived.is_some() {
-            return SearchStep::Over;
+    fn is_over(&self, required_pings: Option<u32>) -> bool {
+        self.arrived >= self.in_use || required_pings.is_none_or(|pings| self.tried >= pings)
+    }
+
+    /// The path's limit after this search.
+    fn limit(&self, before: Option<usize>, required_pings: Option<u32>) -> Option<usize> {
+        if self.sizes.first() == Some(&self.arrived) {
+            return before.filter(|_| !self.may_rise);
         }
-        let failed_before = self.limit.is_some_and(|limit| self.length > limit);
-        if !failed_before {
-            let Some(required_pings) = required_pings else {
-                return SearchStep::Over;
-            };
-            if self.tried < required_pings {
-                return SearchStep::Continue;
-            }
-            if self.heard < MIN_SMALL_PROBE_RESPONSES {
-                return SearchStep::Over;
-            }
-        }
-        (self.tried, self.heard) = (0, 0);
-        match PATH_PROBE_SIZES.iter().find(|step| **step < self.length) {
-            Some(next) => {
-                self.length = *next;
-                SearchStep::Continue
-            }
-            None => {
-                // This is already the minimum size.
-                self.arrived = Some(MIN_PATH_BYTES);
-                SearchStep::Over
-            }
+        let is_peer_present = required_pings.is_some() && self.heard >= MIN_SMALL_PROBE_RESPONSES;
+        match self.arrived >= self.in_use || is_peer_present {
+            true => Some(self.arrived.max(MIN_PATH_BYTES)),
+            false => before,
         }
     }
 }
@@ -480,7 +436,7 @@ mod tests {
             let (found, probes) =
                 paths.on_round(at(n), INTERVAL, USUAL.max, Some(required_pings), &mut rng);
             all.extend(found.map(|found| (n, found.limit)));
-            for PathProbe { to, token, len } in probes.into_iter().flatten() {
+            for PathProbe { to, token, len } in probes {
                 assert!(len <= USUAL.max);
                 if len <= carries && arrives() {
                     paths.on_pong(to, token);
@@ -500,23 +456,28 @@ mod tests {
     }
 
     #[test]
-    fn unrestricted_path_is_probed_once() {
+    fn unrestricted_path_costs_two_probes_per_search() {
         let mut paths = PathMtu::default();
-        assert_eq!(play(&mut paths, 0..200, 1200, 1400, 5, || true), []);
+        let mut probes = 0;
+        let arrives = || {
+            probes += 1;
+            true
+        };
+        assert_eq!(play(&mut paths, 0..120, 1200, 1400, 5, arrives), []);
         assert_eq!(paths.lengths(address(1), USUAL), USUAL);
-        assert_eq!(paths.candidates[0].searched, Some((at(11), 1200)));
+        assert_eq!(probes, 2 * 10);
     }
 
     #[test]
     fn search_finds_a_low_mtu_and_its_recovery() {
         let mut paths = PathMtu::default();
-        let found = play(&mut paths, 0..80, 1350, 900, 5, || true);
-        assert_eq!(found, [(26, Some(800))]);
+        let found = play(&mut paths, 0..60, 1350, 900, 5, || true);
+        assert_eq!(found, [(15, Some(800))]);
         let lengths = paths.lengths(address(1), USUAL);
         assert_eq!((lengths.fill, lengths.max, paths.narrow()), (800, 800, 1));
         assert_eq!(paths.lengths(address(2), USUAL), USUAL);
-        let found = play(&mut paths, 80..500, 300, 1400, 5, || true);
-        assert_eq!(found, [(87, None)]);
+        let found = play(&mut paths, 60..500, 300, 1400, 5, || true);
+        assert_eq!(found, [(76, None)]);
         assert_eq!(
             (paths.lengths(address(1), USUAL), paths.narrow()),
             (USUAL, 0)
@@ -524,22 +485,24 @@ mod tests {
     }
 
     #[test]
-    fn probed_size_applies_during_search() {
-        let mut paths = PathMtu::default();
-        play(&mut paths, 0..16, 1200, 600, 5, || true);
-        assert_eq!(paths.lengths(address(1), USUAL).max, 1000);
+    fn no_earlier_result_postpones_a_search() {
+        // The path was unrestricted, had a low MTU, or was broken.
+        for before in [1400, 1000, 0] {
+            for change in 30..130 {
+                let mut paths = PathMtu::default();
+                play(&mut paths, 0..change, 1200, before, 15, || before > 0);
+                play(&mut paths, change..change + 42, 1200, 600, 15, || true);
+                assert_eq!(paths.limit(address(1)), Some(512), "{before}, {change}");
+            }
+        }
     }
 
     #[test]
     fn random_loss_does_not_lower_the_mtu() {
         let mut paths = PathMtu::default();
-        let mut probes = 0;
-        // The large probe of the first four pairs is lost.
-        let arrives = || {
-            probes += 1;
-            probes % 2 == 1 || probes > 8
-        };
-        assert_eq!(play(&mut paths, 0..30, 1200, 1400, 5, arrives), []);
+        // The largest probe of the first four turns is lost.
+        assert_eq!(play(&mut paths, 0..14, 1200, 1000, 5, || true), []);
+        assert_eq!(play(&mut paths, 14..30, 1200, 1400, 5, || true), []);
         assert_eq!(paths.lengths(address(1), USUAL), USUAL);
     }
 
@@ -562,7 +525,7 @@ mod tests {
         paths.on_pong(address(1), token.wrapping_add(100));
         paths.on_pong(address(1), token.wrapping_sub(1));
         let search = paths.search.as_ref().unwrap();
-        assert_eq!((search.heard, search.arrived), (0, None));
+        assert_eq!((search.heard, search.arrived), (0, 0));
     }
 
     #[test]
