@@ -67,6 +67,9 @@ fn any_duration<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Seconds>, D
 pub(crate) struct Departure {
     #[serde(default)]
     pub(crate) hand_over: HandOverOutcome,
+    /// Whether the store stays although the request asked for its removal.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) store_kept: bool,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -93,8 +93,8 @@ pub(crate) struct MarkSynced {
 #[derive(Args, Debug)]
 #[command(mut_arg("timeout", |timeout| timeout.default_value("1m")))]
 pub(crate) struct Leave {
-    /// Also delete the agent's persisted state, unless its hand-over fails. If no member stays, the
-    /// map is lost
+    /// Also delete the agent's persisted state, but only if a member that stays has confirmed its
+    /// data
     #[arg(long)]
     forget: bool,
 
@@ -212,6 +212,9 @@ impl Leave {
                 "warning",
                 "no member stays, so the map survives only in state directories",
             );
+        }
+        if answer.store_kept {
+            print_diagnostic("warning", crate::storage::store::KEPT_WARNING);
         }
         self.client.confirm(&answer)
     }

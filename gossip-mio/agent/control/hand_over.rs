@@ -23,8 +23,8 @@ const DEFAULT_REPLICATION_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) const MAX_REPLICATION_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Control {
-    /// Makes the agent leave. With `forget`, it also removes its store. With `wait_s`, the response
-    /// waits that long for the outcome of the hand-over.
+    /// Makes the agent leave. With `forget`, it removes its store after a complete hand-over. With
+    /// `wait_s`, the response waits that long for the outcome of the hand-over.
     pub(super) fn leave(&self, request: &LeaveRequest) -> Result<Timed<Departure>, Refusal> {
         let forgets = request.forget;
         let wait = request.wait_s.map_or(Duration::ZERO, |it| it.0);
@@ -44,7 +44,13 @@ impl Control {
             Some(HandOver::NoPeer) => HandOverOutcome::NoPeer,
             Some(_) => HandOverOutcome::Complete,
         };
-        Ok(Timed::now(Departure { hand_over }))
+        // An agent has a roster exactly if it has a store.
+        let store_kept =
+            forgets && hand_over == HandOverOutcome::NoPeer && self.peers.roster().is_some();
+        Ok(Timed::now(Departure {
+            hand_over,
+            store_kept,
+        }))
     }
 
     /// Waits until enough members hold the map writes that the agent has accepted.

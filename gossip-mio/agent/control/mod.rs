@@ -63,7 +63,7 @@ pub(crate) struct Control {
     pub(crate) http: Option<SocketAddr>,
     /// Reloads the configuration file.
     reload: Option<Arc<Reload>>,
-    /// Whether the agent removes its store after leaving.
+    /// Whether a leave request has asked for the removal of the store.
     forgets: AtomicBool,
     state_use: StateUse,
 }
@@ -98,10 +98,14 @@ impl Control {
         }
     }
 
-    /// Whether the agent removes its store after leaving. It keeps data that it could not hand over.
+    /// Whether the agent removes its store after leaving. Only a confirmation shows that another
+    /// copy exists: a node that finds no peer, or stops before its hand-over ends, may hold the last.
     pub(crate) fn forgets(&self) -> bool {
-        let outcome = self.handle.read(Node::hand_over);
-        self.forgets.load(Ordering::Relaxed) && !matches!(outcome, Some(HandOver::Incomplete(_)))
+        self.is_asked_to_forget() && self.handle.read(Node::hand_over) == Some(HandOver::Complete)
+    }
+
+    pub(crate) fn is_asked_to_forget(&self) -> bool {
+        self.forgets.load(Ordering::Relaxed)
     }
 
     pub(crate) fn reloading(self, reload: Arc<Reload>) -> Self {

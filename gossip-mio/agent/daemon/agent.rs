@@ -211,6 +211,10 @@ fn live(
                 close_roster(&peers);
                 store::remove(&file)
             }
+            Some(_) if control.is_asked_to_forget() => {
+                print_diagnostic("warning", store::KEPT_WARNING);
+                Ok(())
+            }
             _ => Ok(()),
         }
     };

@@ -35,6 +35,11 @@ const STORE_MAGIC: [u8; 9] = *b"redb\x1A\x0A\xA9\x0D\x0A";
 /// directory holds the lock for a moment, to find unused stores.
 const LOCK_RETRY_DELAY: Duration = Duration::from_millis(250);
 
+/// The warning after a leave that was asked to remove the store, and did not.
+#[cfg(unix)]
+pub(crate) const KEPT_WARNING: &str = "the store was kept, because no member has confirmed its \
+    data: start the agent and leave again while a member is up, or run gossip store reset";
+
 /// The path of a node's store in a state directory.
 pub(crate) fn file(directory: &Path, name: &Name) -> PathBuf {
     let stem = utf8_percent_encode(name.as_str(), STORE_NAME_ESCAPES).to_string();

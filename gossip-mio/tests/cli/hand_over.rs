@@ -55,6 +55,27 @@ fn an_incomplete_hand_over_fails_the_command_and_the_agent_and_keeps_the_store()
 }
 
 #[test]
+fn forget_keeps_a_store_whose_data_no_member_has_taken() {
+    let folder = tempfile::tempdir().unwrap();
+    let state = ["--state", folder.path().to_str().unwrap()];
+    let (a, mut b) = pair(&state);
+    done(&a, &["leave"]);
+    done(&b, &["put", "k=v"]);
+    let left = b.cli(&["leave", "--forget"]);
+    assert_eq!(left.status.code(), Some(0), "{left:?}");
+    assert_eq!(b.child.wait().unwrap().code(), Some(0));
+    assert!(folder.path().join("b.redb").exists());
+    assert!(stderr(&left).contains("store was kept"), "{left:?}");
+
+    let (a, mut b) = pair(&state);
+    let left = b.cli(&["leave", "--forget"]);
+    assert!(!stderr(&left).contains("store was kept"), "{left:?}");
+    assert_eq!(b.child.wait().unwrap().code(), Some(0));
+    assert!(!folder.path().join("b.redb").exists());
+    assert_eq!(done(&a, &["get", "k"]).trim(), "v");
+}
+
+#[test]
 fn a_script_waits_until_its_writes_are_replicated() {
     let (a, b) = pair(&[]);
     a.signal("-STOP");
