@@ -280,6 +280,33 @@ fn the_state_of_a_dead_majority_does_not_block_writes() {
 
 #[test]
 #[ignore = "long"]
+fn dead_state_makes_way_although_the_survivors_cannot_rule_out_a_partition() {
+    // After their restart, the servers are outnumbered by dead jobs that they have never met.
+    for (servers, wave) in [(3, 2), (1, 1)] {
+        let options = Cluster::of(servers).spare(16).seeds(0..servers);
+        let mut cluster = form(options.config(|config| config.max_map = 10_000));
+        for done in (0..16).step_by(wave) {
+            for server in (0..servers).filter(|_| done == 6) {
+                cluster.restart(server);
+                cluster.until(MINUTE, |it| it.node(server).is_map_synced());
+            }
+            let jobs = servers + done..servers + done + wave;
+            for job in jobs.clone() {
+                cluster.start(job);
+                cluster.until(MINUTE, |it| it.node(job).is_map_synced());
+                cluster.pass(10 * SECOND);
+                cluster.command(job, put("k", [b'x'; 1500]));
+                cluster.until(MINUTE, |it| it.state(0, job, "k").is_some());
+            }
+            jobs.for_each(|job| cluster.crash(job));
+            cluster.pass(30 * SECOND);
+        }
+        cluster.put(0, "k", [b'x'; 9000]);
+    }
+}
+
+#[test]
+#[ignore = "long"]
 fn a_cut_off_side_with_a_full_map_ends_no_state_of_the_others() {
     for (side, restarts) in [(3..4, false), (3..4, true), (2..4, false)] {
         let options = Cluster::of(4).disks(Durability::Synced);

@@ -85,7 +85,7 @@ impl Orphans {
             true => self.majority_rounds.saturating_add(1),
             false => 0,
         };
-        let evicted = self.evicted(env, map);
+        let evicted = self.evicted(env, map, self.excess_bytes(env, map));
         let mut ending = Vec::new();
         for (section, orphan) in &mut self.sections {
             let is_overdue = env.now.saturating_since(orphan.since) >= env.config.remove_after;
@@ -151,11 +151,24 @@ impl Orphans {
         unseen.filter(|it| it.absence != Absence::Final).count()
     }
 
-    /// The sections that have to end for the map to fit `max_map`. Those that cannot be read go
-    /// first.
-    fn evicted(&self, env: &Env, map: &Map) -> Vec<Section> {
-        let mut used = used_bytes(env, map).saturating_sub(map.ended_bytes());
-        if used <= max_map(env) || self.majority_rounds < REFUTATION_ROUNDS {
+    /// The bytes of absent members' state that have to make way (rule O6a).
+    fn excess_bytes(&self, env: &Env, map: &Map) -> usize {
+        let used = used_bytes(env, map).saturating_sub(map.ended_bytes());
+        let excess = used.saturating_sub(max_map(env));
+        if excess == 0 || self.majority_rounds >= REFUTATION_ROUNDS {
+            return excess;
+        }
+        // The owners may be running, so only the state that takes space from local writes goes.
+        // That is what exceeds the exemption in `committed_bytes`.
+        let absent = self.sections.keys().map(|it| map.section_bytes(*it));
+        let live = absent.fold(used, usize::saturating_sub);
+        let charged = min_committed_bytes(env, map).saturating_sub(map.ended_bytes());
+        charged.saturating_sub(live).min(excess)
+    }
+
+    /// The sections that have to end to free `excess` bytes. Those that cannot be read go first.
+    fn evicted(&self, env: &Env, map: &Map, mut excess: usize) -> Vec<Section> {
+        if excess == 0 {
             return Vec::new();
         }
         let grace = env.intervals(REFUTATION_ROUNDS);
@@ -167,10 +180,10 @@ impl Orphans {
             .map(|(section, it)| Reverse((it.absence == Absence::Down, it.since, *section)))
             .collect();
         let mut evicted = Vec::new();
-        while used > max_map(env)
+        while excess > 0
             && let Some(Reverse((.., section))) = due.pop()
         {
-            used = used.saturating_sub(map.section_bytes(section));
+            excess = excess.saturating_sub(map.section_bytes(section));
             evicted.push(section);
         }
         evicted
@@ -190,10 +203,14 @@ pub(super) fn committed_bytes(
     });
     let absent = absent.map(|(section, _)| map.section_bytes(section));
     let exempt = absent.fold(map.ended_bytes(), usize::saturating_add);
-    // The values stay within twice `max_map`, even if no node may evict.
+    let committed = used_bytes(env, map).saturating_sub(exempt);
+    committed.max(min_committed_bytes(env, map))
+}
+
+/// At most `max_map` is exempt, so the values stay within twice that until an eviction frees them.
+fn min_committed_bytes(env: &Env, map: &Map) -> usize {
     let values = map.bytes().saturating_sub(map.dead_bytes());
-    let min = values.saturating_sub(max_map(env));
-    used_bytes(env, map).saturating_sub(exempt).max(min)
+    values.saturating_sub(max_map(env))
 }
 
 /// Whether a section's owner was removed less than `remove_after` ago. This uses the wall clock,
