@@ -216,28 +216,46 @@ fn a_store_full_of_expired_values_accepts_a_write_at_once() {
     assert_eq!(keys(&cluster, 0, ""), 1);
 }
 
-/// The node's clock is first so far behind that it refuses all members, so its store lists none.
+/// The clock of node 2 is so far behind that it refuses all members, so its store lists none.
+fn cut_off_without_members(has_seed_names: bool) -> (Cluster, usize) {
+    let options = Cluster::of(2).spare(1).disks(Durability::Synced);
+    // The spare node has only the common settings.
+    let options = options.seeds(if has_seed_names { [2] } else { [0] });
+    let options = options.config(|it| (it.max_map, it.seeds_to_come) = (MAX_MAP, has_seed_names));
+    let first = Shape::default().addresses(host(0));
+    let options = options.each(|_, it| (it.seeds, it.seeds_to_come) = (first.clone(), false));
+    let mut cluster = options.form();
+    cluster.set_clock(2, -HOUR_MS);
+    cluster.start(2);
+    let seeds = cluster.node(1).seeds().to_vec();
+    cluster.command(2, Command::SetSeeds { seeds });
+    cluster.pass(15 * SECOND);
+    let count = fill(&mut cluster, 0, "kept", 30 * MINUTE);
+    cluster.pass(5 * SECOND);
+    assert_eq!(cluster.node(2).members().count(), 1);
+    assert_eq!(keys(&cluster, 2, "kept"), count, "{has_seed_names}");
+    cluster.cut_off([2]);
+    (cluster, count)
+}
+
+#[test]
+fn a_node_that_has_refused_all_members_does_not_trust_its_own_restarts() {
+    let (mut cluster, count) = cut_off_without_members(false);
+    for _ in 0..70 {
+        restart_with_clock(&mut cluster, 2, 11 * 24 * HOUR_MS);
+        cluster.put(2, "k", "v");
+        cluster.pass(2 * SECOND);
+    }
+    restart_with_clock(&mut cluster, 2, 0);
+    cluster.heal();
+    cluster.pass(2 * MINUTE);
+    assert_eq!(keys(&cluster, 2, "kept"), count);
+}
+
 #[test]
 fn a_node_that_has_refused_all_members_is_not_its_own_majority() {
     for has_seed_names in [false, true] {
-        let options = Cluster::of(2).spare(1).disks(Durability::Synced);
-        // The spare node has only the common settings.
-        let options = options.seeds(if has_seed_names { [2] } else { [0] });
-        let options =
-            options.config(|it| (it.max_map, it.seeds_to_come) = (MAX_MAP, has_seed_names));
-        let first = Shape::default().addresses(host(0));
-        let options = options.each(|_, it| (it.seeds, it.seeds_to_come) = (first.clone(), false));
-        let mut cluster = options.form();
-        cluster.set_clock(2, -HOUR_MS);
-        cluster.start(2);
-        let seeds = cluster.node(1).seeds().to_vec();
-        cluster.command(2, Command::SetSeeds { seeds });
-        cluster.pass(15 * SECOND);
-        let count = fill(&mut cluster, 0, "kept", 30 * MINUTE);
-        cluster.pass(5 * SECOND);
-        assert_eq!(cluster.node(2).members().count(), 1);
-        assert_eq!(keys(&cluster, 2, "kept"), count, "{has_seed_names}");
-        cluster.cut_off([2]);
+        let (mut cluster, count) = cut_off_without_members(has_seed_names);
         restart_with_clock(&mut cluster, 2, HOUR_MS);
         cluster.pass(5 * SECOND);
         assert!(fill(&mut cluster, 2, "more", MINUTE) > 0);

@@ -108,10 +108,13 @@ impl Reclaim {
         map.tick(now);
         self.retry_at_bytes = 0;
         let cluster_size = self.count_members(members);
+        // A node that has never learned a member must not presume that there is none.
+        let voters = match self.peak_members {
+            0 | 1 if has_unknown_peers(env, map) => 2,
+            peak => peak,
+        };
         if map.expired_bytes() > 0 {
-            let majority = self.peak_members.div_euclid(2).saturating_add(1);
-            let needs_peer = majority == 1 && has_unknown_peers(env, map);
-            let majority = if needs_peer { 2 } else { majority };
+            let majority = voters.div_euclid(2).saturating_add(1);
             self.quorum.on_round(env, members, now, majority);
         } else {
             self.quorum = ClockQuorum::default();
@@ -121,7 +124,7 @@ impl Reclaim {
         let has_checked_clock = || {
             let [earliest, _] = clocks.range(env);
             let agrees = now <= earliest.saturating_add(env.config.max_clock_skew);
-            self.peak_members <= 1 || agrees && clocks.knows_peer_clock(env)
+            voters <= 1 || agrees && clocks.knows_peer_clock(env)
         };
         if self.rounds_until_count == 0 && map.expired_bytes() > 0 && has_checked_clock() {
             self.rounds_until_count = WRITER_COUNT_ROUNDS;
