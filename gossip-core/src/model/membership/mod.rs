@@ -7,6 +7,7 @@
 //! | [`ownership`] | which module may write which fields of a record |
 //! | [`change`] | what a complete delta changed about a member |
 //! | [`ring`], [`datacenter`] | neighbours and bridges |
+//! | [`loss`] | whether this node is cut off |
 //! | [`observers`] | which members observe which |
 //! | [`peers`] | peer selection for a round |
 //! | [`region`], `buckets` | ranges of ids by which exchanges narrow down a difference |

@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 use core::cell::OnceCell;
+use core::time::Duration;
 
 use super::flaps;
 use super::loss::probe_timeout;
@@ -16,7 +17,7 @@ use crate::base::rng::below;
 use crate::base::time::{Instant, UnixTime, millis, part};
 use crate::context::{Effects, Env, Members, Timer, count};
 use crate::model::member_log::attribute::{VOTES, decode_votes};
-use crate::model::membership::loss::Loss;
+use crate::model::membership::loss::{Census, Loss, Side};
 use crate::model::membership::ring::Neighbours;
 use crate::model::membership::{Contact, MemberState, Record};
 use crate::protocol::member_events::emit_down;
@@ -295,7 +296,8 @@ impl Failure {
         }
         let is_alone = members.table.live_len() <= 1;
         let others = || members.table.iter().filter(|it| it.id() != env.own_id);
-        if is_alone && !self.isolated && Loss::latest(others).is_some_and(|it| it.survivors == 0) {
+        let side = || Loss::latest(others, Duration::MAX).map(|it| it.census.side());
+        if is_alone && !self.isolated && side() == Some(Side::Alone) {
             self.isolated = true;
             effects.emit(Event::Isolated);
         } else if !is_alone && self.isolated {
@@ -359,7 +361,8 @@ impl Failure {
             return;
         }
         let is_deserted = members.table.local_ring(id).live().is_empty();
-        let are_many_down = members.table.down_len() >= members.table.live_len();
+        let census = Census::new(members.table.live_len(), members.table.down_len());
+        let was_cut_off = census.may_be_cut_off();
         members.table.set_state(id, env.now, MemberState::Live);
         effects.stale.neighbours = true;
         // When many members are probed for recovery, spend the pings on those with no other
@@ -374,12 +377,12 @@ impl Failure {
         self.record_unreported(members, id);
         // A node that had marked so many members down, or a whole datacenter, was probably
         // partitioned and has now reconnected (rules F45, D11).
-        if are_many_down || is_deserted {
+        if was_cut_off || is_deserted {
             let table = &members.table;
             let datacenter = table.datacenter_of(id);
             let others = table.down();
             for down in
-                others.filter(|down| are_many_down || table.datacenter_of(*down) == datacenter)
+                others.filter(|down| was_cut_off || table.datacenter_of(*down) == datacenter)
             {
                 if members.table.reaches(env.own_id, down) {
                     self.probes.start_again(down, env.now);

@@ -96,18 +96,14 @@ impl Departure {
         let others = || members.table.iter().filter(|it| it.id() != env.own_id);
         let able = || others().filter(|it| (holding.accepts)(it));
         let recent = env.intervals(RECENT_LOSS_INTERVALS);
-        let loss = Loss::latest(able).map(|loss| {
-            let lost = || able().filter(|it| loss.includes(it, recent));
-            LossFacts {
-                age: match loss.at {
-                    at if at > self.began => LossAge::DuringLeave,
-                    at if self.began.saturating_since(at) < recent => LossAge::Recent,
-                    _ => LossAge::Old,
-                },
-                lost: lost().count(),
-                survivors: loss.survivors,
-                has_copy: lost().any(|it| holding.copies.contains(&it.id())),
-            }
+        let loss = Loss::latest(able, recent).map(|loss| LossFacts {
+            age: match loss.at {
+                at if at > self.began => LossAge::DuringLeave,
+                at if self.began.saturating_since(at) < recent => LossAge::Recent,
+                _ => LossAge::Old,
+            },
+            census: loss.census,
+            has_copy: able().any(|it| loss.includes(it) && holding.copies.contains(&it.id())),
         });
         let leaves_too = |record: &Record| match record.state() {
             MemberState::Live => !record.is_staying(),

@@ -7,6 +7,8 @@
 #[cfg(test)]
 mod model;
 
+use crate::model::membership::loss::{Census, Side};
+
 /// What a leaving node knows about the members that could take its data.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LeaveFacts {
@@ -25,10 +27,7 @@ pub(crate) struct LeaveFacts {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LossFacts {
     pub(crate) age: LossAge,
-    /// Their number.
-    pub(crate) lost: usize,
-    /// The number of other members that are live, or have left since.
-    pub(crate) survivors: usize,
+    pub(crate) census: Census,
     /// One of the lost members was last seen with all of the data.
     pub(crate) has_copy: bool,
 }
@@ -64,7 +63,7 @@ pub(crate) fn leave_wait(facts: LeaveFacts) -> Option<LeaveWait> {
         Some(LeaveWait::Arrival)
     } else if facts.seeks_cluster {
         Some(LeaveWait::Seeds)
-    } else if (facts.loss).is_some_and(|loss| !loss.has_copy && may_be_cut_off(loss)) {
+    } else if (facts.loss).is_some_and(|loss| !loss.has_copy && awaits_lost(loss)) {
         Some(LeaveWait::Reconnection)
     } else if facts.may_lack_members {
         Some(LeaveWait::MemberTables)
@@ -73,13 +72,12 @@ pub(crate) fn leave_wait(facts: LeaveFacts) -> Option<LeaveWait> {
     }
 }
 
-const fn may_be_cut_off(loss: LossFacts) -> bool {
+fn awaits_lost(loss: LossFacts) -> bool {
     match loss.age {
         // These members were expected to take the data when the leave was ordered.
         LossAge::DuringLeave => true,
-        // This node and the survivors are no majority.
-        LossAge::Recent => loss.lost > loss.survivors,
+        LossAge::Recent => loss.census.may_be_cut_off(),
         // One broken link is likelier than the death of all other members at once.
-        LossAge::Old => loss.survivors == 0 && loss.lost > 1,
+        LossAge::Old => loss.census.side() == Side::Alone && loss.census.lost > 1,
     }
 }

@@ -9,6 +9,7 @@ use crate::base::identity::NodeId;
 use crate::base::time::UnixTime;
 use crate::context::{Env, Members};
 use crate::model::membership::MemberState;
+use crate::model::membership::loss::Census;
 
 /// Collects confirmations of one target time after another.
 #[derive(Debug, Default)]
@@ -43,23 +44,19 @@ impl ClockQuorum {
         }
     }
 
-    /// Confirms the target once `majority` clocks, the local one included, have passed it. `now` is
-    /// the local time, which becomes the next target.
-    pub(super) fn on_round(
-        &mut self,
-        env: &Env,
-        members: &Members,
-        now: UnixTime,
-        majority: usize,
-    ) {
+    /// Confirms the target once most of `voters` clocks, the local one included, have passed it.
+    /// `now` is the local time, which becomes the next target.
+    pub(super) fn on_round(&mut self, env: &Env, members: &Members, now: UnixTime, voters: usize) {
         // A time in the future came from a clock that has been set back since.
         self.confirmed = self.confirmed.map(|time| time.min(now));
         let target = self.target.map_or(now, |target| target.min(now));
         self.target = Some(target);
-        if self.passed.len().saturating_add(1) >= majority {
+        let is_majority =
+            |peers: usize| !Census::among(peers.saturating_add(1), voters).may_be_cut_off();
+        if is_majority(self.passed.len()) {
             self.passed.retain(|peer| is_member(env, members, *peer));
         }
-        if self.passed.len().saturating_add(1) >= majority {
+        if is_majority(self.passed.len()) {
             (self.confirmed, self.target) = (Some(target), Some(now));
             self.passed.clear();
         }

@@ -9,6 +9,7 @@ use crate::base::origin::Origin;
 use crate::base::time::{Instant, UnixTime, millis};
 use crate::context::{Effects, Env, Members};
 use crate::model::member_log::attribute::Fate;
+use crate::model::membership::loss::Census;
 use crate::model::membership::{MemberState, Record};
 use crate::model::replica::{FoldPass, FoldPermit, FoldRules, Map, Writer, is_large_group};
 
@@ -135,7 +136,8 @@ fn rules(now: UnixTime, env: &Env, members: &Members, returning: usize) -> FoldR
         _ => config.remove_after,
     };
     // The deployments of a minority must not make up for the members that it cannot reach.
-    let left = (table.iter()).filter(|it| table.down_len() < live && has_left(it));
+    let may_be_cut_off = Census::new(live, table.down_len()).may_be_cut_off();
+    let left = (table.iter()).filter(|it| !may_be_cut_off && has_left(it));
     let epoch = config.gc_grace.checked_div(EPOCHS_PER_GRACE);
     FoldRules {
         now,

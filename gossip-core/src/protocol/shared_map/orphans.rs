@@ -12,6 +12,8 @@ use super::reclaim::is_chosen;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members};
+use crate::model::member_log::attribute::Fate;
+use crate::model::membership::loss::{Census, Side};
 use crate::model::membership::member::Reported;
 use crate::model::membership::{MemberState, Record};
 use crate::model::replica::{Map, Section};
@@ -67,7 +69,7 @@ impl Orphans {
     }
 
     /// Returns the sections that this node ends in this round. `own` is its current one.
-    /// O(sections).
+    /// O(sections), and O(members) while an owner is absent.
     pub(super) fn on_round(
         &mut self,
         env: &Env,
@@ -77,13 +79,20 @@ impl Orphans {
         own: Option<Section>,
     ) -> Vec<Section> {
         self.refresh(env, members, map, own);
-        let live = members.table.live_len();
-        self.peak_live = self.peak_live.max(live);
-        let is_minority = live.saturating_mul(2) < self.peak_live;
-        let is_outnumbered = self.unseen_owners() > live;
-        self.majority_rounds = match self.has_majority(members) {
-            true => self.majority_rounds.saturating_add(1),
-            false => 0,
+        self.peak_live = self.peak_live.max(members.table.live_len());
+        if self.sections.is_empty() {
+            self.majority_rounds = 0;
+            return Vec::new();
+        }
+        let census = self.census(env, members);
+        let side = census.side();
+        // After a removal, only a side that the others outnumber keeps waiting. The survivor of a
+        // pair would otherwise hold dead state twice as long.
+        let others = Census::new(census.lost.saturating_add(census.unmet), census.present);
+        let is_outnumbered = others.side() == Side::Majority;
+        self.majority_rounds = match side {
+            Side::Majority => self.majority_rounds.saturating_add(1),
+            Side::Alone | Side::Minority | Side::Unknown => 0,
         };
         let evicted = self.evicted(env, map, self.excess_bytes(env, map));
         let mut ending = Vec::new();
@@ -92,10 +101,12 @@ impl Orphans {
             let delay = match orphan.absence {
                 Absence::Final => Some(0),
                 _ if evicted.contains(section) => Some(0),
-                Absence::Removed if is_outnumbered && was_just_removed(env, members, *section) => {
-                    is_overdue.then_some(REFUTATION_ROUNDS)
+                Absence::Removed if !is_outnumbered => Some(REFUTATION_ROUNDS),
+                Absence::Removed
+                    if side == Side::Unknown && !was_just_removed(env, members, *section) =>
+                {
+                    Some(REFUTATION_ROUNDS)
                 }
-                Absence::Removed if !is_minority => Some(REFUTATION_ROUNDS),
                 Absence::Removed | Absence::Unknown => is_overdue.then_some(REFUTATION_ROUNDS),
                 Absence::Down => None,
             };
@@ -129,26 +140,25 @@ impl Orphans {
         }
     }
 
-    /// Whether the live members outnumber those that may be running beyond a partition.
-    fn has_majority(&self, members: &Members) -> bool {
-        let owners = |kind| {
-            self.sections
-                .values()
-                .filter(|it| it.absence == kind)
-                .count()
+    /// Counts the members that are down or were removed within `remove_after`.
+    fn census(&self, env: &Env, members: &Members) -> Census {
+        let table = &members.table;
+        let removed = table.iter().filter(|it| {
+            it.log().fate().is_some_and(|fate| fate != Fate::Left)
+                && env.now.saturating_since(it.since()) < env.config.remove_after
+        });
+        // These are not part of the peak: a node that starts while cut off never sees them live.
+        let unmet = self.sections.values().filter(|it| match it.absence {
+            Absence::Final => false,
+            Absence::Removed | Absence::Down => it.is_unseen,
+            Absence::Unknown => true,
+        });
+        let census = Census {
+            present: table.live_len(),
+            lost: table.down_len().saturating_add(removed.count()),
+            unmet: unmet.count(),
         };
-        let live = members.table.live_len();
-        let lost = (members.table.down_len()).saturating_add(owners(Absence::Removed));
-        // Members that have been replaced do not count.
-        let missing = lost.min(self.peak_live.saturating_sub(live));
-        live > (missing.saturating_add(owners(Absence::Unknown))).max(self.unseen_owners())
-    }
-
-    /// The owners that may be running, but are not part of the peak. A node that starts while it is
-    /// cut off never sees the others live.
-    fn unseen_owners(&self) -> usize {
-        let unseen = self.sections.values().filter(|it| it.is_unseen);
-        unseen.filter(|it| it.absence != Absence::Final).count()
+        census.without_replaced(self.peak_live)
     }
 
     /// The bytes of absent members' state that have to make way (rule O6a).

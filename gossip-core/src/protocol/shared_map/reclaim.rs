@@ -114,8 +114,7 @@ impl Reclaim {
             peak => peak,
         };
         if map.expired_bytes() > 0 {
-            let majority = voters.div_euclid(2).saturating_add(1);
-            self.quorum.on_round(env, members, now, majority);
+            self.quorum.on_round(env, members, now, voters);
         } else {
             self.quorum = ClockQuorum::default();
         }

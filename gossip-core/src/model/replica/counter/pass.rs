@@ -17,6 +17,7 @@ use crate::base::identity::{Generation, NodeId};
 use crate::base::key_value::Policy;
 use crate::base::origin::Origin;
 use crate::base::time::{UnixTime, millis};
+use crate::model::membership::loss::Census;
 use crate::model::replica::budget::{Budget, LOOKUP_COST, write_cost};
 use crate::model::replica::map::Map;
 use crate::model::replica::storage::apply_order::Applied;
@@ -178,7 +179,9 @@ impl FoldPass {
         let before = usize::try_from(head.members).unwrap_or(usize::MAX);
         let accounted = rules.members.saturating_add(rules.left_members);
         let missing = (rules.lost_members).max(if rules.members <= 1 { strangers } else { 0 });
-        let max_waiting = if accounted.saturating_mul(2) <= before || missing >= rules.members {
+        let may_be_cut_off = Census::among(accounted, before).may_be_cut_off()
+            || Census::new(rules.members, missing).may_be_cut_off();
+        let max_waiting = if may_be_cut_off {
             // The subtotals of the unreachable members say nothing about how long this has lasted.
             rules.minority_subtotals.saturating_add(missing.max(before))
         } else if is_large_group(missing.max(strangers), rules.members) {

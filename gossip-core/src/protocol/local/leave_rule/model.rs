@@ -16,7 +16,7 @@
 use std::collections::{HashSet, VecDeque};
 use std::vec::Vec;
 
-use super::{LeaveFacts, LeaveWait, LossAge, LossFacts, leave_wait};
+use super::{Census, LeaveFacts, LeaveWait, LossAge, LossFacts, leave_wait};
 
 const SUBJECT: usize = 0;
 
@@ -90,8 +90,10 @@ impl<const N: usize> Process<N> {
             may_lack_members: self.has_company && !self.is_settled,
             loss: self.loss.filter(|_| lost > 0).map(|age| LossFacts {
                 age,
-                lost,
-                survivors: self.count(&[Seen::Staying, Seen::Leaving, Seen::Left]),
+                census: Census::new(
+                    1 + self.count(&[Seen::Staying, Seen::Leaving, Seen::Left]),
+                    lost,
+                ),
                 has_copy: false,
             }),
         }
