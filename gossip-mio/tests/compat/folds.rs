@@ -16,7 +16,7 @@ fn total(agent: &Agent) -> Option<i64> {
         .sum()
 }
 
-fn wait_for_total(agent: &Agent, expected: i64) {
+pub(crate) fn wait_for_total(agent: &Agent, expected: i64) {
     let what = format!("the total {expected} on {}", agent.name);
     eventually(&what, || (total(agent) == Some(expected)).then_some(()));
 }

@@ -21,6 +21,7 @@ mod release;
 mod schema;
 mod since_0_3;
 mod since_0_4;
+mod since_0_5;
 mod state;
 mod transfer;
 mod version;

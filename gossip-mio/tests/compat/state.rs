@@ -254,7 +254,7 @@ fn provenance(agent: &Agent) -> Value {
         .collect()
 }
 
-fn tar(mode: &str, archive: &Path, dir: &Path, members: &[&str]) {
+pub(crate) fn tar(mode: &str, archive: &Path, dir: &Path, members: &[&str]) {
     let mut tar = Command::new("tar");
     tar.arg(mode).arg(archive).arg("-C").arg(dir).args(members);
     assert!(tar.status().unwrap().success(), "{tar:?}");
