@@ -44,7 +44,6 @@ impl Census {
     }
 
     /// The census of a cluster that once had `size` members.
-    #[cfg(feature = "map")]
     pub(crate) const fn among(present: usize, size: usize) -> Self {
         Self::new(present, size.saturating_sub(present))
     }
