@@ -27,8 +27,10 @@ mod script;
 mod tamper;
 mod truth;
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fmt;
+use std::rc::Rc;
 use std::time::Duration;
 
 use gossip_core::replica::{Origin, PruneLimits, Reading};
@@ -37,6 +39,7 @@ use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 pub use explore::{Budget, Explored, explore};
+pub use replica::CheckpointCoverage;
 use replica::{Datagram, Replica};
 pub use score::Score;
 pub use script::play_script;
@@ -111,6 +114,8 @@ struct Replicas {
     has_reverts: bool,
     /// Whether some steps interleave a whole delta with merges at its sender.
     relays: bool,
+    /// Set if deltas may end at checkpoints.
+    checkpoints: Option<Rc<RefCell<CheckpointCoverage>>>,
     /// The size limit above which a causal context lists only the directly replaced writes.
     max_context: usize,
     /// A hash of everything received by replicas that have since restarted.
@@ -173,6 +178,9 @@ pub const FOLDS: u64 = 1 << 50;
 /// forgotten log. They have counters and folds too.
 pub const REVERTS: u64 = 1 << 51;
 
+/// Added to a seed of any other kind, makes the replicas take checkpoints and end deltas at them.
+pub const CHECKPOINTS: u64 = 1 << 52;
+
 /// Runs the schedule of a seed, with the rule `missing` disabled. Returns the failure, if any.
 #[must_use]
 pub fn play(seed: u64, missing: Missing) -> Option<Flaw> {
@@ -191,6 +199,8 @@ pub fn trace(seed: u64, missing: Missing) -> (Option<Flaw>, Fingerprint) {
 impl Replicas {
     fn draw(seed: u64, missing: Missing) -> Self {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        let checkpoints = (seed & CHECKPOINTS != 0).then(Rc::default);
+        let seed = seed & !CHECKPOINTS;
         let (has_counter, has_reverts) = (seed >= FOLDS, seed >= REVERTS);
         let seed = if has_counter { STEPS + seed % 3 } else { seed };
         let count = rng.random_range(2..=if has_counter { 4 } else { 6 });
@@ -228,6 +238,7 @@ impl Replicas {
             has_counter,
             has_reverts,
             relays: seed >= RELAY,
+            checkpoints,
             max_context: match seed.rem_euclid(3) {
                 0 if repairs => 0,
                 1 if repairs => 2,
@@ -284,6 +295,9 @@ impl Replicas {
         }
         if self.stores {
             replica.restore(&replica.clone(), 0, self.missing);
+        }
+        if let Some(coverage) = &self.checkpoints {
+            replica.enable_checkpoints(self.rng.random(), coverage);
         }
         replica
     }

@@ -1,5 +1,6 @@
 //! One replica, with its own clock, delta sender and delta receiver.
 
+mod checkpoints;
 mod counting;
 mod member_state;
 mod reclaiming;
@@ -17,6 +18,7 @@ use gossip_core::replica::{
 };
 use gossip_core::{Generation, NodeId, Policy, Stamp, StoreBatch, UnixTime};
 
+pub use checkpoints::CheckpointCoverage;
 pub(super) use writing::Operation;
 
 use super::batches;
@@ -29,7 +31,7 @@ use crate::sim::Fingerprint;
 pub(super) enum Datagram {
     /// A request for a delta.
     Pull(Vec<u8>),
-    /// A delta chunk, and what its sender knew when it encoded it.
+    /// A delta chunk, and what its sender knew in the state that it reflects.
     Chunk(Vec<u8>, Rc<Knowledge>),
     /// A pushed write batch.
     Run {
@@ -48,6 +50,7 @@ pub(super) struct Replica {
     pub(super) map: Map,
     pub(super) state: member_state::State,
     serving: DeltaSender,
+    earlier: checkpoints::EarlierStates,
     pub(super) staging: DeltaReceiver,
     /// The cache of recent write batches, in schedules with repair.
     runs: Option<RecentBatches>,
@@ -94,6 +97,7 @@ impl Replica {
             map: Map::new(origin(id, generation), "", 256),
             state: member_state::State::default(),
             serving: DeltaSender::default(),
+            earlier: checkpoints::EarlierStates::default(),
             staging: DeltaReceiver::default(),
             runs: repairs.then(RecentBatches::default),
             skew,
@@ -253,6 +257,8 @@ impl Replica {
             } else {
                 truth.reissued(&self.map, old, &before);
             }
+        } else {
+            self.checkpoint();
         }
     }
 
@@ -340,13 +346,18 @@ impl Replica {
         let Some((pull, vector)) = read_pull(bytes) else {
             return Vec::new();
         };
+        self.checkpoint();
         let verdict = self.serving.on_pull(&self.map, from, &pull, vector);
         let mut datagrams = Vec::new();
         let Some(number) = verdict.serve else {
             return datagrams;
         };
         let session = (from, number);
-        if let Some(runs) = &self.runs
+        let may_step = self.draw_step(session);
+        // Most steps would fit a larger window, so nothing could interrupt them.
+        let window = if may_step { 1 } else { window };
+        if !may_step
+            && let Some(runs) = &self.runs
             && pull.session == 0
             && let Some(lacking) = self.serving.lacking(&self.map, session)
             && lacking.iter().all(|wanted| runs.cover(&self.map, *wanted))
@@ -363,7 +374,8 @@ impl Replica {
                 break;
             };
             buffer.truncate(len);
-            datagrams.push(Datagram::Chunk(buffer, Rc::clone(&self.known)));
+            let known = self.knowledge_of(&buffer);
+            datagrams.push(Datagram::Chunk(buffer, known));
             if extent.is_complete() {
                 break;
             }
@@ -395,6 +407,7 @@ impl Replica {
             ChunkOutcome::TooLarge,
             "a sender exceeded the receiver's memory budget"
         );
+        self.count_step(&head, outcome);
         if matches!(outcome, ChunkOutcome::Applied { .. }) {
             Rc::make_mut(&mut self.known).learn(known, &self.map);
         } else if outcome == ChunkOutcome::Merging {
@@ -469,6 +482,7 @@ impl Replica {
             self.heard.absorb(&number.to_le_bytes());
         }
         self.heard.absorb(run.writes);
+        self.checkpoint();
         if !run.is_valid() {
             return;
         }
@@ -596,6 +610,7 @@ impl Replica {
             if chunks.is_empty() {
                 return true;
             }
+            let is_step = chunks.last().is_some_and(Datagram::ends_step);
             for datagram in chunks {
                 match datagram {
                     Datagram::Chunk(bytes, known) => {
@@ -622,6 +637,9 @@ impl Replica {
                 }
             }
             self.finish_work(time, truth);
+            if is_step && self.id() == me {
+                requests = self.pull(it, true, 400);
+            }
             if requests.is_empty() {
                 return true;
             }

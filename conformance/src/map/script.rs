@@ -17,6 +17,8 @@ use crate::sim::Time;
 const MAX_STEPS: usize = 200;
 /// The maximum number of datagrams in flight.
 const MAX_IN_FLIGHT: usize = 256;
+/// The bit of the first byte that lets deltas end at checkpoints.
+const CHECKPOINTS_BIT: u64 = 0x80;
 /// The generation of an origin that does not exist.
 const UNKNOWN_GENERATION: u64 = 3 << 16;
 
@@ -49,6 +51,12 @@ fn play(bytes: &[u8], step: fn(&mut Replicas, &mut Bytes<'_>)) -> Option<Flaw> {
     let mut bytes = Bytes(bytes);
     let seed = REPAIR | u64::from(bytes.byte());
     let mut world = Replicas::draw(seed, Missing::Nothing);
+    if seed & CHECKPOINTS_BIT != 0 {
+        let coverage = world.checkpoints.insert(std::rc::Rc::default());
+        for (replica, seed) in world.replicas.iter_mut().zip(seed..) {
+            replica.enable_checkpoints(seed, coverage);
+        }
+    }
     for _ in 0..MAX_STEPS {
         if bytes.is_empty() {
             break;

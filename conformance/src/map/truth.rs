@@ -107,22 +107,14 @@ impl Knowledge {
     /// Records that the replica applied a delta from a sender that knew `other`. Logs that it
     /// rejected are excluded.
     pub(super) fn learn(&mut self, other: &Self, map: &Map) {
-        // A delta from a snapshot (rule M6e) ends before the sender's current frontiers.
-        let received = |origin: &Origin, upto: u64| {
-            let frontier = map.frontier(*origin);
-            match other.current.get(origin) {
-                Some(current) if (1..*current).contains(&frontier) => frontier,
-                _ => upto,
-            }
-        };
         for (origin, upto) in &other.sure {
             if other.current.contains_key(origin) && map.frontier(*origin) == 0 {
                 continue;
             }
-            raise(&mut self.sure, *origin, received(origin, *upto));
+            raise(&mut self.sure, *origin, *upto);
         }
         for (origin, upto) in &other.some {
-            raise(&mut self.some, *origin, received(origin, *upto));
+            raise(&mut self.some, *origin, *upto);
         }
     }
 }

@@ -2,29 +2,32 @@
 //! With any one rule disabled, some schedule must fail.
 
 use conformance::map::{
-    BATCHES, Budget, EARLY_GC, EXPIRY, FOLDS, MEMBER_STATE, Missing, RECLAIM, RELAY, REPAIR,
-    REVERTS, STEPS, STORE, Score, explore, play,
+    BATCHES, Budget, CHECKPOINTS, CheckpointCoverage, EARLY_GC, EXPIRY, FOLDS, MEMBER_STATE,
+    Missing, RECLAIM, RELAY, REPAIR, REVERTS, STEPS, STORE, Score, explore, play,
 };
 
 const SCHEDULES: u64 = 1_500;
 
+/// The first seed of each kind of schedule.
+const KINDS: [u64; 12] = [
+    1,
+    REPAIR,
+    EARLY_GC,
+    STORE,
+    EXPIRY,
+    STEPS,
+    BATCHES,
+    RECLAIM,
+    MEMBER_STATE,
+    RELAY,
+    REVERTS,
+    FOLDS,
+];
+
 #[test]
 #[ignore = "long"]
 fn replicas_converge_without_losing_or_resurrecting_writes() {
-    for seed in [
-        1,
-        REPAIR,
-        EARLY_GC,
-        STORE,
-        EXPIRY,
-        STEPS,
-        BATCHES,
-        RECLAIM,
-        MEMBER_STATE,
-        RELAY,
-        REVERTS,
-        FOLDS,
-    ] {
+    for seed in KINDS {
         let tally = Score::of(seed, SCHEDULES, Missing::Nothing, true);
         assert!(
             tally.failures.is_empty(),
@@ -45,6 +48,26 @@ fn freeing_losers_and_collecting_part_of_the_tombstones_is_safe() {
 fn folding_changes_no_total() {
     let score = Score::of(FOLDS, 40, Missing::Nothing, true);
     assert!(score.failures.is_empty(), "{score}");
+}
+
+#[test]
+#[ignore = "long"]
+fn deltas_that_end_at_checkpoints_are_safe() {
+    for kind in KINDS {
+        let mut seen = CheckpointCoverage::default();
+        for seed in (CHECKPOINTS + kind..).take(200) {
+            assert_eq!(seen.play(seed), None, "seed {seed}");
+        }
+        let counts = [seen.steps, seen.steps_with_live_sets, seen.evictions];
+        assert!(!counts.contains(&0), "from seed {kind}: {seen:?}");
+        // The other kinds write too little to reach these cases often.
+        if (BATCHES..=RELAY).contains(&kind) {
+            assert!(
+                seen.steps_after_compaction > 0 && seen.fallbacks > 0,
+                "from seed {kind}: {seen:?}"
+            );
+        }
+    }
 }
 
 /// Rare schedules, grouped by the rule that they exercise.
@@ -118,7 +141,7 @@ const SEEDS: [(Missing, &[u64]); 12] = [
     (Missing::Gaps, &[46, REPAIR + 194]),
     (Missing::Names, &[122, REPAIR + 9_217]),
     (Missing::Graves, &[457, REPAIR + 221]),
-    (Missing::Deaths, &[REPAIR + 144_884]),
+    (Missing::Deaths, &[RELAY + 18]),
     (Missing::Batches, &[STORE + 46]),
     (Missing::Lives, &[STORE + 11]),
     (Missing::Batches, &[BATCHES, BATCHES + 1, BATCHES + 15]),

@@ -557,6 +557,7 @@ pub(super) fn others() -> Vec<Part> {
             ChunkEnd::Pause,
             ChunkEnd::Complete,
             ChunkEnd::Synced,
+            ChunkEnd::Step,
         ]
         .map(|end| trace(&end)),
     );

@@ -130,6 +130,7 @@ impl MinimalMap {
         stream.idle = 0;
         pieces.for_each(|piece| stream.take(&piece));
         match head.end {
+            ChunkEnd::Step => panic!("a minimal node does not advertise steps"),
             ChunkEnd::Complete | ChunkEnd::Synced => {
                 self.replace(own, stream);
                 None

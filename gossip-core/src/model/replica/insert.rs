@@ -9,6 +9,7 @@ use super::delta::died::DeadRun;
 use super::map::Map;
 use super::section::is_reserved;
 use super::storage::apply_order::Applied;
+use super::storage::journal::{Former, JournalUsage};
 use super::storage::key_index::KeyPosition;
 use super::storage::logs::LogSlot;
 use super::storage::slab::{Held, WriteSlot};
@@ -165,6 +166,7 @@ impl Map {
         }
         let (term, ttl_ms) = (write.checksum_term(), write.lifetime.unwrap_or(0));
         let slot = self.writes.insert(key_pos, bytes, log, version)?;
+        self.journal.on_write(size);
         self.logs.hold(log);
         self.logs.toggle_checksum(log, term);
         if let Some(at) = dies {
@@ -185,13 +187,52 @@ impl Map {
             let Some(oldest) = self.apply_order.compact_front() else {
                 return;
             };
+            self.record_former(oldest);
             self.append_entry(oldest);
         }
+    }
+
+    /// Adds an entry of the apply order to the journal, before it moves or changes.
+    fn record_former(&mut self, applied: Applied) -> Option<()> {
+        let (position, former) = match applied {
+            Applied::Write(slot) => {
+                let held = self.writes.get(slot)?;
+                (
+                    held.position,
+                    Former::Moved(self.origin_of(held)?, held.version, slot),
+                )
+            }
+            Applied::Frontier(log) => {
+                let log = self.logs.at(log)?;
+                (log.position, Former::Frontier(log.to_frontier()))
+            }
+        };
+        self.journal.record(position, former);
+        Some(())
+    }
+
+    /// Invalidates the live sets, checkpoints and snapshots. Call this when a log shrinks, or the
+    /// pruned origins or the prune stamp change.
+    pub(super) fn invalidate_earlier_states(&mut self) {
+        self.died.invalidate_live_sets();
+        self.journal.clear();
     }
 
     /// Sets whether a delta is being sent. Compacting the apply order would make it repeat writes.
     pub(crate) const fn defer_compaction(&mut self, is_deferred: bool) {
         self.apply_order.is_being_read = is_deferred;
+    }
+
+    /// Sets by how many the gaps in the apply order may outnumber its entries. Any value is safe;
+    /// tests use small ones to compact small maps.
+    pub const fn limit_gaps(&mut self, gaps: u8) {
+        self.apply_order.spare_gaps = gaps;
+    }
+
+    /// What is kept for checkpoints and snapshots. O(journal).
+    #[must_use]
+    pub fn journal_usage(&self) -> JournalUsage {
+        self.journal.usage()
     }
 
     fn append_entry(&mut self, applied: Applied) {
@@ -207,6 +248,7 @@ impl Map {
 
     /// Raises the latest known version of a log, and records that in the apply order.
     pub(super) fn raise(&mut self, log: LogSlot, frontier: u64) {
+        self.record_former(Applied::Frontier(log));
         if self.logs.raise(log, frontier) {
             self.append_applied(Applied::Frontier(log));
         }
@@ -226,6 +268,7 @@ impl Map {
     /// Raises the GC watermark for a collected write. The record of what it replaced is lost, so a
     /// replica that has not seen the write needs the full list of live versions.
     pub(super) fn record_collected(&mut self, log: LogSlot, version: u64) {
+        self.record_former(Applied::Frontier(log));
         if self.logs.raise_gc_watermark(log, version) {
             // The death itself is recorded when the write is dropped.
             self.died.next_epoch();
@@ -245,7 +288,8 @@ impl Map {
             debug_assert!(false, "a write is dropped once");
             return false;
         };
-        if was_visible && let Some(origin) = self.origin_of(&held) {
+        let origin = self.origin_of(&held);
+        if was_visible && let Some(origin) = origin {
             self.record_death(DeadRun::single(origin, held.version));
             let (unstored, source) = self.unstored();
             unstored.record_removal(source, origin, held.version);
@@ -257,6 +301,10 @@ impl Map {
         self.logs.toggle_checksum(held.log, write.checksum_term());
         if let (Some(at), Some(_)) = (write.dies_at(), write.value) {
             self.expiries.remove((at, slot), held.bytes.len());
+        }
+        if let Some(origin) = origin {
+            let former = Former::Dropped(origin, held.version, held.bytes);
+            self.journal.record(held.position, former);
         }
         was_last
     }

@@ -15,6 +15,7 @@ use super::local::history::History;
 use super::local::own_log::RetiringLog;
 use super::push::unpushed::Unpushed;
 use super::storage::apply_order::ApplyOrder;
+use super::storage::journal::Journal;
 use super::storage::logs::{Frontier, LogSlot, Logs, OriginLog};
 use super::storage::slab::{Held, WriteSlot};
 use super::storage::write_table::WriteTable;
@@ -50,6 +51,7 @@ pub struct Map {
 
     // Deltas.
     pub(super) apply_order: ApplyOrder,
+    pub(super) journal: Journal,
     pub(super) died: RecentDeaths,
     /// The delta that is being merged.
     pub(super) merge: Option<Box<Merge>>,
@@ -91,6 +93,7 @@ impl Map {
             history: History::default(),
             unpushed: Unpushed::default(),
             apply_order: ApplyOrder::new(),
+            journal: Journal::default(),
             died: RecentDeaths::default(),
             merge: None,
             sync: SyncState::default(),
@@ -271,7 +274,10 @@ impl Map {
     /// was pruned count as known and garbage-collected.
     pub(super) fn unprune(&mut self, origin: Origin, log: LogSlot) {
         let upto = self.pruned_origins.remove(origin);
-        self.logs.raise(log, upto);
+        if self.logs.raise(log, upto) {
+            // Earlier states list the log as pruned.
+            self.journal.clear();
+        }
         self.logs.raise_gc_watermark(log, upto);
     }
 

@@ -120,12 +120,14 @@ pub(crate) use local::put::Overwrite;
 pub use local::put::Put;
 pub use map::Map;
 pub use member_state::own::OwnState;
+pub(crate) use push::recent_batches::RECENT_BATCH_ROUNDS;
 pub use push::recent_batches::{BatchOutcome, RecentBatches, Wanted, read_wanted, write_wanted};
 pub use push::run::{Pushed, Run};
 #[cfg(feature = "map")]
 pub(crate) use push::unpushed::MIN_UNPUSHED_LIMIT;
 pub use read::Reading;
 pub use section::Section;
+pub use storage::journal::JournalUsage;
 pub use storage::logs::Frontier;
 #[cfg(all(test, feature = "map", feature = "store"))]
 pub(crate) use storage::paged::accesses;

@@ -2,6 +2,7 @@
 //! the same code.
 
 mod atomic;
+mod checkpoints;
 mod contexts;
 mod deaths;
 #[cfg(feature = "store")]

@@ -242,6 +242,7 @@ impl fmt::Display for Dissection<'_> {
                     replica::ChunkEnd::Pause => "more follows on request",
                     replica::ChunkEnd::Complete => "complete",
                     replica::ChunkEnd::Synced => "complete, from a synced node",
+                    replica::ChunkEnd::Step => "complete, up to a checkpoint",
                 };
                 write!(f, "\n  stream {session} for {receiver}; {end}")?;
                 write!(

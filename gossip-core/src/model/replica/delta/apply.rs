@@ -422,7 +422,7 @@ impl Map {
                 && !self.rejects_origin(origin)
             {
                 if upto > self.pruned_origins.upto(origin) {
-                    self.died.invalidate_live_sets();
+                    self.invalidate_earlier_states();
                 }
                 self.pruned_origins.insert(origin, upto);
             }
@@ -446,7 +446,7 @@ impl Map {
             }
         }
         if self.pruned_origins.raise(prune_stamp) {
-            self.died.invalidate_live_sets();
+            self.invalidate_earlier_states();
         }
     }
 

@@ -82,13 +82,15 @@ pub enum ChunkEnd {
     Complete,
     /// Like `Complete`, and the sender has finished its initial sync, so the receiver now has too.
     Synced,
+    /// The delta is complete, but ends at an earlier state of its sender, which has more.
+    Step,
 }
 
 impl ChunkEnd {
     /// Whether the delta is complete.
     #[must_use]
     pub const fn is_complete(self) -> bool {
-        matches!(self, Self::Complete | Self::Synced)
+        matches!(self, Self::Complete | Self::Synced | Self::Step)
     }
 }
 

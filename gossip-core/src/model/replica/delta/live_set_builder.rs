@@ -3,6 +3,8 @@
 //! The builder fixes the frontiers first, then scans the slab, then encodes what it found. A write
 //! keeps its slot, so the scan finds every write that is live throughout. One that dies meanwhile
 //! may or may not be listed; the session reports its death in either case.
+//!
+//! The live set of a checkpoint also lists the writes that the journal has recorded since.
 
 use alloc::collections::{BTreeMap, VecDeque};
 
@@ -10,6 +12,8 @@ use super::live_set::{LivePartKind, LiveSetPart, SegmentWriter};
 use crate::base::origin::Origin;
 use crate::model::replica::budget::{Budget, LOOKUP_COST};
 use crate::model::replica::map::Map;
+use crate::model::replica::storage::journal::Former;
+use crate::model::replica::storage::logs::Frontier;
 use crate::model::replica::storage::paged::Paged;
 use crate::model::replica::storage::slab::WriteSlot;
 
@@ -21,6 +25,8 @@ pub(crate) struct LiveSetBuilder {
     pub(crate) parts: Paged<LiveSetPart>,
     /// The slots that are yet to be scanned.
     unscanned: core::ops::Range<WriteSlot>,
+    /// For a checkpoint: the entries of the journal that are yet to be scanned.
+    unread: Option<core::ops::Range<u64>>,
     /// The versions that are yet to be encoded, as bitmaps by writer and `version / 64`.
     versions: BTreeMap<(Origin, u64), u64>,
     /// The logs that are yet to be encoded.
@@ -33,10 +39,27 @@ impl LiveSetBuilder {
     /// Starts listing the live versions of a map, which must not be busy with a merge or a move of
     /// its own log. O(logs).
     pub(crate) fn new(map: &Map) -> Self {
-        let logs = map.logs.iter();
+        Self::up_to(map, map.logs.iter().map(|log| log.to_frontier()))
+    }
+
+    /// Starts listing the versions that were live when the map had these frontiers, and its journal
+    /// had `recorded` entries.
+    pub(super) fn of_checkpoint(
+        map: &Map,
+        logs: impl Iterator<Item = Frontier>,
+        recorded: u64,
+    ) -> Self {
+        Self {
+            unread: Some(recorded..map.journal.count()),
+            ..Self::up_to(map, logs)
+        }
+    }
+
+    fn up_to(map: &Map, logs: impl Iterator<Item = Frontier>) -> Self {
         Self {
             parts: Paged::new(),
             unscanned: 0..map.writes.end(),
+            unread: None,
             versions: BTreeMap::new(),
             logs: logs
                 .map(|log| SegmentWriter::new(log.origin, log.frontier, LivePartKind::Live))
@@ -50,13 +73,37 @@ impl LiveSetBuilder {
         !self.logs.is_empty() || !self.pruned.is_empty()
     }
 
+    /// Whether the journal has evicted entries that the list of a checkpoint still needs.
+    pub(super) fn has_lost_journal(&self, map: &Map) -> bool {
+        (self.unread.as_ref()).is_some_and(|it| map.journal.after(it.start).is_none())
+    }
+
     /// Continues building the list until it is finished or `budget` is spent.
     pub(super) fn build(&mut self, map: &Map, budget: &mut Budget) {
+        debug_assert!(
+            !self.has_lost_journal(map),
+            "the session has dropped its step"
+        );
+        if let Some(unread) = self.unread.as_mut().filter(|_| !self.unscanned.is_empty()) {
+            // These writes may have died before the scan has reached them.
+            unread.end = map.journal.count();
+        }
         while budget.has_remaining() && self.is_building() {
             budget.spend(LOOKUP_COST);
-            match self.unscanned.next() {
-                Some(slot) => self.scan(map, slot),
-                None => self.encode_next(budget),
+            if let Some(slot) = self.unscanned.next() {
+                if let Some(held) = map.writes.get(slot)
+                    && let Some(origin) = map.origin_of(held)
+                {
+                    self.add(origin, held.version);
+                }
+            } else if let Some(count) = self.unread.as_mut().and_then(Iterator::next) {
+                let entry = map.journal.after(count).and_then(|mut it| it.next());
+                if let Some((_, Former::Dropped(origin, version, _))) = entry {
+                    self.add(*origin, *version);
+                }
+            } else {
+                self.unread = None;
+                self.encode_next(budget);
             }
         }
         if self.logs.is_empty() {
@@ -67,20 +114,14 @@ impl LiveSetBuilder {
         }
     }
 
-    fn scan(&mut self, map: &Map, slot: WriteSlot) {
-        let Some(held) = map.writes.get(slot) else {
-            return;
-        };
-        let Some(origin) = map.origin_of(held) else {
-            return;
-        };
+    fn add(&mut self, origin: Origin, version: u64) {
         // A log that began after the live set has no segments.
         let log = self
             .logs
             .binary_search_by_key(&origin, SegmentWriter::origin);
         if log.is_ok() {
-            let word = self.versions.entry((origin, held.version.div_euclid(64)));
-            *word.or_default() |= 1 << (held.version % 64);
+            let word = self.versions.entry((origin, version.div_euclid(64)));
+            *word.or_default() |= 1 << (version % 64);
         }
     }
 

@@ -48,7 +48,7 @@ pub enum ChunkOutcome {
     /// busy. That delta is kept.
     Unrelated,
     /// The delta does not list the sender's live versions, but this replica has since gained writes
-    /// and needs that list. The delta is dropped.
+    /// and needs that list. Or it is a step, and this replica is not synced. The delta is dropped.
     Outdated,
     /// This sender rejects unknown writers up to a generation (its prune stamp) that is too far in
     /// the future. The delta is dropped.
@@ -258,7 +258,12 @@ impl DeltaReceiver {
         let outcome = match head.end {
             ChunkEnd::More => ChunkOutcome::Kept,
             ChunkEnd::Pause => ChunkOutcome::Ask,
-            ChunkEnd::Complete | ChunkEnd::Synced => {
+            // The initial sync would mistake it for all that the sender has (rule M12d).
+            ChunkEnd::Step if map.sync.needs_complete_delta() => {
+                self.free(delta.content);
+                return ChunkOutcome::Outdated;
+            }
+            ChunkEnd::Complete | ChunkEnd::Synced | ChunkEnd::Step => {
                 return self.apply(delta, map, head.end, limits);
             }
         };

@@ -17,14 +17,15 @@ use alloc::vec::Vec;
 
 use super::chunk::ChunkEnd;
 use super::live_set_builder::LiveSetBuilder;
-use super::pull::{Pull, VectorItem};
+use super::pull::{Ask, Pull, VectorItem};
 use super::session::{DeathEvidence, Session};
-use super::snapshot::DeltaSnapshot;
 use super::version_vector::VersionVector;
+use crate::base::bounded::Bounded;
 use crate::base::origin::Origin;
 use crate::model::replica::budget::Budget;
 use crate::model::replica::map::Map;
 use crate::model::replica::push::recent_batches::Wanted;
+use crate::model::replica::storage::journal::MAX_JOURNAL_BYTES;
 
 /// The maximum number of large transfers, and of other outgoing delta transfers. The least recently
 /// used is evicted.
@@ -36,6 +37,8 @@ const MAX_SESSION_IDLE_ROUNDS: u8 = 32;
 /// The same if it was neither resumed nor streamed. Several nodes answer a digest, and most of
 /// their deltas are not continued.
 const MAX_UNRESUMED_IDLE_ROUNDS: u8 = 8;
+/// The rounds without a chunk after which a snapshot is released.
+const MAX_SNAPSHOT_IDLE_ROUNDS: u8 = 4;
 
 /// The result of handling a request or a digest.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,6 +72,8 @@ pub struct DeltaSender {
     dropped: Vec<LiveSetBuilder>,
     /// The sessions that are being streamed, least recently used first.
     protected: Vec<(Origin, u32)>,
+    /// The limited deltas that were evicted last, each with the state of its latest chunk.
+    evicted: Bounded<((Origin, u32), u64), { 4 * MAX_DELTA_SESSIONS }>,
 }
 
 impl DeltaSender {
@@ -86,9 +91,9 @@ impl DeltaSender {
                 && session.hash == pull.hash
                 && session.vector.prune_stamp == pull.prune_stamp
         };
-        if is_resuming
-            && let Some(mut session) =
-                self.take_session(|session| session.serves(peer, pull.session))
+        // A new session could continue a limited delta only with the whole backlog.
+        if let Some(mut session) = self
+            .take_session(|it| it.serves(peer, pull.session) && (is_resuming || it.is_limited()))
         {
             let has_all = session.cursor == pull.cursor;
             session.is_resumed = true;
@@ -110,7 +115,14 @@ impl DeltaSender {
                 is_same(session) && session.is_known() && may_restart(session)
             })
         {
-            session.snapshot = None;
+            // A step that was sent in full may have been of no use, for example because it did not
+            // fit the peer's map. The next one ends later.
+            let sent = session.cursor.position;
+            (session.snapshot).take_if(|it| !it.is_step() || sent >= it.state.as_of);
+            // A limited delta stays limited, because the peer may still resume it.
+            if session.snapshot_after > 0 {
+                session.snapshot_after = u64::MAX;
+            }
             // A peer that repeats its request may have lost the chunks, or be about to resume.
             session.seek(pull.cursor);
             // If it still lacks the whole own log, a forged message may have made it prune that log
@@ -146,11 +158,21 @@ impl DeltaSender {
             cursor: pull.cursor,
             last_write: None,
             snapshot: None,
+            snapshot_after: u64::MAX,
+            // An evicted session may have sent chunks of any state so far (rule M9).
+            as_of: match pull.session {
+                0 => 0,
+                _ => map.apply_order.latest(),
+            },
+            step_bytes: None,
             is_resumed: pull.session != 0,
             is_streamed: false,
             partial_frontiers: 0,
             idle_rounds: 0,
         };
+        if let Some((_, as_of)) = self.evicted.take_first(|(it, _)| *it == (peer, number)) {
+            (session.as_of, session.snapshot_after) = (as_of, 0);
+        }
         if pull.hash == [0; 16] {
             // An empty peer need not list its frontiers.
             let nothing = [VectorItem::Complete(None, None)];
@@ -170,7 +192,9 @@ impl DeltaSender {
         }
         self.protected.push(session);
         for it in &mut self.sessions {
-            it.is_streamed |= (it.peer, it.number) == session;
+            if (it.peer, it.number) == session {
+                (it.is_streamed, it.idle_rounds) = (true, 0);
+            }
         }
     }
 
@@ -180,18 +204,30 @@ impl DeltaSender {
     }
 
     /// Drops a session whose peer has acknowledged every chunk, if it keeps a live set in memory.
+    /// Otherwise lets a new request restart its step, which a late one may still resume.
     pub(crate) fn on_delivered(&mut self, (peer, number): (Origin, u32)) {
         let is_match = |it: &Session| it.serves(peer, number) && it.live_set.parts.len() > 0;
         let session = self.take_session(is_match);
         self.dropped.extend(session.map(|session| session.live_set));
+        if let Some(session) = self.sessions.iter_mut().rfind(|it| it.serves(peer, number)) {
+            session.is_resumed &= !session.is_step();
+        }
     }
 
     /// Releases the snapshots of idle sessions, which may hold large writes that the map has
     /// dropped, and later the sessions themselves. Call this once per round.
     pub fn on_round(&mut self) {
         for session in &mut self.sessions {
-            session.snapshot.take_if(DeltaSnapshot::on_round);
             session.idle_rounds = session.idle_rounds.saturating_add(1);
+            // A delta that resumes without its snapshot grows to the whole backlog.
+            let is_undelivered = self.protected.contains(&(session.peer, session.number));
+            let max_rounds = match session.is_step() || is_undelivered {
+                true => MAX_SESSION_IDLE_ROUNDS,
+                false => MAX_SNAPSHOT_IDLE_ROUNDS,
+            };
+            session
+                .snapshot
+                .take_if(|_| session.idle_rounds > max_rounds);
         }
         let is_stale = |it: &mut Session| {
             let max_rounds = match it.is_resumed || it.is_streamed {
@@ -242,7 +278,11 @@ impl DeltaSender {
         let oldest = || self.sessions.iter().position(is_free).unwrap_or(0);
         let evicted = evicted.or_else(|| is_full.then(oldest));
         if let Some(evicted) = evicted {
-            self.dropped.push(self.sessions.remove(evicted).live_set);
+            let it = self.sessions.remove(evicted);
+            if it.is_step() || it.snapshot_after == 0 && it.as_of > 0 {
+                self.evicted.push(((it.peer, it.number), it.as_of));
+            }
+            self.dropped.push(it.live_set);
             self.free_dropped(&mut map.budget());
         }
         self.sessions.push(session);
@@ -259,10 +299,15 @@ impl DeltaSender {
         &mut self,
         map: &Map,
         pull: &Pull,
-        session: Session,
+        mut session: Session,
         resumed: Option<bool>,
         ask: Option<Vec<VectorItem>>,
     ) -> PullReply {
+        // A digest does not show that its sender is in its initial sync, which takes no steps.
+        session
+            .snapshot
+            .take_if(|it| it.is_step() && pull.ask == Ask::Delta);
+        session.step_bytes = None;
         let serves = session.should_serve(map, pull.ask);
         let reply = PullReply {
             serve: serves.then_some(session.number),
@@ -324,7 +369,11 @@ impl DeltaSender {
             return None;
         }
         let at = (self.sessions.iter()).rposition(|session| session.serves(peer, number))?;
-        if self.sessions.get_mut(at)?.needs_new_live_set(map) {
+        let session = self.sessions.get_mut(at)?;
+        session.follow_journal(map);
+        if let Some(live_set) = session.plan_step(map) {
+            self.set_live_set(map, at, (DeathEvidence::Unknown, live_set));
+        } else if session.needs_new_live_set(map) {
             self.renew_live_set(map, at);
         }
         let session = self.sessions.get_mut(at)?;
@@ -355,11 +404,7 @@ impl DeltaSender {
                 }
             }
         }
-        let Some(session) = self.sessions.get_mut(at) else {
-            return;
-        };
-        self.dropped.push(session.take_live_set());
-        (session.basis, session.live_set) = inherited.unwrap_or_else(|| {
+        let live_set = inherited.unwrap_or_else(|| {
             let basis = DeathEvidence::LiveSet {
                 parts: 0,
                 unrecorded_deaths: map.died.unrecorded(),
@@ -367,10 +412,54 @@ impl DeltaSender {
             };
             (basis, LiveSetBuilder::new(map))
         });
-        session.has_unsent_live_set = true;
+        self.set_live_set(map, at, live_set);
+    }
+
+    fn set_live_set(&mut self, map: &Map, at: usize, live_set: (DeathEvidence, LiveSetBuilder)) {
+        let Some(session) = self.sessions.get_mut(at) else {
+            return;
+        };
+        self.dropped.push(session.take_live_set());
+        (session.basis, session.live_set) = live_set;
+        // No other session can inherit the live set of a checkpoint.
+        session.has_unsent_live_set = !session.is_step();
         self.live_sets = self.live_sets.wrapping_add(1).max(1);
         (session.cursor.live_set, session.cursor.segments) = (self.live_sets, 0);
         self.free_dropped(&mut map.budget());
+    }
+
+    /// Lets the delta that a session begins next end at a checkpoint, after about `max_bytes`.
+    pub fn allow_step(&mut self, (peer, number): (Origin, u32), max_bytes: usize) {
+        // A peer that opens sessions faster than live sets are built needs one that they inherit.
+        let is_waiting = |it: &Session| it.has_unsent_live_set || it.live_set.is_building();
+        if (self.sessions.iter()).any(|it| it.peer == peer && is_waiting(it)) {
+            return;
+        }
+        if let Some(session) = self.sessions.iter_mut().rfind(|it| it.serves(peer, number)) {
+            session.step_bytes = Some(max_bytes);
+        }
+    }
+
+    /// Takes a checkpoint if `spacing` bytes have been written since the last, and keeps as many as
+    /// `max_bytes` of replaced writes allow. Call this after each change to the map.
+    ///
+    /// The map then keeps only what this sender needs, so it must have no other.
+    pub fn checkpoint(&mut self, map: &mut Map, spacing: usize, max_bytes: usize) {
+        // The other half of the journal is for the changes until the next call.
+        let limit = MAX_JOURNAL_BYTES.div_euclid(2);
+        let (mut horizon, mut available) = (0, limit);
+        for session in self.sessions.iter_mut().rev() {
+            session.follow_journal(map);
+            session.snapshot.take_if(|it| it.copied_bytes > available);
+            if let Some(snapshot) = &mut session.snapshot {
+                available = available.saturating_sub(snapshot.copied_bytes);
+                (horizon, snapshot.subscription) = (snapshot.state.as_of.max(horizon), None);
+            }
+        }
+        if max_bytes > 0 && !map.is_busy() {
+            map.journal.checkpoint(map.apply_order.latest(), spacing);
+        }
+        map.journal.trim(max_bytes.min(limit), horizon);
     }
 
     /// How many bytes of its current write a session has sent.
@@ -415,7 +504,8 @@ impl DeltaSender {
             if !session.live_set.is_building() {
                 continue;
             }
-            if session.add_deaths(map) {
+            session.follow_journal(map);
+            if session.is_step() || session.add_deaths(map) {
                 session.build_live_set(map, &mut budget);
             } else {
                 // The next chunk starts a new one, if the peer is still requesting.

@@ -7,7 +7,7 @@ use super::died::WRITES_PER_TRACKED_DEATH;
 use super::live_set::push_died;
 use super::live_set_builder::LiveSetBuilder;
 use super::pull::{Ask, VectorItem};
-use super::snapshot::{DeltaSnapshot, SenderState, StreamEntry};
+use super::snapshot::{DeltaSnapshot, SenderState, StreamEntry, entries};
 use super::version_vector::VersionVector;
 use crate::base::identity::Generation;
 use crate::base::origin::Origin;
@@ -34,8 +34,14 @@ pub(super) struct Session {
     pub(super) cursor: Cursor,
     /// The position and the length of the write that was encoded last.
     pub(super) last_write: Option<(u64, usize)>,
-    /// The rest of the stream, once it has reached a large write near its end.
+    /// The rest of the stream, once the state at which it ends is fixed.
     pub(super) snapshot: Option<DeltaSnapshot>,
+    /// The position beyond which the stream would chase new writes, and so takes its snapshot.
+    pub(super) snapshot_after: u64,
+    /// The state that the latest chunk reflects. The peer accepts no earlier one (rule M9).
+    pub(super) as_of: u64,
+    /// The size to which the next chunk limits the delta, if it is the first.
+    pub(super) step_bytes: Option<usize>,
     /// Whether the peer has named this session in a request, and so has staged some of its chunks.
     pub(super) is_resumed: bool,
     /// Whether chunks have been sent without further requests.
@@ -72,16 +78,70 @@ const MAX_DEATH_PARTS: usize = 256;
 /// The maximum number of recorded deaths that are appended at once.
 const MAX_DEATHS_PER_STEP: u16 = 1024;
 
+/// How close to the end of the apply order a large write makes a stream take its snapshot. Such a
+/// write is likely to be overwritten before its last fragment is sent.
+const RECENT_POSITIONS: u64 = 4096;
+
 impl Session {
+    /// Whether the delta ends at a checkpoint.
+    pub(super) fn is_step(&self) -> bool {
+        self.snapshot.as_ref().is_some_and(DeltaSnapshot::is_step)
+    }
+
+    /// Whether the delta is a step, or has had its snapshot from the start in place of one.
+    pub(super) fn is_limited(&self) -> bool {
+        self.is_step() || self.snapshot.is_some() && self.snapshot_after == 0
+    }
+
+    /// Keeps the snapshot intact, or drops it if that is no longer possible. The stream then
+    /// continues from the current state.
+    pub(super) fn follow_journal(&mut self, map: &Map) {
+        self.snapshot.take_if(|it| {
+            it.follow(map, &self.vector).is_none() || self.live_set.has_lost_journal(map)
+        });
+    }
+
+    /// Ends a delta that would exceed `step_bytes` at a checkpoint. Returns the live set of that
+    /// checkpoint if the peer needs it.
+    pub(super) fn plan_step(&mut self, map: &Map) -> Option<LiveSetBuilder> {
+        // A limited delta that has lost its snapshot needs a new end too.
+        let is_new =
+            (self.cursor.is_beginning() || self.snapshot_after == 0) && self.snapshot.is_none();
+        let mut max_bytes = self.step_bytes.take().filter(|_| is_new)?;
+        self.snapshot_after = 0;
+        if map.needs_live_set(&self.vector) {
+            // Every step repeats the live set, which takes up to two bytes per write.
+            max_bytes = max_bytes.max(map.writes().saturating_mul(2));
+        }
+        let is_large = map.bytes() > max_bytes;
+        let step = is_large.then(|| {
+            map.next_step(
+                &self.vector,
+                self.as_of.max(self.cursor.position),
+                max_bytes,
+            )
+        })??;
+        let snapshot = self
+            .snapshot
+            .insert(DeltaSnapshot::of_step(map, &self.vector, &step)?);
+        // If the snapshot is dropped, the evidence for the current state starts over.
+        self.basis = DeathEvidence::Unknown;
+        let is_needed = self.cursor.live_set > 0
+            || map.has_pruned_more_than(&self.vector)
+            || (snapshot.frontiers(map)).any(|it| self.vector.frontier(it.origin) < it.floor);
+        is_needed
+            .then(|| LiveSetBuilder::of_checkpoint(map, snapshot.frontiers(map), step.end.recorded))
+    }
+
     /// Whether the peer needs several windows to fetch a snapshot.
-    pub(super) const fn is_large_transfer(&self) -> bool {
-        self.is_resumed && self.snapshot.is_some()
+    pub(super) fn is_large_transfer(&self) -> bool {
+        self.is_resumed && self.snapshot.is_some() || self.is_step()
     }
 
     /// Whether the whole delta has fit the first window, so that the session is probably finished.
     pub(super) fn has_sent_snapshot_at_once(&self) -> bool {
         let is_sent = |snapshot: &DeltaSnapshot| self.cursor.position >= snapshot.state.as_of;
-        !self.is_resumed && self.snapshot.as_ref().is_some_and(is_sent)
+        !self.is_large_transfer() && self.snapshot.as_ref().is_some_and(is_sent)
     }
 
     /// Whether to respond to the peer's request with a delta.
@@ -205,11 +265,11 @@ impl Session {
 
     /// Continues building the session's list of live versions, if it is unfinished.
     pub(super) fn build_live_set(&mut self, map: &Map, budget: &mut Budget) {
-        if self.live_set.is_building()
-            && let DeathEvidence::LiveSet { parts, .. } = &mut self.basis
-        {
+        if self.live_set.is_building() {
             self.live_set.build(map, budget);
-            *parts = self.live_set.parts.len();
+            if let DeathEvidence::LiveSet { parts, .. } = &mut self.basis {
+                *parts = self.live_set.parts.len();
+            }
         }
     }
 
@@ -235,6 +295,7 @@ impl Session {
         let after = self.cursor;
         let mut writer = DeltaWriter::new(buffer);
         let state = (self.snapshot.as_ref()).map_or_else(|| SenderState::of(map), |of| of.state);
+        (self.as_of, self.snapshot_after) = (state.as_of, self.snapshot_after.min(state.as_of));
         let (session, receiver) = (self.number, self.peer);
         let head = |upto, end| ChunkHead {
             session,
@@ -289,56 +350,46 @@ impl Session {
         cursor: &mut Cursor,
         writer: &mut DeltaWriter<'_>,
     ) -> bool {
-        if let Some(snapshot) = &mut self.snapshot {
-            return snapshot.write(cursor, writer);
-        }
-        if matches!(self.basis, DeathEvidence::LiveSet { died, .. } if died < map.died.count()) {
+        let start = match (&self.snapshot, self.basis) {
+            (Some(snapshot), _) => snapshot.start,
             // The delta must not end, or take its snapshot, before it has listed every death.
-            return false;
-        }
-        // The search is O(logs) for a new peer, so it is not repeated for each chunk.
-        let is_underway = cursor.position > 0 && self.last_write.is_some();
-        let start = if is_underway { 0 } else { self.start(map) };
+            (None, DeathEvidence::LiveSet { died, .. }) if died < map.died.count() => return false,
+            // The search is O(logs) for a new peer, so it is not repeated for each chunk.
+            (None, _) if cursor.position > 0 && self.last_write.is_some() => 0,
+            (None, _) => map.start_for(&self.vector),
+        };
         if start > cursor.position {
             (cursor.position, cursor.offset) = (start, 0);
         }
-        let mut budget = map.budget();
-        for (position, applied) in map.apply_order.after(cursor.position) {
-            if !budget.has_remaining() {
-                return false;
-            }
-            budget.spend(SCAN_COST);
-            let entry = applied.and_then(|applied| StreamEntry::of(map, &self.vector, applied));
-            let Some(entry) = entry else {
-                (cursor.position, cursor.offset) = (position, 0);
-                continue;
-            };
-            if let StreamEntry::Write(_, bytes) = entry
-                && let Some((last, len)) = self.last_write.replace((position, bytes.len()))
-                && last == position
-                && len != bytes.len()
-            {
-                // Expiry or pruning has shortened the write, so its next fragment would not match.
-                cursor.offset = 0;
-            }
-            if entry.is_large()
-                && let Some(snapshot) = DeltaSnapshot::take(map, &self.vector, cursor.position)
-            {
-                return self.snapshot.insert(snapshot).write(cursor, writer);
-            }
-            if !entry.write(position, cursor, writer) {
-                return false;
-            }
+        let (start, mut budget, mut is_chasing) = (cursor.position, map.budget(), false);
+        let is_complete =
+            entries(map, self.snapshot.as_ref(), &self.vector, start).all(|(position, entry)| {
+                is_chasing |= position > self.snapshot_after;
+                if !budget.has_remaining() {
+                    return false;
+                }
+                budget.spend(SCAN_COST);
+                let Some(entry) = entry else {
+                    (cursor.position, cursor.offset) = (position, 0);
+                    return true;
+                };
+                if let StreamEntry::Write(_, bytes) = entry
+                    && let Some((last, len)) = self.last_write.replace((position, bytes.len()))
+                    && last == position
+                    && len != bytes.len()
+                {
+                    // Expiry or pruning has shortened the write, so its next fragment would not match.
+                    cursor.offset = 0;
+                }
+                is_chasing |=
+                    entry.is_large() && self.as_of.saturating_sub(position) < RECENT_POSITIONS;
+                entry.write(position, cursor, writer)
+            });
+        if is_complete {
+            (cursor.position, cursor.offset) = (self.as_of, 0);
+        } else if is_chasing && self.snapshot.is_none() {
+            self.snapshot = Some(DeltaSnapshot::take(map, start));
         }
-        (cursor.position, cursor.offset) = (map.apply_order.latest(), 0);
-        true
-    }
-
-    /// The position in the apply order before the first entry that the peer does not know.
-    fn start(&self, map: &Map) -> u64 {
-        map.ahead_of(&self.vector)
-            .map(|(log, known)| log.applied_after(known))
-            .min()
-            .unwrap_or_else(|| map.apply_order.latest())
+        is_complete
     }
 }

@@ -1,30 +1,30 @@
 //! The rest of a delta, fixed at one state of the sender (rule M6e).
 //!
-//! A stream that follows the current map never catches up if a large value is overwritten, or moved
-//! in the apply order, faster than it can be sent. Serving the rest from a snapshot is equivalent
-//! to building all its chunks at once and delaying them in the network, so it is as safe.
+//! A stream that follows the current map never catches up if writes arrive faster than it can send
+//! them. Serving the rest from a snapshot is equivalent to building all its chunks at once and
+//! delaying them in the network, so it is as safe.
+//!
+//! A snapshot is copy-on-write. It reads the map's apply order, and copies from the journal only the
+//! entries that have left it.
 
-use alloc::vec::Vec;
+use alloc::collections::BTreeMap;
+use alloc::sync::Weak;
+use core::ops::Bound;
 
 use super::chunk::{ChunkEnd, Cursor, DeltaPiece};
 use super::codec::DeltaWriter;
 use super::fragments::write_fragment;
+use super::step::Step;
 use super::version_vector::VersionVector;
 use crate::base::identity::Generation;
 use crate::base::origin::Origin;
 use crate::model::replica::map::Map;
 use crate::model::replica::overhead;
 use crate::model::replica::storage::apply_order::Applied;
+use crate::model::replica::storage::journal::Former;
 use crate::model::replica::storage::logs::Frontier;
 use crate::model::replica::storage::write_bytes::WriteBytes;
 use crate::model::replica::write::is_large;
-
-/// The maximum number of positions of the apply order that a snapshot spans. This bounds the work
-/// of taking it, because large writes are shared and not copied.
-const MAX_SNAPSHOT_POSITIONS: u64 = 4096;
-
-/// The number of rounds without a chunk after which a snapshot is released.
-const MAX_SNAPSHOT_IDLE_ROUNDS: u8 = 4;
 
 /// The state of the sender that a chunk reflects.
 #[derive(Clone, Copy, Debug)]
@@ -78,13 +78,6 @@ impl<'a> StreamEntry<&'a WriteBytes> {
         matches!(self, Self::Write(_, bytes) if is_large(bytes.len()))
     }
 
-    fn cloned(&self) -> StreamEntry<WriteBytes> {
-        match *self {
-            Self::Write(origin, bytes) => StreamEntry::Write(origin, bytes.clone()),
-            Self::Frontier(frontier) => StreamEntry::Frontier(frontier),
-        }
-    }
-
     /// Encodes the entry at `position`, or its next fragment, and advances the cursor. Returns
     /// whether the entry is complete.
     pub(crate) fn write(
@@ -115,54 +108,146 @@ impl<'a> StreamEntry<&'a WriteBytes> {
 #[derive(Clone, Debug)]
 pub(crate) struct DeltaSnapshot {
     /// The position before the first entry.
-    start: u64,
+    pub(super) start: u64,
     pub(crate) state: SenderState,
-    entries: Vec<(u64, StreamEntry<WriteBytes>)>,
-    idle_rounds: u8,
+    /// The entries that have changed since, by position. They take precedence over the map.
+    saved: BTreeMap<u64, StreamEntry<WriteBytes>>,
+    /// The size of the copies in `saved`. Large writes are shared instead.
+    pub(super) copied_bytes: usize,
+    /// The number of journal entries that `saved` reflects.
+    recorded: u64,
+    /// Keeps the journal recording until its horizon includes this snapshot.
+    pub(super) subscription: Option<Weak<()>>,
 }
 
 impl DeltaSnapshot {
-    /// Takes the entries after `start` that the peer with this version vector lacks. `None` if they
-    /// span too many positions.
-    pub(crate) fn take(map: &Map, vector: &VersionVector, start: u64) -> Option<Self> {
-        let state = SenderState::of(map);
-        let entries = (map.apply_order.after(start)).filter_map(|(position, applied)| {
-            Some((position, StreamEntry::of(map, vector, applied?)?.cloned()))
-        });
-        (state.as_of.saturating_sub(start) <= MAX_SNAPSHOT_POSITIONS).then(|| Self {
+    /// Fixes the current entries after `start`.
+    pub(crate) fn take(map: &Map, start: u64) -> Self {
+        Self {
             start,
-            state,
-            entries: entries.collect(),
-            idle_rounds: 0,
-        })
+            state: SenderState::of(map),
+            saved: BTreeMap::new(),
+            copied_bytes: 0,
+            recorded: map.journal.count(),
+            subscription: Some(map.journal.subscribe()),
+        }
+    }
+
+    /// Restores the entries of a step for the peer with this version vector.
+    pub(super) fn of_step(map: &Map, vector: &VersionVector, step: &Step) -> Option<Self> {
+        let mut snapshot = Self::take(map, step.start);
+        (snapshot.state.as_of, snapshot.state.end) = (step.end.position, ChunkEnd::Step);
+        snapshot.recorded = step.end.recorded;
+        snapshot.follow(map, vector).map(|()| snapshot)
+    }
+
+    pub(super) fn is_step(&self) -> bool {
+        self.state.end == ChunkEnd::Step
     }
 
     /// Whether the stream can continue from `cursor`. A chunk for an earlier position is built from
     /// a later state, after which the receiver rejects those of this snapshot (rule M9).
     pub(crate) fn covers(&self, cursor: Cursor) -> bool {
-        (self.start..=self.state.as_of).contains(&cursor.position)
+        // The peer knows all entries before the start of a step.
+        (self.is_step() || self.start <= cursor.position) && cursor.position <= self.state.as_of
     }
 
-    /// Counts a round. Returns whether the snapshot has been unused for too long.
-    pub(crate) const fn on_round(&mut self) -> bool {
-        self.idle_rounds = self.idle_rounds.saturating_add(1);
-        self.idle_rounds > MAX_SNAPSHOT_IDLE_ROUNDS
-    }
-
-    /// Encodes the entries from `cursor` on. Returns whether the stream has reached its end.
-    pub(crate) fn write(&mut self, cursor: &mut Cursor, writer: &mut DeltaWriter<'_>) -> bool {
-        self.idle_rounds = 0;
-        let sent = (self.entries).partition_point(|(position, _)| *position <= cursor.position);
-        for (position, entry) in self.entries.iter().skip(sent) {
-            let entry = match entry {
-                StreamEntry::Write(origin, bytes) => StreamEntry::Write(*origin, bytes),
-                StreamEntry::Frontier(frontier) => StreamEntry::Frontier(*frontier),
+    /// Saves the entries that have changed since the last call. `None` if the journal no longer has
+    /// them, which makes the snapshot unusable.
+    pub(super) fn follow(&mut self, map: &Map, vector: &VersionVector) -> Option<()> {
+        let (start, as_of) = (self.start, self.state.as_of);
+        let mut moved = BTreeMap::new();
+        for &(position, ref former) in map.journal.after(self.recorded)? {
+            let is_needed = |origin, version| {
+                start < position && position <= as_of && version > vector.frontier(origin)
             };
-            if !entry.write(*position, cursor, writer) {
-                return false;
+            match *former {
+                Former::Frontier(frontier) if position <= as_of => {
+                    // A GC watermark rises in place, so the first record is the one that counts.
+                    self.saved
+                        .entry(position)
+                        .or_insert(StreamEntry::Frontier(frontier));
+                }
+                Former::Moved(origin, version, slot) if is_needed(origin, version) => {
+                    moved.insert((origin, version), (position, slot));
+                }
+                Former::Dropped(origin, version, ref bytes) => {
+                    if let Some((position, _)) = moved.remove(&(origin, version)) {
+                        self.save(position, origin, bytes);
+                    } else if is_needed(origin, version) {
+                        self.save(position, origin, bytes);
+                    }
+                }
+                Former::Frontier(_) | Former::Moved(..) => {}
             }
         }
-        (cursor.position, cursor.offset) = (self.state.as_of, 0);
-        true
+        for ((origin, version), (position, slot)) in moved {
+            let held = map.writes.get(slot)?;
+            debug_assert_eq!((map.origin_of(held), held.version), (Some(origin), version));
+            self.save(position, origin, &held.bytes);
+        }
+        self.recorded = map.journal.count();
+        Some(())
     }
+
+    fn save(&mut self, position: u64, origin: Origin, bytes: &WriteBytes) {
+        if !is_large(bytes.len()) {
+            let size = bytes.len().saturating_add(overhead::of_write(None));
+            self.copied_bytes = self.copied_bytes.saturating_add(size);
+        }
+        self.saved
+            .insert(position, StreamEntry::Write(origin, bytes.clone()));
+    }
+
+    /// The frontiers that the map had, ordered by writer.
+    pub(super) fn frontiers(&self, map: &Map) -> impl Iterator<Item = Frontier> {
+        let saved = self.saved.values().filter_map(|entry| match entry {
+            StreamEntry::Frontier(it) => Some((it.origin, *it)),
+            StreamEntry::Write(..) => None,
+        });
+        let mut earlier = BTreeMap::new();
+        earlier.extend(saved);
+        map.logs
+            .iter()
+            .filter_map(move |log| match earlier.get(&log.origin) {
+                Some(frontier) => Some(*frontier),
+                None => (log.position <= self.state.as_of).then(|| log.to_frontier()),
+            })
+    }
+}
+
+/// The positions after `start` in a snapshot, or else in the current map, each with its entry if the
+/// peer with this version vector lacks it.
+pub(super) fn entries<'a>(
+    map: &'a Map,
+    snapshot: Option<&'a DeltaSnapshot>,
+    vector: &'a VersionVector,
+    start: u64,
+) -> impl Iterator<Item = (u64, Option<StreamEntry<&'a WriteBytes>>)> {
+    let end = snapshot.map_or(u64::MAX, |it| it.state.as_of);
+    let mut current = (map
+        .apply_order
+        .after(start)
+        .take_while(move |it| it.0 <= end))
+    .peekable();
+    let saved = snapshot.map(|it| it.saved.range((Bound::Excluded(start), Bound::Unbounded)));
+    let mut saved = saved.unwrap_or_default().peekable();
+    core::iter::from_fn(move || {
+        let next = current.peek().map_or(u64::MAX, |(position, _)| *position);
+        let Some((&position, entry)) = saved.next_if(|(position, _)| **position <= next) else {
+            let (position, applied) = current.next()?;
+            return Some((
+                position,
+                applied.and_then(|it| StreamEntry::of(map, vector, it)),
+            ));
+        };
+        current.next_if(|(other, _)| *other == position);
+        let entry = match entry {
+            StreamEntry::Write(origin, bytes) => Some(StreamEntry::Write(*origin, bytes)),
+            StreamEntry::Frontier(it) => {
+                (it.frontier > vector.frontier(it.origin)).then_some(StreamEntry::Frontier(*it))
+            }
+        };
+        Some((position, entry))
+    })
 }

@@ -398,7 +398,7 @@ impl Map {
 
     /// Whether this replica rejects unknown writers up to a later generation than a peer does, or
     /// has removed a log that the peer still has.
-    fn has_pruned_more_than(&self, peer: &VersionVector) -> bool {
+    pub(super) fn has_pruned_more_than(&self, peer: &VersionVector) -> bool {
         let is_gone = |it: &Difference| {
             it.local == 0 && (self.is_pruned(it.origin, it.peer) || self.rejects_origin(it.origin))
         };

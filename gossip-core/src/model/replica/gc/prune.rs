@@ -61,7 +61,7 @@ impl Map {
             self.prune_empty_logs(limits)
         };
         if self.pruned_origins.limit(limits.pruned_origins, limits.now) {
-            self.died.invalidate_live_sets();
+            self.invalidate_earlier_states();
         }
         self.trim_contexts(&mut self.budget());
         pruned
@@ -150,7 +150,7 @@ impl Map {
         }
         self.on_log_removed(origin);
         self.apply_order.vacate(log.position);
-        self.died.invalidate_live_sets();
+        self.invalidate_earlier_states();
         self.trim.on_log_removed();
     }
 

@@ -164,7 +164,7 @@ impl Map {
         match self.logs.slot(origin) {
             Some(log) if KEEPS_HISTORY && (common > 0 || is_old) => {
                 self.logs.truncate(log, common);
-                self.died.invalidate_live_sets();
+                self.invalidate_earlier_states();
                 self.on_log_removed(origin);
             }
             _ => self.remove_log(origin),
@@ -316,6 +316,8 @@ impl Map {
         let restored = self.hold(Ok(key_pos), log, bytes)?;
         self.mark_unstored(restored);
         self.append_applied(Applied::Write(restored));
+        // Earlier states count this version as dead.
+        self.journal.clear();
         Some(())
     }
 
@@ -333,5 +335,6 @@ impl Map {
             self.drop_unpushed();
         }
         self.pruned_origins.recover_from_clock_jump(limit);
+        self.journal.clear();
     }
 }

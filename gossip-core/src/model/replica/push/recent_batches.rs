@@ -40,7 +40,7 @@ const MAX_ADVERTISED_ORIGINS: usize = 256;
 
 /// The number of rounds for which an applied batch is kept: longer than a peer needs to detect the
 /// loss and request it.
-const RECENT_BATCH_ROUNDS: u32 = 5;
+pub(crate) const RECENT_BATCH_ROUNDS: u32 = 5;
 
 /// The number of rounds for which a batch may wait for a dependency. After that, a delta delivers
 /// its writes.
@@ -387,6 +387,18 @@ impl RecentBatches {
             .range((wanted.origin, from)..=(wanted.origin, u64::MAX))
             .take_while(move |(_, batch)| batch.after < wanted.upto)
             .map(|(id, batch)| batch.to_run(*id))
+    }
+
+    /// Whether a range begins before an applied batch that is about to expire.
+    pub(crate) fn has_expired(&self, wanted: Wanted) -> bool {
+        let mut of_writer = self
+            .batches
+            .range((wanted.origin, 0)..=(wanted.origin, u64::MAX));
+        of_writer.next().is_some_and(|(_, oldest)| {
+            wanted.after < oldest.after
+                && oldest.waits_for.is_none()
+                && self.round.wrapping_sub(oldest.round) >= RECENT_BATCH_ROUNDS
+        })
     }
 
     /// Whether the buffered batches contain exactly the wanted versions, and depend only on writers

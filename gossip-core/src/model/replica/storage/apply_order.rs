@@ -74,6 +74,8 @@ pub(crate) struct ApplyOrder {
     gaps: usize,
     /// Whether a delta is being sent, which would have to repeat every entry that moves.
     pub(crate) is_being_read: bool,
+    /// By how many the gaps may outnumber the entries otherwise.
+    pub(crate) spare_gaps: u8,
 }
 
 impl ApplyOrder {
@@ -83,6 +85,7 @@ impl ApplyOrder {
             entries: Paged::new(),
             gaps: 0,
             is_being_read: false,
+            spare_gaps: 64,
         }
     }
 
@@ -132,12 +135,12 @@ impl ApplyOrder {
         None
     }
 
-    const fn tolerated_gaps(&self, live: usize) -> usize {
+    fn tolerated_gaps(&self, live: usize) -> usize {
         match self.is_being_read {
             true => {
                 (live.saturating_mul(GAPS_PER_ENTRY_WHILE_READ)).saturating_add(GAPS_WHILE_READ)
             }
-            false => live.saturating_add(64),
+            false => live.saturating_add(self.spare_gaps.into()),
         }
     }
 

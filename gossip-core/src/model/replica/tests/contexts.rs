@@ -150,6 +150,8 @@ fn a_delta_completes_during_overwrites() {
     let reply = sender.on_pull(source, me, &pull, advertised.into_iter());
     let session = (me, reply.serve.unwrap());
     let (mut buffer, mut live_sets) = ([0; 800], BTreeSet::new());
+    // The source as of the latest chunk, which may come from a snapshot.
+    let mut sent = source.clone();
     for n in 0.. {
         assert!(n < 100, "the delta ends");
         overwrite(source, other, n * 7);
@@ -158,19 +160,22 @@ fn a_delta_completes_during_overwrites() {
             .unwrap();
         let (head, pieces) = read_chunk(&buffer[..len]).unwrap();
         live_sets.insert(head.upto.live_set);
+        if head.as_of == source.latest_position() {
+            sent = source.clone();
+        }
         receiver.accept(target, me, it, &head, pieces, NO_LIMITS);
         if end.is_complete() {
             break;
         }
     }
     assert_eq!(live_sets.len(), 1, "the live set is made once");
-    assert_eq!(target.summary(), source.summary());
+    assert_eq!(target.summary(), sent.summary());
     let held = |map: &Map| -> BTreeSet<(Origin, u64)> {
         map.held()
             .map(|(origin, write)| (origin, write.version))
             .collect()
     };
-    assert_eq!(held(target), held(source));
+    assert_eq!(held(target), held(&sent));
     target.check();
 }
 

@@ -235,8 +235,8 @@ fn a_large_value_that_is_erased_during_its_transfer_is_never_torn() {
                 }
             }
         });
-        assert!(get(&b, "doc") == keeps_snapshot.then_some(value));
-        assert!(!a.has_extended_writes() && b.has_extended_writes() == keeps_snapshot);
+        assert!(get(&b, "doc").is_none(), "erasure reaches snapshots too");
+        assert!(!a.has_extended_writes() && !b.has_extended_writes());
         assert_eq!(a.summary(), b.summary());
     }
 }
