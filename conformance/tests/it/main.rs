@@ -62,6 +62,7 @@ mod paths;
 #[cfg(feature = "simulate")]
 mod pipes;
 mod procedures;
+mod progress;
 mod protocol;
 mod push_rate;
 mod queries;

@@ -132,10 +132,10 @@ impl Figures {
         self.time(what, measure(cluster, bound, is_done), bound);
     }
 
-    fn overhead(&mut self, what: &str, bytes: u64, needed: u64) {
+    fn overhead(&mut self, what: &str, bytes: u64, needed: u64, max: f64) {
         let ratio = f64::from(u32::try_from(bytes * 1000 / needed).unwrap()) / 1000.0;
-        let line = format!("{what}: {ratio:.2} times the bytes needed (at most {MAX_OVERHEAD})");
-        self.record(ratio <= MAX_OVERHEAD, line);
+        let line = format!("{what}: {ratio:.2} times the bytes needed (at most {max})");
+        self.record(ratio <= max, line);
     }
 
     /// Records whether any member was suspected or marked down.
@@ -269,16 +269,17 @@ fn a_source_that_was_overtaken_during_an_outage_is_soon_tried_again() {
 
 #[test]
 #[ignore = "long"]
-fn a_newcomer_with_spare_capacity_tries_its_sources_without_pauses() {
+fn a_newcomer_tries_all_its_sources_in_rotation() {
     let mut figures = Figures::default();
+    // A slow holder needs 31 s. The third trial begins after 12 s.
     let map = Values::new(20, 50_000);
     for seed in 1..=8 {
         let options = members(4).seed(seed).config(|it| it.interval = 200 * MILLI);
         let mut cluster = holding(options, map);
-        (0..3).for_each(|it| cluster.set_bandwidth(it, Bandwidth::asymmetric(KBIT_512, MBIT_100)));
+        (0..3).for_each(|it| cluster.set_bandwidth(it, Bandwidth::asymmetric(KBIT_256, MBIT_100)));
         cluster.start(4);
         let what = format!("three slow holders of four, seed {seed}");
-        figures.wait(&what, &mut cluster, 5 * SECOND, |it| map.are_at(it, 4));
+        figures.wait(&what, &mut cluster, 15 * SECOND, |it| map.are_at(it, 4));
     }
     figures.assert_within_bounds();
 }
@@ -300,19 +301,6 @@ fn a_receiver_that_writes_does_not_end_the_slow_start_of_its_source() {
         let what = format!("1 MB to a newcomer that writes, seed {seed}");
         figures.time(&what, Some(cluster.now() - start), 20 * rtt);
     }
-    figures.assert_within_bounds();
-}
-
-#[test]
-#[ignore = "long"]
-fn a_first_window_that_overflows_a_short_queue_does_not_end_slow_start() {
-    let mut figures = Figures::default();
-    let (map, rtt) = (Values::new(20, 50_000), 100 * MILLI);
-    let mut cluster = holding(members(1).delay(Delay::constant(rtt / 2)), map);
-    cluster.set_bandwidth(0, Bandwidth::symmetric(MBIT_100).with_queue(MILLI / 4));
-    cluster.start(1);
-    let what = "1 MB through a queue of two datagrams";
-    figures.wait(what, &mut cluster, 20 * rtt, |it| map.are_at(it, 1));
     figures.assert_within_bounds();
 }
 
@@ -346,7 +334,14 @@ fn sync_over_slow_link(figures: &mut Figures, options: Options, holders: usize, 
     figures.wait(&what, &mut cluster, bound, |it| map.are_at(it, holders));
     // Duplicates that are sent after the end count too.
     cluster.pass(3 * SECOND);
-    figures.overhead(&what, cluster.traffic().bytes_out - before, map.bytes());
+    // Other holders are tried for 2 s in every 64.
+    let max = if holders > 1 { 1.35 } else { MAX_OVERHEAD };
+    figures.overhead(
+        &what,
+        cluster.traffic().bytes_out - before,
+        map.bytes(),
+        max,
+    );
     figures.liveness(&what, &cluster);
 }
 
@@ -491,7 +486,12 @@ fn resumes_after(outage: &str, begin: fn(&mut Cluster), end: fn(&mut Cluster)) {
 
         let bound = map.time_at(MBIT_1) / 2 + 4 * SECOND;
         figures.wait(&what, &mut cluster, bound, |it| map.are_at(it, 1));
-        figures.overhead(&what, cluster.traffic().bytes_out, map.bytes());
+        figures.overhead(
+            &what,
+            cluster.traffic().bytes_out,
+            map.bytes(),
+            MAX_OVERHEAD,
+        );
         figures.liveness(&what, &cluster);
     }
     figures.assert_within_bounds();

@@ -50,6 +50,15 @@ const FOLDS_BIT: u8 = 0x01;
 /// The bit of the second byte by which a member declares that it checks logs for forks.
 const CHECKS_BIT: u8 = 0x02;
 
+/// The bit of the second byte by which a member declares that it accepts deltas in steps.
+const STEPS_BIT: u8 = 0x04;
+
+/// Whether a member with this advertised set accepts deltas in steps (rule M6e).
+#[cfg(feature = "map")]
+pub(crate) fn accepts_steps(set: &[u8]) -> bool {
+    set.get(1).is_some_and(|byte| byte & STEPS_BIT != 0)
+}
+
 /// Whether a member with this advertised set checks logs for forks (rule M28).
 #[cfg(feature = "map")]
 pub(crate) fn has_log_checks(set: &[u8]) -> bool {
@@ -117,7 +126,7 @@ impl Capability {
             0
         };
         let first = built.fold(declared | ends, |byte, it| byte | it.bit());
-        let second = FOLDS_BIT | if CHECKS_LOGS { CHECKS_BIT } else { 0 };
+        let second = FOLDS_BIT | STEPS_BIT | if CHECKS_LOGS { CHECKS_BIT } else { 0 };
         core::array::from_fn(|at| if at == 0 { first } else { second })
     }
 }

@@ -22,6 +22,15 @@ impl RttEstimator {
         }
     }
 
+    /// Starts from a first sample, with a deviation of half of it (RFC 9002, 5.3).
+    #[cfg(feature = "map")]
+    pub(crate) fn from_sample(sample: Duration) -> Self {
+        Self {
+            smoothed: sample,
+            deviation: part(sample, 2),
+        }
+    }
+
     /// The smoothed RTT.
     pub(crate) const fn smoothed(&self) -> Duration {
         self.smoothed

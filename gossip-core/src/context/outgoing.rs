@@ -343,6 +343,8 @@ pub(crate) enum MapOutgoing {
         to: NodeId,
         writer: Origin,
         upto: u64,
+        /// The length of the pause beyond half an interval.
+        intervals: u8,
     },
     /// A check of the receiver's log, or the request for a check of this node's log (rule M28).
     Check { to: Receiver, log: Origin },

@@ -76,18 +76,19 @@ impl Node {
         // A message produces no datagram if its receiver is gone or it has become obsolete.
         loop {
             let message = self.outbox.pop()?;
+            #[cfg(feature = "map")]
+            let Some(message) = self
+                .shared_map
+                .avoid_paused(&self.env, &self.members, message)
+            else {
+                continue;
+            };
             let receiver = message.receiver();
             #[cfg(feature = "queries")]
             let receiver = self.alternate_receiver(&message).unwrap_or(receiver);
             let Some((to, _)) = self.members.locate(receiver) else {
                 continue;
             };
-            #[cfg(feature = "map")]
-            if let Outgoing::Map(message) = &message
-                && (self.shared_map).withholds(&self.env, &self.members, message)
-            {
-                continue;
-            }
             if matches!(message, Outgoing::Syn { .. }) {
                 self.trust.on_syn_sent(to);
             }

@@ -1,7 +1,5 @@
 //! Routes bulk responses through [flows](crate::protocol::flow), and their acknowledgements.
 
-use alloc::vec::Vec;
-
 use super::machine::Node;
 use super::outbox::Body;
 use crate::base::codec::Writer;
@@ -9,7 +7,6 @@ use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
 use crate::base::time::Instant;
 use crate::context::{MapOutgoing, Outgoing, Receiver};
-use crate::model::replica::Cursor;
 use crate::protocol::flow::{Lane, Payload, Priority, Stream, has_flows};
 use crate::protocol::path_mtu::Lengths;
 use crate::protocol::shared_map::Share;
@@ -19,10 +16,6 @@ use crate::wire::broadcast::BroadcastHead;
 use crate::wire::datagram::{Datagram, SENDER_BYTES, Space};
 use crate::wire::flow::{FLOW_HEADER_BYTES, FlowAck};
 use crate::wire::message::Message;
-
-/// The number of chunks that are encoded for each one sent while a delta chases new writes (rule
-/// J8).
-const CHUNKS_ENCODED_AHEAD: usize = 64;
 
 /// The lane of a response that may need several datagrams.
 fn lane_of(message: &Outgoing) -> Option<Lane> {
@@ -82,12 +75,12 @@ impl Node {
         let to = (peer, message.receiver());
         let space = without_header(space)?;
         if let Outgoing::Map(MapOutgoing::Chunks { session, .. }) = message {
-            let mut stream = Stream::new(session.1);
+            let mut stream = Stream::new(now, session.1);
             let first = (self.shared_map).write_stream(&self.env, peer, &mut stream, space);
             if stream.is_encoded {
                 return first.map(|chunk| chunk.body.len());
             }
-            let flow = self.flows.open(now, &mut self.effects, to)?;
+            let flow = self.flows.open(now, &self.env, &mut self.effects, to)?;
             flow.stream = Some(stream);
             first.into_iter().for_each(|chunk| flow.push(chunk));
             return None;
@@ -97,7 +90,7 @@ impl Node {
         if rest.is_none() && !is_backlogged {
             return Some(payload.body.len());
         }
-        let flow = self.flows.open(now, &mut self.effects, to)?;
+        let flow = self.flows.open(now, &self.env, &mut self.effects, to)?;
         flow.push(payload);
         flow.repairs.extend(rest.map(|rest| (lane, rest)));
         None
@@ -114,7 +107,6 @@ impl Node {
         let payload = Payload {
             lane,
             body: space.buffer.get(..len)?.into(),
-            after: Cursor::default(),
         };
         Some((payload, rest))
     }
@@ -171,10 +163,8 @@ impl Node {
 
     /// Gives a flow its next new datagram. Repairs and the delta take turns.
     fn encode_for_flow(&mut self, now: Instant, peer: Origin, mut space: Space<'_>) -> Option<()> {
-        let may_encode_ahead = self.flows.may_encode_ahead();
         let flow = self.flows.get_mut(peer).filter(|flow| flow.wants_new())?;
-        let next = flow.next_lane();
-        if next.is_none_or(|lane| lane == Lane::Delta) && !flow.is_turn_of_delta() {
+        if !flow.is_turn_of_delta() {
             while let Some((lane, message)) = self.flows.get_mut(peer)?.repairs.pop_front() {
                 if let Some((payload, rest)) =
                     self.write_repair(now, lane, message, space.reborrow())
@@ -188,14 +178,9 @@ impl Node {
         }
         let flow = self.flows.get_mut(peer)?;
         let mut stream = flow.stream?;
-        let wanted = match stream.is_chasing && may_encode_ahead {
-            true => CHUNKS_ENCODED_AHEAD,
-            false => usize::from(next.is_none()),
-        };
-        let write =
-            |_| (self.shared_map).write_stream(&self.env, peer, &mut stream, space.reborrow());
-        let chunks: Vec<Payload> = (0..wanted).map_while(write).collect();
-        chunks.into_iter().for_each(|chunk| flow.push(chunk));
+        if let Some(chunk) = (self.shared_map).write_stream(&self.env, peer, &mut stream, space) {
+            flow.push(chunk);
+        }
         flow.stream = Some(stream);
         flow.release();
         Some(())
@@ -228,7 +213,7 @@ impl Node {
                 flow.limit_window(limit, priority);
             }
         } else if let Some(stream) = stream {
-            self.shared_map.on_stream_delivered(peer, stream);
+            self.shared_map.on_stream_delivered(env, peer, stream);
         }
         self.flows.set_timer(env.now, env, effects);
     }

@@ -3,21 +3,13 @@
 use super::machine::Node;
 use crate::api::command::{Command, CommandError};
 use crate::api::forecast::CapacityForecast;
-use crate::base::capability::Capability;
+use crate::base::capability::{Capability, accepts_steps};
 use crate::base::memory_budget::MemoryBudget;
 use crate::context::{Receiver, Timer};
-use crate::model::replica::{Pull, read_pull};
-use crate::protocol::shared_map::{FlowAction, Incoming, Peer, Streaming};
+use crate::model::member_log::attribute::CAPABILITIES;
+use crate::protocol::shared_map::{FlowAction, Incoming, Peer};
 use crate::protocol::trust::{Action, Source};
 use crate::wire::datagram::{Datagram, Encoder};
-use crate::wire::message::Message;
-
-/// The header of a delta request.
-fn request_in(datagram: &Datagram<'_>) -> Option<Pull> {
-    let is_request = matches!(datagram.message, Message::MapPull);
-    let (pull, _) = read_pull(datagram.items.bytes()).filter(|_| is_request)?;
-    Some(pull)
-}
 
 impl Node {
     /// Checks that a [`Command::Put`] or [`Command::Add`] would fit in `max_map` after the commands
@@ -59,15 +51,19 @@ impl Node {
                 .get(source.sender.id)
                 .is_some_and(|it| it.lacks(capability))
         };
+        let log = table.get(source.sender.id).map(|it| it.log());
+        // A member that has restarted may run an earlier release.
+        let log = log.filter(|it| it.generation() == source.sender.generation);
         let peer = Peer {
+            accepts_steps: log
+                .and_then(|it| it.get(CAPABILITIES))
+                .is_some_and(accepts_steps),
             is_outdated: map.has_extended_writes() && lacks(Capability::LargeWrites)
                 || map.state_bytes() > 0 && lacks(Capability::MemberState),
             origin: source.sender,
             address: source.address,
             awaits_vector: self.outbox.holds_vector_for(source.address),
-            streaming: (self.flows.get(source.sender))
-                .filter(|_| matches!(datagram.message, Message::MapPull | Message::Exchange(_)))
-                .and_then(|flow| Streaming::of(self.env.now, flow, request_in(datagram))),
+            streaming: (self.flows.get(source.sender)).and_then(|flow| flow.stream),
         };
         let incoming = Incoming {
             peer,
@@ -85,7 +81,6 @@ impl Node {
             FlowAction::KeepStream => {
                 if let Some(flow) = self.flows.get_mut(source.sender) {
                     let from = Receiver::Peer(source.address, source.sender);
-                    flow.on_awaited(self.env.now);
                     flow.on_repeated_request(self.env.now, from);
                 }
             }

@@ -55,7 +55,15 @@ impl Outbox {
             let repair = self.queue.iter().position(Outgoing::is_repair);
             self.queue.remove(repair.unwrap_or(0));
         }
-        self.queue.push_back(message);
+        let at = match message {
+            // A flow ignores the request for the next delta until this one is acknowledged (rule J4).
+            #[cfg(feature = "map")]
+            Outgoing::FlowAck { .. } => (self.queue.iter())
+                .take_while(|it| matches!(it, Outgoing::FlowAck { .. }))
+                .count(),
+            _ => self.queue.len(),
+        };
+        self.queue.insert(at, message);
         debug_assert!(self.queue.len() <= self.capacity);
     }
 

@@ -101,6 +101,8 @@ impl Node {
         }
         self.review_readiness();
         #[cfg(feature = "map")]
+        (self.shared_map).review_steps(&self.env, &self.members, &mut self.effects);
+        #[cfg(feature = "map")]
         if self.local.standing() != Standing::Leaving {
             (self.shared_map).keep_state_published(&self.env, &self.members, &mut self.effects);
         }

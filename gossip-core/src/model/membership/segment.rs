@@ -123,7 +123,7 @@ impl Segment {
     }
 
     /// The subslice of the sorted `members` that lies in the segment.
-    fn of(self, members: &[NodeId]) -> &[NodeId] {
+    pub(crate) fn of(self, members: &[NodeId]) -> &[NodeId] {
         let start = members.partition_point(|id| *id < self.first);
         let end = members.partition_point(|id| *id <= self.last);
         members.get(start..end).unwrap_or_default()

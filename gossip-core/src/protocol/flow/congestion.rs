@@ -46,20 +46,23 @@ pub(super) struct Congestion {
     pub(super) cubic: Cubic,
     /// `None` until the first acknowledgement.
     delay: Option<Delay>,
-    /// When that arrived. Earlier datagrams were not paced.
-    paced_since: Instant,
+    /// The longest queue in which the flow competes, so that heartbeats still arrive in time.
+    max_tolerance: Duration,
+    /// When delay last reduced the window.
+    reduced_at: Option<Instant>,
     /// When pacing allows the next datagram.
     next_send: Instant,
-    /// When the datagrams and pushes so far are paid for, at one window per base RTT.
+    /// When the datagrams and pushes so far are paid for, at one window per RTT.
     paid_at: Instant,
 }
 
 impl Congestion {
-    pub(super) fn new(now: Instant, window: u32) -> Self {
+    pub(super) fn new(now: Instant, window: u32, interval: Duration) -> Self {
         Self {
             cubic: Cubic::new(window),
             delay: None,
-            paced_since: now,
+            reduced_at: None,
+            max_tolerance: part(interval, 2),
             next_send: now,
             paid_at: now,
         }
@@ -81,12 +84,6 @@ impl Congestion {
     /// The RTT without queueing. `Duration::MAX` before any sample.
     pub(super) fn base_rtt(&self) -> Duration {
         self.delay.as_ref().map_or(Duration::MAX, |it| it.base)
-    }
-
-    /// The time before which no response to a datagram is expected, even if the queue shrinks.
-    pub(super) fn min_response_time(&self) -> Duration {
-        let latest = self.delay.as_ref().map(Delay::latest_rtt);
-        self.base_rtt().max(part(latest.unwrap_or_default(), 2))
     }
 
     pub(super) const fn next_send(&self) -> Instant {
@@ -147,7 +144,8 @@ impl Congestion {
             && self.cubic.recovery_start().is_some_and(is_recent)
         {
             let windows = datagrams / self.cubic.window();
-            self.paid_at = (self.paid_at.max(now)).saturating_add(delay.base.mul_f64(windows));
+            self.paid_at =
+                (self.paid_at.max(now)).saturating_add(delay.current_rtt().mul_f64(windows));
         }
     }
 
@@ -158,10 +156,9 @@ impl Congestion {
     /// Handles an acknowledgement. `in_flight` is the number of datagrams in flight before it.
     pub(super) fn on_acked(&mut self, now: Instant, acked: Acked, in_flight: u32) {
         let [shortest, longest] = [acked.newest, acked.oldest].map(|at| now.saturating_since(at));
-        let delay = self.delay.get_or_insert_with(|| {
-            self.paced_since = now;
-            Delay::new(now, shortest, longest)
-        });
+        let delay = self
+            .delay
+            .get_or_insert_with(|| Delay::new(now, shortest, longest));
         delay.sample(now, shortest, longest);
         if delay.is_draining(now) {
             return;
@@ -174,24 +171,13 @@ impl Congestion {
         }
         self.cubic
             .limit(delay.max_window(now, acked.newest, acked.count, window));
+        // An earlier datagram has waited behind a larger window.
+        let is_current = Some(acked.newest) > self.reduced_at.max(self.cubic.recovery_start());
         if self.cubic.window() < window {
+            self.reduced_at = Some(now);
             self.cubic.end_slow_start();
-        }
-    }
-
-    /// Handles the loss of a datagram that was sent at `sent_at`.
-    pub(super) fn on_lost(&mut self, now: Instant, sent_at: Instant) {
-        // The first window is one burst, which overflows a short queue however fast the path is.
-        // A full path would also raise the RTT by an eighth (RFC 9406, 4.2).
-        let is_flat = |it: &Delay| it.latest_rtt() < it.base.saturating_add(part(it.base, 8));
-        // On a short path, later windows are bursts too, and a window soon grows back.
-        let is_long = part(self.base_rtt(), 2 * INITIAL_WINDOW) > TIMER_GRANULARITY;
-        let is_burst = sent_at < self.paced_since
-            && is_long
-            && self.cubic.is_in_slow_start()
-            && self.delay.as_ref().is_some_and(is_flat);
-        self.cubic.on_lost(now, sent_at);
-        if is_burst {
+        } else if is_current && delay.try_compete(now, window, self.max_tolerance) {
+            // The flow has given up its share, and claims it as a new connection would.
             self.cubic.resume_slow_start();
         }
     }
@@ -222,7 +208,7 @@ mod tests {
 
     impl Path {
         fn new() -> Self {
-            let congestion = Congestion::new(at(0), INITIAL_WINDOW);
+            let congestion = Congestion::new(at(0), INITIAL_WINDOW, Duration::from_secs(1));
             Self { congestion, now: 0 }
         }
 
@@ -295,12 +281,35 @@ mod tests {
     }
 
     #[test]
+    fn a_flow_competes_in_the_queue_of_other_traffic_unless_heartbeats_would_be_late() {
+        for (queue, competes) in [(100, true), (900, false)] {
+            let mut path = Path::new();
+            path.round_trip(1);
+            let windows = [(); 25].map(|()| path.round_trip(queue));
+            assert!(
+                windows.iter().any(|it| *it <= 2 * MIN_WINDOW),
+                "it yields first"
+            );
+            assert_eq!(windows[24] > INITIAL_WINDOW, competes, "{windows:?}");
+        }
+    }
+
+    #[test]
+    fn a_flow_does_not_compete_with_itself_on_a_slow_link() {
+        // Even the smallest window queues for longer than the target.
+        let mut path = Path::new();
+        path.round_trip(50);
+        let windows = [(); 40].map(|()| path.round_trip(50 * u64::from(path.window())));
+        assert!(windows[20..].iter().all(|it| *it <= 4), "{windows:?}");
+    }
+
+    #[test]
     fn a_longer_route_becomes_the_new_base_rtt() {
         let mut path = Path::new();
         path.round_trip(10);
-        let lowest = (0..50).map(|_| path.round_trip(400)).min();
+        let lowest = (0..25).map(|_| path.round_trip(900)).min();
         assert_eq!(lowest, Some(MIN_WINDOW));
-        let highest = (0..60).map(|_| path.round_trip(400)).max();
+        let highest = (0..60).map(|_| path.round_trip(900)).max();
         assert!(highest > Some(100), "{highest:?}");
     }
 }

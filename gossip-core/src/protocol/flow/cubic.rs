@@ -70,11 +70,6 @@ impl Cubic {
         self.window < self.threshold
     }
 
-    /// Whether loss or delay has shown what the path carries.
-    pub(super) const fn has_threshold(&self) -> bool {
-        self.threshold.is_finite()
-    }
-
     /// When a loss last reduced the window.
     pub(super) const fn recovery_start(&self) -> Option<Instant> {
         self.recovery_start
@@ -133,7 +128,8 @@ impl Cubic {
             false => self.window,
         };
         self.prior = self.window;
-        self.set_window(self.window * BETA);
+        // TCP counts whole segments. In a short queue, a fraction is a large advantage over it.
+        self.set_window(libm::floor(libm::floor(self.window) * BETA));
         (self.threshold, self.epoch, self.recovery_start) = (self.window, None, Some(now));
     }
 

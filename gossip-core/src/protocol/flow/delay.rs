@@ -2,9 +2,13 @@
 //!
 //! Heartbeats wait in the same queue as the flow. A deep queue drops nothing until they are late,
 //! and a stream transport never does. The measurement is that of RFC 6817.
+//!
+//! Shrinking helps only if this flow has built the queue. A delay that persists at a tiny window
+//! is caused by other traffic, in either direction. The flow then tolerates it, so that loss decides.
 
 use core::time::Duration;
 
+use super::cubic::MIN_WINDOW;
 use crate::base::rtt::{RttEstimator, moving_average};
 use crate::base::time::{Instant, part};
 
@@ -23,6 +27,11 @@ const DELAY_FILTER_SAMPLES: usize = 4;
 const BASE_RTT_PERIOD: Duration = Duration::from_secs(30);
 /// The RTTs for which the flow drains its queue to do so.
 const DRAIN_RTTS: u32 = 3;
+
+/// How long the flow yields to a queue before it competes. The bursts of its own node pass sooner.
+const YIELD_TIME: Duration = Duration::from_millis(500);
+/// The same in RTTs. On a slow link, the trial of another source passes sooner (rule M6i).
+const YIELD_RTTS: u32 = 16;
 
 /// The ratio of two flows' queueing delays from which they cannot be in the same queue.
 const SEPARATE_QUEUE_RATIO: u32 = 4;
@@ -51,6 +60,12 @@ pub(super) struct Delay {
     draining_until: Instant,
     /// Since when the delay has exceeded its target with the current window.
     excessive_since: Option<Instant>,
+    /// When the delay last let the window grow freely.
+    acceptable_at: Instant,
+    /// The least time per datagram with which the flow has met a queue.
+    min_spacing: Duration,
+    /// What other traffic adds to the target, until the base RTT is measured again.
+    tolerance: Duration,
     pub(super) priority: Priority,
 }
 
@@ -58,13 +73,16 @@ impl Delay {
     /// Starts from the shortest and the longest RTT that the first acknowledgement yields.
     pub(super) fn new(now: Instant, shortest: Duration, longest: Duration) -> Self {
         Self {
-            rtt: RttEstimator::new(longest),
+            rtt: RttEstimator::from_sample(longest),
             latest: [shortest; DELAY_FILTER_SAMPLES],
             jitter: Duration::ZERO,
             base: shortest,
             base_since: now,
             draining_until: now,
             excessive_since: None,
+            acceptable_at: now,
+            min_spacing: Duration::MAX,
+            tolerance: Duration::ZERO,
             priority: Priority::OneOf(1),
         }
     }
@@ -75,6 +93,7 @@ impl Delay {
             self.draining_until =
                 now.saturating_add(self.rtt.smoothed().saturating_mul(DRAIN_RTTS));
             (self.base, self.base_since) = (Duration::MAX, now);
+            self.tolerance = Duration::ZERO;
         }
         self.base = self.base.min(shortest);
         self.jitter = moving_average(self.jitter, shortest.abs_diff(self.latest_rtt()));
@@ -111,11 +130,15 @@ impl Delay {
         if delay <= target {
             self.excessive_since = None;
             // A small window would triple before the filtered RTT shows a queue.
-            let is_rising = self.latest_rtt().saturating_sub(self.base) > part(target, 2);
+            let is_rising = self.latest_rtt().saturating_sub(self.base)
+                > part(target.saturating_add(self.tolerance), 2);
             return match is_rising {
                 // One datagram per RTT lets the flows in one queue converge to equal shares.
                 true => window + f64::from(count) / window,
-                false => f64::INFINITY,
+                false => {
+                    self.acceptable_at = now;
+                    f64::INFINITY
+                }
             };
         }
         // A stream transport also delays datagrams while it retransmits or paces. Unlike a queue,
@@ -124,8 +147,27 @@ impl Delay {
             return window;
         }
         self.excessive_since = Some(now);
+        self.min_spacing = self.min_spacing.min(self.latest_rtt().div_f64(window));
         let wanted_rtt = self.base.saturating_add(target);
         window * wanted_rtt.div_duration_f64(self.current_rtt()).max(0.5)
+    }
+
+    /// Raises the target by up to `max` if shrinking the window has not lowered the delay. Returns
+    /// whether it did.
+    pub(super) fn try_compete(&mut self, now: Instant, window: f64, max: Duration) -> bool {
+        // The other traffic's queue swings, and this flow needs a share of it.
+        let tolerance = self.queueing_delay().saturating_mul(2).min(max);
+        let patience = YIELD_TIME.max(self.current_rtt().saturating_mul(YIELD_RTTS));
+        // In its own queue, a smaller window has the same rate.
+        let has_slowed = self.current_rtt().div_f64(2.0 * window) > self.min_spacing;
+        let competes = has_slowed
+            && window <= (2 * MIN_WINDOW).into()
+            && now.saturating_since(self.acceptable_at) > patience
+            && tolerance > self.tolerance;
+        if competes {
+            self.tolerance = tolerance;
+        }
+        competes
     }
 
     fn queueing_delay(&self) -> Duration {
@@ -162,6 +204,8 @@ impl Delay {
     fn target(&self) -> Duration {
         let target = part(self.base, 2).clamp(self.min_target(), MAX_TARGET_DELAY);
         let noise = self.rtt.deviation().max(self.jitter_range());
-        target.saturating_add(noise.min(MAX_TARGET_DELAY))
+        target
+            .saturating_add(noise.min(MAX_TARGET_DELAY))
+            .saturating_add(self.tolerance)
     }
 }

@@ -13,12 +13,9 @@ use core::time::Duration;
 use super::congestion::{Acked, Congestion};
 use super::cubic::MAX_WINDOW;
 use super::delay::Priority;
-use crate::base::backoff::Backoff;
-use crate::base::bounded::Bounded;
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, part};
 use crate::context::{Env, Outgoing, Receiver};
-use crate::model::replica::Cursor;
 use crate::wire::flow::{FlowAck, FlowHead};
 
 /// The maximum number of datagrams from the oldest unacknowledged one to the latest.
@@ -26,41 +23,21 @@ pub(crate) const MAX_UNACKED_DATAGRAMS: usize = 1024;
 /// The maximum size of those datagrams, which matters only if they are unusually large.
 const MAX_UNACKED_BYTES: usize = 2 << 20;
 
-/// The number of acknowledged chunks by which a flow recognises an outdated request. A flow that
-/// delivers more while a request is on the way is fast enough to repeat them.
-const MAX_DELIVERED_CHUNKS: usize = 64;
-
 /// The number of acknowledgements that the sender requests per window, and the largest distance
 /// between two.
 const ACKS_PER_WINDOW: u32 = 8;
 const MAX_ACK_SPACING: u32 = 16;
 
-const PROBE_BACKOFF: Backoff = Backoff {
-    attempts_per_doubling: 2,
-    max_doublings: 16,
-};
-/// The backoff until the first RTT sample (RFC 9002, 6.2.1). The first window may be waiting in a
-/// long queue, which frequent probes of several senders would keep full.
-const INITIAL_PROBE_BACKOFF: Backoff = Backoff {
-    attempts_per_doubling: 1,
-    max_doublings: 4,
-};
-/// The delay at which the backoff rests, unless the probe timeout is longer. Most silences are due
-/// to loss, which frequent probes overcome.
-const MAX_PROBE_DELAY: Duration = Duration::from_millis(500);
-/// The probe timeouts after which it rises again, because the probes may only lengthen a queue.
-const FREQUENT_PROBES: u32 = 8;
-const LATE_PROBE_BACKOFF: Backoff = Backoff {
-    attempts_per_doubling: 1,
-    max_doublings: 3,
-};
-/// The minimum time between two probe timeouts, which is the minimum retransmission timeout of
-/// Linux. On a short path even the smallest window exceeds the rate of a policer, so timeouts set
-/// the rate. With shorter ones, the flow would use up the allowance while TCP is waiting.
-const MIN_PROBE_SPACING: Duration = Duration::from_millis(200);
-/// The number of consecutive probe timeouts after which a loss is persistent congestion (RFC 9002,
-/// 7.6).
-const PERSISTENT_CONGESTION_TIMEOUTS: u32 = 3;
+/// The time for which each datagram postpones the next probe timeout. On a short path even the
+/// smallest window exceeds the rate of a policer, so timeouts set the rate. A flow that probed at
+/// once would use up the allowance while TCP is waiting, so it does that only below 100 datagrams a
+/// second.
+const PROBE_SPACING_PER_DATAGRAM: Duration = Duration::from_millis(10);
+/// The longest such wait between two timeouts, which is the minimum retransmission timeout of Linux.
+const MAX_PROBE_SPACING: Duration = Duration::from_millis(200);
+/// The length of a period of losses that is persistent congestion, as a multiple of the probe
+/// timeout (RFC 9002, 7.6.1).
+const PERSISTENT_CONGESTION_THRESHOLD: u32 = 3;
 /// The number of intervals, and of probe timeouts, without an acknowledgement that end a flow.
 const FLOW_TIMEOUT: u32 = 4;
 
@@ -78,31 +55,31 @@ pub(crate) enum Lane {
 pub(crate) struct Payload {
     pub(crate) lane: Lane,
     pub(crate) body: Box<[u8]>,
-    /// Where a chunk of a delta begins.
-    pub(crate) after: Cursor,
 }
 
 /// The delta that a flow carries.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Stream {
     pub(crate) session: u32,
-    /// Where the next chunk begins.
-    pub(crate) next: Cursor,
-    /// The sender's latest position when it encoded the first chunk.
-    pub(crate) first_as_of: Option<u64>,
-    /// Whether the stream has reached writes that are newer than its first chunk.
-    pub(crate) is_chasing: bool,
+    pub(crate) began: Instant,
+    /// The size of the chunks so far.
+    pub(crate) bytes: usize,
+    /// Whether it ends at a checkpoint.
+    pub(crate) is_step: bool,
+    /// Whether any chunk has been acknowledged.
+    pub(crate) has_ack: bool,
     /// Whether the last chunk has been encoded.
     pub(crate) is_encoded: bool,
 }
 
 impl Stream {
-    pub(crate) fn new(session: u32) -> Self {
+    pub(crate) const fn new(now: Instant, session: u32) -> Self {
         Self {
             session,
-            next: Cursor::default(),
-            first_as_of: None,
-            is_chasing: false,
+            began: now,
+            bytes: 0,
+            is_step: false,
+            has_ack: false,
             is_encoded: false,
         }
     }
@@ -147,36 +124,31 @@ pub(crate) struct Flow {
     /// A limit on the window, beyond congestion control.
     max_window: u32,
     unsent: VecDeque<Payload>,
-    unsent_bytes: usize,
     sent: VecDeque<Sent>,
     sent_bytes: usize,
-    /// Where the latest chunks begin that were acknowledged with no gap before them.
-    delivered: Bounded<Cursor, MAX_DELIVERED_CHUNKS>,
     in_flight: u32,
     lost: u32,
     congestion: Congestion,
     next_number: u32,
     /// The highest acknowledged number.
     acked: Option<u32>,
-    /// The latest number when a delta was stopped with datagrams in flight, until acknowledgements
-    /// reach it. Those datagrams no longer count against the window, but may still be queued.
-    abandoned: Option<u32>,
     /// The datagrams since the last request for an acknowledgement.
     unrequested: u32,
     sent_at: Instant,
     /// When a datagram was last acknowledged, or the flow last became busy.
     heard_at: Instant,
-    /// When the peer last showed otherwise that it waits for the flow.
-    awaited_at: Instant,
     /// When the next datagram counts as lost.
     loss_at: Option<Instant>,
     /// The probe timeouts since the last acknowledgement.
     timeouts: u32,
+    /// When the datagrams were sent that caused the first and the last of them.
+    unanswered: Option<(Instant, Instant)>,
     /// The number of datagrams that may exceed the window after a probe timeout.
     probes: u32,
-    /// The earliest time of the next probe timeout.
+    /// The earliest time of the next probe timeout, and how far datagrams can postpone it.
     next_probe: Instant,
-    /// The same for a probe that the peer causes.
+    max_next_probe: Instant,
+    /// The earliest time of a probe that the peer causes.
     next_early_probe: Instant,
     /// Whether the peer has caused the next probe.
     is_probe_early: bool,
@@ -193,7 +165,7 @@ impl Flow {
         now: Instant,
         (peer, to): (Origin, Receiver),
         first: u32,
-        window: u32,
+        congestion: Congestion,
     ) -> Self {
         Self {
             peer,
@@ -202,24 +174,22 @@ impl Flow {
             repairs: VecDeque::new(),
             max_window: MAX_WINDOW,
             unsent: VecDeque::new(),
-            unsent_bytes: 0,
             sent: VecDeque::new(),
             sent_bytes: 0,
-            delivered: Bounded::default(),
             in_flight: 0,
             lost: 0,
-            congestion: Congestion::new(now, window),
+            congestion,
             next_number: first,
             acked: None,
-            abandoned: None,
             unrequested: 0,
             sent_at: now,
             heard_at: now,
-            awaited_at: now,
             loss_at: None,
             timeouts: 0,
+            unanswered: None,
             probes: 0,
             next_probe: now,
+            max_next_probe: now,
             next_early_probe: now,
             is_probe_early: false,
         }
@@ -239,16 +209,10 @@ impl Flow {
         let patience = env
             .link_intervals(1)
             .saturating_add(self.congestion.probe_timeout());
-        let silence = env.now.saturating_since(self.heard_at.max(self.awaited_at));
+        let silence = env.now.saturating_since(self.heard_at);
         let lateness = self.probe_at().map(|at| env.now.saturating_since(at));
         silence > patience.saturating_mul(FLOW_TIMEOUT)
-            || lateness > Some(env.config.interval.max(MIN_PROBE_SPACING))
-    }
-
-    /// Keeps the flow, because the peer still waits for it. A new flow would repeat the datagrams
-    /// that are queued on the way, and could not use their acknowledgements.
-    pub(crate) const fn on_awaited(&mut self, now: Instant) {
-        self.awaited_at = now;
+            || lateness > Some(env.config.interval.max(MAX_PROBE_SPACING))
     }
 
     /// Handles a request, from a validated address, for data that is on the way. A flow that is
@@ -267,7 +231,7 @@ impl Flow {
             (self.probes, self.is_probe_early) = (self.probes.max(1), true);
             // Reports that follow sooner are about datagrams that were already on the way.
             let silence = now.saturating_since(self.heard_at);
-            let spacing = (MIN_PROBE_SPACING.max(silence)).max(part(self.probe_timeout(), 2));
+            let spacing = (MAX_PROBE_SPACING.max(silence)).max(part(self.probe_timeout(), 2));
             self.next_early_probe = now.saturating_add(spacing);
         }
     }
@@ -277,12 +241,8 @@ impl Flow {
         self.to = to;
         if self.is_idle() {
             (self.heard_at, self.timeouts, self.max_window) = (now, 0, MAX_WINDOW);
+            self.unanswered = None;
         }
-    }
-
-    /// The size of the datagrams that were encoded ahead of the window.
-    pub(super) const fn unsent_bytes(&self) -> usize {
-        self.unsent_bytes
     }
 
     fn unacked(&self) -> impl Iterator<Item = &Payload> {
@@ -301,37 +261,9 @@ impl Flow {
     /// Whether more of a response is waiting for its first transmission.
     fn has_unsent(&self, lane: Lane) -> bool {
         match lane {
-            Lane::Delta => {
-                self.stream.is_some_and(|stream| !stream.is_encoded)
-                    || self.unsent.back().is_some_and(|last| last.lane == lane)
-            }
+            Lane::Delta => self.stream.is_some_and(|stream| !stream.is_encoded),
             _ => self.repairs.iter().any(|(other, _)| *other == lane),
         }
-    }
-
-    /// Whether the whole delta has had time to arrive, so that only acknowledgements may be missing.
-    /// It has not while an earlier delta may be queued in front of it.
-    pub(crate) fn has_sent_stream(&self, now: Instant) -> bool {
-        let last = self
-            .sent
-            .iter()
-            .rfind(|sent| sent.payload.lane == Lane::Delta);
-        !self.has_unsent(Lane::Delta)
-            && self.abandoned.is_none()
-            && last.is_some_and(|last| {
-                now.saturating_since(last.at) >= self.congestion.min_response_time()
-            })
-    }
-
-    /// Where the unacknowledged chunks of the delta begin.
-    pub(crate) fn unacked_chunks(&self) -> impl Iterator<Item = Cursor> {
-        let chunks = self.unacked().filter(|payload| payload.lane == Lane::Delta);
-        chunks.map(|chunk| chunk.after)
-    }
-
-    /// Whether acknowledgements show that the receiver has recently moved on from this cursor.
-    pub(crate) fn has_delivered(&self, cursor: Cursor) -> bool {
-        self.delivered.iter().any(|it| cursor.is_continued_at(it))
     }
 
     /// The time without an acknowledgement after which the flow probes.
@@ -348,28 +280,15 @@ impl Flow {
     pub(crate) fn stop_stream(&mut self) {
         self.stream = None;
         self.unsent.retain(|payload| payload.lane != Lane::Delta);
-        self.unsent_bytes = self.unsent.iter().map(|payload| payload.body.len()).sum();
         self.sent.retain(|sent| sent.payload.lane != Lane::Delta);
         self.sent_bytes = self.sent.iter().map(|sent| sent.payload.body.len()).sum();
-        if self.count(Fate::InFlight) < self.in_flight {
-            self.abandoned = Some(self.next_number.wrapping_sub(1));
-        }
         (self.in_flight, self.lost) = (self.count(Fate::InFlight), self.count(Fate::Lost));
         self.release();
     }
 
-    /// Queues a datagram. A repair overtakes the chunks that were encoded ahead.
+    /// Queues a datagram.
     pub(crate) fn push(&mut self, payload: Payload) {
-        self.unsent_bytes = self.unsent_bytes.saturating_add(payload.body.len());
-        match payload.lane {
-            Lane::Delta => self.unsent.push_back(payload),
-            _ => self.unsent.push_front(payload),
-        }
-    }
-
-    /// The lane of the queued datagram that is sent first.
-    pub(crate) fn next_lane(&self) -> Option<Lane> {
-        self.unsent.front().map(|payload| payload.lane)
+        self.unsent.push_back(payload);
     }
 
     /// Whether the delta goes before a repair, which it does after one.
@@ -418,9 +337,9 @@ impl Flow {
         self.sent.len() < MAX_UNACKED_DATAGRAMS && self.sent_bytes < MAX_UNACKED_BYTES
     }
 
-    /// Whether [`poll_send`](Self::poll_send) would send a queued datagram.
+    /// Whether [`poll_send`](Self::poll_send) needs a new datagram.
     pub(crate) fn wants_new(&self) -> bool {
-        self.lost == 0 && self.may_send_new()
+        self.lost == 0 && self.unsent.is_empty() && self.may_send_new()
     }
 
     /// Numbers the next datagram: a lost one, or else a new one. A probe repeats one that is in
@@ -434,7 +353,6 @@ impl Flow {
         } else if self.may_send_new()
             && let Some(payload) = self.unsent.pop_front()
         {
-            self.unsent_bytes = self.unsent_bytes.saturating_sub(payload.body.len());
             self.sent_bytes = self.sent_bytes.saturating_add(payload.body.len());
             self.sent.push_back(Sent {
                 payload,
@@ -461,6 +379,10 @@ impl Flow {
         self.in_flight = self.in_flight.saturating_add(1);
         self.probes = self.probes.saturating_sub(1);
         self.sent_at = now;
+        // Unused time counts for a while, since lost datagrams come in bursts.
+        self.next_probe = (self.next_probe.max(now.saturating_sub(MAX_PROBE_SPACING)))
+            .saturating_add(PROBE_SPACING_PER_DATAGRAM)
+            .min(self.max_next_probe);
         self.congestion.on_sent(now);
         let head = self.next_head(now, self.sent.get(at)?.payload.lane, is_probe);
         let sent = self.sent.get_mut(at)?;
@@ -491,19 +413,14 @@ impl Flow {
 
     /// Handles an acknowledgement. Returns whether it shows that a datagram was lost.
     pub(crate) fn on_ack(&mut self, now: Instant, ack: FlowAck) -> bool {
-        self.abandoned.take_if(|last| !precedes(ack.number, *last));
         let in_flight = self.in_flight;
         let mut acked: Option<Acked> = None;
-        let mut has_gap = false;
         for sent in &mut self.sent {
-            let is_chunk = sent.payload.lane == Lane::Delta;
             let Some((number, at)) = sent.covered_by(ack) else {
-                has_gap |= is_chunk && sent.fate != Fate::Acked;
                 continue;
             };
-            // The receiver only buffers a chunk behind a gap, and may yet drop it.
-            if is_chunk && !has_gap {
-                self.delivered.push(sent.payload.after);
+            if let Some(stream) = &mut self.stream {
+                stream.has_ack |= sent.payload.lane == Lane::Delta;
             }
             let counter = match core::mem::replace(&mut sent.fate, Fate::Acked) {
                 Fate::Lost => &mut self.lost,
@@ -519,23 +436,29 @@ impl Flow {
                 newest: acked.map_or(at, |it| it.newest.max(at)),
             });
         }
-        let Some(acked) = acked else {
-            self.on_awaited(now);
+        let Some(mut acked) = acked else {
             return false;
         };
-        let is_persistent =
-            self.timeouts >= PERSISTENT_CONGESTION_TIMEOUTS && self.congestion.has_rtt();
+        if self.timeouts > 0 {
+            // Earlier acknowledgements were lost. Counting that wait would lengthen the next timeout.
+            acked.oldest = acked.newest;
+        }
+        let outage = self
+            .unanswered
+            .take()
+            .map(|(first, last)| last.saturating_since(first));
+        let is_persistent = self.congestion.has_rtt()
+            && outage
+                > Some(
+                    self.probe_timeout()
+                        .saturating_mul(PERSISTENT_CONGESTION_THRESHOLD),
+                );
         (self.heard_at, self.timeouts, self.probes) = (now, 0, 0);
         self.congestion.on_acked(now, acked, in_flight);
         self.release();
-        let had_threshold = self.congestion.cubic.has_threshold();
         let has_loss = self.detect_loss(now);
         if has_loss && is_persistent {
             self.congestion.cubic.on_persistent_congestion();
-            // The window at which an outage began says nothing about the capacity of the path.
-            if !had_threshold {
-                self.congestion.cubic.resume_slow_start();
-            }
         }
         self.check();
         has_loss
@@ -571,11 +494,8 @@ impl Flow {
             self.sent_bytes = self.sent_bytes.saturating_sub(bytes);
         }
         let is_encoded = self.stream.is_some_and(|stream| stream.is_encoded);
-        if is_encoded && self.unacked_chunks().next().is_none() {
+        if is_encoded && self.unacked().all(|it| it.lane != Lane::Delta) {
             self.stream = None;
-        }
-        if self.stream.is_none() {
-            self.delivered = Bounded::default();
         }
         if self.is_idle() {
             (self.sent, self.unsent) = (VecDeque::new(), VecDeque::new());
@@ -599,23 +519,18 @@ impl Flow {
             sent.fate = Fate::Lost;
             self.in_flight = self.in_flight.saturating_sub(1);
             self.lost = self.lost.saturating_add(1);
-            self.congestion.on_lost(now, sent.at);
+            self.congestion.cubic.on_lost(now, sent.at);
         }
         self.lost > before
     }
 
-    /// When the flow probes, unless an acknowledgement arrives first.
+    /// When the flow probes, unless an acknowledgement arrives first (RFC 9002, 6.2.1).
     fn probe_at(&self) -> Option<Instant> {
-        let timeout = self.congestion.probe_timeout();
-        let delay = PROBE_BACKOFF.delay(timeout, self.timeouts);
-        let late = self.timeouts.saturating_sub(FREQUENT_PROBES);
-        let max = LATE_PROBE_BACKOFF.delay(MAX_PROBE_DELAY, late);
-        let delay = match self.congestion.has_rtt() {
-            true => delay.min(max.max(timeout.saturating_mul(2))),
-            false => INITIAL_PROBE_BACKOFF.delay(timeout, self.timeouts),
-        };
+        let delay = self
+            .probe_timeout()
+            .saturating_mul(2_u32.saturating_pow(self.timeouts));
         let since = self.sent_at.max(self.heard_at);
-        (self.in_flight > 0 && self.probes == 0)
+        (self.in_flight > 0 && self.probes == 0 && self.loss_at.is_none())
             .then(|| since.saturating_add(delay).max(self.next_probe))
     }
 
@@ -627,7 +542,9 @@ impl Flow {
         if self.probe_at().is_some_and(|at| at <= env.now) {
             self.timeouts = self.timeouts.saturating_add(1);
             self.probes = if self.congestion.has_rtt() { 2 } else { 1 };
-            self.next_probe = env.now.saturating_add(MIN_PROBE_SPACING);
+            self.max_next_probe = env.now.saturating_add(MAX_PROBE_SPACING);
+            let first = self.unanswered.map_or(self.sent_at, |(first, _)| first);
+            self.unanswered = Some((first, self.sent_at));
         }
     }
 

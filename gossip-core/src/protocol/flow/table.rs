@@ -4,7 +4,7 @@ use alloc::collections::VecDeque;
 
 use rand_core::Rng;
 
-use super::congestion::{INITIAL_WINDOW, MIN_INITIAL_WINDOW};
+use super::congestion::{Congestion, INITIAL_WINDOW, MIN_INITIAL_WINDOW};
 use super::sender::{Flow, Lane};
 use crate::base::capability::FLOWS_BIT;
 use crate::base::identity::NodeId;
@@ -15,11 +15,8 @@ use crate::model::member_log::attribute::CAPABILITIES;
 
 /// The maximum number of flows, and of those that carry a delta. Further responses are sent
 /// without a flow.
-const MAX_FLOWS: usize = 32;
+pub(crate) const MAX_FLOWS: usize = 32;
 const MAX_STREAMS: u32 = 8;
-
-/// The maximum size of the chunks that all flows have encoded ahead of their windows.
-const MAX_ENCODED_AHEAD_BYTES: usize = 16 << 20;
 
 /// Whether this generation of a member acknowledges numbered datagrams.
 pub(crate) fn has_flows(members: &Members, peer: Origin) -> bool {
@@ -77,15 +74,11 @@ impl Flows {
             && (self.0.len() < MAX_FLOWS || self.0.iter().any(is_usable))
     }
 
-    /// Whether chunks may be encoded before they can be sent.
-    pub(crate) fn may_encode_ahead(&self) -> bool {
-        self.0.iter().map(Flow::unsent_bytes).sum::<usize>() < MAX_ENCODED_AHEAD_BYTES
-    }
-
     /// The flow for a new response, which must have [capacity](Self::has_capacity).
     pub(crate) fn open(
         &mut self,
         now: Instant,
+        env: &Env,
         effects: &mut Effects,
         (peer, to): (Origin, Receiver),
     ) -> Option<&mut Flow> {
@@ -98,7 +91,9 @@ impl Flows {
             let sharing = u32::try_from(busy).unwrap_or(u32::MAX).saturating_add(1);
             let window = INITIAL_WINDOW.div_ceil(sharing).max(MIN_INITIAL_WINDOW);
             let first = effects.rng.next_u32();
-            self.0.push_back(Flow::new(now, (peer, to), first, window));
+            let congestion = Congestion::new(now, window, env.config.interval);
+            self.0
+                .push_back(Flow::new(now, (peer, to), first, congestion));
         }
         let flow = self.get_mut(peer)?;
         flow.on_response(now, to);

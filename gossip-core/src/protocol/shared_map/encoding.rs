@@ -168,13 +168,18 @@ impl SharedMap {
                 }
                 Some((encoder.len(), None))
             }
-            MapOutgoing::PausePushes { to, writer, upto } => {
+            MapOutgoing::PausePushes {
+                to,
+                writer,
+                upto,
+                intervals,
+            } => {
                 let push = PushHead {
                     tree: PRIMARY_TREE,
                     segment: Segment::only(to),
                 };
                 let mut encoder = Encoder::new(space, sender, Message::Push(push))?;
-                encoder.item(&Item::MapBusy(&[]));
+                encoder.item(&Item::MapBusy(&[intervals]));
                 encoder.item(&Item::MapTold(VectorItem::Frontier(writer, upto)));
                 Some((encoder.len(), None))
             }

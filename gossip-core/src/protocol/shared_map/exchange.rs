@@ -128,21 +128,22 @@ impl SharedMap {
         let Some((pull, advertised)) = read_pull(items.bytes()) else {
             return FlowAction::Nothing;
         };
-        if peer.streaming.is_some_and(|it| it.is_request_outdated) {
-            return FlowAction::Nothing;
-        }
-        let action = if peer.streaming.take_if(|it| it.is_ended_by(&pull)).is_some() {
-            self.sending.sessions.release(peer.origin);
-            FlowAction::StopStream
-        } else {
-            FlowAction::Nothing
+        // The flow retransmits, so it ignores repeated requests (rule J4).
+        let action = match peer.streaming {
+            Some(stream) if is_cancellation(&pull) && stream.session == pull.session => {
+                self.sending.sessions.release(peer.origin);
+                return FlowAction::StopStream;
+            }
+            _ if is_cancellation(&pull) => return FlowAction::Nothing,
+            Some(_) if pull.session != 0 => return FlowAction::KeepStream,
+            // The request for the next delta may overtake the last acknowledgement.
+            Some(stream) if pull.ask != Ask::Nothing && stream.is_encoded && stream.has_ack => {
+                self.on_stream_delivered(env, peer.origin, stream);
+                peer.streaming = None;
+                FlowAction::StopStream
+            }
+            _ => FlowAction::Nothing,
         };
-        if is_cancellation(&pull) {
-            return action;
-        }
-        if peer.streaming.is_some_and(|it| it.answers(&pull)) {
-            return FlowAction::KeepStream;
-        }
         let advertised: SmallVec<[VectorItem; 64]> = advertised.collect();
         if is_vector_request(&pull) && self.hand_over.has_begun() {
             // The requester would count on this node to stay.
@@ -236,6 +237,16 @@ impl SharedMap {
             self.push_budget.on_congestion(env.now);
         }
         if let Some(number) = reply.serve {
+            // An initial sync and a hand-over wait for the current state.
+            if peer.accepts_steps
+                && pull.ask == Ask::News
+                && !self.hand_over.has_begun()
+                && let Some(bytes) = self.sending.backlog.step_bytes(env.now, peer.origin)
+            {
+                self.sending
+                    .sessions
+                    .allow_step((peer.origin, number), bytes);
+            }
             let window = match window {
                 Window::Single => 1,
                 Window::Adaptive(share) => {
@@ -266,7 +277,11 @@ impl SharedMap {
                 to: peer.receiver(),
                 scope,
                 after: None,
-                ask: may_request && self.receiving.try_reserve(env, peer.origin, purpose),
+                ask: may_request
+                    && self
+                        .receiving
+                        .sources
+                        .try_reserve(env, peer.origin, purpose),
             }));
         }
         reply.vector

@@ -7,7 +7,7 @@ use core::time::Duration;
 use crate::base::backoff::Backoff;
 use crate::base::origin::Origin;
 use crate::base::rtt::moving_average;
-use crate::base::time::{Instant, nanos, part};
+use crate::base::time::{Instant, part};
 use crate::model::replica::{ChunkEnd, ChunkHead, DeltaReceiver, Map, VectorScope};
 use crate::protocol::dissemination::timing::REPAIR_GRACE;
 use crate::protocol::flow::MAX_UNACKED_DATAGRAMS;
@@ -21,10 +21,6 @@ const CHUNK_BACKOFF: Backoff = Backoff {
 /// The minimum retransmission timeout, as a multiple of the average gap between chunks. On a slow
 /// link this exceeds the RTT.
 const CHUNK_GAP_FACTOR: u32 = 4;
-
-/// How much longer the receiver of a flow waits. The sender retransmits, so a request helps only if
-/// the flow has ended.
-const FLOW_TIMEOUT_FACTOR: u32 = 2;
 
 /// The number of retransmission requests in a large transfer after which they repeat the version
 /// vector.
@@ -70,26 +66,13 @@ const fn key_of(head: &ChunkHead) -> ChunkKey {
     (after.position, after.offset, after.live_set, after.segments)
 }
 
-/// The speed of a transfer, or 0 if no time has elapsed.
-pub(super) fn bytes_per_second(bytes: usize, elapsed: Duration) -> u64 {
-    let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
-    (bytes
-        .saturating_mul(1_000_000_000)
-        .checked_div(nanos(elapsed)))
-    .unwrap_or(0)
-}
-
-/// What a delta has to achieve if it duplicates another.
+/// A period in which a delta has to outrun the others if it duplicates them.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Trial {
-    /// The speed at which deltas arrived before it began, in bytes per second.
-    pub(super) rival_speed: u64,
-    /// The bytes that those deltas had by then.
+    pub(super) began: Instant,
+    /// The bytes that its sender and all others have delivered since.
+    pub(super) own_bytes: usize,
     pub(super) rival_bytes: usize,
-    /// When its slow start should be over.
-    pub(super) ends_at: Instant,
-    /// When it is next compared with the others.
-    pub(super) compare_at: Instant,
 }
 
 /// A delta that is being received.
@@ -112,8 +95,12 @@ pub(super) struct Fetch {
     /// The writer of its latest large write.
     pub(super) large_writer: Option<Origin>,
     pub(super) trial: Trial,
+    /// The size of the steps that it continues.
+    pub(super) earlier_bytes: usize,
+    /// When the first of them began, or else this delta.
+    pub(super) since: Instant,
     /// Its size at the start of the last two rounds, earlier first.
-    marks: [(Instant, usize); 2],
+    marks: [usize; 2],
     /// When a chunk last arrived or was requested again.
     heard_at: Instant,
     /// The number of retransmission requests since it last grew.
@@ -133,9 +120,13 @@ impl Fetch {
     pub(super) fn new(now: Instant) -> Self {
         Self {
             began: now,
+            since: now,
             progress: now,
             heard_at: now,
-            marks: [(now, 0); 2],
+            trial: Trial {
+                began: now,
+                ..Trial::default()
+            },
             ..Self::default()
         }
     }
@@ -159,24 +150,20 @@ impl Fetch {
         self.receiver.bytes().saturating_add(self.ahead_bytes)
     }
 
+    /// The bytes that its sender has delivered in order, including earlier steps.
+    pub(super) fn total_bytes(&self) -> usize {
+        self.earlier_bytes.saturating_add(self.receiver.bytes())
+    }
+
     /// Whether more of it has arrived during the last one to two rounds.
     pub(super) fn is_advancing(&self) -> bool {
-        let [(_, before), _] = self.marks;
+        let [before, _] = self.marks;
         self.delivery == Delivery::Flow && self.bytes() > before
     }
 
-    pub(super) fn on_round(&mut self, now: Instant) {
+    pub(super) fn on_round(&mut self) {
         let [_, last] = self.marks;
-        self.marks = [last, (now, self.bytes())];
-    }
-
-    /// The bytes per second over the last one to two rounds.
-    pub(super) fn speed(&self, now: Instant) -> u64 {
-        let [(since, before), _] = self.marks;
-        bytes_per_second(
-            self.bytes().saturating_sub(before),
-            now.saturating_since(since),
-        )
+        self.marks = [last, self.bytes()];
     }
 
     /// The writers of a sample of the received writes that the map lacks.
@@ -190,8 +177,8 @@ impl Fetch {
     pub(super) fn carries(&self, map: &Map, writer: Origin) -> bool {
         let held = map.frontier(writer);
         let needed = (self.receiver.sample()).filter(|it| it.0 == writer && held < it.1);
-        self.large_writer == Some(writer)
-            || needed.map(|(.., bytes)| bytes).sum::<usize>() >= FIRST_WINDOW_BYTES
+        let needed: usize = needed.map(|(.., bytes)| bytes).sum();
+        self.large_writer == Some(writer) || needed >= FIRST_WINDOW_BYTES
     }
 
     /// Whether the received writes have reached the map by another way, except for a few that a new
@@ -299,10 +286,10 @@ impl Fetch {
     }
 
     /// When to request a missing chunk again, with exponential backoff. `None` if the delta is not
-    /// active.
+    /// active, or its sender retransmits.
     pub(super) fn retransmit_at(&self, rtt: Duration, timeout: Duration) -> Option<Instant> {
         let timeout = match (self.delivery, self.is_window_over) {
-            (Delivery::Flow, _) => timeout.saturating_mul(FLOW_TIMEOUT_FACTOR),
+            (Delivery::Flow, _) => return None,
             // After the end of a window, only reordered chunks can still arrive (RFC 8985, 6.2).
             (Delivery::Window, true) => REPAIR_GRACE.max(part(rtt, 4)),
             (Delivery::Window, false) => timeout,

@@ -1,6 +1,4 @@
 //! Replication lag: the time since this node first knew of a version that it still lacks.
-//!
-//! It is only reported, and no decision of the protocol depends on it.
 
 use alloc::vec::Vec;
 use core::cmp::Reverse;
@@ -8,7 +6,8 @@ use core::time::Duration;
 
 use crate::base::origin::Origin;
 use crate::base::time::Instant;
-use crate::model::replica::Wanted;
+use crate::context::Env;
+use crate::model::replica::{RECENT_BATCH_ROUNDS, Wanted};
 
 /// The maximum number of witnesses that a round keeps, and that it adds.
 const MAX_LAG_WITNESSES: usize = 64;
@@ -38,6 +37,14 @@ pub(super) struct Lag {
 }
 
 impl Lag {
+    /// The writers of the missing versions that peers no longer keep as batches.
+    pub(super) fn beyond_repair(&self, env: &Env) -> impl Iterator<Item = Origin> {
+        let is_old = |it: &&Witness| {
+            env.now.saturating_since(it.since) >= env.intervals(RECENT_BATCH_ROUNDS)
+        };
+        self.witnesses.iter().take_while(is_old).map(|it| it.origin)
+    }
+
     /// `missing` is sorted by origin and version. `transfer` is the start of the oldest delta in
     /// progress, and `known` returns the latest applied version of a log.
     pub(super) fn on_round(

@@ -14,12 +14,11 @@ use super::orphans::Orphans;
 use super::push_budget::{PUSH_PERIOD, PushBudget};
 use super::push_pauses::PushPauses;
 use super::pushing::{PRIMARY_TREE, Pushing, Route};
-use super::receiving::{MAX_PULL_FRONTIERS, Receiving};
+use super::receiving::Receiving;
 use super::reclaim::Reclaim;
 use super::repair::Repair;
 use super::replication_waits::ReplicationWaits;
 use super::sending::{Peer, Sending};
-use super::sources::Purpose;
 use super::stepping::{Stepping, settle_allocator};
 use super::suspicion::Suspicion;
 use super::sync_peers::{has_map, is_live};
@@ -33,7 +32,7 @@ use crate::base::hlc::Stamp;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, UnixTime};
-use crate::context::{Effects, Env, Members, Receiver, SharedBatch, Timer, count};
+use crate::context::{Effects, Env, Members, SharedBatch, Timer, count};
 use crate::model::membership::change::MemberChange;
 #[cfg(feature = "store")]
 use crate::model::replica::StoredReplica;
@@ -69,7 +68,7 @@ pub(crate) struct SharedMap {
     pub(super) hand_over: MapHandOver,
     pub(super) waits: ReplicationWaits,
     pub(super) suspicion: Suspicion,
-    lag: Lag,
+    pub(super) lag: Lag,
     stepping: Stepping,
     /// Scratch space for encoding a batch.
     buffer: Vec<u8>,
@@ -176,23 +175,6 @@ impl SharedMap {
         self.reclaim.needs_clocks()
     }
 
-    /// Asks a member for a delta, if its address is known.
-    pub(super) fn request_delta(
-        &mut self,
-        env: &Env,
-        members: &Members,
-        effects: &mut Effects,
-        member: NodeId,
-    ) {
-        if !self.map.is_busy()
-            && let Some((to, Some(sender))) = members.locate(Receiver::Member(member))
-        {
-            let recent = self.sending.recent(&self.map, MAX_PULL_FRONTIERS);
-            self.receiving
-                .ask(env, effects, (to, sender), Purpose::AntiEntropy, recent);
-        }
-    }
-
     /// Runs one round: resumes a stalled delta, expires values and collects garbage. `max_retries`
     /// is as in [`Receiving::on_round`].
     pub(crate) fn maintain(
@@ -210,6 +192,7 @@ impl SharedMap {
         if !self.map.is_busy() {
             self.receiving
                 .on_round(env, members, effects, &self.map, max_retries);
+            self.try_next_source(env, members, effects);
         }
         self.receiving.overflow.on_round(env.now);
         self.waits.on_round(members);
@@ -241,6 +224,7 @@ impl SharedMap {
         self.emit_changes(effects);
         self.count_sync_round(members);
         self.measure_lag(env.now, members);
+        self.renew_pauses(env, members, effects);
     }
 
     /// Handles the retransmission timeout of the delta in progress.
@@ -439,7 +423,7 @@ impl SharedMap {
         head: PushHead,
         incoming: &mut Incoming<'_>,
     ) {
-        let (by, mut is_pause) = (incoming.peer.origin.id, false);
+        let (by, mut pause) = (incoming.peer.origin.id, None);
         for item in incoming.datagram.items {
             match item {
                 Item::MapRun(batch) => {
@@ -450,12 +434,13 @@ impl SharedMap {
                         self.serve(env, members, effects, votes, head, &batch);
                     }
                     if matches!(outcome.pushed, Pushed::Early(..)) {
-                        self.pause_pushes(env, effects, by, batch.origin);
+                        self.pause_pushes(env, members, effects, by, batch.origin);
                     }
                 }
-                Item::MapBusy(_) => is_pause = true,
-                Item::MapTold(VectorItem::Frontier(writer, _)) if is_pause => {
-                    self.pauses.grant(env, members, incoming.peer, writer);
+                Item::MapBusy(intervals) => pause = Some(intervals.first().copied().unwrap_or(0)),
+                Item::MapTold(VectorItem::Frontier(writer, _)) if pause.is_some() => {
+                    self.pauses
+                        .grant(env, members, incoming.peer, writer, pause.unwrap_or(0));
                 }
                 Item::MapTold(advertised) => {
                     self.repair
@@ -466,16 +451,6 @@ impl SharedMap {
         }
         self.pushing.forward_when_due(env, members, effects, votes);
         self.emit_changes(effects);
-    }
-
-    /// Asks the sender of an early batch for a pause, if a slow delta carries that writer's log.
-    fn pause_pushes(&mut self, env: &Env, effects: &mut Effects, by: NodeId, writer: Origin) {
-        if !self.pauses.has_requested(env.now, by, writer)
-            && self.receiving.is_catching_up(env, &self.map, writer)
-        {
-            let held = (writer, self.map.frontier(writer));
-            self.pauses.request(env, effects, by, held);
-        }
     }
 
     /// Handles the response to a repair request. Forwards the new batches that were written within
@@ -615,6 +590,7 @@ impl SharedMap {
                 self.offers
                     .on_want(env, members, effects, peer.origin.id, unpushed);
             }
+            self.detect_lag(env, members, peer, wanted.clone());
             self.repair.on_want(env, effects, peer.receiver(), wanted);
         }
     }
@@ -625,6 +601,8 @@ impl SharedMap {
         let is_expected = |wanted: Wanted| {
             is_syncing
                 || begins_by_delta(&self.map, wanted.origin)
+                || self.receiving.is_busy()
+                    && self.lag.beyond_repair(env).any(|it| it == wanted.origin)
                 || self.offers.expects(wanted)
                 || self.receiving.carries(&self.map, wanted.origin)
         };

@@ -4,8 +4,8 @@
 //! - `dispatch` is the entry point for messages and timers;
 //! - `commands` executes the application's commands and emits change events;
 //! - `member_state` writes this node's member state, and `orphans` ends that of departed members;
-//! - `sending` answers requests with deltas;
-//! - `receiving` requests a delta from one peer at a time, and requests lost chunks again;
+//! - `sending` answers requests with deltas, and `backlog` limits their size;
+//! - `receiving` fetches deltas from the `sources` that `requesting` asks;
 //! - `pushing` sends new writes down a push tree, at the rate that `push_budget` allows;
 //! - `collecting` lets the small writes of many members share datagrams;
 //! - `offers` and `spreading` have the writes that cannot be pushed fetched along a tree;
@@ -34,6 +34,7 @@
 //!   other peers are tried too.
 //! - New writes travel down a push tree. Lost ones are requested by version range.
 
+mod backlog;
 mod clock_quorum;
 mod collecting;
 mod commands;
@@ -60,6 +61,7 @@ mod receiving;
 mod reclaim;
 mod repair;
 mod replication_waits;
+mod requesting;
 mod sending;
 mod sources;
 mod spreading;
@@ -79,4 +81,4 @@ pub(crate) use forks::answers_checks;
 pub(crate) use hand_over::Share;
 pub(crate) use machine::SharedMap;
 pub use replication_waits::ReplicationWait;
-pub(crate) use sending::{FlowAction, Peer, Streaming};
+pub(crate) use sending::{FlowAction, Peer};

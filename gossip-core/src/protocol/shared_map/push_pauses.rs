@@ -1,7 +1,9 @@
 //! Pausing the pushes that a member cannot use (rule M10k).
 //!
-//! A member that is fetching a writer's log cannot apply that writer's pushes. They back off
-//! only after a loss, so on a slow link they would starve the delta that it needs.
+//! A member that lags behind a writer's log cannot apply that writer's pushes. They are not
+//! acknowledged, so on a slow link they would starve the delta that it needs.
+//!
+//! A pause that names the member's own log applies to all writers.
 
 use core::time::Duration;
 
@@ -9,13 +11,19 @@ use crate::base::bounded::Bounded;
 use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, part};
-use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing};
+use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, SharedBatch};
 use crate::model::membership::Record;
+use crate::model::membership::segment::Delegation;
 
+use super::offers::is_local;
 use super::sending::Peer;
 
 /// The maximum number of pauses, each of one member and one writer, in each direction.
 const MAX_PAUSES: usize = 32;
+
+/// The pause for a member that is beyond repair. It outlasts the queue of a stream transport, and the
+/// loss of several renewals.
+pub(super) const LONG_PAUSE_INTERVALS: u8 = 5;
 
 /// Members and writers, each until a deadline.
 #[derive(Debug, Default)]
@@ -23,13 +31,20 @@ struct Deadlines(Bounded<(NodeId, Origin, Instant), MAX_PAUSES>);
 
 impl Deadlines {
     fn contains(&self, now: Instant, member: NodeId, writer: Origin) -> bool {
-        (self.0.iter())
-            .any(|(id, origin, until)| (*id, *origin) == (member, writer) && now < *until)
+        (self.0.iter()).any(|(id, origin, until)| {
+            *id == member && (*origin == writer || origin.id == member) && now < *until
+        })
     }
 
     fn set(&mut self, now: Instant, member: NodeId, writer: Origin, time: Duration) {
-        (self.0).retain(|(id, origin, until)| (*id, *origin) != (member, writer) && now < *until);
-        self.0.push((member, writer, now.saturating_add(time)));
+        self.0.retain(|(.., until)| now < *until);
+        let before = self
+            .0
+            .take_first(|(id, origin, _)| (*id, *origin) == (member, writer));
+        let until = now
+            .saturating_add(time)
+            .max(before.map_or(now, |(.., it)| it));
+        self.0.push((member, writer, until));
     }
 }
 
@@ -38,6 +53,8 @@ impl Deadlines {
 pub(super) struct PushPauses {
     requested: Deadlines,
     granted: Deadlines,
+    /// The members and writers of the long pauses that this node has requested in this round.
+    pub(super) renewable: Bounded<(NodeId, Origin), MAX_PAUSES>,
 }
 
 impl PushPauses {
@@ -53,36 +70,67 @@ impl PushPauses {
         effects: &mut Effects,
         to: NodeId,
         (writer, upto): (Origin, u64),
+        intervals: u8,
     ) {
         (self.requested).set(env.now, to, writer, part(env.config.interval, 4));
-        effects.send(Outgoing::Map(MapOutgoing::PausePushes { to, writer, upto }));
+        effects.send(Outgoing::Map(MapOutgoing::PausePushes {
+            to,
+            writer,
+            upto,
+            intervals,
+        }));
     }
 
     /// Handles a request, if it comes from the member's own address.
-    pub(super) fn grant(&mut self, env: &Env, members: &Members, peer: Peer, writer: Origin) {
+    pub(super) fn grant(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        peer: Peer,
+        writer: Origin,
+        intervals: u8,
+    ) {
         let address = members.table.get(peer.origin.id).and_then(Record::address);
         if address == Some(peer.address) {
             (self.granted).set(
                 env.now,
                 peer.origin.id,
                 writer,
-                part(env.config.interval, 2),
+                part(env.config.interval, 2)
+                    .saturating_add(env.intervals(intervals.min(LONG_PAUSE_INTERVALS).into())),
             );
         }
     }
 
-    /// Whether a message is a push that its receiver neither wants nor has to forward.
-    pub(super) fn withholds(&self, env: &Env, members: &Members, message: &MapOutgoing) -> bool {
-        let MapOutgoing::Push {
-            delegation,
-            batches,
-            ..
-        } = message
-        else {
-            return false;
+    /// Ends the pauses of a member that has caught up.
+    pub(super) fn lift(&mut self, member: NodeId) {
+        self.granted.0.retain(|(id, ..)| *id != member);
+    }
+
+    /// The member that gets a push: its delegate, or another member of the segment if the delegate
+    /// has paused all its batches.
+    pub(super) fn delegate(
+        &self,
+        env: &Env,
+        members: &Members,
+        Delegation { to, segment }: Delegation,
+        batches: &[SharedBatch],
+    ) -> Option<NodeId> {
+        let writers = batches.iter().map(|batch| batch.batch().origin);
+        let is_paused = |id| {
+            writers
+                .clone()
+                .all(|it| self.granted.contains(env.now, id, it))
         };
-        let to = delegation.to;
-        (batches.iter()).all(|batch| self.granted.contains(env.now, to, batch.batch().origin))
-            && (delegation.segment).is_empty_but_for(to, members.table.local_ring(to).live())
+        if !is_paused(to) {
+            return Some(to);
+        }
+        // Another datacenter gets the push through its other bridges, if their links carry it.
+        let live = is_local(env, members, to).then(|| members.table.local_ring(to).live())?;
+        // A writer does not forward its own batch.
+        let others = segment.of(live).iter().copied();
+        others
+            .filter(|id| writers.clone().all(|it| it.id != *id))
+            .find(|id| *id != env.own_id && !is_paused(*id))
     }
 }

@@ -8,7 +8,7 @@ use super::fetch::{Delivery, Fetch, MAX_REORDERED_CHUNKS, Receipt};
 use super::limits::{limits, refuse_stamp};
 use super::overflow::Overflow;
 use super::sending::{LARGE_TRANSFER_OFFSET, Peer};
-use super::sources::{Purpose, Sources};
+use super::sources::{MIN_IGNORED_REQUESTS, Purpose, Sources};
 use super::sync_peers::is_live;
 use super::upkeep::keep_own_log_open;
 use crate::base::bounded::Bounded;
@@ -17,7 +17,6 @@ use crate::base::hlc::Stamp;
 use crate::base::identity::NodeId;
 use crate::base::logging::log;
 use crate::base::origin::Origin;
-use crate::base::rtt::RttEstimator;
 use crate::base::time::{Instant, part};
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, Receiver, Timer, count};
 use crate::model::membership::{MemberState, Record};
@@ -34,8 +33,6 @@ pub(super) const MAX_PULL_FRONTIERS: usize = 24;
 /// it is dropped.
 const SUSPEND_AFTER_INTERVALS: u32 = 2;
 const MAX_STALLED_INTERVALS: u32 = 300;
-/// The minimum number of requests that a sender may ignore before its delta is dropped.
-const MIN_IGNORED_REQUESTS: u32 = 8;
 
 /// The number of intervals for which a peer is avoided after its delta was too large. Its next
 /// delta would most likely be the same.
@@ -56,12 +53,10 @@ struct EarlyChunk {
 /// Requests deltas and receives them.
 #[derive(Debug, Default)]
 pub(super) struct Receiving {
-    sources: Sources,
+    pub(super) sources: Sources,
     early: Vec<EarlyChunk>,
     /// The receiver and the time of the outstanding request.
     requested: Option<(Origin, Instant)>,
-    /// The smoothed time from a request to its first chunk.
-    rtt: RttEstimator,
     /// When this node last answered a peer's delta request with a request of its own, if no delta
     /// has been applied since.
     counter_requested_at: Option<Instant>,
@@ -72,6 +67,8 @@ pub(super) struct Receiving {
     /// The sender of the last delta that took several steps to merge, and the writer of its latest
     /// large write.
     merging: Option<(Origin, Option<Origin>)>,
+    /// Whether the last complete delta was a step.
+    is_step: bool,
     /// The writer of a large write that has just been applied, and the delta's sender.
     large_arrival: Option<(Origin, NodeId)>,
     /// The sender of a delta that has just been applied.
@@ -96,7 +93,7 @@ impl Receiving {
 
     /// Whether a delta from a further peer may begin.
     pub(super) fn admits(&self, env: &Env, purpose: Purpose) -> bool {
-        self.sources.admits(env, purpose, self.rtt.smoothed())
+        self.sources.admits(env, purpose)
     }
 
     /// Whether a delta in progress [carries](Fetch::carries) this writer's log.
@@ -122,6 +119,11 @@ impl Receiving {
     pub(super) fn is_fetching(&self, map: &Map, source: NodeId, writer: Origin) -> bool {
         let mut peers = self.sources.active().filter_map(Fetch::peer);
         peers.any(|peer| peer.id == source) || self.carries(map, writer)
+    }
+
+    /// Whether chunks of this peer wait for the first of their delta.
+    pub(super) fn awaits_first_chunk(&self, peer: Origin) -> bool {
+        self.early.iter().any(|it| it.peer == peer)
     }
 
     /// Whether this chunk may lead to a merge.
@@ -157,7 +159,7 @@ impl Receiving {
 
     /// The time to wait for the response to a request: at least `min`.
     pub(super) fn timeout(&self, min: Duration) -> Duration {
-        min.max(self.rtt.smoothed().saturating_mul(2))
+        min.max(self.sources.rtt.smoothed().saturating_mul(2))
     }
 
     /// Drops the deltas in progress.
@@ -256,16 +258,8 @@ impl Receiving {
         match self.sources.get(peer) {
             _ if self.avoids(env, peer) => false,
             Some(fetch) => fetch.is_stalled || advertised.is_empty(),
-            None => self.try_reserve(env, peer, purpose),
+            None => self.sources.try_reserve(env, peer, purpose),
         }
-    }
-
-    /// Reserves the next delta for this peer, if one may be requested from it.
-    pub(super) fn try_reserve(&mut self, env: &Env, peer: Origin, purpose: Purpose) -> bool {
-        self.sources.get(peer).is_none()
-            && self.admits(env, purpose)
-            && !self.sources.defers(env, peer, purpose)
-            && (self.sources).try_reserve(env, peer, purpose, self.rtt.smoothed())
     }
 
     /// Whether a peer is currently avoided because its delta was too large.
@@ -344,6 +338,11 @@ impl Receiving {
         }
         let mut buffered = None;
         let mut needs_request = delivery == Delivery::Flow && fetch.on_bypass(&head);
+        if needs_request {
+            // A running flow ignores requests (rule J4).
+            let (to, session) = (peer.receiver(), head.session);
+            effects.send(Outgoing::Map(MapOutgoing::Cancel { to, session }));
+        }
         loop {
             let next = buffered.as_deref().unwrap_or(chunk);
             let chunk = (peer.origin, delivery, next);
@@ -359,6 +358,7 @@ impl Receiving {
             let to = (peer.address, peer.origin);
             self.ask(env, effects, to, Purpose::AntiEntropy, Vec::new());
         }
+        self.sources.on_chunk(peer.origin, chunk.len());
         self.sources.compare(env, map);
         receipt
     }
@@ -372,7 +372,7 @@ impl Receiving {
         chunk: &[u8],
     ) -> Result<Fetch, Receipt> {
         if head.after.is_beginning() && head.end.is_complete() {
-            return Ok(Fetch::new(env.now));
+            return Ok(self.sources.continue_sequel(env.now, peer));
         }
         if let Some(ended) = self.sources.end_of(peer, &head) {
             if ended.completed_as_of.is_some_and(|last| head.as_of <= last) {
@@ -390,9 +390,7 @@ impl Receiving {
         };
         if head.receiver != env.sender()
             || self.avoids(env, peer)
-            || self.sources.get(peer).is_some()
-            || !self.admits(env, purpose)
-            || self.sources.defers(env, peer, purpose)
+            || !self.sources.admits_from(env, peer, purpose)
         {
             if delivery == Delivery::Flow {
                 self.sources.record_end(env, peer, head.session, None);
@@ -414,7 +412,7 @@ impl Receiving {
             return Err(Receipt::Accepted);
         }
         self.sources.forget_end(peer, head.session);
-        let mut fetch = self.sources.begin(env, peer, self.rtt.smoothed());
+        let mut fetch = self.sources.begin(env, peer);
         let is_of_delta = |it: &mut EarlyChunk| (it.peer, it.head.session) == (peer, head.session);
         for early in self.early.extract_if(.., is_of_delta) {
             fetch.keep_ahead(early.head, &early.bytes);
@@ -437,6 +435,7 @@ impl Receiving {
         };
         let (before, limits) = (map.merged(), limits(env, members, chunk.len()));
         let last = (head.upto.offset > 0).then(|| pieces.clone().last());
+        let total_bytes = fetch.total_bytes();
         let outcome = (fetch.receiver).accept(map, env.sender(), peer, &head, pieces, limits);
         count_merged(effects, map, before);
         if let (ChunkOutcome::Kept | ChunkOutcome::Ask, Some(Some(piece))) = (outcome, last)
@@ -455,11 +454,19 @@ impl Receiving {
                 fetch.receiver.discard();
             }
         }
+        let is_complete = matches!(
+            outcome,
+            ChunkOutcome::Merging | ChunkOutcome::Applied { .. }
+        );
+        let is_slow = env.now.saturating_since(fetch.began) > env.link_intervals(1);
+        if is_complete {
+            self.is_step = head.end == ChunkEnd::Step;
+        }
+        if is_complete && (self.is_step || is_slow) {
+            self.sources
+                .expect_sequel(env.now, peer, head.end, (fetch, total_bytes));
+        }
         if delivery == Delivery::Flow && fetch.peer().is_none() {
-            let is_complete = matches!(
-                outcome,
-                ChunkOutcome::Merging | ChunkOutcome::Applied { .. }
-            );
             let as_of = is_complete.then_some(head.as_of);
             self.sources.record_end(env, peer, head.session, as_of);
         }
@@ -520,8 +527,9 @@ impl Receiving {
         self.overflow.on_applied(peer.id);
         (self.counter_requested_at, self.applied_at) = (None, env.now);
         self.requested.take_if(|(to, _)| *to == peer);
-        // A delta that contests the own log may have been abandoned.
-        self.applied = Some(peer).filter(|_| own != OwnLog::Contested);
+        // A delta that contests the own log may have been abandoned. A step does not cover its
+        // sender, which matters if the initial sync starts again (rule M12e).
+        self.applied = Some(peer).filter(|_| own != OwnLog::Contested && !self.is_step);
         if let Some(writer) = large_writer {
             self.large_arrival = Some((writer, peer.id));
         }
@@ -535,7 +543,8 @@ impl Receiving {
     /// Takes an RTT sample if the chunk answers a request. Loss can only inflate a sample.
     fn sample_rtt(&mut self, now: Instant, peer: Origin) {
         if let Some((_, requested_at)) = self.requested.take_if(|(to, _)| *to == peer) {
-            self.rtt
+            self.sources
+                .rtt
                 .update_with_upper_bound(now.saturating_since(requested_at));
         }
     }
@@ -545,7 +554,7 @@ impl Receiving {
 impl Receiving {
     /// Sets the retransmission timer.
     pub(super) fn watch(&mut self, effects: &mut Effects, timeout: Duration) {
-        let (rtt, timeout) = (self.rtt.smoothed(), self.timeout(timeout));
+        let (rtt, timeout) = (self.sources.rtt.smoothed(), self.timeout(timeout));
         let due = (self.sources.iter()).filter_map(|fetch| fetch.retransmit_at(rtt, timeout));
         effects.timers.set(Timer::Gap, due.min());
     }
@@ -559,7 +568,7 @@ impl Receiving {
         effects: &mut Effects,
         min_timeout: Duration,
     ) {
-        let (rtt, timeout) = (self.rtt.smoothed(), self.timeout(min_timeout));
+        let (rtt, timeout) = (self.sources.rtt.smoothed(), self.timeout(min_timeout));
         let is_due =
             |it: &&mut Fetch| (it.retransmit_at(rtt, timeout)).is_some_and(|at| at <= env.now);
         let due: Vec<(Origin, Option<VectorScope>)> = (self.sources.iter_mut().filter(is_due))

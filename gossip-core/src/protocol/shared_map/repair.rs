@@ -11,7 +11,7 @@ use crate::base::logging::log;
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, part};
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, Receiver, Timer, add, count};
-use crate::model::replica::{Map, RecentBatches, VectorItem, Wanted};
+use crate::model::replica::{Map, RecentBatches, Run, VectorItem, Wanted};
 use crate::protocol::dissemination::retries::RetryTable;
 use crate::protocol::dissemination::timing::{
     ADVERTISED_NEWEST, ADVERTISED_ROTATING, MAX_REPAIR_REQUESTS, REPAIR_ATTEMPTS_PER_DOUBLING,
@@ -163,6 +163,20 @@ impl Repair {
     /// loss.
     pub(super) const fn is_lossy(&self) -> bool {
         self.lossy > 0
+    }
+
+    /// Whether any version is known to be missing.
+    pub(super) const fn has_pending(&self) -> bool {
+        self.pending.len() > 0
+    }
+
+    /// Whether the batches in these ranges exceed one response.
+    pub(super) fn exceeds_response(&self, wanted: impl Iterator<Item = Wanted>) -> bool {
+        let mut batches = wanted.flat_map(|wanted| self.batches.holding(wanted));
+        let subtract = |left: usize, batch: Run<'_>| left.checked_sub(batch.writes.len());
+        batches
+            .try_fold(MAX_REPAIR_RESPONSE_BYTES, subtract)
+            .is_none()
     }
 
     /// Starts a round.
@@ -349,7 +363,6 @@ mod tests {
 
     use super::*;
     use crate::base::identity::Generation;
-    use crate::model::replica::Run;
     use crate::protocol::testing::{Context, at, context};
 
     #[test]

@@ -4,12 +4,13 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use super::backlog::Backlog;
 use crate::base::bounded::Bounded;
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, nanos, part};
 use crate::context::{Effects, MapOutgoing, Outgoing, Receiver};
 use crate::model::replica::{Ask, ChunkEnd, DeltaSender, Map, Pull, ReplicaSummary, VectorItem};
-use crate::protocol::flow::Flow;
+use crate::protocol::flow::Stream;
 use crate::wire::datagram::Encoder;
 use crate::wire::message::{Item, MapSummary};
 
@@ -28,8 +29,10 @@ pub(crate) struct Peer {
     pub(crate) awaits_vector: bool,
     /// Whether the map holds a write that this peer cannot decode (rule M6h).
     pub(crate) is_outdated: bool,
-    /// The delta that this peer is receiving. Set only for requests and SYNs.
-    pub(crate) streaming: Option<Streaming>,
+    /// Whether it accepts a delta that ends at a checkpoint (rule M6e).
+    pub(crate) accepts_steps: bool,
+    /// The delta that a flow is delivering to it.
+    pub(crate) streaming: Option<Stream>,
 }
 
 impl Peer {
@@ -39,60 +42,13 @@ impl Peer {
     }
 }
 
-/// The delta that a flow is delivering to a peer.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Streaming {
-    pub(super) session: u32,
-    /// Whether a chunk that is still to be delivered continues from the cursor in the peer's request.
-    has_requested_chunk: bool,
-    /// Whether the acknowledgement of that chunk has overtaken the request. Over TCP, short
-    /// datagrams overtake longer ones by up to seconds.
-    pub(super) is_request_outdated: bool,
-    /// Whether all of it has had time to arrive.
-    is_sent: bool,
-}
-
-impl Streaming {
-    /// `request` is the header of the peer's message, if that is a delta request.
-    pub(crate) fn of(now: Instant, flow: &Flow, request: Option<Pull>) -> Option<Self> {
-        let stream = flow.stream?;
-        let mut chunks = (flow.unacked_chunks()).chain((!stream.is_encoded).then_some(stream.next));
-        let resumed = request.filter(|pull| pull.session == stream.session);
-        let has_requested_chunk =
-            resumed.is_some_and(|pull| chunks.any(|after| pull.cursor.is_continued_at(&after)));
-        Some(Self {
-            session: stream.session,
-            has_requested_chunk,
-            is_request_outdated: (resumed.filter(|_| !has_requested_chunk))
-                .is_some_and(|pull| pull.ask != Ask::Nothing && flow.has_delivered(pull.cursor)),
-            is_sent: flow.has_sent_stream(now),
-        })
-    }
-
-    /// Whether a request shows that the rest of the delta is of no use to the peer.
-    pub(super) fn is_ended_by(&self, pull: &Pull) -> bool {
-        match (pull.session, pull.ask) {
-            (0, Ask::Nothing) => false,
-            // The request for the next delta may overtake the last acknowledgement.
-            (0, Ask::News | Ask::Delta) => self.is_sent,
-            (session, Ask::Nothing) => session == self.session,
-            (_, Ask::News | Ask::Delta) => !self.answers(pull),
-        }
-    }
-
-    /// Whether the flow will deliver what a request to resume asks for.
-    pub(super) const fn answers(&self, pull: &Pull) -> bool {
-        pull.session == self.session && self.has_requested_chunk
-    }
-}
-
 /// What a message means for the flows to and from its sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FlowAction {
     Nothing,
     /// The datagram need not be retransmitted.
     Acknowledge,
-    /// The sender waits for a part of its delta that is on the way.
+    /// The sender has made a request while its delta is on the way.
     KeepStream,
     /// The delta that the sender is being sent is of no use to it.
     StopStream,
@@ -102,6 +58,7 @@ pub(crate) enum FlowAction {
 #[derive(Debug, Default)]
 pub(super) struct Sending {
     pub(super) sessions: DeltaSender,
+    pub(super) backlog: Backlog,
     /// The latest position in the apply order at the start of each recent round, newest first.
     rounds: [u64; RECENT_ROUNDS],
     /// Each peer's flow control window, least recently used first.

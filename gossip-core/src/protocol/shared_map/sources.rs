@@ -5,39 +5,34 @@
 //! tries a source briefly, keeps it if it is faster or brings other writes, and otherwise backs off.
 
 use alloc::vec::Vec;
-use core::ops::Range;
 use core::time::Duration;
 
-use super::fetch::{Delivery, Fetch, Receipt, Trial, bytes_per_second};
+use super::fetch::{Delivery, Fetch, Receipt, Trial};
 use crate::base::backoff::Backoff;
 use crate::base::bounded::Bounded;
+use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
+use crate::base::rtt::RttEstimator;
 use crate::base::time::{Instant, part};
 use crate::context::Env;
-use crate::model::replica::{ChunkHead, Map};
+use crate::model::replica::{ChunkEnd, ChunkHead, Map};
 
 /// The maximum number of deltas in progress, each from another peer.
 const MAX_FETCHES: usize = 4;
 
-/// The intervals for which the deltas in progress must have run before anti-entropy tries another
-/// source.
-const TRIAL_AFTER_INTERVALS: u32 = 2;
-/// The same in absolute time, because a shorter interval does not make a link reach its speed
-/// sooner.
-const MIN_TRIAL_AGE: Duration = Duration::from_secs(1);
-/// The RTTs that a delta gets to reach its speed.
-const TRIAL_RTTS: u32 = 8;
+/// The RTTs that a delta gets to reach its speed, if they take longer than two intervals.
+const TRIAL_RTTS: u32 = 16;
 /// How much faster a duplicate must be. A small gain proves nothing: a flow that starts later
 /// mistakes the existing queue for the base RTT, and takes bandwidth from the earlier one.
-const TRIAL_SPEEDUP: u64 = 3;
+const TRIAL_SPEEDUP: usize = 3;
 /// The pause after trials that only duplicated a transfer.
 const TRIAL_BACKOFF: Backoff = Backoff {
     attempts_per_doubling: 1,
     max_doublings: 5,
 };
 
-/// The peak speed falls by this fraction per round, because the link may have become slower.
-const PEAK_FADE_ROUNDS: u64 = 8;
+/// The minimum number of requests that a sender may ignore before the node turns to others.
+pub(super) const MIN_IGNORED_REQUESTS: u32 = 8;
 
 /// The number of ended deltas that are remembered, and for how many intervals.
 const MAX_ENDED: usize = 16;
@@ -83,11 +78,18 @@ impl Ended {
     }
 }
 
-/// How long anti-entropy waits for a source before it tries another.
-fn trial_age(env: &Env, rtt: Duration) -> Duration {
-    (env.intervals(TRIAL_AFTER_INTERVALS))
-        .max(MIN_TRIAL_AGE)
-        .max(rtt.saturating_mul(2 * TRIAL_RTTS))
+/// The delta that follows a step or a slow delta. It comes from the same peer, because only that
+/// one is sure to keep checkpoints for this node (rule M6e).
+#[derive(Clone, Copy, Debug)]
+struct Sequel {
+    peer: Origin,
+    earlier_bytes: usize,
+    since: Instant,
+    trial: Trial,
+    /// Whether the peer has announced it.
+    is_announced: bool,
+    requests: u32,
+    request_at: Instant,
 }
 
 /// See the [module](self).
@@ -98,14 +100,13 @@ pub(super) struct Sources {
     ended: Bounded<Ended, MAX_ENDED>,
     /// The trials that have failed since the node last had no delta in progress.
     failed_trials: u32,
-    /// The peers of the latest ones.
-    tried_peers: Bounded<Origin, MAX_FETCHES>,
     next_trial: Instant,
-    /// The peer that anti-entropy has asked for a new delta, and the period from then in which no
-    /// other is asked.
-    candidate: Option<(Origin, Range<Instant>)>,
-    /// The highest recent speed of the largest delta, in bytes per second.
-    peak_speed: u64,
+    last_challenger: Option<NodeId>,
+    /// The peer that has been asked for a new delta, and until when no other is.
+    candidate: Option<(Origin, Instant)>,
+    sequel: Option<Sequel>,
+    /// The smoothed time from a request to its first chunk.
+    pub(super) rtt: RttEstimator,
     /// Whether a delta has been applied since an outdated one was last dropped.
     has_applied: bool,
 }
@@ -132,45 +133,118 @@ impl Sources {
         self.iter_mut().find(|fetch| fetch.peer() == Some(peer))
     }
 
-    /// Whether a delta from a further peer may begin. `rtt` is the time that a request takes.
-    pub(super) fn admits(&self, env: &Env, purpose: Purpose, rtt: Duration) -> bool {
-        let min_age = match purpose {
-            Purpose::AntiEntropy | Purpose::InitialSync => trial_age(env, rtt),
-            Purpose::Requested => part(env.config.interval, 4),
-        };
-        let is_slow = |fetch: &Fetch| {
-            env.now.saturating_since(fetch.began) >= min_age && env.now >= self.next_trial
-        };
-        self.active().count() < MAX_FETCHES && self.active().all(is_slow)
+    /// How long a delta runs before it is challenged, and how long each trial lasts.
+    fn trial_time(&self, env: &Env) -> Duration {
+        env.link_intervals(2)
+            .max(self.rtt.smoothed().saturating_mul(TRIAL_RTTS))
     }
 
-    /// Whether a peer whose trial has failed has to leave the next one to others for now.
-    pub(super) fn defers(&self, env: &Env, peer: Origin, purpose: Purpose) -> bool {
-        let head_start = env.intervals(TRIAL_AFTER_INTERVALS);
-        purpose != Purpose::Requested
-            && self.tried_peers.contains(&peer)
-            && self.active().next().is_some()
-            && env.now < self.next_trial.saturating_add(head_start)
+    /// Whether another delta may join those in progress, which must have reached `min_age`.
+    fn has_capacity(&self, now: Instant, min_age: Duration) -> bool {
+        let is_slow =
+            |fetch: &Fetch| now.saturating_since(fetch.since) >= min_age && now >= self.next_trial;
+        self.sequel.is_none() && self.active().count() < MAX_FETCHES && self.active().all(is_slow)
     }
 
-    /// Reserves the next delta for this peer, unless another has been asked for it. If the delta is
-    /// likely to be large, anti-entropy asks one peer at a time, because each sends a whole window
-    /// before it can be cancelled.
-    pub(super) fn try_reserve(
+    /// Whether a delta from any further peer may begin.
+    pub(super) fn admits(&self, env: &Env, purpose: Purpose) -> bool {
+        self.has_capacity(env.now, part(env.config.interval, 4))
+            && (purpose == Purpose::Requested || self.active().next().is_none())
+    }
+
+    /// Whether this peer has been chosen as a challenger, or for the next step.
+    pub(super) fn expects(&self, now: Instant, peer: Origin) -> bool {
+        let is_candidate = self
+            .candidate
+            .is_some_and(|(it, until)| it == peer && now < until);
+        is_candidate && self.last_challenger == Some(peer.id)
+            || self.sequel.is_some_and(|it| it.peer == peer)
+    }
+
+    /// Whether a delta from this peer may begin.
+    pub(super) fn admits_from(&self, env: &Env, peer: Origin, purpose: Purpose) -> bool {
+        self.get(peer).is_none() && (self.expects(env.now, peer) || self.admits(env, purpose))
+    }
+
+    /// Reserves the next delta for this peer, if one may be requested from it. An initial sync asks
+    /// one peer at a time, because each sends a whole window before it can be cancelled.
+    pub(super) fn try_reserve(&mut self, env: &Env, peer: Origin, purpose: Purpose) -> bool {
+        self.candidate.take_if(|(_, until)| *until <= env.now);
+        self.admits_from(env, peer, purpose)
+            && (purpose != Purpose::InitialSync
+                || self.candidate.get_or_insert((peer, env.in_intervals(1))).0 == peer)
+    }
+
+    pub(super) fn is_trial_due(&self, env: &Env) -> bool {
+        self.active().next().is_some()
+            && self.candidate.is_none_or(|(_, until)| until <= env.now)
+            && self.has_capacity(env.now, self.trial_time(env))
+    }
+
+    /// Reserves the next delta for the peer that follows the last challenger in id order.
+    pub(super) fn choose_challenger(
         &mut self,
         env: &Env,
+        peers: impl Iterator<Item = Origin>,
+    ) -> Option<Origin> {
+        let last = self.last_challenger.unwrap_or(env.own_id);
+        let unused = peers.filter(|peer| self.get(*peer).is_none());
+        let peer = unused.min_by_key(|peer| (peer.id <= last, peer.id))?;
+        // A peer with nothing to send does not answer.
+        let until = env.now.saturating_add(part(self.trial_time(env), 2));
+        (self.candidate, self.last_challenger) = (Some((peer, until)), Some(peer.id));
+        Some(peer)
+    }
+
+    /// Keeps the sender of a complete delta as the source of the next one.
+    pub(super) fn expect_sequel(
+        &mut self,
+        now: Instant,
         peer: Origin,
-        purpose: Purpose,
-        rtt: Duration,
-    ) -> bool {
-        let wait = match (purpose, self.active().next()) {
-            (Purpose::Requested, _) | (Purpose::AntiEntropy, None) => return true,
-            (Purpose::InitialSync, None) => env.config.interval,
-            (_, Some(_)) => trial_age(env, rtt),
-        };
-        self.candidate.take_if(|(_, period)| period.end <= env.now);
-        let until = env.now.saturating_add(wait);
-        self.candidate.get_or_insert((peer, env.now..until)).0 == peer
+        end: ChunkEnd,
+        (fetch, earlier_bytes): (&Fetch, usize),
+    ) {
+        self.sequel = Some(Sequel {
+            peer,
+            earlier_bytes,
+            since: fetch.since,
+            trial: fetch.trial,
+            is_announced: end == ChunkEnd::Step,
+            requests: 0,
+            request_at: now,
+        });
+    }
+
+    pub(super) const fn has_sequel(&self) -> bool {
+        self.sequel.is_some()
+    }
+
+    /// Returns the peer to ask for the next step, once per `timeout`.
+    pub(super) fn poll_sequel(
+        &mut self,
+        now: Instant,
+        timeout: Duration,
+        may_have_more: impl Fn(Origin) -> bool,
+    ) -> Option<Origin> {
+        let sequel = self.sequel.take_if(|it| it.request_at <= now)?;
+        let is_wanted = sequel.is_announced || may_have_more(sequel.peer);
+        self.sequel = (is_wanted && sequel.requests <= MIN_IGNORED_REQUESTS).then(|| Sequel {
+            is_announced: false,
+            requests: sequel.requests.saturating_add(1),
+            request_at: now.saturating_add(timeout),
+            ..sequel
+        });
+        self.sequel.map(|it| it.peer)
+    }
+
+    /// A delta that begins now, with the rank and the trial of the steps before it.
+    pub(super) fn continue_sequel(&mut self, now: Instant, peer: Origin) -> Fetch {
+        let mut fetch = Fetch::new(now);
+        if let Some(it) = self.sequel.take_if(|it| it.peer == peer) {
+            (fetch.earlier_bytes, fetch.since, fetch.trial) =
+                (it.earlier_bytes, it.since, it.trial);
+        }
+        fetch
     }
 
     /// Records that a peer's delta has been applied, and drops those that it has made redundant.
@@ -196,40 +270,23 @@ impl Sources {
         Some(self.fetches.remove(self.fetches.iter().position(is_match)?))
     }
 
-    /// A delta that begins now, and has to outrun the others if it duplicates them.
-    pub(super) fn begin(&mut self, env: &Env, peer: Origin, rtt: Duration) -> Fetch {
-        if self.iter().next().is_none() {
-            self.failed_trials = 0;
+    /// A delta of several chunks that begins now.
+    pub(super) fn begin(&mut self, env: &Env, peer: Origin) -> Fetch {
+        if self.active().next().is_none() && self.sequel.is_none() {
+            (self.next_trial, self.failed_trials) = (env.now, 0);
         }
-        let rival_speed = if self.active().count() > 0 {
-            self.peak_speed.max(self.speed(env.now))
-        } else {
-            (self.next_trial, self.peak_speed) = (env.now, 0);
-            // Once a later delta has overtaken it, the first has no chance.
-            u64::MAX
-        };
-        let mut fetch = Fetch::new(env.now);
-        // `rtt` may be that of a nearer peer.
-        let response_time = match &self.candidate {
-            Some((asked, period)) if *asked == peer && period.contains(&env.now) => {
-                (env.now.saturating_since(period.start)).min(env.config.interval)
-            }
-            _ => part(env.config.interval, 4),
-        };
-        let ramp_up = rtt.max(response_time).saturating_mul(TRIAL_RTTS);
-        // Speeds over an RTT or less show only bursts, however short the interval is.
-        let first_sample = part(ramp_up.min(MIN_TRIAL_AGE).max(env.config.interval), 2);
-        fetch.trial = Trial {
-            rival_speed,
-            rival_bytes: self.iter().map(Fetch::bytes).sum(),
-            ends_at: env.now.saturating_add(ramp_up),
-            compare_at: env.now.saturating_add(first_sample),
-        };
-        fetch
+        self.continue_sequel(env.now, peer)
     }
 
-    fn speed(&self, now: Instant) -> u64 {
-        (self.active()).fold(0, |sum, fetch| sum.saturating_add(fetch.speed(now)))
+    /// Counts a peer's chunk for the trials.
+    pub(super) fn on_chunk(&mut self, peer: Origin, bytes: usize) {
+        for fetch in self.iter_mut() {
+            let count = match fetch.peer() == Some(peer) {
+                true => &mut fetch.trial.own_bytes,
+                false => &mut fetch.trial.rival_bytes,
+            };
+            *count = count.saturating_add(bytes);
+        }
     }
 
     /// Keeps a delta, and drops the smallest ones while they are too many or exceed `max_bytes`.
@@ -279,33 +336,26 @@ impl Sources {
         }
     }
 
-    /// Judges a trial that is due. One that duplicates a larger delta postpones further trials, and
-    /// is dropped unless it is promising.
+    /// Ends a trial that is due. A delta that duplicates a larger one postpones further trials, and
+    /// is dropped unless it was much faster. The former source is dropped once it is the smaller.
     pub(super) fn compare(&mut self, env: &Env, map: &Map) {
-        let due = self.iter_mut().find(|it| it.trial.compare_at <= env.now);
-        let due = due.and_then(|fetch| {
-            fetch.trial.compare_at = env.now.saturating_add(part(env.config.interval, 4));
-            Some((fetch.trial, fetch.peer()?))
-        });
+        let (began, time) = (env.now, self.trial_time(env));
+        let due = self
+            .iter_mut()
+            .find(|it| began.saturating_since(it.trial.began) >= time);
+        let next = Trial {
+            began,
+            ..Trial::default()
+        };
+        let due = due.and_then(|it| Some((core::mem::replace(&mut it.trial, next), it.peer()?)));
         let Some((trial, peer)) = due.filter(|(_, peer)| self.is_duplicate(map, *peer)) else {
             return;
         };
-        if !self.is_promising(env.now, peer, trial) {
-            let continues = self.continues_search(env.now, peer, trial);
-            // An outage says nothing about the speed of a source, or about this node's link.
-            let has_failed = self.get(peer).is_some_and(Fetch::is_active);
+        self.next_trial = began.saturating_add(TRIAL_BACKOFF.delay(time, self.failed_trials));
+        if trial.own_bytes <= trial.rival_bytes.saturating_mul(TRIAL_SPEEDUP) {
             self.discard(env, |fetch| fetch.peer() == Some(peer));
-            if has_failed {
-                self.tried_peers.push(peer);
-                if continues {
-                    (self.next_trial, self.candidate) = (env.now, None);
-                    return;
-                }
-                self.failed_trials = self.failed_trials.saturating_add(1);
-            }
+            self.failed_trials = self.failed_trials.saturating_add(1);
         }
-        let pause = TRIAL_BACKOFF.delay(trial_age(env, Duration::ZERO), self.failed_trials);
-        self.next_trial = env.now.saturating_add(pause);
     }
 
     /// Whether a larger delta shares a writer with that of this peer, and that of its large write.
@@ -314,8 +364,8 @@ impl Sources {
     /// duplicates too.
     fn is_duplicate(&self, map: &Map, peer: Origin) -> bool {
         self.get(peer).is_some_and(|fetch| {
-            let bytes = fetch.receiver.bytes();
-            let mut larger = self.active().filter(|it| it.receiver.bytes() > bytes);
+            let bytes = fetch.total_bytes();
+            let mut larger = self.active().filter(|it| it.total_bytes() > bytes);
             larger.any(|larger| {
                 let writers: Vec<Origin> = larger.needed_writers(map).collect();
                 !map.is_synced()
@@ -323,49 +373,6 @@ impl Sources {
                     || fetch.needed_writers(map).any(|it| writers.contains(&it))
                         && (fetch.large_writer).is_none_or(|it| writers.contains(&it))
             })
-        })
-    }
-
-    /// Whether a peer's delta is clearly faster. If there is capacity for it, it gets the time to
-    /// speed up, and then only has to be a third faster.
-    fn is_promising(&self, now: Instant, peer: Origin, trial: Trial) -> bool {
-        let speed = self.get(peer).map_or(0, |fetch| fetch.speed(now));
-        let is_faster = speed.saturating_mul(3) >= trial.rival_speed.saturating_mul(4);
-        speed >= trial.rival_speed.saturating_mul(TRIAL_SPEEDUP)
-            || self.has_spare_capacity(now, peer, trial) && (now < trial.ends_at || is_faster)
-    }
-
-    /// Whether a peer's delta shows that this node's link is not the bottleneck: the others keep
-    /// their speed, or the total has doubled.
-    fn has_spare_capacity(&self, now: Instant, peer: Origin, trial: Trial) -> bool {
-        let total = self.speed(now);
-        let recent = total.saturating_sub(self.get(peer).map_or(0, |fetch| fetch.speed(now)));
-        // A round can be shorter than an RTT. One burst or loss then dominates the recent speed.
-        let [_, average] = self.average_speeds(now, peer);
-        recent.max(average).saturating_mul(4) >= trial.rival_speed.saturating_mul(3)
-            || total >= trial.rival_speed.saturating_mul(2)
-    }
-
-    /// Whether the next source is tried without a pause. If a failed trial has raised the total
-    /// speed by half, the sources are the bottleneck, and another may be faster.
-    fn continues_search(&self, now: Instant, peer: Origin, trial: Trial) -> bool {
-        let [own, others] = self.average_speeds(now, peer);
-        now >= trial.ends_at
-            && own.saturating_add(others).saturating_mul(2) >= trial.rival_speed.saturating_mul(3)
-            && self.tried_peers.len() < MAX_FETCHES
-            && !self.tried_peers.contains(&peer)
-    }
-
-    /// The speeds of a peer's delta and of all others together, since the former began.
-    fn average_speeds(&self, now: Instant, peer: Origin) -> [u64; 2] {
-        self.get(peer).map_or([0; 2], |fetch| {
-            let others = self.iter().filter(|it| it.peer() != Some(peer));
-            let others: usize = others.map(Fetch::bytes).sum();
-            let gained = [
-                fetch.bytes(),
-                others.saturating_sub(fetch.trial.rival_bytes),
-            ];
-            gained.map(|bytes| bytes_per_second(bytes, now.saturating_since(fetch.began)))
         })
     }
 
@@ -405,17 +412,9 @@ impl Sources {
     }
 
     pub(super) fn on_round(&mut self, now: Instant) {
-        let faded = self
-            .peak_speed
-            .saturating_sub(self.peak_speed.div_ceil(PEAK_FADE_ROUNDS));
-        let largest = self.active().max_by_key(|fetch| fetch.receiver.bytes());
-        self.peak_speed = faded.max(largest.map_or(0, |fetch| fetch.speed(now)));
-        self.iter_mut().for_each(|fetch| fetch.on_round(now));
+        self.iter_mut().for_each(Fetch::on_round);
         self.ended.retain(|ended| now < ended.until);
         self.ended.shrink_to_fit();
-        if self.fetches.is_empty() {
-            self.tried_peers = Bounded::default();
-        }
         self.fetches.shrink_to_fit();
     }
 

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use super::dispatch::Incoming;
 use super::machine::SharedMap;
-use super::offers::{DueRequest, is_local};
+use super::offers::is_local;
 use super::receiving::MAX_PULL_FRONTIERS;
 use super::sources::Purpose;
 use crate::context::{Effects, Env, Members, Receiver};
@@ -83,7 +83,7 @@ impl SharedMap {
             for origin in self.offers.lacking() {
                 self.map.activate(origin);
             }
-            let frontiers = self.frontiers_for(request);
+            let frontiers = self.frontiers_for(request.is_retry);
             self.receiving
                 .ask(env, effects, (to, peer), Purpose::Requested, frontiers);
         }
@@ -98,9 +98,9 @@ impl SharedMap {
 
     /// The version vector entries for a request. The whole vector saves the round trip that a wrong
     /// guess costs, so it is sent if it is short or a guess may have failed.
-    fn frontiers_for(&self, request: DueRequest) -> Vec<VectorItem> {
+    pub(super) fn frontiers_for(&self, is_retry: bool) -> Vec<VectorItem> {
         let listed = self.map.abridged_len().unwrap_or_else(|| self.map.logs());
-        if request.is_retry || listed < MAX_PULL_FRONTIERS {
+        if is_retry || listed < MAX_PULL_FRONTIERS {
             // A list that is too long for one request stands for the abridged or whole vector.
             let all = self.map.frontiers_after(None).take(MAX_PULL_FRONTIERS);
             return all.chain([VectorItem::Complete(None, None)]).collect();

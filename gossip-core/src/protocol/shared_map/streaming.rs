@@ -4,11 +4,15 @@ use core::time::Duration;
 
 use super::hand_over::Share;
 use super::machine::SharedMap;
-use super::sending::{LARGE_TRANSFER_OFFSET, Peer};
-use crate::base::codec;
+use super::push_pauses::LONG_PAUSE_INTERVALS;
+use super::sending::Peer;
+use crate::base::capability::accepts_steps;
+use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
-use crate::context::{Env, MapOutgoing, Members};
-use crate::model::replica::{Ask, ChunkEnd, ChunkHead, Pull};
+use crate::base::time::part;
+use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing};
+use crate::model::member_log::attribute::CAPABILITIES;
+use crate::model::replica::{Ask, ChunkEnd, Pull, Wanted};
 use crate::protocol::flow::{Lane, Payload, Stream};
 use crate::wire::datagram::{Encoder, Space};
 use crate::wire::message::Message;
@@ -42,21 +46,19 @@ impl SharedMap {
             Some((_, end)) => end.is_complete(),
             None => !sessions.must_wait(&self.map, session),
         };
-        if stream.is_encoded {
+        // A single chunk gets no flow. A longer delta may have to resume until it is delivered.
+        if stream.is_encoded && stream.bytes == 0 {
             sessions.release(peer);
         }
         let (len, end) = written?;
-        let (head, _): (ChunkHead, _) = codec::take(buffer)?;
         self.on_chunk_sent(env, session, end);
-        let first_as_of = *stream.first_as_of.get_or_insert(head.as_of);
-        // A snapshot holds large writes without copying them (rule M6e).
-        stream.is_chasing =
-            head.upto.position > first_as_of && head.upto.offset <= LARGE_TRANSFER_OFFSET;
-        stream.next = head.upto;
+        (stream.bytes, stream.is_step) = (stream.bytes.saturating_add(len), end == ChunkEnd::Step);
+        if stream.is_step || env.now.saturating_since(stream.began) > env.config.interval {
+            self.sending.backlog.on_lag(env);
+        }
         Some(Payload {
             lane: Lane::Delta,
             body: space.buffer.get(..start.saturating_add(len))?.into(),
-            after: head.after,
         })
     }
 
@@ -88,7 +90,13 @@ impl SharedMap {
     }
 
     /// Handles the acknowledgement of the last missing chunk of a stream.
-    pub(crate) fn on_stream_delivered(&mut self, peer: Origin, stream: Stream) {
+    pub(crate) fn on_stream_delivered(&mut self, env: &Env, peer: Origin, stream: Stream) {
+        if !stream.is_step && env.now.saturating_since(stream.began) < part(env.config.interval, 4)
+        {
+            self.pauses.lift(peer.id);
+        }
+        self.sending.backlog.on_delivered(env.now, peer, stream);
+        self.sending.sessions.release(peer);
         self.sending.sessions.on_delivered((peer, stream.session));
     }
 
@@ -97,9 +105,89 @@ impl SharedMap {
         self.hand_over.preferred_peer()
     }
 
-    /// Whether a message is a push that its receiver has asked not to get.
-    pub(crate) fn withholds(&self, env: &Env, members: &Members, message: &MapOutgoing) -> bool {
-        self.pauses.withholds(env, members, message)
+    /// Asks the sender of an early batch for a pause, if that writer's log has to come by a slow
+    /// delta (rule M10k).
+    pub(super) fn pause_pushes(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        by: NodeId,
+        writer: Origin,
+    ) {
+        let is_long = self.lag.beyond_repair(env).any(|it| it == writer);
+        if is_long && !self.pauses.renewable.contains(&(by, writer)) {
+            self.pauses.renewable.push((by, writer));
+        }
+        if !self.pauses.has_requested(env.now, by, writer)
+            && (is_long || self.receiving.is_catching_up(env, &self.map, writer))
+        {
+            // A lag behind several writers points to this node's own link. Releases without steps
+            // know no general pause.
+            let capabilities = members
+                .table
+                .get(by)
+                .and_then(|it| it.log().get(CAPABILITIES));
+            let is_general = is_long
+                && capabilities.is_some_and(accepts_steps)
+                && self.lag.beyond_repair(env).any(|it| it.id != writer.id);
+            let log = if is_general { self.map.own() } else { writer };
+            let intervals = if is_long { LONG_PAUSE_INTERVALS } else { 0 };
+            (self.pauses).request(env, effects, by, (log, self.map.frontier(log)), intervals);
+        }
+    }
+
+    /// Renews the long pauses, once per round. Each one that ended would fill the link's queue again.
+    pub(super) fn renew_pauses(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        // A full map lags for as long as it is full, whatever its link carries.
+        let has_capacity = self.overflow_peers() == 0;
+        let renewable = core::mem::take(&mut self.pauses.renewable);
+        for &(by, writer) in renewable
+            .iter()
+            .filter(|(by, _)| has_capacity && members.table.is_live(*by))
+        {
+            self.pause_pushes(env, members, effects, by, writer);
+        }
+    }
+
+    /// Reacts to a repair request that shows its sender falling behind (rules M6e and M10k).
+    pub(super) fn detect_lag(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        peer: Peer,
+        wanted: impl Iterator<Item = Wanted> + Clone,
+    ) {
+        let mut is_lagging = self.repair.exceeds_response(wanted.clone());
+        for expired in wanted
+            .filter(|it| it.origin.id != peer.origin.id && self.repair.batches.has_expired(*it))
+        {
+            // The peer's own request comes seconds later if the pushes have filled a queue.
+            self.pauses
+                .grant(env, members, peer, expired.origin, LONG_PAUSE_INTERVALS);
+            is_lagging = true;
+        }
+        if is_lagging {
+            self.sending.backlog.on_lag(env);
+        }
+    }
+
+    /// Redirects or drops a push that its receiver has asked not to get.
+    pub(crate) fn avoid_paused(
+        &self,
+        env: &Env,
+        members: &Members,
+        mut message: Outgoing,
+    ) -> Option<Outgoing> {
+        if let Outgoing::Map(MapOutgoing::Push {
+            delegation,
+            batches,
+            ..
+        }) = &mut message
+        {
+            delegation.to = self.pauses.delegate(env, members, *delegation, batches)?;
+        }
+        Some(message)
     }
 
     /// Whether a message is a burst of pushes for which bandwidth is cheaper than CPU time: it stays
@@ -121,10 +209,10 @@ impl SharedMap {
 
     /// Keeps a request for a new delta from disturbing the one that its sender is receiving.
     pub(super) fn defer_to_stream(&mut self, peer: Peer, pull: Pull) -> Pull {
-        let Some(streaming) = peer.streaming.filter(|_| pull.session == 0) else {
+        let Some(Stream { session, .. }) = peer.streaming else {
             return pull;
         };
-        (self.sending.sessions).protect((peer.origin, streaming.session));
+        (self.sending.sessions).protect((peer.origin, session));
         Pull {
             ask: Ask::Nothing,
             ..pull

@@ -9,10 +9,11 @@ use crate::wire::datagram::tests::SENDER;
 /// A flow with a window of 10, whose numbers wrap around after the second datagram.
 fn flow(datagrams: u8) -> Flow {
     let to = (SENDER, Receiver::Member(SENDER.id));
-    let mut flow = Flow::new(at(0), to, u32::MAX - 1, 10);
+    let congestion = Congestion::new(at(0), 10, Duration::from_secs(1));
+    let mut flow = Flow::new(at(0), to, u32::MAX - 1, congestion);
     flow.stream = Some(Stream {
         is_encoded: true,
-        ..Stream::new(1)
+        ..Stream::new(at(0), 1)
     });
     (0..datagrams).for_each(|body| flow.push(payload(body)));
     flow
@@ -22,7 +23,6 @@ fn payload(body: u8) -> Payload {
     Payload {
         lane: Lane::Delta,
         body: Box::new([body]),
-        after: Cursor::default(),
     }
 }
 
@@ -51,34 +51,11 @@ fn only_the_lost_datagram_is_retransmitted_and_under_a_new_number() {
     assert_eq!(send(flow, 0).len(), 4);
     ack(flow, 20, 1, 0b101);
     assert_eq!(send(flow, 20), [], "it may only be reordered");
-    time_out(flow, 40);
-    assert_eq!(send(flow, 40), [(2, 1)]);
+    time_out(flow, 50);
+    assert_eq!(send(flow, 50), [(2, 1)]);
     assert!(flow.is_busy(Lane::Delta));
     ack(flow, 60, 2, 0);
     assert!(flow.is_idle());
-}
-
-#[test]
-fn a_chunk_counts_as_delivered_only_without_a_gap_and_until_its_delta_ends() {
-    let cursors = [1, 2, 3].map(|position| Cursor {
-        position,
-        ..Cursor::default()
-    });
-    let flow = &mut flow(0);
-    for after in cursors {
-        flow.push(Payload {
-            after,
-            ..payload(0)
-        });
-    }
-    send(flow, 0);
-    ack(flow, 20, 0, 0b10);
-    assert_eq!(
-        cursors.map(|it| flow.has_delivered(it)),
-        [true, false, false]
-    );
-    flow.stop_stream();
-    assert!(!flow.has_delivered(cursors[0]));
 }
 
 #[test]
@@ -94,22 +71,24 @@ fn a_probe_carries_new_data_if_there_is_any() {
 }
 
 #[test]
-fn a_flow_on_a_short_path_times_out_no_more_often_than_tcp() {
-    let flow = &mut flow(200);
-    let (first, _) = send(flow, 0)[0];
-    ack(flow, 1, first, 0);
-    let mut probed = Vec::new();
-    // Like an exhausted policer, the path delivers only what follows a pause.
-    for now in 1..1000 {
-        time_out(flow, now);
-        let (is_probe, sent) = (flow.probes > 0, send(flow, now));
-        if is_probe {
-            probed.push(now);
-            ack(flow, now + 1, sent[0].0, 0);
+fn a_fast_flow_on_a_short_path_times_out_no_more_often_than_tcp() {
+    for (burst, expected) in [(50, 4..=5), (2, 12..=50)] {
+        let flow = &mut flow(0);
+        (0..1000).for_each(|_| flow.push(payload(0)));
+        let (mut allowance, mut timeouts) = (burst, 0);
+        // Like an exhausted policer, the path delivers only what follows a pause.
+        for now in 0..1000 {
+            time_out(flow, now);
+            if flow.probes > 0 {
+                (allowance, timeouts) = (burst, timeouts + 1);
+            }
+            for (number, _) in send(flow, now).into_iter().take(allowance) {
+                ack(flow, now + 1, number, 0);
+                allowance -= 1;
+            }
         }
+        assert!(expected.contains(&timeouts), "{burst}: {timeouts}");
     }
-    assert_eq!(probed, [4, 204, 404, 604, 804]);
-    assert!(flow.window(at(1000)) <= 5, "the losses reduce the window");
 }
 
 #[test]
@@ -202,15 +181,6 @@ fn queued_flow() -> Flow {
 }
 
 #[test]
-fn a_delta_has_not_had_time_to_arrive_while_it_waits_in_a_queue() {
-    let flow = &mut queued_flow();
-    flow.push(payload(6));
-    assert_eq!(send(flow, 4000).len(), 1);
-    assert!(!flow.has_sent_stream(at(5000)));
-    assert!(flow.has_sent_stream(at(8000)));
-}
-
-#[test]
 fn a_queue_that_has_drained_does_not_delay_loss_detection() {
     let flow = &mut queued_flow();
     flow.push(payload(6));
@@ -221,24 +191,31 @@ fn a_queue_that_has_drained_does_not_delay_loss_detection() {
 }
 
 #[test]
-fn an_outage_limits_slow_start_only_if_the_flow_has_met_congestion() {
-    for was_congested in [false, true] {
-        let flow = &mut flow(200);
-        let (first, _) = send(flow, 0)[0];
-        ack(flow, 20, first, 0);
-        if was_congested {
-            flow.congestion.cubic.on_lost(at(20), at(0));
-        }
-        let (mut acks, mut max_window) = (VecDeque::new(), 0);
-        for now in 20..2000 {
+fn the_probe_timeout_doubles_and_waits_for_the_loss_timer() {
+    let flow = &mut flow(3);
+    send(flow, 0);
+    ack(flow, 100, u32::MAX, 0);
+    assert!(flow.loss_at.is_some() && flow.probe_at().is_none());
+    let sends = |now: &u64| {
+        time_out(flow, *now);
+        !send(flow, *now).is_empty()
+    };
+    // The first is the retransmission.
+    let times: Vec<_> = (100..5000).filter(sends).collect();
+    assert_eq!(times, [250, 500, 1000, 2000, 4000]);
+}
+
+#[test]
+fn persistent_congestion_depends_on_the_duration_of_the_losses() {
+    for (probed_at, is_persistent) in [([400, 1000], false), ([900, 1500], true)] {
+        let flow = &mut flow(5);
+        let mut number = send(flow, 0)[0].0;
+        ack(flow, 100, number, 0);
+        for now in probed_at {
             time_out(flow, now);
-            let delivered = send(flow, now).into_iter().filter(|_| now > 1000);
-            acks.extend(delivered.map(|(number, _)| (now + 20, number)));
-            while acks.front().is_some_and(|(due, _)| *due <= now) {
-                ack(flow, now, acks.pop_front().unwrap().1, 0);
-            }
-            max_window = max_window.max(flow.window(at(now)));
+            number = send(flow, now)[0].0;
         }
-        assert_eq!(max_window < 40, was_congested, "{max_window}");
+        ack(flow, probed_at[1] + 100, number, 0);
+        assert_eq!(flow.window(at(2000)) == 2, is_persistent);
     }
 }

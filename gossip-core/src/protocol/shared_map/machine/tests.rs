@@ -19,6 +19,7 @@ use crate::model::member_log::attribute::Declared;
 use crate::model::membership::segment::Segment;
 use crate::model::replica::VectorItem;
 use crate::protocol::shared_map::NewValue;
+use crate::protocol::shared_map::sources::Purpose;
 use crate::protocol::testing::{Context, OWN, WALL, address, at, context, log_of};
 use crate::wire::datagram::{Datagram, Encoder, Space};
 use crate::wire::message::{Message, ModeTag};
@@ -125,6 +126,7 @@ impl Side {
             address: self.context.env.address,
             awaits_vector: false,
             is_outdated: false,
+            accepts_steps: true,
             streaming: None,
         }
     }
@@ -571,10 +573,12 @@ fn a_second_source_is_tried_only_while_a_delta_is_slow() {
     c.put("of c", "3");
     b.receive_summary(&c, ModeTag::PushPull);
     let asks = |message: &MapOutgoing| matches!(message, MapOutgoing::Pull { .. });
-    assert!(!b.messages().iter().any(asks));
-    b.wait(2 * INTERVAL_MS);
-    b.receive_summary(&c, ModeTag::PushPull);
-    assert!(b.messages().iter().any(asks));
+    for is_slow in [false, true] {
+        let Side { context, map } = &mut b;
+        map.try_next_source(&context.env, &context.members, &mut context.effects);
+        assert_eq!(b.messages().iter().any(asks), is_slow);
+        b.wait(2 * INTERVAL_MS);
+    }
 }
 
 #[test]
