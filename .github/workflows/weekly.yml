@@ -30,7 +30,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        flags: ["", --encrypt, --fleet, --fleet --encrypt]
+        flags: ["", --encrypt, --fleet, --fleet --encrypt, --steady --encrypt]
     steps:
       - uses: actions/checkout@v4
         with:

@@ -25,7 +25,7 @@ struct Cli {
     /// (2^45), freeing losers from 70368744177664 (2^46), member state from 140737488355328
     /// (2^47), and frequent merges at the sender of a delta from 281474976710656 (2^48). Schedules
     /// from 1125899906842624 (2^50) fold counters, and those from 2251799813685248 (2^51) also revert
-    /// replicas to snapshots.
+    /// replicas to snapshots. Add 4503599627370496 (2^52) to any seed to end deltas at checkpoints.
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Disable one rule, to show that schedules fail without it: lists, all-origins, contexts,

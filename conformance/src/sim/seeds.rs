@@ -78,6 +78,7 @@ pub(crate) enum TrialStream {
     ProcedureWrites,
     MemberState,
     Fleet,
+    SteadyWrites,
 }
 
 /// The seed of a whole run.
@@ -134,6 +135,7 @@ impl Seeds {
             TrialStream::ProcedureWrites => 110,
             TrialStream::MemberState => 111,
             TrialStream::Fleet => 112,
+            TrialStream::SteadyWrites => 113,
         };
         self.keyed(purpose, 0, 0)
     }

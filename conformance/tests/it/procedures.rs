@@ -103,3 +103,17 @@ fn a_restarted_node_is_not_flooded_before_its_capabilities_are_known() {
     #[cfg(feature = "encryption")]
     run(&Procedure::draw(31_565).encrypted());
 }
+
+/// Replay a seed with `simulate swarm --steady --seeds 1 --seed N --trace`.
+#[test]
+#[ignore = "long"]
+fn replicas_keep_advancing_under_steady_writes_on_lossy_and_slow_links() {
+    for seed in 1..=12 {
+        run(&Procedure::draw_steady_writes(seed));
+    }
+    #[cfg(feature = "encryption")]
+    // In the last two, a delta resumes after its session has lost its snapshot.
+    for seed in (13..=16).chain([1051, 3059]) {
+        run(&Procedure::draw_steady_writes(seed).encrypted());
+    }
+}

@@ -385,6 +385,9 @@ pub(crate) struct Swarm {
     /// Run only fleets: an orchestrator kills, replaces and scales pods, without an operator
     #[arg(long, conflicts_with_all = ["base", "only", "procedures"])]
     pub(crate) fleet: bool,
+    /// Run only writes that never pause, on lossy or slow links: every replica must keep advancing
+    #[arg(long, conflicts_with_all = ["base", "only", "procedures", "fleet"])]
+    pub(crate) steady: bool,
     /// Maximum number of runs spent on shrinking each failure
     #[arg(long, value_name = "RUNS", default_value_t = 200)]
     pub(crate) shrink: usize,
@@ -417,6 +420,7 @@ impl Swarm {
     pub(crate) const fn kind_flag(&self) -> &'static str {
         match self {
             Self { fleet: true, .. } => " --fleet",
+            Self { steady: true, .. } => " --steady",
             Self {
                 procedures: true, ..
             } => " --procedures",

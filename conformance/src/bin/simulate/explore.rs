@@ -56,7 +56,7 @@ fn run(swarm: &Swarm, seed: u64) -> Run {
         false => Recording::Off,
     };
     let mut trial_timings = Timings::default();
-    let trial = (!swarm.procedures && !swarm.fleet).then(|| {
+    let trial = (!swarm.procedures && !swarm.fleet && !swarm.steady).then(|| {
         let trial = draw(swarm, seed);
         let (outcome, timings) = trial.run_timed(recording);
         trial_timings = timings;

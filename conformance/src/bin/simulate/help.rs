@@ -399,6 +399,9 @@ on slow links. Seeds from 10000 on add long paths, unequal members, small queues
 With --fleet, a seed generates an orchestrator instead. It kills pods for good, starts others under \
 fresh names, and scales to one and to zero. Every pod must become ready and writable by itself.
 
+With --steady, a seed generates small writes that never pause, at up to 30 % loss or on a link that is \
+slower than the writes. Every replica must read a new write at least every 25 s.
+
 --sweep runs a new range of seeds for a given time. Its summary gives the exact range, and groups the \
 failed seeds by invariant. It does not shrink failures: run a failed seed again for that.
 
@@ -418,6 +421,7 @@ Results per seed, with --json:
   violations  number of invariant violations
   trace       hashes of all datagrams and of all events
   procedure   the kind of procedure
+  standstill_s  with --steady, the longest time for which a replica read nothing new
   procedure_violations  violations in the procedure; with --procedures, see `violations`";
 
 pub(crate) const BOOK: &str = "\

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use conformance::scenario::Report;
+use conformance::stats::Sample;
 use conformance::swarm::{Procedure, ProcedureKind, ProcedureOutcome};
 
 use super::args::Swarm;
@@ -12,9 +13,10 @@ pub(crate) fn draw(swarm: &Swarm, seed: u64) -> Option<Procedure> {
     if swarm.base || swarm.only.is_some() {
         return None;
     }
-    let procedure = match swarm.fleet {
-        true => Procedure::draw_fleet(seed),
-        false => Procedure::draw(seed),
+    let procedure = match swarm {
+        Swarm { fleet: true, .. } => Procedure::draw_fleet(seed),
+        Swarm { steady: true, .. } => Procedure::draw_steady_writes(seed),
+        _ => Procedure::draw(seed),
     };
     #[cfg(feature = "encryption")]
     if swarm.encrypt {
@@ -23,7 +25,7 @@ pub(crate) fn draw(swarm: &Swarm, seed: u64) -> Option<Procedure> {
     Some(procedure)
 }
 
-/// The JSON line of a seed under `--procedures` or `--fleet`.
+/// The JSON line of a seed under `--procedures`, `--fleet` or `--steady`.
 pub(crate) fn json(swarm: &Swarm, procedure: &Procedure, outcome: &ProcedureOutcome) -> Report {
     Report::default()
         .with("scenario", "swarm".to_owned())
@@ -34,8 +36,13 @@ pub(crate) fn json(swarm: &Swarm, procedure: &Procedure, outcome: &ProcedureOutc
         .with("virtual_s", outcome.ended.as_secs_f64())
         .with("steps", outcome.steps)
         .with("catch_up_time_used", outcome.catch_up_time_used)
+        .with("standstill_s", standstill_s(outcome))
         .with("violations", outcome.findings.len())
         .with("trace", outcome.trace.to_string())
+}
+
+fn standstill_s(outcome: &ProcedureOutcome) -> Option<f64> {
+    outcome.longest_standstill.map(|time| time.as_secs_f64())
 }
 
 pub(crate) fn print_failure(swarm: &Swarm, procedure: &Procedure, outcome: &ProcedureOutcome) {
@@ -44,11 +51,14 @@ pub(crate) fn print_failure(swarm: &Swarm, procedure: &Procedure, outcome: &Proc
     for line in procedure.describe(outcome).lines().take(20) {
         eprintln!("  {line}");
     }
-    let kind = if swarm.fleet { "fleet" } else { "procedures" };
+    let kind = match swarm.kind_flag() {
+        "" => " --procedures",
+        flag => flag,
+    };
     let flags = swarm.encrypt_flag();
     if !swarm.trace {
         eprintln!(
-            "replay: cargo run --release -p gossip-conformance --bin simulate -- swarm --{kind} --seed {seed} --seeds 1{flags} --trace\n"
+            "replay: cargo run --release -p gossip-conformance --bin simulate -- swarm{kind} --seed {seed} --seeds 1{flags} --trace\n"
         );
     }
 }
@@ -61,6 +71,7 @@ pub(crate) struct Coverage {
     incomplete_leaves: u64,
     ready_time_used: f64,
     excused_seeds: u64,
+    standstills: Vec<f64>,
 }
 
 impl Coverage {
@@ -70,6 +81,7 @@ impl Coverage {
         self.incomplete_leaves += u64::from(outcome.incomplete_leaves);
         self.ready_time_used = self.ready_time_used.max(outcome.ready_time_used);
         self.excused_seeds += u64::from(outcome.excused_waits > 0);
+        self.standstills.extend(standstill_s(outcome));
     }
 
     pub(crate) fn print(&self) {
@@ -84,6 +96,12 @@ impl Coverage {
             self.successful_leaves,
             self.incomplete_leaves
         );
+        let standstills: Sample = self.standstills.iter().copied().collect();
+        if let [Some(p50), Some(p95), Some(max)] =
+            [50, 95, 100].map(|it| standstills.percentile(it))
+        {
+            println!("longest standstill: {p50} s (p50), {p95} s (p95), {max} s (max)");
+        }
         if self.ready_time_used > 0.0 {
             println!(
                 "the slowest pod used {:.0} % of its time to become ready; {} seeds had an excused wait",

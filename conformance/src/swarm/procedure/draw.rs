@@ -53,7 +53,7 @@ pub(super) fn procedure(seed: u64) -> Procedure {
         RollingReplacement => script.rolling_replacement(),
         ScaleDown => script.scale_down(),
         HolderOutage => script.holder_outage(),
-        ProcedureKind::Fleet | ProcedureKind::FleetWithoutMap => unreachable!("not in `kinds`"),
+        _ => unreachable!("not in `kinds`"),
     }
     let Script { seeds, steps, .. } = script;
 
@@ -83,6 +83,7 @@ pub(super) fn procedure(seed: u64) -> Procedure {
         load,
         steps,
         fleet: None,
+        steady_writes: None,
     }
 }
 

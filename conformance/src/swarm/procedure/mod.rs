@@ -8,6 +8,7 @@ mod fleet;
 mod links;
 mod operator;
 mod outcome;
+mod steady;
 mod workload;
 
 use core::fmt;
@@ -21,6 +22,7 @@ use crate::sim::HostId;
 use fleet::Fleet;
 use links::Links;
 pub use outcome::{ProcedureFailure, ProcedureFinding, ProcedureOutcome};
+use steady::SteadyWrites;
 use workload::Load;
 
 /// A `leave_timeout`, in intervals, within which every hand-over to a reachable peer must succeed.
@@ -52,6 +54,8 @@ pub struct Procedure {
     steps: Vec<Step>,
     /// The orchestrator that takes the place of `seeds` and `steps`.
     fleet: Option<Fleet>,
+    /// The writes that take the place of `steps`.
+    steady_writes: Option<SteadyWrites>,
 }
 
 /// What the operator does.
@@ -70,6 +74,10 @@ pub enum ProcedureKind {
     Fleet,
     /// The same for pods that write only member state.
     FleetWithoutMap,
+    /// Nodes write without a pause, at up to 30 % loss.
+    WritesOnLossyLinks,
+    /// Nodes write without a pause, and faster than a link can carry.
+    WritesOnSlowLinks,
 }
 
 /// One step of a procedure. The next one starts when it has finished.
@@ -109,6 +117,15 @@ impl Procedure {
     #[must_use]
     pub fn draw_fleet(seed: u64) -> Self {
         fleet::draw(seed)
+    }
+
+    /// Draws writes of up to 1 kB that never pause, on lossy links or links slower than the writes.
+    ///
+    /// A run checks that every replica reads a new write of another node at least every 25 s, that
+    /// no member is marked down, and that no batch is torn.
+    #[must_use]
+    pub fn draw_steady_writes(seed: u64) -> Self {
+        steady::draw(seed)
     }
 
     /// The same procedure for nodes that share a key.
@@ -165,6 +182,8 @@ impl fmt::Display for ProcedureKind {
             Self::HolderOutage => "holder outage",
             Self::Fleet => "fleet",
             Self::FleetWithoutMap => "member-state fleet",
+            Self::WritesOnLossyLinks => "writes on lossy links",
+            Self::WritesOnSlowLinks => "writes on slow links",
         })
     }
 }
@@ -201,6 +220,9 @@ impl fmt::Display for Procedure {
             self.links,
             self.load,
         )?;
+        if let Some(writes) = &self.steady_writes {
+            write!(f, "\n      {writes}")?;
+        }
         if let Some(fleet) = &self.fleet {
             for (number, bandwidth) in self.links.bandwidths.iter().enumerate() {
                 write!(f, "\n      n{number}: {bandwidth}")?;

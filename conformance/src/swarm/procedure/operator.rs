@@ -9,7 +9,7 @@ use rand_chacha::ChaCha8Rng;
 
 use super::outcome::{ProcedureFailure, ProcedureFinding, ProcedureOutcome};
 use super::workload::{Write, held, reads};
-use super::{AMPLE_LEAVE_INTERVALS, Procedure, ProcedureKind, Step, fleet};
+use super::{AMPLE_LEAVE_INTERVALS, Procedure, ProcedureKind, Step, fleet, steady};
 use crate::invariant::{
     Conditions, Deadline, Departure, Ledger, MissingWrite, Progress, Reads, Replica,
 };
@@ -53,6 +53,7 @@ pub(super) fn run(procedure: &Procedure, recording: Recording) -> ProcedureOutco
         timings,
         ready_time_used: operator.ready_time_used,
         excused_waits: operator.excused_waits,
+        longest_standstill: operator.longest_standstill,
         ended: operator.world.now(),
         steps: operator.world.steps(),
         trace: operator.world.trace_hash(),
@@ -83,6 +84,7 @@ pub(super) struct Operator<'a> {
     pub(super) incomplete_leaves: u32,
     pub(super) ready_time_used: f64,
     pub(super) excused_waits: u32,
+    pub(super) longest_standstill: Option<Duration>,
     last_host: HostId,
     recording: Recording,
     lines: Vec<Line>,
@@ -130,6 +132,7 @@ impl<'a> Operator<'a> {
             incomplete_leaves: 0,
             ready_time_used: 0.0,
             excused_waits: 0,
+            longest_standstill: None,
             last_host: HostId::at(0),
             recording,
             lines: Vec::new(),
@@ -141,19 +144,26 @@ impl<'a> Operator<'a> {
         if let Some(fleet) = &self.procedure.fleet {
             return fleet::play(self, fleet);
         }
+        if let Some(writes) = self.procedure.steady_writes {
+            return steady::play(self, writes);
+        }
         self.form_cluster()?;
         self.perform_steps()
     }
 
     /// Limits the links, and starts the background writes and the periodic checks.
     pub(super) fn begin_load(&mut self) {
+        self.limit_links();
+        self.next_check = self.world.now();
+        self.schedule_write();
+    }
+
+    pub(super) fn limit_links(&mut self) {
         let links = &self.procedure.links;
         for (number, bandwidth) in links.bandwidths.iter().enumerate() {
             self.world.set_bandwidth(HostId::at(number), *bandwidth);
         }
         self.set_fault(LOSS, Scope::Everywhere, Effect::Loss(links.loss));
-        self.next_check = self.world.now();
-        self.schedule_write();
     }
 
     fn perform_steps(&mut self) -> Result<(), Stalled> {
@@ -177,7 +187,7 @@ impl<'a> Operator<'a> {
     }
 
     /// Starts the founding members and replicates the initial map, on unlimited links.
-    fn form_cluster(&mut self) -> Result<(), Stalled> {
+    pub(super) fn form_cluster(&mut self) -> Result<(), Stalled> {
         self.add_distance();
         let founders: Vec<_> = (0..self.procedure.founders).map(HostId::at).collect();
         for host in &founders {
@@ -292,7 +302,7 @@ impl<'a> Operator<'a> {
     }
 
     /// Waits until all views agree and all nodes are synced, and checks that no write is lost.
-    fn converge(&mut self) -> Result<(), Stalled> {
+    pub(super) fn converge(&mut self) -> Result<(), Stalled> {
         let hosts: Vec<HostId> = self.running().map(|(host, _)| host).collect();
         let mut disagreements = Vec::new();
         for _ in 0..MAX_WAIT_INTERVALS {
@@ -358,7 +368,7 @@ impl Operator<'_> {
         Ok(())
     }
 
-    fn sleep(&mut self, time: Duration) {
+    pub(super) fn sleep(&mut self, time: Duration) {
         let until = self.world.now() + time;
         while self.world.now() < until {
             self.advance(until);
@@ -405,7 +415,7 @@ impl Operator<'_> {
         self.progress.on_write(host.node_id(), uplink, write.size);
     }
 
-    fn act(&mut self, action: Action) {
+    pub(super) fn act(&mut self, action: Action) {
         if let Some(step) = self.world.perform(action) {
             self.observe(step.host);
         }

@@ -1,10 +1,12 @@
 //! The result of a procedure.
 
 use core::fmt;
+use core::time::Duration;
 
 use gossip_core::Key;
 
 use super::fleet::MAX_UNREADY_INTERVALS;
+use super::steady::MAX_STANDSTILL;
 use crate::invariant::{MissingWrite, SlowCatchUp, Timings, Violation};
 use crate::sim::{HostId, Time, TraceHash};
 use crate::swarm::outcome::Line;
@@ -27,6 +29,8 @@ pub struct ProcedureOutcome {
     pub ready_time_used: f64,
     /// How often the orchestrator of a fleet found all pods waiting for the keys of a stopped one.
     pub excused_waits: u32,
+    /// Under steady writes, the longest time for which a replica read nothing new, in whole seconds.
+    pub longest_standstill: Option<Duration>,
     /// The virtual time at the end of the run.
     pub ended: Time,
     /// The number of inputs that nodes handled.
@@ -89,6 +93,8 @@ pub enum ProcedureFailure {
         /// The number of additions that surviving pods have received.
         expected: u64,
     },
+    /// Under steady writes, a replica read no new write of another node for 25 s.
+    Standstill,
 }
 
 impl fmt::Display for ProcedureFinding {
@@ -130,6 +136,9 @@ impl fmt::Display for ProcedureFinding {
             }
             ProcedureFailure::WrongCount { read, expected } => {
                 write!(f, "counts {read} additions, but {expected} have survived")
+            }
+            ProcedureFailure::Standstill => {
+                write!(f, "has read no new write for {MAX_STANDSTILL:?}")
             }
             ProcedureFailure::Invariant(violation) => violation.fmt(f),
             ProcedureFailure::Panic(text) => {

@@ -110,7 +110,7 @@ pub(super) fn held(node: &Node) -> BTreeSet<usize> {
 }
 
 /// The number of the write that a value came from.
-fn number(value: &[u8]) -> Option<usize> {
+pub(super) fn number(value: &[u8]) -> Option<usize> {
     let digits = value.split(|byte| *byte == b' ').next()?;
     str::from_utf8(digits).ok()?.parse().ok()
 }

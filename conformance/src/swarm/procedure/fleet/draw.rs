@@ -70,6 +70,7 @@ pub(in crate::swarm::procedure) fn procedure(seed: u64) -> Procedure {
         links,
         load,
         steps: Vec::new(),
+        steady_writes: None,
         fleet: Some(Fleet {
             lookup_period,
             stale_time,
