@@ -112,8 +112,8 @@ fn replicas_keep_advancing_under_steady_writes_on_lossy_and_slow_links() {
         run(&Procedure::draw_steady_writes(seed));
     }
     #[cfg(feature = "encryption")]
-    // In the last two, a delta resumes after its session has lost its snapshot.
-    for seed in (13..=16).chain([1051, 3059]) {
+    // In the last three, a delta resumes after its session has lost its snapshot.
+    for seed in (13..=16).chain([1051, 3059, 1_798_710_405]) {
         run(&Procedure::draw_steady_writes(seed).encrypted());
     }
 }

@@ -170,7 +170,8 @@ impl DeltaSender {
             partial_frontiers: 0,
             idle_rounds: 0,
         };
-        if let Some((_, as_of)) = self.evicted.take_first(|(it, _)| *it == (peer, number)) {
+        // The record stays, because this request may not explain its hash, and the next have another.
+        if let Some(&(_, as_of)) = self.evicted.iter().rfind(|(it, _)| *it == (peer, number)) {
             (session.as_of, session.snapshot_after) = (as_of, 0);
         }
         if pull.hash == [0; 16] {
