@@ -140,6 +140,12 @@ impl Fetch {
         self.peer().is_some() && !self.is_suspended
     }
 
+    /// Whether it yields to another delta that its sender has begun in a flow, which would otherwise
+    /// be cancelled after a whole window.
+    pub(super) fn is_tentative(&self) -> bool {
+        self.delivery == Delivery::Window && self.bytes() < FIRST_WINDOW_BYTES
+    }
+
     /// Drops the buffered chunks of a delta that has ended.
     pub(super) fn clear(&mut self) {
         (self.ahead, self.ahead_bytes) = (BTreeMap::new(), 0);

@@ -383,6 +383,9 @@ impl Receiving {
                 ended.admit(env.now, &head, timeout)?;
             }
         }
+        if delivery == Delivery::Flow && head.receiver == env.sender() {
+            (self.sources).discard(env, |it| it.peer() == Some(peer) && it.is_tentative());
+        }
         // A single chunk that asks for a request answers a SYN.
         let purpose = match head.end == ChunkEnd::Pause && head.after.is_beginning() {
             true => Purpose::AntiEntropy,
