@@ -104,6 +104,16 @@ fn a_restarted_node_is_not_flooded_before_its_capabilities_are_known() {
     run(&Procedure::draw(31_565).encrypted());
 }
 
+/// The writers push about ten times what their uplinks carry: twice over UDP, then over streams.
+#[cfg(feature = "encryption")]
+#[test]
+#[ignore = "long"]
+fn a_writer_that_floods_its_uplink_stays_up_and_its_replicas_advance() {
+    for seed in [1_798_710_428, 1_798_710_476, 1_798_720_084] {
+        run(&Procedure::draw_steady_writes(seed).encrypted());
+    }
+}
+
 /// Replay a seed with `simulate swarm --steady --seeds 1 --seed N --trace`.
 #[test]
 #[ignore = "long"]

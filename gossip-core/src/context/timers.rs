@@ -35,6 +35,8 @@ pub(crate) enum Timer {
     Gap,
     /// A flow may send again, or one of its datagrams counts as lost.
     Flow,
+    /// The next ping is due that checks whether pushes overload this node's link.
+    PushCheck,
     /// No map write batch has arrived for a while, so the latest ones are advertised.
     AdvertiseBatches,
     /// Repair requests for missing map writes are due.
@@ -57,7 +59,7 @@ pub(crate) enum Timer {
     Flush,
 }
 
-const TIMER_COUNT: usize = 23;
+const TIMER_COUNT: usize = 24;
 
 impl Timer {
     /// All timers, in the order in which those due at the same time run.
@@ -75,6 +77,7 @@ impl Timer {
         Self::Missing,
         Self::Gap,
         Self::Flow,
+        Self::PushCheck,
         Self::AdvertiseBatches,
         Self::Repair,
         Self::Relocation,

@@ -211,6 +211,8 @@ impl Node {
     /// Handles a pong, which may answer a path MTU probe or a challenge.
     pub(super) fn on_pong(&mut self, source: Source, token: u32) {
         self.failure.on_pong(&self.env, source.sender.id, token);
+        #[cfg(feature = "map")]
+        self.shared_map.on_pong(&mut self.effects, token);
         for address in self.trust.addresses_of(&self.members.table, source) {
             self.path_mtu.on_pong(address, token);
         }

@@ -123,8 +123,11 @@ impl Node {
                 continue;
             };
             #[cfg(feature = "map")]
-            if pushed_to.is_some_and(|to| !self.flows.admit_push(now, to, len, fill)) {
-                continue;
+            if let Some(to) = pushed_to {
+                if !self.flows.admit_push(now, to, len, fill) {
+                    continue;
+                }
+                self.shared_map.on_pushed(&self.env, &mut self.effects, len);
             }
             let Some(rest) = rest else {
                 return Some(described(len));

@@ -354,7 +354,9 @@ impl Node {
             Timer::Missing => self.push.repair.on_due(env, members, effects),
             Timer::Relocation => self.anti_entropy.relocations.on_due(env, effects),
             Timer::Flow => self.on_flows_due(),
-            Timer::AdvertiseBatches | Timer::Gap | Timer::Repair => self.on_map_timer(timer),
+            Timer::AdvertiseBatches | Timer::Gap | Timer::PushCheck | Timer::Repair => {
+                self.on_map_timer(timer)
+            }
             #[cfg(feature = "queries")]
             Timer::Query => self.queries.requester.on_due(env, effects),
             #[cfg(not(feature = "queries"))]

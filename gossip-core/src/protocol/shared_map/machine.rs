@@ -11,6 +11,7 @@ use super::lag::Lag;
 use super::limits::{max_bytes_with_pushes, refuse_stamp};
 use super::offers::Offers;
 use super::orphans::Orphans;
+use super::push_breaker::PushBreaker;
 use super::push_budget::{PUSH_PERIOD, PushBudget};
 use super::push_pauses::PushPauses;
 use super::pushing::{PRIMARY_TREE, Pushing, Route};
@@ -58,6 +59,7 @@ pub(crate) struct SharedMap {
     pub(super) pushing: Pushing,
     pub(super) push_budget: PushBudget,
     pub(super) pauses: PushPauses,
+    pub(super) breaker: PushBreaker,
     pub(super) offers: Offers,
     /// The count of writes that were left out of the pushes, as of the last offer.
     pub(super) offered_skips: u64,
@@ -87,6 +89,7 @@ impl SharedMap {
             pushing: Pushing::default(),
             push_budget: PushBudget::default(),
             pauses: PushPauses::default(),
+            breaker: PushBreaker::default(),
             offers: Offers::default(),
             offered_skips: 0,
             upkeep: Upkeep::default(),

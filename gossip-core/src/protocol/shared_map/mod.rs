@@ -54,6 +54,7 @@ mod member_state;
 mod offers;
 mod orphans;
 mod overflow;
+mod push_breaker;
 mod push_budget;
 mod push_pauses;
 mod pushing;

@@ -94,6 +94,7 @@ impl SharedMap {
         if !stream.is_step && env.now.saturating_since(stream.began) < part(env.config.interval, 4)
         {
             self.pauses.lift(peer.id);
+            self.breaker.is_open = false;
         }
         self.sending.backlog.on_delivered(env.now, peer, stream);
         self.sending.sessions.release(peer);
@@ -172,7 +173,16 @@ impl SharedMap {
         }
     }
 
-    /// Redirects or drops a push that its receiver has asked not to get.
+    /// Counts a datagram of pushes.
+    pub(crate) fn on_pushed(&mut self, env: &Env, effects: &mut Effects, len: usize) {
+        self.breaker.on_pushed(env, effects, len);
+    }
+
+    pub(crate) fn on_pong(&mut self, effects: &mut Effects, token: u32) {
+        self.breaker.on_pong(effects, token);
+    }
+
+    /// Redirects or drops a push that its receiver or this node's link cannot take.
     pub(crate) fn avoid_paused(
         &self,
         env: &Env,
@@ -185,6 +195,9 @@ impl SharedMap {
             ..
         }) = &mut message
         {
+            if self.breaker.is_open {
+                return None;
+            }
             delegation.to = self.pauses.delegate(env, members, *delegation, batches)?;
         }
         Some(message)
