@@ -32,6 +32,7 @@ const NODE_INTERNALS: &[&str] = &["model", "wire", "context", "protocol"];
 
 /// The same for `gossip-mio/agent`.
 const AGENT_LAYERS: &[&[&str]] = &[
+    &["platform"],
     &["base"],
     &["output"],
     &["storage"],

@@ -192,7 +192,6 @@ fn starts_with_short_option(command: &Command, name: &str) -> bool {
 }
 
 #[cfg(test)]
-#[cfg(unix)]
 mod tests {
     use clap::CommandFactory;
 

@@ -23,15 +23,10 @@ Getting started:
   gossip agent --name a --bind 127.0.0.1:7946 &
   gossip agent --name b --bind 127.0.0.1:7947 --seed 127.0.0.1:7946 &";
 
-#[cfg(unix)]
 const CLIENT_HELP: &str = "  gossip members --agent a
 
 Most commands contact an agent on this host. If only one is running, --agent is optional. Run \
 gossip help COMMAND for details.";
-
-#[cfg(not(unix))]
-const CLIENT_HELP: &str = "
-The commands that contact a running agent need Unix sockets and are not available on this system.";
 
 const EXIT_CODES: &str = "\
 Exit codes: 0 success, 1 failure, 2 usage or configuration error, 3 agent not reachable, \
@@ -69,7 +64,6 @@ pub(crate) fn with_groups(command: Command) -> Command {
 }
 
 #[cfg(test)]
-#[cfg(unix)]
 mod tests {
     use clap::CommandFactory;
 

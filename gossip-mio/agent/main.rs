@@ -1,27 +1,17 @@
 //! The `gossip` binary: the agent, and the commands that inspect and manage a cluster.
 
-#![cfg_attr(
-    not(unix),
-    allow(dead_code, reason = "the control API and its clients are Unix-only")
-)]
-
-#[cfg(unix)]
 mod api;
 mod arguments;
 mod base;
-#[cfg(unix)]
 mod client;
-#[cfg(unix)]
 mod control;
 mod daemon;
 mod help;
-#[cfg(unix)]
 mod http;
 mod output;
+mod platform;
 #[cfg(test)]
-#[cfg(unix)]
 mod reference;
-#[cfg(unix)]
 mod server;
 mod services;
 mod settings;
@@ -65,7 +55,6 @@ enum Task {
     Man(generate::Man),
     Keygen(keygen::Options),
     Store(store::Options),
-    #[cfg(unix)]
     #[command(flatten)]
     Ask(Box<client::Ask>),
 }
@@ -99,7 +88,6 @@ fn main() -> ExitCode {
         Task::Man(options) => options.run(Cli::command()),
         Task::Keygen(options) => keygen::run(&options),
         Task::Store(options) => store::run(&options),
-        #[cfg(unix)]
         Task::Ask(ask) => client::run(*ask),
     };
     match result {
@@ -112,11 +100,8 @@ fn fail(failure: &Failure) -> ExitCode {
     let (code, sentence) = match failure {
         Failure::Usage(sentence) => (2, sentence),
         Failure::Runtime(sentence) => (1, sentence),
-        #[cfg(unix)]
         Failure::NoAgent(sentence) => (3, sentence),
-        #[cfg(unix)]
         Failure::Unmet(sentence) => (4, sentence),
-        #[cfg(unix)]
         Failure::UnmetReported => return ExitCode::from(4),
         Failure::StdoutClosed => return ExitCode::SUCCESS,
     };

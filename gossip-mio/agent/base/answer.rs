@@ -7,7 +7,6 @@
 const ERROR_PREFIX: &str = "\0gossip/error:";
 
 /// The ways in which a query handler fails.
-#[cfg(unix)]
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ErrorKind {
     Failed,
@@ -26,7 +25,6 @@ pub(crate) struct AnswerError {
 
 impl AnswerError {
     /// Creates an error. `problem` completes a sentence that starts with "the handler".
-    #[cfg(unix)]
     pub(crate) fn new(kind: ErrorKind, problem: &str) -> Self {
         let kind = match kind {
             ErrorKind::Failed => "failed",
@@ -40,7 +38,6 @@ impl AnswerError {
         }
     }
 
-    #[cfg(unix)]
     pub(crate) fn encode(&self) -> Vec<u8> {
         format!("{ERROR_PREFIX}{}:{}", self.kind, self.reason).into_bytes()
     }

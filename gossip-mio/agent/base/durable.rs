@@ -1,9 +1,12 @@
 //! File operations that survive a crash or a power loss.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::{self, ErrorKind, Write};
 use std::path::{self, Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use crate::platform::files;
 
 /// The longest file name, in bytes, on common file systems.
 pub(crate) const MAX_FILE_NAME_BYTES: usize = 255;
@@ -12,10 +15,7 @@ pub(crate) const MAX_FILE_NAME_BYTES: usize = 255;
 /// durable. An existing directory keeps its mode.
 pub(crate) fn create_private_dir(directory: &Path) -> io::Result<()> {
     directory.parent().map_or(Ok(()), fs::create_dir_all)?;
-    let mut builder = fs::DirBuilder::new();
-    #[cfg(unix)]
-    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-    builder.recursive(true).create(directory)?;
+    files::create_private_dir(directory)?;
     // All of them, because an earlier process may have created some and died before syncing.
     let directory = fs::canonicalize(directory)?;
     directory.ancestors().try_for_each(sync_parent)
@@ -27,7 +27,7 @@ pub(crate) fn replace(path: &Path, contents: &[u8]) -> io::Result<()> {
     let draft = draft_of(path);
     // A killed agent may have left one behind.
     let _ = fs::remove_file(&draft);
-    let mut file = create_like(&draft, fs::metadata(path).ok().as_ref())?;
+    let mut file = files::create_like(&draft, path)?;
     let written = file.write_all(contents).and_then(|()| file.sync_all());
     drop(file);
     if let Err(error) = written.and_then(|()| fs::rename(&draft, path)) {
@@ -39,10 +39,7 @@ pub(crate) fn replace(path: &Path, contents: &[u8]) -> io::Result<()> {
 
 /// Durably creates a new file that only its owner can access.
 pub(crate) fn create_private(path: &Path, contents: &[u8]) -> io::Result<()> {
-    let mut options = OpenOptions::new();
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let mut file = options.write(true).create_new(true).open(path)?;
+    let mut file = files::create_private(path)?;
     let written = file.write_all(contents).and_then(|()| file.sync_all());
     drop(file);
     written.inspect_err(|_| drop(fs::remove_file(path)))?;
@@ -60,35 +57,27 @@ pub(crate) fn remove(path: &Path) -> io::Result<()> {
 
 /// Excludes other processes from replacing `path`, until the result is dropped. The lock is on the
 /// directory, because [`replace`] swaps the file. It is `None` if the file system has no locks.
-#[cfg(unix)]
 pub(crate) fn lock(path: &Path) -> io::Result<Option<File>> {
-    use rustix::fs::{FlockOperation, flock};
-    use std::time::{Duration, Instant};
     /// The holder may be a stopped process, so the wait is bounded.
     const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
     const LOCK_RETRY_DELAY: Duration = Duration::from_millis(2);
 
-    let Some(Ok(directory)) = path::absolute(path)?.parent().map(File::open) else {
+    let Some(Ok(directory)) = path::absolute(path)?.parent().map(files::open_for_locking) else {
         return Ok(None);
     };
     let deadline = Instant::now() + LOCK_TIMEOUT;
     loop {
-        match flock(&directory, FlockOperation::NonBlockingLockExclusive) {
+        match files::try_lock(&directory) {
             Ok(()) => return Ok(Some(directory)),
-            Err(rustix::io::Errno::WOULDBLOCK) if Instant::now() < deadline => {
+            Err(e) if e.kind() == ErrorKind::WouldBlock && Instant::now() < deadline => {
                 std::thread::sleep(LOCK_RETRY_DELAY);
             }
-            Err(rustix::io::Errno::WOULDBLOCK) => {
+            Err(e) if e.kind() == ErrorKind::WouldBlock => {
                 return Err(io::Error::other("another process has locked its directory"));
             }
             Err(_) => return Ok(None),
         }
     }
-}
-
-#[cfg(not(unix))]
-pub(crate) fn lock(_: &Path) -> io::Result<Option<File>> {
-    Ok(None)
 }
 
 /// The temporary file beside `path`. It is overwritten, so its suffix is one that no operator would
@@ -105,38 +94,13 @@ fn draft_of(path: &Path) -> PathBuf {
     path.with_file_name(format!(".{hash:016x}{DRAFT_SUFFIX}"))
 }
 
-/// Creates a file with the mode and owner of `model`, and never with more permissions than that.
-#[cfg(unix)]
-fn create_like(path: &Path, model: Option<&fs::Metadata>) -> io::Result<File> {
-    use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
-    let mut options = OpenOptions::new();
-    let file = options
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path)?;
-    let Some(model) = model else {
-        return Ok(file);
-    };
-    // Only root can give a file away, and only root needs to.
-    let _ = fchown(&file, Some(model.uid()), Some(model.gid()));
-    file.set_permissions(fs::Permissions::from_mode(model.mode() & 0o777))?;
-    Ok(file)
-}
-
-#[cfg(not(unix))]
-fn create_like(path: &Path, _: Option<&fs::Metadata>) -> io::Result<File> {
-    OpenOptions::new().write(true).create_new(true).open(path)
-}
-
 /// Makes the directory entry of `path` durable, where the platform supports it.
 fn sync_parent(path: &Path) -> io::Result<()> {
     let path = path::absolute(path)?;
-    let Some(directory) = path.parent().filter(|_| cfg!(unix)) else {
+    let Some(directory) = path.parent() else {
         return Ok(());
     };
-    let synced = File::open(directory).and_then(|directory| directory.sync_all());
-    synced.or_else(|error| match error.kind() {
+    files::sync_dir(directory).or_else(|error| match error.kind() {
         // The directory is not readable, or its file system cannot sync directories.
         ErrorKind::PermissionDenied
         | ErrorKind::ReadOnlyFilesystem
@@ -146,10 +110,8 @@ fn sync_parent(path: &Path) -> io::Result<()> {
     })
 }
 
-#[cfg(all(test, unix))]
+#[cfg(test)]
 mod tests {
-    use std::os::unix::fs::{MetadataExt, PermissionsExt};
-
     use super::*;
 
     #[test]
@@ -177,8 +139,10 @@ mod tests {
         assert_eq!(fs::read(&path).unwrap().len(), 30);
     }
 
+    #[cfg(unix)]
     #[test]
     fn a_replaced_file_keeps_its_mode_whatever_its_name_and_despite_a_stale_draft() {
+        use std::os::unix::fs::{MetadataExt, PermissionsExt};
         for name in ["keys".to_owned(), "k".repeat(252), "k".repeat(255)] {
             let directory = tempfile::tempdir().unwrap();
             let path = directory.path().join(name);

@@ -15,13 +15,10 @@ pub(crate) enum Failure {
     /// A runtime error: exit code 1.
     Runtime(String),
     /// No agent is reachable: exit code 3.
-    #[cfg(unix)]
     NoAgent(String),
     /// The requested condition is not met: exit code 4.
-    #[cfg(unix)]
     Unmet(String),
     /// Like `Unmet`, but the result has already been printed.
-    #[cfg(unix)]
     UnmetReported,
     /// Standard output was closed, for example by `head`. No error is printed.
     StdoutClosed,
@@ -31,9 +28,7 @@ impl Display for Failure {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             Self::Usage(sentence) | Self::Runtime(sentence) => f.write_str(sentence),
-            #[cfg(unix)]
             Self::NoAgent(sentence) | Self::Unmet(sentence) => f.write_str(sentence),
-            #[cfg(unix)]
             Self::UnmetReported => Ok(()),
             Self::StdoutClosed => Ok(()),
         }

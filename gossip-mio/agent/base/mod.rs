@@ -7,11 +7,9 @@ pub(crate) mod entry;
 pub(crate) mod failure;
 pub(crate) mod parse;
 pub(crate) mod protocol;
-#[cfg(unix)]
 pub(crate) mod record_set;
 pub(crate) mod records;
 pub(crate) mod stream;
 pub(crate) mod text;
 pub(crate) mod variables;
-#[cfg(unix)]
 pub(crate) mod version;

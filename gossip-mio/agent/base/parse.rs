@@ -9,7 +9,6 @@ use std::time::Duration;
 use anstream::ColorChoice;
 use clap::ArgMatches;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-#[cfg(unix)]
 use gossip_mio::gossip_core::Event;
 use gossip_mio::gossip_core::{
     AddressRange, AddressRangeError, Encryption, Key, MAX_KEY, MAX_VALUE, Value,
@@ -208,13 +207,11 @@ fn split_pair(text: &str) -> Result<(&str, &str), &'static str> {
 }
 
 /// A value of the attribute `role`.
-#[cfg(unix)]
 pub(crate) fn role(text: &str) -> Result<(Key, Value), Box<dyn Error + Send + Sync>> {
     Ok((Key::new("role")?, Value::new(text)?))
 }
 
 /// `key=glob`.
-#[cfg(unix)]
 pub(crate) fn attribute_glob(text: &str) -> Result<(Key, String), Box<dyn Error + Send + Sync>> {
     let (key, glob) = text
         .split_once('=')
@@ -223,7 +220,6 @@ pub(crate) fn attribute_glob(text: &str) -> Result<(Key, String), Box<dyn Error 
 }
 
 /// An event name, as it appears in JSON.
-#[cfg(unix)]
 pub(crate) fn event(text: &str) -> Result<String, String> {
     // The events that the agent emits in addition to the node's.
     const AGENT_EVENTS: [&str; 14] = [
@@ -294,7 +290,6 @@ pub(crate) fn nearest<'a>(wrong: &str, known: impl Iterator<Item = &'a str>) -> 
 }
 
 /// The number of answers that a query requires.
-#[cfg(unix)]
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Need {
     All,
@@ -302,7 +297,6 @@ pub(crate) enum Need {
     Number(usize),
 }
 
-#[cfg(unix)]
 impl Need {
     /// The required number of answers, given that `all` members were queried.
     pub(crate) fn of(self, all: usize) -> usize {
@@ -315,7 +309,6 @@ impl Need {
 }
 
 /// `all`, `majority` or a number.
-#[cfg(unix)]
 pub(crate) fn need(text: &str) -> Result<Need, String> {
     match text {
         "all" => Ok(Need::All),
@@ -475,7 +468,6 @@ mod tests {
         assert_eq!(attribute("a=").unwrap().1.as_bytes(), b"");
     }
 
-    #[cfg(unix)]
     #[test]
     fn events_are_known_by_name() {
         for known in ["member_down", "isolated", "started", "map_conflict"] {
@@ -489,7 +481,6 @@ mod tests {
         let long_key = format!("gossip agent --name a --set {}=v", "k".repeat(65));
         let long_value = format!("gossip agent --name a --set k={}", "v".repeat(1025));
         for (line, expected) in [
-            #[cfg(unix)]
             (
                 "gossip events --count 1k",
                 "--count \"1k\": expected a whole number without a unit, like 3",
@@ -534,17 +525,14 @@ mod tests {
                 "gossip demo --frobnicate",
                 "unknown option --frobnicate: see --help",
             ),
-            #[cfg(unix)]
             (
                 "gossip batch a",
                 "KEY=VALUE \"a\": missing '=': use key=value, like role=db",
             ),
-            #[cfg(unix)]
             (
                 "gossip wait",
                 "a required option is missing: add one of --members, --up, --agree, --synced, --ready, --replicated",
             ),
-            #[cfg(unix)]
             (
                 "gossip check --live --ready",
                 "--live cannot be used with --ready: remove one of them",

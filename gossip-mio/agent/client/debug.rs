@@ -1,8 +1,7 @@
 //! `gossip debug`.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, ErrorKind, IsTerminal, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,8 +10,6 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use serde_json::{Map, Value, json};
-use signal_hook::consts::{SIGINT, SIGTERM};
-use signal_hook::flag;
 
 use super::link::{Link, Stream, encoded, next_as};
 use super::metrics::name_of;
@@ -22,6 +19,7 @@ use crate::base::failure::Failure;
 use crate::base::parse;
 use crate::client::options::AgentSelector;
 use crate::output::report::{Format, Report, wall};
+use crate::platform::{files, signals};
 
 /// The interval between metrics samples.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -68,13 +66,8 @@ impl Debug {
         }
         let events = EventCollector::begin(link.listen("/v1/events?after=0")?)?;
 
-        let is_over = Arc::new(AtomicBool::new(false));
-        for signal in [SIGINT, SIGTERM] {
-            // A second signal exits immediately.
-            flag::register_conditional_shutdown(signal, 130, Arc::clone(&is_over))
-                .and_then(|_| flag::register(signal, Arc::clone(&is_over)))
-                .map_err(|e| Failure::Runtime(format!("cannot listen for Ctrl-C: {e}")))?;
-        }
+        let is_over = signals::interrupt_flag()
+            .map_err(|e| Failure::Runtime(format!("cannot listen for Ctrl-C: {e}")))?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let now = now.unwrap_or_default().as_secs();
         let usual = || PathBuf::from(format!("gossip-debug-{name}-{now}.tar"));
@@ -217,8 +210,7 @@ fn version(metrics: &[Sample]) -> Option<Value> {
 
 /// Creates a new file that only its owner can read.
 fn create(path: &Path) -> Result<File, Failure> {
-    let mut options = OpenOptions::new();
-    let made = options.write(true).create_new(true).mode(0o600).open(path);
+    let made = files::create_private(path);
     let shown = path.display();
     made.map_err(|e| match e.kind() {
         ErrorKind::AlreadyExists => {

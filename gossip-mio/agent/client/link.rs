@@ -6,7 +6,6 @@
 use std::fmt::{self, Display, Formatter};
 use std::io::{self, BufRead, BufReader, Cursor, Read, Write};
 use std::ops::Deref;
-use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -15,10 +14,12 @@ use gossip_mio::gossip_core::Command;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use socket2::Socket;
 
 use crate::api::{Empty, ErrorBody};
 use crate::base::failure::Failure;
 use crate::http::message::{self, Persistence};
+use crate::platform::{ControlStream, control};
 use crate::server::socket;
 
 /// The minimum timeout of a bulk write. The agent waits up to a minute for its disk.
@@ -30,7 +31,7 @@ pub(crate) struct Link {
     path: PathBuf,
     timeout: Duration,
     /// The connection of the last `GET`, if the agent keeps it open.
-    idle: Arc<Mutex<Option<UnixStream>>>,
+    idle: Arc<Mutex<Option<ControlStream>>>,
 }
 
 /// A parsed response. It is displayed as the agent sent it, including any fields that `T` lacks.
@@ -95,7 +96,7 @@ impl Link {
 
     /// Whether the agent still accepts connections.
     pub(crate) fn is_alive(&self) -> bool {
-        UnixStream::connect(&self.path).is_ok()
+        control::connect(&self.path).is_ok()
     }
 
     /// Sends a `GET` request and parses the JSON response.
@@ -137,12 +138,18 @@ impl Link {
         }
     }
 
-    fn fetch_on(&self, mut stream: UnixStream, target: &str) -> io::Result<(u16, String)> {
+    fn fetch_on(&self, mut stream: ControlStream, target: &str) -> io::Result<(u16, String)> {
         let route = ("GET", target);
-        let sent = message::ask(&mut stream, route, &[], Persistence::KeepAlive);
-        let head = response_to(sent, &mut stream)?;
+        let sent = message::ask(
+            &mut stream.socket,
+            stream.token.as_deref(),
+            route,
+            &[],
+            Persistence::KeepAlive,
+        );
+        let head = response_to(sent, &mut stream.socket)?;
         let length = head.length.and_then(|length| u64::try_from(length).ok());
-        let body = Cursor::new(head.body).chain(&stream);
+        let body = Cursor::new(head.body).chain(&stream.socket);
         let answer = read_json(&mut body.take(length.unwrap_or(u64::MAX)))?;
         if head.length.is_some_and(|length| answer.len() < length) {
             return Err(io::ErrorKind::UnexpectedEof.into());
@@ -184,7 +191,9 @@ impl Link {
         write_body: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     ) -> Result<Stream, Failure> {
         Ok(self
-            .request(|to| message::post_chunked(to, target, write_body))?
+            .request(|to| {
+                message::post_chunked(&mut to.socket, to.token.as_deref(), target, write_body)
+            })?
             .1)
     }
 
@@ -230,7 +239,7 @@ impl Link {
     /// Returns the length and the body of a successful response.
     fn request(
         &self,
-        write: impl FnOnce(&mut UnixStream) -> io::Result<()>,
+        write: impl FnOnce(&mut ControlStream) -> io::Result<()>,
     ) -> Result<(Option<usize>, Stream), Failure> {
         let sent = self.send(write);
         let (status, length, mut stream) = sent.map_err(|e| self.broken(&e))?;
@@ -243,20 +252,20 @@ impl Link {
 
     fn send(
         &self,
-        write: impl FnOnce(&mut UnixStream) -> io::Result<()>,
+        write: impl FnOnce(&mut ControlStream) -> io::Result<()>,
     ) -> io::Result<(u16, Option<usize>, Stream)> {
         let mut stream = self.connect()?;
         let sent = write(&mut stream);
-        let head = response_to(sent, &mut stream)?;
-        let body = BufReader::new(Cursor::new(head.body).chain(stream));
+        let head = response_to(sent, &mut stream.socket)?;
+        let body = BufReader::new(Cursor::new(head.body).chain(stream.socket));
         Ok((head.status, head.length, body))
     }
 
-    fn connect(&self) -> io::Result<UnixStream> {
-        let stream = UnixStream::connect(&self.path)?;
+    fn connect(&self) -> io::Result<ControlStream> {
+        let stream = control::connect(&self.path)?;
         let timeout = Some(self.timeout.max(Duration::from_millis(1)));
-        stream.set_read_timeout(timeout)?;
-        stream.set_write_timeout(timeout)?;
+        stream.socket.set_read_timeout(timeout)?;
+        stream.socket.set_write_timeout(timeout)?;
         Ok(stream)
     }
 
@@ -280,12 +289,20 @@ fn whole(
     method: &str,
     target: &str,
     body: &[u8],
-) -> impl FnOnce(&mut UnixStream) -> io::Result<()> {
-    move |to| message::ask(to, (method, target), body, Persistence::Close)
+) -> impl FnOnce(&mut ControlStream) -> io::Result<()> {
+    move |to| {
+        message::ask(
+            &mut to.socket,
+            to.token.as_deref(),
+            (method, target),
+            body,
+            Persistence::Close,
+        )
+    }
 }
 
 /// Reads the head of the response, given the result of sending the request.
-fn response_to(sent: io::Result<()>, stream: &mut UnixStream) -> io::Result<message::ResponseHead> {
+fn response_to(sent: io::Result<()>, stream: &mut Socket) -> io::Result<message::ResponseHead> {
     match sent {
         // An agent that refuses a request may close the connection without reading all of it.
         Err(e) if e.kind() != io::ErrorKind::BrokenPipe => Err(e),
@@ -314,7 +331,7 @@ pub(crate) fn refused(status: u16, refusal: &ErrorBody) -> Failure {
 }
 
 /// A response body that is being read.
-pub(crate) type Stream = BufReader<io::Chain<Cursor<Vec<u8>>, UnixStream>>;
+pub(crate) type Stream = BufReader<io::Chain<Cursor<Vec<u8>>, Socket>>;
 
 fn read_json(stream: &mut impl Read) -> io::Result<String> {
     let mut body = Vec::new();

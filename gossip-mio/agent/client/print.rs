@@ -9,6 +9,7 @@ use crate::client::options::ClientOptions;
 use crate::output::report::{Format, Report, Tone};
 use crate::output::table;
 use crate::output::table::Cell;
+use crate::platform::system;
 
 /// The refresh interval of `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
@@ -30,12 +31,8 @@ pub(super) fn tone_of(status: &str) -> Tone {
 
 /// The width available to a table, in terminal columns.
 pub(super) fn screen() -> usize {
-    let out = std::io::stdout();
-    let size = out
-        .is_terminal()
-        .then(|| rustix::termios::tcgetwinsize(&out));
-    match size {
-        Some(Ok(size)) if size.ws_col > 0 => size.ws_col.into(),
+    match std::io::stdout().is_terminal().then(system::terminal_width) {
+        Some(Ok(width @ 1..)) => width.into(),
         Some(_) => 80,
         // Piped output is never truncated.
         None => usize::MAX,

@@ -10,23 +10,17 @@ use gossip_mio::{HandOver, Handle, Node, restore, spawn};
 
 use super::event_log::EventLog;
 use super::event_loop::{CHECK_INTERVAL, EventLoop, Services};
-#[cfg(unix)]
-use super::shutdown::SHUTDOWN_GRACE;
-use super::shutdown::Shutdown;
+use super::shutdown::{SHUTDOWN_GRACE, Shutdown};
 use super::threads::{cannot_spawn, detach};
 use super::{help, lines};
-#[cfg(unix)]
 use super::{signals::ServiceSignals, systemd};
 use crate::base::failure::Failure;
-#[cfg(unix)]
 use crate::control::Control;
 use crate::output::log;
 use crate::output::report::print_diagnostic;
-#[cfg(unix)]
 use crate::server::{listener::Listener, socket};
 use crate::services::diagnosis::Diagnosis;
 use crate::services::peers::Peers;
-#[cfg(unix)]
 use crate::services::{journal::Journal, reload::Reload};
 use crate::settings::Flags;
 use crate::storage::keys::KeyFile;
@@ -63,16 +57,10 @@ pub(crate) struct Options {
 
 pub(crate) fn run(options: Options) -> Result<ExitCode, Failure> {
     // Signals come first, because any later step can take long.
-    #[cfg(unix)]
     let signals = ServiceSignals::listen(&options.flags)?;
     let shutdown = Shutdown::listen()?;
     log::start().map_err(cannot_spawn)?;
-    let outcome = live(
-        options,
-        &shutdown,
-        #[cfg(unix)]
-        signals,
-    );
+    let outcome = live(options, &shutdown, signals);
     shutdown.finish();
     outcome
 }
@@ -81,7 +69,7 @@ pub(crate) fn run(options: Options) -> Result<ExitCode, Failure> {
 fn live(
     options: Options,
     shutdown: &Arc<Shutdown>,
-    #[cfg(unix)] signals: ServiceSignals,
+    signals: ServiceSignals,
 ) -> Result<ExitCode, Failure> {
     let settings = options.flags.settings()?;
     log::set_level(settings.log_level());
@@ -90,28 +78,21 @@ fn live(
         print_diagnostic("warning", &warning);
     }
     settings.check_transport()?;
-    #[cfg(unix)]
     let socket = match settings.control.enabled {
         true => socket::open(settings.name()?, &settings.control)?,
         false => None,
     };
-    #[cfg(unix)]
     let socket_path = socket.as_ref().map(|socket| socket.path.clone());
-    #[cfg(unix)]
     if let Some(path) = &socket_path {
         shutdown.set_socket(path.clone());
     }
-    #[cfg(unix)]
     let http = settings.http.open()?;
-    #[cfg(unix)]
     let token = http.as_ref().and_then(|(_, guard)| guard.token.clone());
-    #[cfg(unix)]
     if let Some(token) = token.clone() {
         watch("token", move || {
             token.refresh();
         })?;
     }
-    #[cfg(unix)]
     let listeners = socket
         .map(|socket| Listener::Socket(socket.listener))
         .into_iter()
@@ -123,7 +104,6 @@ fn live(
     }
     let key_file = key_file.map(Arc::new);
     let warnings = config.warnings();
-    #[cfg(unix)]
     let interval = config.node.interval;
     let roster = settings.roster()?;
     let store_file = settings.store_file()?;
@@ -154,9 +134,7 @@ fn live(
                 .configured(&config.node, Arc::clone(&diagnosis)),
         ),
         diagnosis,
-        #[cfg(unix)]
         journal: Arc::new(Journal::new()),
-        #[cfg(unix)]
         reload: Arc::new(Reload::new(
             options.flags,
             settings,
@@ -178,7 +156,6 @@ fn live(
     }
     let event_loop = EventLoop::new(handle.clone(), &config, services.clone(), event_log.clone());
     // Dropped last, so that connected clients receive the node's final events.
-    #[cfg(unix)]
     let server = Control::new(
         handle.clone(),
         Arc::clone(&services.peers),
@@ -197,12 +174,8 @@ fn live(
             lines::run_stdin_commands(&handle, &event_log)
         })?;
     }
-    #[cfg(unix)]
-    {
-        signals.serve(Arc::clone(&services.reload), Arc::clone(server.control()))?;
-        systemd::spawn_notifier(handle.clone(), interval);
-    }
-    #[cfg(unix)]
+    signals.serve(Arc::clone(&services.reload), Arc::clone(server.control()))?;
+    systemd::spawn_notifier(handle.clone(), interval);
     let forget = {
         let control = Arc::clone(server.control());
         let peers = Arc::clone(&services.peers);
@@ -218,11 +191,8 @@ fn live(
             _ => Ok(()),
         }
     };
-    #[cfg(not(unix))]
-    let forget = || Ok(());
     Arc::clone(shutdown).exit_after_node(handle.clone(), forget.clone())?;
     let outcome = event_loop.run(events);
-    #[cfg(unix)]
     services.reload.handlers().finish(SHUTDOWN_GRACE);
     handle
         .join()

@@ -18,7 +18,6 @@ use crate::services::diagnosis::log::Log;
 use crate::services::fallback::FallbackLog;
 use crate::services::peers::Peers;
 use crate::services::tls::TlsLog;
-#[cfg(unix)]
 use crate::services::{journal::Journal, reload::Reload};
 
 /// The interval at which the agent checks for faults, updates its saved member list and polls the
@@ -62,9 +61,7 @@ pub(super) struct Services {
     pub(super) peers: Arc<Peers>,
     pub(super) diagnosis: Arc<Diagnosis>,
     /// Recent events, for the API's event streams.
-    #[cfg(unix)]
     pub(super) journal: Arc<Journal>,
-    #[cfg(unix)]
     pub(super) reload: Arc<Reload>,
 }
 
@@ -215,22 +212,14 @@ impl EventLoop {
         if self.services.peers.take(event) {
             return;
         }
-        #[cfg(unix)]
-        {
-            let written = match event {
-                Event::AttributeChanged { id, key, .. } => {
-                    self.handle.read(|node| node.member(*id)?.written(key))
-                }
-                _ => None,
-            };
-            self.services.journal.follow(self.id, event, written);
-        }
-        answers::respond(
-            &self.handle,
-            #[cfg(unix)]
-            self.services.reload.handlers(),
-            event,
-        );
+        let written = match event {
+            Event::AttributeChanged { id, key, .. } => {
+                self.handle.read(|node| node.member(*id)?.written(key))
+            }
+            _ => None,
+        };
+        self.services.journal.follow(self.id, event, written);
+        answers::respond(&self.handle, self.services.reload.handlers(), event);
         if let Event::MemberUp { id, name, .. } | Event::MemberRemoved { id, name } = event {
             self.names.remember(*id, name.as_str());
         }
@@ -253,7 +242,6 @@ impl EventLoop {
     }
 
     fn print(&mut self, line: &Line) {
-        #[cfg(unix)]
         self.services
             .reload
             .handlers()

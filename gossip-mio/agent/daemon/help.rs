@@ -3,7 +3,6 @@
 use std::fmt::Write;
 
 use super::lines::STDIN_HELP;
-#[cfg(unix)]
 use crate::http::routes::ROUTES;
 use crate::output::schema;
 
@@ -18,23 +17,20 @@ pub(crate) fn agent() -> String {
         }
     }
     text += VALUE_EVENT;
-    #[cfg(unix)]
-    {
-        text += API_HELP;
-        for route in ROUTES {
-            let (method, path, summary) = (route.method, route.path, route.summary);
-            let _ = write!(text, "\n  {method:<4} {path:<18}  {summary}");
-            if !route.input.is_empty() {
-                let kind = if method == "GET" {
-                    "Parameters"
-                } else {
-                    "Body"
-                };
-                let _ = write!(text, "\n{:27}{kind}: {}", "", route.input.join(", "));
-            }
+    text += API_HELP;
+    for route in ROUTES {
+        let (method, path, summary) = (route.method, route.path, route.summary);
+        let _ = write!(text, "\n  {method:<4} {path:<18}  {summary}");
+        if !route.input.is_empty() {
+            let kind = if method == "GET" {
+                "Parameters"
+            } else {
+                "Body"
+            };
+            let _ = write!(text, "\n{:27}{kind}: {}", "", route.input.join(", "));
         }
-        text += RESERVED_HELP;
     }
+    text += RESERVED_HELP;
     text
 }
 
@@ -47,7 +43,6 @@ const VALUE_EVENT: &str = "
   value                The result of get on --stdin, one line per sibling.
                        Fields: id, name, key, value, stamp, siblings, deleted";
 
-#[cfg(unix)]
 const API_HELP: &str = "
 
 The control socket serves HTTP/1.1 and JSON, and --http serves the GET routes over TCP:
@@ -55,7 +50,6 @@ The control socket serves HTTP/1.1 and JSON, and --http serves the GET routes ov
 
 Routes (optional inputs are in brackets):";
 
-#[cfg(unix)]
 const RESERVED_HELP: &str = "
 
 Query topics that start with gossip/ are reserved. Agents answer them automatically.";

@@ -6,8 +6,6 @@ mod event_loop;
 mod help;
 pub(crate) mod lines;
 mod shutdown;
-#[cfg(unix)]
 mod signals;
-#[cfg(unix)]
 mod systemd;
 mod threads;

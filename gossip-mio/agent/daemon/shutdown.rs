@@ -7,16 +7,12 @@ use std::time::{Duration, Instant};
 use std::{fs, process, thread};
 
 use gossip_mio::{HandOver, Handle, Node};
-#[cfg(unix)]
-use signal_hook::{
-    consts::{SIGINT, SIGTERM},
-    iterator::Signals,
-};
 
 use super::threads::detach;
 use crate::base::failure::Failure;
 use crate::output::log;
 use crate::output::report::print_diagnostic;
+use crate::platform::{Signal, signals::Signals};
 
 /// How long the agent waits for event handlers and clients after its node has stopped.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -62,7 +58,6 @@ impl Shutdown {
         Ok(shutdown)
     }
 
-    #[cfg(unix)]
     pub(super) fn set_socket(&self, path: PathBuf) {
         self.socket.get_or_init(|| path);
     }
@@ -112,14 +107,8 @@ impl Shutdown {
     }
 }
 
-#[cfg(unix)]
 fn on_signal(mut act: impl FnMut() + Send + 'static) -> Result<(), Failure> {
-    let mut signals = Signals::new([SIGINT, SIGTERM])
+    let mut signals = Signals::new(&[Signal::Stop])
         .map_err(|e| Failure::Runtime(format!("cannot listen for signals: {e}")))?;
     detach("signals", move || signals.forever().for_each(|_| act()))
-}
-
-#[cfg(not(unix))]
-fn on_signal(act: impl FnMut() + Send + 'static) -> Result<(), Failure> {
-    ctrlc::set_handler(act).map_err(|e| Failure::Runtime(format!("cannot listen for Ctrl-C: {e}")))
 }

@@ -2,14 +2,12 @@
 
 use std::sync::Arc;
 
-use signal_hook::consts::{SIGHUP, SIGUSR1};
-use signal_hook::iterator::Signals;
-
 use super::threads::detach;
 use crate::base::failure::Failure;
 use crate::client::status;
 use crate::control::Control;
 use crate::output::report::{print_diagnostic, print_stderr};
+use crate::platform::{Signal, signals::Signals};
 use crate::services::reload::Reload;
 use crate::settings::Flags;
 
@@ -24,12 +22,15 @@ impl ServiceSignals {
     /// terminal closes, except under `nohup`.
     pub(super) fn listen(flags: &Flags) -> Result<Self, Failure> {
         let listen = |signal| {
-            Signals::new([signal])
+            Signals::new(&[signal])
                 .map_err(|e| Failure::Runtime(format!("cannot listen for signals: {e}")))
         };
         Ok(Self {
-            status: listen(SIGUSR1)?,
-            hangups: flags.has_files().then(|| listen(SIGHUP)).transpose()?,
+            status: listen(Signal::Status)?,
+            hangups: flags
+                .has_files()
+                .then(|| listen(Signal::Hangup))
+                .transpose()?,
         })
     }
 

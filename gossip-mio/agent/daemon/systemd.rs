@@ -3,9 +3,6 @@
 //! `READY=1` means that the agent is running. It does not wait for the cluster, so that a missing
 //! seed cannot fail the unit or block the boot. `STATUS=` carries the node's readiness.
 
-use std::ffi::OsStr;
-use std::io;
-use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 use std::{env, process, thread};
 
@@ -13,6 +10,7 @@ use gossip_mio::Handle;
 
 use crate::control::health::hangs;
 use crate::output::report::print_diagnostic;
+use crate::platform::system::notify;
 
 /// The time between status checks.
 const NOTIFY_INTERVAL: Duration = Duration::from_secs(1);
@@ -47,25 +45,6 @@ pub(crate) fn spawn_notifier(handle: Handle, interval: Duration) {
     let _ = thread::Builder::new()
         .name("notify".to_owned())
         .spawn(notify_loop);
-}
-
-/// Sends one notification. The `sd-notify` crate cannot send to an abstract socket.
-fn notify(socket: &OsStr, state: &str) -> io::Result<()> {
-    let sender = UnixDatagram::unbound()?;
-    // A service manager that does not read must not block the start.
-    sender.set_write_timeout(Some(NOTIFY_INTERVAL))?;
-    sender.send_to_addr(format!("{state}\n").as_bytes(), &address(socket)?)?;
-    Ok(())
-}
-
-/// Parses `NOTIFY_SOCKET`: a path, or `@` and a name in Linux's abstract namespace.
-fn address(socket: &OsStr) -> io::Result<SocketAddr> {
-    #[cfg(target_os = "linux")]
-    if let Some(name) = socket.as_encoded_bytes().strip_prefix(b"@") {
-        use std::os::linux::net::SocketAddrExt;
-        return SocketAddr::from_abstract_name(name);
-    }
-    SocketAddr::from_pathname(socket)
 }
 
 /// The time without a keepalive after which systemd restarts this process.

@@ -217,7 +217,7 @@ impl Read for Body<'_> {
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, unix))]
 mod tests {
     use super::*;
     use crate::http::connection::tests::receiving;

@@ -127,10 +127,16 @@ fn header<'a>(headers: &[httparse::Header<'a>], name: &str) -> Option<&'a str> {
     std::str::from_utf8(found.next()?.value).ok()
 }
 
+fn common_headers(token: Option<&str>) -> String {
+    let authorization = token.map(|token| format!("Authorization: Bearer {token}\r\n"));
+    format!("Host: gossip\r\n{}", authorization.unwrap_or_default())
+}
+
 /// Sends a request. It has no `User-Agent`, so with [`Persistence::Close`] a stream of events is not
 /// chunked.
 pub(crate) fn ask(
     to: &mut impl Write,
+    token: Option<&str>,
     (method, target): (&str, &str),
     body: &[u8],
     persistence: Persistence,
@@ -139,10 +145,9 @@ pub(crate) fn ask(
         Persistence::KeepAlive => "",
         Persistence::Close => "Connection: close\r\n",
     };
-    let length = body.len();
-    let head = format!(
-        "{method} {target} HTTP/1.1\r\nHost: gossip\r\nContent-Length: {length}\r\n{close}\r\n"
-    );
+    let (length, common) = (body.len(), common_headers(token));
+    let head =
+        format!("{method} {target} HTTP/1.1\r\n{common}Content-Length: {length}\r\n{close}\r\n");
     let (first, rest) = body.split_at(length.min(MAX_BODY_BYTES));
     to.write_all(&[head.as_bytes(), first].concat())?;
     to.write_all(rest)
@@ -151,10 +156,11 @@ pub(crate) fn ask(
 /// Sends a `POST` request whose body is chunked while `write_body` produces it.
 pub(crate) fn post_chunked(
     to: &mut impl Write,
+    token: Option<&str>,
     target: &str,
     write_body: impl FnOnce(&mut dyn Write) -> io::Result<()>,
 ) -> io::Result<()> {
-    let headers = "Host: gossip\r\nTransfer-Encoding: chunked\r\nConnection: close";
+    let headers = common_headers(token) + "Transfer-Encoding: chunked\r\nConnection: close";
     write!(to, "POST {target} HTTP/1.1\r\n{headers}\r\n\r\n")?;
     let mut body = io::BufWriter::with_capacity(MAX_BODY_BYTES, ChunkWriter(to));
     let written = write_body(&mut body).and_then(|()| body.flush());

@@ -240,7 +240,7 @@ mod tests {
     use super::*;
 
     fn socket() -> Socket {
-        Socket::new(Domain::UNIX, Type::STREAM, None).unwrap()
+        Socket::new(Domain::IPV4, Type::STREAM, None).unwrap()
     }
 
     #[test]

@@ -41,7 +41,6 @@ pub(crate) fn events() -> Vec<EventKind> {
 }
 
 #[cfg(test)]
-#[cfg(unix)]
 mod tests {
     use std::collections::BTreeSet;
 

@@ -99,7 +99,7 @@ fn markdown(text: &str) -> String {
                 .join(" ");
         }
         let code = bare(&span);
-        let is_path = code.len() > 1 && code.starts_with(['/', '$', '[']);
+        let is_path = code.len() > 1 && code.starts_with(['/', '$', '%', '[']);
         let is_code = command.is_some()
             || is_path
             || code.starts_with("--")

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 use socket2::Socket;
+use subtle::ConstantTimeEq;
 
 use super::page;
 use crate::api::Timed;
@@ -63,6 +64,8 @@ pub(super) struct Service {
     control: Arc<Control>,
     /// The restrictions of the TCP listener.
     guard: Option<Guard>,
+    /// What every request must carry, if the system lets any user connect to the control socket.
+    control_token: Option<String>,
     streams: Quota,
     body_bytes: Quota,
 }
@@ -85,10 +88,15 @@ struct Lagged {
 }
 
 impl Service {
-    pub(super) fn new(control: Arc<Control>, guard: Option<Guard>) -> Self {
+    pub(super) fn new(
+        control: Arc<Control>,
+        guard: Option<Guard>,
+        control_token: Option<String>,
+    ) -> Self {
         Self {
             control,
             guard,
+            control_token,
             streams: Quota::new(MAX_EVENT_STREAMS),
             body_bytes: Quota::new(MAX_BUFFERED_BYTES),
         }
@@ -144,6 +152,12 @@ impl Service {
         head: &mut Head,
         deadline: Instant,
     ) -> io::Result<Reply> {
+        if let Some(token) = &self.control_token
+            && !bool::from(head.request.token().ct_eq(token.as_bytes()))
+        {
+            let sentence = "the token is missing or wrong: send the one in the agent's socket file as Authorization: Bearer TOKEN";
+            return Ok(Reply::Early(Refusal::new(401, sentence).into()));
+        }
         let limit = match self.guard {
             Some(_) => BodyLimit::Buffered(MAX_BODY_BYTES),
             None => body_limit(&head.request),

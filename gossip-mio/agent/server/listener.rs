@@ -4,8 +4,6 @@
 //! connection serves a request with one read and one write, and delays no other client.
 
 use std::net::TcpListener;
-use std::os::fd::OwnedFd;
-use std::os::unix::net::UnixListener;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{io, thread};
@@ -13,12 +11,12 @@ use std::{io, thread};
 use socket2::Socket;
 
 use super::exchange::{self, Service};
-use super::tcp;
 use crate::control::Control;
 use crate::http::connection::Connection;
 use crate::http::message::HTTP_TIMEOUT;
 use crate::http::pool::Pool;
 use crate::http::slots::Slots;
+use crate::platform::{control, system};
 use crate::settings::http::Guard;
 
 /// The connection limit. It is per listener, so TCP clients cannot exhaust the control socket.
@@ -37,8 +35,8 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 /// A listening socket.
 #[derive(Debug)]
 pub(crate) enum Listener {
-    /// The control socket. Any client that can open it has full access.
-    Socket(UnixListener),
+    /// The control socket. Any client that can open its file has full access.
+    Socket(control::Listener),
     /// The read-only TCP listener.
     Http(TcpListener, Guard),
 }
@@ -60,11 +58,16 @@ impl Server {
     fn listen(
         &mut self,
         guard: Option<Guard>,
+        control_token: Option<String>,
         accept: impl Fn() -> io::Result<Socket> + Send + 'static,
     ) -> io::Result<()> {
         let slots = Slots::new(MAX_CONNECTIONS);
         self.slots.push(Arc::clone(&slots));
-        let service = Arc::new(Service::new(Arc::clone(&self.control), guard));
+        let service = Arc::new(Service::new(
+            Arc::clone(&self.control),
+            guard,
+            control_token,
+        ));
         let thread = thread::Builder::new().name("control".to_owned());
         thread
             .spawn(move || accept_forever(accept, &slots, &service))
@@ -97,11 +100,11 @@ impl Control {
         for listener in listeners {
             match listener {
                 Listener::Socket(listener) => {
-                    server.listen(None, move || Ok(OwnedFd::from(listener.accept()?.0).into()))?;
+                    server.listen(None, listener.token(), move || listener.accept())?;
                 }
-                Listener::Http(listener, guard) => server.listen(Some(guard), move || {
+                Listener::Http(listener, guard) => server.listen(Some(guard), None, move || {
                     let stream = listener.accept()?.0;
-                    tcp::enable_keepalive(&stream);
+                    system::enable_keepalive(&stream);
                     // Nagle's algorithm would delay pipelined responses and events.
                     let _ = stream.set_nodelay(true);
                     Ok(stream.into())

@@ -2,20 +2,17 @@
 
 use std::env;
 use std::ffi::OsStr;
-use std::fs::{self, DirBuilder};
-use std::io::{self, ErrorKind};
-use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt, PermissionsExt, chown};
-use std::os::unix::net::{UnixListener, UnixStream};
+use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use gossip_mio::gossip_core::{Name, NodeId};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
-use rustix::fs::Mode;
-use rustix::process::{geteuid, umask};
 
 use crate::base::failure::Failure;
 use crate::output::printable::plain;
 use crate::output::report::print_diagnostic;
+use crate::platform::control::{self, Listener, directories, is_socket, is_trusted, prepare};
 use crate::settings::{Control, group};
 
 /// The environment variable that sets the socket path if no flag does.
@@ -24,23 +21,13 @@ const SOCKET_VARIABLE: &str = "GOSSIP_SOCKET";
 /// Characters of a node name that are percent-encoded in a file name.
 const SOCKET_NAME_ESCAPES: &AsciiSet = &CONTROLS.add(b'/').add(b'%');
 
-/// The default socket directories, in order of preference.
-fn directories() -> Vec<PathBuf> {
-    let runtime = env::var_os("XDG_RUNTIME_DIR").filter(|directory| !directory.is_empty());
-    let runtime = runtime.map(|directory| Path::new(&directory).join("gossip"));
-    let shared = Path::new("/tmp").join(format!("gossip-{}", geteuid().as_raw()));
-    let mut directories = vec![PathBuf::from("/run/gossip")];
-    directories.extend(runtime);
-    directories.push(shared);
-    directories
-}
-
 /// The longest encoded name used as a file name. A socket path has at most 103 bytes.
 const MAX_SOCKET_NAME_BYTES: usize = 63;
 
 /// The file name of an agent's socket. The node id replaces a name that is too long.
 fn file_of(name: &str) -> String {
-    let mut file = utf8_percent_encode(name, SOCKET_NAME_ESCAPES).to_string();
+    let mut file =
+        control::escape_reserved(utf8_percent_encode(name, SOCKET_NAME_ESCAPES).to_string());
     if file.len() > MAX_SOCKET_NAME_BYTES
         && let Ok(name) = Name::new(name)
     {
@@ -64,7 +51,7 @@ fn chosen(option: Option<&Path>) -> Option<PathBuf> {
 /// An agent's control socket. Dropping it does not remove the file.
 #[derive(Debug)]
 pub(crate) struct Socket {
-    pub(crate) listener: UnixListener,
+    pub(crate) listener: Listener,
     pub(crate) path: PathBuf,
 }
 
@@ -97,41 +84,9 @@ pub(crate) fn open(name: &Name, control: &Control) -> Result<Option<Socket>, Fai
     Ok(None)
 }
 
-/// Sets a file's group, if one is given, and its mode.
-fn share(path: &Path, group: Option<u32>, mode: u32) -> io::Result<()> {
-    if group.is_some() {
-        // Change the group first, so that the old group never gains access.
-        chown(path, None, group)?;
-    }
-    fs::set_permissions(path, fs::Permissions::from_mode(mode))
-}
-
-/// Ensures that a directory exists and that only this user can write to it. `group` may read it.
-fn prepare(directory: &Path, group: Option<u32>) -> io::Result<()> {
-    match DirBuilder::new().mode(0o700).create(directory) {
-        Err(e) if e.kind() != ErrorKind::AlreadyExists => return Err(e),
-        _ => {}
-    }
-    if !is_own(directory)? {
-        return Err(io::Error::other("owned by another user"));
-    }
-    // An existing directory may have other permissions.
-    share(
-        directory,
-        group,
-        if group.is_some() { 0o750 } else { 0o700 },
-    )
-}
-
-/// Whether the path is a directory owned by this user, and not a symlink.
-fn is_own(directory: &Path) -> io::Result<bool> {
-    let found = fs::symlink_metadata(directory)?;
-    Ok(found.is_dir() && found.uid() == geteuid().as_raw())
-}
-
-fn listen(path: &Path, name: &Name, group: Option<u32>) -> Result<UnixListener, Failure> {
+fn listen(path: &Path, name: &Name, group: Option<u32>) -> Result<Listener, Failure> {
     let shown = path.display();
-    match UnixStream::connect(path) {
+    match control::connect(path) {
         Ok(_) => {
             return Err(Failure::Runtime(format!(
                 "agent {name} is already running at {shown}: stop it, or choose another --name or --socket; each agent on a host needs its own --name and --bind"
@@ -144,17 +99,7 @@ fn listen(path: &Path, name: &Name, group: Option<u32>) -> Result<UnixListener, 
         }
         Err(_) => {}
     }
-    // The umask makes the socket private from the moment it exists.
-    let before = umask(Mode::from_raw_mode(0o177));
-    let listener = UnixListener::bind(path);
-    umask(before);
-    let shared = listener.and_then(|listener| {
-        if group.is_some() {
-            share(path, group, 0o660).inspect_err(|_| drop(fs::remove_file(path)))?;
-        }
-        Ok(listener)
-    });
-    shared.map_err(|e| {
+    Listener::bind(path, group).map_err(|e| {
         let remedy = match e.kind() {
             ErrorKind::AddrInUse => "the path exists: remove the file, or choose another --socket",
             ErrorKind::NotFound => "create its directory, or choose another --socket",
@@ -167,10 +112,6 @@ fn listen(path: &Path, name: &Name, group: Option<u32>) -> Result<UnixListener, 
             "cannot create the control socket {shown}: {e}; {remedy}"
         ))
     })
-}
-
-fn is_socket(path: &Path) -> bool {
-    fs::symlink_metadata(path).is_ok_and(|found| found.file_type().is_socket())
 }
 
 /// Finds the control socket that a client command should use.
@@ -191,7 +132,7 @@ pub(crate) fn find(agent: Option<&str>, option: Option<&Path>) -> Result<PathBuf
     };
     let mut denied = None;
     for path in &paths {
-        match UnixStream::connect(path) {
+        match control::connect(path) {
             Ok(_) => return Ok(path.clone()),
             Err(e) if e.kind() == ErrorKind::PermissionDenied => denied = Some(path.as_path()),
             Err(_) => {}
@@ -222,11 +163,6 @@ fn find_only(directories: &[PathBuf]) -> Result<PathBuf, Failure> {
     })
 }
 
-/// Whether a socket directory is safe to use. Any user could have created one in `/tmp`.
-fn is_trusted(directory: &Path) -> bool {
-    !directory.starts_with("/tmp") || is_own(directory).unwrap_or(true)
-}
-
 /// The names and sockets of the running agents in these directories, sorted by name.
 fn running_in(directories: &[PathBuf]) -> Vec<(String, PathBuf)> {
     let files = directories
@@ -235,7 +171,7 @@ fn running_in(directories: &[PathBuf]) -> Vec<(String, PathBuf)> {
     let files = files.flatten().flatten();
     let named = files.filter_map(|file| Some((name_of(&file.file_name())?, file.path())));
     let mut found: Vec<_> = named
-        .filter(|(_, path)| UnixStream::connect(path).is_ok())
+        .filter(|(_, path)| control::connect(path).is_ok())
         .collect();
     found.sort();
     found
@@ -266,7 +202,7 @@ mod tests {
 
     #[test]
     fn each_name_maps_to_a_distinct_file_in_the_directory() {
-        for name in ["a", "..", "../etc/a", "a%2Fb", "a b", "é"] {
+        for name in ["a", "..", "../etc/a", "a%2Fb", "a b", "é", "a:b\\c", "nul"] {
             let file = file_of(name);
             assert!(!file.contains('/') && file != "..", "{file}");
             assert_eq!(name_of(OsStr::new(&file)).as_deref(), Some(name));
@@ -282,33 +218,14 @@ mod tests {
     fn finds_only_running_agents() {
         let directory = env::temp_dir().join(format!("gossip-find-{}", std::process::id()));
         fs::create_dir(&directory).unwrap();
-        let listen = |name: &str| UnixListener::bind(directory.join(file_of(name))).unwrap();
-        let _running = [listen("b"), listen("a/1")];
+        let listen = |name: &str| Listener::bind(&directory.join(file_of(name)), None).unwrap();
+        let running = [listen("b"), listen("a/1")];
         // A killed agent leaves its socket file behind.
         drop(listen("killed"));
         let found = running_in(std::slice::from_ref(&directory));
         let names: Vec<_> = found.iter().map(|(name, _)| name.as_str()).collect();
+        drop(running);
         fs::remove_dir_all(&directory).unwrap();
         assert_eq!(names, ["a/1", "b"]);
-    }
-
-    #[test]
-    fn directory_is_private_and_symlinks_are_refused() {
-        let directory = env::temp_dir().join(format!("gossip-own-{}", std::process::id()));
-        let link = directory.with_extension("link");
-        fs::create_dir(&directory).unwrap();
-        fs::set_permissions(&directory, fs::Permissions::from_mode(0o777)).unwrap();
-        std::os::unix::fs::symlink(&directory, &link).unwrap();
-        let linked = prepare(&link, None);
-        let made = prepare(&directory, None);
-        let mode = fs::metadata(&directory).unwrap().mode();
-        let own = fs::metadata(&directory).unwrap().gid();
-        prepare(&directory, Some(own)).unwrap();
-        let shared = fs::metadata(&directory).unwrap().mode();
-        fs::remove_file(&link).unwrap();
-        fs::remove_dir(&directory).unwrap();
-        assert!(linked.is_err());
-        assert!(made.is_ok());
-        assert_eq!((mode & 0o777, shared & 0o777), (0o700, 0o750));
     }
 }

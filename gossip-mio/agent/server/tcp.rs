@@ -3,28 +3,11 @@
 //! Unlike a Unix socket, TCP has no file permissions. The listener is therefore restricted to
 //! loopback by default, and can require a bearer token.
 
-use std::net::{SocketAddr, TcpStream};
-#[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
-use std::time::Duration;
-
-use rustix::net::sockopt;
+use std::net::SocketAddr;
 
 use crate::http::message::Request;
 use crate::http::refusal::Refusal;
 use crate::settings::http::Guard;
-
-/// Enables TCP keepalive, so that a vanished client frees its slot in two minutes instead of the
-/// default two hours. With unacknowledged data, the OS gives up after about 15 minutes.
-pub(super) fn enable_keepalive(stream: &TcpStream) {
-    // Keepalive is best effort.
-    let _ = sockopt::set_socket_keepalive(stream, true);
-    #[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
-    {
-        let _ = sockopt::set_tcp_keepidle(stream, Duration::from_secs(60));
-        let _ = sockopt::set_tcp_keepintvl(stream, Duration::from_secs(15));
-        let _ = sockopt::set_tcp_keepcnt(stream, 4);
-    }
-}
 
 impl Guard {
     pub(super) fn admit(&self, request: &Request) -> Result<(), Refusal> {

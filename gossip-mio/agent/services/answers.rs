@@ -1,29 +1,22 @@
 //! Answers the queries of users. `Peers` has already taken those between agents.
 
-#[cfg(unix)]
 use std::sync::Arc;
 
 use gossip_mio::Handle;
-#[cfg(unix)]
 use gossip_mio::gossip_core::CommandError;
 use gossip_mio::gossip_core::{Command, Event, Value};
 
-#[cfg(unix)]
 use crate::base::answer::{AnswerError, ErrorKind};
-#[cfg(unix)]
 use crate::output::json::timed;
-#[cfg(unix)]
 use crate::output::report::{Line, Names, print_diagnostic};
-#[cfg(unix)]
 use crate::services::handlers::Handlers;
 
 /// Answers a query with the output of its handler, or else with this node's attribute of that
 /// name. Without either, an empty answer acknowledges the query. Other events are ignored.
-pub(crate) fn respond(handle: &Handle, #[cfg(unix)] handlers: &Arc<Handlers>, event: &Event) {
+pub(crate) fn respond(handle: &Handle, handlers: &Arc<Handlers>, event: &Event) {
     let Event::Query { token, name, .. } = event else {
         return;
     };
-    #[cfg(unix)]
     if start_handler(handle, handlers, event) {
         return;
     }
@@ -37,7 +30,6 @@ pub(crate) fn respond(handle: &Handle, #[cfg(unix)] handlers: &Arc<Handlers>, ev
 }
 
 /// Passes a query to its handler. Returns whether it has one.
-#[cfg(unix)]
 fn start_handler(handle: &Handle, handlers: &Arc<Handlers>, event: &Event) -> bool {
     let Event::Query { token, payload, .. } = event else {
         return false;

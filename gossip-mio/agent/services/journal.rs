@@ -239,11 +239,8 @@ impl EventFilter {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-    use std::path::Path;
-
     use super::*;
-    use crate::output::report::{Names, Tone};
+    use crate::output::report::Tone;
 
     fn journal(events: usize) -> Journal {
         let journal = Journal::default();
@@ -314,8 +311,14 @@ mod tests {
     }
 
     /// The listing in `gossip-core` has one event of each kind.
+    #[cfg(unix)]
     #[test]
     fn the_schema_knows_every_event() {
+        use std::fs;
+        use std::path::Path;
+
+        use crate::output::report::Names;
+
         let listing = "../gossip-core/src/serde_repr/listing.jsonl";
         let listing = Path::new(env!("CARGO_MANIFEST_DIR")).join(listing);
         let listing = fs::read_to_string(listing).unwrap();

@@ -104,10 +104,6 @@ impl Question {
 
 /// Another agent's answer.
 #[derive(Debug)]
-#[cfg_attr(
-    not(unix),
-    expect(dead_code, reason = "only the control socket looks at all of it")
-)]
 pub(crate) struct Reply {
     pub(crate) from: NodeId,
     /// The round-trip time.
@@ -134,7 +130,6 @@ impl Unreached {
     }
 
     /// Parses an answer, or returns `None` if it is malformed.
-    #[cfg(unix)]
     pub(crate) fn of(body: &Value) -> Option<Self> {
         let ids = |field: &str| serde_json::from_value(body.get(field)?.clone()).ok();
         Some(Self {
@@ -144,13 +139,11 @@ impl Unreached {
         })
     }
 
-    #[cfg(unix)]
     pub(crate) fn has(&self, id: NodeId) -> bool {
         self.heard.contains(&id) || self.unheard.contains(&id)
     }
 
     /// Whether the lists may have been truncated at `MAX_IDS_PER_PAYLOAD`.
-    #[cfg(unix)]
     pub(crate) fn is_partial(&self) -> bool {
         self.heard.len() + self.unheard.len() >= MAX_IDS_PER_PAYLOAD
     }
@@ -252,7 +245,6 @@ impl Peers {
     }
 
     /// When a member's status last changed, for changes that the member does not publish itself.
-    #[cfg(unix)]
     pub(crate) fn changed(&self, id: NodeId) -> Option<SystemTime> {
         self.since().get(id)
     }

@@ -37,7 +37,6 @@ fn admission_digest(config: &Config) -> Option<String> {
 }
 
 /// Describes each setting for which another agent reports a different value.
-#[cfg(unix)]
 pub(crate) fn differences(ours: &Value, theirs: &Value) -> Vec<String> {
     let text = crate::settings::rule::field_text;
     let ours = ours.as_object().into_iter().flatten();

@@ -16,7 +16,6 @@ use crate::base::failure::Failure;
 use crate::base::{parse, variables};
 use crate::output::log::Level;
 use crate::output::report::{Format, parse_format};
-#[cfg(unix)]
 use crate::settings::http::Http;
 
 #[derive(Args, Clone, Debug)]
@@ -133,17 +132,15 @@ pub(crate) struct Flags {
     coordinates: Option<bool>,
 
     /// The path of the control socket. Defaults to NAME.sock in the first usable directory of
-    /// /run/gossip, $XDG_RUNTIME_DIR/gossip and /tmp/gossip-UID
-    #[cfg(unix)]
+    /// /run/gossip, $XDG_RUNTIME_DIR/gossip and /tmp/gossip-UID, or on Windows in
+    /// %LOCALAPPDATA%/gossip
     #[arg(long, env = "GOSSIP_SOCKET", value_name = "PATH")]
     socket: Option<PathBuf>,
 
     /// Disable the control socket, even if a path is configured
-    #[cfg(unix)]
     #[arg(long, env = "GOSSIP_NO_CONTROL", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::truth)]
     no_control: Option<bool>,
 
-    #[cfg(unix)]
     #[command(flatten)]
     http: Http,
 
@@ -176,7 +173,6 @@ impl Flags {
     }
 
     /// Whether the agent will have files to reload: config files or TLS files.
-    #[cfg(unix)]
     pub(crate) fn has_files(&self) -> bool {
         self.config.is_some() || self.config_dir.is_some() || self.tls.is_on()
     }
@@ -254,20 +250,17 @@ impl Flags {
             true => Format::Json,
             false => flags.output.unwrap_or(all.log.format),
         };
-        #[cfg(unix)]
-        {
-            let control = &mut all.control;
-            let is_named = flags.socket.is_some();
-            control.enabled = match flags.no_control {
-                Some(none) => !none,
-                None => control.enabled || is_named,
-            };
-            control.socket = flags.socket.or(control.socket.take());
-            let needs_address = flags.http.has_access_options();
-            all.http = flags.http.over(all.http);
-            if needs_address && !all.http.is_on() {
-                return Err(missing("--http <IP:PORT>"));
-            }
+        let control = &mut all.control;
+        let is_named = flags.socket.is_some();
+        control.enabled = match flags.no_control {
+            Some(none) => !none,
+            None => control.enabled || is_named,
+        };
+        control.socket = flags.socket.or(control.socket.take());
+        let needs_address = flags.http.has_access_options();
+        all.http = flags.http.over(all.http);
+        if needs_address && !all.http.is_on() {
+            return Err(missing("--http <IP:PORT>"));
         }
         Ok(all)
     }

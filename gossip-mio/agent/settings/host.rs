@@ -7,6 +7,7 @@ use gossip_mio::gossip_core::Name;
 
 use crate::base::failure::Failure;
 use crate::base::parse::shorten;
+use crate::platform::system::host_name;
 
 const NAME_REMEDY: &str = "pass --name, or set name = \"…\" in the config file";
 
@@ -14,16 +15,6 @@ const NAME_REMEDY: &str = "pass --name, or set name = \"…\" in the config file
 pub(super) fn name() -> Result<Name, Failure> {
     static HOST: LazyLock<OsString> = LazyLock::new(|| host_name().unwrap_or_default());
     node_name(&HOST).map_err(Failure::Usage)
-}
-
-#[cfg(unix)]
-fn host_name() -> Option<OsString> {
-    nix::unistd::gethostname().ok()
-}
-
-#[cfg(not(unix))]
-fn host_name() -> Option<OsString> {
-    std::env::var_os("COMPUTERNAME")
 }
 
 fn node_name(host: &OsStr) -> Result<Name, String> {

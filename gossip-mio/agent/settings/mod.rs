@@ -8,26 +8,20 @@ mod catalog;
 mod environment;
 mod file;
 mod flags;
-#[cfg(unix)]
 pub(crate) mod group;
 mod host;
-#[cfg(unix)]
 pub(crate) mod http;
 mod protection;
-#[cfg(unix)]
 pub(crate) mod ready;
-#[cfg(unix)]
 pub(crate) mod rule;
 mod sources;
 mod tls;
-#[cfg(unix)]
 pub(crate) mod token;
 mod trial;
 mod warnings;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-#[cfg(unix)]
 use std::path::Path;
 use std::path::PathBuf;
 use std::time::SystemTime;
@@ -48,11 +42,8 @@ use crate::storage::keys::{Consent, KeyFile};
 use crate::storage::roster::Roster;
 use crate::storage::store;
 use address::Advertise;
-#[cfg(unix)]
 use http::Http;
-#[cfg(unix)]
 use ready::Ready;
-#[cfg(unix)]
 use rule::Rule;
 use tls::TlsSettings;
 
@@ -87,19 +78,15 @@ pub(crate) struct Settings {
     encryption: Keys,
     tls: TlsSettings,
     streams: StreamLimits,
-    #[cfg(unix)]
     pub(crate) control: Control,
-    #[cfg(unix)]
     pub(crate) http: Http,
     /// Additional readiness conditions.
-    #[cfg(unix)]
     pub(crate) ready: Ready,
     log: Log,
     // An empty table, so that the file's preset applies if the section is missing.
     #[serde(default)]
     protocol: ProtocolTable,
     /// The event handlers.
-    #[cfg(unix)]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) on: Vec<Rule>,
     /// Warnings about the files and variables that the settings were read from.
@@ -152,7 +139,6 @@ impl Keys {
 }
 
 /// The control socket.
-#[cfg(unix)]
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Control {
@@ -163,7 +149,6 @@ pub(crate) struct Control {
     pub(crate) group: Option<String>,
 }
 
-#[cfg(unix)]
 impl Default for Control {
     fn default() -> Self {
         Self {
@@ -191,7 +176,6 @@ impl Default for Log {
 }
 
 /// Removes file paths and handler commands, which API clients must not see.
-#[cfg(unix)]
 fn hide(value: &mut serde_json::Value) {
     const HIDDEN_KEYS: [&str; 5] = ["state_dir", "key_file", "socket", "token_file", "run"];
     match value {
@@ -232,15 +216,11 @@ impl Default for Settings {
             encryption: Keys::default(),
             tls: TlsSettings::default(),
             streams: adapter.streams,
-            #[cfg(unix)]
             control: Control::default(),
-            #[cfg(unix)]
             http: Http::default(),
-            #[cfg(unix)]
             ready: Ready::default(),
             log: Log::default(),
             protocol: ProtocolTable::of(&config),
-            #[cfg(unix)]
             on: Vec::new(),
             notes: Vec::new(),
             is_named_after_host: false,
@@ -276,7 +256,6 @@ impl Settings {
     pub(crate) fn check_transport(&self) -> Result<(), Failure> {
         let invalid = |message| Failure::Usage(format!("invalid [streams]: {message}"));
         self.streams.validate().map_err(invalid)?;
-        #[cfg(unix)]
         if self.transport() != TransportKind::Udp {
             self.http.check_apart_from(self.bind)?;
         }
@@ -300,17 +279,14 @@ impl Settings {
         self.log.level
     }
 
-    #[cfg(unix)]
     pub(crate) fn attributes(&self) -> &BTreeMap<Key, Value> {
         &self.attributes
     }
 
-    #[cfg(unix)]
     pub(crate) fn seeds(&self) -> &[String] {
         &self.seeds
     }
 
-    #[cfg(unix)]
     pub(crate) fn key_file(&self) -> Option<&Path> {
         self.encryption.key_file.as_deref()
     }
@@ -399,9 +375,7 @@ impl Settings {
                 directory.display()
             )));
         }
-        #[cfg(unix)]
         self.http.check()?;
-        #[cfg(unix)]
         group::resolve(self.control.group.as_deref())?;
         Ok(config)
     }
@@ -414,7 +388,6 @@ impl Settings {
     }
 
     /// The settings for API clients, without paths and handler commands.
-    #[cfg(unix)]
     pub(crate) fn shown(&self) -> serde_json::Value {
         let mut all = serde_json::to_value(self.effective()).unwrap_or_default();
         hide(&mut all);

@@ -10,7 +10,6 @@ pub(super) enum Protection {
     /// A key or TLS.
     Encryption,
     Admission,
-    #[cfg(unix)]
     Token,
 }
 
@@ -22,7 +21,6 @@ const SWITCHES: &[(&str, &str, Protection)] = &[
     ("tls.key", "--tls-key", Protection::Encryption),
     ("admit.ranges", "--admit", Protection::Admission),
     ("admit.names", "--admit-name", Protection::Admission),
-    #[cfg(unix)]
     ("http.token_file", "--http-token-file", Protection::Token),
 ];
 
@@ -95,7 +93,6 @@ impl Protection {
             Self::Admission => {
                 (admit.ranges.is_empty() && admit.names.is_empty()).then_some("any node could join")
             }
-            #[cfg(unix)]
             Self::Token => (settings.http.is_on() && settings.http.token_file().is_none())
                 .then_some("HTTP requests would need no token"),
         }

@@ -11,6 +11,7 @@ use super::tls::TlsSettings;
 use super::warnings::PATH_KEYS;
 use super::{Settings, address};
 use crate::base::failure::Failure;
+use crate::platform::files;
 
 impl Settings {
     /// The settings with a placeholder for a missing name, which each host supplies.
@@ -74,23 +75,19 @@ impl Settings {
             true => self.check_transport().and(Ok(self.try_node()?))?,
             false => drop(self.named().check()?),
         }
-        #[cfg(unix)]
-        {
-            // The agent creates the state directory, but not the socket's.
-            let state = self.state_dir.as_deref().and_then(|directory| {
-                let mut existing = directory.ancestors().map(or_current);
-                existing.find(|ancestor| ancestor.exists())
-            });
-            let socket = self.control.socket.as_deref().and_then(Path::parent);
-            let socket = socket.filter(|_| self.control.enabled).map(or_current);
-            for directory in state.into_iter().chain(socket) {
-                let access = rustix::fs::access(directory, rustix::fs::Access::WRITE_OK);
-                if access.is_err() || !directory.is_dir() {
-                    return Err(Failure::Usage(format!(
-                        "{} is not a writable directory: create it, or use another path",
-                        directory.display()
-                    )));
-                }
+        // The agent creates the state directory, but not the socket's.
+        let state = self.state_dir.as_deref().and_then(|directory| {
+            let mut existing = directory.ancestors().map(or_current);
+            existing.find(|ancestor| ancestor.exists())
+        });
+        let socket = self.control.socket.as_deref().and_then(Path::parent);
+        let socket = socket.filter(|_| self.control.enabled).map(or_current);
+        for directory in state.into_iter().chain(socket) {
+            if !files::is_writable_dir(directory) {
+                return Err(Failure::Usage(format!(
+                    "{} is not a writable directory: create it, or use another path",
+                    directory.display()
+                )));
             }
         }
         Ok(())
@@ -98,7 +95,6 @@ impl Settings {
 }
 
 /// The parent of a relative path with one component is empty.
-#[cfg(unix)]
 fn or_current(directory: &Path) -> &Path {
     match directory.as_os_str().is_empty() {
         true => Path::new("."),

@@ -30,9 +30,7 @@ impl Settings {
         let mut warnings = self.public_warnings();
         warnings.extend(self.notes.iter().cloned());
         warnings.extend(self.path_warnings());
-        #[cfg(unix)]
         warnings.extend(self.http.token_warning());
-        #[cfg(unix)]
         warnings.extend(super::rule::warnings(&self.on));
         warnings
     }
@@ -71,7 +69,6 @@ impl Settings {
     pub(crate) fn access_warnings(&self) -> Vec<String> {
         let secrets = [
             ("the TLS key", self.tls.key()),
-            #[cfg(unix)]
             ("the token file", self.http.token_file()),
         ];
         let secrets = secrets.into_iter();

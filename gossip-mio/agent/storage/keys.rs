@@ -80,7 +80,6 @@ impl KeyFile {
     }
 
     /// Like [`KeyFile::refresh`] with a new path. Returns whether the keys have changed.
-    #[cfg(unix)]
     pub(crate) fn move_to(&self, new: &Path, handle: &Handle) -> Result<bool, String> {
         let mut path = self.path();
         new.clone_into(&mut path);
@@ -228,7 +227,6 @@ fn read(text: &str, path: &Path) -> Result<Vec<SecretKey>, String> {
 }
 
 /// The only key in a file, with its fingerprint.
-#[cfg(unix)]
 pub(crate) fn single(path: &Path) -> Result<(String, Zeroizing<String>), String> {
     let text = text::read(path, text::SETTINGS_LIMIT);
     let text = text.map_err(|e| format!("cannot read {}: {e}", path.display()))?;

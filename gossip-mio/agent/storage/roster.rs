@@ -94,7 +94,6 @@ impl Roster {
     }
 
     /// The members of the previous run that have not been seen since this agent started.
-    #[cfg(unix)]
     pub(crate) fn missing(&self) -> Vec<Entry> {
         let state = self.state();
         state
@@ -106,7 +105,6 @@ impl Roster {
     }
 
     /// The members that had left in the previous run, and have not been seen since.
-    #[cfg(unix)]
     pub(crate) fn left(&self) -> Vec<Name> {
         let state = self.state();
         let left = state.missing.iter().filter(|one| one.has_left);

@@ -18,6 +18,7 @@ use crate::base::durable::MAX_FILE_NAME_BYTES;
 use crate::base::failure::Failure;
 use crate::base::records::{INCOMPLETE_MARKER, export_lines};
 use crate::output::report::{Format, Report, print_diagnostic};
+use crate::platform::system;
 
 /// Characters of a node name that are percent-encoded in a file name, besides all non-ASCII ones.
 const STORE_NAME_ESCAPES: &AsciiSet = &CONTROLS.add(b'/').add(b'\\').add(b'%');
@@ -36,7 +37,6 @@ const STORE_MAGIC: [u8; 9] = *b"redb\x1A\x0A\xA9\x0D\x0A";
 const LOCK_RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// The warning after a leave that was asked to remove the store, and did not.
-#[cfg(unix)]
 pub(crate) const KEPT_WARNING: &str = "the store was kept, because no member has confirmed its \
     data: start the agent and leave again while a member is up, or run gossip store reset";
 
@@ -142,10 +142,8 @@ fn shell_argument(path: &Path) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "%+,-./:@_".contains(c);
     if text.chars().all(is_plain) {
         format!("{prefix}{text}")
-    } else if cfg!(windows) {
-        format!("\"{prefix}{text}\"")
     } else {
-        format!("'{prefix}{}'", text.replace('\'', r"'\''"))
+        system::shell_quote(&format!("{prefix}{text}"))
     }
 }
 

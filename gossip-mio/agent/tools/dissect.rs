@@ -10,7 +10,6 @@ use gossip_mio::gossip_core::Dissection;
 use crate::base::failure::Failure;
 use crate::base::parse;
 use crate::base::stream::{InputLine, LineReader};
-#[cfg(unix)]
 use crate::client;
 use crate::output::report::print_diagnostic;
 use crate::tools::capture;
@@ -26,7 +25,6 @@ pub(crate) struct Options {
 
     /// Replace node ids with the names that a local agent knows. Name the agent if several are
     /// running
-    #[cfg(unix)]
     #[arg(long, value_name = "AGENT", num_args = 0..=1, require_equals = true, default_missing_value = "")]
     names: Option<String>,
 }
@@ -45,13 +43,10 @@ const MAX_CAPTURE_LINE_BYTES: usize = 256 << 10;
 
 pub(crate) fn run(options: &Options) -> Result<ExitCode, Failure> {
     let mut out = io::stdout().lock();
-    #[cfg(unix)]
     let names = match &options.names {
         Some(agent) => client::names(Some(agent.as_str()).filter(|name| !name.is_empty()))?,
         None => BTreeMap::new(),
     };
-    #[cfg(not(unix))]
-    let names = BTreeMap::new();
     if let Some(digits) = &options.datagram {
         let text = decode_hex(digits).map_err(Failure::Usage)?;
         writeln!(out, "{}", named(&text, &names))?;

@@ -47,7 +47,7 @@ impl Man {
     }
 }
 
-#[cfg(all(test, unix))]
+#[cfg(test)]
 mod tests {
     use clap::Parser;
 

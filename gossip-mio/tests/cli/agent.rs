@@ -125,14 +125,12 @@ impl Agent {
     }
 
     /// Runs a command against this agent, and returns its output.
-    #[cfg(unix)]
     pub(crate) fn cli(&self, arguments: &[&str]) -> Output {
         let mut command = gossip(arguments);
         command.env("GOSSIP_SOCKET", &self.socket).output().unwrap()
     }
 
     /// Runs a command against this agent with these bytes on its standard input.
-    #[cfg(unix)]
     pub(crate) fn piped(&self, arguments: &[&str], input: &[u8]) -> Output {
         let mut child = gossip(arguments)
             .env("GOSSIP_SOCKET", &self.socket)
@@ -147,7 +145,6 @@ impl Agent {
     }
 
     /// The JSON output of a command that must succeed.
-    #[cfg(unix)]
     pub(crate) fn json(&self, arguments: &[&str]) -> Value {
         let output = self.cli(&[arguments, &["--json"]].concat());
         let text = String::from_utf8(output.stdout).unwrap();

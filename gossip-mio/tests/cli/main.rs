@@ -60,6 +60,7 @@ mod page;
 mod pipes;
 #[cfg(unix)]
 mod playground;
+mod portable;
 #[cfg(unix)]
 mod printed;
 #[cfg(unix)]
@@ -97,11 +98,16 @@ mod transports;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::UdpSocket;
-use std::process::{Command, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::process::Stdio;
+#[cfg(unix)]
+use std::{
+    process::Command,
+    thread,
+    time::{Duration, Instant},
+};
 
 use agent::{Agent, LIMIT, gossip, output};
+#[cfg(unix)]
 use gossip_mio::gossip_core::Event;
 use serde_json::Value;
 
@@ -181,15 +187,10 @@ fn dissect_decodes_the_datagrams_of_an_agent() {
         dissected.starts_with("exchange, step 1 (SYN)"),
         "{dissected}"
     );
-    #[cfg(unix)]
-    {
-        let named = agent.cli(&["dissect", "--names", &digits.concat()]);
-        let named = String::from_utf8(named.stdout).unwrap();
-        assert_eq!(named, dissected.replace("96c20860cd93a249", "a"));
-        assert_ne!(named, dissected);
-    }
-    #[cfg(not(unix))]
-    drop(agent);
+    let named = agent.cli(&["dissect", "--names", &digits.concat()]);
+    let named = String::from_utf8(named.stdout).unwrap();
+    assert_eq!(named, dissected.replace("96c20860cd93a249", "a"));
+    assert_ne!(named, dissected);
 
     let mut piped = gossip(&["dissect"])
         .stdin(Stdio::piped())

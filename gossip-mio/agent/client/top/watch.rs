@@ -6,13 +6,12 @@ use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use ratatui::crossterm::event::{self, Event, KeyEvent, KeyEventKind};
-use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
-use signal_hook::iterator::Signals;
 
 use super::super::link::{Link, encoded, next_as};
 use super::board::Poll;
 use crate::api::cluster;
 use crate::base::failure::Failure;
+use crate::platform::{Signal, signals::Signals};
 
 /// The minimum polling interval.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -46,7 +45,7 @@ pub(super) fn start(
     interval: Duration,
     inputs: &Sender<Input>,
 ) -> io::Result<Sender<Option<String>>> {
-    let mut signals = Signals::new([SIGHUP, SIGINT, SIGTERM])?;
+    let mut signals = Signals::new(&[Signal::Hangup, Signal::Stop])?;
     let (wanted, member) = mpsc::channel();
     let (looker, listener) = (link.clone(), link.clone());
     spawn(inputs, move |inputs| {

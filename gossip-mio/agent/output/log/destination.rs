@@ -29,18 +29,3 @@ impl Destination {
         format!("<{priority}>{line}")
     }
 }
-
-/// Whether systemd has connected this stream to the journal. A redirected stream inherits the
-/// variable too, so the device and inode must match (systemd.exec(5)).
-#[cfg(unix)]
-pub(super) fn is_journal(stream: impl std::os::fd::AsFd) -> bool {
-    std::env::var("JOURNAL_STREAM").is_ok_and(|journal| {
-        let file = rustix::fs::fstat(stream);
-        file.is_ok_and(|file| journal == format!("{}:{}", file.st_dev, file.st_ino))
-    })
-}
-
-#[cfg(not(unix))]
-pub(super) fn is_journal<S>(_: S) -> bool {
-    false
-}

@@ -19,7 +19,8 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata};
 
 use crate::output::printable::plain;
-use destination::{Destination, is_journal};
+use crate::platform::system::{is_journal, unbuffered};
+use destination::Destination;
 pub(crate) use level::Level;
 use queue::{Hooks, Queue};
 use records::DIAGNOSTIC;
@@ -45,17 +46,6 @@ impl Stream {
     fn push(&self, level: Level, line: String) {
         self.queue.push(self.destination.adapt(level, line));
     }
-}
-
-/// A standard stream without its buffer and its process-wide lock.
-#[cfg(unix)]
-fn unbuffered(stream: impl std::os::fd::AsFd) -> io::Result<impl Write + Send> {
-    stream.as_fd().try_clone_to_owned().map(std::fs::File::from)
-}
-
-#[cfg(not(unix))]
-fn unbuffered<S: Write + Send>(stream: S) -> io::Result<S> {
-    Ok(stream)
 }
 
 /// Starts logging to standard error, at the default level.
@@ -170,7 +160,6 @@ pub(crate) fn reply(line: String) {
 }
 
 /// The number of lines that each stream has dropped.
-#[cfg_attr(not(unix), expect(dead_code, reason = "only the API serves metrics"))]
 pub(crate) fn dropped() -> [(&'static str, u64); 2] {
     let count = |stream: &OnceLock<Stream>| stream.get().map_or(0, |s| s.queue.dropped());
     [("stdout", count(&STDOUT)), ("stderr", count(&STDERR))]

@@ -84,7 +84,6 @@ impl Tone {
 }
 
 /// Prints lines to standard error.
-#[cfg(unix)]
 pub(crate) fn print_stderr(lines: &[String]) {
     let lines: Vec<_> = lines.iter().map(|line| escaped(line)).collect();
     log::to_stderr(Level::Info, lines.join("\n"));
@@ -244,7 +243,6 @@ impl Line {
     }
 
     /// The JSON form, with `head` first and the description under `text`.
-    #[cfg(unix)]
     pub(crate) fn object_after<const N: usize>(
         &self,
         head: [(&str, serde_json::Value); N],

@@ -30,10 +30,6 @@ const REJECTION_INTERVALS: u32 = 10;
 
 /// The result of contacting a seed.
 #[derive(Debug)]
-#[cfg_attr(
-    not(unix),
-    expect(dead_code, reason = "only gossip join names the member")
-)]
 pub(crate) enum Outcome {
     /// The address is this node's.
     Own,

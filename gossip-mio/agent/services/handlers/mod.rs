@@ -3,7 +3,6 @@
 //! The event thread only matches events against the rules and queues them. Each rule has its own
 //! queue, worker thread and output pipe, so a program that hangs delays only its own rule.
 
-mod children;
 mod output;
 mod process;
 mod queue;
@@ -23,6 +22,7 @@ use self::process::{Failed, Invocation, Stdout};
 use self::queue::{Queue, Skipped};
 use crate::base::answer::{AnswerError, ErrorKind};
 use crate::output::report::print_diagnostic;
+use crate::platform::children;
 use crate::services::journal::Entry;
 use crate::settings::rule::Rule;
 

@@ -5,7 +5,6 @@
 //! leaves behind would otherwise die of SIGPIPE.
 
 use std::io::{self, BufRead, BufReader, PipeReader, PipeWriter, Read, Write};
-use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
@@ -13,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use crate::output::printable::plain_bytes;
 use crate::output::report::print_diagnostic;
+use crate::platform::children;
 
 /// The length at which a line is split.
 const MAX_LINE_BYTES: u64 = 4096;
@@ -59,7 +59,7 @@ impl OutputLog {
         let mut cat = Command::new("cat");
         cat.stdin(pipe.reader).stdout(io::stderr());
         // Nothing more can be done on a system without `cat`.
-        let _ = super::children::spawn(cat.stderr(Stdio::null()).process_group(0));
+        let _ = children::spawn(cat.stderr(Stdio::null()));
     }
 
     fn open(&self, label: String) -> io::Result<Arc<PipeWriter>> {

@@ -1,17 +1,15 @@
 //! Runs a handler's program once, within its time and output limits.
 
 use std::io::{self, PipeWriter, Read, Write};
-use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 use std::{env, thread};
 
 use gossip_mio::gossip_core::MAX_VALUE;
-use rustix::io::ioctl_fionbio;
 
-use super::children;
 use crate::base::answer::{AnswerError, ErrorKind};
+use crate::platform::children;
 use crate::settings::rule::Rule;
 
 /// The bounds of the interval at which a running program is polled. It starts short because the
@@ -89,8 +87,6 @@ impl Invocation<'_> {
             Stdout::Log => command.stdout(log.try_clone()?),
             Stdout::Answer => command.stdout(Stdio::piped()),
         };
-        // A process group lets a timeout kill its children too.
-        command.process_group(0);
         for (name, _) in env::vars_os() {
             if name.as_encoded_bytes().starts_with(b"GOSSIP_") {
                 command.env_remove(name);
@@ -107,10 +103,10 @@ impl Invocation<'_> {
         let (begun, timeout) = (Instant::now(), self.rule.timeout());
         let (mut stdin, mut stdout) = (child.stdin.take(), child.stdout.take());
         if let Some(pipe) = &stdin {
-            ioctl_fionbio(pipe, true).map_err(io::Error::from)?;
+            children::set_nonblocking(pipe)?;
         }
         if let Some(pipe) = &stdout {
-            ioctl_fionbio(pipe, true).map_err(io::Error::from)?;
+            children::set_nonblocking(pipe)?;
         }
         let (mut input, mut answer) = (self.input, Vec::new());
         let mut interval = MIN_POLL_INTERVAL;
@@ -153,7 +149,7 @@ fn read_available(pipe: impl Read, answer: &mut Vec<u8>) {
     let _ = limited.read_to_end(answer);
 }
 
-#[cfg(test)]
+#[cfg(all(test, unix))]
 mod tests {
     use super::*;
 

@@ -5,13 +5,14 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-use rustix::fs::{Access, access};
 use serde_json::{Value, json};
 
 use super::{Pattern, Rule, Trigger, field_text};
 use crate::base::parse::nearest;
 use crate::output::printable::plain;
 use crate::output::schema;
+use crate::platform::children;
+use crate::platform::files::is_executable;
 
 /// The prefix of the queries between agents.
 const RESERVED_TOPICS: &str = "gossip/";
@@ -138,6 +139,9 @@ fn topic_problem<'a>(rule: &Rule, mut earlier: impl Iterator<Item = &'a Rule>) -
 }
 
 fn program_problem(rule: &Rule) -> Option<String> {
+    if let Err(error) = children::check_support() {
+        return Some(error.to_string());
+    }
     if rule.run.0.iter().any(|word| word.contains('\0')) {
         return Some("run contains a NUL character; remove it".to_owned());
     }
@@ -171,10 +175,6 @@ fn program_problem(rule: &Rule) -> Option<String> {
     Some(format!("{program} {problem}"))
 }
 
-fn is_executable(path: &Path) -> bool {
-    path.is_file() && access(path, Access::EXEC_OK).is_ok()
-}
-
 /// Checks a script's `#!` line, because the OS reports a bad one as if the script were missing.
 fn interpreter_problem(path: &Path) -> Option<&'static str> {
     let mut start = Vec::new();
@@ -193,7 +193,7 @@ fn interpreter_problem(path: &Path) -> Option<&'static str> {
         .then_some("names an interpreter that was not found; correct the #! line")
 }
 
-#[cfg(test)]
+#[cfg(all(test, unix))]
 mod tests {
     use std::fs;
     use std::os::unix::fs::PermissionsExt;

@@ -60,7 +60,6 @@ impl KeyFile {
     ///
     /// # Errors
     /// A message for the operator.
-    #[cfg(unix)]
     pub(crate) fn change(&self, change: &Change, handle: &Handle) -> Result<(), String> {
         let path = self.path();
         self.keyring().begin_change();

@@ -4,7 +4,8 @@
 //! child also takes the exit statuses of handlers, so those are kept for their supervisors.
 
 use std::collections::BTreeMap;
-use std::os::unix::process::ExitStatusExt;
+use std::os::fd::AsFd;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{self, Child, Command, ExitStatus};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -33,7 +34,7 @@ fn reap(statuses: &mut Statuses) {
 }
 
 /// Starts the thread that reaps orphans, if the agent is process 1.
-pub(super) fn start_reaper() {
+pub(crate) fn start_reaper() {
     let run = || {
         while let Some(mut statuses) = statuses() {
             reap(&mut statuses);
@@ -47,11 +48,20 @@ pub(super) fn start_reaper() {
     }
 }
 
-/// As [`Command::spawn`].
-pub(super) fn spawn(command: &mut Command) -> io::Result<Child> {
+/// Fails on a system where handlers cannot run.
+pub(crate) fn check_support() -> io::Result<()> {
+    Ok(())
+}
+
+pub(crate) fn set_nonblocking(pipe: impl AsFd) -> io::Result<()> {
+    Ok(rustix::io::ioctl_fionbio(pipe, true)?)
+}
+
+/// As [`Command::spawn`], in a new process group, so that [`kill`] reaches its children too.
+pub(crate) fn spawn(command: &mut Command) -> io::Result<Child> {
     // Locked first, so that the child cannot be reaped before it is listed.
     let statuses = statuses();
-    let child = command.spawn()?;
+    let child = command.process_group(0).spawn()?;
     if let Some(mut statuses) = statuses {
         statuses.insert(child.id(), None);
     }
@@ -59,7 +69,7 @@ pub(super) fn spawn(command: &mut Command) -> io::Result<Child> {
 }
 
 /// As [`Child::try_wait`], but it returns the status only once.
-pub(super) fn try_wait(child: &mut Child) -> io::Result<Option<ExitStatus>> {
+pub(crate) fn try_wait(child: &mut Child) -> io::Result<Option<ExitStatus>> {
     let Some(mut statuses) = statuses() else {
         return child.try_wait();
     };
@@ -71,7 +81,7 @@ pub(super) fn try_wait(child: &mut Child) -> io::Result<Option<ExitStatus>> {
 }
 
 /// Kills a child that has not been seen to exit, with its process group, and waits for it.
-pub(super) fn kill(mut child: Child) {
+pub(crate) fn kill(mut child: Child) {
     let mut statuses = statuses();
     // The id of a reaped child may have been reused.
     if let Some(Some(_)) = statuses.as_mut().and_then(|all| all.remove(&child.id())) {

@@ -1,0 +1,15 @@
+//! Everything in the agent that differs between operating systems.
+//!
+//! Both implementations have the same modules and functions. The Unix one documents them.
+
+mod types;
+#[cfg(unix)]
+mod unix;
+#[cfg(windows)]
+mod windows;
+
+pub(crate) use types::{ControlStream, Others, Signal};
+#[cfg(unix)]
+pub(crate) use unix::{children, control, files, signals, system};
+#[cfg(windows)]
+pub(crate) use windows::{children, control, files, signals, system};

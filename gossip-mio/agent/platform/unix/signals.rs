@@ -1,0 +1,39 @@
+//! Signal handlers.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGUSR1};
+use signal_hook::{flag, iterator};
+
+use crate::platform::types::Signal;
+
+/// A queue of received signals. A process may listen for [`Signal::Stop`] only once.
+pub(crate) struct Signals(iterator::Signals);
+
+impl Signals {
+    pub(crate) fn new(signals: &[Signal]) -> io::Result<Self> {
+        let numbers = signals.iter().flat_map(|signal| match signal {
+            Signal::Stop => [SIGINT, SIGTERM].as_slice(),
+            Signal::Hangup => &[SIGHUP],
+            Signal::Status => &[SIGUSR1],
+        });
+        iterator::Signals::new(numbers).map(Self)
+    }
+
+    /// Waits for each signal. It ends only if the system has none of them.
+    pub(crate) fn forever(&mut self) -> impl Iterator<Item = ()> {
+        self.0.forever().map(drop)
+    }
+}
+
+/// A flag that the first [`Signal::Stop`] sets. The second exits immediately.
+pub(crate) fn interrupt_flag() -> io::Result<Arc<AtomicBool>> {
+    let is_set = Arc::new(AtomicBool::new(false));
+    for signal in [SIGINT, SIGTERM] {
+        flag::register_conditional_shutdown(signal, 130, Arc::clone(&is_set))?;
+        flag::register(signal, Arc::clone(&is_set))?;
+    }
+    Ok(is_set)
+}

@@ -1,0 +1,71 @@
+//! The process's surroundings: its host, terminal, shell and service manager.
+
+use std::ffi::{OsStr, OsString};
+use std::io::{self, Write};
+use std::net::TcpStream;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::time::Duration;
+
+use rustix::net::sockopt;
+
+const NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(crate) fn host_name() -> Option<OsString> {
+    nix::unistd::gethostname().ok()
+}
+
+/// The number of columns of the terminal on standard output.
+pub(crate) fn terminal_width() -> io::Result<u16> {
+    Ok(rustix::termios::tcgetwinsize(io::stdout())?.ws_col)
+}
+
+/// Quotes a path as one shell word.
+pub(crate) fn shell_quote(path: &str) -> String {
+    format!("'{}'", path.replace('\'', r"'\''"))
+}
+
+/// Enables TCP keepalive, so that a vanished client frees its slot in two minutes instead of the
+/// default two hours. With unacknowledged data, the OS gives up after about 15 minutes.
+pub(crate) fn enable_keepalive(stream: &TcpStream) {
+    // Keepalive is best effort.
+    let _ = sockopt::set_socket_keepalive(stream, true);
+    #[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
+    {
+        let _ = sockopt::set_tcp_keepidle(stream, Duration::from_secs(60));
+        let _ = sockopt::set_tcp_keepintvl(stream, Duration::from_secs(15));
+        let _ = sockopt::set_tcp_keepcnt(stream, 4);
+    }
+}
+
+/// A standard stream without its buffer and its process-wide lock.
+pub(crate) fn unbuffered(stream: impl std::os::fd::AsFd) -> io::Result<impl Write + Send> {
+    stream.as_fd().try_clone_to_owned().map(std::fs::File::from)
+}
+
+/// Whether systemd has connected this stream to the journal. A redirected stream inherits the
+/// variable too, so the device and inode must match (systemd.exec(5)).
+pub(crate) fn is_journal(stream: impl std::os::fd::AsFd) -> bool {
+    std::env::var("JOURNAL_STREAM").is_ok_and(|journal| {
+        let file = rustix::fs::fstat(stream);
+        file.is_ok_and(|file| journal == format!("{}:{}", file.st_dev, file.st_ino))
+    })
+}
+
+/// Sends one notification. The `sd-notify` crate cannot send to an abstract socket.
+pub(crate) fn notify(socket: &OsStr, state: &str) -> io::Result<()> {
+    let sender = UnixDatagram::unbound()?;
+    // A service manager that does not read must not block the start.
+    sender.set_write_timeout(Some(NOTIFY_TIMEOUT))?;
+    sender.send_to_addr(format!("{state}\n").as_bytes(), &address(socket)?)?;
+    Ok(())
+}
+
+/// Parses `NOTIFY_SOCKET`: a path, or `@` and a name in Linux's abstract namespace.
+fn address(socket: &OsStr) -> io::Result<SocketAddr> {
+    #[cfg(target_os = "linux")]
+    if let Some(name) = socket.as_encoded_bytes().strip_prefix(b"@") {
+        use std::os::linux::net::SocketAddrExt;
+        return SocketAddr::from_abstract_name(name);
+    }
+    SocketAddr::from_pathname(socket)
+}

@@ -1,0 +1,36 @@
+//! Console events. They all count as [`Signal::Stop`].
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
+use std::{io, process};
+
+use crate::platform::types::Signal;
+
+pub(crate) struct Signals(mpsc::Receiver<()>);
+
+impl Signals {
+    pub(crate) fn new(signals: &[Signal]) -> io::Result<Self> {
+        let (sender, receiver) = mpsc::channel();
+        if signals.contains(&Signal::Stop) {
+            let forward = move || sender.send(()).unwrap_or_default();
+            ctrlc::set_handler(forward).map_err(io::Error::other)?;
+        }
+        Ok(Self(receiver))
+    }
+
+    pub(crate) fn forever(&mut self) -> impl Iterator<Item = ()> {
+        self.0.iter()
+    }
+}
+
+pub(crate) fn interrupt_flag() -> io::Result<Arc<AtomicBool>> {
+    let flag = Arc::new(AtomicBool::new(false));
+    let is_set = Arc::clone(&flag);
+    let handler = move || {
+        if is_set.swap(true, Ordering::Relaxed) {
+            process::exit(130);
+        }
+    };
+    ctrlc::set_handler(handler).map_err(io::Error::other)?;
+    Ok(flag)
+}

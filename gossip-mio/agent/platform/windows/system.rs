@@ -1,0 +1,42 @@
+//! The process's surroundings: its host, console and shell.
+
+use std::ffi::{OsStr, OsString};
+use std::io::{self, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+
+use socket2::{SockRef, TcpKeepalive};
+
+pub(crate) fn host_name() -> Option<OsString> {
+    std::env::var_os("COMPUTERNAME")
+}
+
+pub(crate) fn terminal_width() -> io::Result<u16> {
+    Ok(ratatui::crossterm::terminal::size()?.0)
+}
+
+pub(crate) fn shell_quote(path: &str) -> String {
+    format!("\"{path}\"")
+}
+
+/// Windows sends ten probes.
+pub(crate) fn enable_keepalive(stream: &TcpStream) {
+    let keepalive = TcpKeepalive::new()
+        .with_time(Duration::from_secs(60))
+        .with_interval(Duration::from_secs(6));
+    // Keepalive is best effort.
+    let _ = SockRef::from(stream).set_tcp_keepalive(&keepalive);
+}
+
+/// The stream stays, because it converts text for the console.
+pub(crate) fn unbuffered<S: Write + Send>(stream: S) -> io::Result<S> {
+    Ok(stream)
+}
+
+pub(crate) fn is_journal<S>(_: S) -> bool {
+    false
+}
+
+pub(crate) fn notify(_: &OsStr, _: &str) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
