@@ -1,4 +1,4 @@
-# All checks are in .ci/run, so that they can also be run locally.
+# All Linux checks are in .ci/run, so that they can also be run locally.
 name: ci
 on:
   push:
@@ -37,3 +37,15 @@ jobs:
       - run: bash .ci/run
         env:
           CI_REQUIRES: ipv6 mount namespaces ptrace strace thumbv7m-none-eabi x86_64-pc-windows-msvc
+  platforms:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [windows-latest, macos-latest]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: cargo test --locked -p gossip-mio --all-features --no-fail-fast --bin gossip --test cli --test conformance
