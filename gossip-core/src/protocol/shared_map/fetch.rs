@@ -143,7 +143,7 @@ impl Fetch {
     /// Whether it yields to another delta that its sender has begun in a flow, which would otherwise
     /// be cancelled after a whole window.
     pub(super) fn is_tentative(&self) -> bool {
-        self.delivery == Delivery::Window && self.bytes() < FIRST_WINDOW_BYTES
+        self.is_stalled && self.delivery == Delivery::Window && self.bytes() < FIRST_WINDOW_BYTES
     }
 
     /// Drops the buffered chunks of a delta that has ended.
