@@ -300,6 +300,11 @@ pub struct Config {
     /// Most messages are one datagram; a response is up to 12 and a large push up to 128. Range 64
     /// to 65,535. Default 1024.
     pub outbox: u16,
+    /// Whether the node itself answers the read-only queries of `gossip reach`, `gossip doctor` and
+    /// `gossip keys`. Otherwise they reach the application like any other query. Their topics start
+    /// with `gossip/`. Config files cannot set it. Default `true`.
+    #[cfg(feature = "queries")]
+    pub answer_diagnostics: bool,
     /// Whether this node measures round-trip times and publishes a network coordinate, from which
     /// any node can estimate the RTT between two members. Nodes may differ in it. Default `false`.
     #[cfg(feature = "coordinates")]
@@ -368,6 +373,8 @@ impl Config {
             max_state: 10 * 1024,
             event_queue: 4096,
             outbox: 1024,
+            #[cfg(feature = "queries")]
+            answer_diagnostics: true,
             #[cfg(feature = "coordinates")]
             coordinates: false,
             #[cfg(feature = "encryption")]

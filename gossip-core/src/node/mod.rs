@@ -28,6 +28,7 @@
 //! | `checks` | detecting a revert to a snapshot (feature `map`) |
 //! | `flows` | routing bulk responses through flows (feature `map`) |
 //! | `broadcasts`, `no_channel` | routing broadcasts, with and without the feature `broadcast-channel` |
+//! | `diagnostics` | answers for the agent's tools (feature `queries`) |
 //! | `queries` | routing to the query component (feature `queries`) |
 //! | `messages` | routing to the direct message component (feature `messages`) |
 //! | `coordinates` | RTT samples and estimates (feature `coordinates`) |
@@ -57,6 +58,8 @@ mod commands;
 mod confirming;
 #[cfg(feature = "coordinates")]
 mod coordinates;
+#[cfg(feature = "queries")]
+mod diagnostics;
 mod encode;
 mod events;
 mod exchange;

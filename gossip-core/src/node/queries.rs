@@ -86,6 +86,10 @@ impl Node {
             FollowUp::None => {}
             FollowUp::Validate => self.challenge_if_unproven(source),
             FollowUp::Reply(reply) => self.reply(reply),
+            FollowUp::Diagnose(diagnostic, token) => {
+                // This fails for a request that has expired, whose sender no longer waits.
+                let _ = self.answer(token, self.diagnose(diagnostic));
+            }
         }
     }
 

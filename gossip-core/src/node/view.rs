@@ -169,6 +169,15 @@ impl<'a> Member<'a> {
         bridges.contains(Liveness::Live, self.record.id())
     }
 
+    /// Whether the member's datacenter has a live designated bridge, and the member is not one. It
+    /// then needs no route to other datacenters, so queries and direct messages from there may not
+    /// reach it.
+    #[must_use]
+    pub fn is_behind_bridge(&self) -> bool {
+        let datacenters = self.node.members.table.datacenters();
+        !datacenters.may_cross(self.record.datacenter_id(), self.record.id())
+    }
+
     /// The version up to which this node knows the member's log.
     #[must_use]
     pub const fn frontier(&self) -> u64 {

@@ -132,6 +132,12 @@ impl Keyring {
         ring
     }
 
+    /// The fingerprints of the keys, primary key first.
+    #[cfg(feature = "queries")]
+    pub(crate) fn fingerprints(&self) -> impl Iterator<Item = u32> {
+        self.keys.iter().map(SecretKey::fingerprint)
+    }
+
     /// Whether outgoing datagrams are encrypted.
     pub(crate) fn seals(&self) -> bool {
         !self.keys.is_empty() && self.encryption >= Encryption::Prefer

@@ -98,7 +98,9 @@ fn live(
         .into_iter()
         .chain(http.map(|(listener, guard)| Listener::Http(listener, guard)))
         .collect();
-    let (config, key_file) = settings.config()?;
+    let (mut config, key_file) = settings.config()?;
+    // `Peers` gives fuller answers.
+    config.node.answer_diagnostics = false;
     if let Some(warning) = key_file.as_ref().and_then(KeyFile::warning) {
         print_diagnostic("warning", &warning);
     }

@@ -1,11 +1,12 @@
 //! The entry points for messages, for validated addresses and for the round.
 
 use super::Queries;
+use super::diagnostic::Diagnostic;
 use super::responder::{QueryRequest, Reply};
 use crate::base::capability::Capability;
 use crate::base::logging::log_limited;
 use crate::base::origin::Origin;
-use crate::base::query_id::Ticket;
+use crate::base::query_id::{AnswerToken, Ticket};
 use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing, count};
 use crate::protocol::trust::Source;
 use crate::wire::datagram::{Datagram, read_query};
@@ -31,6 +32,8 @@ pub(crate) enum FollowUp {
     Validate,
     /// Send this response, or hold it until its address is validated.
     Reply(Reply),
+    /// Answer this request in place of the application.
+    Diagnose(Diagnostic, AnswerToken),
 }
 
 impl Queries {
@@ -115,10 +118,16 @@ impl Queries {
             refuse(members, effects, source, ticket);
             return FollowUp::None;
         }
+        let diagnostic = Diagnostic::of(env, &request.name);
         let reply = self
             .responder
             .on_request(env, effects, address, sender, request);
-        reply.map_or(FollowUp::None, FollowUp::Reply)
+        let asker = sender.id;
+        match (reply, diagnostic) {
+            (Some(reply), _) => FollowUp::Reply(reply),
+            (None, Some(it)) => FollowUp::Diagnose(it, AnswerToken { asker, ticket }),
+            (None, None) => FollowUp::None,
+        }
     }
 
     /// Sends the responses that waited for the validation of `source`. Returns whether there were

@@ -10,6 +10,7 @@
 //! | [`dispatch`] | The entry point for messages |
 //! | [`requester`] | Outgoing queries: their targets, pacing, retransmission and answers |
 //! | [`responder`] | Incoming requests: each is emitted once, and its answer is cached |
+//! | [`diagnostic`] | The topics that the node answers itself |
 //! | [`deferred`] | Incoming requests from addresses that are being validated |
 //!
 //! # Invariants
@@ -22,6 +23,8 @@
 
 #[cfg(feature = "queries")]
 mod deferred;
+#[cfg(feature = "queries")]
+pub(crate) mod diagnostic;
 #[cfg(feature = "queries")]
 pub(crate) mod dispatch;
 #[cfg(feature = "queries")]

@@ -13,6 +13,7 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use super::diagnostic::Diagnostic;
 use crate::api::command::CommandError;
 use crate::api::event::Event;
 use crate::base::identity::NodeId;
@@ -110,7 +111,9 @@ impl Responder {
             return true;
         }
         let topic = &incoming.name;
-        if self.served.as_ref().is_some_and(|it| !it.contains(topic)) {
+        if self.served.as_ref().is_some_and(|it| !it.contains(topic))
+            && Diagnostic::of(env, topic).is_none()
+        {
             return false;
         }
         self.forget(env);
@@ -190,8 +193,8 @@ impl Responder {
         }
     }
 
-    /// Handles a request that [`Responder::admit`] has accepted. Emits it if it is new; for a
-    /// duplicate, returns the cached answer, if any.
+    /// Handles a request that [`Responder::admit`] has accepted. Emits it if it is new and not a
+    /// [`Diagnostic`]; for a duplicate, returns the cached answer, if any.
     pub(crate) fn on_request(
         &mut self,
         env: &Env,
@@ -229,6 +232,9 @@ impl Responder {
             answer: AnswerState::Awaited,
             is_held: false,
         });
+        if Diagnostic::of(env, &incoming.name).is_some() {
+            return None;
+        }
         effects.emit(Event::Query {
             from: requester.id,
             token: AnswerToken {

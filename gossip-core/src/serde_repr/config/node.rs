@@ -131,6 +131,8 @@ macro_rules! settings {
                 let mut config = Config {
                     $($general: self.$general.unwrap_or(preset.$general),)*
                     $($(#[cfg($when)])? $field: preset.$field,)*
+                    #[cfg(feature = "queries")]
+                    answer_diagnostics: preset.answer_diagnostics,
                     #[cfg(feature = "encryption")]
                     keys: self.keys.unwrap_or(preset.keys),
                     #[cfg(feature = "encryption")]

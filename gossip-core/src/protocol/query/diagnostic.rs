@@ -1,0 +1,29 @@
+//! The queries that a node answers without its application (rule Q9).
+
+use crate::base::key_value::Key;
+use crate::context::Env;
+
+/// A read-only query from the agent's tools.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Diagnostic {
+    Ping,
+    /// A request to ping all members, which only agents carry out.
+    Reach,
+    Health,
+    Keys,
+}
+
+impl Diagnostic {
+    /// `None` if queries of this topic go to the application.
+    pub(super) fn of(env: &Env, topic: &Key) -> Option<Self> {
+        match topic.as_str() {
+            _ if !env.config.answer_diagnostics => None,
+            "gossip/ping" => Some(Self::Ping),
+            "gossip/reach" => Some(Self::Reach),
+            "gossip/health" => Some(Self::Health),
+            // The answer to a claim has no ticket, so the agent does not begin its key change.
+            "gossip/keys" | "gossip/key-claim" => Some(Self::Keys),
+            _ => None,
+        }
+    }
+}
