@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use crate::services::silence::SilenceCause;
 use gossip_mio::gossip_core::Name;
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +15,10 @@ pub(crate) struct KeyListing {
     pub(crate) keys: Vec<KeyHolders>,
     /// The live members that did not report their keys.
     pub(crate) unknown: Vec<String>,
+    /// Those of `unknown` that do not support the query.
+    pub(crate) unsupported: Vec<String>,
+    /// Those of `unknown` to which this agent needs no route.
+    pub(crate) behind_bridges: Vec<String>,
     pub(crate) down: Vec<String>,
     pub(crate) left: Vec<String>,
     pub(crate) accept_changes: Vec<String>,
@@ -115,6 +120,8 @@ pub(crate) struct Reach {
     pub(crate) knows: usize,
     pub(crate) members: Vec<PingedMember>,
     pub(crate) pairs_tried: bool,
+    /// Whether some pairs cannot be tested or need no route.
+    pub(crate) pairs_exempt: bool,
     pub(crate) cut: Vec<BrokenPath>,
     pub(crate) narrow_paths: u64,
 }
@@ -131,6 +138,9 @@ pub(crate) struct PingedMember {
     pub(crate) rtt_ms: Option<RttStats>,
     /// The number of other members that it knows, if it reported.
     pub(crate) knows: Option<usize>,
+    /// Why it answered no ping, unless that is a fault.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) silence: Option<SilenceCause>,
 }
 
 /// Measured round-trip times, in milliseconds.

@@ -16,6 +16,7 @@ use crate::http::message::HTTP_TIMEOUT;
 use crate::output::printable::{plain, plain_bytes};
 use crate::output::report::{Report, Tone, print_diagnostic};
 use crate::output::table::Cell;
+use crate::services::silence::SilenceCause;
 
 type Bytes = gossip_core::Value;
 
@@ -146,6 +147,11 @@ impl Query {
         if !self.client.is_json() {
             show(&mut self.client.report(), &answers, failed, &last)?;
         }
+        if !last.missing.is_empty()
+            && let Some(warning) = remote_warning(&link, &last.missing)
+        {
+            print_diagnostic("warning", &warning);
+        }
         let all = answers.len() + last.missing.len();
         if is_filtered && all == 0 {
             let warning = match self.glob {
@@ -171,6 +177,20 @@ impl Query {
             _ => Ok(()),
         }
     }
+}
+
+/// Names the missing members that are up, but may have no route to this agent.
+fn remote_warning(link: &Link, missing: &[NodeId]) -> Option<String> {
+    let own = link.get_as::<cluster::Status>("/v1/status").ok()?.id?;
+    let members = link.get_as::<Vec<Member>>("/v1/members").ok()?;
+    let members = || members.iter().map(|one| &one.snapshot);
+    let own = members().find(|one| one.id == own)?;
+    let remote = members()
+        .filter(|one| one.status == Status::Up && one.datacenter != own.datacenter)
+        .filter(|one| !(one.is_bridge && own.is_bridge) && missing.contains(&one.id));
+    let names: Vec<_> = remote.map(|one| plain(one.name.as_str())).collect();
+    let cause = SilenceCause::BehindBridges.describe();
+    (!names.is_empty()).then(|| format!("{cause}: {}", names.join(", ")))
 }
 
 /// Looks up members by name or id. An unknown one is an error.

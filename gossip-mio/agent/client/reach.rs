@@ -14,6 +14,7 @@ use crate::client::options::ClientOptions;
 use crate::output::printable::plain;
 use crate::output::report::Tone;
 use crate::output::table::Cell;
+use crate::services::silence::SilenceCause;
 
 /// The timeout of the connectivity test request. The test is slow if many members do not answer.
 const REACH_TIMEOUT: Duration = Duration::from_secs(600);
@@ -62,6 +63,13 @@ impl Connections {
             for problem in &problems {
                 report.text(&Tone::Doubt.paint(plain(problem)))?;
             }
+            for cause in SilenceCause::ALL {
+                let those = members.iter().filter(|one| one.silence == Some(cause));
+                let names: Vec<_> = those.map(|one| plain(&one.name)).collect();
+                if !names.is_empty() {
+                    report.text(&format!("{}: {}", cause.describe(), names.join(", ")))?;
+                }
+            }
             if !found.pairs_tried {
                 report.text(
                     "the cluster is too large to test every pair of members: run this command on several hosts",
@@ -70,6 +78,9 @@ impl Connections {
             if problems.is_empty() {
                 let message = match members.len() {
                     0 => "there are no other members".to_owned(),
+                    _ if found.pairs_exempt => {
+                        "no broken path among those that can be tested".to_owned()
+                    }
                     others if !found.pairs_tried => {
                         format!("all {others} other members answer")
                     }
@@ -112,9 +123,13 @@ fn silent(status: &Status) -> Vec<String> {
 
 fn row(member: &PingedMember) -> Vec<Cell> {
     let (answered, asked) = (member.answered, member.asked);
-    let tone = match answered == asked {
+    let tone = match answered == asked || member.silence.is_some() {
         true => Tone::Plain,
         false => Tone::Bad,
+    };
+    let count = match member.silence {
+        Some(_) => "-".to_owned(),
+        None => format!("{answered}/{asked}"),
     };
     let time = |select: fn(RttStats) -> f64| {
         let millis = member.rtt_ms.map(select);
@@ -123,7 +138,7 @@ fn row(member: &PingedMember) -> Vec<Cell> {
     vec![
         plain(&member.name).into(),
         Cell::in_tone(plain(&member.status), tone_of(&member.status)),
-        Cell::in_tone(format!("{answered}/{asked}"), tone),
+        Cell::in_tone(count, tone),
         time(|rtt| rtt.min),
         time(|rtt| rtt.avg),
         time(|rtt| rtt.max),
@@ -151,7 +166,7 @@ fn problems(found: &Reach, protocol: &str) -> Vec<String> {
         let mut cuts = found.cut.iter().map(ends);
         let is_cut_from_here = cuts.any(|ends| ends.contains(&own) && ends.contains(&name));
         match (one.answered, one.asked) {
-            (0, _) if is_cut_from_here => {}
+            (0, _) if is_cut_from_here || one.silence.is_some() => {}
             (0, _) if one.status == "down" => problems.push(format!(
                 "{name} is down: check that its agent is running at {}, or remove it with gossip forget {name}",
                 one.address

@@ -25,6 +25,7 @@ use crate::services::diagnosis::rejected;
 use crate::services::diagnosis::rejected::Rejected;
 use crate::services::health::Health;
 use crate::services::peers::{PEER_QUERY_TIMEOUT, Question, Reply, millis};
+use crate::services::silence::{SilenceCause, advertises_features};
 
 /// How long to wait for all members to have the same member table.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -94,7 +95,7 @@ impl Control {
         let mut findings = check_settings(settings);
         findings.extend([
             alive(&members, settings.expect),
-            check_answers(&members, own, &replies),
+            check_answers(&members, own, &replies, |id| self.peers.silence(id)),
             seeding(&members, &addresses),
             self.check_same_settings(&replies),
             versions(self.config.name.as_str(), &members, &replies),
@@ -260,13 +261,25 @@ fn alive(members: &[MemberSnapshot], expected: u16) -> Finding {
     Finding::new("members", away.is_empty() && up >= expected, value).advised("all up", remedy)
 }
 
-/// Checks that every member that is up answered.
-fn check_answers(members: &[MemberSnapshot], own: NodeId, replies: &[Reply]) -> Finding {
+/// Checks that every member that is up answered, if it can.
+fn check_answers(
+    members: &[MemberSnapshot],
+    own: NodeId,
+    replies: &[Reply],
+    silence: impl Fn(NodeId) -> Option<SilenceCause>,
+) -> Finding {
     let has_answered = |id: NodeId| id == own || replies.iter().any(|reply| reply.from == id);
     let up = members.iter().filter(|one| one.status == Status::Up);
     let silent = up.filter(|one| !has_answered(one.id));
-    let silent: Vec<_> = silent.map(|one| one.name.as_str()).collect();
-    let value = match silent.is_empty() {
+    let causes: Vec<_> = silent
+        .map(|one| (one.name.as_str(), silence(one.id)))
+        .collect();
+    let with = |cause| {
+        let those = causes.iter().filter(|(_, it)| *it == cause);
+        those.map(|(name, _)| *name).collect::<Vec<_>>()
+    };
+    let silent = with(None);
+    let mut value = match silent.is_empty() {
         true => format!("{} of {0}", replies.len()),
         false => format!(
             "{} of {}, no answer from {}",
@@ -275,6 +288,12 @@ fn check_answers(members: &[MemberSnapshot], own: NodeId, replies: &[Reply]) -> 
             names(&silent)
         ),
     };
+    for cause in SilenceCause::ALL {
+        let excused = with(Some(cause));
+        if !excused.is_empty() {
+            value = format!("{value}; {}: {}", cause.describe(), names(&excused));
+        }
+    }
     Finding::new("answers", silent.is_empty(), value).advised(
         "all",
         "run gossip reach to see whether they hang or are partitioned",
@@ -342,7 +361,16 @@ fn versions(own: &str, members: &[MemberSnapshot], replies: &[Reply]) -> Finding
 
 fn check_capabilities(node: &Node) -> Finding {
     let mut lacked = BTreeMap::<_, Vec<_>>::new();
+    let mut is_fine = true;
     for capability in Capability::ALL {
+        // A cargo feature that was left out calls for no upgrade.
+        let is_optional = matches!(
+            capability,
+            Capability::Messages | Capability::QueryRefusals | Capability::BroadcastChannel
+        );
+        is_fine &= node
+            .members_without(*capability)
+            .all(|one| is_optional && advertises_features(&one));
         let members = node.members_without(*capability).map(|one| one.name());
         let members: Vec<_> = members.collect();
         if !members.is_empty() {
@@ -351,13 +379,14 @@ fn check_capabilities(node: &Node) -> Finding {
             entry.or_default().push(capability.to_string());
         }
     }
+    let state = if is_fine { "unsupported" } else { "missing" };
     let describe =
-        |(who, what): (&String, &Vec<_>)| format!("missing on {who}: {}", what.join(", "));
+        |(who, what): (&String, &Vec<_>)| format!("{state} on {who}: {}", what.join(", "));
     let value = match lacked.is_empty() {
         true => "all supported".to_owned(),
         false => lacked.iter().map(describe).collect::<Vec<_>>().join("; "),
     };
-    Finding::new("capabilities", lacked.is_empty(), value).advised(
+    Finding::new("capabilities", is_fine, value).advised(
         "all on every member",
         "upgrade these members, or remove those that are gone with gossip forget",
     )
@@ -448,6 +477,7 @@ fn unreachable_members(
         .members()
         .filter(|one| matches!(one.status(), Status::Up | Status::Suspect));
     let silent = live.filter(|one| !answered.contains(&one.id()));
+    let silent = silent.filter(|one| SilenceCause::between(node, node.id(), one.id()).is_none());
     let described = silent.filter_map(|one| {
         let (name, advertised, source) =
             (one.name(), one.address(), node.source_address(one.id())?);

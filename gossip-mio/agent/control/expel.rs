@@ -39,9 +39,13 @@ impl Control {
             let targets = Targets::Members(vec![id]);
             let replies = self.peers.ask(Question::Leave, targets, PEER_QUERY_TIMEOUT);
             if replies.map_err(refused)?.is_empty() {
+                let cause = self
+                    .peers
+                    .silence(id)
+                    .map(|it| format!(": {}", it.describe()));
                 return Err(Refusal::with_remedy(
                     409,
-                    format!("{name} does not answer"),
+                    format!("{name} does not answer{}", cause.unwrap_or_default()),
                     "stop its process, and forget it once it is down",
                 ));
             }

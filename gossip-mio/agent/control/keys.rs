@@ -15,6 +15,7 @@ use crate::http::message::Request;
 use crate::http::refusal::{Refusal, wrong};
 use crate::services::key_changes::KeyReport;
 use crate::services::peers::{PEER_QUERY_TIMEOUT, Question};
+use crate::services::silence::SilenceCause;
 use crate::storage::keys::{Change, Consent};
 
 impl Control {
@@ -42,8 +43,13 @@ impl Control {
             if KeyReport::deserialize(body).is_ok_and(|report| report.consent == Consent::Given) {
                 listing.accept_changes.push(name.clone());
             }
-            // Agents of 0.2.0 report only their keys.
+            // Embedded nodes and agents of 0.2.0 report only their keys.
             let Ok(held) = HeldKeys::deserialize(body) else {
+                match self.peers.silence(member.id) {
+                    Some(SilenceCause::Unsupported) => listing.unsupported.push(name.clone()),
+                    Some(SilenceCause::BehindBridges) => listing.behind_bridges.push(name.clone()),
+                    None => {}
+                }
                 match member.status {
                     Status::Up | Status::Suspect => listing.unknown.push(name),
                     Status::Down => listing.down.push(name),

@@ -14,7 +14,9 @@ use crate::api::admin::{BrokenPath, PingedMember, Reach, ReachRequest, RttStats}
 use crate::http::message::Request;
 use crate::http::refusal::{Refusal, wrong};
 use crate::output::report::rounded;
+use crate::services::health::Health;
 use crate::services::peers::{PEER_QUERY_TIMEOUT, Peers, Question, Reply, Unreached, takes_part};
+use crate::services::silence::SilenceCause;
 
 /// The number of members pinged at once. A node sends this many queries in one burst and delays the
 /// rest, which would inflate their RTT.
@@ -39,6 +41,8 @@ struct PingTarget {
     address: SocketAddr,
     status: Status,
     rtts: Vec<Duration>,
+    /// What the member table says about its ability to answer.
+    silence: Option<SilenceCause>,
 }
 
 /// A broken path from one member to another.
@@ -74,6 +78,7 @@ impl Control {
                 address: one.address(),
                 status: one.status(),
                 rtts: Vec::new(),
+                silence: SilenceCause::between(node, node.id(), one.id()),
             });
             Ok::<_, Refusal>((node.id(), others.collect::<Vec<_>>()))
         })?;
@@ -83,7 +88,10 @@ impl Control {
             if round > 0 {
                 thread::sleep(ROUND_PAUSE);
             }
-            let ids: Vec<_> = others.iter().map(|one| one.id).collect();
+            let able = others
+                .iter()
+                .filter(|one| one.silence != Some(SilenceCause::Unsupported));
+            let ids: Vec<_> = able.map(|one| one.id).collect();
             let replies = ask(
                 &self.peers,
                 Question::Ping,
@@ -99,6 +107,7 @@ impl Control {
         }
         let tries_pairs = named.is_none() && others.len() <= MAX_ALL_PAIRS_MEMBERS;
         let mut reports = HashMap::new();
+        let mut embedded = 0;
         if tries_pairs {
             let present = others.iter().filter(|one| !one.rtts.is_empty());
             let present: Vec<_> = present.map(|one| one.id).collect();
@@ -111,11 +120,31 @@ impl Control {
                 timeout,
             );
             let read = |reply: &Reply| Some((reply.from, Unreached::of(&reply.body)?));
-            reports.extend(replies.map_err(refused)?.iter().filter_map(read));
+            let replies = replies.map_err(refused)?;
+            embedded = replies
+                .iter()
+                .filter(|it| Health::of(&it.body).embedded)
+                .count();
+            reports.extend(replies.iter().filter_map(read));
             // By now, this agent has received the pings of every member that can reach it.
             reports.insert(own, self.peers.unreached().map_err(refused)?);
         }
-        let cuts = cuts(&reports);
+        let mut cuts = cuts(&reports);
+        // Older agents report every member that does not answer.
+        cuts.retain(|cut| self.peers.silence_between(cut.from, cut.to).is_none());
+        let is_bridged = self.handle.read(|node| {
+            let sites: HashSet<_> = node
+                .members()
+                .filter(takes_part)
+                .map(|one| one.datacenter())
+                .collect();
+            sites.len() > 1
+                && node
+                    .members()
+                    .filter(takes_part)
+                    .any(|one| one.is_behind_bridge())
+        });
+        let is_excused = |one: &PingTarget| self.peers.silence(one.id).is_some();
         let names = self.handle.read(|node| {
             let ids = cuts.iter().flat_map(|cut| [cut.from, cut.to]);
             let name = |id| Some((id, node.member(id)?.name()));
@@ -135,6 +164,7 @@ impl Control {
             answered: one.rtts.len(),
             rtt_ms: rtt_stats(&one.rtts),
             knows: reports.get(&one.id).map(|report| report.knows),
+            silence: self.peers.silence(one.id).filter(|_| one.rtts.is_empty()),
         };
         let (address, narrow_paths) = self.handle.read(|node| {
             let own = node.member(own).map(|own| own.address().to_string());
@@ -146,6 +176,7 @@ impl Control {
             knows: others.len(),
             members: others.iter().map(member).collect(),
             pairs_tried: tries_pairs,
+            pairs_exempt: embedded > 1 || is_bridged || others.iter().any(is_excused),
             cut: cuts.iter().map(cut).collect(),
             narrow_paths,
         }))

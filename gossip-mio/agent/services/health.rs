@@ -7,6 +7,8 @@ use serde_json::Value;
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Health {
+    /// Whether the library answered, which reports only a few fields.
+    pub(crate) embedded: bool,
     pub(crate) address_unreachable: bool,
     pub(crate) map_lag_ms: u64,
     /// The hash of the member table.
@@ -23,7 +25,7 @@ pub(crate) struct Health {
 }
 
 impl Health {
-    /// Parses an answer. That of a member that is not an agent reports nothing.
+    /// Parses an answer. A malformed one reports nothing.
     pub(crate) fn of(body: &Value) -> Self {
         Self::deserialize(body).unwrap_or_default()
     }

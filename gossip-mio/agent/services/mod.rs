@@ -12,5 +12,6 @@ mod propagation;
 pub(crate) mod reload;
 pub(crate) mod seeds;
 pub(crate) mod shared_settings;
+pub(crate) mod silence;
 pub(crate) mod since;
 pub(crate) mod tls;

@@ -20,6 +20,7 @@ use crate::output::report::print_diagnostic;
 use crate::services::diagnosis::Diagnosis;
 use crate::services::health::Health;
 use crate::services::key_changes::{self, ChangeRequest, ChangeResult, KeyReport};
+use crate::services::silence::{Refusers, SilenceCause};
 use crate::services::since::Since;
 use crate::storage::keys::KeyFile;
 use crate::storage::roster::Roster;
@@ -110,7 +111,7 @@ pub(crate) struct Reply {
     pub(crate) took: Duration,
     /// The local wall-clock time of arrival.
     pub(crate) wall: SystemTime,
-    /// The payload, or null if it is not JSON, as from a member that is not an agent.
+    /// The payload, or null if it is not JSON.
     pub(crate) body: Value,
 }
 
@@ -154,6 +155,8 @@ impl Unreached {
 struct PendingQuery {
     begun: Instant,
     replies: Vec<Reply>,
+    refused: Vec<NodeId>,
+    missing: Vec<NodeId>,
     is_over: bool,
 }
 
@@ -171,6 +174,7 @@ pub(crate) struct Peers {
     surveys: Mutex<PendingQueries>,
     /// When each member's latest query arrived.
     heard: Mutex<HashMap<NodeId, Instant>>,
+    refusers: Refusers,
     updated: Condvar,
     since: Mutex<Since>,
     /// Whether a `fetch_status_history` thread is running.
@@ -191,6 +195,7 @@ impl Peers {
             keys,
             surveys: Mutex::default(),
             heard: Mutex::default(),
+            refusers: Refusers::default(),
             updated: Condvar::new(),
             since: Mutex::default(),
             is_fetching_history: AtomicBool::new(false),
@@ -297,6 +302,8 @@ impl Peers {
         let survey = PendingQuery {
             begun: Instant::now(),
             replies: Vec::new(),
+            refused: Vec::new(),
+            missing: Vec::new(),
             is_over: false,
         };
         surveys.open.insert(id, survey);
@@ -322,9 +329,25 @@ impl Peers {
         drop(surveys);
         asked.map_err(|e| e.to_string())?;
         let survey = survey.filter(|survey| survey.is_over);
+        if let Some(survey) = &survey {
+            let answered = survey.replies.iter().map(|reply| reply.from);
+            let targets = answered.chain(survey.missing.iter().copied());
+            self.handle
+                .read(|node| self.refusers.update(node, targets, &survey.refused));
+        }
         survey.map(|survey| survey.replies).ok_or_else(|| {
             "the agent is not processing responses: check that its output is being read".to_owned()
         })
+    }
+
+    /// Why a member did not answer this agent's last query, unless that is a fault.
+    pub(crate) fn silence(&self, id: NodeId) -> Option<SilenceCause> {
+        self.silence_between(self.handle.read(Node::id), id)
+    }
+
+    pub(crate) fn silence_between(&self, from: NodeId, to: NodeId) -> Option<SilenceCause> {
+        self.handle
+            .read(|node| self.refusers.silence(node, from, to))
     }
 
     /// Handles an event. Returns whether it belonged to a query between agents.
@@ -361,9 +384,14 @@ impl Peers {
                     });
                 }
             }
-            Event::QueryRefused { query, .. } if query.0 >= FIRST_PEER_QUERY_ID => {}
-            Event::QueryDone { query, .. } if query.0 >= FIRST_PEER_QUERY_ID => {
+            Event::QueryRefused { query, from, .. } if query.0 >= FIRST_PEER_QUERY_ID => {
                 if let Some(survey) = self.surveys().open.get_mut(query) {
+                    survey.refused.push(*from);
+                }
+            }
+            Event::QueryDone { query, missing, .. } if query.0 >= FIRST_PEER_QUERY_ID => {
+                if let Some(survey) = self.surveys().open.get_mut(query) {
+                    survey.missing.clone_from(missing);
                     survey.is_over = true;
                 }
                 self.updated.notify_all();
@@ -490,6 +518,7 @@ impl Peers {
         let (table, lag) = self.handle.read(|node| (node.table_hash(), node.map_lag()));
         let unreachable = self.diagnosis.as_ref().and_then(|it| it.unreachable());
         json!(Health {
+            embedded: false,
             address_unreachable: unreachable.is_some(),
             map_lag_ms: u64::try_from(lag.as_millis()).unwrap_or(u64::MAX),
             table: Some(format!("{table:032x}")),
@@ -543,6 +572,7 @@ impl Peers {
         let mut oldest: Vec<_> = self.handle.read(|node| {
             let others = node.members().filter(|one| one.id() != node.id());
             let up = others.filter(|one| one.status() == Status::Up);
+            let up = up.filter(|one| SilenceCause::between(node, node.id(), one.id()).is_none());
             up.map(|one| (one.up_since(), one.id())).collect()
         });
         oldest.sort_unstable();
@@ -572,7 +602,7 @@ impl Peers {
         }
     }
 
-    /// Pings all other members, and returns those that did not answer.
+    /// Pings all other members, and returns those that should have answered but did not.
     pub(crate) fn unreached(&self) -> Result<Unreached, String> {
         let others: Vec<NodeId> = self.handle.read(|node| {
             let others = node.members().filter(|one| one.id() != node.id());
@@ -588,8 +618,10 @@ impl Peers {
             answered.extend(late.iter().map(|reply| reply.from));
         }
         let silent = others.iter().copied().filter(|id| !answered.contains(id));
+        let silent: Vec<_> = silent.filter(|id| self.silence(*id).is_none()).collect();
         let heard = self.heard();
         let (heard, unheard) = silent
+            .into_iter()
             .take(MAX_IDS_PER_PAYLOAD)
             .partition(|id| heard.contains_key(id));
         Ok(Unreached {

@@ -20,7 +20,9 @@ impl Control {
         let others = replies.iter().filter_map(|reply| {
             let member = members.iter().find(|one| one.id == reply.from)?;
             // An agent that does not report its transport uses UDP.
-            let kind = match Health::of(&reply.body).transport {
+            let health = Health::of(&reply.body);
+            let kind = match health.transport {
+                None if health.embedded => return None,
                 Some(kind) => kind.parse().ok()?,
                 None => TransportKind::Udp,
             };

@@ -25,10 +25,12 @@ use super::Control;
 use crate::api::Timed;
 use crate::api::admin::{ClusterKeyChange, ClusterKeysChanged, KeyOperation};
 use crate::http::refusal::{Refusal, wrong};
+use crate::services::health::Health;
 use crate::services::key_changes::{
     ChangeRequest, ChangeResult, KeyReport, live_hash, must_confirm,
 };
 use crate::services::peers::Question;
+use crate::services::silence::SilenceCause;
 use crate::storage::keys::{Change, Consent, KeyBytes};
 use step::Step;
 
@@ -116,6 +118,7 @@ impl Control {
         for (id, name) in &members.live {
             match ticket_for(&step, claims.get(id), members.live_hash) {
                 Ok(ticket) => drop(tickets.insert(*id, ticket)),
+                Err(NO_ANSWER) => obstacles.add(name, no_answer(self.peers.silence(*id))),
                 Err(cause) => obstacles.add(name, cause),
             }
         }
@@ -274,12 +277,27 @@ fn parse(body: &[u8]) -> Result<(Change, bool), Refusal> {
     Ok((change, form.ignore_down))
 }
 
+const fn no_answer(silence: Option<SilenceCause>) -> &'static str {
+    match silence {
+        Some(SilenceCause::Unsupported) => "unsupported; change the keys on every node",
+        Some(SilenceCause::BehindBridges) => {
+            "in another datacenter, and bridges do not relay queries; change the keys on every node"
+        }
+        None => NO_ANSWER,
+    }
+}
+
 fn report(body: &Value) -> Option<KeyReport> {
     KeyReport::deserialize(body).ok()
 }
 
 /// The ticket in a member's answer to a claim, or the reason why it prevents the step.
 fn ticket_for(step: &Step<String>, answer: Option<&Value>, live: u64) -> Result<u64, &'static str> {
+    if answer.is_some_and(|body| Health::of(body).embedded) {
+        return Err(
+            "not an agent, so only its application can change its keys; change the keys on every node",
+        );
+    }
     let report = report(answer.ok_or(NO_ANSWER)?);
     let report = report.ok_or("an older release or not an agent; upgrade it")?;
     match report.consent {
