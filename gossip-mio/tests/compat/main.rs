@@ -16,6 +16,7 @@ mod capabilities;
 mod cluster;
 mod folds;
 mod keys;
+mod mixture;
 mod options;
 mod release;
 mod schema;

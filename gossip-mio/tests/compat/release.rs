@@ -28,6 +28,11 @@ pub(crate) fn record_into() -> Option<PathBuf> {
     env::var_os("COMPAT_RECORD").map(|_| releases().join(released_version()))
 }
 
+/// The example `device`, built without default features.
+pub(crate) fn device() -> PathBuf {
+    required("COMPAT_DEVICE").into()
+}
+
 fn required(variable: &str) -> String {
     env::var(variable)
         .unwrap_or_else(|_| panic!("{variable} is not set: run this test through .ci/compat"))
