@@ -71,7 +71,7 @@ impl Agent {
         &self.program
     }
 
-    fn client(&self, arguments: &str) -> Output {
+    pub(crate) fn client(&self, arguments: &str) -> Output {
         let mut command = Command::new(&self.program);
         command.args(arguments.split_whitespace());
         command.env("GOSSIP_SOCKET", format!("/run/{}.sock", self.name));

@@ -14,6 +14,7 @@
 
 mod agent;
 mod containers;
+mod datacenters;
 mod fleet;
 mod network;
 mod procedures;
@@ -56,6 +57,7 @@ const TESTS: &[Test] = &[
     ("rolling_restart_without_stores", &[SHAPING], || procedures::restart(Memory)),
     ("rolling_restart_with_stores", &[SHAPING], || procedures::restart(Disk)),
     ("fleet_survives_kills", &[SHAPING], fleet::kills),
+    ("key_rotation_behind_bridges", &[SHAPING, FILTER], datacenters::key_rotation),
     ("forty_agents_over_tcp", &[FILTER], transports::forty_agents),
     ("udp_outage_of_one_node_in_ten", &[FILTER], transports::udp_outage),
     ("low_path_mtu_over_tcp", &[FILTER], transports::low_path_mtu),
