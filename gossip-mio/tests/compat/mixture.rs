@@ -104,12 +104,17 @@ fn every_kind_of_node_shares_one_cluster() {
     new.wait_for_member("old", "up");
     expect(&new, "reach --count 1", 0, "declined the query): device\n");
 
-    expect(&old, "set wanted=blink", 0, "");
+    let set = json!({ "key": "wanted", "value": "blink" });
+    old.control.post("/v1/set", &set);
     for agent in [&new, &old] {
         eventually("the device to apply the attribute", || {
             (agent.control.member("device")["attributes"]["applied"] == "blink").then_some(())
         });
-        expect(agent, &format!("put {}=1", agent.name), 0, "");
+        let put = json!({ "key": agent.name, "value": "1" }).to_string();
+        eventually("the agent to write", || {
+            let (status, _) = agent.control.try_request("POST /v1/put", &put).unwrap();
+            (status == 200).then_some(())
+        });
     }
     eventually("mio to write", || mio.map().put("mio", "1").ok());
     eventually("async-std to write", || {
