@@ -39,6 +39,8 @@ pub struct Host {
     /// The value of its monotonic clock at the start of the simulation.
     pub(crate) origin: u64,
     pub(crate) wall: WallClock,
+    /// Whether a pause suspends the whole host.
+    pub(crate) sleeps: bool,
     /// The delay with which the process handles each input.
     pub(crate) lag: Duration,
     pub(crate) timer: Timer,
@@ -67,6 +69,8 @@ pub(crate) enum Process {
 pub(crate) struct SocketBuffer {
     pub(crate) datagrams: VecDeque<(Endpoint, Slot)>,
     bytes: usize,
+    /// When the host went to sleep. It receives nothing until it wakes.
+    pub(crate) asleep_since: Option<Time>,
 }
 
 /// Linux's default receive buffer size, and its approximate overhead per datagram.
@@ -211,6 +215,7 @@ impl Host {
             stale_dns_until: Time::START,
             has_stale_seeds: false,
             origin: 0,
+            sleeps: false,
             wall: WallClock::default(),
             lag: Duration::ZERO,
             timer: Timer::UNSET,

@@ -71,6 +71,7 @@ pub(crate) enum TrialStream {
     #[cfg(feature = "encryption")]
     Keys,
     MapSteps,
+    Sleep,
     Networks,
     Documents,
     Messages,
@@ -128,6 +129,7 @@ impl Seeds {
             #[cfg(feature = "encryption")]
             TrialStream::Keys => 104,
             TrialStream::MapSteps => 105,
+            TrialStream::Sleep => 130,
             TrialStream::Networks => 106,
             TrialStream::Documents => 107,
             TrialStream::Messages => 108,

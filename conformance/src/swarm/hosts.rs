@@ -12,6 +12,9 @@ use crate::num::position;
 use crate::sim::network::Shape;
 use crate::sim::{Seeds, Time, TrialStream, chance, pick};
 
+/// The first seed whose hosts may sleep. Regression tests pin lower ones.
+const FIRST_SLEEP_SEED: u64 = 40_000;
+
 /// The settings in which one host differs from the others.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -23,6 +26,8 @@ pub struct HostSettings {
     /// The work budget of one step of the map's long operations. A small one makes a small map
     /// apply deltas in several steps, as a large one does.
     pub map_step: Option<usize>,
+    /// Whether the plan's pauses put the host to sleep, which stops its monotonic clock.
+    pub sleeps: bool,
     /// How the host is attached to the network.
     pub shape: Shape,
     /// The addresses that the cluster's seeds resolve to on this host, if they differ from those on
@@ -53,6 +58,7 @@ pub(super) fn draw_hosts(plan: &Plan) -> Vec<HostSettings> {
     let max_len = position(plan.config.max_state / 2).min(250);
     let steps = &mut Seeds::new(plan.seed).trial_rng(TrialStream::MapSteps);
     let map_step = *choose(steps, &[None, None, None, None, Some(4), Some(32)]);
+    let sleep = &mut Seeds::new(plan.seed).trial_rng(TrialStream::Sleep);
     let draw = |_| {
         // Plans also set and unset this key, which frees its space for stored attributes.
         let key = Key::new("a").expect("a valid key");
@@ -62,6 +68,7 @@ pub(super) fn draw_hosts(plan: &Plan) -> Vec<HostSettings> {
             bridge: chance(rng, bridges),
             attributes: attribute.into_iter().collect(),
             map_step,
+            sleeps: plan.seed >= FIRST_SLEEP_SEED && chance(sleep, 0.5),
             ..HostSettings::default()
         }
     };

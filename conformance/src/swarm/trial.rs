@@ -86,6 +86,15 @@ impl Trial {
         }
     }
 
+    /// The same trial, in which a pause never stops a monotonic clock.
+    #[must_use]
+    pub fn without_sleep(mut self) -> Self {
+        for host in &mut self.hosts {
+            host.sleeps = false;
+        }
+        self
+    }
+
     /// The configuration of a host.
     #[must_use]
     pub fn config_of(&self, host: usize) -> Config {
@@ -162,6 +171,9 @@ impl fmt::Display for Trial {
         for (host, own) in self.hosts.iter().enumerate() {
             if own.bridge {
                 write!(f, "\n      n{host} is a bridge")?;
+            }
+            if own.sleeps {
+                write!(f, "\n      n{host} sleeps while it is paused")?;
             }
             if let Some(units) = own.map_step {
                 write!(f, "\n      n{host} works on its map in steps of {units}")?;

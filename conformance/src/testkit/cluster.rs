@@ -175,6 +175,14 @@ impl Cluster {
         self.act(Action::Pause(host(number)));
     }
 
+    /// Puts a host to sleep until [`resume`](Self::resume). Its monotonic clock stops, while its
+    /// wall clock runs.
+    pub fn sleep(&mut self, number: usize) {
+        self.world.set_sleeps(host(number), true);
+        self.pause(number);
+        self.world.set_sleeps(host(number), false);
+    }
+
     /// Resumes a paused process.
     pub fn resume(&mut self, number: usize) {
         self.act(Action::Resume(host(number)));

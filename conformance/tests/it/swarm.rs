@@ -180,6 +180,30 @@ fn random_encrypted_clusters_converge() {
 
 #[test]
 #[ignore = "long"]
+fn invariants_hold_when_hosts_sleep() {
+    use conformance::sim::{Action, HostId};
+
+    let has_sleep = |trial: &Trial| {
+        let script = trial.plan.script();
+        let pauses = |n| {
+            script
+                .iter()
+                .any(|(_, it)| *it == Action::Pause(HostId::new(n)))
+        };
+        (0..)
+            .zip(&trial.hosts)
+            .any(|(n, it)| it.sleeps && pauses(n))
+    };
+    let small = (40_000..41_000)
+        .map(Trial::draw)
+        .filter(|it| it.plan.hosts <= 4);
+    let trials: Vec<_> = small.filter(has_sleep).take(4).collect();
+    assert_eq!(trials.len(), 4);
+    assert_all_pass(trials);
+}
+
+#[test]
+#[ignore = "long"]
 fn member_state_is_read_whole_and_ends_with_its_owner() {
     assert_all_pass((30_000..30_010).map(Trial::draw));
     // A delete also reaches the replicas that still read a value which the owner has erased.
@@ -262,11 +286,11 @@ fn a_crashed_member_is_not_reported_up_by_its_only_voter_after_a_rejoin() {
 #[test]
 #[ignore = "long"]
 fn a_restarted_member_does_not_vouch_for_others_with_its_previous_uptime() {
-    assert_all_pass([Trial::draw(1_798_628_959_001_787)]);
+    assert_all_pass([Trial::draw(1_798_628_959_001_787).without_sleep()]);
 }
 
 #[test]
 #[ignore = "long"]
 fn a_delete_counts_as_the_last_write_although_a_covering_tombstone_follows_it() {
-    assert_all_pass([Trial::draw(1_798_631_607_001_552)]);
+    assert_all_pass([Trial::draw(1_798_631_607_001_552).without_sleep()]);
 }

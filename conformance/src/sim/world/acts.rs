@@ -149,13 +149,23 @@ impl World {
         None
     }
 
+    /// Sets whether [`Action::Pause`] puts this host to sleep: its monotonic clock stops while its
+    /// wall clock runs, and datagrams for it are lost.
+    pub fn set_sleeps(&mut self, id: HostId, sleeps: bool) {
+        if let Some(host) = self.host_mut(id) {
+            host.sleeps = sleeps;
+        }
+    }
+
     fn pause(&mut self, id: HostId) -> Option<HostId> {
         let node_id = self.host(id).node_id();
         self.queries.excuse(node_id);
         self.messages.excuse(node_id);
+        let mut buffer = SocketBuffer::default();
+        buffer.asleep_since = self.host(id).sleeps.then_some(self.now);
         let host = self.host_mut(id)?;
         host.process = match core::mem::replace(&mut host.process, Process::Off) {
-            Process::Running(node) => Process::Paused(node, SocketBuffer::default()),
+            Process::Running(node) => Process::Paused(node, buffer),
             other => other,
         };
         None
@@ -164,6 +174,7 @@ impl World {
     fn resume(&mut self, id: HostId) -> Option<HostId> {
         // A process that wakes up finds datagrams and an expired timer; either may come first.
         let timer_first = chance(&mut self.rng, 0.5);
+        let now = self.now;
         let host = self.host_mut(id)?;
         let buffer = match core::mem::replace(&mut host.process, Process::Off) {
             Process::Paused(node, buffer) => {
@@ -175,6 +186,9 @@ impl World {
                 return None;
             }
         };
+        if let Some(since) = buffer.asleep_since {
+            host.origin = host.origin.saturating_sub(nanos(now.since(since)));
+        }
         if timer_first {
             self.wake(id);
         }

@@ -85,7 +85,8 @@ impl World {
             }
             Process::Running(_) => self.deliver(parcel.to.host, parcel.from.address(), parcel.slot),
             Process::Paused(_, buffer) => {
-                if !buffer.put((parcel.from, parcel.slot), length) {
+                if buffer.asleep_since.is_some() || !buffer.put((parcel.from, parcel.slot), length)
+                {
                     self.parcels.arena_mut().free(parcel.slot);
                 }
                 None

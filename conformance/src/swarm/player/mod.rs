@@ -109,6 +109,7 @@ impl Player {
                 .expect("plans draw configurations that work");
             if let Some(own) = trial.hosts.get(host) {
                 world.set_map_step(id, own.map_step);
+                world.set_sleeps(id, own.sleeps);
                 world.set_shape(id, own.shape);
                 world.set_stale_dns(id, own.stale_dns_until.unwrap_or(Time::START));
             }
