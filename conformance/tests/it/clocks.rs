@@ -549,11 +549,115 @@ fn a_write_replaces_a_future_tombstone_that_its_node_has_collected() {
 #[test]
 fn a_node_writes_again_once_its_only_peer_has_left_with_a_late_clock() {
     let mut cluster = Cluster::of(2).form();
-    cluster.set_clock(1, -3_600_000);
+    cluster.set_clock(0, HOUR);
     cluster.pass(10 * SECOND);
     assert!(cluster.has_emitted(0, |event| matches!(event, Event::OwnClockDeviates { .. })));
     cluster.leave(1);
     cluster.pass(5 * SECOND);
     cluster.put(0, "k", "v");
     assert!(cluster.has_emitted(0, |event| matches!(event, Event::OwnClockAgrees)));
+}
+
+fn names(cluster: &Cluster, observer: usize, wrong: usize) -> bool {
+    let wrong = cluster.id(wrong);
+    cluster.has_emitted(
+        observer,
+        |it| matches!(it, Event::ClockSkew { id, .. } if *id == wrong),
+    )
+}
+
+#[test]
+fn one_wrong_peer_is_named_and_stops_no_write() {
+    for (ahead, steps) in [(-HOUR, true), (-HOUR, false), (HOUR, true), (HOUR, false)] {
+        let mut cluster = Cluster::of(1).spare(1).form();
+        if steps {
+            cluster.start(1);
+        }
+        cluster.pass(20 * SECOND);
+        cluster.set_clock(1, ahead);
+        cluster.start(1);
+        for _ in 0..40 {
+            cluster.pass(SECOND);
+            cluster.put(0, "k", "v");
+        }
+        assert!(names(&cluster, 0, 1), "{ahead}, {steps}");
+        assert!(!cluster.has_emitted(0, deviates), "{ahead}, {steps}");
+        assert!(cluster.has_emitted(1, deviates), "{ahead}, {steps}");
+        if steps {
+            assert_eq!(cluster.ask(1, put("k", "w")).is_err(), ahead > 0);
+        }
+    }
+}
+
+#[test]
+fn late_peers_stop_no_write_once_they_are_down() {
+    let mut cluster = Cluster::of(3).form();
+    (1..3).for_each(|n| cluster.set_clock(n, -HOUR));
+    cluster.pass(20 * SECOND);
+    assert!(cluster.ask(0, put("k", "v")).is_err());
+    (1..3).for_each(|n| cluster.crash(n));
+    cluster.pass(30 * SECOND);
+    cluster.put(0, "k", "v");
+}
+
+#[test]
+fn a_host_that_has_slept_writes_within_ten_intervals() {
+    for (nodes, is_offline) in [(2, true), (3, false), (3, true), (12, true)] {
+        let mut cluster = Cluster::of(nodes).form();
+        cluster.pass(30 * SECOND);
+        cluster.sleep(1);
+        if is_offline {
+            cluster.cut_off([1]);
+        }
+        cluster.pass(100 * SECOND);
+        cluster.resume(1);
+        assert!(cluster.has_emitted(1, deviates), "sleep looks like a step");
+        cluster.pass(10 * SECOND);
+        cluster.put(1, "k", "v");
+        cluster.heal();
+        cluster.until(60 * SECOND, |cluster| all_read(cluster, "k", "v"));
+        assert!(cluster.has_emitted(1, |it| *it == Event::OwnClockAgrees));
+    }
+}
+
+#[test]
+fn a_connected_node_whose_clock_is_ahead_keeps_refusing_writes() {
+    for nodes in [2, 3, 16] {
+        let mut cluster = Cluster::of(nodes).form();
+        cluster.pass(60 * SECOND);
+        cluster.set_clock(1, HOUR);
+        for second in 0..40 {
+            assert!(cluster.ask(1, put("k", "v")).is_err(), "{nodes}, {second}");
+            cluster.pass(SECOND);
+        }
+    }
+}
+
+#[test]
+fn clockless_members_stop_no_write_and_can_adopt_the_time() {
+    const UPTIME: i64 = -1_750_000_000_000;
+    let mut cluster = Cluster::of(2).spare(4).seeds([0, 1]).form();
+    for n in 2..6 {
+        cluster.set_clock(n, UPTIME);
+        cluster.start(n);
+    }
+    for _ in 0..30 {
+        cluster.pass(SECOND);
+        cluster.put(0, "k", "v");
+    }
+    assert!(!cluster.has_emitted(0, deviates));
+    for n in 2..6 {
+        assert!(names(&cluster, 0, n) || names(&cluster, 1, n), "n{n}");
+        let behind = cluster.events().iter().find_map(|it| match it.event {
+            Event::OwnClockDeviates {
+                by: ClockDeviation::Behind(by),
+            } if it.by == n => Some(by),
+            _ => None,
+        });
+        cluster.set_clock(
+            n,
+            UPTIME + i64::try_from(behind.unwrap().as_millis()).unwrap(),
+        );
+    }
+    cluster.until(60 * SECOND, is_whole);
 }

@@ -95,7 +95,7 @@ impl Node {
             false => Action::ConfirmClock,
         };
         if let Some(wall) = clock.filter(|wall| self.allows(from, sender, action(*wall))) {
-            self.on_peer_clock(sender.id, wall);
+            self.on_peer_clock(sender.id, sender.generation, wall);
         }
         // Only the receiver of a SYN can echo its token, whichever address it answers from.
         if head.is_response() && (has_echoed || self.allows(from, sender, Action::Respond)) {

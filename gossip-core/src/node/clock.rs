@@ -17,7 +17,7 @@ use alloc::vec::Vec;
 
 use super::machine::Node;
 use crate::base::hlc::Stamp;
-use crate::base::identity::NodeId;
+use crate::base::identity::{Generation, NodeId};
 use crate::base::time::UnixTime;
 use crate::model::membership::{MemberState, Record};
 
@@ -30,9 +30,14 @@ impl Node {
     }
 
     /// Handles a sample of a peer's wall clock.
-    pub(super) fn on_peer_clock(&mut self, peer: NodeId, wall: UnixTime) {
-        self.clocks
-            .on_peer_clock(&self.env, &self.members, &mut self.effects, peer, wall);
+    pub(super) fn on_peer_clock(&mut self, peer: NodeId, generation: Generation, wall: UnixTime) {
+        self.clocks.on_peer_clock(
+            &self.env,
+            &self.members,
+            &mut self.effects,
+            (peer, generation),
+            wall,
+        );
         #[cfg(feature = "map")]
         self.shared_map
             .on_peer_clock(&self.env, &self.members, peer, wall);

@@ -29,6 +29,8 @@ impl Node {
         self.anti_entropy.begin_round();
         if self.clocks.has_skewed_sample(&self.env) {
             self.anti_entropy.on_skew();
+            self.clocks
+                .on_round(&self.env, &self.members, &mut self.effects);
         }
         self.start_exchanges();
         let required_pings = self.failure.loss_now(&self.env).pings();

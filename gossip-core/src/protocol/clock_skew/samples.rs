@@ -16,7 +16,7 @@ use crate::base::identity::NodeId;
 use crate::base::time::{Instant, UnixTime, part};
 
 /// The maximum number of samples. It takes five skewed clocks out of nine to move the median.
-const MAX_CLOCK_SAMPLES: usize = 9;
+pub(super) const MAX_CLOCK_SAMPLES: usize = 9;
 
 /// How long a sample is kept. A monotonic clock drifts by less than a second in that time.
 const CLOCK_SAMPLE_TTL: Duration = Duration::from_secs(600);
@@ -42,11 +42,15 @@ impl Offset {
 }
 
 /// The clocks of a few peers. See the [module](self).
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct PeerClocks {
     offsets: heapless::Vec<Offset, MAX_CLOCK_SAMPLES>,
     /// The local wall clock as it ran before it last jumped.
     before: Option<Offset>,
+    /// The sum of the local clock's steps since a peer last agreed with it, in milliseconds.
+    stepped: i64,
+    /// Whether a peer has ever agreed with the local clock.
+    was_confirmed: bool,
     /// Whether a deviation of the local clock has been reported.
     is_reported: bool,
 }
@@ -86,7 +90,56 @@ impl PeerClocks {
         let by = before.as_millis().abs_diff(wall.as_millis());
         if Duration::from_millis(by) > MAX_NETWORK_DELAY {
             self.before = Some(Offset::of(own, now, before));
+            let step = millis(wall).saturating_sub(millis(before));
+            self.stepped = self.stepped.saturating_add(step);
         }
+    }
+
+    /// Records that a peer's clock agrees with the local one.
+    pub(super) const fn confirm(&mut self) {
+        (self.stepped, self.was_confirmed) = (0, true);
+    }
+
+    pub(super) const fn was_confirmed(&self) -> bool {
+        self.was_confirmed
+    }
+
+    /// A copy without the samples that are in doubt and were not renewed within `grace`: those of
+    /// members that are not live, and those from before the local clock jumped forward to `wall`.
+    /// Such a jump may have been a sleep, during which the samples did not advance.
+    pub(super) fn current(
+        &self,
+        now: Instant,
+        wall: UnixTime,
+        grace: Duration,
+        is_live: impl Fn(NodeId) -> bool,
+    ) -> Self {
+        let is_old = |it: &Offset| now.saturating_since(it.at) >= grace;
+        let is_forward = each_ahead(self.before.as_slice(), now, wall).any(|by| by > 0);
+        let jump = self.before.filter(|it| is_forward && is_old(it));
+        let mut current = self.clone();
+        current.offsets.retain(|it| {
+            now.saturating_since(it.at) < CLOCK_SAMPLE_TTL
+                && jump.is_none_or(|jump| it.at > jump.at)
+                && (!is_old(it) || is_live(it.peer))
+        });
+        current
+    }
+
+    /// The only sampled peer, if it disagrees with `wall` and no step of the local clock accounts
+    /// for that.
+    pub(super) fn lone_dissenter(
+        &self,
+        now: Instant,
+        wall: UnixTime,
+        max_skew: Duration,
+    ) -> Option<NodeId> {
+        let [only] = self.offsets.as_slice() else {
+            return None;
+        };
+        let ahead = each_ahead(&self.offsets, now, wall).next()?;
+        let unexplained = ahead.abs_diff(self.stepped).min(ahead.unsigned_abs());
+        (Duration::from_millis(unexplained) > tolerance(max_skew)).then_some(only.peer)
     }
 
     /// Forgets the clocks of some peers.
@@ -131,7 +184,7 @@ impl PeerClocks {
 
     /// Whether the clock of any peer differs from `time` by more than half of `max_skew`.
     pub(super) fn is_any_skewed(&self, now: Instant, time: UnixTime, max_skew: Duration) -> bool {
-        let limit = part(max_skew, 2).max(MAX_NETWORK_DELAY);
+        let limit = tolerance(max_skew);
         each_ahead(&self.offsets, now, time)
             .any(|by| Duration::from_millis(by.unsigned_abs()) > limit)
     }
@@ -153,16 +206,9 @@ impl PeerClocks {
         [earliest, latest].map(UnixTime::from_millis)
     }
 
-    /// Returns the change to report about the local clock, which shows `wall`. A deviation is
+    /// Returns the change to report about a local clock that is `ahead` (in ms). A deviation is
     /// reported above half of `max_skew`, before peers reject anything, and ends below a quarter.
-    pub(super) fn review(
-        &mut self,
-        now: Instant,
-        wall: UnixTime,
-        peers: usize,
-        max_skew: Duration,
-    ) -> Option<OwnClock> {
-        let ahead = self.ahead(now, wall, peers);
+    pub(super) fn review(&mut self, ahead: i64, max_skew: Duration) -> Option<OwnClock> {
         let by = Duration::from_millis(ahead.unsigned_abs());
         let limit = part(max_skew, if self.is_reported { 4 } else { 2 });
         let deviates = by > limit.max(MAX_NETWORK_DELAY);
@@ -176,6 +222,11 @@ impl PeerClocks {
             OwnClock::Agrees
         })
     }
+}
+
+/// The largest difference at which two clocks agree.
+pub(super) fn tolerance(max_skew: Duration) -> Duration {
+    part(max_skew, 2).max(MAX_NETWORK_DELAY)
 }
 
 /// How far `time` is ahead of each unexpired sample, in milliseconds.
@@ -203,7 +254,7 @@ pub(super) fn is_refused(ahead: i64, max_skew: Duration) -> bool {
 #[cfg(feature = "map")]
 pub(super) fn lateness(ahead: i64, max_skew: Duration) -> Option<Duration> {
     let behind = Duration::from_millis(ahead.min(0).unsigned_abs());
-    (behind > part(max_skew, 2).max(MAX_NETWORK_DELAY)).then_some(behind)
+    (behind > tolerance(max_skew)).then_some(behind)
 }
 
 fn millis(time: UnixTime) -> i64 {
@@ -315,7 +366,7 @@ mod tests {
     #[test]
     fn deviation_and_recovery_are_reported_once() {
         let mut clocks = clocks(&[0, 0, 0]);
-        let mut review = |ahead| clocks.review(Instant::ORIGIN, wall(ahead), 3, SKEW);
+        let mut review = |ahead| clocks.review(ahead, SKEW);
         assert_eq!(review(29_000), None);
         let by = ClockDeviation::Behind(Duration::from_millis(31_000));
         assert_eq!(review(-31_000), Some(OwnClock::Deviates(by)));

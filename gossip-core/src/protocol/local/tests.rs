@@ -65,7 +65,7 @@ fn a_nodes_join_time_follows_the_clocks_of_its_peers() {
         ..
     } = &mut context;
     let later = UnixTime::from_millis(WALL.as_millis() + 30_000);
-    clocks.on_peer_clock(env, members, effects, peer, later);
+    clocks.on_peer_clock(env, members, effects, (peer, env.generation), later);
     Local::new().announce(env, members, clocks, effects);
     assert_eq!(members.table.get(OWN).unwrap().up_since(), Some(later));
 }
