@@ -1,7 +1,7 @@
 //! The choice of the address that a node advertises.
 
 use std::io;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6, ToSocketAddrs};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, ToSocketAddrs, UdpSocket};
 
 use gossip_core::adapter::{AdvertiseError, AdvertisedHost, Config};
 
@@ -9,11 +9,19 @@ use crate::interfaces::{self, Interface};
 use crate::lookup::{OWN_HOST, with_own_host};
 use crate::mapping::is_link_local;
 
-/// The operating system's interface list and name lookup, from which the address to advertise is
-/// chosen.
+/// Documentation addresses (RFC 5737, RFC 3849), which normally match only a default route.
+const ELSEWHERE: [IpAddr; 2] = [
+    IpAddr::V4(Ipv4Addr::new(203, 0, 113, 1)),
+    IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)),
+];
+
+/// The operating system's interfaces, routes and name lookup, from which the address to advertise
+/// is chosen.
 pub(crate) trait Network {
     fn interfaces(&self) -> io::Result<Vec<Interface>>;
     fn resolve(&self, host: &str) -> io::Result<Vec<SocketAddr>>;
+    /// The source address of the route to `to`, if there is a route.
+    fn source(&self, to: IpAddr) -> Option<IpAddr>;
 }
 
 pub(crate) struct System;
@@ -25,6 +33,17 @@ impl Network for System {
 
     fn resolve(&self, host: &str) -> io::Result<Vec<SocketAddr>> {
         Ok((host, 0).to_socket_addrs()?.collect())
+    }
+
+    fn source(&self, to: IpAddr) -> Option<IpAddr> {
+        let any: IpAddr = match to {
+            IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+            IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+        };
+        // Connecting a UDP socket looks up the route and sends nothing, so any port will do.
+        let socket = UdpSocket::bind((any, 0)).ok()?;
+        socket.connect((to, 9)).ok()?;
+        Some(socket.local_addr().ok()?.ip())
     }
 }
 
@@ -57,10 +76,10 @@ pub(crate) fn choose(
     if let Some(address) = config.advertise {
         return Ok(address);
     }
-    let seeds = config.seeds().unwrap_or_default().addresses();
+    let seeds = config.seeds().unwrap_or_default();
     let choice = Choice {
-        bound: local.ip().to_canonical(),
-        prefers_ipv6: !seeds.is_empty() && seeds.iter().all(SocketAddr::is_ipv6),
+        has_seed_names: !seeds.names().is_empty(),
+        ..Choice::new(local, &seeds.addresses())
     };
     match &config.advertise_host {
         Some(text) => {
@@ -74,17 +93,63 @@ pub(crate) fn choose(
     }
 }
 
+/// Chooses among the current addresses of `interface`, or of the whole host. Resolves no name.
+pub(crate) fn choose_again(
+    local: SocketAddr,
+    interface: Option<&str>,
+    seeds: &[SocketAddr],
+    network: &impl Network,
+) -> Result<SocketAddr, AdvertiseError> {
+    let choice = Choice::new(local, seeds);
+    let Some(name) = interface else {
+        return choice.detect(network);
+    };
+    let mut all = network.interfaces().map_err(AdvertiseError::Interfaces)?;
+    all.retain(|interface| interface.name == name && is_routable(interface.ip));
+    let candidates = choice.best(all.into_iter().map(Candidate::from));
+    only(candidates, AdvertiseError::NoAddress)
+}
+
 struct Choice {
     bound: IpAddr,
+    seeds: Vec<IpAddr>,
+    /// Whether there are seeds whose addresses are not known yet.
+    has_seed_names: bool,
     prefers_ipv6: bool,
 }
 
 impl Choice {
+    fn new(local: SocketAddr, seeds: &[SocketAddr]) -> Self {
+        Self {
+            bound: local.ip().to_canonical(),
+            seeds: seeds.iter().map(|seed| seed.ip().to_canonical()).collect(),
+            has_seed_names: false,
+            prefers_ipv6: !seeds.is_empty() && seeds.iter().all(SocketAddr::is_ipv6),
+        }
+    }
+
+    fn can_receive_at(&self, ip: IpAddr) -> bool {
+        self.bound == Ipv6Addr::UNSPECIFIED || ip.is_ipv4() == self.bound.is_ipv4()
+    }
+
     fn detect(&self, network: &impl Network) -> Result<SocketAddr, AdvertiseError> {
         let mut all = network.interfaces().map_err(AdvertiseError::Interfaces)?;
-        all.retain(|interface| interface.is_running && is_routable(interface.ip));
-        let candidates = self.best(all.into_iter().map(Candidate::from));
-        only(candidates, AdvertiseError::NoAddress)
+        all.retain(|it| it.is_running && is_routable(it.ip) && self.can_receive_at(it.ip));
+        let sources = |to: &[IpAddr]| -> Vec<IpAddr> {
+            to.iter().filter_map(|to| network.source(*to)).collect()
+        };
+        let (to_seeds, by_default) = (sources(&self.seeds), sources(&ELSEWHERE));
+        all.retain(|it| {
+            !is_guest_bridge(&it.name) || to_seeds.contains(&it.ip) || by_default.contains(&it.ip)
+        });
+        let mut candidates = all.into_iter().map(Candidate::from).collect();
+        prefer(&mut candidates, |ip| to_seeds.contains(&ip));
+        prefer(&mut candidates, |ip| self.prefers_ipv6 && ip.is_ipv6());
+        // A seed name may lead to any of the host's networks, so the default route proves nothing.
+        if !self.has_seed_names {
+            prefer(&mut candidates, |ip| by_default.contains(&ip));
+        }
+        only(self.best(candidates), AdvertiseError::NoAddress)
     }
 
     /// The address of an IP literal, an interface or a host name.
@@ -119,9 +184,8 @@ impl Choice {
 
     /// The most suitable of the candidate addresses at which the bound socket can receive.
     fn best(&self, all: impl IntoIterator<Item = Candidate>) -> Vec<Candidate> {
-        let is_dual = self.bound == Ipv6Addr::UNSPECIFIED;
         let mut best: Vec<_> = all.into_iter().collect();
-        best.retain(|one| is_dual || one.address.is_ipv4() == self.bound.is_ipv4());
+        best.retain(|one| self.can_receive_at(one.address.ip()));
         prefer(&mut best, |ip| ip == self.bound);
         prefer(&mut best, is_routable);
         prefer(&mut best, |ip| ip.is_ipv6() == self.prefers_ipv6);
@@ -153,18 +217,27 @@ fn only(
     }
 }
 
+/// Whether an interface is named like a bridge to the host's own containers or virtual machines.
+/// Other hosts use the same addresses for theirs.
+fn is_guest_bridge(name: &str) -> bool {
+    const PREFIXES: [&str; 6] = ["docker", "podman", "cni", "virbr", "lxcbr", "lxdbr"];
+    let is_network_id = |id: &str| id.len() == 12 && id.bytes().all(|it| it.is_ascii_hexdigit());
+    PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+        || name.strip_prefix("br-").is_some_and(is_network_id)
+}
+
 const fn is_routable(ip: IpAddr) -> bool {
     let is_autoconfigured = matches!(ip, IpAddr::V4(ip) if ip.is_link_local());
     !(ip.is_loopback() || ip.is_unspecified() || is_autoconfigured || is_link_local(ip))
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
     /// Interfaces as `name=ip`; those named `down` are not running. `dns=ip` is an address of the
-    /// host name `dns`.
-    struct Mock(&'static str);
+    /// host name `dns`. An IPv4 interface has a route to its /24, and `wan` has the default route.
+    pub(crate) struct Mock(pub(crate) &'static str);
 
     impl Mock {
         fn pairs(&self) -> impl Iterator<Item = (&str, IpAddr)> {
@@ -185,6 +258,17 @@ mod tests {
     }
 
     impl Network for Mock {
+        fn source(&self, to: IpAddr) -> Option<IpAddr> {
+            let on_link = self.pairs().find(|(_, ip)| match (ip, to) {
+                (IpAddr::V4(ip), IpAddr::V4(to)) => ip.octets()[..3] == to.octets()[..3],
+                _ => false,
+            });
+            let default = self
+                .pairs()
+                .find(|(name, ip)| *name == "wan" && ip.is_ipv4() == to.is_ipv4());
+            on_link.or(default).map(|(_, ip)| ip)
+        }
+
         fn interfaces(&self) -> io::Result<Vec<Interface>> {
             let all = self.pairs().filter(|(name, _)| *name != "dns");
             let all = all.map(|(name, ip)| Interface {
@@ -218,6 +302,34 @@ mod tests {
         assert_eq!(host.choose(DUAL, None, &["fd00::2"]), "[fd00::1]:0");
         assert_eq!(host.choose("127.0.0.1:1", None, &[]), "127.0.0.1:1");
         assert_eq!(Mock("a=fd00::1").choose(DUAL, None, &[]), "[fd00::1]:0");
+    }
+
+    #[test]
+    fn routes_decide_between_addresses() {
+        let two = "wan=10.0.0.1 b=10.0.1.1";
+        for (host, seeds, expected) in [
+            (two, &[][..], "10.0.0.1:0"),
+            (two, &["10.0.1.2"], "10.0.1.1:0"),
+            (two, &["seed.example"], "cannot choose"),
+            ("wan=fd00::1 b=172.17.0.1", &[], "[fd00::1]:0"),
+            ("wan=fd00::1 wan=10.0.0.1", &[], "10.0.0.1:0"),
+            (
+                "a=fd00::1 docker0=172.17.0.1",
+                &["seed.example"],
+                "[fd00::1]:0",
+            ),
+            ("docker0=172.17.0.1", &["10.0.0.2"], "found no routable"),
+            ("br-0123456789ab=172.18.0.1", &[], "found no routable"),
+            ("br-lan=10.0.0.1", &[], "10.0.0.1:0"),
+            (
+                "wan=10.0.0.1 docker0=172.17.0.1",
+                &["172.17.0.2"],
+                "172.17.0.1:0",
+            ),
+        ] {
+            let chosen = Mock(host).choose(DUAL, None, seeds);
+            assert!(chosen.starts_with(expected), "{host}, {seeds:?}: {chosen}");
+        }
     }
 
     #[test]

@@ -9,6 +9,8 @@ use gossip_core::adapter::transport::Transport;
 use gossip_core::adapter::{Clock, Config, SpawnError, TlsError, TransportKind};
 use gossip_core::host::{self, Pump, Storage};
 
+use crate::address_watch::AddressWatch;
+use crate::advertise::System;
 use crate::builtin;
 use crate::event_loop::EventLoop;
 use crate::handle::{Events, Handle};
@@ -183,7 +185,18 @@ impl Builder {
         };
         let random = self.seed.map_or_else(system_random, |seed| Ok(seed.0))?;
         let clock = self.clock.unwrap_or_else(|| Arc::new(SystemClock));
+        // A custom transport need not use the host's interfaces.
+        let address_watch = kind.and(placement.config.advertise).and_then(|advertised| {
+            AddressWatch::new(
+                &config,
+                placement.local,
+                advertised.ip(),
+                tls.clone(),
+                &System,
+            )
+        });
         let network = Box::new(SystemNetwork {
+            address_watch,
             resolver: placement.resolver,
             addresses: placement.addresses,
             monitor: Arc::new(HostMonitor {

@@ -41,6 +41,7 @@
 //! - `tracing`: logging under the targets `gossip::seed` and `gossip::socket`.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+mod address_watch;
 mod advertise;
 mod auto;
 mod builder;

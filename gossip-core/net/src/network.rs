@@ -9,6 +9,8 @@ use gossip_core::adapter::{Faults, SpawnError, TransportKind, TransportStats};
 use gossip_core::host::Network;
 use gossip_core::{Instant, Node};
 
+use crate::address_watch::AddressWatch;
+use crate::advertise::System;
 use crate::mapping::AddressMap;
 use crate::resolver::Resolver;
 
@@ -31,6 +33,7 @@ impl Monitor for HostMonitor {
 #[derive(Debug)]
 pub(crate) struct SystemNetwork {
     pub(crate) resolver: Resolver,
+    pub(crate) address_watch: Option<AddressWatch>,
     pub(crate) addresses: AddressMap,
     pub(crate) monitor: Arc<dyn Monitor>,
 }
@@ -50,6 +53,9 @@ impl Network for SystemNetwork {
         node: &mut Node,
         faults: &mut Faults,
     ) -> Option<Instant> {
+        if let Some(watch) = &mut self.address_watch {
+            watch.poll(now, node, &System);
+        }
         self.resolver.poll(now, node, faults)
     }
 

@@ -39,13 +39,15 @@ pub struct Config {
     /// NAT. Port 0 stands for the bound port.
     ///
     /// Default `None`: `advertise_host`, or else the bound address. If `bind` is `0.0.0.0` or
-    /// `[::]`, the adapter advertises the host's only routable address, and fails with
-    /// [`SpawnError::Advertise`] if there are several or none.
+    /// `[::]`, the adapter advertises the source address of the route to the seeds, or else of the
+    /// default route, or else the host's only routable address. It fails with
+    /// [`SpawnError::Advertise`] if in doubt, and chooses again if the host loses the address.
     pub advertise: Option<SocketAddr>,
     /// An interface, host name or IP address to advertise, with an optional port: `eth0` or
     /// `node.example:7946`. Ignored if `advertise` is set. Default `None`.
     ///
-    /// The adapter resolves it once, at start. If the address changes later, send
+    /// On a wildcard `bind`, the adapter follows the address of an interface. It resolves a host
+    /// name once, at start. If that address changes later, send
     /// [`Command::SetAddress`](crate::Command::SetAddress).
     pub advertise_host: Option<String>,
     /// Where to find the cluster, each a [`Seed`](crate::Seed) as text, after the addresses in

@@ -242,7 +242,8 @@ pub enum Command {
     /// changed. The node stays up and does not appear to restart.
     ///
     /// A node does not detect that the address in its [`Identity`](crate::Identity) has changed.
-    /// Without this command, its peers eventually mark it down.
+    /// Without this command, its peers eventually mark it down. An adapter sends it for an address
+    /// that the adapter has detected itself.
     SetAddress {
         /// The new advertised address.
         address: SocketAddr,

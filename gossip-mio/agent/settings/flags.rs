@@ -40,7 +40,7 @@ pub(crate) struct Flags {
     bind: Option<SocketAddr>,
 
     /// The IP address, host name or interface at which peers reach this node. Defaults to the bound
-    /// address, or for 0.0.0.0 and :: to the host's only routable address, with the bound port
+    /// address, or for 0.0.0.0 and :: to the address that the routes select, with the bound port
     #[arg(long, env = "GOSSIP_ADVERTISE", value_name = "HOST[:PORT]", value_parser = str::parse::<Advertise>)]
     advertise: Option<Advertise>,
 

@@ -87,6 +87,26 @@ fn an_ambiguous_address_is_refused_with_the_candidates() {
 }
 
 #[test]
+#[ignore = "requires namespaces"]
+fn the_address_is_chosen_by_route_and_followed() {
+    let test = "addresses::the_address_is_chosen_by_route_and_followed";
+    let setup = format!("{ONE_INTERFACE}\nip address add 198.51.100.1/24 dev far0");
+    in_namespace(test, &setup, || {
+        let agent = start("a", "--bind 0.0.0.0:7000 --seed 192.0.2.9");
+        assert_eq!(advertised(&agent), "192.0.2.1:7000");
+        for change in [["del", "192.0.2.1/24"], ["add", "192.0.2.2/24"]] {
+            let mut ip = std::process::Command::new("ip");
+            ip.arg("address").args(change).args(["dev", "eth0"]);
+            assert!(ip.status().unwrap().success());
+        }
+        let deadline = Instant::now() + LIMIT;
+        while advertised(&agent) != "192.0.2.2:7000" {
+            assert!(Instant::now() < deadline, "the old address stays");
+        }
+    });
+}
+
+#[test]
 fn config_check_does_not_depend_on_the_network_of_this_host() {
     let file = tempfile::NamedTempFile::new().unwrap();
     for (line, code) in [

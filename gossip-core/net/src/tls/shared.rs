@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::panic::RefUnwindSafe;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 use std::{thread, time};
 
@@ -26,8 +26,8 @@ pub(super) struct Shared {
     files: TlsFiles,
     clock: Arc<dyn TimeProvider>,
     started: time::Instant,
-    /// The address that peers dial, once the transport is bound.
-    advertised: OnceLock<IpAddr>,
+    /// The address that peers dial, once the transport is bound. Never held during file I/O.
+    advertised: Mutex<Option<IpAddr>>,
     /// Incremented after the credentials change, so that sessions notice without a lock.
     version: AtomicU64,
     /// Never held during file I/O, because the event loop takes it.
@@ -64,7 +64,7 @@ impl Shared {
             files: files.clone(),
             clock,
             started: time::Instant::now(),
-            advertised: OnceLock::new(),
+            advertised: Mutex::new(None),
             version: AtomicU64::new(0),
             state: Mutex::new(State {
                 credentials: Arc::new(credentials),
@@ -109,15 +109,21 @@ impl Shared {
     }
 
     pub(super) fn set_advertised(&self, ip: IpAddr) -> Result<(), TlsError> {
-        let _guard = self.reloading.lock();
-        let ip = *self.advertised.get_or_init(|| ip);
+        *self
+            .advertised
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = Some(ip);
         self.credentials().check_address(&self.files, ip)
     }
 
     fn load(&self, snapshot: &Snapshot) -> Result<Credentials, TlsError> {
         let credentials = Credentials::new(&self.files, snapshot, &self.clock)?;
-        if let Some(ip) = self.advertised.get() {
-            credentials.check_address(&self.files, *ip)?;
+        let advertised = *self
+            .advertised
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if let Some(ip) = advertised {
+            credentials.check_address(&self.files, ip)?;
         }
         Ok(credentials)
     }
