@@ -112,6 +112,32 @@ impl Capability {
             && (self != Self::MemberState || Self::Batches.is_in(set))
     }
 
+    /// Whether an advertised set shows a build without the cargo feature that provides it. A member
+    /// that lacks a capability of the map may still have an earlier release's map.
+    pub(crate) fn is_omitted_from(self, set: &[u8]) -> bool {
+        let is_outdated = CapabilitySet::lacking_in(set)
+            .intersection(CapabilitySet::OF_MAP)
+            .contains(self);
+        !self.is_in(set) && !is_outdated
+    }
+
+    /// The set of a build without the cargo features that provide these capabilities.
+    #[cfg(feature = "unstable")]
+    pub(crate) fn set_without(omitted: &[Self]) -> alloc::vec::Vec<u8> {
+        let [mut first, second] = Self::own_set();
+        for capability in omitted {
+            first &= !match capability {
+                Self::Messages | Self::QueryRefusals => capability.bit(),
+                Self::BroadcastChannel => capability.bit() | STREAM_ENDS_BIT,
+                Self::LargeWrites | Self::Batches | Self::MemberState => {
+                    Self::LargeWrites.bit() | Self::Batches.bit() | FLOWS_BIT
+                }
+            };
+        }
+        let second = Self::Batches.is_in(&[first]).then_some(second);
+        core::iter::once(first).chain(second).collect()
+    }
+
     /// The set that this build advertises.
     pub(crate) fn own_set() -> [u8; OWN_SET_BYTES] {
         let built = Self::ALL.iter().filter(|it| it.is_built());

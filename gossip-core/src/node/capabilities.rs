@@ -49,6 +49,22 @@ impl Node {
         capabilities::check_map_write(&self.env, &self.members, key, Some(value))
     }
 
+    /// Makes a new node advertise a build without the cargo features that provide these
+    /// capabilities. Without the map, it also ignores map traffic. For tests; exempt from the
+    /// compatibility promise.
+    #[cfg(feature = "unstable")]
+    #[doc(hidden)]
+    pub fn emulate_build_without(&mut self, omitted: &[Capability]) {
+        use crate::model::member_log::attribute::{CAPABILITIES, STATUS};
+
+        self.members.table.change_log(self.env.own_id, |log| {
+            log.write(0, CAPABILITIES, Some(&Capability::set_without(omitted)));
+            // Capabilities precede the status (rule U1).
+            let status = log.get(STATUS).map(<[u8]>::to_vec);
+            log.write(0, STATUS, status.as_deref());
+        });
+    }
+
     /// Stops advertising capabilities, so that peers treat this node like version 0.2.0. For tests;
     /// exempt from the compatibility promise.
     #[cfg(feature = "unstable")]

@@ -277,7 +277,7 @@ impl Node {
         #[cfg(feature = "map")]
         let checks = self.checks_for(to);
         let map_digest = |encoder: &mut Encoder<'_>| {
-            self.write_map_digest(encoder);
+            self.write_map_digest(to, encoder);
             #[cfg(feature = "map")]
             checks.iter().for_each(|check| check.write(encoder));
         };

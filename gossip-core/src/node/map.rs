@@ -5,8 +5,11 @@ use crate::api::command::{Command, CommandError};
 use crate::api::forecast::CapacityForecast;
 use crate::base::capability::{Capability, accepts_steps};
 use crate::base::memory_budget::MemoryBudget;
+use crate::base::origin::Origin;
 use crate::context::{Receiver, Timer};
 use crate::model::member_log::attribute::CAPABILITIES;
+use crate::model::membership::Audience;
+use crate::protocol::anti_entropy::round::Demand;
 use crate::protocol::shared_map::{FlowAction, Incoming, Peer};
 use crate::protocol::trust::{Action, Source};
 use crate::wire::datagram::{Datagram, Encoder};
@@ -39,6 +42,9 @@ impl Node {
         datagram: &Datagram<'_>,
         budget: &mut MemoryBudget,
     ) {
+        if !self.shares_map_with(source.sender) {
+            return;
+        }
         let required = Action::of_map_message(&datagram.message);
         if required.is_some_and(|action| !self.authorize(source, action)) {
             return;
@@ -98,20 +104,59 @@ impl Node {
         self.shared_map.on_timer(env, members, effects, timer);
     }
 
-    /// Whether the sender of a SYN has the same map.
+    /// Whether the sender of a SYN has the same map, or none.
     pub(super) fn map_agrees(&self, datagram: &Datagram<'_>) -> bool {
-        self.shared_map.agrees(datagram.found.map)
+        self.shared_map.agrees(datagram.found.map) || !self.shares_map_with(datagram.sender)
     }
 
-    /// Whether the map needs exchanges with random members.
-    pub(super) fn map_needs_peers(&self) -> bool {
+    /// Whether a process may have a map. A member that has restarted may run another build.
+    fn shares_map_with(&self, peer: Origin) -> bool {
+        let has_none = self.members.table.is_without_map(peer.id)
+            && self.members.known(peer.id).0 == peer.generation;
+        !has_none && !self.emulates_no_map()
+    }
+
+    /// Whether a test has made this node act like a build without the map.
+    pub(super) fn emulates_no_map(&self) -> bool {
+        cfg!(feature = "unstable") && self.members.table.is_without_map(self.env.own_id)
+    }
+
+    fn map_has_updates(&self) -> bool {
         // Under load, exchanges would mostly find the batches that wait at a collector.
-        let map = &self.shared_map;
-        map.has_updates() && !map.is_batching(&self.env) || map.needs_clocks()
+        self.shared_map.has_updates() && !self.shared_map.is_batching(&self.env)
+    }
+
+    /// Whether the map needs exchanges with peers that are drawn from all members.
+    pub(super) fn map_needs_peers(&self) -> bool {
+        self.map_has_updates() && !self.members.table.overlay(Audience::Map).is_partial()
+            || self.shared_map.needs_clocks()
+    }
+
+    /// The number of members with a map to contact in a round that contacts `all` random members.
+    pub(super) fn map_fanout(&self, all: usize) -> usize {
+        let (table, own) = (&self.members.table, self.env.own_id);
+        if !table.overlay(Audience::Map).is_partial() {
+            return all;
+        }
+        if self.map_has_updates() {
+            return self.fanout_for(Demand::Updates);
+        }
+        // Idle exchanges follow the ring, on which a neighbour without a map is a gap.
+        let neighbours = table
+            .local_ring(own)
+            .around(own, self.env.config.neighbours.into(), &[]);
+        all.max(neighbours.iter().any(|id| table.is_without_map(*id)).into())
     }
 
     /// Adds the map's digest to a SYN.
-    pub(super) fn write_map_digest(&self, encoder: &mut Encoder<'_>) {
-        self.shared_map.write_summary(&self.env, encoder);
+    pub(super) fn write_map_digest(&self, to: Receiver, encoder: &mut Encoder<'_>) {
+        let peer = self.members.locate(to).and_then(|(_, peer)| peer);
+        if peer.is_none_or(|peer| self.shares_map_with(peer)) {
+            self.shared_map.write_summary(&self.env, encoder);
+        } else {
+            // The member may have restarted with a map, and would take a missing hash for proof that
+            // this node holds nothing.
+            self.shared_map.write_hash(encoder);
+        }
     }
 }

@@ -3,7 +3,7 @@
 use super::machine::Node;
 use crate::base::memory_budget::MemoryBudget;
 use crate::base::origin::Origin;
-use crate::context::Timer;
+use crate::context::{Receiver, Timer};
 use crate::protocol::trust::Source;
 use crate::wire::datagram::{Datagram, Encoder};
 use crate::wire::flow::FlowAck;
@@ -26,5 +26,5 @@ impl Node {
         false
     }
 
-    pub(super) const fn write_map_digest(&self, _: &mut Encoder<'_>) {}
+    pub(super) const fn write_map_digest(&self, _: Receiver, _: &mut Encoder<'_>) {}
 }

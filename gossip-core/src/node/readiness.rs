@@ -73,7 +73,9 @@ impl Node {
     pub(super) fn review_readiness(&mut self) {
         self.review_learned();
         #[cfg(feature = "map")]
-        (self.shared_map).review_sync(&self.env, &mut self.members, &mut self.effects);
+        if !self.emulates_no_map() {
+            (self.shared_map).review_sync(&self.env, &mut self.members, &mut self.effects);
+        }
         self.local
             .review_readiness(&self.env, &self.members, self.map_sync());
         // A timeout or `MarkSynced` can make a node ready without a peer's member table.
@@ -89,8 +91,11 @@ impl Node {
     }
 
     #[cfg(feature = "map")]
-    const fn map_sync(&self) -> MapSync {
-        self.shared_map.sync_progress()
+    fn map_sync(&self) -> MapSync {
+        match self.emulates_no_map() {
+            true => MapSync::Synced,
+            false => self.shared_map.sync_progress(),
+        }
     }
 
     #[cfg(not(feature = "map"))]

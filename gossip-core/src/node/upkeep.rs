@@ -4,7 +4,7 @@ use super::machine::Node;
 use crate::base::identity::NodeId;
 use crate::context::Timer;
 use crate::model::membership::{MemberState, Record};
-use crate::protocol::anti_entropy::round::{Demand, NodeFacts, contact_peers};
+use crate::protocol::anti_entropy::round::{Demand, Fanout, NodeFacts, contact_peers};
 use crate::protocol::removal;
 use crate::protocol::removal::{Removal, due_prune_time};
 
@@ -102,9 +102,6 @@ impl Node {
 
     /// The number of random members to contact in a round.
     fn fanout(&self) -> usize {
-        if self.failure.is_congested() {
-            return 1;
-        }
         let demand = if self.map_needs_peers() {
             Demand::Updates
         } else if self.failure.has_silence_reports() {
@@ -112,6 +109,13 @@ impl Node {
         } else {
             Demand::None
         };
+        self.fanout_for(demand)
+    }
+
+    pub(super) fn fanout_for(&self, demand: Demand) -> usize {
+        if self.failure.is_congested() {
+            return 1;
+        }
         self.anti_entropy
             .fanout(&self.env, &self.members, self.facts(), demand)
     }
@@ -128,7 +132,12 @@ impl Node {
 
     /// Starts exchanges with this round's peers.
     fn start_exchanges(&mut self) {
-        let (fanout, node) = (self.fanout(), self.facts());
+        let (all, node) = (self.fanout(), self.facts());
+        let fanout = Fanout {
+            all,
+            #[cfg(feature = "map")]
+            map: self.map_fanout(all),
+        };
         let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
         let removed_addresses = self.removal.removed_addresses.len();
         let is_silent = |id| self.failure.finds_silent(id);

@@ -44,7 +44,7 @@ impl DatacenterId {
 }
 
 /// One datacenter.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Datacenter {
     id: DatacenterId,
     ring: IdRing,
@@ -64,7 +64,7 @@ impl Datacenter {
 }
 
 /// All datacenters that have a live or down member.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Datacenters {
     all: Vec<Datacenter>,
     bridges: IdRing,

@@ -9,6 +9,7 @@
 //! | [`ring`], [`datacenter`] | neighbours and bridges |
 //! | [`loss`] | whether this node is cut off |
 //! | [`observers`] | which members observe which |
+//! | `overlay` | the ring and bridges of the members that have a feature |
 //! | [`peers`] | peer selection for a round |
 //! | [`region`], `buckets` | ranges of ids by which exchanges narrow down a difference |
 //! | [`segment`] | ranges of ids that form the push trees |
@@ -25,6 +26,7 @@ pub(crate) mod lacking;
 pub(crate) mod loss;
 pub(crate) mod member;
 pub(crate) mod observers;
+mod overlay;
 pub(crate) mod ownership;
 pub(crate) mod peers;
 pub(crate) mod region;
@@ -33,5 +35,6 @@ pub(crate) mod segment;
 pub(crate) mod table;
 
 pub(crate) use member::{Contact, MemberState, Record, Report, Reported};
+pub(crate) use overlay::{Audience, Overlay};
 pub(crate) use region::Region;
 pub(crate) use table::Table;

@@ -22,7 +22,7 @@
 use rand_core::Rng;
 use smallvec::SmallVec;
 
-use super::Table;
+use super::{Audience, Overlay, Table};
 use crate::base::identity::NodeId;
 use crate::base::rng::{below, chance};
 
@@ -101,6 +101,33 @@ pub(crate) fn choose(
     }
 }
 
+/// Selects the peers that a round contacts besides `chosen`, so that it reaches `fanout` local
+/// members with a map and, from a bridge of the map, one remote member with a map (rule U1d).
+#[cfg(feature = "map")]
+pub(crate) fn complete_for_map(
+    table: &Table,
+    own: NodeId,
+    chosen: &Peers,
+    fanout: usize,
+    rng: &mut impl Rng,
+) -> SmallVec<[NodeId; 16]> {
+    let overlay = table.overlay(Audience::Map);
+    let has_map = |id: NodeId| !table.is_without_map(id);
+    if !overlay.is_partial() || !has_map(own) {
+        return SmallVec::new();
+    }
+    let reached = chosen.live.iter().filter(|id| has_map(**id)).count();
+    let mut added = sample(overlay.local(own), own, fanout.saturating_sub(reached), rng);
+    added.retain(|id| !chosen.live.contains(id));
+    if overlay.datacenters.len() > 1
+        && overlay.is_bridge(own)
+        && !chosen.live_remote.is_some_and(has_map)
+    {
+        added.extend(remote_bridge(overlay, own, rng));
+    }
+    added
+}
+
 /// With probability `count / of`, returns a uniformly random index below `count`.
 fn one_of(count: usize, of: usize, rng: &mut impl Rng) -> Option<usize> {
     chance(rng, count, of).then(|| below(rng, count))
@@ -118,7 +145,7 @@ fn remote_peers(
     let local_ring = table.local_ring(own);
     let is_bridge = table.is_bridge(own);
     let live_remote = if is_bridge {
-        remote_bridge(table, own, rng)
+        remote_bridge(table.overlay(Audience::All), own, rng)
     } else {
         None
     };
@@ -157,9 +184,10 @@ pub(crate) fn sample(
 }
 
 /// Selects a bridge of another datacenter uniformly.
-fn remote_bridge(table: &Table, own: NodeId, rng: &mut impl Rng) -> Option<NodeId> {
-    let bridges = table.datacenters().bridges().live();
-    let local_bridges = table.datacenters().bridges_of(table.datacenter_of(own));
+fn remote_bridge(overlay: Overlay<'_>, own: NodeId, rng: &mut impl Rng) -> Option<NodeId> {
+    let Overlay { table, datacenters } = overlay;
+    let bridges = datacenters.bridges().live();
+    let local_bridges = datacenters.bridges_of(table.datacenter_of(own));
     let remote = bridges.len().checked_sub(local_bridges.len())?;
     let mut at = below(rng, remote);
     // Both lists are in the order of their ids.
@@ -180,14 +208,14 @@ fn down_remote(table: &Table, own: NodeId, nth: usize) -> Option<NodeId> {
 /// datacenter's bridge members, and a different one for each tree. Empty if this node may not
 /// contact other datacenters.
 pub(crate) fn handovers(
-    table: &Table,
+    overlay: Overlay<'_>,
     own: NodeId,
     trees: u8,
     rng: &mut impl Rng,
 ) -> SmallVec<[(u8, NodeId); 4]> {
-    let datacenters = table.datacenters();
+    let Overlay { table, datacenters } = overlay;
     let mut found = SmallVec::new();
-    if datacenters.len() <= 1 || !table.may_cross(own) {
+    if datacenters.len() <= 1 || !overlay.may_cross(own) {
         return found;
     }
     let start = below(rng, datacenters.len());
@@ -383,7 +411,7 @@ mod tests {
             let table = table(&sizes);
             let mut rng = ChaCha8Rng::seed_from_u64(seed);
             let local_ring = table.datacenters().ring(DatacenterId::UNNAMED);
-            let handed = handovers(&table, local_ring.live()[0], trees, &mut rng);
+            let handed = handovers(table.overlay(Audience::All), local_ring.live()[0], trees, &mut rng);
             let nonempty = sizes.iter().skip(1).filter(|(live, _)| *live > 0).count();
             prop_assert_eq!(handed.len(), nonempty * usize::from(trees));
             for (datacenter, ring) in table.datacenters().others(DatacenterId::UNNAMED, 0) {
@@ -428,7 +456,12 @@ mod tests {
         let everywhere: Vec<(u64, u64)> = (0..200).map(|_| (1, 0)).collect();
         let table = table(&everywhere);
         let mut rng = ChaCha8Rng::seed_from_u64(1);
-        let handed = handovers(&table, NodeId::from_u64(0), 2, &mut rng);
+        let handed = handovers(
+            table.overlay(Audience::All),
+            NodeId::from_u64(0),
+            2,
+            &mut rng,
+        );
         assert_eq!(handed.len(), 2 * MAX_PUSH_DATACENTERS);
         let receivers: BTreeSet<_> = handed.iter().map(|(_, to)| *to).collect();
         assert_eq!(receivers.len(), MAX_PUSH_DATACENTERS);

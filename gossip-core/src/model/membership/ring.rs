@@ -32,7 +32,7 @@ pub(crate) enum Liveness {
 }
 
 /// The live and down members of a ring.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct IdRing {
     live: Vec<NodeId>,
     down: Vec<NodeId>,

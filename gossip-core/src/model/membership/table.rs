@@ -24,6 +24,8 @@
 
 mod index;
 mod order;
+mod subsets;
+mod topology;
 mod unreported;
 
 use alloc::vec::Vec;
@@ -38,7 +40,7 @@ use super::lacking::{Lacking, outdated_in};
 use super::member::{MemberState, Record, Report};
 use super::ownership::{Group, Key, ReportFields, TableFields};
 use super::region::{Region, SPLIT_BITS};
-use super::ring::{IdRing, Liveness};
+use super::ring::Liveness;
 use crate::api::config::DEFAULT_NEIGHBOURS;
 use crate::base::capability::{Capability, CapabilitySet};
 use crate::base::growth::grow;
@@ -52,6 +54,7 @@ use crate::model::member_log::log::{CompleteDelta, Log};
 use crate::model::member_log::table_hash::HashKey;
 use index::{Index, Slot, position};
 use order::Order;
+use subsets::{Position, Subsets};
 use unreported::Unreported;
 
 /// The number of members above which a cluster counts as large.
@@ -76,6 +79,7 @@ pub(crate) struct Table {
     order: Order,
     unreported: Unreported,
     datacenters: Datacenters,
+    subsets: Subsets,
     hash_key: HashKey,
     hash: u128,
     buckets: Buckets,
@@ -104,6 +108,7 @@ impl Table {
             order: Order::new(),
             unreported: Unreported::new(),
             datacenters: Datacenters::new(bridges),
+            subsets: Subsets::new(),
             hash_key,
             hash: 0,
             buckets: Buckets::new(),
@@ -284,58 +289,6 @@ impl Table {
         })
     }
 
-    /// Which members are in which datacenter.
-    pub(crate) const fn datacenters(&self) -> &Datacenters {
-        &self.datacenters
-    }
-
-    /// Whether any member's datacenter, or the set of members that bridge datacenters, has changed
-    /// since the last call.
-    pub(crate) fn take_regrouped(&mut self) -> bool {
-        self.datacenters.take_regrouped()
-    }
-
-    /// The datacenter of a member.
-    pub(crate) fn datacenter_of(&self, id: NodeId) -> DatacenterId {
-        self.get(id)
-            .map_or(DatacenterId::UNNAMED, |record| record.datacenter_id())
-    }
-
-    /// Whether two members are in the same datacenter.
-    pub(crate) fn share_datacenter(&self, one: NodeId, other: NodeId) -> bool {
-        self.datacenter_of(one) == self.datacenter_of(other)
-    }
-
-    /// Whether a member is live and is one of those that gossip with other datacenters.
-    pub(crate) fn is_bridge(&self, id: NodeId) -> bool {
-        self.datacenters.bridges().contains(Liveness::Live, id)
-    }
-
-    /// Whether a member may contact other datacenters.
-    pub(crate) fn may_cross(&self, id: NodeId) -> bool {
-        self.datacenters.may_cross(self.datacenter_of(id), id)
-    }
-
-    /// Whether `from` may contact `to`: they share a datacenter, or `from` may cross datacenters.
-    pub(crate) fn reaches(&self, from: NodeId, to: NodeId) -> bool {
-        self.share_datacenter(from, to) || self.may_cross(from)
-    }
-
-    /// The ring of a member's datacenter.
-    pub(crate) fn local_ring(&self, id: NodeId) -> &IdRing {
-        self.datacenters.ring(self.datacenter_of(id))
-    }
-
-    /// The number of live members in a known member's datacenter. Reads no record if there is one
-    /// datacenter and all members are live.
-    pub(crate) fn live_in_datacenter(&self, id: NodeId) -> usize {
-        debug_assert!(self.get(id).is_some());
-        if self.datacenters.len() == 1 && self.are_all_live() {
-            return self.len();
-        }
-        self.local_ring(id).live().len()
-    }
-
     /// The record at a position, in the order of the ids.
     pub(crate) fn record_at(&self, position: usize) -> Option<&Record> {
         self.order.slots().get(position).map(|slot| self.at(*slot))
@@ -434,9 +387,17 @@ impl Table {
     /// Adds a live record if the member is unknown.
     pub(crate) fn ensure(&mut self, id: NodeId, now: Instant) {
         if self.add(id, now) {
-            self.datacenters
-                .enter(DatacenterId::UNNAMED, Liveness::Live, id, false);
+            self.enter_rings(id);
         }
+    }
+
+    /// Puts a new member on the rings of its datacenter.
+    fn enter_rings(&mut self, id: NodeId) {
+        let Some(record) = self.get(id) else { return };
+        let ((datacenter, named), position) = (placement(record), Position::of(record));
+        self.datacenters
+            .enter(datacenter, Liveness::Live, id, named);
+        self.subsets.update(&self.datacenters, id, None, position);
     }
 
     /// Adds a record if the member is unknown, and returns whether it did. The new member is not in
@@ -493,7 +454,7 @@ impl Table {
         let record = self.records.get_mut(position(slot))?;
         let before = contribution_of(&self.hash_key, record);
         let size = record.log().size();
-        let lacked = Lacking::of(record);
+        let (lacked, was) = (Lacking::of(record), Position::of(record));
         let result = record.change_log(TableKey(()), change);
         self.lacking.update(lacked, Lacking::of(record));
         self.unreported.update(record);
@@ -502,7 +463,7 @@ impl Table {
         let after = contribution_of(&self.hash_key, record);
         self.state_bytes = self.state_bytes.saturating_sub(size).saturating_add(grown);
         self.add_to_hash(id, after.wrapping_sub(before));
-        self.relocate(slot);
+        self.relocate(slot, was);
         self.record_change(id);
         Some(result)
     }
@@ -527,17 +488,13 @@ impl Table {
         }
         if is_new {
             // The datacenter is known only once the log is applied.
-            let (datacenter, named) = self
-                .get(id)
-                .map_or((DatacenterId::UNNAMED, false), placement);
-            self.datacenters
-                .enter(datacenter, Liveness::Live, id, named);
+            self.enter_rings(id);
         }
     }
 
-    /// Refreshes what is cached from a changed log: the datacenter, the bridge flag and the minimum
-    /// neighbour count.
-    fn relocate(&mut self, slot: Slot) {
+    /// Refreshes what is cached from a changed log: the datacenter, the bridge flag, the audiences
+    /// and the minimum neighbour count.
+    fn relocate(&mut self, slot: Slot, was: Option<Position>) {
         let Some(record) = self.records.get_mut(position(slot)) else {
             return;
         };
@@ -551,10 +508,11 @@ impl Table {
         };
         let from = placement(record);
         let to = (datacenter, record.log().get(BRIDGE).is_some());
-        if to == from {
+        record.relocate(TableKey(()), to);
+        let is = Position::of(record);
+        if to == from && is == was {
             return;
         }
-        record.relocate(TableKey(()), to);
         // A new member is in no datacenter before its first log is applied.
         if let Some(liveness) = liveness(record.state())
             && self
@@ -562,8 +520,11 @@ impl Table {
                 .ring(from.0)
                 .contains(liveness, record.id())
         {
-            self.datacenters
-                .move_member(from, to, liveness, record.id());
+            if to != from {
+                self.datacenters
+                    .move_member(from, to, liveness, record.id());
+            }
+            self.subsets.update(&self.datacenters, record.id(), was, is);
         }
     }
 
@@ -580,7 +541,7 @@ impl Table {
         if old == state {
             return false;
         }
-        let lacked = Lacking::of(record);
+        let (lacked, was) = (Lacking::of(record), Position::of(record));
         #[cfg(feature = "broadcast-channel")]
         let absent_since = match (old, state) {
             (MemberState::Down, MemberState::Live) => Some(record.since()),
@@ -590,6 +551,7 @@ impl Table {
         record.enter(TableKey(()), now, state);
         self.unreported.update(record);
         let ((datacenter, named), lacks) = (placement(record), Lacking::of(record));
+        let is = Position::of(record);
         #[cfg(feature = "broadcast-channel")]
         {
             self.ended_absence = self.ended_absence.into_iter().chain(absent_since).min();
@@ -602,6 +564,7 @@ impl Table {
         if let Some(liveness) = liveness(state) {
             self.datacenters.enter(datacenter, liveness, id, named);
         }
+        self.subsets.update(&self.datacenters, id, was, is);
         true
     }
 

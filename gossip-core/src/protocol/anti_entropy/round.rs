@@ -9,6 +9,8 @@ use crate::api::config::{DEFAULT_NEIGHBOURS, Dissemination, Mode};
 use crate::base::identity::NodeId;
 use crate::base::time::{Instant, part};
 use crate::context::{Effects, Env, Members};
+#[cfg(feature = "map")]
+use crate::model::membership::peers::complete_for_map;
 use crate::model::membership::peers::{Peers, Seeds, choose, sample};
 use crate::protocol::local::Standing;
 use crate::protocol::removal::may_return;
@@ -55,6 +57,16 @@ pub(crate) enum Demand {
     Silence,
     /// The shared map has updates, or needs the clocks of more peers.
     Updates,
+}
+
+/// The number of random members of the local datacenter that a round contacts.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Fanout {
+    /// Among all members.
+    pub(crate) all: usize,
+    /// Among those with a map, if some have none. A peer may count for both.
+    #[cfg(feature = "map")]
+    pub(crate) map: usize,
 }
 
 impl AntiEntropy {
@@ -146,10 +158,28 @@ pub(crate) fn contact_peers(
     members: &Members,
     effects: &mut Effects,
     node: NodeFacts,
-    fanout: usize,
+    fanout: Fanout,
     removed_addresses: usize,
     is_silent: impl Fn(NodeId) -> bool,
 ) -> Range<usize> {
+    let chosen = choose(
+        &members.table,
+        env.own_id,
+        env.config.seeds.len(),
+        removed_addresses,
+        fanout.all,
+        &mut effects.rng,
+    );
+    #[cfg(feature = "map")]
+    for id in complete_for_map(
+        &members.table,
+        env.own_id,
+        &chosen,
+        fanout.map,
+        &mut effects.rng,
+    ) {
+        effects.begin_exchange_with(env, members, id);
+    }
     let Peers {
         live,
         down,
@@ -157,14 +187,7 @@ pub(crate) fn contact_peers(
         down_remote,
         seeds,
         removed,
-    } = choose(
-        &members.table,
-        env.own_id,
-        env.config.seeds.len(),
-        removed_addresses,
-        fanout,
-        &mut effects.rng,
-    );
+    } = chosen;
     let down = down.filter(|id| may_return(env, members, effects, *id));
     let down_remote = down_remote.filter(|id| may_return(env, members, effects, *id));
     // Its datacenter may have replaced a silent bridge, which only a member there can report
@@ -195,7 +218,7 @@ pub(crate) fn contact_peers(
             // Contacting seeds merges separate clusters. A live seed is already in this one,
             // and the ring reaches it.
             let is_outside =
-                |seed: &&SocketAddr| fanout > 0 || !members.table.has_live_member_at(**seed);
+                |seed: &&SocketAddr| fanout.all > 0 || !members.table.has_live_member_at(**seed);
             if let Some(seed) = env.config.seeds.get(index).filter(is_outside) {
                 effects.begin_exchange(env, *seed);
             }

@@ -26,8 +26,8 @@ use crate::base::time::Instant;
 use crate::context::{BroadcastItem, Effects, Env, Members, Receiver, Timer};
 use crate::model::member_log::broadcast::BroadcastNumber;
 use crate::model::member_log::log::Log;
-use crate::model::membership::MemberState;
 use crate::model::membership::segment::Segment;
+use crate::model::membership::{Audience, MemberState};
 use crate::protocol::dissemination::relay::{Payload, Relay};
 use crate::protocol::dissemination::trees::{bridge_delegations, remote_delegations};
 use crate::protocol::failure::votes::Votes;
@@ -187,7 +187,7 @@ impl Channel {
             return;
         };
         let is_single_tree = due.is_in_series && !network.is_lossy;
-        for (tree, bridge) in remote_delegations(env, members, effects) {
+        for (tree, bridge) in remote_delegations(env, members, effects, Audience::Channel) {
             // Each bridge still gets a copy, because repair between datacenters is slow.
             let tree = if is_single_tree { 0 } else { tree };
             BroadcastItem::send(effects, tree, [bridge], &due.items);
@@ -421,13 +421,21 @@ impl Channel {
             let Some((sender, _)) = run.first() else {
                 continue;
             };
-            let bridges = bridge_delegations(env, members, effects, votes, *sender, head.tree);
+            let bridges = bridge_delegations(
+                env,
+                members,
+                effects,
+                Audience::Channel,
+                votes,
+                *sender,
+                head.tree,
+            );
             if !bridges.is_empty() {
                 let run: Vec<_> = run.iter().map(|(_, item)| item.clone()).collect();
                 BroadcastItem::send(effects, head.tree, bridges, &run);
             }
         }
-        let live = members.table.local_ring(env.own_id).live();
+        let live = members.table.overlay(Audience::Channel).local(env.own_id);
         if !items.is_empty() && !head.segment.is_empty_but_for(env.own_id, live) {
             let items = items.into_iter().map(|(_, item)| item);
             self.relay.hold(env, members, effects, votes, head, items);

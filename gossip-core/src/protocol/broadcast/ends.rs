@@ -19,6 +19,7 @@ use crate::base::time::Instant;
 use crate::context::{BroadcastItem, Effects, Env, Members, Receiver};
 use crate::model::member_log::attribute::{CAPABILITIES, CHANNEL_MARKER};
 use crate::model::member_log::broadcast::ChannelMarker;
+use crate::model::membership::Audience;
 use crate::protocol::dissemination::timing::any_other;
 use crate::wire::broadcast::BroadcastHead;
 
@@ -67,7 +68,10 @@ pub(super) fn advertise_ends(
         .collect();
     let is_remote = |id: &NodeId| !members.table.share_datacenter(env.own_id, *id);
     let bridge = any_bridge(env, members, effects).filter(is_remote);
-    for to in any_other(env, members, effects).into_iter().chain(bridge) {
+    for to in any_other(env, members, effects, Audience::Channel)
+        .into_iter()
+        .chain(bridge)
+    {
         if decodes_ends(members, to) {
             let (to, head) = (Receiver::Member(to), BroadcastHead::Advertisement);
             transmit(effects, to, head, Arc::clone(&items));

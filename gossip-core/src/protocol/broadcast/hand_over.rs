@@ -10,7 +10,7 @@ use crate::base::capability::Capability;
 use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
 use crate::context::{BroadcastItem, Effects, Env, Members, Receiver};
-use crate::model::membership::Record;
+use crate::model::membership::{Audience, Record};
 use crate::protocol::local::departure::{Holding, PEERS_PER_REQUEST, sample_staying};
 use crate::wire::broadcast::{BroadcastHead, Numbered, Parts};
 
@@ -68,7 +68,14 @@ impl Confirmation {
             after,
             upto,
         }]);
-        for peer in sample_staying(env, members, effects, PEERS_PER_REQUEST, has_channel) {
+        for peer in sample_staying(
+            env,
+            members,
+            effects,
+            Audience::Channel,
+            PEERS_PER_REQUEST,
+            has_channel,
+        ) {
             let (to, items) = (Receiver::Member(peer), Arc::clone(&items));
             transmit(effects, to, BroadcastHead::Request, items);
         }

@@ -11,6 +11,7 @@ use crate::base::origin::Origin;
 use crate::base::time::{Instant, millis};
 use crate::context::{BroadcastItem, BroadcastOutgoing, Effects, Env, Outgoing, Receiver};
 use crate::model::member_log::broadcast::MAX_BROADCAST_TTL_MILLIS;
+use crate::model::membership::Audience;
 use crate::model::membership::segment::Delegation;
 use crate::protocol::dissemination::relay::Payload;
 use crate::wire::broadcast::{BroadcastHead, BroadcastPart};
@@ -45,6 +46,8 @@ pub(super) fn transmit(
 }
 
 impl Payload for BroadcastItem {
+    const AUDIENCE: Audience = Audience::Channel;
+
     type Merged = Vec<Self>;
 
     fn merge(queued: Vec<Self>) -> Vec<Self> {

@@ -15,6 +15,7 @@ use crate::base::logging::log;
 use crate::base::origin::Origin;
 use crate::base::time::Instant;
 use crate::context::{BroadcastItem, Effects, Env, Members, Receiver, count};
+use crate::model::membership::Audience;
 use crate::model::membership::peers::sample;
 use crate::protocol::dissemination::retries::RetryTable;
 use crate::protocol::dissemination::timing::{
@@ -122,7 +123,7 @@ impl Repair {
             return;
         }
         let (table, own) = (&members.table, env.own_id);
-        let local = any_other(env, members, effects);
+        let local = any_other(env, members, effects, Audience::Channel);
         let bridge = any_bridge(env, members, effects);
         let mut requests: BTreeMap<NodeId, Vec<BroadcastItem>> = BTreeMap::new();
         for retry in due {
@@ -141,7 +142,8 @@ impl Repair {
             let Some(stream) = streams.get(origin) else {
                 continue;
             };
-            let is_source = !stream.is_superseded && table.reaches(own, id);
+            let is_source =
+                !stream.is_superseded && table.overlay(Audience::Channel).reaches(own, id);
             let sender = if is_source { id } else { own };
             let Some(to) = retry.attempt(env, members, &self.timing, sender, other) else {
                 continue;
@@ -179,10 +181,10 @@ impl Repair {
             return;
         }
         let (to, times, mut space) = if is_lossy {
-            let to = any_other(env, members, effects);
+            let to = any_other(env, members, effects, Audience::Channel);
             (to, ADVERTISEMENTS_UNDER_LOSS, MAX_ADVERTISED_BYTES)
         } else {
-            (listener(env, members), 1, 0)
+            (listener(env, members, Audience::Channel), 1, 0)
         };
         let mut items = Vec::new();
         for (origin, sent) in &mut self.recent {
@@ -214,9 +216,13 @@ impl Repair {
 /// Draws a bridge of any datacenter. `None` if this node may not contact it.
 pub(super) fn any_bridge(env: &Env, members: &Members, effects: &mut Effects) -> Option<NodeId> {
     let (table, own) = (&members.table, env.own_id);
-    let bridges = table.datacenters().bridges().live();
+    let bridges = table
+        .overlay(Audience::Channel)
+        .datacenters()
+        .bridges()
+        .live();
     let bridge = sample(bridges, own, 1, &mut effects.rng).first().copied();
-    bridge.filter(|bridge| table.reaches(own, *bridge))
+    bridge.filter(|bridge| table.overlay(Audience::Channel).reaches(own, *bridge))
 }
 
 /// Answers a request with the held broadcasts in its ranges, up to the size limit.

@@ -28,6 +28,7 @@ use smallvec::SmallVec;
 use crate::base::bounded::Bounded;
 use crate::base::identity::{Generation, NodeId};
 use crate::context::{Effects, Env, Members, Outgoing, Updates};
+use crate::model::membership::Audience;
 use crate::model::membership::ownership::{Group, PushFields};
 use crate::model::membership::segment::{Delegation, Segment};
 use crate::protocol::failure::votes::Votes;
@@ -173,7 +174,7 @@ impl Push {
         updates.sort_unstable();
         updates.dedup();
         if !updates.is_empty() {
-            for (tree, delegation) in remote_delegations(env, members, effects) {
+            for (tree, delegation) in remote_delegations(env, members, effects, Audience::All) {
                 LogUpdate::send(effects, tree, [delegation], &updates);
             }
         }
@@ -219,7 +220,7 @@ impl Push {
             };
             LogUpdate::send(effects, tree, [full_delegation(*to)], &updates);
         }
-        for (tree, delegation) in remote_delegations(env, members, effects) {
+        for (tree, delegation) in remote_delegations(env, members, effects, Audience::All) {
             LogUpdate::send(effects, tree, [delegation], &updates);
         }
     }
@@ -236,7 +237,15 @@ impl Push {
     ) {
         let Arrived { updates, early } = arrived;
         for (origin, after) in &updates {
-            let bridges = bridge_delegations(env, members, effects, votes, *origin, head.tree);
+            let bridges = bridge_delegations(
+                env,
+                members,
+                effects,
+                Audience::All,
+                votes,
+                *origin,
+                head.tree,
+            );
             LogUpdate::send(effects, head.tree, bridges, &[(*origin, *after)]);
         }
         let live = members.table.local_ring(env.own_id).live();
@@ -288,6 +297,8 @@ impl Push {
 type LogUpdate = (NodeId, u64);
 
 impl Payload for LogUpdate {
+    const AUDIENCE: Audience = Audience::All;
+
     type Merged = Updates;
 
     fn merge(queued: Vec<Self>) -> Updates {

@@ -13,6 +13,7 @@ use core::time::Duration;
 use super::trees::split;
 use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members, Timer};
+use crate::model::membership::Audience;
 use crate::model::membership::segment::{Delegation, Division, Segment};
 use crate::protocol::failure::votes::Votes;
 use crate::wire::message::PushHead;
@@ -29,6 +30,9 @@ const MAX_COALESCED_UPDATES: usize = 64;
 
 /// An update that a [`Relay`] can forward.
 pub(crate) trait Payload: Sized {
+    /// The members that receive and forward it.
+    const AUDIENCE: Audience;
+
     /// The result of [`merge`](Self::merge).
     type Merged: Deref<Target = [Self]> + IntoIterator<Item = Self>;
 
@@ -162,7 +166,8 @@ impl<N: Payload> Relay<N> {
         let now = env.now;
         while let Some(batch) = self.take(now) {
             let (tree, updates) = (batch.tree, N::merge(batch.updates));
-            let Division { delegations, own } = split(env, members, votes, tree, batch.segment);
+            let Division { delegations, own } =
+                split(env, members, N::AUDIENCE, votes, tree, batch.segment);
             N::send(effects, tree, delegations, &updates);
             if let Some(segment) = own {
                 self.add(now, tree, segment, updates);

@@ -12,6 +12,7 @@ use super::timing::{
 use crate::base::identity::{Generation, NodeId};
 use crate::base::logging::log;
 use crate::context::{Answer, Effects, Env, Members, Outgoing, Planned, Timer};
+use crate::model::membership::Audience;
 use crate::protocol::anti_entropy::step::{LAST_EXCHANGE_STEP, MAX_STEP_DATAGRAMS};
 
 /// The number of requests for a missed log update after which it is left to periodic anti-entropy.
@@ -93,7 +94,7 @@ impl PushRepair {
         self.missing.retain(|log| {
             log.tries < MAX_LOG_REPAIR_ATTEMPTS && members.known(log.key()) < log.wanted
         });
-        let other = any_other(env, members, effects);
+        let other = any_other(env, members, effects, Audience::All);
         let mut requests: Vec<(NodeId, Vec<Planned>)> = Vec::new();
         for log in self.missing.due(now) {
             let origin = log.key();

@@ -15,7 +15,7 @@ use crate::base::time::Instant;
 use crate::base::time::part;
 use crate::context::{Effects, Env, Members};
 use crate::model::membership::peers::sample;
-use crate::model::membership::{MemberState, Record};
+use crate::model::membership::{Audience, MemberState, Record};
 
 /// How long data must be missing before it is requested, to allow for reordering.
 pub(crate) const REPAIR_GRACE: Duration = Duration::from_millis(15);
@@ -132,9 +132,14 @@ pub(crate) fn earliest(now: Instant) -> Instant {
     now.saturating_add(MIN_REPAIR_RTT)
 }
 
-/// Selects a random other live member of the local datacenter.
-pub(crate) fn any_other(env: &Env, members: &Members, effects: &mut Effects) -> Option<NodeId> {
-    let live = members.table.local_ring(env.own_id).live();
+/// Selects a random other live member of an audience in the local datacenter.
+pub(crate) fn any_other(
+    env: &Env,
+    members: &Members,
+    effects: &mut Effects,
+    audience: Audience,
+) -> Option<NodeId> {
+    let live = members.table.overlay(audience).local(env.own_id);
     let drawn = sample(live, env.own_id, 1, &mut effects.rng);
     drawn.first().copied()
 }

@@ -6,6 +6,7 @@ use smallvec::SmallVec;
 use crate::base::capability::Capability;
 use crate::base::identity::NodeId;
 use crate::context::{Effects, Env, Members};
+use crate::model::membership::Audience;
 use crate::model::membership::peers::handovers;
 #[cfg(feature = "map")]
 use crate::model::membership::segment;
@@ -18,9 +19,15 @@ pub(crate) fn remote_delegations(
     env: &Env,
     members: &Members,
     effects: &mut Effects,
+    audience: Audience,
 ) -> impl Iterator<Item = (u8, Delegation)> + use<> {
     let trees = env.config.push_trees;
-    let handovers = handovers(&members.table, env.own_id, trees, &mut effects.rng);
+    let handovers = handovers(
+        members.table.overlay(audience),
+        env.own_id,
+        trees,
+        &mut effects.rng,
+    );
     handovers
         .into_iter()
         .map(move |(tree, to)| (tree, full_delegation(to)))
@@ -42,12 +49,16 @@ pub(crate) fn bridge_delegations(
     env: &Env,
     members: &Members,
     effects: &mut Effects,
+    audience: Audience,
     votes: &Votes,
     origin: NodeId,
     tree: u8,
 ) -> SmallVec<[Delegation; 4]> {
     let (table, own) = (&members.table, env.own_id);
-    let (datacenter, datacenters) = (table.datacenter_of(own), table.datacenters());
+    let (datacenter, datacenters) = (
+        table.datacenter_of(own),
+        table.overlay(audience).datacenters(),
+    );
     if table.datacenter_of(origin) != datacenter || datacenters.may_cross(datacenter, origin) {
         return SmallVec::new();
     }
@@ -57,7 +68,7 @@ pub(crate) fn bridge_delegations(
     if in_turn.find(|id| **id == own || !votes.has_any_against(table, **id)) != Some(&own) {
         return SmallVec::new();
     }
-    let all = remote_delegations(env, members, effects).filter(|(of, _)| *of == tree);
+    let all = remote_delegations(env, members, effects, audience).filter(|(of, _)| *of == tree);
     all.map(|(_, delegation)| delegation).collect()
 }
 
@@ -66,12 +77,13 @@ pub(crate) fn bridge_delegations(
 pub(super) fn split(
     env: &Env,
     members: &Members,
+    audience: Audience,
     votes: &Votes,
     tree: u8,
     segment: Segment,
 ) -> Division {
     let fanout = usize::from(env.config.push_fanout);
-    let live = members.table.local_ring(env.own_id).live();
+    let live = members.table.overlay(audience).local(env.own_id);
     divide(
         live,
         env.own_id,
@@ -85,7 +97,8 @@ pub(super) fn split(
 /// Whether a push takes more than one hop to reach the local datacenter.
 #[cfg(feature = "map")]
 pub(crate) fn has_delegates(env: &Env, members: &Members) -> bool {
-    members.table.local_ring(env.own_id).live().len() > usize::from(env.config.push_fanout)
+    members.table.overlay(Audience::Map).local(env.own_id).len()
+        > usize::from(env.config.push_fanout)
 }
 
 /// The member that collects small map write batches in this interval (rule M10l). `None` if a push
@@ -93,14 +106,12 @@ pub(crate) fn has_delegates(env: &Env, members: &Members) -> bool {
 #[cfg(feature = "map")]
 pub(crate) fn collector(env: &Env, members: &Members, votes: &Votes) -> Option<Delegation> {
     let table = &members.table;
-    let live = table.local_ring(env.own_id).live();
+    let live = table.overlay(Audience::Map).local(env.own_id);
     if !has_delegates(env, members) {
         return None;
     }
     let is_unfit = |id| {
-        let can_collect = table
-            .get(id)
-            .is_some_and(|it| it.has_map() && it.is_staying());
+        let can_collect = table.get(id).is_some_and(|it| it.is_staying());
         !can_collect || votes.has_any_against(table, id)
     };
     segment::delegation(Segment::ALL, live, tree_of(env, 0), is_unfit)
@@ -126,7 +137,7 @@ pub(crate) fn offer_delegations(
     votes: &Votes,
     segment: Segment,
 ) -> SmallVec<[Delegation; 8]> {
-    let live = members.table.local_ring(env.own_id).live();
+    let live = members.table.overlay(Audience::Map).local(env.own_id);
     let is_doubted =
         |id| votes.has_any_against(&members.table, id) || !understands_offers(members, id);
     segment::delegate_all(
@@ -156,7 +167,7 @@ fn tree_of(env: &Env, number: u8) -> Tree {
 /// `None` if it is a leaf.
 #[cfg(feature = "map")]
 pub(crate) fn served(env: &Env, members: &Members, tree: u8) -> Option<Segment> {
-    let live = members.table.local_ring(env.own_id).live();
+    let live = members.table.overlay(Audience::Map).local(env.own_id);
     let fanout = usize::from(env.config.push_fanout);
     segment::served(live, env.own_id, fanout, tree_of(env, tree))
 }
@@ -164,8 +175,8 @@ pub(crate) fn served(env: &Env, members: &Members, tree: u8) -> Option<Segment> 
 /// The member to which this node advertises its latest updates. It changes every interval, and each
 /// member hears from exactly one other as far as tables and clocks agree.
 #[cfg(any(feature = "map", feature = "broadcast-channel"))]
-pub(crate) fn listener(env: &Env, members: &Members) -> Option<NodeId> {
-    let live = members.table.local_ring(env.own_id).live();
+pub(crate) fn listener(env: &Env, members: &Members, audience: Audience) -> Option<NodeId> {
+    let live = members.table.overlay(audience).local(env.own_id);
     let others = live.len().checked_sub(1).filter(|others| *others > 0)?;
     let own = live.partition_point(|id| *id < env.own_id);
     let at = own.saturating_add(tree_of(env, 0).distance(others));

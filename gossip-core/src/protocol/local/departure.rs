@@ -160,13 +160,15 @@ pub(crate) fn sample_staying(
     env: &Env,
     members: &Members,
     effects: &mut crate::context::Effects,
+    audience: crate::model::membership::Audience,
     count: usize,
     is_eligible: impl Fn(&Record) -> bool,
 ) -> smallvec::SmallVec<[NodeId; 16]> {
     let (table, own) = (&members.table, env.own_id);
+    let overlay = table.overlay(audience);
     let eligible = table.iter().filter(|it| it.is_staying() && is_eligible(it));
     let ids = eligible.map(Record::id);
     let ids: alloc::vec::Vec<_> =
-        (ids.filter(|id| *id != own && table.reaches(own, *id))).collect();
+        (ids.filter(|id| *id != own && overlay.reaches(own, *id))).collect();
     crate::model::membership::peers::sample(&ids, own, count, &mut effects.rng)
 }

@@ -9,7 +9,7 @@ use super::fetch::{Delivery, Receipt};
 use super::hand_over::Share;
 use super::machine::SharedMap;
 use super::receiving::MAX_PULL_FRONTIERS;
-use super::sending::{FlowAction, Peer, summary_of};
+use super::sending::{FlowAction, Peer, summary_of, write_hash};
 use super::sources::Purpose;
 use super::streaming::is_cancellation;
 use crate::api::config::Mode;
@@ -69,6 +69,11 @@ impl SharedMap {
             encoder.item(&Item::MapBusy(&[]));
         }
         self.sending.write_summary(&self.map, encoder);
+    }
+
+    /// Adds only the hash of the map's digest to a SYN.
+    pub(crate) fn write_hash(&self, encoder: &mut Encoder<'_>) {
+        write_hash(&self.map, encoder);
     }
 
     /// Whether the map has changed recently.

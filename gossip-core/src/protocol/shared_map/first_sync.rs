@@ -15,7 +15,7 @@ use crate::base::logging::log;
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, UnixTime};
 use crate::context::{Effects, Env, Members};
-use crate::model::membership::{MemberState, Record};
+use crate::model::membership::{Audience, MemberState, Record};
 use crate::model::replica::Map;
 use crate::protocol::local::readiness::MapSync;
 
@@ -371,8 +371,13 @@ impl FirstSync {
             None | Some(Wait::Table) => Ids::new(),
             Some(Wait::Peers(ids)) => {
                 let ids = ids.iter().copied();
-                ids.filter(|id| members.table.reaches(env.own_id, *id))
-                    .collect()
+                ids.filter(|id| {
+                    members
+                        .table
+                        .overlay(Audience::Map)
+                        .reaches(env.own_id, *id)
+                })
+                .collect()
             }
             // Any member that becomes ready ends these waits, also by `MarkSynced`.
             Some(Wait::Basis | Wait::Absent(_)) => {

@@ -10,7 +10,7 @@ use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, part};
 use crate::context::{Effects, Env, Members};
-use crate::model::membership::{MemberState, Record};
+use crate::model::membership::{Audience, MemberState, Record};
 use crate::model::replica::{Map, VersionVector};
 use crate::protocol::local::departure::{PEERS_PER_REQUEST, sample_staying};
 
@@ -162,7 +162,14 @@ impl MapHandOver {
         effects: &mut Effects,
     ) -> SmallVec<[NodeId; 16]> {
         let is_silent = |it: &Record| it.has_map() && !self.responders.contains(&it.id());
-        sample_staying(env, members, effects, PEERS_PER_REQUEST, is_silent)
+        sample_staying(
+            env,
+            members,
+            effects,
+            Audience::Map,
+            PEERS_PER_REQUEST,
+            is_silent,
+        )
     }
 
     /// The members to ask for their version vectors. A request would disturb a transfer.
@@ -174,7 +181,14 @@ impl MapHandOver {
     ) -> SmallVec<[NodeId; 16]> {
         let preferred = self.preferred.map(|it| it.peer.id);
         let is_other = |record: &Record| record.has_map() && Some(record.id()) != preferred;
-        let mut peers = sample_staying(env, members, effects, PEERS_PER_REQUEST, is_other);
+        let mut peers = sample_staying(
+            env,
+            members,
+            effects,
+            Audience::Map,
+            PEERS_PER_REQUEST,
+            is_other,
+        );
         let finished = self.preferred.filter(|it| !it.is_fetching(env));
         Extend::extend(&mut peers, finished.map(|it| it.peer.id));
         peers

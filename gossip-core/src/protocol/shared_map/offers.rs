@@ -13,6 +13,7 @@ use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, part};
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, Timer};
+use crate::model::membership::Audience;
 use crate::model::membership::segment::{Delegation, Segment};
 use crate::model::replica::{Map, VectorItem, Wanted};
 use crate::protocol::dissemination::timing::{any_other, pick_peer};
@@ -225,7 +226,7 @@ impl Offers {
                 offered.push(offer.item());
             }
         }
-        if let Some(to) = listener(env, members) {
+        if let Some(to) = listener(env, members, Audience::Map) {
             send_directly(members, effects, to, offered);
         }
     }
@@ -300,7 +301,7 @@ impl Offer {
         let is_source = self.tries < SOURCE_REQUESTS || self.tries.is_multiple_of(2);
         let turn = if is_source { 0 } else { self.tries };
         let writer = Some(self.origin.id).filter(|id| is_local(env, members, *id));
-        let other = any_other(env, members, effects);
+        let other = any_other(env, members, effects, Audience::Map);
         let writer = writer.unwrap_or(self.source);
         pick_peer(env, members, turn, self.source, writer, other).unwrap_or(self.source)
     }
@@ -316,11 +317,19 @@ impl Offer {
             let writer = self.origin.id;
             // One bridge per datacenter, because each would fetch its own copy.
             if writer == env.own_id {
-                let bridges = remote_delegations(env, members, effects);
+                let bridges = remote_delegations(env, members, effects, Audience::Map);
                 let bridges = bridges.filter(|(tree, _)| *tree == PRIMARY_TREE);
                 delegations.extend(bridges.map(|(_, delegation)| delegation));
             }
-            let beyond = bridge_delegations(env, members, effects, votes, writer, PRIMARY_TREE);
+            let beyond = bridge_delegations(
+                env,
+                members,
+                effects,
+                Audience::Map,
+                votes,
+                writer,
+                PRIMARY_TREE,
+            );
             delegations.extend(beyond);
         }
         for waiting in self.waiting.iter_mut().filter(|it| it.first <= held) {

@@ -6,6 +6,7 @@
 
 use crate::base::time::{Instant, part};
 use crate::context::{Effects, Env, Members, Outgoing, Timer};
+use crate::model::membership::Audience;
 use crate::protocol::dissemination::timing::any_other;
 
 use super::push_pauses::LONG_PAUSE_INTERVALS;
@@ -53,7 +54,7 @@ impl PushBreaker {
     /// Sends the next ping, or opens the breaker after the last one.
     pub(super) fn on_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         let check = self.check.take();
-        let Some(to) = any_other(env, members, effects) else {
+        let Some(to) = any_other(env, members, effects, Audience::Map) else {
             self.is_open = false;
             return;
         };

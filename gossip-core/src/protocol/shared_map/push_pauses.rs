@@ -12,8 +12,8 @@ use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, part};
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, SharedBatch};
-use crate::model::membership::Record;
 use crate::model::membership::segment::Delegation;
+use crate::model::membership::{Audience, Record};
 
 use super::offers::is_local;
 use super::sending::Peer;
@@ -126,7 +126,8 @@ impl PushPauses {
             return Some(to);
         }
         // Another datacenter gets the push through its other bridges, if their links carry it.
-        let live = is_local(env, members, to).then(|| members.table.local_ring(to).live())?;
+        let live =
+            is_local(env, members, to).then(|| members.table.overlay(Audience::Map).local(to))?;
         // A writer does not forward its own batch.
         let others = segment.of(live).iter().copied();
         others

@@ -18,6 +18,7 @@ use super::collecting::{Collecting, Load, max_delay};
 use super::offers::is_local;
 use crate::base::origin::Origin;
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, SharedBatch, Timer};
+use crate::model::membership::Audience;
 use crate::model::membership::segment::{Delegation, Segment};
 use crate::model::replica::{RecentBatches, Run, VectorItem};
 use crate::protocol::dissemination::relay::{Payload, Relay};
@@ -69,7 +70,8 @@ impl Pushing {
         self.schedule_advertisement(env, effects, batches.len());
         // The trees of other datacenters start at their bridges. Several bridges receive the
         // batches in case a datagram is lost, and each batch is forwarded once.
-        let bridges = remote_delegations(env, members, effects).map(|(_, delegation)| delegation);
+        let bridges = remote_delegations(env, members, effects, Audience::Map)
+            .map(|(_, delegation)| delegation);
         SharedBatch::send(effects, PRIMARY_TREE, bridges, batches);
         if let (Route::Batched(timeout), [batch]) = (route, batches)
             && self.load.is_high(env)
@@ -173,9 +175,17 @@ impl Pushing {
             self.load.on_batch(env, writer);
         }
         self.schedule_advertisement(env, effects, 1);
-        let beyond = bridge_delegations(env, members, effects, votes, writer, head.tree);
+        let beyond = bridge_delegations(
+            env,
+            members,
+            effects,
+            Audience::Map,
+            votes,
+            writer,
+            head.tree,
+        );
         SharedBatch::send(effects, head.tree, beyond, core::slice::from_ref(&batch));
-        let live = members.table.local_ring(env.own_id).live();
+        let live = members.table.overlay(Audience::Map).local(env.own_id);
         if head.segment.is_empty_but_for(env.own_id, live) {
             return;
         }
@@ -239,7 +249,7 @@ impl Pushing {
                 advertised.push(VectorItem::Frontier(origin, upto));
             }
         }
-        if let Some(to) = listener(env, members).filter(|_| !advertised.is_empty()) {
+        if let Some(to) = listener(env, members, Audience::Map).filter(|_| !advertised.is_empty()) {
             let segment = Segment::only(to);
             effects.send(Outgoing::Map(MapOutgoing::Advertise {
                 tree: PRIMARY_TREE,
@@ -251,6 +261,8 @@ impl Pushing {
 }
 
 impl Payload for SharedBatch {
+    const AUDIENCE: Audience = Audience::Map;
+
     type Merged = Vec<Self>;
 
     fn merge(queued: Vec<Self>) -> Vec<Self> {

@@ -10,6 +10,7 @@ use super::upkeep::keep_own_log_open;
 use crate::base::rng;
 use crate::base::time::{Instant, UnixTime};
 use crate::context::{Effects, Env, Members};
+use crate::model::membership::Audience;
 use crate::model::replica::{Map, OwnLog};
 use crate::protocol::clock_skew::ClockSkew;
 
@@ -42,7 +43,16 @@ const WRITER_COUNT_ROUNDS: u8 = 64;
 /// members and grows until it is certain.
 pub(super) fn is_chosen(members: &Members, effects: &mut Effects, rounds: u32) -> bool {
     let odds = CHANCE_GROWTH.saturating_pow(rounds);
-    rng::chance(&mut effects.rng, odds, members.table.live_len().max(1))
+    rng::chance(
+        &mut effects.rng,
+        odds,
+        members
+            .table
+            .overlay(Audience::Map)
+            .datacenters()
+            .live_len()
+            .max(1),
+    )
 }
 
 /// Whether a node that knows no member belongs to a cluster all the same. With a late clock, it

@@ -11,6 +11,7 @@ use crate::base::logging::log;
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, part};
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, Receiver, Timer, add, count};
+use crate::model::membership::Audience;
 use crate::model::replica::{Map, RecentBatches, Run, VectorItem, Wanted};
 use crate::protocol::dissemination::retries::RetryTable;
 use crate::protocol::dissemination::timing::{
@@ -206,7 +207,7 @@ impl Repair {
             let at = missing.binary_search_by_key(&pending.key(), |wanted| wanted.origin);
             at.is_ok()
         });
-        let other = any_other(env, members, effects);
+        let other = any_other(env, members, effects, Audience::Map);
         let mut delta_peer = None;
         let mut requests: BTreeMap<NodeId, Vec<Wanted>> = BTreeMap::new();
         for wanted in missing.chunk_by(|one, other| one.origin == other.origin) {

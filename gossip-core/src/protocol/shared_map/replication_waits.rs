@@ -8,7 +8,7 @@ use crate::api::command::{CommandError, MAX_REPLICATION_WAITS};
 use crate::base::identity::{Generation, NodeId};
 use crate::base::origin::Origin;
 use crate::context::{Effects, Env, Members};
-use crate::model::membership::Record;
+use crate::model::membership::{Audience, Record};
 use crate::model::replica::{Map, VersionVector};
 use crate::protocol::local::departure::{PEERS_PER_REQUEST, sample_staying};
 
@@ -219,6 +219,13 @@ impl ReplicationWaits {
         };
         let count = missing.saturating_add(PEERS_PER_REQUEST - 1);
         let lacks = |record: &Record| record.has_map() && !self.holds(record, map, latest);
-        sample_staying(env, members, effects, count.min(MAX_ASKED_PEERS), lacks)
+        sample_staying(
+            env,
+            members,
+            effects,
+            Audience::Map,
+            count.min(MAX_ASKED_PEERS),
+            lacks,
+        )
     }
 }

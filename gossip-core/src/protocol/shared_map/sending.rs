@@ -164,6 +164,19 @@ impl ChunkWindow {
     }
 }
 
+/// Adds the map's hash to a SYN, unless the map is empty. Returns whether it did.
+pub(super) fn write_hash(map: &Map, encoder: &mut Encoder<'_>) -> bool {
+    let summary = map.summary();
+    if summary == ReplicaSummary::default() {
+        return false;
+    }
+    encoder.item(&Item::MapSummary(MapSummary {
+        hash: summary.hash.to_le_bytes(),
+        prune_stamp: summary.prune_stamp,
+    }));
+    true
+}
+
 impl Sending {
     /// Starts a round.
     pub(super) fn begin_round(&mut self, map: &Map) {
@@ -241,14 +254,9 @@ impl Sending {
     /// Adds the map's digest and the versions of recently changed logs to a SYN, unless the map is
     /// empty.
     pub(super) fn write_summary(&self, map: &Map, encoder: &mut Encoder<'_>) {
-        let summary = map.summary();
-        if summary == ReplicaSummary::default() {
+        if !write_hash(map, encoder) {
             return;
         }
-        encoder.item(&Item::MapSummary(MapSummary {
-            hash: summary.hash.to_le_bytes(),
-            prune_stamp: summary.prune_stamp,
-        }));
         for item in self.recent(map, MAX_SYN_FRONTIERS) {
             encoder.item(&Item::MapTold(item));
         }

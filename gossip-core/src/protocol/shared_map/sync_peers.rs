@@ -9,7 +9,7 @@ use crate::base::origin::Origin;
 use crate::base::rng::below;
 use crate::base::time::UnixTime;
 use crate::context::{Effects, Env, Members};
-use crate::model::membership::{MemberState, Record, Table};
+use crate::model::membership::{Audience, MemberState, Record, Table};
 
 /// The start time assumed for a member that is not up, which makes it younger than any other.
 const NOT_UP: UnixTime = UnixTime::from_millis(u64::MAX);
@@ -49,17 +49,16 @@ pub(super) fn older<'a>(env: &Env, members: &'a Members) -> impl Iterator<Item =
 /// successor on the ring, so that different nodes prefer different members.
 pub(super) fn candidates<'a>(env: &Env, members: &'a Members) -> impl Iterator<Item = &'a Record> {
     let (table, own) = (&members.table, env.own_id);
-    let bridges = table.datacenters();
+    let bridges = table.overlay(Audience::Map).datacenters();
     let datacenter = table.datacenter_of(own);
     let is_bridge = bridges.bridges_of(datacenter).contains(&own);
     let remote = (bridges.bridges().live().iter())
         .filter(move |id| is_bridge && table.datacenter_of(**id) != datacenter);
-    let local = table.local_ring(own).live();
+    let local = table.overlay(Audience::Map).local(own);
     let (before, after) = local.split_at(local.partition_point(|id| *id <= own));
     (after.iter().chain(before).chain(remote))
         .filter(move |id| **id != own)
         .filter_map(|id| table.get(*id))
-        .filter(|record| may_hold_map(record))
 }
 
 /// Picks a random candidate from the older half of those older than this node, or from all if none

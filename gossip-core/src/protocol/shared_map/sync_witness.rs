@@ -11,7 +11,7 @@ use crate::base::codec;
 use crate::base::origin::Origin;
 use crate::context::{Effects, Env, Members};
 use crate::model::member_log::attribute::{Declared, MAP_WITNESS};
-use crate::model::membership::{Record, Table};
+use crate::model::membership::{Audience, Record, Table};
 use crate::model::replica::Map;
 
 /// The maximum number of witnesses that a node tracks. It also limits how many live members of a
@@ -92,7 +92,7 @@ impl Witnesses {
     ) {
         let has_keys = map.bytes() > map.state_bytes();
         let is_publisher = || {
-            let ring = members.table.local_ring(env.own_id).live();
+            let ring = members.table.overlay(Audience::Map).local(env.own_id);
             ring.get(MAX_WITNESSES).is_none_or(|id| env.own_id < *id)
         };
         let entry = match (self.published, awaited) {

@@ -6,7 +6,7 @@ use crate::base::identity::Generation;
 use crate::base::origin::Origin;
 use crate::base::rng;
 use crate::context::{Effects, Env, Members, add, count};
-use crate::model::membership::MemberState;
+use crate::model::membership::{Audience, MemberState};
 use crate::model::replica::{Map, OwnLog, PruneLimits};
 
 /// The minimum number of logs examined per round.
@@ -58,7 +58,12 @@ impl Upkeep {
 
 /// A random draw that, on average, one node of the cluster wins every `rounds` rounds.
 fn is_drawn(members: &Members, effects: &mut Effects, rounds: usize) -> bool {
-    let nodes = members.table.live_len().saturating_add(1);
+    let nodes = members
+        .table
+        .overlay(Audience::Map)
+        .datacenters()
+        .live_len()
+        .saturating_add(1);
     rng::chance(&mut effects.rng, 1, nodes.saturating_mul(rounds))
 }
 

@@ -17,6 +17,25 @@ impl Table {
         let unreported = self.iter().filter(|record| record.is_unreported());
         assert!(unreported.map(Record::id).eq(self.unreported.iter()));
         self.datacenters.check();
+        #[cfg(feature = "map")]
+        {
+            let rings = self
+                .overlay(crate::model::membership::Audience::Map)
+                .datacenters();
+            rings.check();
+            let mut with_map = 0;
+            for record in self.iter().filter(|it| it.has_map()) {
+                if let Some(liveness) = liveness(record.state()) {
+                    assert!(
+                        rings
+                            .ring(record.datacenter_id())
+                            .contains(liveness, record.id())
+                    );
+                    with_map += 1;
+                }
+            }
+            assert_eq!(rings.live_len() + rings.down_len(), with_map);
+        }
         let mut on_rings = 0;
         for record in &self.records {
             let liveness = liveness(record.state());
@@ -158,6 +177,33 @@ fn replay_windows_survive_pruning_of_other_members() {
 }
 
 proptest! {
+    #[cfg(feature = "map")]
+    #[test]
+    fn the_map_overlay_follows_builds_states_and_moves(
+        steps in proptest::collection::vec((0..5_u64, 0..4, 0..4_usize), 0..60),
+    ) {
+        use crate::model::member_log::attribute::CAPABILITIES;
+        use MemberState::{Down, Left, Live, Removed};
+
+        let mut table = table();
+        for (id, kind, choice) in steps {
+            let id = NodeId::from_u64(id);
+            table.ensure(id, NOW);
+            let value = [None, Some(&b"\x20"[..]), Some(b"\x3f"), Some(b"\x30")][choice];
+            let key = match kind {
+                0 => CAPABILITIES,
+                1 => DATACENTER,
+                _ => BRIDGE,
+            };
+            if kind == 3 {
+                table.set_state(id, NOW, [Live, Down, Left, Removed][choice]);
+            } else {
+                table.change_log(id, |log| log.write(0, key, value));
+            }
+            table.check();
+        }
+    }
+
     #[test]
     fn regions_and_positions_match_a_scan(
         steps in proptest::collection::vec((uneven_id(), proptest::bool::weighted(0.1)), 0..80),

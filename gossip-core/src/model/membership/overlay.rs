@@ -1,0 +1,63 @@
+//! Overlays: the members that have a feature, as a cluster of their own (rule U1d).
+//!
+//! A member drops the traffic of a feature that it was built without, so it must not be a delegate,
+//! source or bridge for it. Each feature that relays data therefore takes its ring and its bridges
+//! from an [`Overlay`]. While all members have the feature, those are the table's own.
+
+use super::datacenter::Datacenters;
+use super::ring::Liveness;
+use super::table::Table;
+use crate::base::identity::NodeId;
+
+/// The members that some traffic is meant for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Audience {
+    /// Every member: the member logs.
+    All,
+    /// The members with the shared map, which also carries member state.
+    #[cfg(feature = "map")]
+    Map,
+    /// The members with the broadcast channel.
+    #[cfg(feature = "broadcast-channel")]
+    Channel,
+}
+
+/// The rings and bridges of an [`Audience`].
+#[derive(Clone, Copy)]
+pub(crate) struct Overlay<'a> {
+    pub(super) table: &'a Table,
+    pub(super) datacenters: &'a Datacenters,
+}
+
+impl<'a> Overlay<'a> {
+    /// Its members and bridges, by datacenter.
+    pub(crate) const fn datacenters(self) -> &'a Datacenters {
+        self.datacenters
+    }
+
+    /// Its live members in the datacenter of `id`, in id order.
+    pub(crate) fn local(self, id: NodeId) -> &'a [NodeId] {
+        self.datacenters.ring(self.table.datacenter_of(id)).live()
+    }
+
+    /// Whether a member is one of its live bridges.
+    pub(crate) fn is_bridge(self, id: NodeId) -> bool {
+        self.datacenters.bridges().contains(Liveness::Live, id)
+    }
+
+    /// Whether a member may contact other datacenters.
+    pub(crate) fn may_cross(self, id: NodeId) -> bool {
+        self.datacenters.may_cross(self.table.datacenter_of(id), id)
+    }
+
+    /// Whether `from` may contact `to`: they share a datacenter, or `from` may cross datacenters.
+    pub(crate) fn reaches(self, from: NodeId, to: NodeId) -> bool {
+        self.table.share_datacenter(from, to) || self.may_cross(from)
+    }
+
+    /// Whether it leaves out a live member.
+    #[cfg(feature = "map")]
+    pub(crate) const fn is_partial(self) -> bool {
+        self.datacenters.live_len() < self.table.live_len()
+    }
+}
