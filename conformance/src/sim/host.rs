@@ -4,7 +4,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use std::collections::VecDeque;
 
-use gossip_core::{Config, Instant, Node, NodeId, UnixTime};
+use gossip_core::{Capability, Config, Instant, Node, NodeId, UnixTime};
 
 use super::arena::Slot;
 use super::disk::Disk;
@@ -51,6 +51,8 @@ pub struct Host {
     pub(crate) disk: Option<Disk>,
     /// The work budget of one step of the map's long operations, if it is not the default.
     pub(crate) map_step: Option<usize>,
+    /// The capabilities whose cargo features its node is built without.
+    pub(crate) omitted: Vec<Capability>,
 }
 
 /// What runs on a host.
@@ -223,7 +225,15 @@ impl Host {
             site: 0,
             disk: None,
             map_step: None,
+            omitted: Vec::new(),
         }
+    }
+
+    /// Whether its node is built with the shared map.
+    #[must_use]
+    pub fn has_map(&self) -> bool {
+        use Capability::{Batches, LargeWrites, MemberState};
+        !(self.omitted.iter()).any(|it| matches!(it, Batches | LargeWrites | MemberState))
     }
 
     /// Its number.

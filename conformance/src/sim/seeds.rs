@@ -66,6 +66,7 @@ pub enum Stream {
 pub(crate) enum TrialStream {
     Settings,
     Hosts,
+    Builds,
     Capacity,
     Restarts,
     #[cfg(feature = "encryption")]
@@ -124,6 +125,7 @@ impl Seeds {
         let purpose = match stream {
             TrialStream::Settings => 100,
             TrialStream::Hosts => 101,
+            TrialStream::Builds => 131,
             TrialStream::Capacity => 102,
             TrialStream::Restarts => 103,
             #[cfg(feature = "encryption")]

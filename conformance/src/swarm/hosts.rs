@@ -2,7 +2,7 @@
 
 use core::net::SocketAddr;
 
-use gossip_core::{Key, Value};
+use gossip_core::{Capability, Key, Value};
 
 use super::episode::What;
 use super::plan::Plan;
@@ -21,6 +21,8 @@ const FIRST_SLEEP_SEED: u64 = 40_000;
 pub struct HostSettings {
     /// `Config::bridge`.
     pub bridge: bool,
+    /// The capabilities whose cargo features its node is built without.
+    pub omitted: Vec<Capability>,
     /// `Config::attributes`.
     pub attributes: Vec<(Key, Value)>,
     /// The work budget of one step of the map's long operations. A small one makes a small map

@@ -11,6 +11,7 @@
 //!
 //! A seed also gives a [`Procedure`]: a rolling restart or a similar operation on slow links.
 
+mod builds;
 mod capacity;
 mod clocks;
 mod disks;

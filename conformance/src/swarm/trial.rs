@@ -10,7 +10,7 @@ use super::hosts::{HostSettings, Liveness};
 use super::outcome::{Exploration, Failure, Recording};
 use super::plan::Plan;
 use super::shrink::shrink_with;
-use super::{hosts, networks, player};
+use super::{builds, hosts, networks, player};
 use crate::invariant::Timings;
 use crate::sim::network::{Shape, Stack};
 
@@ -49,7 +49,8 @@ impl From<Plan> for Trial {
 impl Trial {
     /// Draws a trial. Beyond [`Plan::draw`], it varies every setting over its valid range, runs
     /// maps and attribute logs at their limits, restarts nodes with wrong clocks, and puts hosts
-    /// behind NATs, on several interfaces and on IPv6.
+    /// behind NATs, on several interfaces and on IPv6. From seed 40,000 on, it also builds nodes
+    /// without optional features.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
         let mut trial = Self::draw_on_plain_network(seed);
@@ -61,8 +62,10 @@ impl Trial {
     #[must_use]
     pub fn draw_on_plain_network(seed: u64) -> Self {
         let plan = Plan::draw_for_trial(seed);
+        let mut hosts = hosts::draw_hosts(&plan);
+        builds::draw(&plan, &mut hosts);
         Self {
-            hosts: hosts::draw_hosts(&plan),
+            hosts,
             liveness: hosts::liveness(&plan),
             plan,
         }
@@ -74,6 +77,15 @@ impl Trial {
     pub fn encrypted(mut self) -> Self {
         self.plan = self.plan.encrypted();
         super::settings::vary_keys(self.plan.seed, &mut self.plan.config);
+        self
+    }
+
+    /// The same trial with every feature on every node.
+    #[must_use]
+    pub fn with_full_builds(mut self) -> Self {
+        for host in &mut self.hosts {
+            host.omitted.clear();
+        }
         self
     }
 
@@ -174,6 +186,9 @@ impl fmt::Display for Trial {
             }
             if own.sleeps {
                 write!(f, "\n      n{host} sleeps while it is paused")?;
+            }
+            if !own.omitted.is_empty() {
+                write!(f, "\n      n{host} is built without {:?}", own.omitted)?;
             }
             if let Some(units) = own.map_step {
                 write!(f, "\n      n{host} works on its map in steps of {units}")?;

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use gossip_core::{Config, Name};
+use gossip_core::{Capability, Config, Name};
 
 use super::cluster::{Cluster, host};
 use super::{MILLI, SECOND};
@@ -29,6 +29,7 @@ pub struct Options {
     shapes: Vec<(usize, Shape)>,
     bandwidths: Vec<(usize, Bandwidth)>,
     stale_dns: Vec<(usize, Duration)>,
+    devices: Vec<usize>,
     spare: usize,
     seed: u64,
     delay: Delay,
@@ -49,6 +50,7 @@ impl Options {
             shapes: Vec::new(),
             bandwidths: Vec::new(),
             stale_dns: Vec::new(),
+            devices: Vec::new(),
             spare: 0,
             seed: 1,
             delay: Delay::uniform(MILLI, 10 * MILLI),
@@ -121,6 +123,12 @@ impl Options {
         self
     }
 
+    /// Makes these nodes act like builds without default features: see [`World::build_without`].
+    pub fn devices(mut self, numbers: impl IntoIterator<Item = usize>) -> Self {
+        self.devices.extend(numbers);
+        self
+    }
+
     /// Adds hosts that are not started. They are numbered after the others.
     pub const fn spare(mut self, hosts: usize) -> Self {
         self.spare = hosts;
@@ -181,6 +189,9 @@ impl Options {
             if let Some(durability) = self.disks {
                 cluster.world.equip(host(number), Disk::new(durability));
             }
+        }
+        for number in self.devices {
+            cluster.world.build_without(host(number), Capability::ALL);
         }
         for (number, shape) in self.shapes {
             cluster.world.set_shape(host(number), shape);

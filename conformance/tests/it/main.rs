@@ -24,6 +24,7 @@ mod coordinates;
 mod corpora;
 mod counters;
 mod datacenters;
+mod devices;
 mod documents;
 #[cfg(feature = "service")]
 mod draining;

@@ -286,11 +286,15 @@ fn a_crashed_member_is_not_reported_up_by_its_only_voter_after_a_rejoin() {
 #[test]
 #[ignore = "long"]
 fn a_restarted_member_does_not_vouch_for_others_with_its_previous_uptime() {
-    assert_all_pass([Trial::draw(1_798_628_959_001_787).without_sleep()]);
+    assert_all_pass([Trial::draw(1_798_628_959_001_787)
+        .without_sleep()
+        .with_full_builds()]);
 }
 
 #[test]
 #[ignore = "long"]
 fn a_delete_counts_as_the_last_write_although_a_covering_tombstone_follows_it() {
-    assert_all_pass([Trial::draw(1_798_631_607_001_552).without_sleep()]);
+    assert_all_pass([Trial::draw(1_798_631_607_001_552)
+        .without_sleep()
+        .with_full_builds()]);
 }

@@ -1,6 +1,6 @@
 //! Applies external actions to the world.
 
-use gossip_core::{Command, CommandError, Identity, Instant, Node, RestoreError};
+use gossip_core::{Capability, Command, CommandError, Identity, Instant, Node, RestoreError};
 
 use super::{World, fate};
 use crate::forge;
@@ -17,6 +17,18 @@ use crate::sim::time::{Time, nanos};
 
 /// The source of forged datagrams: an address that belongs to no host.
 const UNKNOWN_SOURCE: Endpoint = Endpoint::primary(HostId::new(0x000f_fffe), 0).dead();
+
+const fn writes_map(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Put { .. }
+            | Command::Add { .. }
+            | Command::Delete { .. }
+            | Command::Resolve { .. }
+            | Command::Batch { .. }
+            | Command::UpdateState { .. }
+    )
+}
 
 impl World {
     pub(super) fn act(&mut self, action: Action) -> Option<HostId> {
@@ -106,6 +118,9 @@ impl World {
             Some(disk) => Node::restore(config, identity, seed, instant, wall, disk.records()),
         };
         let mut node = node.expect("checked when the host was added");
+        if !host.omitted.is_empty() {
+            node.emulate_build_without(&host.omitted);
+        }
         if let Some(units) = host.map_step {
             node.limit_map_steps(units);
         }
@@ -220,6 +235,16 @@ impl World {
         self.command(id, Command::SetWallClock { wall }).map(|_| id)
     }
 
+    /// Gives a stopped host a build without the cargo features that provide these capabilities.
+    ///
+    /// Its node advertises what that build would. Without the map, it also ignores map traffic and
+    /// takes no map writes. The code of the other features keeps running.
+    pub fn build_without(&mut self, id: HostId, omitted: &[Capability]) {
+        if let Some(host) = self.host_mut(id) {
+            host.omitted = omitted.to_vec();
+        }
+    }
+
     /// Makes a running node advertise no capabilities, like version 0.2.0, until it restarts.
     #[doc(hidden)]
     pub fn withdraw_capabilities(&mut self, id: HostId) {
@@ -266,7 +291,7 @@ impl World {
         Some(result)
     }
 
-    /// Submits a command. Returns `None` if the node is not running.
+    /// Submits a command. Returns `None` if the node is not running, or is built without it.
     pub(super) fn command(
         &mut self,
         id: HostId,
@@ -274,6 +299,9 @@ impl World {
     ) -> Option<Result<(), CommandError>> {
         let now = self.now;
         let host = self.hosts.get_mut(id.position())?;
+        if !host.has_map() && writes_map(&command) {
+            return None;
+        }
         let instant = host.instant(now);
         let node_id = host.node_id();
         let Process::Running(node) = &mut host.process else {

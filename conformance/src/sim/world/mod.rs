@@ -442,35 +442,41 @@ impl World {
     pub fn check_quiescence(&self) -> Vec<Finding> {
         let truth = self.truth();
         let mut found = Vec::new();
-        let mut first: Option<(View, MapView)> = None;
+        let (mut first, mut first_map) = (None, None::<MapView>);
         for host in self.hosts.iter().filter(|h| truth.is_live(h.node_id())) {
             let Some(node) = host.node() else {
                 continue;
             };
-            let (view, map) = (View::of(node), MapView::of(node));
+            let view = View::of(node);
             let mut wrong = truth.check(&view);
-            // A TTL value may stay readable for a few intervals after its expiry.
-            let before = Time::from_nanos(
-                (self.now.as_nanos()).saturating_sub(nanos(host.config().interval * 3)),
-            );
-            let wall = host.wall.read(before);
-            wrong.extend(
-                self.inspector
-                    .maps()
-                    .check(&map, wall, |id| truth.is_live(id)),
-            );
-            let states = &self.inspector.member_states;
-            wrong.extend(
-                states
-                    .check(node, |id| truth.is_live(id))
-                    .map(Violation::Map),
-            );
-            if let Some((first, first_map)) = &first {
+            if let Some(first) = &first {
                 wrong.extend(Truth::compare(&view, first));
-                wrong.extend(match map.summary == first_map.summary {
-                    true => self.inspector.maps().compare_reads(&map, first_map),
-                    false => map.compare(first_map),
-                });
+            }
+            if host.has_map() {
+                let map = MapView::of(node);
+                // A TTL value may stay readable for a few intervals after its expiry.
+                let before = Time::from_nanos(
+                    (self.now.as_nanos()).saturating_sub(nanos(host.config().interval * 3)),
+                );
+                let wall = host.wall.read(before);
+                wrong.extend(
+                    self.inspector
+                        .maps()
+                        .check(&map, wall, |id| truth.is_live(id)),
+                );
+                let states = &self.inspector.member_states;
+                wrong.extend(
+                    states
+                        .check(node, |id| truth.is_live(id))
+                        .map(Violation::Map),
+                );
+                if let Some(first_map) = &first_map {
+                    wrong.extend(match map.summary == first_map.summary {
+                        true => self.inspector.maps().compare_reads(&map, first_map),
+                        false => map.compare(first_map),
+                    });
+                }
+                first_map.get_or_insert(map);
             }
             let now = self.now.since(Time::START);
             let writers = truth.nodes.keys().filter(|writer| truth.is_live(**writer));
@@ -485,7 +491,7 @@ impl World {
                 host: host.id(),
                 violation,
             }));
-            first.get_or_insert((view, map));
+            first.get_or_insert(view);
         }
         found
     }

@@ -21,7 +21,7 @@ use crate::swarm::plan::Plan;
 use crate::swarm::sustained::{LatencyTracker, Sustained, stepping_time};
 use crate::swarm::trace_text::with_names;
 use crate::swarm::trial::Trial;
-use crate::swarm::{capacity, final_crash, links, trace_text};
+use crate::swarm::{Target, capacity, final_crash, links, trace_text};
 
 /// The intervals for which a cluster must stay converged.
 const STABLE_INTERVALS: u32 = 5;
@@ -110,6 +110,7 @@ impl Player {
             if let Some(own) = trial.hosts.get(host) {
                 world.set_map_step(id, own.map_step);
                 world.set_sleeps(id, own.sleeps);
+                world.build_without(id, &own.omitted);
                 world.set_shape(id, own.shape);
                 world.set_stale_dns(id, own.stale_dns_until.unwrap_or(Time::START));
             }
@@ -271,6 +272,8 @@ impl Player {
         let truth = self.world.truth();
         let hosts = self.world.hosts().iter();
         let live = hosts.filter(|host| truth.is_live(host.node_id()));
+        let needs_map = matches!(sustained.writes.to, Target::Map(_));
+        let live = live.filter(|host| host.has_map() || !needs_map);
         let live: Vec<HostId> = live.map(Host::id).collect();
         // No episode uses this id.
         let fault = FaultId::new(u32::MAX);
