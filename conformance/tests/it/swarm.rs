@@ -196,6 +196,7 @@ fn invariants_hold_when_hosts_sleep() {
     };
     let small = (40_000..41_000)
         .map(Trial::draw)
+        .map(Trial::with_full_builds)
         .filter(|it| it.plan.hosts <= 4);
     let trials: Vec<_> = small.filter(has_sleep).take(4).collect();
     assert_eq!(trials.len(), 4);
