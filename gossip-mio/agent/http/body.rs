@@ -217,7 +217,8 @@ impl Read for Body<'_> {
     }
 }
 
-#[cfg(all(test, unix))]
+#[cfg(test)]
+#[cfg(unix)]
 mod tests {
     use super::*;
     use crate::http::connection::tests::receiving;

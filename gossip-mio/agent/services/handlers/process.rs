@@ -149,7 +149,8 @@ fn read_available(pipe: impl Read, answer: &mut Vec<u8>) {
     let _ = limited.read_to_end(answer);
 }
 
-#[cfg(all(test, unix))]
+#[cfg(test)]
+#[cfg(unix)]
 mod tests {
     use super::*;
 

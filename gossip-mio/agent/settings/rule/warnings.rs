@@ -193,7 +193,8 @@ fn interpreter_problem(path: &Path) -> Option<&'static str> {
         .then_some("names an interpreter that was not found; correct the #! line")
 }
 
-#[cfg(all(test, unix))]
+#[cfg(test)]
+#[cfg(unix)]
 mod tests {
     use std::fs;
     use std::os::unix::fs::PermissionsExt;
