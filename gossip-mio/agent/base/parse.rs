@@ -120,7 +120,7 @@ pub(crate) fn count(text: &str) -> Result<u8, String> {
         .map_err(|_| "expected a whole number from 1 to 16".to_owned())
 }
 
-/// A number of members.
+/// A number of members or connections.
 pub(crate) fn members(text: &str) -> Result<u16, String> {
     text.parse()
         .map_err(|_| "expected a whole number from 0 to 65535".to_owned())

@@ -6,6 +6,7 @@
 
 mod discovery;
 mod doctor;
+mod entry_line;
 mod expel;
 mod fields;
 pub(crate) mod filter;
@@ -36,6 +37,7 @@ use gossip_mio::{Config, HandOver, Handle, Node};
 
 use self::gate::Gate;
 use self::state_use::StateUse;
+use crate::http::backlog::Backlog;
 use crate::services::diagnosis::Diagnosis;
 use crate::services::journal::Journal;
 use crate::services::peers::Peers;
@@ -55,7 +57,8 @@ pub(crate) struct Control {
     queries: AtomicU64,
     /// Held while an expensive response is computed, so that only one is computed at a time. Its
     /// holder must not wait for the disk or the network.
-    pub(crate) gate: Gate,
+    pub(crate) gate: Arc<Gate>,
+    pub(crate) backlog: Arc<Backlog>,
     renderer: state_watch::Renderer,
     /// Held during an import.
     importing: Mutex<()>,
@@ -88,7 +91,8 @@ impl Control {
             encrypts,
             started: Instant::now(),
             queries: AtomicU64::new(0),
-            gate: Gate::default(),
+            gate: Arc::default(),
+            backlog: Arc::default(),
             renderer: state_watch::Renderer::default(),
             importing: Mutex::new(()),
             http: None,

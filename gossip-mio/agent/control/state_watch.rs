@@ -2,7 +2,7 @@
 //!
 //! A snapshot is several times as large as its JSON, and glibc keeps freed memory in the arena of
 //! the thread that allocated it. One thread therefore takes and serialises the updates of all
-//! watches, and a connection holds only its finished line.
+//! watches, and a connection holds only a reference into the backlog.
 
 use std::pin::Pin;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender, SyncSender};
@@ -14,18 +14,20 @@ use std::{io, thread};
 use futures_core::Stream;
 use gossip_mio::gossip_core::NodeId;
 use gossip_mio::{StateChange, StateUpdate, StateWatch};
-use serde::{Serialize, Serializer};
 
 use super::Control;
+use super::entry_line::entry_line;
+use super::gate::Gate;
 use crate::api::Timed;
-use crate::api::data::{ChangeKind, ChangedEntry, WatchLine};
+use crate::api::data::{ChangeKind, WatchLine};
+use crate::http::backlog::{Backlog, Line};
 use crate::http::message::Request;
 use crate::http::refusal::Refusal;
 use crate::http::response::json_line;
 use crate::output::map::is_synced;
 
 /// The result of polling a watch: an update's owner and line.
-type Rendered = Poll<Option<(NodeId, Vec<u8>)>>;
+type Rendered = Poll<Option<(NodeId, Line)>>;
 
 /// A watch to poll once, and the channel that returns it.
 type Job = (StateWatch, Waker, SyncSender<(StateWatch, Rendered)>);
@@ -35,51 +37,48 @@ type Job = (StateWatch, Waker, SyncSender<(StateWatch, Rendered)>);
 pub(super) struct Renderer(Mutex<Option<Sender<Job>>>);
 
 impl Renderer {
-    fn jobs(&self) -> io::Result<Sender<Job>> {
+    fn jobs(&self, control: &Control) -> io::Result<Sender<Job>> {
         let mut running = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(jobs) = &*running {
             return Ok(jobs.clone());
         }
         let (jobs, queue) = mpsc::channel();
         let thread = thread::Builder::new().name("state-watch".to_owned());
-        thread.spawn(move || queue.into_iter().for_each(render))?;
+        let (gate, backlog) = (Arc::clone(&control.gate), Arc::clone(&control.backlog));
+        thread.spawn(move || {
+            queue
+                .into_iter()
+                .for_each(|job| render(job, &gate, &backlog))
+        })?;
         Ok(running.insert(jobs).clone())
     }
 }
 
-fn render((mut watch, waker, reply): Job) {
+fn render((mut watch, waker, reply): Job, gate: &Gate, backlog: &Arc<Backlog>) {
+    // Only this thread queues at the gate, so a request waits for one watch at most.
+    let turn = gate.enter();
     let polled = Pin::new(&mut watch).poll_next(&mut Context::from_waker(&waker));
-    let rendered = polled.map(|update| update.map(|it| (it.owner.id, line_of(it))));
-    // The connection's thread waits for this.
+    drop(turn);
+    let rendered = polled.map(|update| update.map(|it| (it.owner.id, line_of(it, backlog))));
+    // The client may have disconnected.
     let _ = reply.send((watch, rendered));
 }
 
-fn line_of(update: StateUpdate) -> Vec<u8> {
-    json_line(&Timed::now(WatchLine {
-        owner: Some(update.owner),
-        change: match update.change {
-            StateChange::Snapshot(_) => ChangeKind::Snapshot,
-            StateChange::Changes(_) => ChangeKind::Changes,
-            _ => ChangeKind::Ended,
-        },
-        entries: Some(Entries(update.change)),
-    }))
-}
-
-struct Entries(StateChange);
-
-impl Serialize for Entries {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let entry = |key, value| ChangedEntry { key, value };
-        match &self.0 {
-            StateChange::Snapshot(all) => {
-                to.collect_seq(all.iter().map(|(key, it)| entry(key, Some(it))))
-            }
-            StateChange::Changes(some) => {
-                to.collect_seq(some.iter().map(|(key, it)| entry(key, it.as_ref())))
-            }
-            _ => to.collect_seq(None::<ChangedEntry>),
+fn line_of(update: StateUpdate, backlog: &Arc<Backlog>) -> Line {
+    let fields = |change| -> Timed<WatchLine> {
+        Timed::now(WatchLine {
+            owner: Some(update.owner),
+            change,
+            entries: None,
+        })
+    };
+    match update.change {
+        StateChange::Snapshot(all) => {
+            let entries = all.into_iter().map(|(key, value)| (key, Some(value)));
+            entry_line(backlog, &fields(ChangeKind::Snapshot), entries)
         }
+        StateChange::Changes(some) => entry_line(backlog, &fields(ChangeKind::Changes), some),
+        _ => entry_line(backlog, &fields(ChangeKind::Ended), []),
     }
 }
 
@@ -130,6 +129,8 @@ impl Wake for Signal {
 pub(crate) struct StateLines {
     /// `None` while the renderer has it.
     watch: Option<StateWatch>,
+    /// The channel that returns the watch.
+    replies: Option<Receiver<(StateWatch, Rendered)>>,
     jobs: Sender<Job>,
     waker: Waker,
     woken: Receiver<()>,
@@ -148,9 +149,10 @@ impl Control {
         let prefix = request.parameter("prefix").unwrap_or_default();
         let (signal, woken) = mpsc::sync_channel(1);
         Ok(StateLines {
-            jobs: self.renderer.jobs().map_err(failed)?,
+            jobs: self.renderer.jobs(self).map_err(failed)?,
             watch: Some(self.handle.member_state().watch_prefix(prefix)),
             waker: Arc::new(Signal(signal)).into(),
+            replies: None,
             woken,
             marker,
         })
@@ -163,18 +165,22 @@ impl StateLines {
         &mut self,
         control: &Control,
         timeout: Duration,
-    ) -> Result<Vec<u8>, RecvTimeoutError> {
-        if self.marker == Marker::AwaitingSync && control.handle.read(is_synced) {
+    ) -> Result<Line, RecvTimeoutError> {
+        // A poll that began before the sync must not count towards the marker.
+        if self.marker == Marker::AwaitingSync
+            && self.watch.is_some()
+            && control.handle.read(is_synced)
+        {
             self.marker = Marker::SYNCED;
         }
         if self.marker != Marker::Due {
-            match self.poll(control) {
-                Some(Poll::Ready(Some((owner, line)))) => {
+            match self.poll(timeout)? {
+                Poll::Ready(Some((owner, line))) => {
                     self.marker = self.marker.after(Some(owner));
                     return Ok(line);
                 }
-                Some(Poll::Pending) => self.marker = self.marker.after(None),
-                Some(Poll::Ready(None)) | None => return Err(RecvTimeoutError::Disconnected),
+                Poll::Pending => self.marker = self.marker.after(None),
+                Poll::Ready(None) => return Err(RecvTimeoutError::Disconnected),
             }
         }
         if self.marker != Marker::Due {
@@ -187,18 +193,23 @@ impl StateLines {
             change: ChangeKind::Synced,
             entries: None,
         };
-        Ok(json_line(&Timed::now(marker)))
+        Ok(json_line(&Timed::now(marker)).into())
     }
 
-    fn poll(&mut self, control: &Control) -> Option<Rendered> {
-        let _turn = control.gate.enter();
-        let (reply, replies) = mpsc::sync_channel(1);
-        self.jobs
-            .send((self.watch.take()?, self.waker.clone(), reply))
-            .ok()?;
-        let (watch, rendered) = replies.recv().ok()?;
+    /// Times out while the renderer is busy, so that the connection can send its keep-alives.
+    fn poll(&mut self, timeout: Duration) -> Result<Rendered, RecvTimeoutError> {
+        if let Some(watch) = self.watch.take() {
+            let (reply, replies) = mpsc::sync_channel(1);
+            let sent = self.jobs.send((watch, self.waker.clone(), reply));
+            self.replies = sent.is_ok().then_some(replies);
+        }
+        let replies = self
+            .replies
+            .as_ref()
+            .ok_or(RecvTimeoutError::Disconnected)?;
+        let (watch, rendered) = replies.recv_timeout(timeout)?;
         self.watch = Some(watch);
-        Some(rendered)
+        Ok(rendered)
     }
 }
 

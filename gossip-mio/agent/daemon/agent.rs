@@ -16,9 +16,11 @@ use super::{help, lines};
 use super::{signals::ServiceSignals, systemd};
 use crate::base::failure::Failure;
 use crate::control::Control;
+use crate::http::limits::Limits;
 use crate::output::log;
 use crate::output::report::print_diagnostic;
-use crate::server::{listener::Listener, socket};
+use crate::server::listener::{Listener, fit_limits};
+use crate::server::socket;
 use crate::services::diagnosis::Diagnosis;
 use crate::services::peers::Peers;
 use crate::services::{journal::Journal, reload::Reload};
@@ -93,12 +95,17 @@ fn live(
             token.refresh();
         })?;
     }
-    let listeners = socket
+    let listeners: Vec<_> = socket
         .map(|socket| Listener::Socket(socket.listener))
         .into_iter()
         .chain(http.map(|(listener, guard)| Listener::Http(listener, guard)))
         .collect();
     let (mut config, key_file) = settings.config()?;
+    let limits = fit_limits(
+        Limits::new(settings.http.max_streams(), settings.http.max_persistent()),
+        listeners.len(),
+        config.streams.max_inbound + config.streams.max_outbound,
+    );
     // `Peers` gives fuller answers.
     config.node.answer_diagnostics = false;
     if let Some(warning) = key_file.as_ref().and_then(KeyFile::warning) {
@@ -166,7 +173,7 @@ fn live(
         config,
     )
     .reloading(Arc::clone(&services.reload))
-    .serve(listeners)
+    .serve(listeners, limits)
     .map_err(cannot_spawn)?;
     watch_keys(handle.clone(), Arc::clone(&services.peers))?;
     watch_state_directory(&services.peers)?;

@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::Shutdown;
 use std::time::{Duration, Instant};
 
+use super::backlog::Line;
 use super::head::Head;
 use super::message::{HTTP_TIMEOUT, MAX_BODY_BYTES, MAX_HEAD_BYTES, is_timeout};
 use super::refusal::{Refusal, wrong};
@@ -32,6 +33,9 @@ pub(crate) struct Connection {
     read_timeout: Duration,
     /// Whether `probe` has sent its byte.
     has_probed: Cell<bool>,
+    /// How long a stream may be silent before it sends a space.
+    pub(crate) keep_alive: Option<Duration>,
+    written_at: Cell<Instant>,
 }
 
 impl Connection {
@@ -43,6 +47,8 @@ impl Connection {
             end: 0,
             read_timeout: Duration::ZERO,
             has_probed: Cell::new(false),
+            keep_alive: None,
+            written_at: Cell::new(Instant::now()),
         }
     }
 
@@ -134,6 +140,7 @@ impl Connection {
     }
 
     pub(crate) fn write(&self, bytes: &[u8]) -> io::Result<()> {
+        self.written_at.set(Instant::now());
         self.slot.socket().write_all(bytes)
     }
 
@@ -158,6 +165,20 @@ impl Connection {
         }
     }
 
+    /// Writes a line of a stream as one chunk.
+    pub(crate) fn write_line(&self, delimiter: Delimiter, line: Line) -> io::Result<()> {
+        if let Some(bytes) = line.as_unshared() {
+            return self.write_part(delimiter, bytes);
+        }
+        let (before, after) = match delimiter {
+            Delimiter::Chunks => (format!("{:x}\r\n", line.bytes()), "\r\n"),
+            _ => (String::new(), ""),
+        };
+        self.write(before.as_bytes())?;
+        line.write_to(self.slot.socket())?;
+        self.write(after.as_bytes())
+    }
+
     /// Ends the output, and discards what the client is still sending.
     pub(crate) fn linger(&mut self) {
         let deadline = Instant::now() + LINGER_TIMEOUT;
@@ -170,8 +191,13 @@ impl Connection {
     }
 
     /// Whether the client of a stream of JSON lines has closed the connection. One that has only
-    /// stopped sending may still read (RFC 9112, section 9.6). Discards input.
+    /// stopped sending may still read (RFC 9112, section 9.6). Discards input, and sends a keep-alive
+    /// if one is due. Every idle stream calls this regularly.
     pub(crate) fn is_disconnected(&self, delimiter: Delimiter) -> bool {
+        let is_due = |interval| self.written_at.get().elapsed() >= interval;
+        if self.keep_alive.is_some_and(is_due) && self.write_part(delimiter, b" ").is_err() {
+            return true;
+        }
         let mut socket = self.slot.socket();
         let read = socket
             .set_nonblocking(true)

@@ -2,7 +2,8 @@
 //!
 //! When every slot is taken, a new connection gets the first one that becomes free: active
 //! connections close after their current response, and the one that has waited longest for its
-//! client is evicted. A connection is never evicted while its request is being processed.
+//! client in mid-transfer is evicted. A connection is never evicted while its request is being
+//! processed, or after it was promised keep-alive: its next request may already be on the way.
 //!
 //! Requests that are stalled by the disk have a limit of their own, so that they lock out no reads.
 
@@ -27,7 +28,8 @@ const EVICTION_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a request may wait for the disk before it counts as stalled, and gives up its slot.
 const STALL_THRESHOLD: Duration = Duration::from_millis(250);
 
-/// The number of stalled requests at which further ones that need the disk are refused.
+/// The number of stalled requests at which further ones that need the disk are refused. It is
+/// raised to half of the capacity, so that one slow sync fails no request of a large pool.
 const MAX_STALLED_REQUESTS: usize = 64;
 
 /// What a connection is doing.
@@ -109,7 +111,7 @@ impl Table {
         }
         let waiting = self
             .phases()
-            .filter(|(_, (phase, _))| matches!(phase, Phase::Idle | Phase::Transferring));
+            .filter(|(_, (phase, _))| *phase == Phase::Transferring);
         let Some((oldest, seen)) = waiting.min_by_key(|(_, (_, since))| *since) else {
             return false;
         };
@@ -131,6 +133,7 @@ impl Slots {
     }
 
     /// Takes a free slot, or returns the socket.
+    #[cfg(test)]
     pub(crate) fn try_admit(self: &Arc<Self>, socket: Socket) -> Result<Slot, Socket> {
         let mut table = lock(&self.table);
         if table.is_full(self.capacity) {
@@ -212,7 +215,8 @@ impl Slot {
     /// Whether another request may wait for the disk.
     pub(crate) fn may_persist(&self) -> bool {
         let table = lock(&self.slots.table);
-        table.occupants.len() <= MAX_STALLED_REQUESTS || table.stalled() < MAX_STALLED_REQUESTS
+        let limit = MAX_STALLED_REQUESTS.max(self.slots.capacity / 2);
+        table.occupants.len() <= limit || table.stalled() < limit
     }
 
     /// Whether the connection should close after its current response.
@@ -245,13 +249,14 @@ mod tests {
 
     #[test]
     fn the_longest_waiting_connection_is_evicted_after_a_grace_period() {
-        let (slots, start) = (Slots::new(3), Instant::now());
+        let (slots, start) = (Slots::new(4), Instant::now());
         let phases = [
             (Phase::Working, 0),
             (Phase::Transferring, 2),
-            (Phase::Idle, 1),
+            (Phase::Transferring, 1),
+            (Phase::Idle, 0),
         ];
-        let [working, slow, idle] = phases.map(|(phase, millis)| {
+        let [working, slow, slower, idle] = phases.map(|(phase, millis)| {
             let slot = slots.try_admit(socket()).unwrap();
             *lock(&slot.occupant.phase) = (phase, start + Duration::from_millis(millis));
             slot
@@ -259,19 +264,20 @@ mod tests {
         let is_evicted = |slot: &Slot| lock(&slot.occupant.phase).0 == Phase::Evicted;
         let make_room = |after| lock(&slots.table).make_room(start + after);
         assert!(make_room(EVICTION_GRACE / 2));
-        assert_eq!([&working, &slow, &idle].map(is_evicted), [false; 3]);
+        assert_eq!([&working, &slow, &slower].map(is_evicted), [false; 3]);
         for _ in 0..2 {
             assert!(make_room(EVICTION_GRACE * 2));
             assert_eq!(
-                [&working, &slow, &idle].map(is_evicted),
+                [&working, &slow, &slower].map(is_evicted),
                 [false, false, true]
             );
         }
-        assert!(idle.enter(Phase::Working).is_err());
-        drop(idle);
+        assert!(slower.enter(Phase::Working).is_err());
+        drop(slower);
         assert!(make_room(EVICTION_GRACE * 2) && is_evicted(&slow));
         drop(slow);
         assert!(!make_room(EVICTION_GRACE * 2) && !is_evicted(&working));
+        assert!(!is_evicted(&idle));
     }
 
     #[test]
@@ -302,6 +308,19 @@ mod tests {
         assert!(!lock(&slots.table).make_room(since + ADMISSION_TIMEOUT));
         let read = slots.admit(socket()).unwrap();
         assert!(!read.may_persist() && slots.try_admit(socket()).is_err());
+    }
+
+    #[test]
+    fn half_of_a_large_capacity_may_wait_for_the_disk() {
+        let slots = Slots::new(140);
+        let since = Instant::now().checked_sub(STALL_THRESHOLD).unwrap();
+        let stall = || {
+            let write = slots.try_admit(socket()).ok().filter(Slot::may_persist)?;
+            *lock(&write.occupant.phase) = (Phase::Persisting, since);
+            Some(write)
+        };
+        let writes: Vec<_> = std::iter::from_fn(stall).collect();
+        assert_eq!(writes.len(), 70);
     }
 
     #[test]

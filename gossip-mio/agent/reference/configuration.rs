@@ -14,7 +14,7 @@ use crate::services::reload::is_reloadable;
 use crate::settings::Settings;
 
 /// The keys whose flag is not their last segment with dashes for underscores.
-const FLAGS_BY_KEY: [(&str, &str); 16] = [
+const FLAGS_BY_KEY: [(&str, &str); 18] = [
     ("seeds", "seed"),
     ("attributes", "set"),
     ("state_dir", "state"),
@@ -29,6 +29,8 @@ const FLAGS_BY_KEY: [(&str, &str); 16] = [
     ("http.listen", "http"),
     ("http.public", "http-public"),
     ("http.token_file", "http-token-file"),
+    ("http.max_streams", "http-max-streams"),
+    ("http.max_persistent", "http-max-persistent"),
     ("log.format", "output"),
     ("log.level", "log-level"),
 ];

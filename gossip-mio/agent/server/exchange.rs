@@ -1,38 +1,45 @@
 //! Serves the requests of one connection, in order.
 
-use std::io::{self, BufReader, Write};
+use std::io::{self, BufReader};
 use std::sync::Arc;
 use std::sync::mpsc::RecvTimeoutError;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use serde::Serialize;
-use socket2::Socket;
 use subtle::ConstantTimeEq;
 
 use super::page;
 use crate::api::Timed;
+use crate::base::parse;
 use crate::base::records::MAX_IMPORT_BYTES;
 use crate::control::Control;
 use crate::control::import::ImportMode;
 use crate::control::map::ExportPlan;
 use crate::control::router::{Answer, body_limit, waits_for_disk};
 use crate::control::state_watch::StateLines;
+use crate::http::backlog::{Line, MAX_UNSHARED_BYTES};
 use crate::http::body::Body;
 use crate::http::connection::Connection;
 use crate::http::head::{Framing, Head};
+use crate::http::limits::Limits;
 use crate::http::message::{BodyLimit, HTTP_TIMEOUT, MAX_BODY_BYTES, Persistence, Request};
 use crate::http::quota::{Claim, Quota};
 use crate::http::refusal::Refusal;
 use crate::http::response::{Delimiter, JSON_HEADERS, Response, json_line};
 use crate::http::routes;
 use crate::http::slots::Phase;
-use crate::services::journal::{EventFilter, Next};
+use crate::services::journal::{Entry, EventFilter, Next};
 use crate::settings::http::Guard;
 
-/// The limit on event streams and exports, which can last forever and are never evicted. It leaves
-/// slots for probes and commands.
-const MAX_EVENT_STREAMS: usize = 24;
+/// How long a stream may be silent by default. nginx cuts one after 60 s.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
+
+/// The limit on the total size of the large responses that clients have yet to read.
+const MAX_UNREAD_BYTES: usize = 128 << 20;
+
+/// A response counts as at most this size, so that 32 of any size fit.
+const MAX_COUNTED_RESPONSE_BYTES: usize = MAX_UNREAD_BYTES / 32;
 
 /// The limit on the total size of the large request bodies in memory.
 const MAX_BUFFERED_BYTES: usize = 64 << 20;
@@ -66,7 +73,11 @@ pub(super) struct Service {
     guard: Option<Guard>,
     /// What every request must carry, if the system lets any user connect to the control socket.
     control_token: Option<String>,
+    limits: Limits,
     streams: Quota,
+    exports: Quota,
+    persistent: Quota,
+    unread_bytes: Quota,
     body_bytes: Quota,
 }
 
@@ -92,25 +103,37 @@ impl Service {
         control: Arc<Control>,
         guard: Option<Guard>,
         control_token: Option<String>,
+        limits: Limits,
     ) -> Self {
         Self {
             control,
             guard,
             control_token,
-            streams: Quota::new(MAX_EVENT_STREAMS),
+            limits,
+            streams: Quota::new(limits.streams),
+            exports: Quota::new(limits.exports()),
+            persistent: Quota::new(limits.persistent),
+            unread_bytes: Quota::new(MAX_UNREAD_BYTES),
             body_bytes: Quota::new(MAX_BUFFERED_BYTES),
         }
     }
 
     pub(super) fn serve(&self, mut connection: Connection) -> io::Result<()> {
-        while self.exchange(&mut connection)? == Persistence::KeepAlive {
+        loop {
+            let mut persistent = self.persistent.claim();
+            if self.exchange(&mut connection, &mut persistent)? == Persistence::Close {
+                return Ok(());
+            }
             connection.await_request()?;
         }
-        Ok(())
     }
 
-    /// Reads one request and responds to it.
-    fn exchange(&self, connection: &mut Connection) -> io::Result<Persistence> {
+    /// Reads one request and responds to it. Promises keep-alive only if `persistent` can grow.
+    fn exchange(
+        &self,
+        connection: &mut Connection,
+        persistent: &mut Claim<'_>,
+    ) -> io::Result<Persistence> {
         let deadline = Instant::now() + HTTP_TIMEOUT;
         let mut head = match connection.read_head(deadline) {
             Ok(Some(head)) => head,
@@ -134,11 +157,22 @@ impl Service {
             methods.retain(|method| self.guard.is_none() || *method != "POST");
             response = response.with_header("Allow", &methods.join(", "));
         }
-        let persistence = match is_read && !connection.slot.is_contended() {
+        let (mut unread, bytes) = (self.unread_bytes.claim(), response.body.len());
+        if bytes > MAX_BODY_BYTES
+            && is_expensive(&head.request)
+            && !unread.grow_to(bytes.min(MAX_COUNTED_RESPONSE_BYTES))
+        {
+            response = Refusal::new(503, "too many large responses are unread: retry later").into();
+        }
+        let may_stay = is_read
+            && head.persistence == Persistence::KeepAlive
+            && !connection.slot.is_contended();
+        let persistence = match may_stay && persistent.grow_to(1) {
             true => head.persistence,
             false => Persistence::Close,
         };
         send(connection, Some(&head), &response, persistence)?;
+        drop((response, unread));
         // A client that did not ask to close may already be sending its next request.
         if !is_read || persistence != head.persistence {
             connection.linger();
@@ -186,6 +220,10 @@ impl Service {
             Err(refusal) if is_bodiless => return Ok(Reply::Whole(refusal.into())),
             Err(refusal) => return Ok(Reply::Early(refusal.into())),
         };
+        connection.keep_alive = match self.keep_alive(head) {
+            Ok(interval) => interval,
+            Err(refusal) => return Ok(Reply::Early(refusal.into())),
+        };
         connection.slot.enter(phase)?;
         // The turn covers serialising the response, but never writing it to a slow client.
         let turn = is_expensive(&head.request).then(|| self.control.gate.enter());
@@ -214,6 +252,17 @@ impl Service {
         })
     }
 
+    /// How long a streamed response to this request may be silent.
+    fn keep_alive(&self, head: &Head) -> Result<Option<Duration>, Refusal> {
+        let Some(text) = head.request.parameter("keep_alive") else {
+            // The client commands of all releases restart their --timeout with every byte.
+            let is_command = self.guard.is_none() && !head.reads_chunks && !head.is_http_10;
+            return Ok((!is_command).then_some(KEEP_ALIVE_INTERVAL));
+        };
+        let invalid = |e| Refusal::new(400, format!("the parameter keep_alive is invalid: {e}"));
+        Ok(Some(parse::duration(text).map_err(invalid)?).filter(|it| !it.is_zero()))
+    }
+
     /// Fails if the token that opened a stream has been replaced since.
     fn readmit(&self, head: &Head) -> io::Result<()> {
         let admitted = self
@@ -227,7 +276,10 @@ impl Service {
     fn stream_slot(&self) -> Result<Claim<'_>, Refusal> {
         let mut slot = self.streams.claim();
         if !slot.grow_to(1) {
-            let sentence = "too many event streams and exports: close one, or retry later";
+            let sentence = format!(
+                "too many event streams and watches, the limit is {}: close one, or raise --http-max-streams and ulimit -n",
+                self.limits.streams
+            );
             return Err(Refusal::new(503, sentence));
         }
         Ok(slot)
@@ -291,10 +343,12 @@ impl Service {
         plan: &ExportPlan,
         synced: Option<bool>,
     ) -> io::Result<Reply> {
-        let _slot = match self.stream_slot() {
-            Ok(slot) => slot,
-            Err(refusal) => return Ok(Reply::Whole(refusal.into())),
-        };
+        let mut slot = self.exports.claim();
+        if !slot.grow_to(1) {
+            let limit = self.limits.exports();
+            let sentence = format!("too many exports, the limit is {limit}: retry later");
+            return Ok(Reply::Whole(Refusal::new(503, sentence).into()));
+        }
         let delimiter = if head.is_http_10 {
             Delimiter::Close
         } else {
@@ -335,11 +389,24 @@ impl Service {
             let line = lines.next(&self.control, DISCONNECT_POLL_INTERVAL);
             self.readmit(head)?;
             match line {
-                Ok(line) => connection.write_part(delimiter, &line)?,
+                Ok(line) => connection.write_line(delimiter, line)?,
                 Err(RecvTimeoutError::Timeout) if !connection.is_disconnected(delimiter) => {}
                 Err(_) => return end_stream(connection, delimiter),
             }
         }
+    }
+
+    /// Consumes the entry, so that a stalled stream does not keep it after the journal has dropped it.
+    fn event_line(&self, entry: Arc<Entry>) -> Line {
+        if entry.bytes <= MAX_UNSHARED_BYTES {
+            return json_line(&entry.object).into();
+        }
+        let source = format!("event {}", entry.seq).into_bytes().into();
+        self.control
+            .backlog
+            .line((Vec::new(), &[]), vec![source], |_| {
+                json_line(&entry.object)
+            })
     }
 
     /// Streams events until the client disconnects or the stream ends.
@@ -362,10 +429,10 @@ impl Service {
         }
         // A client such as a pager may stop reading for a long time.
         connection.slot.socket().set_write_timeout(None)?;
-        let write = |line: Vec<u8>| {
+        let write = |line: Line| {
             self.readmit(head)?;
             connection.slot.enter(writing)?;
-            connection.write_part(delimiter, &line)?;
+            connection.write_line(delimiter, line)?;
             connection.slot.enter(Phase::Working)
         };
         let mut written_at = Instant::now();
@@ -378,11 +445,12 @@ impl Service {
             {
                 Next::Entry(entry) => {
                     wanted.after = entry.seq;
+                    let is_last = wanted.ends_with(&entry);
                     if wanted.has(&entry) {
-                        write(json_line(&entry.object))?;
+                        write(self.event_line(entry))?;
                         written_at = Instant::now();
                     }
-                    if wanted.ends_with(&entry) {
+                    if is_last {
                         break;
                     }
                 }
@@ -391,7 +459,7 @@ impl Service {
                     if wanted.after > 0 {
                         let lost = first - 1 - wanted.after;
                         let text = "events were dropped because they were read too slowly";
-                        write(json_line(&Timed::now(Lagged { lost, text })))?;
+                        write(json_line(&Timed::now(Lagged { lost, text })).into())?;
                     }
                     wanted.after = first - 1;
                     // The query's final event may have been dropped.
@@ -464,26 +532,16 @@ fn end_stream(connection: &Connection, delimiter: Delimiter) -> io::Result<Reply
     Ok(Reply::Streamed)
 }
 
-fn busy() -> Response {
-    Refusal::new(503, "too many concurrent requests: retry later").into()
-}
-
 /// Responds to a connection that got no slot.
-pub(super) fn refuse(mut connection: Connection) -> io::Result<()> {
+pub(super) fn refuse(mut connection: Connection, sentence: &str) -> io::Result<()> {
     let head = connection
         .read_head(Instant::now() + HTTP_TIMEOUT)
         .ok()
         .flatten();
-    send(&connection, head.as_ref(), &busy(), Persistence::Close)?;
+    let response = Refusal::new(503, sentence).into();
+    send(&connection, head.as_ref(), &response, Persistence::Close)?;
     connection.linger();
     Ok(())
-}
-
-/// Like [`refuse`], but without waiting for the client.
-pub(super) fn refuse_unread(mut socket: &Socket) -> io::Result<()> {
-    let response = busy();
-    let head = response.head(Delimiter::Length, Persistence::Close);
-    socket.write_all(&[head, response.body].concat())
 }
 
 #[cfg(test)]

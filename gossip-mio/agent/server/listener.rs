@@ -8,26 +8,27 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use socket2::Socket;
+use socket2::{SockRef, Socket};
 
 use super::exchange::{self, Service};
 use crate::control::Control;
 use crate::http::connection::Connection;
+use crate::http::limits::{Limits, MAX_REFUSED_CONNECTIONS};
 use crate::http::message::HTTP_TIMEOUT;
 use crate::http::pool::Pool;
 use crate::http::slots::Slots;
+use crate::output::report::print_diagnostic;
 use crate::platform::{control, system};
 use crate::settings::http::Guard;
 
-/// The connection limit. It is per listener, so TCP clients cannot exhaust the control socket.
-const MAX_CONNECTIONS: usize = 32;
+/// The file descriptors that are left for the store, handlers, logs and the node's own sockets.
+const RESERVED_DESCRIPTORS: usize = 64;
 
-/// How many connections beyond `MAX_CONNECTIONS` may have their request read before they are
-/// refused. A client whose request is not read usually sees a connection reset instead of the
-/// reason.
-const MAX_REFUSED_CONNECTIONS: usize = 8;
+const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const BUSY: &str = "too many concurrent requests: retry later";
+
+const OUT_OF_DESCRIPTORS: &str = "the agent is out of file descriptors: raise its ulimit -n";
 
 /// How long shutdown waits for clients to receive their remaining output.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
@@ -47,6 +48,7 @@ pub(crate) struct Server {
     control: Arc<Control>,
     /// The connections of each listener.
     slots: Vec<Arc<Slots>>,
+    limits: Limits,
 }
 
 impl Server {
@@ -61,12 +63,13 @@ impl Server {
         control_token: Option<String>,
         accept: impl Fn() -> io::Result<Socket> + Send + 'static,
     ) -> io::Result<()> {
-        let slots = Slots::new(MAX_CONNECTIONS);
+        let slots = Slots::new(self.limits.connections());
         self.slots.push(Arc::clone(&slots));
         let service = Arc::new(Service::new(
             Arc::clone(&self.control),
             guard,
             control_token,
+            self.limits,
         ));
         let thread = thread::Builder::new().name("control".to_owned());
         thread
@@ -87,15 +90,19 @@ impl Drop for Server {
 
 impl Control {
     /// Starts an accepting thread for each listener.
-    pub(crate) fn serve(mut self, listeners: Vec<Listener>) -> io::Result<Server> {
+    pub(crate) fn serve(mut self, listeners: Vec<Listener>, limits: Limits) -> io::Result<Server> {
         for listener in &listeners {
             if let Listener::Http(listener, _) = listener {
                 self.http = Some(listener.local_addr()?);
+                // The default queue of 128 would delay part of a pool that connects at once.
+                let queue = i32::try_from(limits.connections().max(128)).unwrap_or(i32::MAX);
+                let _ = SockRef::from(listener).listen(queue);
             }
         }
         let mut server = Server {
             control: Arc::new(self),
             slots: Vec::new(),
+            limits,
         };
         for listener in listeners {
             match listener {
@@ -115,6 +122,24 @@ impl Control {
     }
 }
 
+/// Raises the descriptor limit to what the listeners need. If the system does not allow that, lowers
+/// their limits, so that clients cannot take the descriptors of the store and of `peers` connections.
+pub(crate) fn fit_limits(wanted: Limits, listeners: usize, peers: usize) -> Limits {
+    let reserved = RESERVED_DESCRIPTORS + peers;
+    let needed = reserved + listeners * wanted.descriptors();
+    let allowed = system::raise_descriptor_limit(needed);
+    let share = (allowed - reserved.min(allowed / 2)).checked_div(listeners);
+    let limits = share.map_or(wanted, |share| wanted.within(share));
+    if limits != wanted {
+        let sentence = format!(
+            "the limit of {allowed} file descriptors allows {} streams and {} persistent connections per listener: raise ulimit -n to {needed}, or lower --http-max-streams and --http-max-persistent",
+            limits.streams, limits.persistent
+        );
+        print_diagnostic("warning", &sentence);
+    }
+    limits
+}
+
 fn accept_forever(
     accept: impl Fn() -> io::Result<Socket>,
     slots: &Arc<Slots>,
@@ -124,26 +149,32 @@ fn accept_forever(
         Arc::new(Pool::default()),
         Slots::new(MAX_REFUSED_CONNECTIONS),
     );
+    // These descriptors are released to accept and refuse clients when there are no others.
+    let mut reserve = io::pipe().ok();
     loop {
         let socket = match accept() {
             Ok(socket) => socket,
             Err(e) if e.kind() == io::ErrorKind::ConnectionAborted => continue,
             Err(_) => {
-                // The process is out of file descriptors. Retry in case some are released.
+                reserve = None;
                 thread::sleep(ACCEPT_RETRY_INTERVAL);
                 continue;
             }
         };
         let _ = socket.set_write_timeout(Some(HTTP_TIMEOUT));
         let service = Arc::clone(service);
+        reserve = reserve.or_else(|| io::pipe().ok());
+        let admitted = match reserve {
+            Some(_) => slots.admit(socket).map_err(|socket| (socket, BUSY)),
+            None => Err((socket, OUT_OF_DESCRIPTORS)),
+        };
         // The client may disconnect at any time, and sees the connection close if no thread starts.
-        let _ = match slots
-            .admit(socket)
-            .map_err(|socket| refused.try_admit(socket))
-        {
+        let _ = match admitted {
             Ok(slot) => pool.run(move || drop(service.serve(Connection::new(slot)))),
-            Err(Ok(slot)) => pool.run(move || drop(exchange::refuse(Connection::new(slot)))),
-            Err(Err(socket)) => exchange::refuse_unread(&socket),
+            // Refused connections can always be evicted, so this wait ends with a slot.
+            Err((socket, reason)) => refused.admit(socket).map_or(Ok(()), |slot| {
+                pool.run(move || drop(exchange::refuse(Connection::new(slot), reason)))
+            }),
         };
     }
 }

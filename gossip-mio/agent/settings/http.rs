@@ -1,4 +1,4 @@
-//! The settings of the TCP listener, and the access policy that follows from them.
+//! The settings of the HTTP server, and the access policy that follows from them.
 
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -11,6 +11,9 @@ use super::token::{self, TokenFile};
 use crate::base::failure::Failure;
 use crate::base::parse;
 use crate::base::text;
+
+const DEFAULT_MAX_STREAMS: u16 = 256;
+const DEFAULT_MAX_PERSISTENT: u16 = 512;
 
 /// The HTTP flags, which are also the `[http]` section of the configuration file.
 #[derive(Args, Clone, Debug, Serialize, Deserialize)]
@@ -35,6 +38,16 @@ pub(crate) struct Http {
     )]
     #[serde(serialize_with = "text::serialize_path")]
     token_file: Option<PathBuf>,
+
+    /// Serve at most this many event streams and watches on the control socket, and as many over
+    /// TCP. Further ones get status 503
+    #[arg(long = "http-max-streams", env = "GOSSIP_HTTP_MAX_STREAMS", value_name = "N", value_parser = parse::members)]
+    max_streams: Option<u16>,
+
+    /// Keep at most this many connections open between requests on the control socket, and as many
+    /// over TCP. Further ones close after their response
+    #[arg(long = "http-max-persistent", env = "GOSSIP_HTTP_MAX_PERSISTENT", value_name = "N", value_parser = parse::members)]
+    max_persistent: Option<u16>,
 }
 
 /// The defaults for keys that the file omits.
@@ -44,6 +57,8 @@ impl Default for Http {
             listen: None,
             public: Some(false),
             token_file: None,
+            max_streams: Some(DEFAULT_MAX_STREAMS),
+            max_persistent: Some(DEFAULT_MAX_PERSISTENT),
         }
     }
 }
@@ -55,7 +70,17 @@ impl Http {
             listen: self.listen.or(file.listen),
             public: self.public.or(file.public),
             token_file: self.token_file.or(file.token_file),
+            max_streams: self.max_streams.or(file.max_streams),
+            max_persistent: self.max_persistent.or(file.max_persistent),
         }
+    }
+
+    pub(crate) fn max_streams(&self) -> usize {
+        self.max_streams.unwrap_or(DEFAULT_MAX_STREAMS).into()
+    }
+
+    pub(crate) fn max_persistent(&self) -> usize {
+        self.max_persistent.unwrap_or(DEFAULT_MAX_PERSISTENT).into()
     }
 
     pub(crate) fn is_on(&self) -> bool {

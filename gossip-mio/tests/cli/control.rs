@@ -262,7 +262,11 @@ fn a_silent_connection_times_out() {
 #[ignore = "long"]
 fn a_command_is_refused_while_all_connections_are_busy() {
     // With this interval, the stopped member is not marked down during the test.
-    let a = Agent::start_at("20s", "a", &[]);
+    let a = Agent::start_at(
+        "20s",
+        "a",
+        &["--http-max-streams=0", "--http-max-persistent=0"],
+    );
     let b = Agent::start_at("20s", "b", &["--seed", &a.address]);
     a.wait_for("member_up", |line| line["name"] == "b");
     b.signal("-STOP");

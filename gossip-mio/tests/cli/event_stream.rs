@@ -33,7 +33,7 @@ fn a_stream_turns_off_the_buffering_of_nginx() {
 
 #[test]
 fn a_half_closed_stream_continues_and_a_closed_one_frees_its_slot() {
-    let (a, address) = readable("a", &[]);
+    let (a, address) = readable("a", &["--http-max-streams=24"]);
     let tcp = || follow(TcpStream::connect(address).unwrap());
     let unix = follow(UnixStream::connect(&a.socket).unwrap());
     let readers = [unix.unwrap(), tcp().unwrap()];

@@ -44,7 +44,7 @@ fn status(address: SocketAddr, request: &str, headers: &str) -> u16 {
 
 #[test]
 fn the_tcp_listener_is_read_only() {
-    let (a, address) = readable("a", &[]);
+    let (a, address) = readable("a", &["--http-max-streams=0", "--http-max-persistent=0"]);
     let (_, body) = ask(address, "GET /v1/members", "");
     let members: Value = serde_json::from_str(&body).unwrap();
     assert_eq!(members[0]["name"], "a");
@@ -66,7 +66,7 @@ fn the_tcp_listener_is_read_only() {
 /// Otherwise a supervisor would restart an agent just because it has many event subscribers.
 #[test]
 fn a_probe_is_answered_however_many_event_streams_are_open() {
-    let (a, address) = readable("a", &[]);
+    let (a, address) = readable("a", &["--http-max-streams=24"]);
     let follow = || {
         let mut stream = TcpStream::connect(address).unwrap();
         stream.set_read_timeout(Some(LIMIT)).unwrap();

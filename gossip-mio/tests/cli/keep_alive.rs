@@ -11,8 +11,10 @@ use serde_json::Value;
 use crate::agent::{Agent, LIMIT};
 use crate::http::readable;
 
-/// The connection limit of each listener.
-const MAX_CONNECTIONS: usize = 32;
+const LOW_LIMITS: [&str; 2] = ["--http-max-streams=0", "--http-max-persistent=2"];
+
+/// The connection limit of each listener under `LOW_LIMITS`.
+const MAX_CONNECTIONS: usize = 34;
 
 struct Client<S>(BufReader<S>);
 
@@ -281,28 +283,135 @@ fn http_10_gets_no_chunks_and_keep_alive_only_on_request() {
 }
 
 #[test]
-fn the_longest_idle_connection_is_evicted_for_a_probe() {
-    let (_a, address) = readable("a", &[]);
-    let connect = |_| {
+fn keep_alive_is_promised_up_to_the_limit_and_the_promise_is_kept() {
+    let (_a, address) = readable("a", &LOW_LIMITS);
+    let [mut first, mut second, _] = ["keep-alive", "keep-alive", "close"].map(|expected| {
         let mut client = tcp(address);
-        assert_eq!(client.ask("GET /livez", "").status, 200);
+        assert_eq!(
+            client.ask("GET /livez", "").header("Connection"),
+            Some(expected)
+        );
         client
+    });
+    let _silent: Vec<_> = (0..MAX_CONNECTIONS).map(|_| tcp(address)).collect();
+    for client in [&mut tcp(address), &mut first, &mut second] {
+        assert_eq!(client.ask("GET /livez", "").status, 200);
+    }
+}
+
+/// Opens streams until one is refused, and checks that the agent still serves other requests.
+fn count_streams(agent: &Agent) -> usize {
+    let follow = || {
+        let mut client = unix(agent);
+        let head = client.send(&request("GET /v1/events", "")).head();
+        (head.status == 200).then_some(client)
     };
-    let mut clients: Vec<_> = (0..MAX_CONNECTIONS).map(connect).collect();
-    // The first connection is the oldest, but no longer the longest idle.
-    assert_eq!(clients[0].ask("GET /livez", "").status, 200);
-    let _probe = connect(0);
-    assert_eq!(clients[0].ask("GET /livez", "").status, 200);
-    let is_closed = |client: &Client<TcpStream>| {
-        client.0.get_ref().set_nonblocking(true).unwrap();
-        client.0.get_ref().peek(&mut [0]).is_ok()
+    let streams: Vec<_> = std::iter::from_fn(follow).collect();
+    let refusal = unix(agent).ask("GET /v1/watch_state", "");
+    assert!(
+        refusal.status == 503 && refusal.body.contains("--http-max-streams"),
+        "{refusal:?}"
+    );
+    assert_eq!(unix(agent).ask("GET /livez", "").status, 200);
+    assert!(
+        agent
+            .cli(&["wait", "--synced", "--timeout=40s"])
+            .status
+            .success()
+    );
+    assert!(agent.cli(&["export", "--timeout=40s"]).status.success());
+    streams.len()
+}
+
+#[test]
+fn watchers_get_what_the_hard_descriptor_limit_allows_and_block_no_export() {
+    for (limit, expected) in [("-Sn 128", 256), ("-n 128", 21)] {
+        let mut shell = std::process::Command::new("sh");
+        let script = format!(r#"ulimit {limit} && exec "$0" "$@""#);
+        shell.args(["-c", &script, env!("CARGO_BIN_EXE_gossip")]);
+        shell.env("GOSSIP_CLUSTER", crate::agent::cluster());
+        assert_eq!(
+            count_streams(&Agent::spawn(shell, "100ms", "a", &[])),
+            expected
+        );
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_client_is_told_when_the_agent_runs_out_of_descriptors() {
+    use rustix::process::{Pid, Resource, Rlimit, prlimit};
+
+    let a = Agent::start("a", &[]);
+    let limit = Rlimit {
+        current: Some(64),
+        maximum: Some(64),
     };
-    assert_eq!(clients.iter().filter(|client| is_closed(client)).count(), 1);
+    prlimit(Some(Pid::from_child(&a.child)), Resource::Nofile, limit).unwrap();
+    let mut clients = Vec::new();
+    let refusal = loop {
+        let mut client = unix(&a);
+        match client.ask("GET /v1/members", "") {
+            Response { status: 200, .. } => clients.push(client),
+            refusal => break refusal,
+        }
+    };
+    assert!(
+        refusal.status == 503 && refusal.body.contains("ulimit -n"),
+        "{refusal:?}"
+    );
+    drop(clients);
+    let deadline = Instant::now() + LIMIT;
+    while unix(&a).ask("GET /v1/members", "").status != 200 {
+        assert!(Instant::now() < deadline, "the agent does not recover");
+    }
+}
+
+#[test]
+fn idle_streams_send_spaces_and_long_lines_stay_json() {
+    let (a, address) = readable("a", &[]);
+    let streams = ["events?kind=map_changed", "watch_state?prefix=k"].map(|target| {
+        let mut client = tcp(address);
+        client
+            .send(&format!("GET /v1/{target}&keep_alive=1s HTTP/1.0\r\n\r\n"))
+            .head();
+        assert_eq!(client.0.fill_buf().unwrap()[0], b' ');
+        client
+    });
+    let value = "v".repeat(50_000);
+    a.json(&["put", &format!("k={value}")]);
+    a.json(&["state", "put", &format!("k={value}")]);
+    let [event, update] = streams.map(|client| {
+        serde_json::from_str::<Value>(&client.0.lines().next().unwrap().unwrap()).unwrap()
+    });
+    assert_eq!(event["key"], "k");
+    assert_eq!(update["entries"][0]["value"], value);
+    assert_eq!(
+        tcp(address).ask("GET /v1/events?keep_alive=x", "").status,
+        400
+    );
+}
+
+#[test]
+#[ignore = "long"]
+fn keep_alives_are_the_default_and_do_not_extend_the_timeout_of_a_command() {
+    let a = Agent::start("a", &[]);
+    let mut proxy = unix(&a);
+    proxy
+        .send("GET /v1/events?kind=isolated HTTP/1.0\r\n\r\n")
+        .head();
+    let mut command =
+        crate::agent::gossip(&["events", "--kind=isolated", "--count=1", "--timeout=18s"]);
+    command.env("GOSSIP_SOCKET", &a.socket);
+    let (sender, exited) = std::sync::mpsc::channel();
+    thread::spawn(move || sender.send(command.output().unwrap().status.code()));
+    assert_eq!(proxy.0.fill_buf().unwrap()[0], b' ');
+    assert_eq!(exited.recv_timeout(LIMIT), Ok(Some(4)));
 }
 
 #[test]
 fn slow_senders_and_readers_do_not_lock_out_a_command() {
-    let a = Agent::start("a", &[]);
+    let a = Agent::start("a", &LOW_LIMITS);
     assert_eq!(
         unix(&a).ask("POST /v1/raw/k", &"v".repeat(1 << 20)).status,
         200
@@ -322,7 +431,7 @@ fn slow_senders_and_readers_do_not_lock_out_a_command() {
 
 #[test]
 fn a_closed_stream_frees_its_slot_while_its_filter_drops_every_event() {
-    let a = Agent::start("a", &[]);
+    let a = Agent::start("a", &["--http-max-streams=24"]);
     let follow = || {
         let mut client = unix(&a);
         let status = client
@@ -371,7 +480,7 @@ fn a_reload_that_waits_for_its_file_delays_no_read() {
 
 #[test]
 fn more_active_clients_than_slots_lose_no_write() {
-    let a = Agent::start("a", &[]);
+    let a = Agent::start("a", &LOW_LIMITS);
     let socket = &a.socket;
     let add = request("POST /v1/add", r#"{"key":"n","by":1}"#);
     let connect = || Client(BufReader::new(UnixStream::connect(socket).unwrap()));

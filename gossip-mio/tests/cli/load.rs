@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use crate::agent::{Agent, LIMIT};
 use crate::http::{metric, readable_at};
 
-/// The agent's connection limit.
+/// The number of concurrent clients.
 const CLIENTS: usize = 32;
 
 /// The maximum memory growth under load, in KiB. Concurrent request threads leave some memory
@@ -85,7 +85,7 @@ fn ask_and_attack(requests: usize) {
     assert!(grown < GROWTH, "{grown} KiB more");
 }
 
-/// Sends the most expensive requests, over as many connections as the agent accepts.
+/// Sends the most expensive requests, over `CLIENTS` connections.
 fn ask(socket: &Path, requests: usize) {
     thread::scope(|scope| {
         for _ in 0..CLIENTS {

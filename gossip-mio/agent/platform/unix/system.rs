@@ -7,6 +7,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
 use rustix::net::sockopt;
+use rustix::process::{Resource, getrlimit, setrlimit};
 
 const NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -35,6 +36,23 @@ pub(crate) fn enable_keepalive(stream: &TcpStream) {
         let _ = sockopt::set_tcp_keepintvl(stream, Duration::from_secs(15));
         let _ = sockopt::set_tcp_keepcnt(stream, 4);
     }
+}
+
+/// Raises the soft limit on file descriptors to `needed`, or to the hard limit if that is lower.
+/// Returns the limit in force.
+pub(crate) fn raise_descriptor_limit(needed: usize) -> usize {
+    let mut limit = getrlimit(Resource::Nofile);
+    let needed = u64::try_from(needed).unwrap_or(u64::MAX);
+    let wanted = limit.maximum.map_or(needed, |hard| hard.min(needed));
+    if limit.current.is_some_and(|current| current < wanted) {
+        limit.current = Some(wanted);
+        // A sandbox may forbid this.
+        let _ = setrlimit(Resource::Nofile, limit);
+    }
+    let current = getrlimit(Resource::Nofile).current;
+    current
+        .and_then(|it| it.try_into().ok())
+        .unwrap_or(usize::MAX)
 }
 
 /// A standard stream without its buffer and its process-wide lock.

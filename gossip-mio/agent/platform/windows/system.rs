@@ -28,6 +28,11 @@ pub(crate) fn enable_keepalive(stream: &TcpStream) {
     let _ = SockRef::from(stream).set_tcp_keepalive(&keepalive);
 }
 
+/// Windows has no such limit on sockets.
+pub(crate) fn raise_descriptor_limit(_: usize) -> usize {
+    usize::MAX
+}
+
 /// The stream stays, because it converts text for the console.
 pub(crate) fn unbuffered<S: Write + Send>(stream: S) -> io::Result<S> {
     Ok(stream)
