@@ -661,3 +661,14 @@ fn clockless_members_stop_no_write_and_can_adopt_the_time() {
     }
     cluster.until(60 * SECOND, is_whole);
 }
+
+#[test]
+fn a_clockless_device_that_boots_before_its_only_seed_learns_the_time() {
+    let mut cluster = Cluster::of(1).spare(1).seeds([0]).form();
+    cluster.crash(0);
+    cluster.set_clock(1, -1_750_000_000_000);
+    cluster.start(1);
+    cluster.pass(20 * SECOND);
+    cluster.start(0);
+    cluster.until(60 * SECOND, |it| it.has_emitted(1, deviates));
+}

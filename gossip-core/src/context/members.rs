@@ -105,19 +105,4 @@ impl Members {
         let own = self.table.get(env.own_id);
         own.is_some_and(|own| own.declared() == Declared::Joining)
     }
-
-    /// The number of live members that this node may contact in gossip rounds: those of its
-    /// datacenter and, if it is a bridge to other datacenters, their bridges.
-    pub(crate) fn exchange_peers(&self, env: &Env) -> usize {
-        let datacenters = self.table.datacenters();
-        let bridges = datacenters.bridges().live();
-        let local = self.table.live_in_datacenter(env.own_id).saturating_sub(1);
-        let remote = if datacenters.len() > 1 && self.table.is_bridge(env.own_id) {
-            let own = datacenters.bridges_of(self.table.datacenter_of(env.own_id));
-            bridges.len().saturating_sub(own.len())
-        } else {
-            0
-        };
-        local.saturating_add(remote)
-    }
 }

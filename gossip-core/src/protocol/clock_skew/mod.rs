@@ -3,6 +3,7 @@
 mod samples;
 mod voters;
 
+use alloc::vec::Vec;
 use core::time::Duration;
 
 #[cfg(feature = "map")]
@@ -24,6 +25,8 @@ const DOUBTFUL_SAMPLE_INTERVALS: u32 = 10;
 pub(crate) struct ClockSkew {
     samples: PeerClocks,
     voters: Voters,
+    /// The live members that are silent while this node awaits a confirmation (rule C4).
+    silent: Vec<NodeId>,
     /// The peer of the latest sample, if it has run for less time than this node.
     newcomer: Option<NodeId>,
 }
@@ -45,6 +48,7 @@ impl ClockSkew {
         if !members.table.are_all_live() {
             self.samples.forget(is_gone);
         }
+        self.forget_silent_once_recovered(env, effects);
         self.update_voters(env, members);
         let own = env.clock.wall(env.now);
         let by = Duration::from_millis(wall.as_millis().abs_diff(own.as_millis()));
@@ -63,10 +67,14 @@ impl ClockSkew {
                 self.samples.confirm();
             }
         }
+        if voters::is_clockless(env, generation.stamp().time()) {
+            // The sample decides whether this peer is a voter.
+            self.update_voters(env, members);
+        }
         self.review_own_clock(env, members, effects);
         if by > env.config.max_clock_skew
             && (is_clockless
-                || self.agrees(env, members, &[])
+                || self.agrees_without(env, members, &[])
                 || self.overruled_peer(env, members) == Some(peer))
         {
             let by = match wall > own {
@@ -79,12 +87,19 @@ impl ClockSkew {
 
     /// Applies changes of the membership, and the age of samples, while clocks disagree.
     pub(crate) fn on_round(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        self.forget_silent_once_recovered(env, effects);
         self.update_voters(env, members);
         self.review_own_clock(env, members, effects);
     }
 
+    fn forget_silent_once_recovered(&mut self, env: &Env, effects: &Effects) {
+        if !effects.hlc.ran_ahead(&env.clock, env.now) {
+            self.silent.clear();
+        }
+    }
+
     fn update_voters(&mut self, env: &Env, members: &Members) {
-        self.voters = Voters::of(env, members);
+        self.voters = Voters::of(env, members, &self.silent, |id| self.samples.has(id));
         self.samples.forget(|id| self.voters.excludes(members, id));
     }
 
@@ -96,9 +111,9 @@ impl ClockSkew {
     }
 
     /// The only peer, if it disagrees and is more likely to be wrong than this node: the local
-    /// clock has been confirmed, or has been running for longer.
+    /// clock has been confirmed, or has been running for longer. An unset clock overrules nobody.
     fn overruled_peer(&self, env: &Env, members: &Members) -> Option<NodeId> {
-        if self.voters.count(env, members) > 1 {
+        if !voters::has_clock(env) || self.voters.count(env, members) > 1 {
             return None;
         }
         let (wall, max_skew) = (env.clock.wall(env.now), env.config.max_clock_skew);
@@ -210,14 +225,14 @@ impl ClockSkew {
     /// samples dropped, since they cannot report that their clocks were corrected.
     pub(crate) fn agrees(&mut self, env: &Env, members: &Members, silent: &[NodeId]) -> bool {
         self.samples.forget(|id| silent.contains(&id));
+        self.silent = silent.to_vec();
+        self.update_voters(env, members);
+        self.agrees_without(env, members, silent)
+    }
+
+    fn agrees_without(&self, env: &Env, members: &Members, silent: &[NodeId]) -> bool {
         let (now, max_skew) = (env.now, env.config.max_clock_skew);
-        let silent = silent
-            .iter()
-            .filter(|id| !self.voters.excludes(members, **id));
-        let peers = self
-            .voters
-            .count(env, members)
-            .saturating_sub(silent.count());
+        let peers = (self.voters).count_heard(env, members, silent, |id| self.samples.has(id));
         self.samples
             .agree(now, env.clock.wall(now), peers, max_skew)
     }
@@ -259,20 +274,103 @@ impl ClockSkew {
     }
 }
 
-#[cfg(all(test, feature = "map"))]
+#[cfg(test)]
+#[cfg(feature = "map")]
 mod tests {
     use super::*;
-    use crate::model::member_log::attribute::CAPABILITIES;
-    use crate::protocol::testing::{WALL, context, generation};
+    use crate::base::hlc::Stamp;
+    use crate::model::member_log::attribute::{CAPABILITIES, DATACENTER, Declared};
+    use crate::protocol::testing::{Context, WALL, context, generation, log_of};
+
+    const NO_MAP: &[u8] = &[0x20];
+    const UPTIME: UnixTime = UnixTime::from_millis(5000);
+    const LATE: UnixTime = UnixTime::from_millis(WALL.as_millis() - 3_600_000);
+
+    fn write(it: &mut Context, id: NodeId, key: &[u8], value: &[u8]) {
+        (it.members.table).change_log(id, |log| log.write(0, key, Some(value)));
+    }
+
+    fn sample(it: &mut Context, id: NodeId, wall: UnixTime) {
+        let peer = (id, it.members.known(id).0);
+        (it.clocks).on_peer_clock(&it.env, &it.members, &mut it.effects, peer, wall);
+    }
+
+    fn refuses_writes(it: &Context) -> bool {
+        (it.clocks)
+            .next_stamp_excess(&it.env, &it.members, &it.effects)
+            .is_some()
+    }
+
+    fn set_clock(it: &mut Context, wall: UnixTime) {
+        (it.clocks).set_wall_clock(&mut it.env, &it.members, &mut it.effects, wall);
+    }
+
+    fn learn_clockless(it: &mut Context, number: u16) -> NodeId {
+        let id = NodeId::from_u64(number.into());
+        let log = log_of(Generation::new(Stamp::at(UPTIME)), number, Declared::Up);
+        it.members.table.apply(id, it.env.now, &log.delta_after(0));
+        id
+    }
+
+    #[test]
+    fn clockless_members_are_no_voters_until_they_adopt_the_time() {
+        let mut it = context(|_| {});
+        let clockless = [10, 11, 12, 13].map(|number| learn_clockless(&mut it, number));
+        for number in 2..5 {
+            let id = it.learn(number);
+            sample(&mut it, id, LATE);
+        }
+        assert!(refuses_writes(&it));
+        set_clock(&mut it, LATE);
+        assert!(it.clocks.agrees(&it.env, &it.members, &[]));
+        for id in clockless {
+            sample(&mut it, id, WALL);
+        }
+        assert!(!it.clocks.agrees(&it.env, &it.members, &[]));
+    }
+
+    #[test]
+    fn devices_confirm_a_corrected_clock_while_the_other_map_node_is_silent() {
+        let mut it = context(|_| {});
+        let silent = [it.learn(2)];
+        let devices = [10, 11, 12].map(|number| it.learn(number));
+        for id in devices {
+            write(&mut it, id, CAPABILITIES, NO_MAP);
+        }
+        set_clock(&mut it, LATE);
+        assert!(!it.clocks.agrees(&it.env, &it.members, &silent));
+        for id in devices {
+            sample(&mut it, id, LATE);
+            it.clocks.on_round(&it.env, &it.members, &mut it.effects);
+        }
+        assert!(it.clocks.agrees(&it.env, &it.members, &silent));
+        assert!(!it.clocks.agrees(&it.env, &it.members, &[]));
+    }
+
+    #[test]
+    fn remote_map_nodes_are_voters_although_devices_are_the_bridges() {
+        let mut it = context(|_| {});
+        for number in 10..30 {
+            let id = it.learn(number);
+            write(&mut it, id, CAPABILITIES, NO_MAP);
+            if number >= 20 {
+                write(&mut it, id, DATACENTER, b"far");
+            }
+        }
+        for number in 30..32 {
+            let id = it.learn(number);
+            write(&mut it, id, DATACENTER, b"far");
+            sample(&mut it, id, LATE);
+        }
+        assert!(refuses_writes(&it));
+    }
 
     #[test]
     fn members_without_a_map_neither_stop_nor_permit_writes() {
-        const NO_MAP: &[u8] = &[0x20];
-        let late = UnixTime::from_millis(WALL.as_millis() - 3_600_000);
         for (gateways, devices, is_refused) in [
-            (&[WALL, WALL][..], late, false),
-            (&[], late, false),
-            (&[late, late], WALL, true),
+            (&[WALL, WALL][..], LATE, false),
+            (&[], LATE, false),
+            (&[LATE, LATE], WALL, true),
         ] {
             let mut it = context(|_| {});
             for (number, wall) in (2..).zip(gateways).chain((10..30).zip(&[devices; 20])) {

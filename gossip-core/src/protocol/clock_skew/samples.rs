@@ -142,6 +142,11 @@ impl PeerClocks {
         (Duration::from_millis(unexplained) > tolerance(max_skew)).then_some(only.peer)
     }
 
+    /// Whether a sample of a peer is stored.
+    pub(super) fn has(&self, peer: NodeId) -> bool {
+        self.offsets.iter().any(|known| known.peer == peer)
+    }
+
     /// Forgets the clocks of some peers.
     pub(super) fn forget(&mut self, of: impl Fn(NodeId) -> bool) {
         self.offsets.retain(|known| !of(known.peer));
