@@ -4,6 +4,10 @@
 //! node that pushes much therefore pings random members. The pings wait in the same queue as its
 //! heartbeats, so it learns of their loss before its monitors reach a verdict.
 
+use alloc::vec::Vec;
+
+use crate::base::identity::NodeId;
+use crate::base::rng::below;
 use crate::base::time::{Instant, part};
 use crate::context::{Effects, Env, Members, Outgoing, Timer};
 use crate::model::membership::Audience;
@@ -54,7 +58,10 @@ impl PushBreaker {
     /// Sends the next ping, or opens the breaker after the last one.
     pub(super) fn on_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         let check = self.check.take();
-        let Some(to) = any_other(env, members, effects, Audience::Map) else {
+        // Every other retry leaves the datacenter, in case the few local peers have crashed.
+        let remote = check.filter(|(_, sent)| !sent.is_multiple_of(2));
+        let remote = remote.and_then(|_| any_remote(env, members, effects));
+        let Some(to) = remote.or_else(|| any_other(env, members, effects, Audience::All)) else {
             self.is_open = false;
             return;
         };
@@ -76,5 +83,48 @@ impl PushBreaker {
         self.check = Some(check);
         let wait = part(env.link_intervals(1), pings_per_interval);
         (effects.timers).set(Timer::PushCheck, Some(env.now.saturating_add(wait)));
+    }
+}
+
+/// Selects a bridge of the map in another datacenter. Draws nothing if this node pushes to none.
+fn any_remote(env: &Env, members: &Members, effects: &mut Effects) -> Option<NodeId> {
+    let overlay = members.table.overlay(Audience::Map);
+    let bridges = overlay.datacenters().bridges().live().iter().copied();
+    let remote: Vec<_> = bridges
+        .filter(|id| !members.table.share_datacenter(env.own_id, *id))
+        .collect();
+    if remote.is_empty() || !overlay.may_cross(env.own_id) {
+        return None;
+    }
+    remote.get(below(&mut effects.rng, remote.len())).copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::member_log::attribute::{CAPABILITIES, DATACENTER};
+    use crate::protocol::testing::context;
+
+    #[test]
+    fn a_crashed_peer_withholds_no_push_while_a_device_or_another_site_answers() {
+        for (key, value) in [(CAPABILITIES, &[0x20][..]), (DATACENTER, b"far")] {
+            for is_link_up in [true, false] {
+                let mut it = context(|_| {});
+                let [_crashed, healthy] = [2, 3].map(|number| it.learn(number));
+                (it.members.table).change_log(healthy, |log| log.write(0, key, Some(value)));
+                let mut breaker = PushBreaker::default();
+                for _ in 0..=PINGS {
+                    breaker.on_due(&it.env, &it.members, &mut it.effects);
+                    let sent = it.effects.drain_messages().next();
+                    if let Some(Outgoing::Ping { to, token }) = sent
+                        && to == healthy
+                        && is_link_up
+                    {
+                        breaker.on_pong(&mut it.effects, token);
+                    }
+                }
+                assert_eq!(breaker.is_open, !is_link_up, "{value:?}");
+            }
+        }
     }
 }
