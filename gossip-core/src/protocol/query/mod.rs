@@ -31,7 +31,8 @@ pub(crate) mod dispatch;
 mod requester;
 #[cfg(feature = "queries")]
 mod responder;
-#[cfg(all(test, feature = "queries"))]
+#[cfg(test)]
+#[cfg(feature = "queries")]
 mod tests;
 
 #[cfg(feature = "queries")]
