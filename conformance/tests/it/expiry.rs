@@ -332,3 +332,22 @@ fn a_cluster_that_has_shrunk_frees_expired_values_although_it_keeps_restarting()
     }
     assert!(written * 10 >= count * 9, "{written} of {count}");
 }
+
+#[test]
+fn clockless_devices_delay_the_erasure_after_a_restart_by_at_most_the_ttl() {
+    let options = Cluster::of(3).spare(6).seeds([0, 1, 2]).devices(3..9);
+    let options = options.disks(Durability::Synced);
+    let mut cluster = options.config(|it| it.max_map = MAX_MAP).form();
+    for device in 3..9 {
+        cluster.set_clock(device, -1_750_000_000_000);
+        cluster.start(device);
+    }
+    cluster.pass(10 * SECOND);
+    let count = fill(&mut cluster, 0, "old", 20 * SECOND);
+    cluster.pass(2 * SECOND);
+    (0..3).for_each(|node| cluster.crash(node));
+    cluster.pass(20 * SECOND);
+    (0..3).for_each(|node| cluster.start(node));
+    cluster.pass(26 * SECOND);
+    assert_eq!(fill(&mut cluster, 0, "new", 20 * SECOND), count);
+}
