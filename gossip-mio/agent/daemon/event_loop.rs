@@ -10,6 +10,7 @@ use gossip_mio::gossip_core::{Event, Node, NodeId};
 use gossip_mio::{Config, Events, Faults, HandOver, Handle, NoEvent, TransportKind};
 
 use super::event_log::EventLog;
+use super::profiles::Profiles;
 use crate::base::failure::Failure;
 use crate::output::report::{Format, Line, Names};
 use crate::services::answers;
@@ -71,6 +72,7 @@ pub(super) struct EventLoop {
     handle: Handle,
     services: Services,
     names: Names,
+    profiles: Profiles,
     conflicts: Conflicts,
     /// When a send failure was last noticed.
     unsent: Option<Instant>,
@@ -89,6 +91,7 @@ impl EventLoop {
             handle,
             services,
             names: Names::default(),
+            profiles: Profiles::default(),
             conflicts: Conflicts::default(),
             unsent: None,
             diagnosis_log: Log::default(),
@@ -230,6 +233,7 @@ impl EventLoop {
             self.handle.read(|node| self.names.learn_of(node, event));
         }
         let mut line = Line::of(event, &self.names);
+        line = self.profiles.handle_event(&self.handle, event, line);
         if matches!(event, Event::Joined { .. } | Event::MapSynced) {
             line = line.qualified_by(self.handle.read(Node::readiness));
         }
@@ -242,10 +246,13 @@ impl EventLoop {
     }
 
     fn print(&mut self, line: &Line) {
-        self.services
-            .reload
-            .handlers()
-            .take(&self.services.journal.note(line));
+        let handlers = self.services.reload.handlers();
+        let mut entry = self.services.journal.note(line);
+        // In the log and the streams, n attributes would each repeat all n.
+        if line.event == "attribute_changed" && handlers.has_rule_for(line.event) {
+            entry = self.profiles.added_to(&entry).map_or(entry, Arc::new);
+        }
+        handlers.take(&entry);
         let is_text = self.log.format() == Format::Text;
         if is_text && line.event == "map_conflict" && !self.conflicts.admit() {
             return;

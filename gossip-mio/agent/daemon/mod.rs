@@ -5,6 +5,7 @@ mod event_log;
 mod event_loop;
 mod help;
 pub(crate) mod lines;
+mod profiles;
 mod shutdown;
 mod signals;
 mod systemd;

@@ -1,5 +1,6 @@
 //! The `[[on]]` sections of the config file.
 
+mod events;
 mod warnings;
 
 use std::borrow::Cow;
@@ -11,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use wildmatch::WildMatch;
 
+use self::events::EventNames;
 pub(crate) use self::warnings::warnings;
 use crate::base::parse;
 
@@ -41,16 +43,26 @@ pub(crate) struct Rule {
 /// What starts a rule's program.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Trigger {
-    /// An event of this name.
-    Event(String),
+    /// An event with one of these names.
+    Event(EventNames),
     /// A query whose topic matches. The program's output is the answer.
     Query(Pattern),
+}
+
+impl Trigger {
+    /// Whether both have the same topic, or an event in common.
+    pub(crate) fn overlaps(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Event(ours), Self::Event(theirs)) => ours.iter().any(|name| theirs.has(name)),
+            _ => self == other,
+        }
+    }
 }
 
 impl fmt::Display for Trigger {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Event(name) => f.write_str(name),
+            Self::Event(names) => names.fmt(f),
             Self::Query(topic) => write!(f, "query {}", topic.0),
         }
     }
@@ -77,26 +89,35 @@ impl Rule {
     /// Whether an event, in its JSON form, triggers the rule.
     pub(crate) fn matches(&self, event: &Value) -> bool {
         let has = |field: &str, pattern: &Pattern| {
-            let value = event.get(field);
+            let value = match field.split_once('.') {
+                Some((object, key)) => event.get(object).and_then(|object| object.get(key)),
+                None => event.get(field),
+            };
             value.is_some_and(|value| pattern.matches(&field_text(value)))
         };
-        event.get("event").and_then(Value::as_str) == Some(self.event())
-            && self
-                .filter
-                .iter()
-                .all(|(field, pattern)| has(field, pattern))
+        let name = event.get("event").and_then(Value::as_str).unwrap_or("");
+        self.takes(name)
+            && (self.skips_filter(name)
+                || self
+                    .filter
+                    .iter()
+                    .all(|(field, pattern)| has(field, pattern)))
             && match &self.trigger {
                 Trigger::Event(_) => true,
                 Trigger::Query(topic) => has("topic", topic),
             }
     }
 
-    /// The name of the event whose fields the rule sees.
-    fn event(&self) -> &str {
+    /// Whether the rule sees the fields of the events with this name.
+    pub(crate) fn takes(&self, event: &str) -> bool {
         match &self.trigger {
-            Trigger::Event(name) => name,
-            Trigger::Query(_) => "query",
+            Trigger::Event(names) => names.has(event),
+            Trigger::Query(_) => event == "query",
         }
+    }
+
+    fn skips_filter(&self, event: &str) -> bool {
+        matches!(&self.trigger, Trigger::Event(names) if names.recovers_on(event))
     }
 }
 
@@ -114,7 +135,7 @@ pub(crate) fn field_text(value: &Value) -> Cow<'_, str> {
 #[serde(deny_unknown_fields)]
 struct Section {
     #[serde(skip_serializing_if = "Option::is_none")]
-    event: Option<EventName>,
+    event: Option<EventNames>,
     #[serde(skip_serializing_if = "Option::is_none")]
     query: Option<Pattern>,
     #[serde(rename = "where", default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -129,7 +150,7 @@ impl TryFrom<Section> for Rule {
 
     fn try_from(section: Section) -> Result<Self, String> {
         let (trigger, max_timeout) = match (section.event, section.query) {
-            (Some(event), None) => (Trigger::Event(event.0), MAX_EVENT_TIMEOUT),
+            (Some(event), None) => (Trigger::Event(event), MAX_EVENT_TIMEOUT),
             (None, Some(topic)) if !topic.0.is_empty() => {
                 (Trigger::Query(topic), MAX_QUERY_TIMEOUT)
             }
@@ -159,7 +180,7 @@ impl TryFrom<Section> for Rule {
 impl From<Rule> for Section {
     fn from(rule: Rule) -> Self {
         let (event, query) = match rule.trigger {
-            Trigger::Event(name) => (Some(EventName(name)), None),
+            Trigger::Event(names) => (Some(names), None),
             Trigger::Query(topic) => (None, Some(topic)),
         };
         Self {
@@ -192,18 +213,6 @@ impl From<Timeout> for String {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "String")]
-struct EventName(String);
-
-impl TryFrom<String> for EventName {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, String> {
-        parse::event(&text).map(Self)
-    }
-}
-
 /// A pattern with the wildcards `*` and `?`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "toml::Value")]
@@ -224,6 +233,10 @@ impl TryFrom<toml::Value> for Pattern {
             toml::Value::Integer(_) | toml::Value::Float(_) | toml::Value::Boolean(_) => {
                 Ok(Self(value.to_string()))
             }
+            toml::Value::Table(_) => Err(
+                r#"expected a pattern: quote a field with a dot, like "attributes.role" = "web""#
+                    .to_owned(),
+            ),
             _ => Err("expected a pattern, like \"db-*\"".to_owned()),
         }
     }

@@ -333,3 +333,74 @@ fn a_handler_that_outlives_its_agent_can_still_write() {
     gate.write("open");
     assert_eq!(written(&result), "the end\n");
 }
+
+#[test]
+fn one_rule_follows_a_member_in_order_with_its_address_and_attributes() {
+    let [gate, log] = ["follow-gate", "follow-log"].map(|name| File::new(name, ""));
+    let keys = "event = ['member_up', 'attribute_changed', 'member_down', 'member_removed']
+        where = { 'attributes.role' = 'web' }\ntimeout = '10m'";
+    let script = format!(
+        "{}; exec >> {}; cat; [ $GOSSIP_EVENT != member_removed ] || echo end",
+        wait_for_gate(&gate),
+        log.path()
+    );
+    let settings = File::new("follow", &rule(keys, &script));
+    let a = Agent::start("a", &["--config", settings.path()]);
+    let b = Agent::start("b", &["--seed", &a.address, "--set", "role=web"]);
+    a.wait_for("attribute_changed", |line| line["name"] == "b");
+    b.signal("-KILL");
+    a.wait_for("member_down", |_| true);
+    assert!(a.cli(&["forget", "b"]).status.success());
+    gate.write("open");
+    let mut kinds = Vec::new();
+    for line in written(&log).lines().filter(|line| *line != "end") {
+        let event: Value = serde_json::from_str(line).unwrap();
+        crate::schema::check("event", &event);
+        assert_eq!(event["address"], b.address);
+        kinds.push(event["event"].clone());
+    }
+    assert_eq!(kinds[..2], ["member_up", "attribute_changed"]);
+    assert_eq!(kinds[kinds.len() - 2..], ["member_down", "member_removed"]);
+}
+
+#[test]
+fn the_pool_of_the_manual_follows_roles_and_recovers_after_a_restart() {
+    let page = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../docs/operations/handlers.md"
+    );
+    let page = fs::read_to_string(page).unwrap();
+    let section = page.split_once("## Maintaining a pool").unwrap().1;
+    let block = |start| {
+        section
+            .split_once(start)
+            .unwrap()
+            .1
+            .split("```")
+            .next()
+            .unwrap()
+    };
+    let program = format!("'{}'", env!("CARGO_BIN_EXE_gossip"));
+    let script = File::new("pool-script", &block("```sh").replace("gossip", &program));
+    let pool = File::new("pool", "[]");
+    let rule = block("```toml").replace("/etc/gossip/pool.sh", script.path());
+    let settings = File::new("pool-rule", &rule.replace("/run/pool.json", pool.path()));
+    let wait_for_size = |expected| {
+        let deadline = Instant::now() + LIMIT;
+        let read = || serde_json::from_slice::<Vec<Value>>(&fs::read(pool.path()).unwrap());
+        while read().unwrap().len() != expected {
+            assert!(Instant::now() < deadline, "{:?}", read());
+            thread::sleep(Duration::from_millis(10));
+        }
+    };
+    let a = Agent::start("a", &["--config", settings.path()]);
+    let b = Agent::start("b", &["--seed", &a.address, "--set", "role=web"]);
+    wait_for_size(1);
+    for (role, size) in [("role=db", 0), ("role=web", 1)] {
+        assert!(b.cli(&["set", role]).status.success());
+        wait_for_size(size);
+    }
+    drop((a, b));
+    let _restarted = Agent::start("a", &["--config", settings.path()]);
+    wait_for_size(0);
+}

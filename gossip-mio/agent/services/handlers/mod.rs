@@ -135,7 +135,8 @@ impl Handlers {
     /// Replaces the rules. An unchanged or edited rule takes over its predecessor's queue.
     pub(crate) fn replace(&self, rules: &[Rule]) {
         // Closer matches come first, so that a new rule cannot take an unchanged rule's queue.
-        const SIMILARITIES: [fn(&Rule, &Rule) -> bool; 3] = [
+        const SIMILARITIES: [fn(&Rule, &Rule) -> bool; 4] = [
+            |old, new| old.trigger == new.trigger && old.run == new.run && old.filter == new.filter,
             |old, new| old.run == new.run && old.filter == new.filter,
             |old, new| old.run == new.run,
             |old, new| old.filter == new.filter,
@@ -148,7 +149,7 @@ impl Handlers {
             for (rule, slot) in unmatched.filter(|(_, slot)| slot.is_none()) {
                 let position = old.iter().position(|lane| {
                     let state = lane.state();
-                    state.rule.trigger == rule.trigger && is_similar(&state.rule, rule)
+                    state.rule.trigger.overlaps(&rule.trigger) && is_similar(&state.rule, rule)
                 });
                 *slot = position.map(|position| old.remove(position));
             }
@@ -186,6 +187,13 @@ impl Handlers {
                 }
             }
         }
+    }
+
+    /// Whether any rule takes the events with this name.
+    pub(crate) fn has_rule_for(&self, event: &str) -> bool {
+        self.lanes()
+            .iter()
+            .any(|lane| lane.state().rule.takes(event))
     }
 
     fn count_skipped(&self, count: u64) {

@@ -26,7 +26,7 @@ pub(super) struct Skipped {
     pub(super) lost: u64,
 }
 
-/// A FIFO queue of events of one kind. It sheds superseded events first and the oldest next, so
+/// A FIFO queue of events. It sheds superseded events first and the oldest next, so
 /// an event never runs in place of a newer one with the same subject.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
@@ -97,13 +97,16 @@ impl Queue {
 /// subject and never supersede each other.
 fn subject(event: &Value) -> Option<String> {
     let field = |name: &str| event.get(name)?.as_str();
-    match field("event")? {
+    let kind = field("event")?;
+    let subject = match kind {
         "map_changed" | "agreement_reached" | "agreement_lost" => Some(field("key")?.to_owned()),
         "attribute_changed" => Some(format!("{}/{}", field("id")?, field("key")?)),
         "member_up" | "member_suspected" | "suspicion_cleared" | "member_down" | "member_left"
         | "member_removed" => Some(field("id")?.to_owned()),
         _ => None,
-    }
+    };
+    // A program may act on `member_down`, and ignore the `member_removed` that follows it.
+    Some(format!("{kind}/{}", subject?))
 }
 
 #[cfg(test)]
@@ -156,6 +159,20 @@ mod tests {
             let event = json!({ "event": "attribute_changed", "id": seq.to_string(), "key": "k" });
             assert_eq!(queue.push(entry(seq, event, 1)), Skipped::default());
         }
+    }
+
+    #[test]
+    fn the_last_event_of_each_kind_survives_a_backlog() {
+        let mut queue = Queue::default();
+        for seq in 0..300 {
+            let kind = if seq == 0 {
+                "member_up"
+            } else {
+                "member_suspected"
+            };
+            queue.push(entry(seq, json!({ "event": kind, "id": "1" }), 1));
+        }
+        assert_eq!(drain(queue)[0], (0, 0));
     }
 
     #[test]

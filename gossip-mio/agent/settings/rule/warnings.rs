@@ -24,13 +24,25 @@ const MAX_SHEBANG_BYTES: u64 = 256;
 pub(crate) fn warnings(rules: &[Rule]) -> Vec<String> {
     let mut warnings = Vec::new();
     for (index, rule) in rules.iter().enumerate() {
-        let filters = rule.filter.iter();
-        let problems = filters
-            .filter_map(|(field, pattern)| filter_problem(rule.event(), field, pattern))
-            .chain(topic_problem(rule, rules.iter().take(index)))
+        let (number, trigger) = (index + 1, rule.trigger.to_string());
+        let events: Vec<_> = match &rule.trigger {
+            Trigger::Event(names) => names.iter().map(|name| (name, name)).collect(),
+            Trigger::Query(_) => vec![("query", trigger.as_str())],
+        };
+        let filtered = events
+            .into_iter()
+            .filter(|(event, _)| !rule.skips_filter(event));
+        let of_filters = filtered.flat_map(|(event, label)| {
+            let filters = rule.filter.iter();
+            filters.filter_map(move |(field, pattern)| {
+                Some((label, filter_problem(event, field, pattern)?))
+            })
+        });
+        let others = topic_problem(rule, rules.iter().take(index))
+            .into_iter()
             .chain(program_problem(rule));
-        let (number, trigger) = (index + 1, &rule.trigger);
-        warnings.extend(problems.map(|problem| {
+        let problems = of_filters.chain(others.map(|problem| (trigger.as_str(), problem)));
+        warnings.extend(problems.map(|(trigger, problem)| {
             plain(&format!(
                 "[[on]] rule {number} ({trigger}) can never run: {problem}"
             ))
@@ -51,6 +63,13 @@ fn filter_problem(event: &str, field: &str, pattern: &Pattern) -> Option<String>
         ("text", json!({ "type": "string" })),
     ];
     fields.extend(common.map(|(name, schema)| (name.to_owned(), schema)));
+    if let Some((object, _)) = field.split_once('.')
+        && fields
+            .iter()
+            .any(|(name, schema)| name == object && schema["type"] == "object")
+    {
+        return None;
+    }
     let Some((_, schema)) = fields.iter().find(|(name, _)| name == field) else {
         let names: Vec<_> = fields.iter().map(|(name, _)| name.as_str()).collect();
         let remedy = match nearest(field, names.iter().copied()) {
@@ -117,7 +136,7 @@ fn mismatch(schema: &Value, pattern: &Pattern) -> Option<String> {
 fn topic_problem<'a>(rule: &Rule, mut earlier: impl Iterator<Item = &'a Rule>) -> Option<String> {
     let topic = match &rule.trigger {
         Trigger::Query(topic) => topic,
-        Trigger::Event(name) if name == "query" => rule.filter.get("topic")?,
+        Trigger::Event(names) if names.iter().eq(["query"]) => rule.filter.get("topic")?,
         Trigger::Event(_) => return None,
     };
     if topic.0.starts_with(RESERVED_TOPICS) {
@@ -232,6 +251,16 @@ mod tests {
             let rule = format!("event = '{event}'\nwhere = {{ {filter} }}\nrun = ['sh']");
             check(&[&rule], expected);
         }
+    }
+
+    #[test]
+    fn a_filter_is_checked_against_each_listed_event() {
+        let rule = |more| {
+            format!("event = ['member_up', '{more}']\nwhere.'attributes.a' = 'b'\nrun = ['sh']")
+        };
+        check(&[&rule("member_removed")], "");
+        check(&[&rule("ready")], "");
+        check(&[&rule("broadcast")], "(broadcast) can never run");
     }
 
     #[test]
