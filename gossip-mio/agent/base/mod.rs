@@ -4,6 +4,7 @@ pub(crate) mod access;
 pub(crate) mod answer;
 pub(crate) mod durable;
 pub(crate) mod entry;
+pub(crate) mod export_marks;
 pub(crate) mod failure;
 pub(crate) mod parse;
 pub(crate) mod protocol;

@@ -8,7 +8,7 @@ use gossip_mio::gossip_core::{Key, Policy, Value};
 use hashbrown::HashTable;
 use serde::{Deserialize, Serialize};
 
-use super::records::{BadLine, Expiry, Record, RecordReader};
+use super::records::{BadLine, Expiry, IfCut, Record, RecordReader};
 
 /// The bytes of a stored write besides its key, value and variable-length integers.
 const WRITE_FIXED_BYTES: usize = 13;
@@ -59,6 +59,7 @@ impl RecordSet {
     pub(crate) fn read(
         input: impl BufRead,
         map: MapSize,
+        if_cut: IfCut,
         mut on_line: impl FnMut(usize),
     ) -> Result<Self, ReadError> {
         // Overwrites may exceed the limit by an eighth, and a replica can already be beyond it.
@@ -68,7 +69,7 @@ impl RecordSet {
         let max_total = map.max.saturating_mul(4);
         let (mut set, mut live, mut total) = (Self::default(), 0, 0);
         let (mut first_lines, hasher) = (HashTable::new(), RandomState::new());
-        let mut reader = RecordReader::new(input);
+        let mut reader = RecordReader::new(input, if_cut);
         while let Some(record) = reader.read().map_err(ReadError::Invalid)? {
             let (line, key) = (record.line, record.key.as_str().as_bytes());
             let bad = |sentence| BadLine { line, sentence };
@@ -206,7 +207,12 @@ mod tests {
     const MAX_MAP: usize = 20_000;
 
     fn read(text: &str, used: usize) -> Result<RecordSet, ReadError> {
-        RecordSet::read(text.as_bytes(), MapSize { used, max: MAX_MAP }, |_| {})
+        RecordSet::read(
+            text.as_bytes(),
+            MapSize { used, max: MAX_MAP },
+            IfCut::Refuse,
+            |_| {},
+        )
     }
 
     /// Lines that count 20 bytes each.

@@ -9,6 +9,7 @@ use gossip_mio::gossip_core::{Key, Node, Policy, UnixTime, Value};
 use serde::{Deserialize, Serialize};
 
 use super::entry;
+use super::export_marks::Marks;
 use super::stream::Utf8Reader;
 
 /// The maximum size of an import, in bytes.
@@ -150,6 +151,33 @@ impl Display for BadLine {
     }
 }
 
+/// What an import does with an export that was cut or has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum IfCut {
+    Refuse,
+    /// Import its complete lines.
+    Import,
+}
+
+impl IfCut {
+    pub(crate) fn from_flag(allow_incomplete: bool) -> Self {
+        if allow_incomplete {
+            Self::Import
+        } else {
+            Self::Refuse
+        }
+    }
+
+    fn check(self, problem: &str) -> Result<(), String> {
+        match self {
+            Self::Refuse => Err(format!(
+                "{problem}: export again, or import the complete lines with --allow-incomplete"
+            )),
+            Self::Import => Ok(()),
+        }
+    }
+}
+
 /// Parses an import line by line.
 pub(crate) struct RecordReader<R> {
     input: Utf8Reader<R>,
@@ -157,15 +185,19 @@ pub(crate) struct RecordReader<R> {
     buffer: Vec<u8>,
     line: usize,
     bytes: usize,
+    marks: Marks,
+    if_cut: IfCut,
 }
 
 impl<R: BufRead> RecordReader<R> {
-    pub(crate) fn new(input: R) -> Self {
+    pub(crate) fn new(input: R, if_cut: IfCut) -> Self {
         Self {
             input: Utf8Reader::new(input),
             buffer: Vec::new(),
             line: 0,
             bytes: 0,
+            marks: Marks::default(),
+            if_cut,
         }
     }
 
@@ -176,15 +208,25 @@ impl<R: BufRead> RecordReader<R> {
             let line = self.line;
             let bad = |sentence| BadLine { line, sentence };
             if !self.fill().map_err(bad)? {
+                if self.marks.lacks_end() {
+                    let problem = "the export lacks its last line, so it was cut or filtered";
+                    self.if_cut.check(problem).map_err(bad)?;
+                }
                 return Ok(None);
             }
             // Concatenated files have a byte order mark on later lines too.
             let text = self.buffer.strip_prefix(UTF8_BOM).unwrap_or(&self.buffer);
+            self.marks.count(text);
             if is_blank_or_comment(text) {
                 continue;
             }
-            let record = parse(text).and_then(|form| form.record(line));
-            return record.map(Some).map_err(bad);
+            let problem = match parse(text) {
+                Ok(form) if form.incomplete => "the export that wrote this input failed",
+                Ok(form) => return form.record(line).map(Some).map_err(bad),
+                Err(_) if is_cut_short(text) => "the input ends in the middle of a record",
+                Err(sentence) => return Err(bad(sentence)),
+            };
+            self.if_cut.check(problem).map_err(bad)?;
         }
     }
 
@@ -205,6 +247,13 @@ impl<R: BufRead> RecordReader<R> {
         }
         Ok(length > 0)
     }
+}
+
+/// Whether this is the input's last line, and only the start of an object.
+fn is_cut_short(line: &[u8]) -> bool {
+    line.starts_with(b"{")
+        && !line.ends_with(b"\n")
+        && serde_json::from_slice::<serde_json::Value>(line).is_err_and(|error| error.is_eof())
 }
 
 fn is_blank_or_comment(line: &[u8]) -> bool {
@@ -309,9 +358,6 @@ impl From<Record> for RecordLine {
 
 impl RecordLine {
     fn record(self, line: usize) -> Result<Record, String> {
-        if self.incomplete {
-            return Err("the export that wrote this input failed: export again".into());
-        }
         let key = self.key;
         let key = key.ok_or_else(|| format!("the key is missing: {EXAMPLE}"))?;
         let (value, policy) = match (self.value, self.counter, self.policy) {

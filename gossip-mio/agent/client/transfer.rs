@@ -14,7 +14,7 @@ use crate::api::cluster::Status;
 use crate::api::data::{ImportLine, ImportProgress, ImportResult};
 use crate::base::failure::Failure;
 use crate::base::record_set::{MapSize, ReadError, RecordSet};
-use crate::base::records::{INCOMPLETE_MARKER, RecordLine};
+use crate::base::records::{INCOMPLETE_MARKER, IfCut, RecordLine};
 use crate::http::message;
 use crate::output::report::print_diagnostic;
 
@@ -22,9 +22,9 @@ use crate::output::report::print_diagnostic;
 ///
 /// Each line is one key, with its policy and expiry time, or a counter's total. Older siblings
 /// follow on lines of their own. The export is not a snapshot: it may include writes that are made
-/// while it runs. If the agent stops answering, the export fails and ends with a line that gossip
-/// import rejects. A killed export lacks that line, so check its exit status. The export also
-/// fails if the agent has not synced the map, or if none of its seeds answers.
+/// while it runs. If the agent stops answering, the export fails. It also fails if the agent has
+/// not synced the map, or if none of its seeds answers. An export that has failed or was cut is
+/// refused by gossip import.
 #[derive(Args, Debug)]
 pub(crate) struct Export {
     /// Only keys with this prefix
@@ -55,6 +55,10 @@ pub(crate) struct Import {
     /// Check the input against the map and print the result, but write nothing
     #[arg(long)]
     dry_run: bool,
+
+    /// Import the complete lines of an export that has failed, or was cut or filtered
+    #[arg(long)]
+    allow_incomplete: bool,
 
     #[command(flatten)]
     client: ClientOptions,
@@ -146,7 +150,8 @@ impl Import {
         let on_line = |line| progress.show(|| format!("read {line} lines"));
         let source = input::label(&self.path);
         let sentence = |bad| format!("nothing was imported from {source}; {bad}");
-        RecordSet::read(input, size, on_line).map_err(|error| match error {
+        let if_cut = IfCut::from_flag(self.allow_incomplete);
+        RecordSet::read(input, size, if_cut, on_line).map_err(|error| match error {
             ReadError::Invalid(bad) => Failure::Usage(sentence(bad)),
             ReadError::TooLarge(bad) => Failure::Runtime(sentence(bad)),
         })

@@ -14,7 +14,8 @@ use super::router::BULK_FLUSH_TIMEOUT;
 use crate::api::Timed;
 use crate::api::data::{ImportProgress, ImportResult};
 use crate::base::record_set::{MapSize, Position, ReadError, RecordSet};
-use crate::base::records::{Expiry, Record, RecordLine, expires_ms, export_lines};
+use crate::base::records::{Expiry, IfCut, Record, RecordLine, expires_ms, export_lines};
+use crate::http::message::Request;
 use crate::http::refusal::{Refusal, wrong};
 use crate::output::map;
 
@@ -78,7 +79,12 @@ enum Effect {
 
 impl Control {
     /// Reads an import and checks every line against the node, without writing anything.
-    pub(crate) fn plan_import(&self, input: impl BufRead) -> Result<ImportPlan<'_>, Refusal> {
+    pub(crate) fn plan_import(
+        &self,
+        request: &Request,
+        input: impl BufRead,
+    ) -> Result<ImportPlan<'_>, Refusal> {
+        let if_cut = IfCut::from_flag(request.flag("allow_incomplete")?);
         let exclusive = match self.importing.try_lock() {
             Ok(guard) => guard,
             Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
@@ -95,10 +101,11 @@ impl Control {
             used: usize::try_from(used).unwrap_or(usize::MAX),
             max: usize::try_from(self.config.node.max_map).unwrap_or(usize::MAX),
         };
-        plan.records = RecordSet::read(input, size, |_| {}).map_err(|error| match error {
-            ReadError::Invalid(bad) => wrong(bad),
-            ReadError::TooLarge(bad) => Refusal::new(409, bad.to_string()),
-        })?;
+        plan.records =
+            RecordSet::read(input, size, if_cut, |_| {}).map_err(|error| match error {
+                ReadError::Invalid(bad) => wrong(bad),
+                ReadError::TooLarge(bad) => Refusal::new(409, bad.to_string()),
+            })?;
         for (first, record) in plan.records.iter().filter(|(_, line)| !line.is_sibling) {
             let lines = std::iter::once((first, record)).chain(plan.records.siblings(first));
             let mut live = lines.clone().filter(|(_, line)| !line.expiry.has_passed());

@@ -10,6 +10,7 @@ use gossip_mio::gossip_core::{self, Key, MAX_VALUE, Node};
 use super::Control;
 use crate::api::Timed;
 use crate::api::data::MapEntry;
+use crate::base::export_marks::ExportWriter;
 use crate::base::records::{RecordLine, expires_ms, export_lines, now_ms};
 use crate::http::message::Request;
 use crate::http::refusal::Refusal;
@@ -118,6 +119,7 @@ impl Control {
             let values = lines.iter().filter_map(|line| line.value.as_ref());
             values.map(gossip_core::Value::len).sum()
         };
+        let mut writer = ExportWriter::default();
         let mut after = String::new();
         loop {
             let turn = self.gate.enter();
@@ -128,17 +130,24 @@ impl Control {
             }
             let mut chunk = Vec::new();
             for line in page.iter().flatten() {
-                serde_json::to_writer(&mut chunk, line)?;
-                chunk.push(b'\n');
+                writer.push(&mut chunk, line)?;
             }
             drop(turn);
-            write(&chunk)?;
+            if !chunk.is_empty() {
+                write(&chunk)?;
+            }
             let last = page.iter().flatten().next_back();
             match last.and_then(|line| line.key.as_ref()) {
                 Some(key) => after = key.to_string(),
-                None => return Ok(()),
+                None => break,
             }
         }
+        let mut chunk = Vec::new();
+        writer.finish(&mut chunk)?;
+        if !chunk.is_empty() {
+            write(&chunk)?;
+        }
+        write(&[])
     }
 }
 

@@ -299,7 +299,10 @@ impl Service {
             Ok(body) => body,
             Err(refusal) => return Ok(Reply::Early(refusal.into())),
         };
-        let plan = match self.control.plan_import(BufReader::new(&mut body)) {
+        let plan = match self
+            .control
+            .plan_import(&head.request, BufReader::new(&mut body))
+        {
             Ok(plan) => plan,
             Err(refusal) => {
                 // The client reads the response only after it has sent everything.

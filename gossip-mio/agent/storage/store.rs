@@ -15,6 +15,7 @@ use serde_json::{Map, json};
 use crate::base::access::{self, Others};
 use crate::base::durable;
 use crate::base::durable::MAX_FILE_NAME_BYTES;
+use crate::base::export_marks::ExportWriter;
 use crate::base::failure::Failure;
 use crate::base::records::{INCOMPLETE_MARKER, export_lines};
 use crate::output::report::{Format, Report, print_diagnostic};
@@ -260,10 +261,11 @@ fn export(file: &Path, prefix: &str) -> Result<(), Failure> {
     }
     let mut out = io::BufWriter::new(io::stdout().lock());
     let lines = entries.filter_map(|(key, newest)| export_lines(&node, key, &newest));
+    let mut writer = ExportWriter::default();
     for line in lines.flatten() {
-        serde_json::to_writer(&mut out, &line).map_err(io::Error::from)?;
-        writeln!(out)?;
+        writer.push(&mut out, &line)?;
     }
+    writer.finish(&mut out)?;
     Ok(out.flush()?)
 }
 

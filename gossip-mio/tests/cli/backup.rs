@@ -106,3 +106,24 @@ fn other_formats_are_refused_with_their_conversion() {
         assert_fails(&a.piped(&["import", "-"], input.as_bytes()), 2, remedy);
     }
 }
+
+#[test]
+fn an_export_that_was_cut_between_lines_needs_a_flag() {
+    let a = ready("a", &[]);
+    run(&a, "put a=1 b=2 c=3");
+    let cut: String = run(&a, "export").split_inclusive('\n').take(2).collect();
+    run(&a, "delete --all");
+    assert_fails(
+        &a.piped(&["import", "-"], cut.as_bytes()),
+        2,
+        "--allow-incomplete",
+    );
+    assert_eq!(post(&a, "/v1/import", &cut).0, 400);
+    assert_eq!(run(&a, "export"), "");
+    assert_eq!(
+        post(&a, "/v1/import/check?allow_incomplete", &cut).1["written"],
+        2
+    );
+    let forced = a.piped(&["import", "--allow-incomplete", "-"], cut.as_bytes());
+    assert_eq!(succeeded(&forced), "imported 2 keys\n");
+}

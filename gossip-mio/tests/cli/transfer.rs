@@ -23,6 +23,14 @@ fn exported(agent: &Agent) -> Vec<Value> {
     run(agent, "export").lines().map(parse).collect()
 }
 
+/// The export as `jq -c` prints it.
+fn compact_export(agent: &Agent) -> String {
+    exported(agent)
+        .iter()
+        .map(|line| line.to_string() + "\n")
+        .collect()
+}
+
 fn numbered(keys: usize, value: &str) -> String {
     let line = |n| format!("{{\"key\":\"k{n:05}\",\"value\":\"{value}\"}}\n");
     (0..keys).map(line).collect()
@@ -143,7 +151,7 @@ fn an_import_beyond_the_limits_of_the_agent_writes_nothing() {
     succeeded(&import(&a, numbered(4170, "v")));
     assert_fails(&a.cli(&["put", "k99999", "v"]), 1, "max_map");
     succeeded(&import(&a, numbered(4170, "w")));
-    assert!(run(&a, "export") == numbered(4170, "w"));
+    assert!(compact_export(&a) == numbered(4170, "w"));
 }
 
 /// Joins `a` to `b`, and waits until `a` has everything that `b` wrote.
@@ -165,7 +173,7 @@ fn an_import_never_replaces_differing_siblings() {
         succeeded(&import(&a, format!("{}\n{lease}", line("doc", "a"))));
         succeeded(&import(&b, line("doc", "b") + "\n" + &line("same", "v")));
         join(&a, &b);
-        let before = run(&a, "export");
+        let before = compact_export(&a);
         let lines: Vec<_> = before.lines().collect();
         assert_eq!(lines.len(), 4, "{before}");
 
@@ -185,7 +193,7 @@ fn an_import_never_replaces_differing_siblings() {
             assert_fails(&output, 1, "2 concurrent values");
             assert!(stderr(&output).contains("line 2, "));
         }
-        assert_eq!(run(&a, "export"), before);
+        assert_eq!(compact_export(&a), before);
     }
 }
 
@@ -245,14 +253,14 @@ fn files_are_read_as_editors_save_them() {
     let saved = plain.trim_end().replace('\n', " \r\n \r\n  // next\r\n");
     let saved = format!("\u{feff}# a backup\r\n{saved}");
     succeeded(&import(&a, saved));
-    assert_eq!(run(&a, "export"), plain);
+    assert_eq!(compact_export(&a), plain);
     for text in [format!("\u{feff}{plain}"), plain.clone()] {
         for encode in [u16::to_le_bytes, u16::to_be_bytes] {
             let bytes: Vec<_> = text.encode_utf16().flat_map(encode).collect();
             assert_fails(&import(&a, &bytes[..bytes.len() - 1]), 2, "UTF-16");
             run(&a, "delete --all");
             succeeded(&import(&a, bytes));
-            assert_eq!(run(&a, "export"), plain);
+            assert_eq!(compact_export(&a), plain);
         }
     }
     assert_fails(&import(&a, numbered(2, "v").replace('\n', "\r")), 2, "CR");
