@@ -128,8 +128,13 @@ groups:
           description: "The cluster is partitioned, or two clusters have formed. Compare gossip members on several nodes."
 
       # Maps always differ briefly during writes, so this fires only when none is changing.
+      # gossip_map_hash also changes with member state, but agents up to 0.5.0 have no other hash.
       - alert: GossipMapsDiffer
         expr: >-
+          count by(job) (count_values by(job) ("hash", gossip_shared_keys_hash)) > 1
+          and on(job) max by(job) (changes(gossip_shared_keys_hash[5m])) == 0
+          and on(job) count by(job) (count_values by(job) ("hash", gossip_map_hash)) > 1
+          or
           count by(job) (count_values by(job) ("hash", gossip_map_hash)) > 1
           and on(job) max by(job) (changes(gossip_map_hash[5m])) == 0
         for: 5m

@@ -86,6 +86,30 @@ tests:
               description: "Check connectivity with gossip reach, compare gossip ls on several nodes, and check that max_map matches on all of them."
       - { eval_time: 10m, alertname: GossipNotUp }
 
+  - name: member state changes constantly
+    interval: 15s
+    input_series:
+      - { series: 'gossip_map_hash{job="g", instance="a"}', values: "0+2x43" }
+      - { series: 'gossip_map_hash{job="g", instance="b"}', values: "1+2x43" }
+      - { series: 'gossip_shared_keys_hash{job="g", instance="a"}', values: "1x43" }
+      - { series: 'gossip_shared_keys_hash{job="g", instance="b"}', values: "2x43" }
+      - { series: 'gossip_map_hash{job="equal", instance="a"}', values: "0+2x43" }
+      - { series: 'gossip_map_hash{job="equal", instance="b"}', values: "1+2x43" }
+      - { series: 'gossip_shared_keys_hash{job="equal", instance="a"}', values: "1x43" }
+      - { series: 'gossip_shared_keys_hash{job="equal", instance="b"}', values: "1x43" }
+      - { series: 'gossip_map_hash{job="written", instance="a"}', values: "0+2x43" }
+      - { series: 'gossip_map_hash{job="written", instance="b"}', values: "1+2x43" }
+      - { series: 'gossip_shared_keys_hash{job="written", instance="a"}', values: "0+2x43" }
+      - { series: 'gossip_shared_keys_hash{job="written", instance="b"}', values: "1+2x43" }
+    alert_rule_test:
+      - eval_time: 7m
+        alertname: GossipMapsDiffer
+        exp_alerts:
+          - exp_labels: { job: g, severity: critical }
+            exp_annotations:
+              summary: "The nodes of g have 2 different shared maps that are not converging"
+              description: "Check connectivity with gossip reach, compare gossip ls on several nodes, and check that max_map matches on all of them."
+
   - name: one node falls behind, and another catches up
     interval: 15s
     input_series:

@@ -506,10 +506,18 @@ impl Node {
         self.shared_map.transfers(self.env.now)
     }
 
-    /// The 128-bit hash of the shared map. Nodes with equal maps have equal hashes.
+    /// The 128-bit hash of the shared map and all member state. It is equal on converged nodes.
     #[must_use]
     pub const fn map_hash(&self) -> u128 {
         self.shared_map.map().summary().hash
+    }
+
+    /// A hash of the writes that give the shared map's keys their values. It is equal on converged
+    /// nodes, once both have erased the values that have expired. Unlike [`Node::map_hash`], it
+    /// does not change with member state. O(1).
+    #[must_use]
+    pub const fn shared_keys_hash(&self) -> u64 {
+        self.shared_map.map().shared_hash()
     }
 
     /// The value of a key in the shared map, or the latest one if there are several. `None` if the

@@ -192,6 +192,11 @@ impl Map {
         self.writes.slab().dead_bytes()
     }
 
+    /// A hash of the writes that give shared keys a value.
+    pub(crate) const fn shared_hash(&self) -> u64 {
+        self.writes.slab().shared_hash()
+    }
+
     /// The number of remote writes applied.
     #[must_use]
     pub const fn merged(&self) -> u64 {

@@ -7,6 +7,7 @@ use postcard::{take_from_bytes, to_extend};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
+use super::counter::fold::mix;
 use super::delta::codec::EncodedItems;
 use super::section::{Section, is_reserved};
 use crate::base::hlc::Stamp;
@@ -88,6 +89,27 @@ impl<'a> Write<'a> {
             && write.value.is_none_or(|value| value.len() <= MAX_MAP_VALUE)
             && CausalContext(write.context).is_valid();
         legal.then_some(write)
+    }
+
+    /// This write's term in the hash of the shared keys. It is 0 for member state, and for
+    /// tombstones, which replicas collect independently.
+    pub(crate) fn shared_hash(&self) -> u64 {
+        let Some(value) = self.value.filter(|_| !is_reserved(self.key)) else {
+            return 0;
+        };
+        // The stamp and the version all but identify a write, so a few bytes settle the rare tie,
+        // and the cost does not grow with the value.
+        let tail = |bytes: &[u8]| {
+            let last = bytes.iter().rev().take(size_of::<u64>());
+            last.fold(0, |word: u64, byte| word << 8 | u64::from(*byte))
+        };
+        let words = [
+            self.stamp.to_bits(),
+            self.version,
+            tail(self.key),
+            tail(value),
+        ];
+        words.into_iter().fold(0, |hash, word| mix(hash ^ word))
     }
 
     /// Reads the fields of a write that has been [validated](Self::decode) before. `None` unless

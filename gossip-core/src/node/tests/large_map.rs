@@ -143,12 +143,20 @@ fn catch_up_collection_and_live_sets_do_bounded_work_per_call() {
     }
     pair.run_for(80);
     assert_eq!(pair.keys(), [KEYS / 2, KEYS]);
+    assert_ne!(
+        pair.nodes[0].shared_keys_hash(),
+        pair.nodes[1].shared_keys_hash()
+    );
     pair.assert_bounded("collection");
 
     pair.is_linked = true;
     pair.run_for(30);
     assert_eq!(pair.keys(), [KEYS / 2, KEYS / 2]);
     assert_eq!(pair.nodes[0].map_hash(), pair.nodes[1].map_hash());
+    assert_eq!(
+        pair.nodes[0].shared_keys_hash(),
+        pair.nodes[1].shared_keys_hash()
+    );
     pair.assert_bounded("live set");
 }
 

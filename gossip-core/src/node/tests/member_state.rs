@@ -56,6 +56,14 @@ fn a_value_stops_counting_when_its_last_ttl_ends() {
 }
 
 #[test]
+fn member_state_does_not_change_the_hash_of_the_shared_keys() {
+    let mut node = node();
+    let before = node.shared_keys_hash();
+    update(&mut node, put("k", "v")).unwrap();
+    assert_eq!(node.shared_keys_hash(), before);
+}
+
+#[test]
 fn an_update_without_effect_writes_nothing() {
     let mut node = node();
     update(&mut node, AtomicBatch::new().delete("k".parse().unwrap())).unwrap();

@@ -9,6 +9,8 @@ pub(crate) struct Totals {
     pub(crate) bytes: usize,
     /// The size of the writes without a value.
     pub(crate) dead: usize,
+    /// The sum of their terms in the hash of the shared keys.
+    pub(crate) shared_hash: u64,
 }
 
 impl Totals {
@@ -17,6 +19,7 @@ impl Totals {
             writes: self.writes.saturating_add(other.writes),
             bytes: self.bytes.saturating_add(other.bytes),
             dead: self.dead.saturating_add(other.dead),
+            shared_hash: self.shared_hash.wrapping_add(other.shared_hash),
         }
     }
 
@@ -26,6 +29,7 @@ impl Totals {
             writes: self.writes.saturating_sub(other.writes),
             bytes: self.bytes.saturating_sub(other.bytes),
             dead: self.dead.saturating_sub(other.dead),
+            shared_hash: self.shared_hash.wrapping_sub(other.shared_hash),
         }
     }
 }

@@ -69,11 +69,13 @@ impl Held {
 
     fn size(&self) -> Totals {
         let bytes = self.bytes.len();
-        let is_dead = self.write().value.is_none();
+        let write = self.write();
+        let is_dead = write.value.is_none();
         Totals {
             writes: 1,
             bytes,
             dead: if is_dead { bytes } else { 0 },
+            shared_hash: write.shared_hash(),
         }
     }
 }
@@ -124,6 +126,11 @@ impl Slab {
     /// The total size of the visible writes.
     pub(crate) const fn bytes(&self) -> usize {
         self.visible().bytes
+    }
+
+    /// The sum of [`Write::shared_hash`] over the visible writes.
+    pub(crate) const fn shared_hash(&self) -> u64 {
+        self.visible().shared_hash
     }
 
     /// The total size of all writes, visible or hidden.
