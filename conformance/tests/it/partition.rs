@@ -137,6 +137,32 @@ fn a_node_that_is_cut_off_emits_isolated_and_then_rejoined() {
     assert_eq!(is_isolated(&cluster), [0_usize; 0]);
 }
 
+#[test]
+fn a_paused_node_learns_that_it_was_down() {
+    let mut uninformed = Vec::new();
+    for nodes in [2, 3, 5, 10] {
+        for (sleeps, writes) in [(false, false), (false, true), (true, false), (true, true)] {
+            let mut cluster = Cluster::of(nodes).form();
+            match sleeps {
+                true => cluster.sleep(1),
+                false => cluster.pause(1),
+            }
+            cluster.pass(20 * SECOND);
+            assert!(cluster.has_emitted(0, |event| matches!(event, Event::MemberDown { .. })));
+            cluster.resume(1);
+            if writes {
+                cluster.set(1, "load", "1");
+            }
+            cluster.pass(10 * SECOND);
+            let knows = |by: &usize| cluster.has_emitted(*by, |it| *it == Event::ReportedDown);
+            if !cluster.numbers().filter(knows).eq([1]) {
+                uninformed.push((nodes, sleeps, writes));
+            }
+        }
+    }
+    assert_eq!(uninformed, []);
+}
+
 /// One peer crashes and the other leaves, in either order.
 #[test]
 fn the_last_node_is_isolated_only_if_its_last_peer_crashed() {

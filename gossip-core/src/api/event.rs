@@ -504,6 +504,14 @@ pub enum Event {
         /// The kinds of data concerned.
         unconfirmed: Unconfirmed,
     },
+    /// A member has voted this node down or removed it, or this node was paused long enough for that.
+    /// The node rejoins by itself, but others may have taken over its work.
+    ///
+    /// One vote is enough, so a single broken link can also cause this event. So can a forward step
+    /// of the wall clock, which looks like a host that has slept. It is emitted at most once
+    /// per [`Config::interval`](crate::Config::interval).
+    #[doc(alias = "refuted")]
+    ReportedDown,
 }
 
 impl Event {

@@ -24,6 +24,12 @@ use crate::model::membership::{MemberState, Record};
 impl Node {
     /// Sets the wall clock.
     pub(super) fn set_wall_clock(&mut self, wall: UnixTime) {
+        // The sleep of a host shows only as a step of its wall clock.
+        let before = self.env.clock.wall(self.env.now);
+        let step =
+            core::time::Duration::from_millis(wall.as_millis().saturating_sub(before.as_millis()));
+        self.local
+            .on_pause(&self.env, &self.members, &mut self.effects, step);
         self.clocks
             .set_wall_clock(&mut self.env, &self.members, &mut self.effects, wall);
         self.recover_from_skew();

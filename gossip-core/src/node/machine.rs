@@ -434,6 +434,7 @@ impl Node {
             // Timers that were missed are due now. They must not count as a second pause.
             effects.timers.postpone(env.now);
             self.failure.on_pause(env, members, effects, gap);
+            self.local.on_pause(env, members, effects, gap);
             self.anti_entropy.backlog.on_pause(env);
             #[cfg(feature = "coordinates")]
             if let Some(coordinates) = &mut self.coordinates {

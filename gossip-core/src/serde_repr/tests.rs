@@ -180,6 +180,7 @@ fn events() -> Vec<Event> {
         },
         Event::Isolated,
         Event::Rejoined,
+        Event::ReportedDown,
         Event::IdentityConflict { address },
         Event::NameContested { address },
         Event::ClockSkew {

@@ -79,6 +79,7 @@ impl Event {
             | Self::LeaveCompleted
             | Self::MapSynced => Severity::Info,
             Self::MemberDown { .. }
+            | Self::ReportedDown
             | Self::NameContested { .. }
             | Self::ClockSkew { .. }
             | Self::OwnClockDeviates { .. }

@@ -26,6 +26,10 @@ const JOIN_IDLE_INTERVALS: u32 = 3;
 /// Intervals after which a joining node declares itself up even if new information still arrives.
 const MAX_JOIN_INTERVALS: u32 = 30;
 
+/// The pause beyond `acceptable_pause`, in intervals, from which observers on a good link may have
+/// voted. The next heartbeat was due at most one interval into the silence.
+const DOWN_AFTER_INTERVALS: f64 = 1.0;
+
 /// How many times `Left` is pushed. Three is reliable enough at 30 % loss.
 const LEAVE_PUSHES: u8 = 3;
 
@@ -277,7 +281,7 @@ impl Local {
 
     /// Refutes a vote against this node by writing one more entry (rule F19).
     pub(crate) fn refute(
-        &self,
+        &mut self,
         env: &Env,
         members: &mut Members,
         effects: &mut Effects,
@@ -287,6 +291,11 @@ impl Local {
         let (generation, frontier) = members.known(env.own_id);
         let stands = vote.generation == generation && vote.frontier >= frontier;
         if !stands {
+            // A node that resumes often writes before it learns of the votes, which voids them.
+            let is_new = |(_, reported)| (generation, vote.frontier) >= reported;
+            if vote.generation == generation && self.reported_down.is_none_or(is_new) {
+                self.emit_reported_down(env, members, effects);
+            }
             return;
         }
         if vote.frontier > frontier {
@@ -303,11 +312,17 @@ impl Local {
         );
         count(&mut effects.metrics.refutations);
         self.declare(env, members, effects);
+        self.emit_reported_down(env, members, effects);
     }
 
     /// Refutes this node's removal by writing an entry with a higher version than the tombstone
     /// that records it (rule N11).
-    pub(super) fn refute_removal(&self, env: &Env, members: &mut Members, effects: &mut Effects) {
+    pub(super) fn refute_removal(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+    ) {
         count(&mut effects.metrics.refutations);
         log_limited!(
             info,
@@ -320,6 +335,32 @@ impl Local {
             .table
             .change_log(env.own_id, Log::skip_tombstone_version);
         self.declare(env, members, effects);
+        self.emit_reported_down(env, members, effects);
+    }
+
+    /// Handles a time in which this process did not run. Its observers withdraw their votes as soon
+    /// as they hear from it, so it may never see them (rule F19a).
+    pub(crate) fn on_pause(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        gap: Duration,
+    ) {
+        let intervals = gap.div_duration_f64(env.config.interval);
+        let is_long = intervals >= env.config.acceptable_pause + DOWN_AFTER_INTERVALS;
+        if is_long && self.has_joined() && members.table.live_len() > 1 {
+            self.emit_reported_down(env, members, effects);
+        }
+    }
+
+    /// Emits `ReportedDown`, at most once per interval (rule F19a).
+    fn emit_reported_down(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        let is_due = |(at, _)| env.now.saturating_since(at) >= env.config.interval;
+        if self.reported_down.is_none_or(is_due) {
+            self.reported_down = Some((env.now, members.known(env.own_id)));
+            effects.emit(Event::ReportedDown);
+        }
     }
 
     /// Writes this node's status, even if unchanged, since any new entry refutes a vote.

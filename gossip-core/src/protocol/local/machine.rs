@@ -39,6 +39,8 @@ pub(crate) struct Local {
     pub(super) leave_pushes: u8,
     /// The open conflict with another node of this name, if any.
     pub(super) conflict: Option<NameConflict>,
+    /// When `ReportedDown` was last emitted, and this node's generation and frontier after that.
+    pub(super) reported_down: Option<(Instant, (Generation, u64))>,
     pub(crate) broadcasts: Broadcasts,
     pub(crate) watches: Watches,
 }
@@ -67,6 +69,7 @@ impl Local {
             arrivals: Arrivals::default(),
             leave_pushes: 0,
             conflict: None,
+            reported_down: None,
             broadcasts: Broadcasts::default(),
             watches: Watches::default(),
         }

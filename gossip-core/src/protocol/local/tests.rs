@@ -289,7 +289,7 @@ fn a_node_repeats_its_departure_and_then_clears_all_timers() {
 
 #[test]
 fn only_a_valid_vote_is_refuted() {
-    let (local, mut context) = up();
+    let (mut local, mut context) = up();
     let vote = |context: &Context| PublishedVote {
         subject: OWN,
         generation: context.env.generation,

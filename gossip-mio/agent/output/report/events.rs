@@ -138,6 +138,8 @@ impl Line {
                 .with_details(format!("{count} unlisted map values: peers have pruned their writers")),
             Event::Isolated => line("isolated", "isolated", Tone::Bad)
                 .with_details("all other members are down: this node is probably partitioned"),
+            Event::ReportedDown => line("reported_down", "was down", Tone::Doubt)
+                .with_details("members may have marked this node down, and taken over its work"),
             Event::Rejoined => {
                 line("rejoined", "rejoined", Tone::Good).with_details("other members are reachable again, or were forgotten")
             }
