@@ -43,8 +43,8 @@ pub use write_error::WriteError;
 #[cfg(feature = "json")]
 pub use crate::host::JsonWatch;
 pub use crate::host::{
-    Blocking, Counter, MapView, MapWatch, MemberStateWatch, MemberWithState, Next, SharedSet,
-    StateView, StateWatch,
+    Blocking, Counter, MapPage, MapView, MapWatch, MemberStateWatch, MemberWithState, Next,
+    PageWatch, SharedSet, StateView, StateWatch,
 };
 // The path of this module in release 0.3.0.
 #[doc(hidden)]

@@ -72,7 +72,7 @@ pub use hand_over::Replication;
 pub use map_view::{Counter, MapView};
 #[cfg(feature = "json")]
 pub use map_watches::JsonWatch;
-pub use map_watches::{Blocking, MapWatch};
+pub use map_watches::{Blocking, MapPage, MapWatch, PageWatch};
 pub use member_state_watch::{MemberStateWatch, MemberWithState};
 pub use messages::{MessageSource, SendWait};
 pub use owner::Owner;

@@ -6,7 +6,7 @@ use core::time::Duration;
 #[cfg(feature = "json")]
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::map_watches::MapWatch;
+use super::map_watches::{MapWatch, PageWatch};
 use super::shared_set::SharedSet;
 use super::state::Host;
 #[cfg(feature = "json")]
@@ -143,6 +143,16 @@ impl<'a> MapView<'a> {
     #[doc(alias = "watch")]
     pub fn watch_prefix(&self, prefix: impl AsRef<str>) -> MapWatch {
         MapWatch(self.host.watch_prefix(prefix.as_ref()))
+    }
+
+    /// Like [`MapView::watch_prefix`], but never holds a whole snapshot. Use it to forward a watch
+    /// to many or slow clients.
+    ///
+    /// A page has about 16 KiB of entries, and at least one whole value. Pages grow while changes
+    /// remain unread, so that the watch catches up with a busy writer.
+    #[must_use]
+    pub fn watch_pages(&self, prefix: impl AsRef<str>) -> PageWatch {
+        PageWatch(self.host.watch_prefix(prefix.as_ref()))
     }
 
     /// The counter under a key: `counter("hits").increment(1)`. A counter needs no creation, and

@@ -3,6 +3,7 @@
 //! Blocking and async handles share that type, so its watches serve both. They are streams, and
 //! convert into iterators: a type that was both would make `next()` ambiguous.
 
+use alloc::vec::Vec;
 use core::future::poll_fn;
 use core::pin::Pin;
 use core::task::{Context, Poll};
@@ -19,6 +20,7 @@ use super::park::block_on;
 use super::prefix_watch::PrefixSource;
 use super::sources::Source;
 use crate::adapter::items::MapUpdate;
+use crate::base::key_value::{Key, Value};
 #[cfg(feature = "json")]
 use crate::json::JsonError;
 
@@ -40,6 +42,47 @@ impl Stream for MapWatch {
 
 impl IntoIterator for MapWatch {
     type Item = MapUpdate;
+    type IntoIter = Blocking<Self>;
+
+    fn into_iter(self) -> Blocking<Self> {
+        Blocking(self)
+    }
+}
+
+/// A part of a snapshot or of a set of changes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MapPage {
+    /// Whether the consumer must clear its copy before it applies the entries.
+    pub starts_snapshot: bool,
+    /// The keys to update, in order. `None` removes a key.
+    pub entries: Vec<(Key, Option<Value>)>,
+    /// Whether the copy, with this page applied, is a state that the map had at one instant.
+    pub is_complete: bool,
+}
+
+/// A [`MapWatch`] that yields its items in pages. See
+/// [`MapView::watch_pages`](super::MapView::watch_pages).
+#[derive(Debug)]
+pub struct PageWatch(pub(super) PrefixSource);
+
+impl PageWatch {
+    /// Skips all pending pages, including the first snapshot, and returns whether there were any.
+    pub fn mark_seen(&mut self) -> bool {
+        self.0.mark_seen()
+    }
+}
+
+impl Stream for PageWatch {
+    type Item = MapPage;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<MapPage>> {
+        self.0.poll_page(cx.waker())
+    }
+}
+
+impl IntoIterator for PageWatch {
+    type Item = MapPage;
     type IntoIter = Blocking<Self>;
 
     fn into_iter(self) -> Blocking<Self> {

@@ -11,6 +11,7 @@ use alloc::vec::Vec;
 use core::mem::take;
 use core::task::{Poll, Waker};
 
+use super::map_watches::MapPage;
 use super::sources::Source;
 use super::state::Host;
 use super::waiters::Interest;
@@ -23,8 +24,14 @@ use crate::node::{MAX_CHANGED_KEYS, Node};
 /// The maximum number of keys, with or without a value, that a step scans for a snapshot.
 pub(super) const MAX_KEYS_PER_STEP: usize = 1024;
 
-/// A step stops scanning, and separately stops reading changes, after this many bytes of values.
+/// A step stops scanning, and separately stops reading changes, after this many bytes of entries.
 const MAX_BYTES_PER_STEP: usize = 1 << 20;
+
+/// The same for a watch that yields every step as a page.
+const MAX_BYTES_PER_PAGE: usize = 16 << 10;
+
+/// The approximate memory of an entry, besides its key and value.
+const ENTRY_OVERHEAD: usize = 64;
 
 /// The source of a `PrefixWatch`.
 #[derive(Debug)]
@@ -36,9 +43,11 @@ pub struct PrefixSource {
     /// The snapshot in progress. While there is none, changes accumulate in `changes`.
     snapshot: Option<BTreeMap<Key, Value>>,
     changes: BTreeMap<Key, Option<Value>>,
-    /// The bytes of changes that the next step may read. It grows while changes remain, so that the
-    /// watch overtakes a writer that keeps replacing large values.
-    change_budget: usize,
+    /// The bytes of changes that the last step read, if it left some. The next step may read that
+    /// much more, so that the watch overtakes a writer that keeps replacing large values.
+    extra_budget: usize,
+    /// Whether the last step left nothing to read.
+    is_idle: bool,
 }
 
 /// What one step read under the lock.
@@ -65,15 +74,16 @@ impl Host {
             cursor: Some(String::new()),
             snapshot: Some(BTreeMap::new()),
             changes: BTreeMap::new(),
-            change_budget: MAX_BYTES_PER_STEP,
+            extra_budget: 0,
+            is_idle: false,
         }
     }
 }
 
 impl PrefixSource {
-    fn step(&mut self, waker: Option<&Waker>) -> Poll<Step> {
+    fn step(&mut self, waker: Option<&Waker>, budget: usize) -> Poll<Step> {
         let id = self.waiter.id().0;
-        let is_idle = self.snapshot.is_none() && self.changes.is_empty();
+        let is_idle = self.is_idle;
         self.waiter.check(waker, |state| {
             let node = &mut *state.node;
             if node.take_watch_overflow(id) {
@@ -87,13 +97,14 @@ impl PrefixSource {
             }
             let mut entries = Vec::new();
             let after = self.cursor.take();
-            self.cursor = after.and_then(|after| scan(node, &self.prefix, &after, &mut entries));
-            let has_read_all = read_changes(node, id, self.change_budget, &mut entries);
-            self.change_budget = match has_read_all {
-                true => MAX_BYTES_PER_STEP,
-                false => self.change_budget.saturating_add(MAX_BYTES_PER_STEP),
-            };
+            self.cursor =
+                after.and_then(|after| scan(node, &self.prefix, &after, budget, &mut entries));
+            let budget = budget.saturating_add(self.extra_budget);
+            let bytes = read_changes(node, id, budget, &mut entries);
+            let has_read_all = bytes < budget;
+            self.extra_budget = if has_read_all { 0 } else { bytes };
             let is_complete = has_read_all && self.cursor.is_none();
+            self.is_idle = is_complete;
             if !is_idle || !entries.is_empty() {
                 return Poll::Ready(Step::Read {
                     entries,
@@ -107,7 +118,42 @@ impl PrefixSource {
         })
     }
 
+    /// Yields one step instead of assembling an item. A source is polled in only one of these ways.
+    pub(super) fn poll_page(&mut self, waker: &Waker) -> Poll<Option<MapPage>> {
+        match core::task::ready!(self.step(Some(waker), MAX_BYTES_PER_PAGE)) {
+            Step::Ended => Poll::Ready(None),
+            Step::Overflowed => {
+                self.restart();
+                waker.wake_by_ref();
+                Poll::Pending
+            }
+            Step::Read {
+                entries,
+                is_complete,
+            } => Poll::Ready(Some(MapPage {
+                starts_snapshot: self.snapshot.take().is_some(),
+                entries,
+                is_complete,
+            })),
+        }
+    }
+
+    /// Discards everything unread, and returns whether there was anything.
+    pub(super) fn mark_seen(&mut self) -> bool {
+        let id = self.waiter.id().0;
+        let mut state = self.waiter.lock();
+        let node = &mut *state.node;
+        let has_changed = node.take_watch_overflow(id) || node.poll_watch(id).is_some();
+        if has_changed {
+            node.remove_watch(id);
+            node.add_watch(id, &self.prefix);
+        }
+        (self.cursor, self.snapshot, self.extra_budget) = (None, None, 0);
+        !core::mem::replace(&mut self.is_idle, true) || has_changed
+    }
+
     fn restart(&mut self) {
+        self.is_idle = false;
         self.cursor = Some(String::new());
         self.snapshot = Some(BTreeMap::new());
         self.changes.clear();
@@ -131,7 +177,7 @@ impl Source for PrefixSource {
 
     fn poll_next(&mut self, waker: Option<&Waker>) -> Poll<Option<MapUpdate>> {
         loop {
-            match core::task::ready!(self.step(waker)) {
+            match core::task::ready!(self.step(waker, MAX_BYTES_PER_STEP)) {
                 Step::Ended => return Poll::Ready(None),
                 Step::Overflowed => self.restart(),
                 Step::Read {
@@ -170,36 +216,43 @@ fn scan(
     node: &Node,
     prefix: &str,
     after: &str,
+    budget: usize,
     entries: &mut Vec<(Key, Option<Value>)>,
 ) -> Option<String> {
     let mut bytes = 0_usize;
     let keys = node.scan_after(prefix, after);
     for (scanned, (key, reading)) in (1..=MAX_KEYS_PER_STEP).zip(keys) {
         if let (Ok(key), Some(reading)) = (Key::new(key), reading) {
-            bytes = bytes.saturating_add(reading.value.len());
+            bytes = bytes.saturating_add(entry_bytes(&key, reading.value.len()));
             entries.push((key, Some(reading.to_value())));
         }
-        if scanned == MAX_KEYS_PER_STEP || bytes >= MAX_BYTES_PER_STEP {
+        if scanned == MAX_KEYS_PER_STEP || bytes >= budget {
             return Some(key.into());
         }
     }
     None
 }
 
-/// Reads the changed keys of a watch. Returns whether it has read all of them.
+/// Reads the changed keys of a watch. Returns their size, which is below `budget` if none is left.
 fn read_changes(
     node: &mut Node,
     id: u64,
     budget: usize,
     entries: &mut Vec<(Key, Option<Value>)>,
-) -> bool {
+) -> usize {
     let mut bytes = 0_usize;
     while bytes < budget {
         let Some((key, value)) = node.poll_watch(id) else {
-            return true;
+            break;
         };
-        bytes = bytes.saturating_add(value.as_ref().map_or(0, |value| value.as_bytes().len()));
+        bytes = bytes.saturating_add(entry_bytes(&key, value.as_ref().map_or(0, Value::len)));
         entries.push((key, value));
     }
-    false
+    bytes
+}
+
+fn entry_bytes(key: &Key, value_bytes: usize) -> usize {
+    ENTRY_OVERHEAD
+        .saturating_add(key.as_str().len())
+        .saturating_add(value_bytes)
 }
