@@ -9,7 +9,7 @@ use clap::Command;
 pub(crate) const COMMAND_GROUPS: [(&str, &[&str]); 8] = [
     ("Run a node", &["agent", "demo", "config"]),
     ("Inspect the cluster", &["status", "members", "member", "neighbours", "rtt", "top", "events", "metrics"]),
-    ("Shared map", &["get", "ls", "watch", "put", "keep", "resolve", "add", "batch", "delete", "export", "import"]),
+    ("Shared map", &["get", "ls", "watch", "mirror", "put", "keep", "resolve", "add", "batch", "delete", "export", "import"]),
     ("Attributes, member state and messages", &["set", "unset", "agree", "state", "broadcast", "query"]),
     ("Administration", &["join", "leave", "forget", "mark-synced", "reload", "keygen", "keys", "store"]),
     ("Health checks", &["check", "wait"]),

@@ -84,6 +84,15 @@ pub(crate) struct StateEntry<K = String> {
     pub(crate) ttl_s: Option<f64>,
 }
 
+/// A line of a watch of the shared map.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct MapLine<Entry = ChangedEntry> {
+    pub(crate) change: ChangeKind,
+    pub(crate) entries: Vec<Entry>,
+    /// Whether the client's copy is now a state that the map had at one instant.
+    pub(crate) complete: bool,
+}
+
 /// A line of a watch of member state. The marker has neither an owner nor entries.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct WatchLine<Entries = Vec<ChangedEntry>> {

@@ -6,6 +6,7 @@ pub(crate) mod durable;
 pub(crate) mod entry;
 pub(crate) mod export_marks;
 pub(crate) mod failure;
+pub(crate) mod gaps;
 pub(crate) mod parse;
 pub(crate) mod protocol;
 pub(crate) mod record_set;

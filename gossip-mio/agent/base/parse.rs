@@ -219,25 +219,26 @@ pub(crate) fn attribute_glob(text: &str) -> Result<(Key, String), Box<dyn Error 
     Ok((Key::new(key)?, glob.to_owned()))
 }
 
+/// The events that the agent emits in addition to the node's.
+pub(super) const AGENT_EVENTS: [&str; 14] = [
+    "started",
+    "ready",
+    "seed_unresolved",
+    "seed_silent",
+    "datagrams_refused",
+    "address_unreachable",
+    "tcp_fallback",
+    "udp_restored",
+    "send_failed",
+    "store_failed",
+    "store_recovered",
+    "tls_failed",
+    "tls_reloaded",
+    "tls_reload_failed",
+];
+
 /// An event name, as it appears in JSON.
 pub(crate) fn event(text: &str) -> Result<String, String> {
-    // The events that the agent emits in addition to the node's.
-    const AGENT_EVENTS: [&str; 14] = [
-        "started",
-        "ready",
-        "seed_unresolved",
-        "seed_silent",
-        "datagrams_refused",
-        "address_unreachable",
-        "tcp_fallback",
-        "udp_restored",
-        "send_failed",
-        "store_failed",
-        "store_recovered",
-        "tls_failed",
-        "tls_reloaded",
-        "tls_reload_failed",
-    ];
     let read = serde_json::from_value::<Event>(serde_json::json!({ "event": text }));
     let error = read.map_or_else(|error| error.to_string(), |_| String::new());
     // For a known event, serde complains about missing fields instead.

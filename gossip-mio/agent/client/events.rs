@@ -38,7 +38,7 @@ pub(super) struct Span {
     since: Option<Duration>,
 
     #[command(flatten)]
-    limit: Limit,
+    pub(super) limit: Limit,
 }
 
 /// The end of a stream.
@@ -106,7 +106,8 @@ pub(super) fn follow(
             true => report.text(&event.to_string())?,
             false => report.text(&line(event))?,
         }
-        Ok(true)
+        // A script that waits for one event must not take a gap marker for it.
+        Ok(kinds.is_empty() || kinds.contains(&event.event.as_str()))
     })
 }
 

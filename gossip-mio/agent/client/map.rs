@@ -5,12 +5,12 @@ use std::io::{self, Write};
 use clap::Args;
 use gossip_mio::gossip_core::{Key, MAX_KEY};
 
-use super::events::{Span, follow};
+use super::events::{Span, follow, read_stream};
 use super::link::{Link, Received, encoded};
 use super::print::{print, screen};
 use super::summary::age;
 use crate::api::cluster::{Event, Status};
-use crate::api::data::MapEntry;
+use crate::api::data::{ChangeKind, MapEntry, MapLine};
 use crate::base::entry;
 use crate::base::failure::Failure;
 use crate::client::options::ClientOptions;
@@ -54,13 +54,18 @@ pub(crate) struct Ls {
 
 /// Stream changes to the shared map
 ///
-/// Use gossip ls for the current contents. If changes arrive faster than they are read, a
-/// map_lagged line marks the gap. An agent started with --watch-map reports only those prefixes.
+/// Without --snapshot, prints events with their writers. A map_lagged or lagged line marks a gap,
+/// and an agent started with --watch-map reports only those prefixes.
 #[derive(Args, Debug)]
 pub(crate) struct Watch {
     /// Only keys with this prefix
     #[arg(default_value = "")]
     prefix: String,
+
+    /// Start with the current entries, and always reach the latest value of every key. --count then
+    /// counts complete states
+    #[arg(long, conflicts_with = "since")]
+    snapshot: bool,
 
     #[command(flatten)]
     span: Span,
@@ -143,6 +148,9 @@ impl Ls {
 
 impl Watch {
     pub(super) fn run(&self) -> Result<(), Failure> {
+        if self.snapshot {
+            return self.follow_state();
+        }
         let kinds = [
             "map_changed",
             "map_conflict",
@@ -157,6 +165,36 @@ impl Watch {
         };
         follow(&self.client, &kinds, &self.span, wants)
     }
+
+    fn follow_state(&self) -> Result<(), Failure> {
+        let target = watch_target(&self.client.link()?, &self.prefix)?;
+        let mut report = self.client.report();
+        read_stream::<MapLine>(&self.client, &target, &self.span.limit, |line| {
+            if self.client.is_json() {
+                report.text(&line.json)?;
+                return Ok(line.complete);
+            }
+            if matches!(line.change, ChangeKind::Snapshot) {
+                report.text("snapshot")?;
+            }
+            for entry in &line.entries {
+                let key = plain(&entry.key);
+                report.text(&match &entry.value {
+                    Some(value) => format!("{key} = {}", plain_bytes(value.as_bytes())),
+                    None => format!("{key} deleted"),
+                })?;
+            }
+            Ok(line.complete)
+        })
+    }
+}
+
+/// The request for a watch of a prefix. Warns if the watch will be silent at first.
+pub(super) fn watch_target(link: &Link, prefix: &str) -> Result<String, Failure> {
+    if link.get_as::<Status>("/v1/status")?.map_synced == Some(false) {
+        print_diagnostic("warning", "waiting until this agent has synced the map");
+    }
+    Ok(format!("/v1/watch_map?prefix={}", encoded(prefix)))
 }
 
 /// Warns if the agent may lack keys, and returns its status.

@@ -17,6 +17,7 @@ mod map;
 mod member_state;
 mod members;
 mod metrics;
+mod mirror;
 mod options;
 mod print;
 mod progress;
@@ -58,6 +59,7 @@ pub(crate) enum Ask {
     Get(map::Get),
     Ls(map::Ls),
     Watch(map::Watch),
+    Mirror(mirror::Mirror),
     /// Write a map key; the last write wins
     ///
     /// Of two concurrent writes, the one with the later timestamp wins on every node. The map is
@@ -121,6 +123,7 @@ pub(crate) fn run(ask: Ask) -> Result<ExitCode, Failure> {
         Ask::Get(options) => options.run(),
         Ask::Ls(options) => options.run(),
         Ask::Watch(options) => options.run(),
+        Ask::Mirror(options) => options.run(),
         Ask::Put(options) => options.run(Policy::LastWriteWins),
         Ask::Keep(options) => options.run(Policy::KeepSiblings),
         Ask::Add(options) => options.run(),

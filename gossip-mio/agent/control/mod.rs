@@ -7,6 +7,7 @@
 mod discovery;
 mod doctor;
 mod entry_line;
+mod events;
 mod expel;
 mod fields;
 pub(crate) mod filter;
@@ -16,6 +17,7 @@ pub(crate) mod health;
 pub(crate) mod import;
 mod keys;
 pub(crate) mod map;
+pub(crate) mod map_watch;
 mod member_state;
 mod metrics;
 mod reach;
@@ -69,6 +71,7 @@ pub(crate) struct Control {
     /// Whether a leave request has asked for the removal of the store.
     forgets: AtomicBool,
     state_use: StateUse,
+    shared_values: map_watch::SharedValues,
 }
 
 impl Control {
@@ -99,6 +102,7 @@ impl Control {
             reload: None,
             forgets: AtomicBool::new(false),
             state_use: StateUse::default(),
+            shared_values: map_watch::SharedValues::default(),
         }
     }
 

@@ -4,7 +4,7 @@
 //! except that the command's name is in the path.
 
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use gossip_mio::NotStored;
 use gossip_mio::gossip_core::{
@@ -14,6 +14,7 @@ use serde::Serialize;
 
 use super::import::ImportMode;
 use super::map::ExportPlan;
+use super::map_watch::MapLines;
 use super::state_watch::StateLines;
 use super::{Control, fields, metrics};
 use crate::api::data::{DeletePrefix, Deletion};
@@ -87,6 +88,8 @@ pub(crate) enum Answer {
     Events(EventFilter),
     /// A stream of updates of member state.
     StateUpdates(StateLines),
+    /// A stream of updates of the shared map.
+    MapUpdates(MapLines),
     /// The HTML status page.
     Page,
     Refused(Refusal),
@@ -194,8 +197,9 @@ impl Control {
 
     /// Whether the agent is synced, if the request reads data that is incomplete until then.
     pub(crate) fn is_synced_for(&self, request: &Request) -> Option<bool> {
-        const READS: [&str; 7] = [
+        const READS: [&str; 8] = [
             "map",
+            "watch_map",
             "raw",
             "export",
             "state",
@@ -233,6 +237,7 @@ impl Control {
                 json(self.member_states(request, Some(&key_of(key)?))?)
             }
             ("GET", ["v1", "watch_state"]) => Answer::StateUpdates(self.watch_state(request)?),
+            ("GET", ["v1", "watch_map"]) => Answer::MapUpdates(MapLines::new(request)?),
             ("GET", ["v1", "config"]) => self.settings()?,
             ("GET", ["v1", "metrics"]) => json(metrics::list(&self.metrics())),
             ("GET", ["metrics"]) => Answer::Metrics(metrics::exposition(&self.metrics())),
@@ -380,30 +385,6 @@ impl Control {
         shown
             .map(|shown| json(Timed::now(shown)))
             .ok_or_else(|| wrong("this agent has no settings"))
-    }
-
-    fn events(&self, request: &Request) -> Result<EventFilter, Refusal> {
-        let since = request.parameter("since").map(parse::duration);
-        let since = since
-            .transpose()
-            .map_err(|e| wrong(format!("the parameter since is invalid: {e}")))?;
-        let after = request.parameter("after").map(str::parse).transpose();
-        let after = after.map_err(|_| wrong("after is not a number: use the seq of an event"))?;
-        let kinds = request.parameter("kind").unwrap_or_default().split(',');
-        let after = match (after, since) {
-            (Some(after), _) => self.journal.resumed(after),
-            (None, Some(_)) => 0,
-            (None, None) => self.journal.latest(),
-        };
-        Ok(EventFilter {
-            after,
-            since: since.and_then(|since| SystemTime::now().checked_sub(since)),
-            kinds: kinds
-                .filter(|kind| !kind.is_empty())
-                .map(str::to_owned)
-                .collect(),
-            ..EventFilter::default()
-        })
     }
 
     /// Starts a query, and returns the filter for its events.
@@ -555,6 +536,30 @@ mod tests {
             };
             assert_eq!(wanted.after, expected, "{parameters}");
         }
+    }
+
+    #[test]
+    fn a_stream_starts_with_its_gap_and_its_unknown_kinds() {
+        let control = control();
+        let note = || {
+            control
+                .journal
+                .note(&Line::new("isolated", "isolated", Tone::Bad))
+        };
+        let notices = |parameters: &str| -> Vec<Value> {
+            let request = Request::new("GET", &format!("/v1/events?{parameters}"), Vec::new());
+            let notices = control.events(&request).unwrap().notices;
+            notices.iter().map(|line| line["event"].clone()).collect()
+        };
+        note();
+        let own = format!("after=1&process={}", control.journal.process());
+        for exact in ["after=1", &own, "since=1h", "kind=member_down"] {
+            assert!(notices(exact).is_empty(), "{exact}");
+        }
+        assert_eq!(notices("after=1&process=other"), ["lagged"]);
+        assert_eq!(notices("after=2&kind=member-failed"), ["lagged", "warning"]);
+        (0..1024).for_each(|_| drop(note()));
+        assert_eq!(notices("since=1h"), ["lagged"]);
     }
 
     /// Nothing feeds this journal, as if the node's queue had dropped every event.

@@ -100,11 +100,11 @@ fn the_http_api_page_is_up_to_date() {
         )
     };
     let mut names = Vec::new();
-    for name in ROUTES
-        .iter()
-        .filter_map(|route| route.response)
-        .chain(["state_marker", "error"])
-    {
+    for name in ROUTES.iter().filter_map(|route| route.response).chain([
+        "state_marker",
+        "stream_warning",
+        "error",
+    ]) {
         if !names.contains(&name) && !["event", "config"].contains(&name) {
             names.push(name);
         }

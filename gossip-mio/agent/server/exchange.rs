@@ -10,6 +10,7 @@ use serde::Serialize;
 use subtle::ConstantTimeEq;
 
 use super::page;
+use super::parts::write_json_line;
 use crate::api::Timed;
 use crate::base::parse;
 use crate::base::records::MAX_IMPORT_BYTES;
@@ -17,7 +18,6 @@ use crate::control::Control;
 use crate::control::import::ImportMode;
 use crate::control::map::ExportPlan;
 use crate::control::router::{Answer, body_limit, waits_for_disk};
-use crate::control::state_watch::StateLines;
 use crate::http::backlog::{Line, MAX_UNSHARED_BYTES};
 use crate::http::body::Body;
 use crate::http::connection::Connection;
@@ -240,8 +240,15 @@ impl Service {
             Answer::Page => page::response()?,
             Answer::Import(mode) => return self.import(connection, head, mode, deadline),
             Answer::Export(plan) => return self.export(connection, head, &plan, synced),
-            Answer::StateUpdates(lines) => {
-                return self.state_updates(connection, head, lines, synced);
+            Answer::StateUpdates(mut lines) => {
+                let next = || lines.next(&self.control, DISCONNECT_POLL_INTERVAL);
+                let write = |delimiter, line| connection.write_line(delimiter, line);
+                return self.updates(connection, head, synced, next, write);
+            }
+            Answer::MapUpdates(mut lines) => {
+                let next = || lines.next(&self.control, DISCONNECT_POLL_INTERVAL);
+                let write = |delimiter, line| write_json_line(connection, delimiter, &line);
+                return self.updates(connection, head, synced, next, write);
             }
             Answer::Events(wanted) => return self.events(connection, head, wanted),
         };
@@ -371,12 +378,13 @@ impl Service {
     }
 
     /// Streams updates until the client disconnects or the node stops.
-    fn state_updates(
+    fn updates<T>(
         &self,
         connection: &Connection,
         head: &Head,
-        mut lines: StateLines,
         synced: Option<bool>,
+        mut next: impl FnMut() -> Result<T, RecvTimeoutError>,
+        write: impl Fn(Delimiter, T) -> io::Result<()>,
     ) -> io::Result<Reply> {
         let _slot = match self.stream_slot() {
             Ok(slot) => slot,
@@ -389,10 +397,10 @@ impl Service {
         }
         connection.slot.socket().set_write_timeout(None)?;
         loop {
-            let line = lines.next(&self.control, DISCONNECT_POLL_INTERVAL);
+            let line = next();
             self.readmit(head)?;
             match line {
-                Ok(line) => connection.write_line(delimiter, line)?,
+                Ok(line) => write(delimiter, line)?,
                 Err(RecvTimeoutError::Timeout) if !connection.is_disconnected(delimiter) => {}
                 Err(_) => return end_stream(connection, delimiter),
             }
@@ -426,7 +434,9 @@ impl Service {
             None => (None, Phase::Transferring),
         };
         let delimiter = line_delimiter(head);
-        start_stream(connection, delimiter, None)?;
+        let response = Response::new(200, JSON_LINES_HEADERS, Vec::new())
+            .with_header("Gossip-Process", &self.control.journal.process());
+        connection.write(&response.head(delimiter, Persistence::Close))?;
         if head.omits_body {
             return Ok(Reply::Streamed);
         }
@@ -438,6 +448,9 @@ impl Service {
             connection.write_line(delimiter, line)?;
             connection.slot.enter(Phase::Working)
         };
+        for notice in &wanted.notices {
+            write_json_line(connection, delimiter, notice)?;
+        }
         let mut written_at = Instant::now();
         loop {
             self.readmit(head)?;

@@ -7,5 +7,6 @@
 mod exchange;
 pub(crate) mod listener;
 mod page;
+mod parts;
 pub(crate) mod socket;
 pub(crate) mod tcp;

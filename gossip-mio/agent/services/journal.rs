@@ -1,6 +1,7 @@
 //! A bounded log of recent events for the event streams. Slow readers never block the writer.
 
 use std::collections::VecDeque;
+use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -9,6 +10,7 @@ use gossip_mio::gossip_core::{Event, NodeId, UnixTime};
 use serde_json::Value;
 
 use super::propagation::Propagation;
+use crate::base::gaps;
 use crate::output::report::{Line, wall};
 
 /// The number of events kept.
@@ -41,6 +43,8 @@ fn string_bytes(value: &Value) -> usize {
 pub(crate) struct Journal {
     past: Mutex<JournalState>,
     updated: Condvar,
+    /// The source of the process id.
+    random: RandomState,
 }
 
 #[derive(Debug, Default)]
@@ -52,6 +56,8 @@ struct JournalState {
     begin: u64,
     /// The sequence number of the latest event.
     latest: u64,
+    /// The time of the last event that was evicted.
+    evicted_at: Option<SystemTime>,
     propagation: Propagation,
     waiting_readers: usize,
     /// Whether the node has stopped, so that no more events will follow.
@@ -71,8 +77,7 @@ pub(crate) enum Next {
 
 impl Journal {
     /// Creates a journal whose sequence numbers start at the Unix time in microseconds. They thus
-    /// keep increasing across restarts, and a client that resumes from an earlier process's number
-    /// receives every event since the restart.
+    /// keep increasing across restarts.
     pub(crate) fn new() -> Self {
         let since = SystemTime::now().duration_since(UNIX_EPOCH);
         let micros = since.unwrap_or_default().as_micros();
@@ -119,6 +124,7 @@ impl Journal {
                 break;
             };
             past.bytes -= oldest.bytes;
+            past.evicted_at = Some(oldest.time);
         }
         past.entries.push_back(Arc::clone(&entry));
         let has_readers = past.waiting_readers > 0;
@@ -157,16 +163,29 @@ impl Journal {
         self.lock().latest
     }
 
-    /// The sequence number after which to resume a client whose last event was `heard`.
-    pub(crate) fn resumed(&self, heard: u64) -> u64 {
+    pub(crate) fn is_over(&self) -> bool {
+        self.lock().is_over
+    }
+
+    /// A random id of this process. The sequence numbers of two processes can overlap.
+    pub(crate) fn process(&self) -> String {
+        format!("{:016x}", self.random.hash_one(()))
+    }
+
+    /// Whether a client's position is from this journal.
+    pub(crate) fn has_issued(&self, seq: u64, process: Option<&str>) -> bool {
         let past = self.lock();
-        match heard {
-            // Zero requests all events that are still available.
-            0 => 0,
-            // The clock has been set back since an earlier process issued that number.
-            heard if heard > past.latest => past.begin,
-            heard => heard.max(past.begin),
-        }
+        (past.begin..=past.latest).contains(&seq) && process.is_none_or(|id| id == self.process())
+    }
+
+    /// The position before the oldest event that is kept, and the time of the event there.
+    pub(crate) fn last_evicted(&self) -> (u64, Option<SystemTime>) {
+        let past = self.lock();
+        let seq = past
+            .entries
+            .front()
+            .map_or(past.latest, |first| first.seq - 1);
+        (seq, past.evicted_at)
     }
 
     /// Returns the next event of a stream. Past its deadline, a stream ends once it has caught up.
@@ -207,11 +226,13 @@ impl Journal {
 /// The filter of an event stream.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct EventFilter {
+    /// The lines that precede the events.
+    pub(crate) notices: Vec<Value>,
     /// Only events after this sequence number.
     pub(crate) after: u64,
     /// Only events at or after this time.
     pub(crate) since: Option<SystemTime>,
-    /// Only events of these kinds, unless the list is empty.
+    /// Only events of these kinds and the markers of their gaps, unless the list is empty.
     pub(crate) kinds: Vec<String>,
     /// Only events of this query. The stream ends with the query.
     pub(crate) query: Option<u64>,
@@ -223,10 +244,10 @@ impl EventFilter {
     pub(crate) fn has(&self, entry: &Entry) -> bool {
         let kind = entry.object.get("event").and_then(Value::as_str);
         let is_late = self.since.is_none_or(|since| entry.time >= since);
-        let is_kind = |kinds: &Vec<String>| kinds.iter().any(|one| Some(one.as_str()) == kind);
+        let is_kind = |one: &String| kind.is_some_and(|it| it == one || gaps::replaces(it, one));
         let of_query = entry.object.get("query").and_then(Value::as_u64);
         is_late
-            && (self.kinds.is_empty() || is_kind(&self.kinds))
+            && (self.kinds.is_empty() || self.kinds.iter().any(is_kind))
             && (self.query.is_none() || self.query == of_query)
     }
 
@@ -295,12 +316,12 @@ mod tests {
     }
 
     #[test]
-    fn resuming_across_a_restart_misses_no_event() {
+    fn only_positions_of_this_process_are_resumed() {
         let journal = Journal::from(1000);
         assert!(matches!(journal.after(0, Duration::ZERO), Next::Nothing));
         journal.note(&Line::new("isolated", "isolated", Tone::Bad));
-        for (heard, expected) in [(0, 0), (7, 1000), (1000, 1000), (1001, 1001), (2000, 1000)] {
-            assert_eq!(journal.resumed(heard), expected, "{heard}");
+        for (heard, expected) in [(7, false), (1000, true), (1001, true), (2000, false)] {
+            assert_eq!(journal.has_issued(heard, None), expected, "{heard}");
         }
         let Next::Entry(entry) = journal.after(0, Duration::ZERO) else {
             panic!("the journal has no entry");
@@ -344,6 +365,24 @@ mod tests {
             count += 1;
         }
         assert!(count > 30, "{count}");
+    }
+
+    #[test]
+    fn a_marker_passes_the_filters_whose_events_it_replaces() {
+        for (marker, kind, passes) in [
+            ("map_lagged", "map_changed", true),
+            ("map_lagged", "member_down", false),
+            ("lagged", "member_down", true),
+            ("lagged", "ready", false),
+            ("broadcasts_missed", "broadcast", true),
+        ] {
+            let entry = journal(0).note(&Line::new(marker, "", Tone::Doubt));
+            let wanted = EventFilter {
+                kinds: vec![kind.to_owned()],
+                ..EventFilter::default()
+            };
+            assert_eq!(wanted.has(&entry), passes, "{marker} for {kind}");
+        }
     }
 
     #[test]

@@ -87,6 +87,7 @@ impl Reload {
         socket: Option<PathBuf>,
     ) -> Self {
         let handlers = Arc::new(Handlers::new(&used.on, socket));
+        handlers.watch_map(&handle);
         let warnings = Mutex::new(Warnings::of(&used));
         let used = Mutex::new(Arc::new(used));
         Self {
@@ -198,6 +199,7 @@ impl Reload {
         }
         changed.extend(has_new_token.then(|| "token".to_owned()));
         self.handlers.replace(&new.on);
+        self.handlers.watch_map(&self.handle);
         log::set_level(new.log_level());
         *self.warnings.lock().unwrap_or_else(PoisonError::into_inner) = warnings;
         *self.used.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(new);

@@ -22,8 +22,8 @@ use crate::base::variables::{self, VARIABLE_PREFIX};
 use crate::output::schema;
 
 /// The variables that handlers receive besides the fields of their event.
-const HANDLER_FIELDS: [&str; 8] = [
-    "missed", "event", "t", "text", "time", "seq", "omitted", "socket",
+const HANDLER_FIELDS: [&str; 9] = [
+    "prefix", "missed", "event", "t", "text", "time", "seq", "omitted", "socket",
 ];
 
 /// A variable that sets a config key.

@@ -47,6 +47,8 @@ pub(crate) enum Trigger {
     Event(EventNames),
     /// A query whose topic matches. The program's output is the answer.
     Query(Pattern),
+    /// A change of the map keys with this prefix. The program reads all of them.
+    Watch(String),
 }
 
 impl Trigger {
@@ -64,6 +66,7 @@ impl fmt::Display for Trigger {
         match self {
             Self::Event(names) => names.fmt(f),
             Self::Query(topic) => write!(f, "query {}", topic.0),
+            Self::Watch(prefix) => write!(f, "watch {prefix:?}"),
         }
     }
 }
@@ -76,9 +79,24 @@ impl Rule {
     /// The time after which the program is killed.
     pub(crate) fn timeout(&self) -> Duration {
         self.timeout.unwrap_or(match self.trigger {
-            Trigger::Event(_) => DEFAULT_EVENT_TIMEOUT,
+            Trigger::Event(_) | Trigger::Watch(_) => DEFAULT_EVENT_TIMEOUT,
             Trigger::Query(_) => DEFAULT_QUERY_TIMEOUT,
         })
+    }
+
+    /// The names in `event`.
+    pub(crate) fn events(&self) -> impl Iterator<Item = &str> {
+        let names = match &self.trigger {
+            Trigger::Event(names) => Some(names.iter()),
+            Trigger::Query(_) | Trigger::Watch(_) => None,
+        };
+        names.into_iter().flatten()
+    }
+
+    /// The prefix that `where` requires of the key of a `map_changed` event.
+    pub(crate) fn key_prefix(&self) -> Option<&str> {
+        let prefix = self.filter.get("key")?.0.split(['*', '?']).next()?;
+        self.takes("map_changed").then_some(prefix)
     }
 
     /// The rule's name in the log.
@@ -105,6 +123,7 @@ impl Rule {
             && match &self.trigger {
                 Trigger::Event(_) => true,
                 Trigger::Query(topic) => has("topic", topic),
+                Trigger::Watch(_) => false,
             }
     }
 
@@ -113,6 +132,7 @@ impl Rule {
         match &self.trigger {
             Trigger::Event(names) => names.has(event),
             Trigger::Query(_) => event == "query",
+            Trigger::Watch(_) => false,
         }
     }
 
@@ -138,6 +158,8 @@ struct Section {
     event: Option<EventNames>,
     #[serde(skip_serializing_if = "Option::is_none")]
     query: Option<Pattern>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    watch: Option<String>,
     #[serde(rename = "where", default, skip_serializing_if = "BTreeMap::is_empty")]
     filter: BTreeMap<String, Pattern>,
     run: Program,
@@ -150,12 +172,25 @@ impl TryFrom<Section> for Rule {
 
     fn try_from(section: Section) -> Result<Self, String> {
         let (trigger, max_timeout) = match (section.event, section.query) {
+            (event, query) if section.watch.is_some() => {
+                if event.is_some() || query.is_some() || !section.filter.is_empty() {
+                    return Err(
+                        "a handler with watch takes no event, query or where: remove them"
+                            .to_owned(),
+                    );
+                }
+                let prefix = section.watch.unwrap_or_default();
+                if prefix.ends_with('*') {
+                    return Err("watch is a prefix, not a pattern: remove the final *".to_owned());
+                }
+                (Trigger::Watch(prefix), MAX_EVENT_TIMEOUT)
+            }
             (Some(event), None) => (Trigger::Event(event), MAX_EVENT_TIMEOUT),
             (None, Some(topic)) if !topic.0.is_empty() => {
                 (Trigger::Query(topic), MAX_QUERY_TIMEOUT)
             }
             _ => {
-                let remedy = "like event = \"member_down\" or query = \"uptime\"";
+                let remedy = "like event = \"member_down\" or query = \"uptime\", or else watch = \"config/\"";
                 return Err(format!(
                     "a handler needs either an event or a query, {remedy}"
                 ));
@@ -179,13 +214,15 @@ impl TryFrom<Section> for Rule {
 
 impl From<Rule> for Section {
     fn from(rule: Rule) -> Self {
-        let (event, query) = match rule.trigger {
-            Trigger::Event(names) => (Some(names), None),
-            Trigger::Query(topic) => (None, Some(topic)),
+        let (event, query, watch) = match rule.trigger {
+            Trigger::Event(names) => (Some(names), None, None),
+            Trigger::Query(topic) => (None, Some(topic), None),
+            Trigger::Watch(prefix) => (None, None, Some(prefix)),
         };
         Self {
             event,
             query,
+            watch,
             filter: rule.filter,
             run: rule.run,
             timeout: rule.timeout.map(Timeout),

@@ -117,7 +117,7 @@ fn members_member_and_status_describe_the_cluster() {
 }
 
 #[test]
-fn an_event_cursor_misses_nothing_after_an_agent_restart() {
+fn an_event_cursor_gets_a_marker_and_every_event_after_an_agent_restart() {
     let first_event = |agent: &Agent, target: &str| -> Value {
         let mut stream = UnixStream::connect(&agent.socket).unwrap();
         stream.set_read_timeout(Some(LIMIT)).unwrap();
@@ -134,7 +134,12 @@ fn an_event_cursor_misses_nothing_after_an_agent_restart() {
     let again = Agent::start("a", &[]);
     // By now it has emitted more events than were read from the first agent.
     again.wait_for("joined", |_| true);
-    let next = first_event(&again, &format!("/v1/events?after={}", heard["seq"]));
+    let gap = first_event(&again, &format!("/v1/events?after={}", heard["seq"]));
+    assert_eq!(gap["event"], "lagged");
+    crate::schema::check("event", &gap);
+    let warning = first_event(&again, "/v1/events?kind=member-failed");
+    crate::schema::check("stream_warning", &warning);
+    let next = first_event(&again, &format!("/v1/events?after={}", gap["seq"]));
     assert_eq!(next["event"], "started");
     assert!(next["seq"].as_u64() > heard["seq"].as_u64());
 }

@@ -3,6 +3,7 @@
 //! The event thread only matches events against the rules and queues them. Each rule has its own
 //! queue, worker thread and output pipe, so a program that hangs delays only its own rule.
 
+mod map_rules;
 mod output;
 mod process;
 mod queue;
@@ -15,12 +16,14 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use gossip_mio::PageWatch;
 use serde_json::Value;
 
 use self::output::OutputLog;
 use self::process::{Failed, Invocation, Stdout};
 use self::queue::{Queue, Skipped};
 use crate::base::answer::{AnswerError, ErrorKind};
+use crate::base::gaps;
 use crate::output::report::print_diagnostic;
 use crate::platform::children;
 use crate::services::journal::Entry;
@@ -57,6 +60,8 @@ struct LaneState {
     workers: usize,
     /// The events skipped since the queue was last empty.
     skipped: Skipped,
+    /// The key prefix of a `map_changed` rule, and a watch that shows whether a gap concerns it.
+    keys: Option<(String, PageWatch)>,
 }
 
 impl Lane {
@@ -68,6 +73,7 @@ impl Lane {
                 queue: Queue::default(),
                 workers: 0,
                 skipped: Skipped::default(),
+                keys: None,
             }),
             idle: Condvar::new(),
             output: OutputLog::default(),
@@ -82,6 +88,34 @@ impl Lane {
 impl LaneState {
     fn wants(&self, event: &Value) -> bool {
         !self.is_removed && self.rule.matches(event)
+    }
+
+    /// Queues an event or records a gap, if it concerns this event rule.
+    fn offer(&mut self, entry: &Arc<Entry>) -> Option<Skipped> {
+        if self.is_removed || self.rule.answers_queries() {
+            return None;
+        }
+        let (rule, event) = (Arc::clone(&self.rule), entry.object.get("event")?.as_str()?);
+        let lost: Vec<_> = (rule.events())
+            .filter(|kind| gaps::replaces(event, kind))
+            .filter(|kind| *kind != "map_changed" || self.take_key_changes())
+            .collect();
+        // A program that acts on a broadcast, say by rebooting, must not run without one.
+        let mut skipped = if lost.iter().copied().any(gaps::reports_state) {
+            self.queue.push_marker(Arc::clone(entry))
+        } else if self.wants(&entry.object) {
+            self.queue.push(Arc::clone(entry))
+        } else if lost.is_empty() {
+            return None;
+        } else {
+            Skipped::default()
+        };
+        self.on_skipped(skipped);
+        if !lost.is_empty() {
+            self.queue.note_gap();
+            skipped.lost += 1;
+        }
+        Some(skipped)
     }
 
     /// Records skipped events, and warns about the first of each kind in a backlog.
@@ -172,12 +206,10 @@ impl Handlers {
     pub(crate) fn take(self: &Arc<Self>, entry: &Arc<Entry>) {
         for lane in self.lanes().iter() {
             let mut state = lane.state();
-            if state.rule.answers_queries() || !state.wants(&entry.object) {
+            let Some(skipped) = state.offer(entry) else {
                 continue;
-            }
-            let skipped = state.queue.push(Arc::clone(entry));
+            };
             self.count_skipped(skipped.superseded + skipped.lost);
-            state.on_skipped(skipped);
             if state.workers == 0 {
                 let (handlers, lane) = (Arc::clone(self), Arc::clone(lane));
                 let thread = thread::Builder::new().name("handler".to_owned());
@@ -335,6 +367,33 @@ mod tests {
         let origin = |lane: &Arc<Lane>| before.iter().position(|old| Arc::ptr_eq(old, lane));
         let origins: Vec<_> = handlers.lanes().iter().map(origin).collect();
         assert_eq!(origins, [None, Some(2), Some(1), Some(0)]);
+    }
+
+    #[test]
+    fn a_gap_runs_only_the_rules_that_may_have_missed_a_change_of_state() {
+        use crate::output::report::{Line, Tone};
+
+        let config = gossip_mio::Config::new("a", "127.0.0.1:0".parse().unwrap());
+        let (handle, _) = gossip_mio::spawn(config).unwrap();
+        let broadcast = toml::from_str("event = 'broadcast'\nrun = ['z']").unwrap();
+        let handlers = Arc::new(Handlers::new(
+            &[rule("a/*", "x"), rule("b/*", "y"), broadcast],
+            None,
+        ));
+        handlers.watch_map(&handle);
+        let journal = crate::services::journal::Journal::default();
+        let runs = || -> Vec<bool> {
+            let marker = journal.note(&Line::new("lagged", "lagged", Tone::Doubt));
+            let runs = |lane: &Arc<Lane>| {
+                lane.state().offer(&marker);
+                lane.state().queue.pop().is_some()
+            };
+            handlers.lanes().iter().map(runs).collect()
+        };
+        assert_eq!(runs(), [true, true, false]);
+        handle.map().put("b/1", "v").unwrap();
+        assert_eq!(runs(), [false, true, false]);
+        assert_eq!(runs(), [false; 3]);
     }
 
     #[test]

@@ -38,6 +38,8 @@ pub(super) struct Queue {
     superseded: BTreeSet<u64>,
     /// The number of events lost since the last `pop`.
     missed: u64,
+    /// The latest gap marker.
+    marker: Option<u64>,
 }
 
 impl Queue {
@@ -67,9 +69,25 @@ impl Queue {
         skipped
     }
 
+    /// Records a gap of unknown size, for the next run.
+    pub(super) fn note_gap(&mut self) {
+        self.missed += 1;
+    }
+
+    /// Appends a gap marker, and removes the previous one. The program must read the state again
+    /// after the last event from before the gap.
+    pub(super) fn push_marker(&mut self, entry: Arc<Entry>) -> Skipped {
+        if let Some(previous) = self.marker.replace(entry.seq) {
+            self.remove(previous);
+        }
+        self.push(entry)
+    }
+
     /// Removes the oldest event. Also returns the number of events lost since the previous call.
     pub(super) fn pop(&mut self) -> Option<(Arc<Entry>, u64)> {
-        Some((self.remove_oldest()?, mem::take(&mut self.missed)))
+        let entry = self.remove_oldest()?;
+        let at_least = u64::from(self.marker == Some(entry.seq));
+        Some((entry, mem::take(&mut self.missed).max(at_least)))
     }
 
     /// Whether the queue is too long or too large. The newest event is kept whatever its size.
@@ -185,6 +203,17 @@ mod tests {
         let events = drain(queue);
         assert_eq!(events.len(), MAX_QUEUED_EVENTS);
         assert_eq!(events[..2], [(3, 3), (4, 0)]);
+    }
+
+    #[test]
+    fn one_marker_runs_after_the_events_from_before_its_gap() {
+        let mut queue = Queue::default();
+        for seq in [0, 2] {
+            queue.push(change(seq, "k", 1));
+            queue.note_gap();
+            queue.push_marker(entry(seq + 1, json!({ "event": "map_lagged" }), 1));
+        }
+        assert_eq!(drain(queue), [(0, 2), (2, 0), (3, 1)]);
     }
 
     #[test]
