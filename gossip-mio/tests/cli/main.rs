@@ -46,8 +46,12 @@ mod load;
 mod logs;
 #[cfg(unix)]
 mod map;
+#[cfg(target_os = "linux")]
+mod map_watch;
 #[cfg(unix)]
 mod member_state;
+#[cfg(target_os = "linux")]
+mod mirrors;
 #[cfg(unix)]
 mod mistakes;
 #[cfg(target_os = "linux")]
