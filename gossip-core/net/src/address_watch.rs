@@ -90,9 +90,9 @@ impl AddressWatch {
         if is_assigned(self.first, network) {
             return self.first;
         }
-        match advertise::choose_again(self.local, self.interface.as_deref(), seeds, network) {
-            // Peers, and the socket, may not support the other family.
-            Ok(address) if address.is_ipv4() == self.first.is_ipv4() => return address.ip(),
+        let interface = self.interface.as_deref();
+        match advertise::choose_again(self.local, self.first, interface, seeds, network) {
+            Ok(address) => return address.ip(),
             _ if is_assigned(self.current, network) => {}
             _ => {
                 log_limited!(warn, self.logger, now, "socket",
@@ -156,5 +156,22 @@ mod tests {
             ["10.9.9.9:9"; 5].join(" ")
         );
         assert_eq!(follow(Some("10.0.0.1"), "10.0.0.1:9"), None);
+    }
+
+    #[test]
+    fn a_lost_address_is_replaced_within_its_family() {
+        for (host, first, state, expected) in [
+            (None, "fd00::1", "a=fd00::2 a=10.0.0.1", "fd00::2"),
+            (Some("a"), "fd00::1", "a=fd00::2 a=10.0.0.1", "fd00::2"),
+            (None, "10.0.0.1", "a=10.0.0.2 wan=fd00::1", "10.0.0.2"),
+            (None, "fd00::1", "a=10.0.0.1", "fd00::1"),
+        ] {
+            let mut config = Config::new("a", "[::]:1".parse().unwrap());
+            config.advertise_host = host.map(str::to_owned);
+            let (first, network) = (first.parse().unwrap(), Mock(state));
+            let mut watch = AddressWatch::new(&config, config.bind, first, None, &network).unwrap();
+            let chosen = watch.choose(Instant::ORIGIN, &[], &network);
+            assert_eq!(chosen.to_string(), expected, "{state}");
+        }
     }
 }

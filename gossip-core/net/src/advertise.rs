@@ -94,13 +94,18 @@ pub(crate) fn choose(
 }
 
 /// Chooses among the current addresses of `interface`, or of the whole host. Resolves no name.
+/// Keeps the family of `lost`, because peers may not support the other one.
 pub(crate) fn choose_again(
     local: SocketAddr,
+    lost: IpAddr,
     interface: Option<&str>,
     seeds: &[SocketAddr],
     network: &impl Network,
 ) -> Result<SocketAddr, AdvertiseError> {
-    let choice = Choice::new(local, seeds);
+    let choice = Choice {
+        replaces: Some(lost),
+        ..Choice::new(local, seeds)
+    };
     let Some(name) = interface else {
         return choice.detect(network);
     };
@@ -116,6 +121,8 @@ struct Choice {
     /// Whether there are seeds whose addresses are not known yet.
     has_seed_names: bool,
     prefers_ipv6: bool,
+    /// The address to replace, which fixes the family.
+    replaces: Option<IpAddr>,
 }
 
 impl Choice {
@@ -124,12 +131,16 @@ impl Choice {
             bound: local.ip().to_canonical(),
             seeds: seeds.iter().map(|seed| seed.ip().to_canonical()).collect(),
             has_seed_names: false,
+            replaces: None,
             prefers_ipv6: !seeds.is_empty() && seeds.iter().all(SocketAddr::is_ipv6),
         }
     }
 
     fn can_receive_at(&self, ip: IpAddr) -> bool {
-        self.bound == Ipv6Addr::UNSPECIFIED || ip.is_ipv4() == self.bound.is_ipv4()
+        (self.bound == Ipv6Addr::UNSPECIFIED || ip.is_ipv4() == self.bound.is_ipv4())
+            && self
+                .replaces
+                .is_none_or(|lost| ip.is_ipv4() == lost.is_ipv4())
     }
 
     fn detect(&self, network: &impl Network) -> Result<SocketAddr, AdvertiseError> {
