@@ -6,7 +6,11 @@ use super::view::Member;
 use crate::api::command::CommandError;
 use crate::base::capability::Capability;
 #[cfg(feature = "map")]
+use crate::base::capability::accepts_steps;
+#[cfg(feature = "map")]
 use crate::base::key_value::{Key, Value};
+#[cfg(feature = "map")]
+use crate::model::member_log::attribute::CAPABILITIES;
 use crate::model::membership::lacking::outdated_in;
 #[cfg(feature = "map")]
 use crate::protocol::capabilities;
@@ -17,6 +21,17 @@ impl Member<'_> {
     pub fn has_capability(&self, capability: Capability) -> bool {
         let record = self.node().members.table.get(self.id());
         record.is_some_and(|record| record.has_capability(capability))
+    }
+
+    /// Whether the member is known to run a release that answers the queries of the agent's tools
+    /// by default: 0.6.0 or later. Only a member with the map reveals that.
+    #[cfg(feature = "map")]
+    #[must_use]
+    pub fn supports_diagnostics(&self) -> bool {
+        let record = self.node().members.table.get(self.id());
+        let set = record.and_then(|record| record.log().get(CAPABILITIES));
+        // Deltas in steps came with the same release.
+        set.is_some_and(|set| Capability::QueryRefusals.is_in(set) && accepts_steps(set))
     }
 
     /// Whether the member needs an upgrade for a capability. A member without a map does not need

@@ -25,7 +25,7 @@ use crate::services::diagnosis::rejected;
 use crate::services::diagnosis::rejected::Rejected;
 use crate::services::health::Health;
 use crate::services::peers::{PEER_QUERY_TIMEOUT, Question, Reply, millis};
-use crate::services::silence::{SilenceCause, advertises_features};
+use crate::services::silence::{Refusers, SilenceCause, advertises_features};
 
 /// How long to wait for all members to have the same member table.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -123,10 +123,10 @@ impl Control {
         findings.extend(self.check_tls());
         findings.extend(self.check_transport(&members, &replies));
         let transport = self.config.transport;
-        findings.extend(
-            self.handle
-                .read(|node| unreachable_members(node, &replies, transport)),
-        );
+        findings
+            .extend(self.handle.read(|node| {
+                unreachable_members(node, &replies, self.peers.refusers(), transport)
+            }));
         findings.extend(check_refused_datagrams(&self.diagnosis.rejected()));
         findings.extend(self.diagnosis.silent_seeds().iter().map(|silent| {
             let value = format!("{} does not answer: {}", silent.seed, silent.reason());
@@ -464,6 +464,7 @@ fn check_traffic(metrics: &Metrics, uptime: Duration) -> Finding {
 fn unreachable_members(
     node: &Node,
     replies: &[Reply],
+    refusers: &Refusers,
     transport: TransportKind,
 ) -> Option<Finding> {
     // A repeated query goes to the source address, so an answer alone proves nothing.
@@ -478,6 +479,7 @@ fn unreachable_members(
         .filter(|one| matches!(one.status(), Status::Up | Status::Suspect));
     let silent = live.filter(|one| !answered.contains(&one.id()));
     let silent = silent.filter(|one| SilenceCause::between(node, node.id(), one.id()).is_none());
+    let silent = silent.filter(|one| !refusers.has_refused(node, one.id()));
     let described = silent.filter_map(|one| {
         let (name, advertised, source) =
             (one.name(), one.address(), node.source_address(one.id())?);
@@ -647,5 +649,15 @@ mod tests {
         let local = check_settings(&Config::local());
         let wrong: Vec<_> = local.iter().filter(|one| !one.is_fine).collect();
         assert!(wrong.len() == 1 && wrong[0].what == "interval");
+    }
+
+    #[test]
+    fn a_member_that_sends_a_refusal_is_not_unreachable() {
+        let (node, peer) = crate::services::silence::tests::node_with_peer();
+        let refusers = Refusers::default();
+        let finding = || unreachable_members(&node, &[], &refusers, TransportKind::Udp);
+        assert!(finding().is_some());
+        refusers.update(&node, [].into_iter(), &[peer], &[peer]);
+        assert_eq!(finding(), None);
     }
 }

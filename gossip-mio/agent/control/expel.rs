@@ -14,6 +14,7 @@ use crate::api::admin::{AllForgotten, Expel, Forgotten};
 use crate::http::message::Request;
 use crate::http::refusal::{Refusal, wrong};
 use crate::services::peers::{PEER_QUERY_TIMEOUT, Question};
+use crate::services::silence::SilenceCause;
 
 /// How long to wait for a member to leave, besides the time that it may take to hand over.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -39,9 +40,12 @@ impl Control {
             let targets = Targets::Members(vec![id]);
             let replies = self.peers.ask(Question::Leave, targets, PEER_QUERY_TIMEOUT);
             if replies.map_err(refused)?.is_empty() {
-                let cause = self
-                    .peers
-                    .silence(id)
+                let has_refused = self
+                    .handle
+                    .read(|node| self.peers.refusers().has_refused(node, id));
+                let cause = has_refused
+                    .then_some(SilenceCause::Unsupported)
+                    .or_else(|| self.peers.silence(id))
                     .map(|it| format!(": {}", it.describe()));
                 return Err(Refusal::with_remedy(
                     409,

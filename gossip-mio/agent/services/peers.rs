@@ -20,7 +20,8 @@ use crate::output::report::print_diagnostic;
 use crate::services::diagnosis::Diagnosis;
 use crate::services::health::Health;
 use crate::services::key_changes::{self, ChangeRequest, ChangeResult, KeyReport};
-use crate::services::silence::{Refusers, SilenceCause};
+pub(crate) use crate::services::question::Question;
+use crate::services::silence::{Refusers, SilenceCause, retry_refused};
 use crate::services::since::Since;
 use crate::storage::keys::KeyFile;
 use crate::storage::roster::Roster;
@@ -45,63 +46,6 @@ const HISTORY_QUERY_MEMBERS: usize = 3;
 
 /// The first id for queries between agents. Those from the control socket are numbered from 1.
 const FIRST_PEER_QUERY_ID: u64 = 1 << 63;
-
-/// A query from one agent to others.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Question {
-    /// Tests reachability. The answer is empty.
-    Ping,
-    /// Asks which members the receiver cannot reach. It pings all others to find out.
-    Reach,
-    /// Asks for the fingerprints of the receiver's keys.
-    Keys,
-    /// Like `Keys`, but the receiver first issues a new ticket for a key change.
-    KeyClaim,
-    /// Asks the receiver to change its keys.
-    KeyChange,
-    /// Asks for the hash of the receiver's member table, its wall-clock time, its version and
-    /// some of its settings.
-    Health,
-    /// Asks the receiver to leave. It sends an empty answer first.
-    Leave,
-    /// Asks the receiver to forget a member.
-    Forget,
-    /// Asks how long ago the given members changed status.
-    Since,
-}
-
-impl Question {
-    const ALL: [Self; 9] = [
-        Self::Ping,
-        Self::Reach,
-        Self::Keys,
-        Self::KeyClaim,
-        Self::KeyChange,
-        Self::Health,
-        Self::Leave,
-        Self::Forget,
-        Self::Since,
-    ];
-
-    const fn name(self) -> &'static str {
-        match self {
-            Self::Ping => "gossip/ping",
-            Self::Reach => "gossip/reach",
-            Self::Keys => "gossip/keys",
-            Self::KeyClaim => "gossip/key-claim",
-            Self::KeyChange => "gossip/key-change",
-            Self::Health => "gossip/health",
-            Self::Leave => "gossip/leave",
-            Self::Forget => "gossip/forget",
-            Self::Since => "gossip/since",
-        }
-    }
-
-    fn of(name: &Key) -> Option<Self> {
-        let mut all = Self::ALL.into_iter();
-        all.find(|question| question.name() == name.as_str())
-    }
-}
 
 /// Another agent's answer.
 #[derive(Debug)]
@@ -270,7 +214,8 @@ impl Peers {
         heard
     }
 
-    /// Queries members, and blocks until all have answered or `timeout` has passed.
+    /// Queries members, and blocks until all have answered or `timeout` has passed. Repeats
+    /// a diagnostic query to those that refuse it.
     ///
     /// # Errors
     /// A message for the client.
@@ -280,10 +225,16 @@ impl Peers {
         targets: Targets,
         timeout: Duration,
     ) -> Result<Vec<Reply>, String> {
-        self.ask_about(question, &Value::Null, targets, timeout)
+        retry_refused(targets, |targets| {
+            let mut survey = self.survey(question, &Value::Null, targets, timeout)?;
+            if !matches!(question, Question::Ping | Question::Health | Question::Keys) {
+                survey.refused.clear();
+            }
+            Ok((survey.replies, survey.refused))
+        })
     }
 
-    /// Like `ask`, with a JSON payload.
+    /// Like `ask`, with a JSON payload and without repeats.
     pub(crate) fn ask_about(
         &self,
         question: Question,
@@ -291,6 +242,16 @@ impl Peers {
         targets: Targets,
         timeout: Duration,
     ) -> Result<Vec<Reply>, String> {
+        Ok(self.survey(question, about, targets, timeout)?.replies)
+    }
+
+    fn survey(
+        &self,
+        question: Question,
+        about: &Value,
+        targets: Targets,
+        timeout: Duration,
+    ) -> Result<PendingQuery, String> {
         let payload = match about {
             Value::Null => gossip_core::Value::default(),
             about => encoded(about),
@@ -331,11 +292,12 @@ impl Peers {
         let survey = survey.filter(|survey| survey.is_over);
         if let Some(survey) = &survey {
             let answered = survey.replies.iter().map(|reply| reply.from);
-            let targets = answered.chain(survey.missing.iter().copied());
-            self.handle
-                .read(|node| self.refusers.update(node, targets, &survey.refused));
+            self.handle.read(|node| {
+                self.refusers
+                    .update(node, answered, &survey.missing, &survey.refused)
+            });
         }
-        survey.map(|survey| survey.replies).ok_or_else(|| {
+        survey.ok_or_else(|| {
             "the agent is not processing responses: check that its output is being read".to_owned()
         })
     }
@@ -343,6 +305,10 @@ impl Peers {
     /// Why a member did not answer this agent's last query, unless that is a fault.
     pub(crate) fn silence(&self, id: NodeId) -> Option<SilenceCause> {
         self.silence_between(self.handle.read(Node::id), id)
+    }
+
+    pub(crate) const fn refusers(&self) -> &Refusers {
+        &self.refusers
     }
 
     pub(crate) fn silence_between(&self, from: NodeId, to: NodeId) -> Option<SilenceCause> {

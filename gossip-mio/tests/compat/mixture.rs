@@ -181,13 +181,18 @@ fn an_embedded_node_reports_its_keys_and_only_its_application_changes_them() {
         .unwrap();
     expect(&agent, &remove, 0, "");
 
-    // This node refuses the queries, as one of 0.5.0 does.
+    // This node refuses the queries, as an overloaded agent does.
     settings.name = "private".to_owned();
     settings.node.keys = vec![new];
     settings.node.answer_diagnostics = false;
     let (_private, _) = gossip_mio::spawn(settings).unwrap();
     agent.wait_for_member("private", "up");
-    expect(&agent, "reach", 0, "declined the query): private");
-    expect(&agent, &switch, 4, "--skip-unverifiable");
-    expect(&agent, &format!("{switch} --skip-unverifiable"), 0, "");
+    expect(&agent, "reach", 4, "private");
+    expect(
+        &agent,
+        &format!("{switch} --skip-unverifiable"),
+        4,
+        "private may lack",
+    );
+    expect(&agent, &format!("{switch} --force"), 0, "");
 }
