@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use gossip_core::adapter::Next;
@@ -27,17 +27,20 @@ impl EventLoop {
     ///
     /// It yields after each turn. Its last poll blocks while a store closes.
     pub async fn run<F: Future>(mut self, sleep: impl FnMut(Duration) -> F) {
-        let outcome = self.run_turns(sleep).await;
+        let outcome = self.run_turns(sleep, |_, _| Poll::Ready(())).await;
         self.finish(outcome);
     }
 
-    /// Like [`run`](Self::run), but leaves [`finish`](Self::finish) to the caller.
+    /// Like [`run`](Self::run), but leaves [`finish`](Self::finish) to the caller. A turn
+    /// waits for `poll_gate`, which is given the timer that the previous turn has set.
     pub(crate) async fn run_turns<F: Future>(
         &mut self,
         mut sleep: impl FnMut(Duration) -> F,
+        mut poll_gate: impl FnMut(&mut Context<'_>, Option<&F>) -> Poll<()>,
     ) -> io::Result<()> {
         let mut timer = pin!(None);
         let turns = poll_fn(|cx| {
+            ready!(poll_gate(cx, Option::as_ref(&timer)));
             let Next::Wait(timeout) = self.turn(cx)? else {
                 return Poll::Ready(Ok(()));
             };

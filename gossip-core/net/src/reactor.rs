@@ -61,6 +61,9 @@ pub trait DatagramSocket: Debug + Send {
     ) -> Poll<io::Result<(usize, SocketAddr)>>;
     /// Records that a short `recvmmsg` has emptied the socket, which saves the call that would
     /// return `WouldBlock`. It is an optimisation: by default, it does nothing.
+    ///
+    /// It is called only on Linux, whose epoll reports each new datagram even if no read has
+    /// returned `WouldBlock`. mio itself promises another event only after that error.
     fn mark_drained(&mut self) {}
     /// The socket, for options and for sending regardless of readiness.
     fn socket(&self) -> SockRef<'_>;

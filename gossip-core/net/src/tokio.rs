@@ -18,6 +18,7 @@
 //! clock, so a paused runtime needs a matching [`Builder::clock`].
 
 mod reactor;
+mod suspension;
 
 use std::panic::resume_unwind;
 
@@ -64,7 +65,10 @@ pub async fn spawn_with(builder: Builder) -> Result<(Handle, Events), SpawnError
         builder.start()?
     };
     tokio::spawn(async move {
-        let outcome = event_loop.run_turns(tokio::time::sleep).await;
+        let mut gate = suspension::Gate::default();
+        let outcome = event_loop
+            .run_turns(tokio::time::sleep, |cx, timer| gate.poll(cx, timer))
+            .await;
         if event_loop.has_store() {
             spawn_blocking(|| event_loop.finish(outcome));
         } else {

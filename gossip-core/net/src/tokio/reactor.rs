@@ -1,8 +1,10 @@
 //! The readiness of sockets, from tokio's I/O driver.
 
+use std::future::poll_fn;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{self, SocketAddr};
-use std::task::{Context, Poll, ready};
+use std::pin::pin;
+use std::task::{Context, Poll, Waker, ready};
 
 use tokio::io::{Interest, ReadBuf};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
@@ -144,9 +146,17 @@ const fn interest(direction: Direction) -> Interest {
 
 /// Repeats an attempt that was interrupted or would block. `try_io` has then cleared the
 /// readiness, so the next attempt stores the waker.
+///
+/// Attempts are exempt from tokio's cooperative budget. A turn bounds its own work, and reads that
+/// had used up the budget would make writable sockets appear blocked.
 fn retry<T>(mut attempt: impl FnMut() -> Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+    let mut attempt = pin!(tokio::task::unconstrained(poll_fn(|_| attempt())));
     loop {
-        match ready!(attempt()) {
+        match ready!(
+            attempt
+                .as_mut()
+                .poll(&mut Context::from_waker(Waker::noop()))
+        ) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             result => return Poll::Ready(result),
