@@ -245,11 +245,9 @@ fn a_node_that_leaves_ends_its_queries() {
     cluster.world.set_answers(None);
     ask(&mut cluster, 0, Targets::All, 60 * SECOND);
     cluster.leave(0);
-    let outcome = done(&mut cluster, SECOND);
-    assert_eq!(
-        (outcome.answered, outcome.missing.len(), outcome.took),
-        (0, 3, Duration::ZERO)
-    );
+    let outcome = done(&mut cluster, 11 * SECOND);
+    assert_eq!((outcome.answered, outcome.missing.len()), (0, 3));
+    assert!(outcome.took >= 10 * SECOND, "it drains first: {outcome:?}");
 }
 
 #[cfg(feature = "encryption")]

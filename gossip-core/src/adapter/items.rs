@@ -151,6 +151,9 @@ pub struct Query {
     pub topic: Key,
     /// The request payload.
     pub payload: Value,
+    /// When the requester stops waiting, on this node's [`Clock`](super::Clock). Skip the query if
+    /// less time remains than the work and one network round trip take.
+    pub deadline: std::time::Instant,
 }
 
 /// A direct message from a member.
@@ -210,7 +213,7 @@ pub enum SendError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestError {
-    /// This node did not send the request, or stopped while it waited.
+    /// This node did not send the request, or stopped or finished draining while it waited.
     #[error(transparent)]
     Send(#[from] SendError),
     /// The member is unknown or not up. If it went down during the wait, it may have served the

@@ -13,15 +13,43 @@ use super::sources::Source;
 use super::state::{Host, OwnRequest, State};
 use super::waiters::Interest;
 use super::waits::{Waiter, yield_on_error};
-use crate::adapter::items::{RequestError, SendError};
+use crate::adapter::items::{Query, RequestError, SendError};
 use crate::api::command::{Command, CommandError};
 use crate::api::event::Event;
 use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, Value};
 use crate::base::query_id::{AnswerToken, MAX_QUERIES, MAX_QUERY_TIMEOUT, Targets, Ticket};
+use crate::base::time::Instant;
 use crate::node::{Node, Standing, Status};
 
 impl State {
+    /// Takes the oldest query of a topic whose requester still waits, and discards those before it.
+    pub(super) fn next_query(&mut self, topic: &Key) -> Option<Query> {
+        let now = self.now();
+        loop {
+            let query = self.router.next_query(topic)?;
+            let deadline = match query.from == self.node.id() {
+                true => self
+                    .own_requests
+                    .get(&query.token.ticket)
+                    .map(|it| it.deadline),
+                false => self.node.request_deadline(query.token),
+            };
+            if let Some(deadline) = deadline
+                .filter(|it| now < *it)
+                .and_then(|it| self.clock_time(it))
+            {
+                return Some(Query {
+                    from: query.from,
+                    token: query.token,
+                    topic: query.topic,
+                    payload: query.payload,
+                    deadline,
+                });
+            }
+        }
+    }
+
     /// Applies an answer whose token names this node as the requester.
     pub(super) fn answer_own(
         &mut self,
@@ -57,7 +85,12 @@ struct OwnRequestWait {
 }
 
 impl OwnRequestWait {
-    fn begin(host: &Host, topic: &str, payload: Vec<u8>) -> Result<Self, RequestError> {
+    fn begin(
+        host: &Host,
+        topic: &str,
+        payload: Vec<u8>,
+        deadline: Instant,
+    ) -> Result<Self, RequestError> {
         let name = Key::new(topic).map_err(SendError::from)?;
         let payload = Value::new(payload).map_err(SendError::from)?;
         let waiter = Waiter::new(host, Interest::Item);
@@ -74,7 +107,14 @@ impl OwnRequestWait {
         let (from, requester) = (state.node.id(), waiter.id());
         let [a, b, c, d, e, f, ..] = state.router.random_id(requester).to_le_bytes();
         let (ticket, answer) = (Ticket([a, b, c, d, e, f]), None);
-        (state.own_requests).insert(ticket, OwnRequest { requester, answer });
+        (state.own_requests).insert(
+            ticket,
+            OwnRequest {
+                requester,
+                deadline,
+                answer,
+            },
+        );
         state.count_own_requests();
         state.node.emit_event(Event::Query {
             from,
@@ -129,12 +169,14 @@ impl Host {
         payload: Vec<u8>,
         timeout: Duration,
     ) -> Result<Value, RequestError> {
+        let timeout = timeout.min(MAX_QUERY_TIMEOUT);
+        let deadline = self.now().saturating_add(timeout);
         let own_payload = (to == self.read_map(Node::id)).then(|| payload.clone());
         // A query to the node itself ends at once, but it applies the same limits.
         let mut answers = self.query(Targets::Members(vec![to]), topic, payload, timeout)?;
         let answer = if let Some(payload) = own_payload {
-            let wait = OwnRequestWait::begin(self, topic, payload)?;
-            (self.timeout(timeout.min(MAX_QUERY_TIMEOUT), wait.answer())).await
+            let wait = OwnRequestWait::begin(self, topic, payload, deadline)?;
+            (self.timeout(timeout, wait.answer())).await
         } else {
             poll_fn(|cx| answers.poll_next(Some(cx.waker())))
                 .await
@@ -143,6 +185,7 @@ impl Host {
         answer.ok_or_else(|| {
             let state = self.lock();
             let status = state.node.member(to).map(|member| member.status());
+            let is_leaving = matches!(state.node.standing(), Standing::Leaving | Standing::Left);
             match status {
                 _ if (answers.outcome()).is_some_and(|it| !it.overloaded.is_empty()) => {
                     match status {
@@ -151,6 +194,10 @@ impl Host {
                     }
                 }
                 _ if !state.is_running() => SendError::from(CommandError::Stopped).into(),
+                // Only the end of draining ends the wait for a healthy member early.
+                Some(Status::Up | Status::Suspect) if is_leaving && state.now() < deadline => {
+                    SendError::from(CommandError::Left).into()
+                }
                 Some(Status::Up | Status::Suspect) => RequestError::TimedOut,
                 _ if to == state.node.id() => RequestError::TimedOut,
                 _ => RequestError::NotUp,

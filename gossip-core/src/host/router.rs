@@ -11,12 +11,13 @@ use siphasher::sip::SipHasher13;
 
 use super::leases::Leased;
 use super::waiters::{WaiterId, Waiters};
-use crate::adapter::items::{Answer, Query, QueryOutcome};
+use crate::adapter::items::{Answer, QueryOutcome};
 use crate::api::event::Event;
 use crate::api::message::{MessageId, SendFailure};
-use crate::base::key_value::Key;
+use crate::base::identity::NodeId;
+use crate::base::key_value::{Key, Value};
 use crate::base::logging::log;
-use crate::base::query_id::QueryId;
+use crate::base::query_id::{AnswerToken, QueryId};
 use crate::node::{Events, Node};
 
 /// The maximum payload bytes in a subscription's queue.
@@ -62,7 +63,16 @@ struct PendingSend {
 #[derive(Debug, Default)]
 struct Topic {
     servers: BTreeSet<WaiterId>,
-    queries: VecDeque<Query>,
+    queries: VecDeque<UnreadQuery>,
+}
+
+/// A query in a topic's queue, where it may expire.
+#[derive(Debug)]
+pub(super) struct UnreadQuery {
+    pub(super) from: NodeId,
+    pub(super) token: AnswerToken,
+    pub(super) topic: Key,
+    pub(super) payload: Value,
 }
 
 impl Router {
@@ -167,7 +177,7 @@ impl Router {
         }
     }
 
-    pub(super) fn next_query(&mut self, topic: &Key) -> Option<Query> {
+    pub(super) fn next_query(&mut self, topic: &Key) -> Option<UnreadQuery> {
         self.topics.get_mut(topic)?.queries.pop_front()
     }
 
@@ -290,7 +300,7 @@ impl Topic {
         if self.queries.len() >= MAX_UNREAD_QUERIES {
             self.queries.pop_front();
         }
-        self.queries.push_back(Query {
+        self.queries.push_back(UnreadQuery {
             from,
             token,
             topic,

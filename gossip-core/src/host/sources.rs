@@ -87,7 +87,7 @@ impl Source for QuerySource {
 
     fn poll_next(&mut self, waker: Option<&Waker>) -> Poll<Option<Query>> {
         poll_item(&self.waiter, waker, |state| {
-            state.router.next_query(&self.topic)
+            state.next_query(&self.topic)
         })
     }
 }

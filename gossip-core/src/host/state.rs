@@ -88,6 +88,7 @@ pub(super) struct State {
 #[derive(Debug)]
 pub(super) struct OwnRequest {
     pub(super) requester: WaiterId,
+    pub(super) deadline: Instant,
     pub(super) answer: Option<Value>,
 }
 
@@ -192,6 +193,13 @@ impl Host {
 impl State {
     pub(super) fn now(&self) -> Instant {
         self.clock.now()
+    }
+
+    /// Converts a time of the node to one of its clock.
+    pub(super) fn clock_time(&self, time: Instant) -> Option<std::time::Instant> {
+        self.clock
+            .origin
+            .checked_add(time.saturating_since(Instant::ORIGIN))
     }
 
     pub(super) const fn is_running(&self) -> bool {

@@ -127,6 +127,11 @@ impl Node {
         self.queries.responder.set_own_requests(unanswered);
     }
 
+    /// The deadline of an incoming query. `None` if it was answered or given up.
+    pub(crate) fn request_deadline(&self, token: AnswerToken) -> Option<Instant> {
+        self.queries.responder.expiry(token)
+    }
+
     /// Gives up an incoming query that no consumer will read.
     pub(crate) fn abandon_request(&mut self, token: AnswerToken) {
         self.queries.responder.abandon(token);

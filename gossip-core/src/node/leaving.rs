@@ -35,10 +35,10 @@ impl Node {
         }
     }
 
-    /// Whether the application has queries to answer, or a receiver has messages to take.
+    /// Whether the application has queries to answer, answers to await or messages to take.
     fn has_open_work(&self) -> bool {
         #[cfg(feature = "queries")]
-        if self.queries.responder.is_answering(&self.env) {
+        if self.queries.responder.is_answering(&self.env) || self.queries.requester.is_waiting() {
             return true;
         }
         #[cfg(feature = "std")]

@@ -136,7 +136,8 @@ macro_rules! stream_methods {
         }
 
         /// Receives the queries that arrive for `topic` from now on, instead of the event queues.
-        /// Respond to each with [`Handle::answer`].
+        /// Respond to each with [`Handle::answer`] before its `deadline`. Queries that expire
+        /// while they are unread are skipped.
         ///
         /// If there are several receivers for a topic, each query goes to one of them. When the
         /// last is dropped, unread and later queries go to [`Events`] again. Once that is

@@ -10,6 +10,7 @@
 //! | [`dispatch`] | The entry point for messages |
 //! | [`requester`] | Outgoing queries: their targets, pacing, retransmission and answers |
 //! | [`responder`] | Incoming requests: each is emitted once, and its answer is cached |
+//! | [`retired`] | The tickets of finished incoming requests |
 //! | [`diagnostic`] | The topics that the node answers itself |
 //! | [`deferred`] | Incoming requests from addresses that are being validated |
 //!
@@ -31,6 +32,8 @@ pub(crate) mod dispatch;
 mod requester;
 #[cfg(feature = "queries")]
 mod responder;
+#[cfg(feature = "queries")]
+mod retired;
 #[cfg(test)]
 #[cfg(feature = "queries")]
 mod tests;

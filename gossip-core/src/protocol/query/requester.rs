@@ -10,15 +10,14 @@ use core::time::Duration;
 
 use rand_core::Rng;
 
+use super::retired::EPOCH_FLAG;
 use crate::api::command::CommandError;
 use crate::api::event::Event;
 use crate::base::backoff::Backoff;
 use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, Value};
 use crate::base::origin::Origin;
-use crate::base::query_id::{
-    MAX_QUERIES, MAX_QUERY_TIMEOUT, QueryId, TICKET_BYTES, Targets, Ticket,
-};
+use crate::base::query_id::{MAX_QUERIES, MAX_QUERY_TIMEOUT, QueryId, Targets, Ticket};
 use crate::base::rtt::RttEstimator;
 use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing, Timer};
@@ -56,6 +55,8 @@ pub(crate) struct Requester {
     rtt: RttEstimator,
     /// No request is sent before this time.
     pauses_until: Instant,
+    /// The wall clock minus the monotonic clock at the first query, in seconds.
+    epoch_offset: Option<u64>,
 }
 
 impl Default for Requester {
@@ -64,6 +65,7 @@ impl Default for Requester {
             open: Vec::new(),
             rtt: RttEstimator::new(INITIAL_QUERY_RTT),
             pauses_until: Instant::default(),
+            epoch_offset: None,
         }
     }
 }
@@ -95,6 +97,8 @@ struct Query {
     budget: Budget,
     /// The random part of this query's tickets, the per-target tokens that answers must echo.
     secret: [u8; 4],
+    /// Takes the place of the high byte of the index in its tickets. Zero if there is none.
+    epoch: u8,
     name: Key,
     payload: Value,
     until: Instant,
@@ -164,10 +168,13 @@ impl Requester {
         let secret = self.new_secret(effects);
         let targets = choose(env, members, targets);
         let awaited = targets.iter().filter(|target| target.is_awaited()).count();
+        let fits_byte = u8::try_from(targets.len()).is_ok();
+        let epoch = if fits_byte { self.epoch(env) } else { 0 };
         self.open.push(Query {
             id,
             budget,
             secret,
+            epoch,
             name,
             payload,
             until: env.now.saturating_add(timeout.min(MAX_QUERY_TIMEOUT)),
@@ -176,6 +183,21 @@ impl Requester {
         });
         self.on_due(env, effects);
         Ok(())
+    }
+
+    /// The current epoch (rule Q4a). It starts from the wall clock, so that a restart does not
+    /// repeat recent epochs, and ignores later steps of that clock for the same reason.
+    fn epoch(&mut self, env: &Env) -> u8 {
+        let elapsed = env.now.saturating_since(Instant::ORIGIN).as_secs();
+        let wall = env.clock.wall(env.now).as_millis() / 1000;
+        let offset = self.epoch_offset.get_or_insert(wall.wrapping_sub(elapsed));
+        let [epoch, ..] = offset.wrapping_add(elapsed).to_le_bytes();
+        EPOCH_FLAG | epoch
+    }
+
+    /// Whether any query awaits an answer.
+    pub(crate) const fn is_waiting(&self) -> bool {
+        !self.open.is_empty()
     }
 
     fn is_exhausted(&self, budget: Budget) -> bool {
@@ -209,7 +231,7 @@ impl Requester {
         };
         let mut next: Option<Instant> = None;
         for query in &mut self.open {
-            let secret = query.secret;
+            let (epoch, secret) = (query.epoch, query.secret);
             for (index, target) in query.targets.iter_mut().enumerate() {
                 let TargetState::Awaited { times, at } = &mut target.state else {
                     continue;
@@ -219,7 +241,7 @@ impl Requester {
                     left = left.saturating_sub(1);
                     (*times, *at) = (times.saturating_add(1), now);
                     due = now.saturating_add(timeout_after(&self.rtt, *times));
-                    let (to, ticket) = (target.id, ticket(index, secret));
+                    let (to, ticket) = (target.id, ticket(index, epoch, secret));
                     let attempt = *times;
                     effects.send(Outgoing::Query(QueryOutgoing::Ask {
                         to,
@@ -242,8 +264,9 @@ impl Requester {
     /// The member to which a ticket was sent, while its query is open. This identifies the sender
     /// of an empty answer.
     pub(crate) fn recognise(&self, table: &Table, ticket: Ticket) -> Option<Origin> {
-        let (index, secret) = parts(ticket);
+        let Ticket([_, _, secret @ ..]) = ticket;
         let query = self.open.iter().find(|query| query.secret == secret)?;
+        let index = query.index_of(ticket);
         let record = table.get(query.targets.get(index)?.id)?;
         Some(Origin {
             id: record.id(),
@@ -260,11 +283,12 @@ impl Requester {
         ticket: Ticket,
         payload: &[u8],
     ) {
-        let (index, secret) = parts(ticket);
+        let Ticket([_, _, secret @ ..]) = ticket;
         let mut open = self.open.iter_mut();
         let Some(query) = open.find(|query| query.secret == secret) else {
             return;
         };
+        let index = query.index_of(ticket);
         let targets = query.targets.get_mut(index);
         let Some(target) = targets.filter(|target| target.id == from) else {
             return;
@@ -301,10 +325,11 @@ impl Requester {
         from: NodeId,
         ticket: Ticket,
     ) {
-        let (index, secret) = parts(ticket);
+        let Ticket([_, _, secret @ ..]) = ticket;
         let Some(query) = self.open.iter_mut().find(|query| query.secret == secret) else {
             return;
         };
+        let index = query.index_of(ticket);
         let target = query.targets.get_mut(index);
         let Some(target) = target.filter(|it| it.id == from && it.is_awaited()) else {
             return;
@@ -382,8 +407,9 @@ impl Requester {
     /// The topic, payload and remaining milliseconds of a ticket's request. `None` if it is no
     /// longer awaited.
     pub(super) fn request(&self, now: Instant, ticket: Ticket) -> Option<(&Key, &Value, u16)> {
-        let (index, secret) = parts(ticket);
+        let Ticket([_, _, secret @ ..]) = ticket;
         let query = self.open.iter().find(|query| query.secret == secret)?;
+        let index = query.index_of(ticket);
         let left = query.until.saturating_since(now).as_millis();
         let left = u16::try_from(left).ok().filter(|left| *left > 0)?;
         let is_awaited = query.targets.get(index)?.is_awaited();
@@ -399,20 +425,18 @@ impl Target {
 
 /// The token that the target at this index must echo in its answer: the index, then the query's
 /// secret.
-fn ticket(index: usize, [c, d, e, f]: [u8; 4]) -> Ticket {
+fn ticket(index: usize, epoch: u8, [c, d, e, f]: [u8; 4]) -> Ticket {
     let index = u16::try_from(index);
     debug_assert!(index.is_ok(), "`choose` leaves out the others");
     let [a, b] = index.unwrap_or(u16::MAX).to_le_bytes();
-    Ticket([a, b, c, d, e, f])
+    Ticket([a, b ^ epoch, c, d, e, f])
 }
 
-/// Splits a ticket into the target's index and the query's secret.
-fn parts(Ticket([a, b, c, d, e, f]): Ticket) -> (usize, [u8; 4]) {
-    const _: () = assert!(
-        TICKET_BYTES == 6,
-        "two bytes of a place and four of a secret"
-    );
-    (usize::from(u16::from_le_bytes([a, b])), [c, d, e, f])
+impl Query {
+    /// The index of the target to which a ticket of this query was sent.
+    fn index_of(&self, Ticket([a, b, ..]): Ticket) -> usize {
+        u16::from_le_bytes([a, b ^ self.epoch]).into()
+    }
 }
 
 /// Resolves the targets of a query.

@@ -14,6 +14,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::diagnostic::Diagnostic;
+use super::retired::Retired;
 use crate::api::command::CommandError;
 use crate::api::event::Event;
 use crate::base::identity::NodeId;
@@ -26,9 +27,6 @@ use crate::context::{Effects, Env};
 /// The maximum number of requests that are remembered in full.
 const MAX_REMEMBERED_REQUESTS: usize = 1024;
 
-/// The maximum number of retired requests, at about 50 bytes each.
-const MAX_RETIRED_REQUESTS: usize = 65_536;
-
 /// The maximum total size of the answers that have been sent. Beyond it, the oldest is evicted.
 const MAX_CACHED_ANSWER_BYTES: usize = 65_536;
 
@@ -40,8 +38,7 @@ const REQUEST_LINGER_INTERVALS: u32 = 10;
 pub(crate) struct Responder {
     /// Oldest first.
     requests: Vec<ReceivedRequest>,
-    /// The deadlines of the retired requests.
-    retired: BTreeMap<(NodeId, Ticket), Instant>,
+    retired: Retired,
     /// When an answer was last given or requested again.
     answered_at: Option<Instant>,
     /// The only topics that have a consumer. `None` if the application reads all queries.
@@ -61,6 +58,9 @@ struct ReceivedRequest {
     size: usize,
     /// The deadline for the answer.
     until: Instant,
+    /// When the requester stops waiting. Unlike `until`, a pause of this process does not extend it.
+    #[cfg(feature = "std")]
+    expires_at: Instant,
     answer: AnswerState,
     /// Whether the answer is waiting for address validation.
     is_held: bool,
@@ -118,14 +118,14 @@ impl Responder {
         }
         self.forget(env);
         if self.requests.len() >= MAX_REMEMBERED_REQUESTS
-            && self.retired.len() < MAX_RETIRED_REQUESTS
+            && !self.retired.is_full()
             && let Some(oldest) = self
                 .next_to_retire()
                 .or_else(|| self.next_to_displace(requester.id, topic))
         {
             let request = self.requests.remove(oldest);
             self.retired
-                .insert((request.requester.id, request.ticket), request.until);
+                .insert(env.now, request.requester.id, request.ticket, request.until);
         }
         self.requests.len() < MAX_REMEMBERED_REQUESTS
     }
@@ -185,11 +185,18 @@ impl Responder {
         }
     }
 
+    /// When the sender of an unanswered request stops waiting.
+    #[cfg(feature = "std")]
+    pub(crate) fn expiry(&self, token: AnswerToken) -> Option<Instant> {
+        let request = self.requests.iter().rfind(|it| it.awaits(token));
+        request.map(|it| it.expires_at)
+    }
+
     /// Whether a request is still open but its answer has been evicted or retired.
     pub(crate) fn has_lost_answer(&self, now: Instant, requester: Origin, ticket: Ticket) -> bool {
         match self.requests.iter().find(|it| it.is(requester, ticket)) {
             Some(request) => request.answer == AnswerState::Dropped && now < request.until,
-            None => (self.retired.get(&(requester.id, ticket))).is_some_and(|until| now < *until),
+            None => (self.retired.deadline(requester.id, ticket)).is_some_and(|until| now < until),
         }
     }
 
@@ -212,7 +219,11 @@ impl Responder {
             }
             return request.reply();
         }
-        if self.retired.contains_key(&(requester.id, incoming.ticket)) {
+        if self
+            .retired
+            .deadline(requester.id, incoming.ticket)
+            .is_some()
+        {
             return None;
         }
         debug_assert!(self.requests.len() < MAX_REMEMBERED_REQUESTS);
@@ -229,6 +240,8 @@ impl Responder {
                 .len()
                 .saturating_add(incoming.payload.len()),
             until: env.now.saturating_add(left),
+            #[cfg(feature = "std")]
+            expires_at: env.now.saturating_add(left),
             answer: AnswerState::Awaited,
             is_held: false,
         });
@@ -336,7 +349,7 @@ impl Responder {
     pub(crate) fn deadline(&self, requester: Origin, ticket: Ticket) -> Option<Instant> {
         let mut requests = self.requests.iter();
         let request = requests.find(|request| request.is(requester, ticket));
-        let retired = || self.retired.get(&(requester.id, ticket)).copied();
+        let retired = || self.retired.deadline(requester.id, ticket);
         request.map(|request| request.until).or_else(retired)
     }
 
@@ -358,16 +371,13 @@ impl Responder {
         for request in &mut self.requests {
             request.until = request.until.saturating_add(gap);
         }
-        for until in self.retired.values_mut() {
-            *until = until.saturating_add(gap);
-        }
+        self.retired.on_pause(gap);
     }
 
     /// Forgets the retired requests whose duplicates can no longer arrive.
     pub(crate) fn forget_retired(&mut self, env: &Env) {
         let lingers = env.intervals(REQUEST_LINGER_INTERVALS);
-        self.retired
-            .retain(|_, until| env.now < until.saturating_add(lingers));
+        self.retired.on_round(env.now, lingers);
     }
 
     /// Drops expired answers, and forgets requests whose duplicates can no longer arrive.
