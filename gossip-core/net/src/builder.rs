@@ -24,6 +24,21 @@ use crate::tls::Tls;
 /// The node needs either a [`reactor`](Self::reactor), for the built-in UDP, TCP and TLS
 /// transports, or a [`transport`](Self::transport) of its own. It uses the system's clocks and
 /// random bytes unless it is given others.
+///
+/// ```
+/// # tokio::runtime::Builder::new_current_thread().enable_time().build()?.block_on(async {
+/// use gossip_net::{Builder, Config, transport::MemoryNetwork};
+///
+/// let address = "10.0.0.1:7946".parse()?;
+/// let transport = MemoryNetwork::new().bind(address)?;
+/// let builder = Builder::new(Config::new("a", address)).transport(transport);
+/// let (node, _events, event_loop) = builder.start()?;
+/// tokio::spawn(event_loop.run(tokio::time::sleep));
+/// node.wait_ready(std::time::Duration::from_secs(30)).await?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// # })?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Debug)]
 #[must_use]
 pub struct Builder {

@@ -18,6 +18,23 @@ use crate::tls::Tls;
 /// service runs in virtual time if it also takes its time from the handle, with
 /// [`sleep`](Self::sleep), [`timeout`](Self::timeout), [`now`](Self::now) and
 /// [`system_time`](Self::system_time).
+///
+/// ```
+/// # tokio::runtime::Builder::new_current_thread().enable_time().build()?.block_on(async {
+/// # use gossip_net::{Builder, Config, transport::MemoryNetwork};
+/// # let address = "10.0.0.1:7946".parse()?;
+/// # let transport = MemoryNetwork::new().bind(address)?;
+/// # let builder = Builder::new(Config::new("a", address)).transport(transport);
+/// # let (node, _events, event_loop) = builder.start()?;
+/// # tokio::spawn(event_loop.run(tokio::time::sleep));
+/// node.wait_ready(std::time::Duration::from_secs(30)).await?;
+/// node.set("role", "db")?;
+/// assert_eq!(node.members().len(), 1);
+/// node.leave_and_wait().await?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// # })?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug)]
 pub struct Handle {
     pub(crate) owner: Owner,

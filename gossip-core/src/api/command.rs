@@ -33,6 +33,19 @@ pub const MAX_REPLICATION_WAITS: usize = 1024;
 
 /// A request from the application to its node, passed to
 /// [`Node::handle_command`](crate::Node::handle_command).
+///
+/// ```
+/// # use gossip_core::{Config, Identity, Instant, Node, UnixTime};
+/// # let identity = Identity::new("a", "10.0.0.1:7946".parse()?)?;
+/// # let (now, wall) = (Instant::ORIGIN, UnixTime::from_millis(1_767_225_600_000));
+/// # let mut node = Node::new(Config::lan(), identity, [7; 32], now, wall)?;
+/// use gossip_core::{Command, Key, Value};
+///
+/// let (key, value) = (Key::new("role")?, Value::new("db")?);
+/// node.handle_command(now, Command::Set { key, value })?;
+/// assert!(node.member(node.id()).unwrap().attributes().any(|(key, _)| key == "role"));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(
     feature = "serde",

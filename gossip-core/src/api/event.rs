@@ -29,6 +29,20 @@ pub use severity::Severity;
 /// events. The node's views stay accurate either way.
 ///
 /// To log an event, use its `Display` text and its [`severity`](Event::severity).
+///
+/// ```
+/// # use gossip_core::{Config, Identity, Instant, Node, UnixTime};
+/// # let identity = Identity::new("a", "10.0.0.1:7946".parse()?)?;
+/// # let (now, wall) = (Instant::ORIGIN, UnixTime::from_millis(1_767_225_600_000));
+/// # let mut node = Node::new(Config::lan(), identity, [7; 32], now, wall)?;
+/// use gossip_core::Event;
+///
+/// // A node without seeds starts a cluster.
+/// node.handle_timeout(node.poll_timeout().unwrap());
+/// let mut events = std::iter::from_fn(|| node.poll_event());
+/// assert!(events.any(|event| matches!(event, Event::Joined { members: 0, .. })));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug, PartialEq)]
 #[cfg_attr(
     feature = "serde",

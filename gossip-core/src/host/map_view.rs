@@ -24,6 +24,36 @@ use crate::json::JsonError;
 /// No method waits for the network, and reads from several threads run in parallel. Writes fail
 /// with a [`WriteError`], which includes a string that is not a valid [`Key`]. Reads find no value
 /// under such a string.
+///
+/// ```
+/// # use std::{net::SocketAddr, sync::Arc, task::Waker, time};
+/// # use gossip_core::adapter::{Clock, Config, Faults, SpawnError};
+/// # use gossip_core::{Instant, Node, host};
+/// # #[derive(Debug)]
+/// # struct Offline;
+/// # impl Clock for Offline {
+/// #     fn now(&self) -> time::Instant { time::Instant::now() }
+/// #     fn wall(&self) -> time::SystemTime { time::SystemTime::now() }
+/// # }
+/// # impl host::Network for Offline {
+/// #     fn set_waker(&mut self, _: Waker) {}
+/// #     fn set_seeds(&mut self, _: &[String]) -> Result<(), SpawnError> { Ok(()) }
+/// #     fn poll_seeds(&mut self, _: Instant, _: &mut Node, _: &mut Faults) -> Option<Instant> {
+/// #         None
+/// #     }
+/// #     fn outgoing(&self, to: SocketAddr) -> SocketAddr { to }
+/// #     fn incoming(&self, from: SocketAddr) -> SocketAddr { from }
+/// # }
+/// # let config = Config::new("a", "10.0.0.1:7946".parse()?);
+/// # let (owner, _events, _driver) =
+/// #     host::start(&config, config.bind, [7; 32], Arc::new(Offline), Box::new(Offline), None)?;
+/// # let map = host::MapView::new(&owner);
+/// map.put("color", "blue")?;
+/// assert_eq!(map.get("color").unwrap(), "blue");
+/// map.delete("color")?;
+/// assert_eq!(map.get("color"), None);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Copy, Debug)]
 pub struct MapView<'a> {
     host: &'a Host,

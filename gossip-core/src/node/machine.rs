@@ -77,6 +77,18 @@ use crate::wire::framing::Framing;
 ///
 /// No method blocks, reads a clock or panics on any input. Time never runs backwards: an earlier
 /// `now` counts as the latest one seen. The same seed and inputs produce the same outputs.
+///
+/// ```
+/// use gossip_core::{Config, Identity, Instant, Node, UnixTime};
+///
+/// # let random = [7; 32];
+/// let identity = Identity::new("a", "10.0.0.1:7946".parse()?)?;
+/// let (now, wall) = (Instant::ORIGIN, UnixTime::from_millis(1_767_225_600_000));
+/// let mut node = Node::new(Config::lan(), identity, random, now, wall)?;
+/// node.handle_timeout(now);
+/// assert!(node.poll_timeout().is_some());
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Debug)]
 pub struct Node {
     pub(super) env: Env,
