@@ -24,6 +24,12 @@ async fn pair() -> [(Handle, Events); 2] {
     [a, b]
 }
 
+/// Polls twice, because the first poll may only yield.
+async fn is_idle(stream: &mut (impl StreamExt + Unpin)) -> bool {
+    future::poll_once(stream.next()).await.is_none()
+        && future::poll_once(stream.next()).await.is_none()
+}
+
 fn refusal(error: CommandError) -> Result<Value, RequestError> {
     Err(SendError::from(error).into())
 }
@@ -76,7 +82,15 @@ fn a_request_without_an_answer_reports_the_reason() {
             let long = node.request(server.id(), "slow", vec![0; MAX_VALUE + 1], LIMIT);
             assert!(matches!(long.await, Err(RequestError::Send(_))));
             if server.id() == node.id() {
-                let token = unread.next().await.unwrap().token;
+                assert_eq!(
+                    future::poll_once(unread.next()).await,
+                    None,
+                    "it has expired"
+                );
+                let mut cancelled = Box::pin(node.request(node.id(), "slow", "", LIMIT));
+                assert_eq!(future::poll_once(&mut cancelled).await, None);
+                let token = soon(unread.next()).await.unwrap().token;
+                drop(cancelled);
                 let over = Err(CommandError::QuestionOver.into());
                 assert_eq!(node.answer(token, ""), over);
             }
@@ -127,7 +141,7 @@ fn a_ring_watch_follows_the_members_that_match_and_are_up() {
         let ring = soon(rings.next()).await.unwrap();
         assert_eq!((ring.len(), ring.digest()), (2, a.ring(workers).digest()));
         a.set("load", "high").unwrap();
-        assert!(future::poll_once(rings.next()).await.is_none());
+        assert!(is_idle(&mut rings).await);
 
         b.leave().unwrap();
         assert!(soon(rings.next()).await.unwrap().members().eq([a.id()]));
@@ -199,7 +213,7 @@ fn a_json_watch_yields_each_state_of_one_document() {
         assert_eq!(current.unwrap().unwrap(), Some(80_u16));
 
         reader.map().put_json("ports", &443).unwrap();
-        assert!(future::poll_once(watch.next()).await.is_none());
+        assert!(is_idle(&mut watch).await);
         writer.map().put("port", "eighty").unwrap();
         let invalid = soon(watch.next()).await;
         assert!(matches!(invalid, Some(Err(JsonError::Decode(_)))));

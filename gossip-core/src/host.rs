@@ -45,6 +45,7 @@ mod state;
 mod state_view;
 #[cfg(test)]
 mod tests;
+mod time_slice;
 mod waiters;
 mod waits;
 

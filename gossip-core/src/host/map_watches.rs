@@ -127,7 +127,11 @@ impl<W: Stream + Unpin> Blocking<W> {
     /// # Errors
     /// [`RecvTimeoutError::Disconnected`] if the node has stopped, so that no more items follow.
     pub fn next_timeout(&mut self, timeout: Duration) -> Result<W::Item, RecvTimeoutError> {
-        let next = poll_fn(|cx| Pin::new(&mut self.0).poll_next(cx));
+        let next = poll_fn(|cx| match Pin::new(&mut self.0).poll_next(cx) {
+            // The end of a time slice must not hide an item from a short timeout.
+            Poll::Pending => Pin::new(&mut self.0).poll_next(cx),
+            ready => ready,
+        });
         let item = block_on(timeout, next).ok_or(RecvTimeoutError::Timeout)?;
         item.ok_or(RecvTimeoutError::Disconnected)
     }

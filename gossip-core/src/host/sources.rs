@@ -30,10 +30,15 @@ pub(super) fn poll_item<T>(
     waker: Option<&Waker>,
     take: impl FnOnce(&mut State) -> Option<T>,
 ) -> Poll<Option<T>> {
-    waiter.check(waker, |state| match take(state) {
+    let item = waiter.check(waker, |state| match take(state) {
         None if !state.has_ended() => Poll::Pending,
         item => Poll::Ready(item),
-    })
+    });
+    if matches!(item, Poll::Ready(None)) {
+        // A stream that has ended keeps saying so.
+        waiter.slice().end();
+    }
+    item
 }
 
 /// The source of a `Subscription`.
@@ -86,9 +91,7 @@ impl Source for QuerySource {
     type Item = Query;
 
     fn poll_next(&mut self, waker: Option<&Waker>) -> Poll<Option<Query>> {
-        poll_item(&self.waiter, waker, |state| {
-            state.next_query(&self.topic)
-        })
+        poll_item(&self.waiter, waker, |state| state.next_query(&self.topic))
     }
 }
 

@@ -6,9 +6,12 @@ use core::pin::pin;
 use core::task::{Context, Poll, Waker};
 use core::time::Duration;
 use std::io;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::owner::Owner;
+use super::sources::poll_item;
 use super::state::{Guard, Host, Phase, State};
+use super::time_slice::TimeSlice;
 use super::waiters::{Interest, WaiterId};
 use crate::adapter::items::NotReady;
 use crate::adapter::reads::{NoAgreement, agreed};
@@ -23,13 +26,19 @@ pub(super) struct Waiter {
     host: Host,
     id: WaiterId,
     interest: Interest,
+    slice: Mutex<TimeSlice>,
 }
 
 impl Waiter {
     pub(super) fn new(host: &Host, interest: Interest) -> Self {
         let id = host.lock().waiters.new_id();
         let host = host.clone();
-        Self { host, id, interest }
+        Self {
+            host,
+            id,
+            interest,
+            slice: Mutex::default(),
+        }
     }
 
     /// Checks a condition and registers the waker under one lock, so that no wake-up is missed.
@@ -48,16 +57,29 @@ impl Waiter {
         result
     }
 
-    /// Like [`Waiter::poll`], but registers nothing if there is no waker.
+    /// Like [`Waiter::poll`], for a stream: it yields when its [`TimeSlice`] is used up. Without a
+    /// waker, it neither yields nor registers anything.
     pub(super) fn check<T>(
         &self,
         waker: Option<&Waker>,
         check: impl FnOnce(&mut State) -> Poll<T>,
     ) -> Poll<T> {
-        match waker {
+        let result = match waker {
+            Some(waker) if !self.slice().admit(self.host.now()) => {
+                waker.wake_by_ref();
+                Poll::Pending
+            }
             Some(waker) => self.poll(waker, check),
             None => check(&mut self.lock()),
+        };
+        if result.is_pending() {
+            self.slice().end();
         }
+        result
+    }
+
+    pub(super) fn slice(&self) -> MutexGuard<'_, TimeSlice> {
+        self.slice.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) const fn id(&self) -> WaiterId {
@@ -112,12 +134,14 @@ impl EventStream {
 
     /// Polls for the next event. `None` means that the node has ended and the queue is empty.
     pub fn poll_next(&mut self, cx: &Context<'_>) -> Poll<Option<Event>> {
-        self.waiter.poll(cx.waker(), next_event)
+        poll_item(&self.waiter, Some(cx.waker()), |state| {
+            state.node.poll_event()
+        })
     }
 
     /// Like [`EventStream::poll_next`], without registering a waker.
     pub fn try_next(&mut self) -> Poll<Option<Event>> {
-        next_event(&mut self.owner.lock())
+        poll_item(&self.waiter, None, |state| state.node.poll_event())
     }
 }
 
@@ -125,13 +149,6 @@ impl Drop for EventStream {
     fn drop(&mut self) {
         let state = &mut *self.owner.lock();
         state.router.close_queue(&mut state.node);
-    }
-}
-
-fn next_event(state: &mut State) -> Poll<Option<Event>> {
-    match state.node.poll_event() {
-        None if !state.has_ended() => Poll::Pending,
-        event => Poll::Ready(event),
     }
 }
 

@@ -57,7 +57,12 @@ impl Renderer {
 fn render((mut watch, waker, reply): Job, gate: &Gate, backlog: &Arc<Backlog>) {
     // Only this thread queues at the gate, so a request waits for one watch at most.
     let turn = gate.enter();
-    let polled = Pin::new(&mut watch).poll_next(&mut Context::from_waker(&waker));
+    let mut poll = || Pin::new(&mut watch).poll_next(&mut Context::from_waker(&waker));
+    let polled = match poll() {
+        // The marker takes `Pending` to mean idle, but the first may only end a time slice.
+        Poll::Pending => poll(),
+        ready => ready,
+    };
     drop(turn);
     let rendered = polled.map(|update| update.map(|it| (it.owner.id, line_of(it, backlog))));
     // The client may have disconnected.

@@ -66,7 +66,11 @@ pub(super) fn rest<A, T>(stage: &Stage<A>, items: &mut Boxed<T>) -> Check<Vec<T>
 
 /// Fails if there is an item. For a stream, this also cancels a wait.
 pub(super) fn is_idle<T: Debug>(items: &mut Boxed<T>) -> Check {
-    match items.next(Duration::ZERO) {
+    // The first poll of a stream may only yield.
+    match items
+        .next(Duration::ZERO)
+        .or_else(|_| items.next(Duration::ZERO))
+    {
         Err(NoEvent::Yet) => Ok(()),
         other => fail(format!("expected no item, but got {other:?}")),
     }

@@ -64,10 +64,15 @@ fn register<A: Adapter>(
         woken: Arc::clone(&woken),
         violation: Arc::clone(violation),
     }));
+    let mut has_yielded = false;
     loop {
         match poll(&mut peer.events, &mut Context::from_waker(&waker)) {
+            // A stream that only yields has not stored the waker.
+            Poll::Pending if !has_yielded && woken.swap(false, Ordering::SeqCst) => {
+                has_yielded = true
+            }
             Poll::Pending => return Ok(woken),
-            Poll::Ready(Some(_)) => {}
+            Poll::Ready(Some(_)) => has_yielded = false,
             Poll::Ready(None) => return fail("the events of a running node ended"),
         }
     }
