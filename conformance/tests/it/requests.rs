@@ -1,4 +1,7 @@
-//! Requests through a handle while a member fails.
+//! Requests through a handle while a member fails, leaves or is overloaded.
+
+#[path = "../../benches/overload/load.rs"]
+mod load;
 
 use std::cell::Cell;
 use std::pin::pin;
@@ -7,7 +10,7 @@ use std::rc::Rc;
 use conformance::service::Simulation;
 use conformance::testkit::{MILLI, SECOND};
 use futures_lite::StreamExt;
-use futures_lite::future::{block_on, poll_once};
+use futures_lite::future::{block_on, poll_once, zip};
 use gossip_net::{CommandError, Handle, NodeId, RequestError, SendError};
 
 async fn serve(node: Handle) {
@@ -70,4 +73,52 @@ fn a_refused_request_or_message_yields_once() {
         );
     }
     assert!(second_poll(node.send_acked(stranger, "unserved", "", SECOND)).is_err());
+}
+
+#[test]
+fn an_overloaded_handler_keeps_answering() {
+    let answered = load::goodput(2 * load::CAPACITY, 2, 2);
+    assert!(answered >= 0.8 * f64::from(load::CAPACITY), "{answered}");
+}
+
+#[test]
+fn a_stalled_handler_recovers_within_two_timeouts_although_clients_retry() {
+    let stall = 5 * SECOND;
+    let calls = load::Load {
+        rate: 90,
+        seconds: 12,
+        attempts: 2,
+        stall,
+    }
+    .run();
+    let (last_failure, _) = calls.iter().rfind(|(_, is_answered)| !is_answered).unwrap();
+    assert!(*last_failure <= stall + 2 * SECOND, "{last_failure:?}");
+}
+
+#[test]
+fn a_request_that_outlasts_draining_fails_with_a_local_error() {
+    let mut cluster = Simulation::of(2).start(serve);
+    cluster.until(60 * SECOND, Simulation::is_converged);
+    let (server, node) = (cluster.handle(0).id(), cluster.handle(1));
+    let [short, long] = [1, 60].map(|it| node.request(server, "echo", "stall", it * SECOND));
+    let ((short, long), left) =
+        cluster.block_on(20 * SECOND, zip(zip(short, long), node.leave_and_wait()));
+    assert_eq!(short, Err(RequestError::TimedOut));
+    assert_eq!(long, Err(SendError::from(CommandError::Left).into()));
+    left.unwrap();
+}
+
+#[test]
+fn a_stream_yields_in_virtual_time_but_a_blocking_watch_does_not() {
+    let mut cluster = Simulation::of(1).start(serve);
+    cluster.until(60 * SECOND, Simulation::is_converged);
+    let node = cluster.handle(0);
+    let mut stream = node.map().watch_prefix("");
+    let mut blocking = node.map().watch_prefix("").into_iter();
+    let yields = (0..300).filter(|step| {
+        node.map().put("step", format!("{step}")).unwrap();
+        blocking.next_timeout(std::time::Duration::ZERO).unwrap();
+        block_on(poll_once(stream.next())).is_none()
+    });
+    assert_eq!(yields.collect::<Vec<_>>(), [128, 257]);
 }

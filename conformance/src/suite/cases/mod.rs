@@ -125,6 +125,8 @@ pub fn cases<A: Adapter>() -> Vec<Case<A>> {
             requests::query,
         ),
         call("a_dropped_query_frees_its_slot", requests::query_cancelled),
+        call("an_expired_query_is_skipped", requests::query_expired),
+        call("a_leave_waits_for_its_own_queries", requests::query_drained),
         call(
             "a_query_names_an_overloaded_member",
             requests::query_overload,

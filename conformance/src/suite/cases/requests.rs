@@ -70,6 +70,38 @@ pub(super) fn query<A: Adapter>(stage: &Stage<A>) -> Check {
     equal(a.drain_events()?.into_iter().find(is_of_query), None)
 }
 
+pub(super) fn query_expired<A: Adapter>(stage: &Stage<A>) -> Check {
+    let [a, b] = stage.cluster()?;
+    let (asker, server) = (calls(stage, &a)?, calls(stage, &b)?);
+    let (mut work, mut later) = (ok(server.queries("work"))?, ok(server.queries("later"))?);
+    let timeout = Duration::from_millis(100);
+    let mut expired = ok(asker.query(Targets::All, "work", "", timeout))?;
+    equal(rest(stage, &mut expired)?, vec![])?;
+    // The server counts the timeout from the arrival, which precedes that of a later query.
+    let _open = ok(asker.query(Targets::All, "later", "", FOREVER))?;
+    next(stage, &mut later)?;
+    let arrived = std::time::Instant::now();
+    stage.until("the deadline", || arrived.elapsed() > timeout)?;
+    is_idle(&mut work)
+}
+
+pub(super) fn query_drained<A: Adapter>(stage: &Stage<A>) -> Check {
+    let b = stage.start("b", &[])?;
+    let mut spec = stage.spec("a", &[&b]);
+    spec.config.leave_timeout = 4 * stage.timeout;
+    let mut a = stage.start_as(spec)?;
+    a.expect_event("the server", |event| {
+        matches!(event, Event::MemberUp { .. }).then_some(())
+    })?;
+    let (asker, server) = (calls(stage, &a)?, calls(stage, &b)?);
+    let mut work = ok(server.queries("work"))?;
+    let mut answers = ok(asker.query(Targets::All, "work", "", FOREVER))?;
+    let request = next(stage, &mut work)?;
+    a.commands(Command::Leave)?;
+    ok(server.answer(request.token, "done"))?;
+    equal(next(stage, &mut answers)?.payload, value("done")?)
+}
+
 pub(super) fn query_cancelled<A: Adapter>(stage: &Stage<A>) -> Check {
     let [mut a, _b] = stage.cluster()?;
     let asker = calls(stage, &a)?;

@@ -5,4 +5,5 @@ mod adapter;
 mod clock;
 mod peer_ids;
 mod runtimes;
+mod stress;
 mod under_turmoil;
