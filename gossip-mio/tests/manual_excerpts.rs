@@ -73,6 +73,10 @@ async fn a_request_goes_to_the_owner_of_a_key() -> Outcome {
     let mut requests = handle.queries("cart")?;
     let serving = tokio::spawn(async move {
         while let Some(request) = requests.next().await {
+            // Skip a request whose answer would arrive too late.
+            if request.deadline < handle.now() + Duration::from_millis(50) {
+                continue;
+            }
             // This fails if the request has timed out in the meantime.
             let _ = handle.answer(request.token, load_cart(&request.payload));
         }
