@@ -4,6 +4,7 @@ mod capture;
 mod svg;
 #[cfg(test)]
 mod tests;
+mod thinning;
 mod timeline;
 
 use std::{env, fs, thread};

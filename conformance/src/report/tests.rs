@@ -42,3 +42,33 @@ fn a_flood_of_writes_displaces_no_fault() {
     assert_eq!(timeline.entries.len() + timeline.omitted, 5001);
     assert!(timeline.entries.len() <= 1000);
 }
+
+#[test]
+fn a_full_timeline_keeps_rare_entries_of_a_frequent_kind_and_the_latest_ones() {
+    let cases = [
+        (Kind::Data, "map: lease = \"b\"", "map: load = \"#\""),
+        (Kind::Data, "map: lease = \"b\"", "map: order# = \"paid\""),
+        (Kind::Data, "map: shard/1 = \"7\"", "map: shard/2 = \"#\""),
+        (Kind::Data, "map: load deleted", "map: load = \"#\""),
+        (Kind::Fault, "crashes", "network: healed"),
+        (Kind::Fault, "crashes", "crashes"),
+        (Kind::Client, "view: Err(TimedOut)", "view: Ok(#)"),
+    ];
+    for (kind, rare, frequent) in cases {
+        let mut timeline = Timeline::default();
+        let text = |number: u32| frequent.replace('#', &number.to_string());
+        for number in 0..4000 {
+            if number == 700 {
+                timeline.push(Time::START, Some(1), kind, rare);
+            }
+            timeline.push(Time::START, Some(0), kind, &text(number));
+        }
+        let entries = timeline.entries;
+        assert!(
+            entries.iter().any(|it| it.node == Some(1)),
+            "{rare} among {frequent}"
+        );
+        let mut latest = entries.iter().rev().zip((3750..4000).rev());
+        assert!(latest.all(|(entry, number)| entry.text == text(number)));
+    }
+}

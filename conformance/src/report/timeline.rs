@@ -3,14 +3,19 @@
 use core::fmt;
 use std::collections::VecDeque;
 
+use super::thinning;
 use crate::sim::Time;
 
 /// The entries that a timeline keeps.
 const MAX_ENTRIES: usize = 1000;
+/// The latest entries, which an eviction leaves complete.
+const KEPT_LATEST: usize = 250;
+/// The older entries that an eviction leaves.
+const KEPT_OLDER: usize = 400;
 /// The characters that an entry keeps.
 const MAX_TEXT: usize = 200;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
     Fault,
     Client,
@@ -68,23 +73,16 @@ impl Timeline {
         );
     }
 
-    /// Drops the older half of the most frequent kind, so that a busy service displaces no fault.
+    /// Drops older repetitions, so that a busy service displaces no rare write or fault.
     fn evict(&mut self) {
-        let kinds = [
-            Kind::Fault,
-            Kind::Client,
-            Kind::Membership,
-            Kind::Data,
-            Kind::Failure,
-        ];
-        let count = |kind| self.entries.iter().filter(|it| it.kind == kind).count();
-        let kind = (kinds.into_iter().max_by_key(|kind| count(*kind))).unwrap_or(Kind::Data);
-        let mut excess = count(kind) / 2;
-        self.omitted += excess;
-        self.entries.retain(|entry| {
-            let is_dropped = entry.kind == kind && excess > 0;
-            excess -= usize::from(is_dropped);
-            !is_dropped
+        let older = self.entries.len() - KEPT_LATEST;
+        let kept = thinning::select(self.entries.iter().take(older), KEPT_OLDER);
+        self.omitted += older - kept.len();
+        let mut position = 0;
+        self.entries.retain(|_| {
+            let is_kept = position >= older || kept.contains(&position);
+            position += 1;
+            is_kept
         });
     }
 }
@@ -109,7 +107,11 @@ impl fmt::Display for Entry {
 impl fmt::Display for Timeline {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.omitted > 0 {
-            writeln!(f, "({} older entries are omitted)", self.omitted)?;
+            writeln!(
+                f,
+                "({} older entries are omitted, the most repetitive first)",
+                self.omitted
+            )?;
         }
         (self.entries.iter()).try_for_each(|entry| writeln!(f, "{entry}"))
     }

@@ -16,8 +16,7 @@ use gossip_net::{
 use super::executor::Flag;
 use crate::report::Kind;
 
-/// The keys of one update that are shown, and the bytes of one value.
-const MAX_KEYS: usize = 4;
+/// The longest value that is shown.
 const MAX_VALUE_BYTES: usize = 24;
 
 pub(super) struct Observer {
@@ -48,26 +47,30 @@ impl Observer {
         }
         let waker = Waker::from(Arc::clone(&self.woken));
         let cx = &mut Context::from_waker(&waker);
-        let list = |kind, label, items: Vec<String>| {
-            if !items.is_empty() {
-                report(kind, format!("{label} {}", items.join(", ")));
+        // Each key has its own entry, so that a full timeline can keep the rare ones.
+        let list = |label, items: Vec<String>| {
+            for item in items {
+                report(Kind::Data, format!("{label} {item}"));
             }
         };
         while let Poll::Ready(Some(members)) = self.members.poll_next(cx) {
-            list(Kind::Membership, "sees", self.on_members(&members));
+            let changes = self.on_members(&members);
+            if !changes.is_empty() {
+                report(Kind::Membership, format!("sees {}", changes.join(", ")));
+            }
         }
         while let Poll::Ready(Some(update)) = self.map.poll_next(cx) {
             match update {
-                MapUpdate::Snapshot(entries) => list(Kind::Data, "map:", describe(entries)),
-                MapUpdate::Changes(entries) => list(Kind::Data, "map:", describe(entries)),
+                MapUpdate::Snapshot(entries) => list("map:", describe(entries)),
+                MapUpdate::Changes(entries) => list("map:", describe(entries)),
                 _ => {}
             }
         }
         while let Poll::Ready(Some(update)) = self.state.poll_next(cx) {
             match update.change {
                 _ if update.owner.id != self.id => {}
-                StateChange::Snapshot(entries) => list(Kind::Data, "state:", describe(entries)),
-                StateChange::Changes(entries) => list(Kind::Data, "state:", describe(entries)),
+                StateChange::Snapshot(entries) => list("state:", describe(entries)),
+                StateChange::Changes(entries) => list("state:", describe(entries)),
                 _ => report(Kind::Data, "state: empty".to_owned()),
             }
         }
@@ -93,18 +96,14 @@ impl Observer {
 }
 
 fn describe(entries: BTreeMap<Key, impl Into<Option<Value>>>) -> Vec<String> {
-    let more = entries.len().saturating_sub(MAX_KEYS);
-    let shown = entries
+    entries
         .into_iter()
-        .take(MAX_KEYS)
         .map(|(key, value)| match value.into() {
             Some(value) if value.len() > MAX_VALUE_BYTES => {
                 format!("{key} = {} bytes", value.len())
             }
             Some(value) => format!("{key} = \"{}\"", value.as_bytes().escape_ascii()),
             None => format!("{key} deleted"),
-        });
-    shown
-        .chain((more > 0).then(|| format!("{more} more")))
+        })
         .collect()
 }
