@@ -1,9 +1,62 @@
 //! Finds the reason why a cluster has not converged.
 
 use core::fmt;
+use core::time::Duration;
 use std::collections::BTreeMap;
 
 use gossip_net::{Handle, Name, Node, Readiness, Status};
+
+use super::checkpoint::CatchUp;
+
+/// How long attributes must differ without a break before they count as changing continuously.
+const ATTRIBUTE_GRACE: Duration = Duration::from_secs(5);
+
+/// The state of one wait for convergence.
+pub(super) struct Wait {
+    deadline: Duration,
+    /// Runs while the nodes agree on the membership, but not on the data.
+    catch_up: Option<CatchUp>,
+}
+
+/// The progress of a [`Wait`].
+pub(super) enum Progress {
+    Equal,
+    /// The nodes differ only in changes that were made during the wait.
+    CaughtUp,
+    Behind(Divergence),
+}
+
+impl Wait {
+    pub(super) const fn until(deadline: Duration) -> Self {
+        Self {
+            deadline,
+            catch_up: None,
+        }
+    }
+
+    pub(super) fn poll(&mut self, now: Duration, running: &[Handle]) -> Progress {
+        match Divergence::find(running) {
+            Some(cause) if cause.is_in_data() => {
+                let catch_up = self
+                    .catch_up
+                    .get_or_insert_with(|| CatchUp::begin(now, running));
+                catch_up
+                    .poll_missing()
+                    .map_or(Progress::CaughtUp, Progress::Behind)
+            }
+            other => {
+                self.catch_up = None;
+                other.map_or(Progress::Equal, Progress::Behind)
+            }
+        }
+    }
+
+    /// Whether attributes have had their time to become equal.
+    pub(super) fn is_grace_over(&self, now: Duration) -> bool {
+        (self.catch_up.as_ref())
+            .is_some_and(|it| now >= self.deadline.min(it.began + ATTRIBUTE_GRACE))
+    }
+}
 
 /// The first difference between the running nodes.
 pub(super) enum Divergence {
@@ -17,12 +70,13 @@ pub(super) enum Divergence {
 
 impl Divergence {
     /// Differences in membership come before those in data.
-    pub(super) fn find(mut nodes: Vec<Handle>) -> Option<Self> {
-        nodes.retain(Handle::is_running);
-        Self::in_membership(&nodes).or_else(|| Self::in_data(&nodes))
+    pub(super) fn find(running: &[Handle]) -> Option<Self> {
+        Self::in_membership(running)
+            .or_else(|| Self::in_attributes(running))
+            .or_else(|| Self::in_map(running))
     }
 
-    pub(super) const fn is_in_data(&self) -> bool {
+    const fn is_in_data(&self) -> bool {
         matches!(self, Self::Attributes(..) | Self::Map(..))
     }
 
@@ -52,7 +106,7 @@ impl Divergence {
         })
     }
 
-    fn in_data(nodes: &[Handle]) -> Option<Self> {
+    fn in_attributes(nodes: &[Handle]) -> Option<Self> {
         for owner in nodes {
             let id = owner.id();
             let attributes = |node: &Node| {
@@ -67,6 +121,10 @@ impl Divergence {
                 return Some(Self::Attributes(viewer.name(), owner.name()));
             }
         }
+        None
+    }
+
+    pub(super) fn in_map(nodes: &[Handle]) -> Option<Self> {
         let hash = |handle: &Handle| handle.read(|node| node.map().summary().hash);
         let first = nodes.first()?;
         let other = nodes.iter().find(|it| hash(it) != hash(first))?;

@@ -1,9 +1,12 @@
 //! Turns a fuzzer's input into a cluster, its faults and the calls of its clients.
 
-use gossip_net::{Command, Handle};
+use std::collections::BTreeSet;
 
+use gossip_net::{Command, Handle, Key};
+
+use super::checkpoint::contested_keys;
 use super::context::{self, note};
-use super::convergence::Divergence;
+use super::convergence::{Progress, Wait};
 use super::options::Options;
 use super::schedule::{Schedule, Step};
 use super::simulation::Simulation;
@@ -15,7 +18,8 @@ use crate::sim::Time;
 /// Call it inside [`explore`](super::explore) or [`explain`](super::explain), which shrink a failure.
 ///
 /// The input chooses the seed, the size of the cluster, from two nodes to as many as `options` has,
-/// and up to 64 steps once it has formed. A step lets time pass, or:
+/// and up to 64 steps once it has formed. The size is raised if `expect` or the seeds need more
+/// nodes. A step lets time pass, or:
 ///
 /// - starts `client` as a task of one node, with that node's handle and one byte of the input;
 /// - partitions the network in one or both directions, adds loss, duplication or reordering, or
@@ -26,6 +30,9 @@ use crate::sim::Time;
 /// finished and it [has converged](Simulation::is_converged). Without
 /// [disks](Options::disks), a crash loses the writes that no peer has received. A node that keeps
 /// waiting for lost keys gets [`Command::MarkSynced`].
+///
+/// If the replicas never become equal, it suffices that every node holds the earlier writes, and
+/// that no key is in conflict all the time. [`Options::continuous_writes`] shortens that wait.
 ///
 /// ```
 /// use conformance::service::{Simulation, fuzz};
@@ -55,7 +62,7 @@ where
     S: Future<Output = ()> + 'static,
     C: Future<Output = ()> + 'static,
 {
-    let Schedule { nodes, seed, steps } = Schedule::read(input, options.configs.len());
+    let Schedule { nodes, seed, steps } = Schedule::read(input, &options);
     options.configs.truncate(nodes);
     let timeout = options.settle_timeout;
     let mut cluster = options.clone().seed(seed).start(service);
@@ -99,13 +106,18 @@ where
     give_up_lost_keys(&mut cluster, &options);
     let unfinished = |cluster: &Simulation| clients.iter().find(|it| cluster.is_running(it.2));
     cluster.try_until(timeout, |cluster| unfinished(cluster).is_none());
-    if let Some((number, node, _)) = unfinished(&cluster) {
+    if let Some((number, node, _)) = unfinished(&cluster)
+        && !options.has_endless_clients
+    {
         cluster.record(
             Some(*node),
             Kind::Client,
             format_args!("client {number} still waits"),
         );
-        panic!("client {number} on n{node} hangs: it has not ended {timeout:?} after the faults");
+        panic!(
+            "client {number} on n{node} hangs: it has not ended {timeout:?} after the faults\n\
+             If clients are meant to run forever, set Options::endless_clients."
+        );
     }
     if let Err(cause) = converge(&mut cluster, &options) {
         panic!("the cluster did not converge within {timeout:?} after the faults: {cause}");
@@ -151,18 +163,53 @@ fn is_leaving(node: &gossip_core::Node) -> bool {
 
 /// Runs until the cluster has converged, or returns why it has not.
 fn converge(cluster: &mut Simulation, options: &Options) -> Result<(), String> {
-    let matters = |it: &Divergence| !(it.is_in_data() && options.has_continuous_writes);
-    let find = |cluster: &Simulation| Divergence::find(cluster.handles()).filter(matters);
-    if cluster.try_until(options.settle_timeout, |cluster| find(cluster).is_none()) {
-        cluster.record(None, Kind::Membership, "converged");
+    let verdict = settle(cluster, options);
+    let text = if verdict.is_ok() {
+        "converged"
+    } else {
+        "not converged"
+    };
+    cluster.record(None, Kind::Membership, text);
+    verdict
+}
+
+fn settle(cluster: &mut Simulation, options: &Options) -> Result<(), String> {
+    let (start, timeout) = (cluster.now(), options.settle_timeout);
+    let mut wait = Wait::until(start.saturating_add(timeout));
+    // The keys that were contested at every check in the second half of the wait.
+    let mut conflicts: Option<BTreeSet<Key>> = None;
+    let has_settled = cluster.try_until(timeout, |cluster| {
+        let (now, running) = (cluster.now(), cluster.running());
+        if !options.has_continuous_writes && now - start >= timeout / 2 {
+            conflicts = Some(match conflicts.take() {
+                None => {
+                    // Replication that worked only at first must not pass.
+                    wait = Wait::until(start.saturating_add(timeout));
+                    contested_keys(&running)
+                }
+                Some(keys) if keys.is_empty() => keys,
+                Some(keys) => &keys & &contested_keys(&running),
+            });
+        }
+        match wait.poll(now, &running) {
+            Progress::Equal => true,
+            // Undeclared writes may still end, and the caller may then rely on equal replicas.
+            Progress::CaughtUp => options.has_continuous_writes,
+            Progress::Behind(_) => false,
+        }
+    });
+    if has_settled {
         return Ok(());
     }
-    cluster.record(None, Kind::Membership, "not converged");
-    match find(cluster) {
-        Some(cause) if cause.is_in_data() => Err(format!(
-            "{cause}\nIf the service is meant to write all the time, set Options::continuous_writes."
+    if let Progress::Behind(cause) = wait.poll(cluster.now(), &cluster.running()) {
+        return Err(cause.to_string());
+    }
+    match conflicts.unwrap_or_default().first() {
+        Some(key) => Err(format!(
+            "the nodes keep overwriting each other in the key {:?}\n\
+             If the service is meant to do that, set Options::continuous_writes.",
+            key.as_str()
         )),
-        Some(cause) => Err(cause.to_string()),
         None => Ok(()),
     }
 }

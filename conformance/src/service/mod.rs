@@ -26,6 +26,9 @@
 //! particular runtime or the iteration order of a `HashMap`. Tokio's channels, locks and `join!`
 //! work in a plain `#[test]`, and so does `select!` with `biased;`.
 
+#[cfg(test)]
+mod busy_tests;
+mod checkpoint;
 mod context;
 mod convergence;
 mod executor;

@@ -4,8 +4,8 @@ use core::time::Duration;
 
 use gossip_core::Config;
 
-use crate::sim::Durability;
 use crate::sim::network::Delay;
+use crate::sim::{Durability, HostId};
 
 /// The settings of a [`Simulation`](super::Simulation).
 ///
@@ -20,6 +20,7 @@ pub struct Options {
     pub(super) disks: Option<DiskMode>,
     pub(super) settle_timeout: Duration,
     pub(super) has_continuous_writes: bool,
+    pub(super) has_endless_clients: bool,
 }
 
 /// When writes reach a disk. [`Durability`] is exhaustive, so it cannot gain a variant.
@@ -38,7 +39,18 @@ impl Options {
             disks: None,
             settle_timeout: Duration::from_secs(120),
             has_continuous_writes: false,
+            has_endless_clients: false,
         }
+    }
+
+    /// Whether the first `nodes` nodes are as many as they expect, and include a seed.
+    pub(super) fn can_form(&self, nodes: usize) -> bool {
+        let has_seed = |config: &Config| {
+            config.seeds.is_empty()
+                || (0..nodes).any(|it| config.seeds.contains(&HostId::at(it).address(0)))
+        };
+        let started = || self.configs.iter().take(nodes);
+        started().all(|it| usize::from(it.expect) <= nodes) && started().any(has_seed)
     }
 
     /// Changes the settings of each node, which is given by its number. A node whose seeds stay
@@ -83,8 +95,16 @@ impl Options {
         self
     }
 
-    /// Declares that the service writes so often that its replicas are never equal.
-    /// [`fuzz`](super::fuzz) then waits only until the nodes agree on the membership.
+    /// Declares that clients may run forever, for example to watch the ring. [`fuzz`](super::fuzz)
+    /// still gives them the [`settle_timeout`](Self::settle_timeout), but reports no hang.
+    pub const fn endless_clients(mut self) -> Self {
+        self.has_endless_clients = true;
+        self
+    }
+
+    /// Declares that the service writes so often that its replicas may never be equal.
+    /// [`fuzz`](super::fuzz) and a wait for [convergence](super::Simulation::is_converged) then end
+    /// as soon as every node holds the earlier writes, even if nodes keep overwriting each other.
     pub const fn continuous_writes(mut self) -> Self {
         self.has_continuous_writes = true;
         self

@@ -5,6 +5,7 @@ use core::time::Duration;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
+use super::options::Options;
 use crate::fuzz::bytes::Bytes;
 use crate::report::begin_step;
 use crate::sim::network::{Delay, Effect, Scope};
@@ -46,9 +47,13 @@ pub(super) enum Step {
 }
 
 impl Schedule {
-    pub(super) fn read(input: &[u8], max_nodes: usize) -> Self {
+    pub(super) fn read(input: &[u8], options: &Options) -> Self {
+        let max_nodes = options.configs.len();
         let input = &mut Bytes(input);
-        let nodes = max_nodes.min(2 + input.below(max_nodes.saturating_sub(1)));
+        let chosen = 2 + input.below(max_nodes.saturating_sub(1));
+        let nodes = (chosen..max_nodes)
+            .find(|it| options.can_form(*it))
+            .unwrap_or(max_nodes);
         let seed = u16::from_le_bytes([input.byte(), input.byte()]).into();
         let mut steps = Vec::new();
         while !input.is_empty() && nodes > 0 && steps.len() < MAX_STEPS {

@@ -1,5 +1,6 @@
 //! A simulated cluster whose nodes run a service.
 
+use core::cell::RefCell;
 use core::fmt;
 use core::pin::pin;
 use core::sync::atomic::Ordering::Relaxed;
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use gossip_net::{Builder, Config, Handle};
 
 use super::context;
-use super::convergence::Divergence;
+use super::convergence::{Divergence, Progress, Wait};
 use super::executor::{Executor, Flag, Task, TaskId};
 use super::observer::Observer;
 use super::options::{DiskMode, Options};
@@ -47,6 +48,9 @@ pub struct Simulation {
     recorder: Recorder,
     /// The polls since time last advanced, and that time.
     polls: (u32, Time),
+    has_continuous_writes: bool,
+    /// Present while `until` runs.
+    wait: RefCell<Option<Wait>>,
 }
 
 struct Host {
@@ -103,6 +107,8 @@ impl Options {
             faults: 0,
             recorder: Recorder::default(),
             polls: (0, Time::START),
+            has_continuous_writes: self.has_continuous_writes,
+            wait: RefCell::new(None),
         };
         let text = format!("{nodes} nodes start with seed {}", self.seed);
         simulation.record(None, Kind::Membership, text);
@@ -147,9 +153,30 @@ impl Simulation {
 
     /// Whether the running nodes are ready, consider exactly each other up, and have the same
     /// attributes, map and member state.
+    ///
+    /// As a condition of [`until`](Self::until), it allows for data that never stops changing. Once
+    /// attributes have differed for five seconds, or the time is up, every node only needs their
+    /// earlier changes. [`Options::continuous_writes`] applies that rule to all data, at once.
     #[must_use]
     pub fn is_converged(&self) -> bool {
-        Divergence::find(self.handles()).is_none()
+        let (now, running) = (self.now(), self.running());
+        let mut wait = self.wait.borrow_mut();
+        let Some(wait) = wait.as_mut() else {
+            return Divergence::find(&running).is_none();
+        };
+        match wait.poll(now, &running) {
+            Progress::Equal => true,
+            Progress::CaughtUp if self.has_continuous_writes => true,
+            Progress::CaughtUp => wait.is_grace_over(now) && Divergence::in_map(&running).is_none(),
+            Progress::Behind(_) => false,
+        }
+    }
+
+    pub(super) fn running(&self) -> Vec<Handle> {
+        self.handles()
+            .into_iter()
+            .filter(Handle::is_running)
+            .collect()
     }
 
     /// Adds an entry to the timeline.
@@ -182,12 +209,19 @@ impl Simulation {
     #[track_caller]
     pub fn until(&mut self, within: Duration, holds: impl Fn(&Self) -> bool) -> Duration {
         let start = self.now();
+        self.wait
+            .replace(Some(Wait::until(start.saturating_add(within))));
         let has_held = self.try_until(within, holds);
+        self.wait.take();
         assert!(has_held, "the condition did not hold within {within:?}");
         self.now() - start
     }
 
-    pub(super) fn try_until(&mut self, within: Duration, holds: impl Fn(&Self) -> bool) -> bool {
+    pub(super) fn try_until(
+        &mut self,
+        within: Duration,
+        mut holds: impl FnMut(&Self) -> bool,
+    ) -> bool {
         let deadline = self.now().saturating_add(within);
         while !holds(self) {
             if self.now() >= deadline {

@@ -10,16 +10,16 @@ use crate::report::capture;
 use crate::testkit::{MILLI, SECOND};
 
 /// Two nodes, and a client on the second with the byte 9.
-const ONE_CLIENT: [u8; 6] = [0, 1, 0, 0, 1, 9];
+pub(super) const ONE_CLIENT: [u8; 6] = [0, 1, 0, 0, 1, 9];
 
-async fn idle(_: Handle) {}
+pub(super) async fn idle(_: Handle) {}
 
-fn pair() -> Options {
+pub(super) fn pair() -> Options {
     Simulation::of(2).settle_timeout(3 * SECOND)
 }
 
 #[track_caller]
-fn assert_fails<T>(parts: &[&str], test: impl FnOnce() -> T) -> String {
+pub(super) fn assert_fails<T>(parts: &[&str], test: impl FnOnce() -> T) -> String {
     let failure = capture(None, || drop(test())).failure;
     let report = failure.expect("the test fails").to_string();
     for part in parts {
@@ -42,7 +42,7 @@ fn a_cluster_that_does_not_form_fails_the_run() {
 }
 
 #[test]
-fn endless_writes_fail_the_run_unless_they_are_declared() {
+fn an_endless_conflict_fails_the_run_unless_it_is_declared() {
     let service = |node: Handle| async move {
         while node.sleep(50 * MILLI).await.is_ok() {
             if node.map().get("go").is_some() {
