@@ -18,6 +18,7 @@
 //!
 //! [`Table`] is part of the [context](crate::context).
 
+mod audience;
 mod buckets;
 pub(crate) mod capacity;
 pub(crate) mod change;
@@ -34,7 +35,8 @@ pub(crate) mod ring;
 pub(crate) mod segment;
 pub(crate) mod table;
 
+pub(crate) use audience::Audience;
 pub(crate) use member::{Contact, MemberState, Record, Report, Reported};
-pub(crate) use overlay::{Audience, Overlay};
+pub(crate) use overlay::Overlay;
 pub(crate) use region::Region;
 pub(crate) use table::Table;

@@ -9,20 +9,7 @@ use super::ring::Liveness;
 use super::table::Table;
 use crate::base::identity::NodeId;
 
-/// The members that some traffic is meant for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Audience {
-    /// Every member: the member logs.
-    All,
-    /// The members with the shared map, which also carries member state.
-    #[cfg(feature = "map")]
-    Map,
-    /// The members with the broadcast channel.
-    #[cfg(feature = "broadcast-channel")]
-    Channel,
-}
-
-/// The rings and bridges of an [`Audience`].
+/// The rings and bridges of an [`Audience`](super::audience::Audience).
 #[derive(Clone, Copy)]
 pub(crate) struct Overlay<'a> {
     pub(super) table: &'a Table,

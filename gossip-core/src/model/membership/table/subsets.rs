@@ -6,9 +6,10 @@ use super::{liveness, placement};
 use crate::base::capability::Capability;
 use crate::base::identity::NodeId;
 use crate::model::member_log::attribute::CAPABILITIES;
+use crate::model::membership::audience::Audience;
 use crate::model::membership::datacenter::{DatacenterId, Datacenters};
+use crate::model::membership::member::Record;
 use crate::model::membership::ring::Liveness;
-use crate::model::membership::{Audience, Record};
 
 /// The audiences of this build's optional features, each with the capability that shows it.
 const OPTIONAL: &[(Audience, Capability)] = &[
