@@ -65,7 +65,9 @@ impl Waiter {
         check: impl FnOnce(&mut State) -> Poll<T>,
     ) -> Poll<T> {
         let result = match waker {
-            Some(waker) if !self.slice().admit(self.host.now()) => {
+            // A no-op waker has no data. Its caller, such as `now_or_never`, takes `Pending` to mean
+            // that the stream is empty.
+            Some(waker) if !waker.data().is_null() && !self.slice().admit(self.host.now()) => {
                 waker.wake_by_ref();
                 Poll::Pending
             }
