@@ -178,8 +178,9 @@ impl<'a> MapView<'a> {
     /// Like [`MapView::watch_prefix`], but never holds a whole snapshot. Use it to forward a watch
     /// to many or slow clients.
     ///
-    /// A page has about 16 KiB of entries, and at least one whole value. Pages grow while changes
-    /// remain unread, so that the watch catches up with a busy writer.
+    /// A page has about 16 KiB of a snapshot and 16 KiB of changes, rounded up to whole values.
+    /// While changes remain unread, each page may exceed the previous one by as much, up to 4,096
+    /// changed keys, so that the watch catches up with a busy writer.
     #[must_use]
     pub fn watch_pages(&self, prefix: impl AsRef<str>) -> PageWatch {
         PageWatch(self.host.watch_prefix(prefix.as_ref()))

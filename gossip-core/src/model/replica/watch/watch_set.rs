@@ -10,6 +10,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
+use alloc::sync::Arc;
 use core::mem::take;
 
 use crate::base::key_value::Key;
@@ -20,14 +21,15 @@ pub(crate) const MAX_CHANGED_KEYS: usize = 4096;
 /// A bounded set of keys.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeySet {
-    keys: BTreeSet<Key>,
+    /// A `Key` is stored inline, so the watches that cover it share one copy.
+    keys: BTreeSet<Arc<Key>>,
     has_overflowed: bool,
 }
 
 impl KeySet {
     /// The keys, unless the set has overflowed.
     pub(super) fn into_keys(self) -> Option<BTreeSet<Key>> {
-        (!self.has_overflowed).then_some(self.keys)
+        (!self.has_overflowed).then(|| self.keys.into_iter().map(Arc::unwrap_or_clone).collect())
     }
 
     pub(super) fn merge(&mut self, other: Self) {
@@ -38,8 +40,14 @@ impl KeySet {
     }
 
     pub(super) fn insert(&mut self, key: &Key) {
-        if !self.has_overflowed {
-            self.keys.insert(key.clone());
+        self.insert_shared(key, &mut None);
+    }
+
+    /// Inserts `shared`, a copy of `key` that is allocated by the first set to need it.
+    fn insert_shared(&mut self, key: &Key, shared: &mut Option<Arc<Key>>) {
+        if !self.has_overflowed && !self.keys.contains(key) {
+            let shared = shared.get_or_insert_with(|| Arc::new(key.clone()));
+            self.keys.insert(Arc::clone(shared));
         }
         if self.keys.len() > MAX_CHANGED_KEYS {
             self.overflow();
@@ -92,13 +100,15 @@ impl KeyWatches {
     }
 
     pub(crate) fn pop(&mut self, id: u64) -> Option<Key> {
-        self.0.get_mut(&id)?.changed.keys.pop_first()
+        let key = self.0.get_mut(&id)?.changed.keys.pop_first();
+        key.map(Arc::unwrap_or_clone)
     }
 
     /// Records that a key reads differently.
     pub(crate) fn mark(&mut self, key: &Key) {
+        let mut shared = None;
         self.covering(key)
-            .for_each(|watch| watch.changed.insert(key));
+            .for_each(|watch| watch.changed.insert_shared(key, &mut shared));
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -126,8 +136,9 @@ impl KeyWatches {
 
     /// Records that the delta being merged touches a key.
     pub(super) fn stage(&mut self, key: &Key) {
+        let mut shared = None;
         self.covering(key)
-            .for_each(|watch| watch.staged.insert(key));
+            .for_each(|watch| watch.staged.insert_shared(key, &mut shared));
     }
 
     /// Takes the keys that the delta touches, just before it commits.
@@ -138,7 +149,7 @@ impl KeyWatches {
             if staged.has_overflowed {
                 watch.changed.overflow();
             }
-            keys.extend(staged.keys);
+            keys.extend(staged.keys.into_iter().map(Arc::unwrap_or_clone));
         }
         keys
     }
