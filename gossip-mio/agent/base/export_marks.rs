@@ -59,6 +59,10 @@ impl Marks {
         self.last += usize::from(line.ends_with(LAST_ENDING));
     }
 
+    pub(super) fn lacks_start(&self) -> bool {
+        self.last > self.first
+    }
+
     pub(super) fn lacks_end(&self) -> bool {
         self.first > self.last
     }

@@ -52,6 +52,8 @@ pub(crate) struct RecordSet {
     packed: Vec<u8>,
     /// Each sibling line after the first line of its key, sorted.
     siblings: Vec<(Position, Position)>,
+    /// A sign that the input is incomplete, which does not prevent the import.
+    pub(crate) warning: Option<&'static str>,
 }
 
 impl RecordSet {
@@ -115,6 +117,9 @@ impl RecordSet {
             }
             on_line(line);
         }
+        set.warning = reader
+            .lacks_start()
+            .then_some("the export lacks its first line: unless you filtered it, export again");
         set.siblings.sort_unstable();
         Ok(set)
     }

@@ -230,6 +230,11 @@ impl<R: BufRead> RecordReader<R> {
         }
     }
 
+    /// Whether the input so far has the last line of an export without its first.
+    pub(super) fn lacks_start(&self) -> bool {
+        self.marks.lacks_start()
+    }
+
     /// Reads a line into the buffer, and returns whether there was one.
     fn fill(&mut self) -> Result<bool, String> {
         self.buffer.clear();

@@ -128,6 +128,9 @@ impl Import {
         if records.is_empty() {
             print_diagnostic("warning", &format!("{} is empty", input::label(&self.path)));
         }
+        if let Some(warning) = records.warning {
+            print_diagnostic("warning", warning);
+        }
         // A dry run has its own route, because release 0.3.0 would ignore a parameter and write.
         let target = match self.dry_run {
             true => "/v1/import/check",

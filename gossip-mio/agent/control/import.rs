@@ -18,6 +18,7 @@ use crate::base::records::{Expiry, IfCut, Record, RecordLine, expires_ms, export
 use crate::http::message::Request;
 use crate::http::refusal::{Refusal, wrong};
 use crate::output::map;
+use crate::output::report::print_diagnostic;
 
 /// The minimum time between two progress reports.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
@@ -106,6 +107,9 @@ impl Control {
                 ReadError::Invalid(bad) => wrong(bad),
                 ReadError::TooLarge(bad) => Refusal::new(409, bad.to_string()),
             })?;
+        if let Some(warning) = plan.records.warning {
+            print_diagnostic("warning", &format!("import: {warning}"));
+        }
         for (first, record) in plan.records.iter().filter(|(_, line)| !line.is_sibling) {
             let lines = std::iter::once((first, record)).chain(plan.records.siblings(first));
             let mut live = lines.clone().filter(|(_, line)| !line.expiry.has_passed());

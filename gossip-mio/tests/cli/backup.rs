@@ -127,3 +127,20 @@ fn an_export_that_was_cut_between_lines_needs_a_flag() {
     let forced = a.piped(&["import", "--allow-incomplete", "-"], cut.as_bytes());
     assert_eq!(succeeded(&forced), "imported 2 keys\n");
 }
+
+#[test]
+fn an_export_without_its_first_line_gets_a_warning() {
+    let a = ready("a", &[]);
+    run(&a, "put a=1 b=2 c=3");
+    for lost in [0, 1] {
+        let rest: String = run(&a, "export").split_inclusive('\n').skip(lost).collect();
+        let done = a.piped(&["import", "-"], rest.as_bytes());
+        assert!(done.status.success());
+        assert_eq!(
+            String::from_utf8_lossy(&done.stderr)
+                .matches("lacks its first line")
+                .count(),
+            lost
+        );
+    }
+}
