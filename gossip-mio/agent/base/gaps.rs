@@ -14,6 +14,14 @@ pub(crate) fn replaces(event: &str, kind: &str) -> bool {
     }
 }
 
+/// Whether `event` stands in for lost events of any kind.
+pub(crate) fn is_marker(event: &str) -> bool {
+    matches!(
+        event,
+        "lagged" | "map_lagged" | "map_dropped_summary" | "broadcasts_missed"
+    )
+}
+
 /// Whether reading the members or the map again makes up for a lost event of this kind.
 pub(crate) fn reports_state(kind: &str) -> bool {
     matches!(

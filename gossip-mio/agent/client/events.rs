@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use super::link::{Received, encoded, next_as};
 use crate::api::cluster::Event;
 use crate::base::failure::Failure;
-use crate::base::parse;
+use crate::base::{gaps, parse};
 use crate::client::options::ClientOptions;
 use crate::http::message;
 use crate::output::printable::{padded, plain};
@@ -82,20 +82,22 @@ impl Args for ExplicitTimeout {
 impl Events {
     pub(super) fn run(&self) -> Result<(), Failure> {
         let kinds: Vec<_> = self.kind.iter().map(String::as_str).collect();
-        follow(&self.client, &kinds, &self.span, |_| true)
+        follow(&self.client, &kinds, &kinds, &self.span, |_| true)
     }
 }
 
 /// Prints the events that `wants` accepts, restricted to `kinds` unless that is empty.
+/// A gap marker counts towards the limit only if the user has `named` it.
 pub(super) fn follow(
     client: &ClientOptions,
     kinds: &[&str],
+    named: &[&str],
     span: &Span,
     wants: impl Fn(&Event) -> bool,
 ) -> Result<(), Failure> {
     let mut target = format!("/v1/events?kind={}", encoded(&kinds.join(",")));
     if let Some(since) = span.since {
-        target += &format!("&since={}ms", since.as_millis());
+        target += &format!("&since={}ms&marker", since.as_millis());
     }
     let mut report = client.report();
     read_stream::<Event>(client, &target, &span.limit, |event| {
@@ -107,7 +109,11 @@ pub(super) fn follow(
             false => report.text(&line(event))?,
         }
         // A script that waits for one event must not take a gap marker for it.
-        Ok(kinds.is_empty() || kinds.contains(&event.event.as_str()))
+        let kind = event.event.as_str();
+        Ok(match gaps::is_marker(kind) {
+            true => named.contains(&kind),
+            false => kinds.is_empty() || kinds.contains(&kind),
+        })
     })
 }
 

@@ -163,7 +163,7 @@ impl Watch {
             let key = event.key.as_deref();
             key.is_none_or(|key| key.starts_with(&self.prefix))
         };
-        follow(&self.client, &kinds, &self.span, wants)
+        follow(&self.client, &kinds, &[], &self.span, wants)
     }
 
     fn follow_state(&self) -> Result<(), Failure> {

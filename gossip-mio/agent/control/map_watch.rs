@@ -10,12 +10,14 @@ use std::time::Duration;
 use gossip_mio::gossip_core::{Key, Value};
 use gossip_mio::{Blocking, PageWatch};
 use serde::{Serialize, Serializer};
+use serde_json::json;
 
 use super::Control;
 use crate::api::Timed;
 use crate::api::data::{ChangeKind, ChangedEntry, MapLine};
 use crate::http::message::Request;
 use crate::http::refusal::Refusal;
+use crate::http::response::json_line;
 use crate::output::map::is_synced;
 
 /// The size from which clients share a value.
@@ -62,6 +64,15 @@ pub(crate) struct MapLines {
     pages: Option<Blocking<PageWatch>>,
     /// The empty map of an agent that has just restarted must not replace a client's copy.
     awaits_sync: bool,
+}
+
+impl Control {
+    /// A line that changes nothing.
+    pub(crate) fn empty_map_line() -> Vec<u8> {
+        json_line(&Timed::now(
+            json!({ "change": "changes", "entries": [], "complete": false }),
+        ))
+    }
 }
 
 impl MapLines {

@@ -143,6 +143,18 @@ pub(crate) struct StateLines {
 }
 
 impl Control {
+    /// A line that changes nothing. Released clients expect an owner in it.
+    pub(crate) fn empty_state_line(&self) -> Vec<u8> {
+        let line: WatchLine = WatchLine {
+            owner: self
+                .handle
+                .read(|node| node.member(node.id()).map(Into::into)),
+            change: ChangeKind::Changes,
+            entries: Some(Vec::new()),
+        };
+        json_line(&Timed::now(line))
+    }
+
     pub(super) fn watch_state(&self, request: &Request) -> Result<StateLines, Refusal> {
         // Clients of release 0.4.0 expect an owner in every line.
         let marker = match request.flag("marker")? {

@@ -36,6 +36,8 @@ pub(crate) struct Connection {
     /// How long a stream may be silent before it sends a space.
     pub(crate) keep_alive: Option<Duration>,
     written_at: Cell<Instant>,
+    /// Whether the last write was a space, which begins a line.
+    has_open_line: Cell<bool>,
 }
 
 impl Connection {
@@ -48,6 +50,7 @@ impl Connection {
             read_timeout: Duration::ZERO,
             has_probed: Cell::new(false),
             keep_alive: None,
+            has_open_line: Cell::new(false),
             written_at: Cell::new(Instant::now()),
         }
     }
@@ -141,6 +144,7 @@ impl Connection {
 
     pub(crate) fn write(&self, bytes: &[u8]) -> io::Result<()> {
         self.written_at.set(Instant::now());
+        self.has_open_line.set(false);
         self.slot.socket().write_all(bytes)
     }
 
@@ -163,6 +167,17 @@ impl Connection {
             true => self.write(&pieces.concat()),
             false => pieces.into_iter().try_for_each(|piece| self.write(piece)),
         }
+    }
+
+    fn write_space(&self, delimiter: Delimiter) -> io::Result<()> {
+        self.write_part(delimiter, b" ")?;
+        self.has_open_line.set(true);
+        Ok(())
+    }
+
+    /// Whether the stream needs another record, because spaces alone are not JSON.
+    pub(crate) fn has_open_line(&self) -> bool {
+        self.has_open_line.get()
     }
 
     /// Writes a line of a stream as one chunk.
@@ -195,7 +210,7 @@ impl Connection {
     /// if one is due. Every idle stream calls this regularly.
     pub(crate) fn is_disconnected(&self, delimiter: Delimiter) -> bool {
         let is_due = |interval| self.written_at.get().elapsed() >= interval;
-        if self.keep_alive.is_some_and(is_due) && self.write_part(delimiter, b" ").is_err() {
+        if self.keep_alive.is_some_and(is_due) && self.write_space(delimiter).is_err() {
             return true;
         }
         let mut socket = self.slot.socket();
@@ -213,7 +228,7 @@ impl Connection {
         // TCP reveals a full close only by answering data with a reset. JSON ignores the space.
         // Keepalive detects a client that closes later.
         if !self.has_probed.get() && socket.local_addr()?.as_socket().is_some() {
-            self.write_part(delimiter, b" ")?;
+            self.write_space(delimiter)?;
             self.has_probed.set(true);
         }
         socket.send(&[]).map(drop)

@@ -243,12 +243,14 @@ impl Service {
             Answer::StateUpdates(mut lines) => {
                 let next = || lines.next(&self.control, DISCONNECT_POLL_INTERVAL);
                 let write = |delimiter, line| connection.write_line(delimiter, line);
-                return self.updates(connection, head, synced, next, write);
+                let empty = || self.control.empty_state_line();
+                return self.updates(connection, head, synced, next, write, empty);
             }
             Answer::MapUpdates(mut lines) => {
                 let next = || lines.next(&self.control, DISCONNECT_POLL_INTERVAL);
                 let write = |delimiter, line| write_json_line(connection, delimiter, &line);
-                return self.updates(connection, head, synced, next, write);
+                let empty = Control::empty_map_line;
+                return self.updates(connection, head, synced, next, write, empty);
             }
             Answer::Events(wanted) => return self.events(connection, head, wanted),
         };
@@ -259,12 +261,16 @@ impl Service {
         })
     }
 
+    /// Whether the request has the form that the client commands of all releases send.
+    fn is_command(&self, head: &Head) -> bool {
+        self.guard.is_none() && !head.reads_chunks && !head.is_http_10
+    }
+
     /// How long a streamed response to this request may be silent.
     fn keep_alive(&self, head: &Head) -> Result<Option<Duration>, Refusal> {
         let Some(text) = head.request.parameter("keep_alive") else {
             // The client commands of all releases restart their --timeout with every byte.
-            let is_command = self.guard.is_none() && !head.reads_chunks && !head.is_http_10;
-            return Ok((!is_command).then_some(KEEP_ALIVE_INTERVAL));
+            return Ok((!self.is_command(head)).then_some(KEEP_ALIVE_INTERVAL));
         };
         let invalid = |e| Refusal::new(400, format!("the parameter keep_alive is invalid: {e}"));
         Ok(Some(parse::duration(text).map_err(invalid)?).filter(|it| !it.is_zero()))
@@ -385,6 +391,7 @@ impl Service {
         synced: Option<bool>,
         mut next: impl FnMut() -> Result<T, RecvTimeoutError>,
         write: impl Fn(Delimiter, T) -> io::Result<()>,
+        empty_line: impl FnOnce() -> Vec<u8>,
     ) -> io::Result<Reply> {
         let _slot = match self.stream_slot() {
             Ok(slot) => slot,
@@ -402,9 +409,13 @@ impl Service {
             match line {
                 Ok(line) => write(delimiter, line)?,
                 Err(RecvTimeoutError::Timeout) if !connection.is_disconnected(delimiter) => {}
-                Err(_) => return end_stream(connection, delimiter),
+                Err(_) => break,
             }
         }
+        if connection.has_open_line() {
+            connection.write_part(delimiter, &empty_line())?;
+        }
+        end_stream(connection, delimiter)
     }
 
     /// Consumes the entry, so that a stalled stream does not keep it after the journal has dropped it.
@@ -448,6 +459,13 @@ impl Service {
             connection.write_line(delimiter, line)?;
             connection.slot.enter(Phase::Working)
         };
+        // Released commands would count the marker of `since` towards --count.
+        let lacks = |name| head.request.parameter(name).is_none();
+        if self.is_command(head) && lacks("after") && lacks("marker") {
+            wanted
+                .notices
+                .retain(|notice| notice.get("event").is_none_or(|kind| kind != "lagged"));
+        }
         for notice in &wanted.notices {
             write_json_line(connection, delimiter, notice)?;
         }
@@ -495,6 +513,11 @@ impl Service {
             }
         }
         connection.slot.enter(Phase::Transferring)?;
+        if connection.has_open_line() {
+            let text = "the stream has ended";
+            let last = serde_json::json!({ "seq": wanted.after, "event": "warning", "text": text });
+            write_json_line(connection, delimiter, &Timed::now(last))?;
+        }
         end_stream(connection, delimiter)
     }
 }

@@ -549,3 +549,56 @@ fn a_command_reuses_its_connection_and_reconnects_after_an_eviction() {
     );
     assert_ne!(connections.first(), connections.last());
 }
+
+#[test]
+fn a_stream_that_ends_after_a_space_ends_with_json() {
+    let a = Agent::start("a", &[]);
+    let streams = [
+        "events?kind=isolated",
+        "watch_state?prefix=k",
+        "watch_map?prefix=k",
+    ]
+    .map(|target| {
+        let mut client = unix(&a);
+        client
+            .send(&format!("GET /v1/{target}&keep_alive=1s HTTP/1.0\r\n\r\n"))
+            .head();
+        while client.0.fill_buf().unwrap()[0] != b' ' {
+            client.0.skip_until(b'\n').unwrap();
+        }
+        client
+    });
+    a.signal("-TERM");
+    for line in streams.into_iter().flat_map(|client| client.0.lines()) {
+        assert!(line.unwrap().parse::<Value>().unwrap()["time"].is_string());
+    }
+}
+
+#[test]
+fn the_marker_of_since_is_neither_counted_nor_sent_to_released_commands() {
+    let a = Agent::start("a", &[]);
+    let mut client = unix(&a);
+    for n in 0..1100 {
+        assert_eq!(
+            client
+                .ask("POST /v1/put", &format!(r#"{{"key":"k","value":"{n}"}}"#))
+                .status,
+            200
+        );
+        a.wait_for("map_changed", |_| true);
+    }
+    let printed = crate::map::run(&a, "events --since 1h --count 1");
+    assert!(
+        printed.contains("lagged") && printed.lines().count() == 2,
+        "{printed}"
+    );
+    let mut released = unix(&a);
+    released
+        .send("GET /v1/events?since=1h HTTP/1.1\r\nConnection: close\r\n\r\n")
+        .head();
+    let first = released.0.lines().next().unwrap().unwrap();
+    assert!(
+        first.starts_with('{') && !first.contains("no longer kept"),
+        "{first}"
+    );
+}
