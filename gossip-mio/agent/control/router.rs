@@ -294,7 +294,15 @@ impl Control {
 
     /// Passes a command to the node, and waits until it is durable.
     fn apply(&self, command: impl Into<Command>) -> Result<Answer, Refusal> {
-        self.handle.command(command.into())?;
+        let command = command.into();
+        let sets_attributes = matches!(
+            command,
+            Command::Set { .. } | Command::SetMany { .. } | Command::Unset { .. }
+        );
+        self.handle.command(command)?;
+        if sets_attributes && let Some(reload) = &self.reload {
+            reload.handlers().check_own_attributes(&self.handle);
+        }
         self.flush()?;
         Ok(done())
     }

@@ -157,6 +157,7 @@ fn live(
         .watched
         .into_iter()
         .map(|key| Command::Watch { key });
+    services.reload.handlers().restrict_map(&options.prefixes);
     let watches_map = (!options.prefixes.is_empty()).then_some(Command::WatchMap {
         prefixes: options.prefixes,
     });

@@ -172,6 +172,11 @@ impl EventLoop {
     /// lookups, the store and sends, and changes between UDP and TCP.
     fn run_periodic_checks(&mut self, before: &mut Faults) {
         self.log_suppressed_conflicts();
+        // Commands on standard input do not report their changes.
+        self.services
+            .reload
+            .handlers()
+            .check_own_attributes(&self.handle);
         self.services.peers.fetch_status_history();
         if let Some(roster) = self.services.peers.roster() {
             roster.check(&self.handle);
@@ -214,6 +219,12 @@ impl EventLoop {
     fn report_event(&mut self, event: &Event) {
         if self.services.peers.take(event) {
             return;
+        }
+        if let Event::MapChanged { key, new, .. } = event {
+            self.services
+                .reload
+                .handlers()
+                .record_change(key, new.as_ref());
         }
         let written = match event {
             Event::AttributeChanged { id, key, .. } => {

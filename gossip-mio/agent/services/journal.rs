@@ -29,6 +29,19 @@ pub(crate) struct Entry {
     pub(crate) bytes: usize,
 }
 
+impl Entry {
+    pub(crate) fn new(seq: u64, line: &Line) -> Self {
+        let time = SystemTime::now();
+        let object = line.object_after([("seq", seq.into()), ("time", wall(time).into())]);
+        Self {
+            seq,
+            time,
+            bytes: string_bytes(&object),
+            object,
+        }
+    }
+}
+
 fn string_bytes(value: &Value) -> usize {
     match value {
         Value::String(text) => text.len(),
@@ -102,10 +115,13 @@ impl Journal {
 
     /// Appends an event and wakes the readers.
     pub(crate) fn note(&self, line: &Line) -> Arc<Entry> {
-        let time = SystemTime::now();
         // `seq` is filled in under the lock.
-        let mut object = line.object_after([("seq", Value::Null), ("time", wall(time).into())]);
-        let bytes = string_bytes(&object);
+        let Entry {
+            time,
+            mut object,
+            bytes,
+            ..
+        } = Entry::new(0, line);
         let mut past = self.lock();
         past.latest += 1;
         let seq = past.latest;

@@ -88,6 +88,7 @@ impl Reload {
     ) -> Self {
         let handlers = Arc::new(Handlers::new(&used.on, socket));
         handlers.watch_map(&handle);
+        handlers.check_own_attributes(&handle);
         let warnings = Mutex::new(Warnings::of(&used));
         let used = Mutex::new(Arc::new(used));
         Self {
@@ -200,6 +201,7 @@ impl Reload {
         changed.extend(has_new_token.then(|| "token".to_owned()));
         self.handlers.replace(&new.on);
         self.handlers.watch_map(&self.handle);
+        self.handlers.check_own_attributes(&self.handle);
         log::set_level(new.log_level());
         *self.warnings.lock().unwrap_or_else(PoisonError::into_inner) = warnings;
         *self.used.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(new);

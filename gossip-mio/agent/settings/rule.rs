@@ -93,9 +93,15 @@ impl Rule {
         names.into_iter().flatten()
     }
 
+    /// Whether the program must already distinguish events. Others rely on the fields of theirs.
+    pub(crate) fn has_several_events(&self) -> bool {
+        self.events().nth(1).is_some()
+    }
+
     /// The prefix that `where` requires of the key of a `map_changed` event.
     pub(crate) fn key_prefix(&self) -> Option<&str> {
-        let prefix = self.filter.get("key")?.0.split(['*', '?']).next()?;
+        let pattern = self.filter.get("key").map_or("", |pattern| &pattern.0);
+        let prefix = pattern.split(['*', '?']).next()?;
         self.takes("map_changed").then_some(prefix)
     }
 

@@ -400,6 +400,15 @@ fn the_pool_of_the_manual_follows_roles_and_recovers_after_a_restart() {
         assert!(b.cli(&["set", role]).status.success());
         wait_for_size(size);
     }
+    for (command, size) in [(["set", "role=web"], 2), (["unset", "role"], 1)] {
+        assert!(a.cli(&command).status.success());
+        wait_for_size(size);
+    }
+    let rule = fs::read_to_string(settings.path()).unwrap();
+    settings.write(&format!("attributes.role = 'web'\n{rule}"));
+    assert!(a.cli(&["reload"]).status.success());
+    wait_for_size(2);
+    settings.write(&rule);
     drop((a, b));
     let _restarted = Agent::start("a", &["--config", settings.path()]);
     wait_for_size(0);

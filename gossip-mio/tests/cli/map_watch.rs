@@ -100,6 +100,32 @@ fn a_watch_rule_runs_again_after_a_failure_and_after_an_edit() {
 }
 
 #[test]
+fn a_rule_for_one_event_gets_its_keys_after_a_burst() {
+    let result = File::new("burst-result", "");
+    let path = result.path();
+    let run_line = format!("run = ['sh', '-c', 'echo $GOSSIP_KEY=$GOSSIP_NEW >> {path}']");
+    let rule = format!("[[on]]\nevent = 'map_changed'\nwhere.key = 'k/00100'\n{run_line}");
+    let settings = File::new("burst-rule", &rule);
+    let a = ready("a", &["--config", settings.path()]);
+    let wait_for = |last: &str| {
+        let deadline = Instant::now() + LIMIT;
+        while !fs::read_to_string(path).unwrap().ends_with(last) {
+            assert!(Instant::now() < deadline, "no run wrote {last}");
+            thread::sleep(Duration::from_millis(20));
+        }
+    };
+    import(&a, 6000, &json!("v"));
+    wait_for("k/00100=v\n");
+    run(&a, "delete --prefix k/");
+    wait_for("k/00100=\n");
+    let runs = fs::read_to_string(path).unwrap();
+    assert!(
+        runs.lines().all(|run| run.starts_with("k/00100=")),
+        "{runs}"
+    );
+}
+
+#[test]
 fn mistakes_get_a_remedy() {
     for (keys, remedy) in [
         ("watch = 'k/*'", "remove the final *"),
@@ -119,7 +145,7 @@ fn mistakes_get_a_remedy() {
 #[test]
 #[ignore = "long"]
 fn stalled_watchers_hold_little_memory() {
-    for (keys, bytes) in [(70_000, 100), (500, 14_000), (7, 1_000_000)] {
+    for (keys, bytes) in [(70_000, 100), (4000, 1700), (500, 14_000), (7, 1_000_000)] {
         let a = ready("a", &["--watch-map", "none"]);
         import(&a, keys, &json!({ "hex": "ff".repeat(bytes) }));
         let resident_kib = || -> u64 {
@@ -134,6 +160,8 @@ fn stalled_watchers_hold_little_memory() {
         }
         // By the time that one has been served in full, the others have filled their sockets.
         while next(&mut watches[0])["complete"] == false {}
+        // More changed keys would overflow the watches, which frees their names.
+        import(&a, keys.min(4000), &json!({ "hex": "fe".repeat(bytes) }));
         let extra_mib = resident_kib().saturating_sub(before) >> 10;
         println!("{keys} values of {bytes} bytes: {extra_mib} MiB");
         assert!(extra_mib <= 64);

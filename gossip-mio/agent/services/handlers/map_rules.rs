@@ -7,11 +7,15 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use gossip_mio::Handle;
+use gossip_mio::gossip_core::{Key, Value};
 
+use super::known_keys::KnownKeys;
 use super::process::Stdout;
+use super::queue::Skipped;
 use super::{Handlers, Lane, LaneState, warn};
-use crate::http::response::json_line;
 use crate::output::map::is_synced;
+use crate::output::printable::escaped;
+use crate::services::journal::Entry;
 use crate::settings::rule::Trigger;
 
 /// The interval at which an idle `watch` rule checks for a reload, the sync or a due retry.
@@ -25,23 +29,55 @@ impl LaneState {
     /// Whether a key of a `map_changed` rule may have changed since the previous call.
     pub(super) fn take_key_changes(&mut self) -> bool {
         match &mut self.keys {
-            Some((prefix, watch)) if self.rule.key_prefix() == Some(prefix.as_str()) => {
-                watch.mark_seen()
+            Some(keys) if self.rule.key_prefix() == Some(keys.prefix.as_str()) => {
+                keys.take_changes()
             }
             _ => true,
         }
     }
+
+    /// Queues the changes that the marker `seq` replaced, if `--watch-map` would have shown them.
+    pub(super) fn recover_keys(&mut self, seq: u64, shown: &[Key]) -> Skipped {
+        let mut total = Skipped::default();
+        let Some(keys) = &mut self.keys else {
+            return total;
+        };
+        keys.recover(|key, line| {
+            let covers = |prefix: &Key| key.as_str().starts_with(prefix.as_str());
+            let entry = Entry::new(seq, &line);
+            if (shown.is_empty() || shown.iter().any(covers)) && self.rule.matches(&entry.object) {
+                let skipped = self.queue.push(Arc::new(entry));
+                total.superseded += skipped.superseded;
+                total.lost += skipped.lost;
+            }
+        });
+        total
+    }
 }
 
 impl Handlers {
+    /// Sets the prefixes of `--watch-map`, which cannot change.
+    pub(crate) fn restrict_map(&self, prefixes: &[Key]) {
+        self.shown_prefixes.get_or_init(|| prefixes.to_vec());
+    }
+
+    /// Records a change that the rules are about to get as an event.
+    pub(crate) fn record_change(&self, key: &Key, value: Option<&Value>) {
+        for lane in self.lanes().iter() {
+            if let Some(keys) = &mut lane.state().keys {
+                keys.record(key, value);
+            }
+        }
+    }
+
     /// Starts the watches that the current rules lack.
     pub(crate) fn watch_map(self: &Arc<Self>, handle: &Handle) {
         for lane in self.lanes().iter() {
             let mut state = lane.state();
             let rule = Arc::clone(&state.rule);
             let prefix = rule.key_prefix();
-            if prefix != state.keys.as_ref().map(|(prefix, _)| prefix.as_str()) {
-                state.keys = prefix.map(|it| (it.to_owned(), handle.map().watch_pages(it)));
+            if prefix != state.keys.as_ref().map(|keys| keys.prefix.as_str()) {
+                state.keys = prefix.map(|it| KnownKeys::new(handle, it));
             }
             if let Trigger::Watch(prefix) = rule.trigger.clone()
                 && state.workers == 0
@@ -82,7 +118,9 @@ impl Handlers {
                 || retry.is_some_and(|(failed, delay)| failed.elapsed() >= delay);
             if let (Ok(update), true) = (update, has_synced) {
                 update.apply_to(&mut entries);
-                let latest = json_line(&entries);
+                // Keys and values always serialise.
+                let text = serde_json::to_string(&entries).unwrap_or_default();
+                let latest = (escaped(&text) + "\n").into_bytes();
                 is_due |= latest != input;
                 (input, has_snapshot) = (latest, true);
             }

@@ -3,22 +3,26 @@
 //! The event thread only matches events against the rules and queues them. Each rule has its own
 //! queue, worker thread and output pipe, so a program that hangs delays only its own rule.
 
+mod known_keys;
 mod map_rules;
 mod output;
+mod own_attributes;
 mod process;
 mod queue;
 mod variables;
 
+use std::collections::BTreeMap;
 use std::mem;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use gossip_mio::PageWatch;
+use gossip_mio::gossip_core::{self, Key};
 use serde_json::Value;
 
+use self::known_keys::KnownKeys;
 use self::output::OutputLog;
 use self::process::{Failed, Invocation, Stdout};
 use self::queue::{Queue, Skipped};
@@ -60,8 +64,10 @@ struct LaneState {
     workers: usize,
     /// The events skipped since the queue was last empty.
     skipped: Skipped,
-    /// The key prefix of a `map_changed` rule, and a watch that shows whether a gap concerns it.
-    keys: Option<(String, PageWatch)>,
+    /// The keys of a `map_changed` rule.
+    keys: Option<KnownKeys>,
+    /// Whether a gap was logged since the last run.
+    has_logged_gap: bool,
 }
 
 impl Lane {
@@ -74,6 +80,7 @@ impl Lane {
                 workers: 0,
                 skipped: Skipped::default(),
                 keys: None,
+                has_logged_gap: false,
             }),
             idle: Condvar::new(),
             output: OutputLog::default(),
@@ -91,7 +98,7 @@ impl LaneState {
     }
 
     /// Queues an event or records a gap, if it concerns this event rule.
-    fn offer(&mut self, entry: &Arc<Entry>) -> Option<Skipped> {
+    fn offer(&mut self, entry: &Arc<Entry>, shown: &[Key]) -> Option<Skipped> {
         if self.is_removed || self.rule.answers_queries() {
             return None;
         }
@@ -101,15 +108,26 @@ impl LaneState {
             .filter(|kind| *kind != "map_changed" || self.take_key_changes())
             .collect();
         // A program that acts on a broadcast, say by rebooting, must not run without one.
-        let mut skipped = if lost.iter().copied().any(gaps::reports_state) {
-            self.queue.push_marker(Arc::clone(entry))
-        } else if self.wants(&entry.object) {
-            self.queue.push(Arc::clone(entry))
-        } else if lost.is_empty() {
-            return None;
-        } else {
-            Skipped::default()
-        };
+        let mut skipped =
+            if rule.has_several_events() && lost.iter().copied().any(gaps::reports_state) {
+                self.queue.push_marker(Arc::clone(entry))
+            } else if self.wants(&entry.object) {
+                self.queue.push(Arc::clone(entry))
+            } else if lost.is_empty() {
+                return None;
+            } else {
+                if !mem::replace(&mut self.has_logged_gap, true) {
+                    warn(
+                        &rule,
+                        "may have missed events: its next run gets GOSSIP_MISSED",
+                    );
+                }
+                if lost.contains(&"map_changed") {
+                    self.recover_keys(entry.seq, shown)
+                } else {
+                    Skipped::default()
+                }
+            };
         self.on_skipped(skipped);
         if !lost.is_empty() {
             self.queue.note_gap();
@@ -148,6 +166,11 @@ pub(crate) struct Handlers {
     lanes: Mutex<Vec<Arc<Lane>>>,
     /// The control socket, which programs receive as `GOSSIP_SOCKET`.
     socket: Option<PathBuf>,
+    /// The prefixes of `--watch-map`.
+    shown_prefixes: OnceLock<Vec<Key>>,
+    own_attributes: Mutex<Option<BTreeMap<Key, gossip_core::Value>>>,
+    /// The sequence number of the latest event.
+    latest_seq: AtomicU64,
     pub(crate) counts: Counts,
 }
 
@@ -204,9 +227,22 @@ impl Handlers {
 
     /// Queues the event for every event rule that matches it.
     pub(crate) fn take(self: &Arc<Self>, entry: &Arc<Entry>) {
+        self.latest_seq.store(entry.seq, Ordering::Relaxed);
+        self.dispatch(entry, |_| true);
+    }
+
+    fn dispatch(self: &Arc<Self>, entry: &Arc<Entry>, is_eligible: fn(&Rule) -> bool) {
+        let shown = self
+            .shown_prefixes
+            .get()
+            .map(Vec::as_slice)
+            .unwrap_or_default();
         for lane in self.lanes().iter() {
             let mut state = lane.state();
-            let Some(skipped) = state.offer(entry) else {
+            if !is_eligible(&state.rule) {
+                continue;
+            }
+            let Some(skipped) = state.offer(entry, shown) else {
                 continue;
             };
             self.count_skipped(skipped.superseded + skipped.lost);
@@ -236,6 +272,7 @@ impl Handlers {
     fn drain(&self, lane: &Lane) {
         let mut state = lane.state();
         while let Some((entry, missed)) = state.queue.pop() {
+            state.has_logged_gap = false;
             let rule = Arc::clone(&state.rule);
             drop(state);
             let mut variables = variables::of_event(&entry.object);
@@ -375,25 +412,27 @@ mod tests {
 
         let config = gossip_mio::Config::new("a", "127.0.0.1:0".parse().unwrap());
         let (handle, _) = gossip_mio::spawn(config).unwrap();
-        let broadcast = toml::from_str("event = 'broadcast'\nrun = ['z']").unwrap();
+        let [single, list] = ["'member_down'", "['member_up', 'member_down']"]
+            .map(|event| toml::from_str(&format!("event = {event}\nrun = ['z']")).unwrap());
         let handlers = Arc::new(Handlers::new(
-            &[rule("a/*", "x"), rule("b/*", "y"), broadcast],
+            &[rule("a/*", "x"), rule("b/*", "y"), single, list],
             None,
         ));
+        handle.map().put("a/1", "v").unwrap();
         handlers.watch_map(&handle);
-        let journal = crate::services::journal::Journal::default();
-        let runs = || -> Vec<bool> {
-            let marker = journal.note(&Line::new("lagged", "lagged", Tone::Doubt));
+        let marker = Arc::new(Entry::new(1, &Line::new("lagged", "lagged", Tone::Doubt)));
+        let runs = || -> Vec<usize> {
             let runs = |lane: &Arc<Lane>| {
-                lane.state().offer(&marker);
-                lane.state().queue.pop().is_some()
+                lane.state().offer(&marker, &[]);
+                std::iter::from_fn(|| lane.state().queue.pop()).count()
             };
             handlers.lanes().iter().map(runs).collect()
         };
-        assert_eq!(runs(), [true, true, false]);
+        assert_eq!(runs(), [0, 0, 0, 1]);
         handle.map().put("b/1", "v").unwrap();
-        assert_eq!(runs(), [false, true, false]);
-        assert_eq!(runs(), [false; 3]);
+        handle.map().put("b/2", "v").unwrap();
+        assert_eq!(runs(), [0, 2, 0, 1]);
+        assert_eq!(runs(), [0, 0, 0, 1]);
     }
 
     #[test]

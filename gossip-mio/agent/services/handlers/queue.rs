@@ -30,8 +30,9 @@ pub(super) struct Skipped {
 /// an event never runs in place of a newer one with the same subject.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    /// The events by sequence number.
+    /// The events by position. Those that the agent rebuilds share a sequence number.
     events: BTreeMap<u64, Arc<Entry>>,
+    next_position: u64,
     bytes: usize,
     /// The newest queued event of each subject.
     newest: HashMap<String, u64>,
@@ -50,11 +51,12 @@ impl Queue {
     /// Appends an event, and removes older ones as the limits require.
     pub(super) fn push(&mut self, entry: Arc<Entry>) -> Skipped {
         if let Some(subject) = subject(&entry.object) {
-            let previous = self.newest.insert(subject, entry.seq);
+            let previous = self.newest.insert(subject, self.next_position);
             self.superseded.extend(previous);
         }
         self.bytes += entry.bytes;
-        self.events.insert(entry.seq, entry);
+        self.events.insert(self.next_position, entry);
+        self.next_position += 1;
         let mut skipped = Skipped::default();
         while self.exceeds(COALESCE_THRESHOLD)
             && let Some(&seq) = self.superseded.first()
@@ -77,7 +79,7 @@ impl Queue {
     /// Appends a gap marker, and removes the previous one. The program must read the state again
     /// after the last event from before the gap.
     pub(super) fn push_marker(&mut self, entry: Arc<Entry>) -> Skipped {
-        if let Some(previous) = self.marker.replace(entry.seq) {
+        if let Some(previous) = self.marker.replace(self.next_position) {
             self.remove(previous);
         }
         self.push(entry)
@@ -85,8 +87,8 @@ impl Queue {
 
     /// Removes the oldest event. Also returns the number of events lost since the previous call.
     pub(super) fn pop(&mut self) -> Option<(Arc<Entry>, u64)> {
+        let at_least = u64::from(self.marker.as_ref() == self.events.keys().next());
         let entry = self.remove_oldest()?;
-        let at_least = u64::from(self.marker == Some(entry.seq));
         Some((entry, mem::take(&mut self.missed).max(at_least)))
     }
 
