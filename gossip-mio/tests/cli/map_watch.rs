@@ -143,7 +143,7 @@ fn mistakes_get_a_remedy() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "a benchmark: .ci/long -- --test cli stalled_watchers -- --ignored --nocapture"]
 fn stalled_watchers_hold_little_memory() {
     for (keys, bytes) in [(70_000, 100), (4000, 1700), (500, 14_000), (7, 1_000_000)] {
         let a = ready("a", &["--watch-map", "none"]);
