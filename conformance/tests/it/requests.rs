@@ -117,11 +117,13 @@ fn a_stream_yields_in_virtual_time_but_a_blocking_watch_does_not() {
     let mut stream = node.map().watch_prefix("");
     let mut blocking = node.map().watch_prefix("").into_iter();
     let mut drained = node.map().watch_prefix("");
+    let mut timed = node.map().watch_prefix("");
     let mut no_op = Context::from_waker(Waker::noop());
     let yields = (0..300).filter(|step| {
         node.map().put("step", format!("{step}")).unwrap();
         blocking.next_timeout(std::time::Duration::ZERO).unwrap();
         assert!(drained.poll_next(&mut no_op).is_ready());
+        assert!(block_on(node.timeout(std::time::Duration::ZERO, timed.next())).is_some());
         block_on(poll_once(stream.next())).is_none()
     });
     assert_eq!(yields.collect::<Vec<_>>(), [128, 257]);

@@ -223,7 +223,12 @@ impl Host {
                 }
                 Poll::Pending
             });
-            match future.as_mut().poll(cx) {
+            let mut polled = future.as_mut().poll(cx);
+            if polled.is_pending() && expired.is_ready() {
+                // A stream with a backlog may only have ended its time slice.
+                polled = future.as_mut().poll(cx);
+            }
+            match polled {
                 Poll::Ready(output) => Poll::Ready(Some(output)),
                 Poll::Pending => expired,
             }
