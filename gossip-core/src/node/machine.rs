@@ -453,7 +453,7 @@ impl Node {
                 coordinates.on_pause();
             }
             #[cfg(feature = "queries")]
-            self.queries.responder.on_pause(gap);
+            self.queries.responder.on_pause(env.now, gap);
         }
     }
 }

@@ -14,7 +14,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::diagnostic::Diagnostic;
-use super::retired::Retired;
+use super::retired::{Retired, after_pause};
 use crate::api::command::CommandError;
 use crate::api::event::Event;
 use crate::base::identity::NodeId;
@@ -365,13 +365,12 @@ impl Responder {
         }
     }
 
-    /// Extends all deadlines by the length of a process pause, because duplicates may have been
-    /// queued in the socket for that long.
-    pub(crate) fn on_pause(&mut self, gap: Duration) {
+    /// Keeps the requests whose duplicates may have waited in the socket during a process pause.
+    pub(crate) fn on_pause(&mut self, now: Instant, gap: Duration) {
         for request in &mut self.requests {
-            request.until = request.until.saturating_add(gap);
+            request.until = after_pause(now, request.until, gap);
         }
-        self.retired.on_pause(gap);
+        self.retired.on_pause(now, gap);
     }
 
     /// Forgets the retired requests whose duplicates can no longer arrive.

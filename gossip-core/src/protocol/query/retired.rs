@@ -20,6 +20,9 @@ const MERGE_THRESHOLD: usize = MAX_RECORDS / 2;
 /// A younger ticket is not merged, because new requests of its epoch may still arrive.
 const MIN_MERGE_AGE: Duration = Duration::from_secs(2);
 
+/// A smaller epoch saves too little to risk refusing its late requests, until space runs out.
+const MIN_MERGED_TICKETS: usize = 16;
+
 /// Epochs repeat after 128 s, and a merged one must be forgotten before that.
 const MAX_EPOCH_RETENTION: Duration = Duration::from_secs(120);
 
@@ -28,6 +31,12 @@ pub(super) const EPOCH_FLAG: u8 = 0x80;
 
 fn epoch_of(Ticket([_, epoch, ..]): Ticket) -> Option<u8> {
     (epoch & EPOCH_FLAG != 0).then_some(epoch)
+}
+
+/// The deadline of a request after a process pause of `gap`, for which duplicates may have waited in
+/// the socket. They arrive now, and a longer extension could last until the epoch repeats.
+pub(super) fn after_pause(now: Instant, until: Instant, gap: Duration) -> Instant {
+    until.saturating_add(gap).min(until.max(now))
 }
 
 /// The retired requests. See the [module](self).
@@ -67,10 +76,10 @@ impl Retired {
             .or_else(merged)
     }
 
-    pub(super) fn on_pause(&mut self, gap: Duration) {
+    pub(super) fn on_pause(&mut self, now: Instant, gap: Duration) {
         let tickets = self.tickets.values_mut().map(|it| &mut it.until);
         for until in tickets.chain(self.epochs.values_mut()) {
-            *until = until.saturating_add(gap);
+            *until = after_pause(now, *until, gap);
         }
     }
 
@@ -90,9 +99,16 @@ impl Retired {
         let ages = (self.tickets.iter())
             .filter_map(|((_, ticket), it)| epoch_of(*ticket).map(|_| now.saturating_since(it.at)));
         let min_age = part(ages.max().unwrap_or_default(), 2).max(MIN_MERGE_AGE);
+        let mut sizes = BTreeMap::<_, usize>::new();
+        for (from, ticket) in self.tickets.keys() {
+            let size = sizes.entry((*from, epoch_of(*ticket))).or_default();
+            *size = size.saturating_add(1);
+        }
+        let is_tight = self.len() >= MERGE_THRESHOLD.midpoint(MAX_RECORDS);
         self.tickets.retain(|(from, ticket), it| {
+            let is_large = sizes.get(&(*from, epoch_of(*ticket))) >= Some(&MIN_MERGED_TICKETS);
             let is_old = now.saturating_since(it.at) >= min_age;
-            let Some(epoch) = epoch_of(*ticket).filter(|_| is_old) else {
+            let Some(epoch) = epoch_of(*ticket).filter(|_| is_old && (is_large || is_tight)) else {
                 return true;
             };
             let until = self.epochs.entry((*from, epoch)).or_insert(it.until);
@@ -137,6 +153,24 @@ mod tests {
             assert_eq!(retired.deadline(from, delayed), None);
         }
         retired.on_round(at(210_000), LINGER);
+        assert_eq!(retired.len(), 0);
+    }
+
+    #[test]
+    fn a_merge_spares_quiet_requesters_and_a_pause_does_not_reach_the_next_cycle() {
+        let (mut retired, [busy, quiet]) = (Retired::default(), [1, 2].map(NodeId::from_u64));
+        let ticket = |[a, b]: [u8; 2]| Ticket([0, EPOCH_FLAG, a, b, 0, 0]);
+        for number in (0..40_000).map(u16::to_le_bytes) {
+            retired.insert(at(0), busy, ticket(number), at(60_000));
+        }
+        retired.insert(at(0), quiet, ticket([0; 2]), at(60_000));
+        retired.on_round(at(3000), LINGER);
+        assert_eq!(retired.deadline(quiet, ticket([1; 2])), None);
+
+        retired.on_pause(at(93_000), 9 * LINGER);
+        retired.on_round(at(100_000), LINGER);
+        assert!(retired.deadline(busy, ticket([0; 2])).is_some());
+        retired.on_round(at(127_000), LINGER);
         assert_eq!(retired.len(), 0);
     }
 
