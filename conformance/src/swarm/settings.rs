@@ -114,6 +114,7 @@ pub(super) fn vary(seed: u64, config: &mut Config, hosts: usize) {
         &[Duration::ZERO, SECOND, YEAR].map(Some),
     );
     v.vary(&mut config.max_push_delay, &[Duration::ZERO, SECOND * 10]);
+    v.vary(&mut config.answer_diagnostics, &[false]);
 }
 
 pub(super) fn name_of(host: usize) -> gossip_core::Name {
