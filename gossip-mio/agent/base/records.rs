@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use gossip_mio::gossip_core::map::Reading;
 use gossip_mio::gossip_core::{Key, Node, Policy, UnixTime, Value};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use super::entry;
@@ -256,9 +257,14 @@ impl<R: BufRead> RecordReader<R> {
 
 /// Whether this is the input's last line, and only the start of an object.
 fn is_cut_short(line: &[u8]) -> bool {
+    // Skipping a value takes no memory, but reports a number without its digits as invalid.
+    let start = line
+        .strip_suffix(b"-")
+        .or_else(|| line.strip_suffix(b"."))
+        .unwrap_or(line);
     line.starts_with(b"{")
         && !line.ends_with(b"\n")
-        && serde_json::from_slice::<serde_json::Value>(line).is_err_and(|error| error.is_eof())
+        && serde_json::from_slice::<IgnoredAny>(start).is_err_and(|error| error.is_eof())
 }
 
 fn is_blank_or_comment(line: &[u8]) -> bool {
