@@ -111,7 +111,7 @@ impl ClockSkew {
     }
 
     /// The only peer, if it disagrees and is more likely to be wrong than this node: the local
-    /// clock has been confirmed, or has been running for longer. An unset clock overrules nobody.
+    /// clock has been confirmed, or has been running for longer. An unset clock overrules no peer.
     fn overruled_peer(&self, env: &Env, members: &Members) -> Option<NodeId> {
         if !voters::has_clock(env) || self.voters.count(env, members) > 1 {
             return None;

@@ -14,7 +14,7 @@ use windows_permissions::{LocalBox, SecurityDescriptor};
 use crate::platform::types::Others;
 
 pub(crate) fn create_private(path: &Path) -> io::Result<File> {
-    // In SDDL: allow all access to this user, and to nobody else.
+    // In SDDL: grant full access to this user only.
     let user = current_process_sid()?;
     let descriptor: LocalBox<SecurityDescriptor> = format!("D:P(A;;FA;;;{user})").parse()?;
     create_with(path, &descriptor)
@@ -44,7 +44,7 @@ pub(super) fn is_private(file: &File) -> io::Result<bool> {
 
 fn create_with(path: &Path, descriptor: &SecurityDescriptor) -> io::Result<File> {
     let rights = AccessRights::GenericRead | AccessRights::GenericWrite | AccessRights::WriteDac;
-    // Without sharing, nobody can open the file for reading while it has its directory's ACL.
+    // Exclusive access prevents reads while the file still has its directory's ACL.
     let mut file = OpenOptions::new()
         .write(true)
         .create_new(true)
