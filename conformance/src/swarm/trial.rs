@@ -1,4 +1,27 @@
 //! [`Trial`]: the extensible description of one swarm run.
+//!
+//! A trial is a base plan plus these dimensions. Each has its own random stream, so adding one
+//! leaves the base plans unchanged.
+//!
+//! - **Settings.** Every `Config` field, including both ends of each numeric range.
+//!   `every_field_of_config_is_drawn` fails when a new field is not drawn.
+//! - **Capacity.** Small `max_map` and `max_state`, full logs, full maps that merge, and tombstones
+//!   that are collected early.
+//! - **Restarts.** TTL values, and nodes that restart from their stores with wrong clocks while
+//!   connected, isolated or alone.
+//! - **Documents.** In half of all trials, values of up to 70 kB, long keys and atomic batches, and
+//!   sometimes a burst of 400 broadcasts.
+//! - **Member state.** From seed 30,000, updates with TTLs and deletes. A watch on every node must
+//!   show only states that the owner had, in order.
+//! - **Sleep.** From seed 40,000, half of the hosts sleep when they are paused: the monotonic clock
+//!   stops, the wall clock runs, and datagrams are lost.
+//! - **Builds.** From seed 40,000, a third of the trials omit optional features on 30 % or 90 % of
+//!   the nodes; two nodes keep all. Such a node advertises the reduced capabilities and, without
+//!   the map, ignores map traffic. The code of its other features still runs.
+//! - **Map steps.** A small work budget, so that small maps apply deltas in several steps.
+//!   Deadlines grow by the time that those steps take.
+//! - **Networks.** In three quarters of all trials, the network shapes of the hosts and their DNS
+//!   answers.
 
 use core::fmt;
 use std::collections::BTreeSet;

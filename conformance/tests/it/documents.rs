@@ -268,7 +268,8 @@ fn every_file_in_the_architecture_page_exists() {
 
 #[test]
 fn every_test_in_the_hostile_input_page_exists() {
-    let (page, sources) = (read(&book().join("internals/hostile-input.md")), sources());
+    let page = read(&root().join("conformance/tests/hostile-input.md"));
+    let sources = sources();
     let last_cells = page.lines().filter_map(|row| row.rsplit('|').nth(1));
     let tests: Vec<&str> = last_cells.flat_map(code_spans).collect();
     assert!(tests.len() > 40, "only {tests:?} were found");

@@ -1,4 +1,15 @@
 //! Draws a procedure from a seed.
+//!
+//! The cluster has up to five nodes, with or without stores. The first node has no seeds, or is its
+//! own first seed. Nodes put and delete keys throughout, and most leaves follow a burst of writes.
+//!
+//! - **Rolling restart.** Each node in turn leaves and starts again under its name.
+//! - **Rolling replacement.** Each node in turn is replaced by one with a new name, which starts
+//!   before or after the leave.
+//! - **Scale-down.** Nodes leave until one remains. The last to leave is sometimes cut off, and
+//!   must report that.
+//! - **Holder outage.** The only holder of the map is paused or cut off for up to 50 intervals
+//!   while newcomers sync, and then leaves.
 
 use core::time::Duration;
 

@@ -1,4 +1,15 @@
 //! Draws the network of a procedure: delays, rates, queues, loss and the transport.
+//!
+//! The slowest links need 3 to 20 intervals to carry the map, so transfers overlap the steps. The
+//! seed range selects the kind of network:
+//!
+//! | | Seeds below 10,000 | Seeds from 10,000 |
+//! |---|---|---|
+//! | Map | 50 to 200 kB | 50 to 600 kB |
+//! | RTT | Up to 40 ms | Up to 800 ms and 0.8 intervals, between all nodes or to one distant node |
+//! | Fastest link to slowest | 20 times | 100 times; often only one member is slow |
+//! | Smallest queue | Eight datagrams | Two datagrams |
+//! | Transport and loss | Datagrams, up to 10 % | The same, or streams with up to 2 % |
 
 use core::fmt;
 use core::time::Duration;

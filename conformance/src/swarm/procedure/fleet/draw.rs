@@ -1,4 +1,22 @@
 //! Draws a fleet from a seed.
+//!
+//! A run has up to four operations. The next one often starts before all pods are ready.
+//!
+//! - **Kill.** One pod or all are killed, often with writes in transit and while replacements are
+//!   joining.
+//! - **Rollout.** Each pod is terminated once its replacement has started or is ready. Sometimes
+//!   the pods of an unfinished rollout are terminated first.
+//! - **Scale to one or to zero.** Pods are terminated together. New ones start during their leaves
+//!   or afterwards.
+//!
+//! Some terminated pods are killed during their leave. Seeds behave like a headless Service: every
+//! 1 to 8 intervals, each pod gets the addresses of all running pods. The lowest address is the
+//! first seed, and may belong to a newcomer. In half of the fleets, stopped pods stay listed after
+//! the first seed for 30 intervals.
+//!
+//! Every pod writes member state from its start. Ready pods also write small and large values,
+//! batches and a counter, and confirm some writes with a replication wait. Three fleets in ten
+//! never write a shared key.
 
 use core::time::Duration;
 
