@@ -68,7 +68,16 @@ fn section(parent: &str, command: &Command) -> String {
         let id = arg.get_id().as_str();
         !(id == "help" || arg.is_global_set() || is_client && COMMON_OPTIONS.contains(&id))
     };
-    text += &arguments(command.get_arguments().filter(is_own));
+    // The test of `configuration.md` checks that it has every agent flag with a variable.
+    let is_setting = |arg: &&Arg| name == "gossip agent" && arg.get_env().is_some();
+    let (settings, others): (Vec<&Arg>, Vec<&Arg>) =
+        command.get_arguments().filter(is_own).partition(is_setting);
+    if !settings.is_empty() {
+        let rows = settings.into_iter().map(row);
+        let flags = rows.map(|[flag, ..]| flag).collect::<Vec<_>>().join(", ");
+        text += &format!("[Configuration](configuration.md) describes these flags: {flags}.\n\n");
+    }
+    text += &arguments(others.into_iter());
     if let Some(more) = command.get_after_help() {
         text += &format!("```text\n{more}\n```\n\n");
     }
