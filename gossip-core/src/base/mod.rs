@@ -4,6 +4,7 @@ pub(crate) mod backoff;
 pub(crate) mod bounded;
 pub(crate) mod capability;
 pub(crate) mod codec;
+pub(crate) mod compact;
 pub(crate) mod convert;
 pub(crate) mod fingerprint;
 pub(crate) mod fixed;

@@ -3,6 +3,8 @@
 //! A node reads no clock. [`Instant`] is the caller's monotonic time, measured from an origin of
 //! its choice. [`UnixTime`] is the wall clock, which is used for timestamps. Arithmetic on both
 //! saturates, so no input can cause an overflow.
+//!
+//! On bare metal the arithmetic is not inlined: its hundreds of uses would take several kB of flash.
 
 use core::time::Duration;
 
@@ -37,24 +39,28 @@ impl Instant {
 
     /// The time from `earlier` to `self`, or zero if `earlier` is later.
     #[must_use]
+    #[cfg_attr(target_os = "none", inline(never))]
     pub const fn saturating_since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
 
     /// The point `by` later. Saturates at the maximum.
     #[must_use]
+    #[cfg_attr(target_os = "none", inline(never))]
     pub fn saturating_add(self, by: Duration) -> Self {
         Self(self.0.saturating_add(nanos(by)))
     }
 
     /// The point `by` earlier. Saturates at the origin.
     #[must_use]
+    #[cfg_attr(target_os = "none", inline(never))]
     pub fn saturating_sub(self, by: Duration) -> Self {
         Self(self.0.saturating_sub(nanos(by)))
     }
 }
 
 /// Divides a duration by `parts`.
+#[cfg_attr(target_os = "none", inline(never))]
 pub fn part(whole: Duration, parts: u32) -> Duration {
     debug_assert!(parts > 0);
     whole.checked_div(parts).unwrap_or_default()
@@ -62,11 +68,13 @@ pub fn part(whole: Duration, parts: u32) -> Duration {
 
 /// A duration in nanoseconds. Saturates at 584 years, because 128-bit arithmetic takes much code on
 /// embedded targets.
+#[cfg_attr(target_os = "none", inline(never))]
 pub fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// A duration in whole milliseconds. Saturates.
+#[cfg_attr(target_os = "none", inline(never))]
 pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
@@ -101,6 +109,7 @@ impl UnixTime {
 
     /// The point `by` later. Saturates.
     #[must_use]
+    #[cfg_attr(target_os = "none", inline(never))]
     pub fn saturating_add(self, by: Duration) -> Self {
         Self(self.0.saturating_add(millis(by)))
     }

@@ -350,11 +350,13 @@ fn report_period(env: &Env) -> Duration {
 }
 
 /// Adds one to a counter.
+#[cfg_attr(target_os = "none", inline(never))]
 pub fn count(counter: &mut u64) {
     *counter = counter.saturating_add(1);
 }
 
 /// Adds `n` to a counter.
+#[cfg_attr(target_os = "none", inline(never))]
 pub fn add(counter: &mut u64, n: usize) {
     let n = u64::try_from(n).unwrap_or(u64::MAX);
     *counter = counter.saturating_add(n);

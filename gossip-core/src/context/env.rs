@@ -75,11 +75,13 @@ impl Env {
     }
 
     /// The duration of `n` gossip intervals.
+    #[cfg_attr(target_os = "none", inline(never))]
     pub(crate) fn intervals(&self, n: u32) -> Duration {
         self.config.interval.saturating_mul(n)
     }
 
     /// The time `n` intervals from now.
+    #[cfg_attr(target_os = "none", inline(never))]
     pub(crate) fn in_intervals(&self, n: u32) -> Instant {
         self.now.saturating_add(self.intervals(n))
     }

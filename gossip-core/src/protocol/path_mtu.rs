@@ -18,7 +18,6 @@
 //! - Nothing is concluded if the small probes go unanswered too, since the peer is then gone. A
 //!   size fails only after enough large probes to rule out chance at the current loss rate.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::net::SocketAddr;
@@ -30,6 +29,7 @@ use smallvec::SmallVec;
 
 use crate::api::config::Config;
 use crate::api::event::Event;
+use crate::base::compact;
 use crate::base::time::Instant;
 use crate::context::{Effects, Env, Outgoing, PathProbe};
 
@@ -94,7 +94,7 @@ impl Lengths {
 #[derive(Debug, Default)]
 pub(crate) struct PathMtu {
     /// The paths with a low MTU and their limits.
-    limits: BTreeMap<SocketAddr, usize>,
+    limits: compact::Map<SocketAddr, usize>,
     /// The paths that recently carried large datagrams, or any datagram if their MTU is low.
     candidates: Vec<PathCandidate>,
     /// Whether any candidate has ever reached [`MIN_PATH_ACTIVE_INTERVALS`]. Until then, rounds

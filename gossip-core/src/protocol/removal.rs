@@ -25,6 +25,7 @@
 use alloc::vec::Vec;
 
 use super::removed_addresses::RemovedAddresses;
+use crate::base::compact;
 use crate::base::hlc::WallClock;
 use crate::base::identity::NodeId;
 use crate::base::rng::chance;
@@ -308,7 +309,7 @@ fn excess_prune_time(
     let mut at: Vec<u64> = counted
         .map(|record| gone(&env.clock, env.now, record))
         .collect();
-    at.sort_unstable();
+    compact::sort(&mut at);
     let last = over.min(count).saturating_sub(1);
     at.get(last).copied().unwrap_or(0)
 }

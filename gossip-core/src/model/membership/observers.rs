@@ -13,6 +13,7 @@ use super::member::{Record, Reported};
 use super::ring::Neighbours;
 use super::table::Table;
 use crate::api::config::DEFAULT_NEIGHBOURS;
+use crate::base::compact;
 use crate::base::identity::NodeId;
 use crate::base::time::Instant;
 
@@ -45,7 +46,7 @@ pub(crate) fn neighbours(table: &Table, own: NodeId, k: usize) -> Neighbours {
             table.datacenters().bridges().around(own, k, &[]),
         ));
     }
-    found.sort_unstable();
+    compact::sort(&mut found);
     found
 }
 
@@ -66,7 +67,7 @@ pub(crate) fn down_nearby(table: &Table, own: NodeId, k: usize) -> Neighbours {
             table.datacenters().bridges().down_nearby(own, k),
         ));
     }
-    found.sort_unstable();
+    compact::sort(&mut found);
     found
 }
 
@@ -74,7 +75,7 @@ pub(crate) fn down_nearby(table: &Table, own: NodeId, k: usize) -> Neighbours {
 pub(crate) fn down_since(table: &Table, moment: Instant) -> Vec<NodeId> {
     let is_fresh = |id: &NodeId| table.get(*id).is_some_and(|record| record.since() > moment);
     let mut down: Vec<NodeId> = table.down().filter(is_fresh).collect();
-    down.sort_unstable();
+    compact::sort(&mut down);
     down
 }
 
@@ -96,7 +97,7 @@ pub(crate) fn observers(
             table.datacenters().bridges().around(id, k, &[]),
         ));
     }
-    found.sort_unstable();
+    compact::sort(&mut found);
     found
 }
 

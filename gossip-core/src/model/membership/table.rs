@@ -450,12 +450,19 @@ impl Table {
         id: NodeId,
         change: impl FnOnce(&mut Log) -> R,
     ) -> Option<R> {
+        // With a trait object, all callers share one copy of the bookkeeping.
+        let (mut change, mut result) = (Some(change), None);
+        self.edit_log(id, &mut |log| result = change.take().map(|it| it(log)))?;
+        result
+    }
+
+    fn edit_log(&mut self, id: NodeId, change: &mut dyn FnMut(&mut Log)) -> Option<()> {
         let slot = self.slot(id)?;
         let record = self.records.get_mut(position(slot))?;
         let before = contribution_of(&self.hash_key, record);
         let size = record.log().size();
         let (lacked, was) = (Lacking::of(record), Position::of(record));
-        let result = record.change_log(TableKey(()), change);
+        record.change_log(TableKey(()), change);
         self.lacking.update(lacked, Lacking::of(record));
         self.unreported.update(record);
         debug_assert!(size <= self.state_bytes, "the log was counted");
@@ -465,7 +472,7 @@ impl Table {
         self.add_to_hash(id, after.wrapping_sub(before));
         self.relocate(slot, was);
         self.record_change(id);
-        Some(result)
+        Some(())
     }
 
     /// The index's hash of an id.
@@ -607,10 +614,14 @@ impl Table {
     pub(crate) fn prune(&mut self, is_over: impl Fn(&Record) -> bool) {
         let is_over = |record: &Record| record.state() == MemberState::Removed && is_over(record);
         let over: Vec<NodeId> = self.iter().filter(|r| is_over(r)).map(|r| r.id()).collect();
-        if over.is_empty() {
-            return;
+        if !over.is_empty() {
+            self.delete(&over);
         }
-        for id in &over {
+    }
+
+    /// Deletes the records of removed members, given in order of id.
+    fn delete(&mut self, over: &[NodeId]) {
+        for id in over {
             let change = self.own_contribution(*id).wrapping_neg();
             let size = self.get(*id).map_or(0, |record| record.log().size());
             debug_assert!(size <= self.state_bytes, "the log was counted");

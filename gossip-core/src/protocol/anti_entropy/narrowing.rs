@@ -6,6 +6,7 @@
 
 use super::filter::{self, Filter};
 use super::step::{ExchangeStep, MAX_SUMMARY_BYTES, capacity};
+use crate::base::compact;
 use crate::base::rng::below;
 use crate::context::{Effects, Env, MAX_MESSAGE_HEADER_BYTES, Members, Planned, count};
 use crate::model::member_log::table_hash::REGION_DIGEST_BYTES;
@@ -39,7 +40,7 @@ pub(super) fn send_unlisted_logs(
     if !step.may_send {
         return;
     }
-    step.mentioned.sort_unstable();
+    compact::sort(&mut step.mentioned);
     let records = members.table.region(region);
     let start = below(&mut effects.rng, records.len());
     for record in records.clone().skip(start).chain(records.take(start)) {

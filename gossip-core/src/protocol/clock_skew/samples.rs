@@ -12,6 +12,7 @@
 use core::time::Duration;
 
 use crate::api::event::ClockDeviation;
+use crate::base::compact;
 use crate::base::identity::NodeId;
 use crate::base::time::{Instant, UnixTime, part};
 
@@ -159,7 +160,7 @@ impl PeerClocks {
         let mut ahead: heapless::Vec<i64, MAX_CLOCK_SAMPLES> =
             each_ahead(&self.offsets, now, time).collect();
         ahead.extend((ahead.len()..peers.min(MAX_CLOCK_SAMPLES)).map(|_| 0));
-        ahead.sort_unstable();
+        compact::sort(&mut ahead);
         let last = ahead.len().saturating_sub(1);
         // With an even count, use the middle value that is closer to `time`.
         let middle = [last.div_euclid(2), last.div_ceil(2)];

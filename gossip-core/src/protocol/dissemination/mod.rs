@@ -26,6 +26,7 @@ use alloc::vec::Vec;
 use smallvec::SmallVec;
 
 use crate::base::bounded::Bounded;
+use crate::base::compact;
 use crate::base::identity::{Generation, NodeId};
 use crate::context::{Effects, Env, Members, Outgoing, Updates};
 use crate::model::membership::Audience;
@@ -171,7 +172,7 @@ impl Push {
             // If the votes are not the latest entry, the receiver requests the gap (rule P8).
             .map(|voter| (voter, members.known(voter).1.saturating_sub(1)))
             .collect();
-        updates.sort_unstable();
+        compact::sort(&mut updates);
         updates.dedup();
         if !updates.is_empty() {
             for (tree, delegation) in remote_delegations(env, members, effects, Audience::All) {

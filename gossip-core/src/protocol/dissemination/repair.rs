@@ -68,7 +68,7 @@ impl PushRepair {
         &mut self,
         env: &Env,
         members: &Members,
-    ) -> SmallVec<[NodeId; 4]> {
+    ) -> SmallVec<[NodeId; 8]> {
         let mut advertised = SmallVec::new();
         if !self.timing.has_recent_miss(env.now) {
             return advertised;

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use smallvec::SmallVec;
 
 use super::timing::{RepairTiming, earliest, pick_peer};
+use crate::base::compact;
 use crate::base::identity::NodeId;
 use crate::base::time::Instant;
 use crate::context::{Env, Members};
@@ -88,7 +89,7 @@ impl<K: Copy + Ord, V> RetryTable<K, V> {
     pub(crate) fn due(&mut self, now: Instant) -> SmallVec<[&mut Retry<K, V>; 8]> {
         let due = self.entries.iter_mut().filter(|retry| retry.is_due(now));
         let mut due: SmallVec<[_; 8]> = due.collect();
-        due.sort_unstable_by_key(|retry| retry.sequence);
+        compact::sort_by_key(&mut due, |retry| retry.sequence);
         due
     }
 

@@ -5,6 +5,7 @@ use smallvec::SmallVec;
 #[cfg(feature = "map")]
 use crate::base::capability::Capability;
 use crate::base::identity::NodeId;
+use crate::base::time::millis;
 use crate::context::{Effects, Env, Members};
 use crate::model::membership::Audience;
 use crate::model::membership::peers::handovers;
@@ -154,12 +155,11 @@ pub(crate) fn offer_delegations(
 /// change every interval to spread the load. Clock skew only makes nodes choose different ones, so
 /// that fewer updates share datagrams.
 fn tree_of(env: &Env, number: u8) -> Tree {
-    let interval = env.config.interval.as_millis().max(1);
-    let wall = u128::from(env.clock.wall(env.now).as_millis());
-    let interval = wall.checked_div(interval).unwrap_or(0);
+    let interval = millis(env.config.interval).max(1);
+    let wall = env.clock.wall(env.now).as_millis();
     Tree {
         number,
-        interval: u64::try_from(interval).unwrap_or(u64::MAX),
+        interval: wall.checked_div(interval).unwrap_or(0),
     }
 }
 

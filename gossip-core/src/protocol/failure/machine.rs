@@ -1,6 +1,5 @@
 //! The failure detector's state and its views. The sibling modules implement its inputs.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -14,6 +13,7 @@ use super::probes::Probes;
 use super::up_checks::UpReports;
 use super::votes::Votes;
 use crate::api::config::Config;
+use crate::base::compact;
 use crate::base::identity::NodeId;
 use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members};
@@ -58,7 +58,7 @@ pub(crate) struct Failure {
     pub(super) revivable: SmallVec<[NodeId; 8]>,
     /// Down members that this node cannot probe and that come back up unless a vote arrives, each
     /// with the start of that wait (rule D11).
-    pub(super) awaiting_votes: BTreeMap<NodeId, Instant>,
+    pub(super) awaiting_votes: compact::Map<NodeId, Instant>,
     /// Whether this node was allowed to contact other datacenters in its last round.
     pub(super) has_crossed: bool,
     /// The earliest time at which this node next decides which members are down.
@@ -111,7 +111,7 @@ impl Failure {
             congestion: Congestion::default(),
             waits_until: None,
             revivable: SmallVec::new(),
-            awaiting_votes: BTreeMap::new(),
+            awaiting_votes: compact::Map::default(),
             has_crossed: false,
             next_verdicts: Instant::ORIGIN,
             isolated: false,

@@ -210,7 +210,7 @@ impl Failure {
         author: NodeId,
         log_change: LogChange,
         VoteLists { old, new }: VoteLists<'_>,
-    ) -> SmallVec<[PublishedVote; 1]> {
+    ) -> List {
         let mut against_own = SmallVec::new();
         if old == new {
             return against_own;

@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 
 use super::probes::PROBE_SAMPLE_MEMBERS;
 use super::verdict::Evidence;
+use crate::base::compact;
 use crate::base::identity::NodeId;
 use crate::model::membership::datacenter::DatacenterId;
 use crate::model::membership::ring::IdRing;
@@ -24,7 +25,7 @@ impl Evidence<'_> {
             .copied()
             .chain(self.found_silent());
         let mut beside: Vec<NodeId> = lost.flat_map(|id| self.observers(id)).collect();
-        beside.sort_unstable();
+        compact::sort(&mut beside);
         beside.dedup();
         beside.retain(|id| {
             self.table.is_live(*id) && *id != self.own && self.tally_alone(*id).is_doubtful()

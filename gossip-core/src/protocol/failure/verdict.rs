@@ -26,6 +26,7 @@ use core::cell::OnceCell;
 use super::observation::{Observation, find, silent};
 use super::probes::Probes;
 use super::votes::{HeldVote, Votes};
+use crate::base::compact;
 use crate::base::identity::NodeId;
 use crate::base::time::{Instant, UnixTime};
 use crate::model::membership::observers::{down_since, observers};
@@ -262,7 +263,7 @@ impl Evidence<'_> {
             .map(|(subject, _)| subject)
             .chain(self.found_silent())
             .collect();
-        subjects.sort_unstable();
+        compact::sort(&mut subjects);
         subjects.dedup();
         subjects.retain(|subject| *subject != self.own && self.table.is_living(*subject));
         subjects

@@ -17,6 +17,7 @@ use siphasher::sip::SipHasher24;
 use super::standing::Standing;
 use crate::api::command::{CommandError, MAX_WATCHED};
 use crate::api::event::Event;
+use crate::base::compact;
 use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, Value};
 use crate::context::{Effects, Env, Members};
@@ -82,9 +83,9 @@ struct Watch {
     /// The keyed hasher for the digests.
     digest: SipHasher24,
     /// The digest of each member's value, by id.
-    shown: BTreeMap<NodeId, u64>,
+    shown: compact::Map<NodeId, u64>,
     /// The number of members per digest.
-    counts: BTreeMap<u64, u64>,
+    counts: compact::Map<u64, u64>,
     /// The digest of the value in the last `AgreementReached` event, unless agreement was lost
     /// since.
     reported: Option<u64>,
@@ -97,8 +98,8 @@ impl Watch {
             is_subscribed: false,
             waits: 0,
             digest,
-            shown: BTreeMap::default(),
-            counts: BTreeMap::default(),
+            shown: compact::Map::default(),
+            counts: compact::Map::default(),
             reported: None,
         }
     }
@@ -130,8 +131,11 @@ impl Watch {
             return;
         }
         if let Some(new) = new {
-            let count = self.counts.entry(new).or_insert(0);
-            *count = count.saturating_add(1);
+            if let Some(count) = self.counts.get_mut(&new) {
+                *count = count.saturating_add(1);
+            } else {
+                self.counts.insert(new, 1);
+            }
         }
         if let Some(old) = old {
             self.uncount(old);
@@ -159,7 +163,7 @@ impl Watch {
         for digest in self.shown.values() {
             *counts.entry(*digest).or_insert(0) += 1;
         }
-        assert_eq!(counts, self.counts);
+        assert!(self.counts.keys().zip(self.counts.values()).eq(&counts));
     }
 }
 
