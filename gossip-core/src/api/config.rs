@@ -328,6 +328,7 @@ impl Default for Config {
 impl Config {
     /// The defaults, for nodes in one datacenter or region.
     #[must_use]
+    #[cfg_attr(target_os = "none", inline(never))]
     pub const fn lan() -> Self {
         Self {
             cluster: String::new(),

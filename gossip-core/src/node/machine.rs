@@ -181,8 +181,24 @@ impl Node {
         table.ensure(own, now);
         let log = first_log(&config, &identity, generation);
         table.change_log(own, |held| *held = log);
+        let mut env = Env {
+            config,
+            own_id: own,
+            generation,
+            incarnation_start: generation,
+            address: identity.address(),
+            now,
+            clock,
+        };
+        let (mut members, mut effects) = (Members::new(table), Effects::new(rng, hlc));
+        effects.logger = Logger::new(identity.name().as_str());
+        log!(debug, effects.logger, "join", "joining",
+            id = %own, address = %env.address, seeds = ?env.config.seeds);
+        // Failing before the node exists keeps its destructor out of firmware that never drops it.
+        set_first_attributes(&mut env, &mut members, &mut effects)?;
+        let config = &env.config;
         let mut node = Self {
-            failure: Failure::new(&config),
+            failure: Failure::new(config),
             anti_entropy: AntiEntropy::default(),
             push: Push::default(),
             removal: Removal::default(),
@@ -190,7 +206,7 @@ impl Node {
             #[cfg(any(feature = "map", feature = "broadcast-channel"))]
             confirm_attempts: 0,
             #[cfg(feature = "map")]
-            shared_map: Box::new(SharedMap::new(own, generation, &config)),
+            shared_map: Box::new(SharedMap::new(own, generation, config)),
             #[cfg(feature = "map")]
             flows: Flows::default(),
             #[cfg(feature = "map")]
@@ -223,25 +239,13 @@ impl Node {
             rejections: Rejections::default(),
             #[cfg(feature = "store")]
             stored: None,
-            env: Env {
-                config,
-                own_id: own,
-                generation,
-                incarnation_start: generation,
-                address: identity.address(),
-                now,
-                clock,
-            },
-            members: Members::new(table),
-            effects: Effects::new(rng, hlc),
+            env,
+            members,
+            effects,
             clocks: ClockSkew::default(),
             path_mtu: PathMtu::default(),
         };
         let (env, members, effects) = (&mut node.env, &mut node.members, &mut node.effects);
-        effects.logger = Logger::new(identity.name().as_str());
-        log!(debug, effects.logger, "join", "joining",
-            id = %own, address = %env.address, seeds = ?env.config.seeds);
-        set_first_attributes(env, members, effects)?;
         attributes::restore(env, members, effects, stored);
         let phase = duration_below(&mut effects.rng, env.config.interval);
         let first = now.saturating_add(phase);

@@ -20,7 +20,7 @@
 //! exchange therefore does not recur in the next, and cannot be constructed in advance.
 
 use siphasher::sip::SipHasher13;
-use siphasher::sip128::{Hasher128, SipHasher24};
+use siphasher::sip128::SipHasher24;
 
 use crate::base::identity::{Generation, NodeId};
 
@@ -31,9 +31,8 @@ pub(crate) struct HashKey(SipHasher24);
 impl HashKey {
     /// Derives the key from the cluster name.
     pub(crate) fn of(cluster: &str) -> Self {
-        let mut hasher = SipHasher24::new_with_keys(2, 3);
-        core::hash::Hasher::write(&mut hasher, cluster.as_bytes());
-        let (a, b) = hasher.finish128().as_u64();
+        let hasher = SipHasher24::new_with_keys(2, 3);
+        let (a, b) = hasher.hash(cluster.as_bytes()).as_u64();
         Self(SipHasher24::new_with_keys(a, b))
     }
 

@@ -196,12 +196,8 @@ pub(crate) fn contact_peers(
         let ring = members.table.local_ring(bridge);
         sample(ring.live(), bridge, 1, &mut effects.rng).pop()
     });
-    let here = live.into_iter().chain(down);
-    for id in here
-        .chain(live_remote)
-        .chain(behind_bridge)
-        .chain(down_remote)
-    {
+    let others = [down, live_remote, behind_bridge, down_remote];
+    for &id in live.iter().chain(others.iter().flatten()) {
         effects.begin_exchange_with(env, members, id);
     }
     if let Some(id) = down_remote {

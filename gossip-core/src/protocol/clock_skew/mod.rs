@@ -46,7 +46,7 @@ impl ClockSkew {
         let state = |id| members.table.state(id);
         let is_gone = |id| state(id).is_some_and(|state| state != MemberState::Live);
         if !members.table.are_all_live() {
-            self.samples.forget(is_gone);
+            self.samples.forget(&is_gone);
         }
         self.forget_silent_once_recovered(env, effects);
         self.update_voters(env, members);
@@ -54,7 +54,7 @@ impl ClockSkew {
         let by = Duration::from_millis(wall.as_millis().abs_diff(own.as_millis()));
         let is_clockless = voters::is_clockless(env, wall);
         if is_clockless || self.voters.excludes(members, peer) {
-            self.samples.forget(|id| id == peer);
+            self.samples.forget(&|id| id == peer);
         } else {
             self.samples.record(env.now, peer, wall);
             let uptime = |now: UnixTime, start: Generation| {
@@ -100,7 +100,7 @@ impl ClockSkew {
 
     fn update_voters(&mut self, env: &Env, members: &Members) {
         self.voters = Voters::of(env, members, &self.silent, |id| self.samples.has(id));
-        self.samples.forget(|id| self.voters.excludes(members, id));
+        self.samples.forget(&|id| self.voters.excludes(members, id));
     }
 
     /// The samples that may count against the local clock (rule C2b).
@@ -131,7 +131,7 @@ impl ClockSkew {
             return 0;
         }
         let mut evidence = self.evidence(env, members);
-        evidence.forget(|id| voters::lacks_map(members, id));
+        evidence.forget(&|id| voters::lacks_map(members, id));
         match evidence.lone_dissenter(now, env.clock.wall(now), max_skew) {
             Some(_) => 0,
             None => evidence.ahead(now, next, self.voters.count(env, members)),
@@ -148,7 +148,7 @@ impl ClockSkew {
         member: NodeId,
     ) {
         if self.has_skewed_sample(env) {
-            self.samples.forget(|id| id == member);
+            self.samples.forget(&|id| id == member);
             self.review_own_clock(env, members, effects);
         }
     }
@@ -224,7 +224,7 @@ impl ClockSkew {
     /// Whether the local wall clock agrees with most peers. `silent` members are excluded and their
     /// samples dropped, since they cannot report that their clocks were corrected.
     pub(crate) fn agrees(&mut self, env: &Env, members: &Members, silent: &[NodeId]) -> bool {
-        self.samples.forget(|id| silent.contains(&id));
+        self.samples.forget(&|id| silent.contains(&id));
         self.silent = silent.to_vec();
         self.update_voters(env, members);
         self.agrees_without(env, members, silent)

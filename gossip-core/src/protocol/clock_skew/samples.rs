@@ -149,7 +149,7 @@ impl PeerClocks {
     }
 
     /// Forgets the clocks of some peers.
-    pub(super) fn forget(&mut self, of: impl Fn(NodeId) -> bool) {
+    pub(super) fn forget(&mut self, of: &dyn Fn(NodeId) -> bool) {
         self.offsets.retain(|known| !of(known.peer));
     }
 
@@ -349,7 +349,7 @@ mod tests {
     fn the_clock_of_a_peer_that_is_gone_is_forgotten() {
         let mut clocks = clocks(&[0, 3_600_000]);
         assert!(!clocks.agree(Instant::ORIGIN, wall(0), 1, SKEW));
-        clocks.forget(|peer| peer == NodeId::from_u64(2));
+        clocks.forget(&|peer| peer == NodeId::from_u64(2));
         assert!(clocks.agree(Instant::ORIGIN, wall(0), 1, SKEW));
     }
 

@@ -117,7 +117,7 @@ fn with_clocks(
     members: &Members,
     audience: Audience,
     silent: &[NodeId],
-    is_sampled: &impl Fn(NodeId) -> bool,
+    is_sampled: &dyn Fn(NodeId) -> bool,
 ) -> usize {
     // A member keeps its generation when it adopts the time, so only a sample shows that it has.
     let is_set = |id| is_sampled(id) || !is_clockless(env, members.known(id).0.stamp().time());

@@ -64,7 +64,7 @@ pub(crate) struct Push {
     pushed: u64,
     /// The last peers that answered this node while it was joining. They know it, and other nodes
     /// know them.
-    announcers: SmallVec<[NodeId; 2]>,
+    announcers: Vec<NodeId>,
     is_bridge: bool,
 }
 
@@ -82,7 +82,7 @@ struct Early {
 #[derive(Debug, Default)]
 pub(crate) struct Arrived {
     updates: Updates,
-    early: SmallVec<[Early; 2]>,
+    early: SmallVec<[Early; 4]>,
 }
 
 impl Arrived {

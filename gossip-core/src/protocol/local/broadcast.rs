@@ -237,7 +237,11 @@ impl Broadcasts {
     /// last of them (rule B5).
     pub(crate) fn end(&mut self, env: &Env, members: &mut Members, effects: &mut Effects) {
         let over = self.expire.partition_point(|(at, _)| *at <= env.now);
-        let Some((_, number)) = self.expire.drain(..over).next_back() else {
+        let mut last = None;
+        for _ in 0..over {
+            last = self.expire.pop_front();
+        }
+        let Some((_, number)) = last else {
             return;
         };
         let over = BroadcastNumber {
