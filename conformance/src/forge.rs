@@ -85,7 +85,7 @@ pub mod item {
     /// A notice that the sender is receiving a map delta.
     pub const MAP_BUSY: u8 = 16;
     /// The first unassigned kind.
-    pub const UNKNOWN: u8 = 18;
+    pub const UNKNOWN: u8 = 19;
 }
 
 /// The kinds of entries in a `MAP_TOLD` item.

@@ -118,10 +118,11 @@
 //!   [`CommandError::NoMessages`] and lacks [`Capability::Messages`].
 //! - `broadcast-channel` (default): without it, a node lacks [`Capability::BroadcastChannel`], and
 //!   the whole cluster sends broadcasts through the member logs.
+//! - `compression`: LZ4 compression of write batches, through `Config::compression`. Implies `map`.
 //! - `coordinates`: network coordinates, through `Config::coordinates` and `Node::estimate_rtt`.
 //! - `store`: persistence through `Node::poll_store` and `Node::restore`.
 //! - `std`: conversions from `std` clock types, the `adapter` module and `Node::rejections`.
-//!   Implies `coordinates`, `map`, `queries`, `messages`, `broadcast-channel` and `store`.
+//!   Implies all of the above.
 //! - `encryption`: XChaCha20-Poly1305 with shared keys (`Config::keys`). Without a key, any host
 //!   that can reach the port can act as a member.
 //! - `fast-encryption`: `encryption` in assembly, on x86-64 and AArch64. Needs a C compiler.
@@ -192,6 +193,8 @@ pub use crate::api::batch::{AtomicBatch, BatchOperation, MAX_BATCH_BYTES, MAX_BA
 pub use crate::api::command::{
     Command, CommandError, MAX_BROADCASTS, MAX_REPLICATION_WAITS, MAX_WATCHED,
 };
+#[cfg(feature = "compression")]
+pub use crate::api::config::Compression;
 #[cfg(feature = "encryption")]
 pub use crate::api::config::secret::{Encryption, MAX_KEYS, SecretKey, SecretKeyError};
 pub use crate::api::config::{

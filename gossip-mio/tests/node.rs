@@ -64,6 +64,17 @@ fn poll_until(what: &str, mut done: impl FnMut() -> bool) {
 }
 
 #[test]
+fn plaintext_nodes_compress_by_default() {
+    let (a, mut events) = start("a", &[]);
+    let (b, _) = start("b", &[a.local_addr().to_string()]);
+    wait_for_up(&mut events, b.read(Node::id));
+    let put = Command::put(Key::new("k").unwrap(), Value::new(vec![b'.'; 800]).unwrap());
+    a.command(put).unwrap();
+    poll_until("a compresses", || a.metrics().compression_saved_bytes > 0);
+    poll_until("b has the value", || b.metrics().map_keys == 1);
+}
+
+#[test]
 fn a_taken_address_is_refused_with_advice() {
     let holder = UdpSocket::bind("127.0.0.1:0").unwrap();
     let address = holder.local_addr().unwrap();

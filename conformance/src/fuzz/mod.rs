@@ -13,8 +13,8 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use gossip_core::{
-    Command, Config, Dissection, Event, Identity, Instant, Key, MessageId, Node, QueryId, Targets,
-    UnixTime, Value,
+    Command, Compression, Config, Dissection, Event, Identity, Instant, Key, MessageId, Node,
+    QueryId, Targets, UnixTime, Value,
 };
 
 use crate::forge;
@@ -57,8 +57,27 @@ impl Trio {
     /// If the cluster does not form, which is a bug in the core.
     #[must_use]
     pub fn formed() -> Self {
-        let mut cluster = Self::of(|_| {});
+        let mut cluster = Self::of(|config| config.compression = Compression::On);
         (0..3).for_each(|number| cluster.introduce(number));
+        cluster
+    }
+
+    /// Like [`Trio::formed`], but the recorded datagrams are compressed pushes.
+    fn compressing() -> Self {
+        let mut cluster = Self::formed();
+        cluster.recorded.clear();
+        for name in ["a", "b", "c", "d"] {
+            let key = Key::new(name).expect("a valid key");
+            let value = Value::new(format!("{name:.^400}")).expect("a valid value");
+            if let Some(first) = cluster.nodes.first_mut() {
+                let accepted = first.handle_command(cluster.now, Command::put(key, value));
+                accepted.expect("the map has space");
+            }
+        }
+        cluster.pass(Duration::from_millis(10));
+        cluster
+            .recorded
+            .retain(|it| forge::kind(it) == Some(forge::message::PUSH));
         cluster
     }
 
@@ -303,6 +322,7 @@ fn play_decode(bytes: &[u8]) {
 /// Target `datagrams`: real datagrams, intact or corrupted, delivered to a cluster in any order.
 /// Each step takes four bytes: the datagram, the position to change, the change and the action.
 /// With one extra byte, the cluster is encrypted, so datagrams are replayed instead of forged.
+/// With two, the datagrams are compressed pushes.
 ///
 /// # Panics
 /// If a node panics or violates its contract.
@@ -315,6 +335,7 @@ fn play_datagrams(script: &[u8]) {
     let mut cluster = match is_sealed {
         #[cfg(feature = "encryption")]
         true => Trio::sealed(),
+        _ if script.len() % 4 == 2 => Trio::compressing(),
         _ => Trio::formed(),
     };
     let mut unread = script;
@@ -393,6 +414,18 @@ mod tests {
             11, 1, 53, 28, 36, 116, 151, 1, 174, 53, 212, 118, 97, 108, 117, 101, 32, 52, 32, 108,
             215, 215, 132, 215, 208, 209, 251, 255, 174, 1, 237, 0, 0, 209, 209, 41,
         ]);
+    }
+
+    #[test]
+    fn a_forged_push_reaches_the_decompressor() {
+        let mut cluster = Trio::compressing();
+        let mut body = forge::body(&cluster.recorded[0]).to_vec();
+        let text = Dissection::of(&cluster.recorded[0]).unwrap().to_string();
+        assert!(text.contains("compressed to"), "{text}");
+        // The decoded length follows the header of the push and that of the item.
+        body[37] ^= 1;
+        cluster.deliver(1, &cluster.framed(&body));
+        assert_eq!(cluster.nodes[1].metrics().dropped.malformed, 1);
     }
 
     #[test]

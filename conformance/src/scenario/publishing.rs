@@ -2,7 +2,8 @@
 
 use core::time::Duration;
 
-use gossip_core::{AtomicBatch, Command, Node};
+use gossip_core::{AtomicBatch, Command, Compression, Node};
+use rand_chacha::ChaCha8Rng;
 
 use super::cluster::{Clock, Setup, Subject, Unplayable};
 use super::report::Report;
@@ -22,7 +23,7 @@ const LEAD_SECONDS: u64 = 3;
 /// The time for the last writes to arrive.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// Every node rewrites one key of its member state with 100 bytes once a second.
+/// Every node rewrites one key of its member state once a second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Publishing {
@@ -30,6 +31,20 @@ pub struct Publishing {
     pub warm_up: Duration,
     /// How long the measurement lasts. It is rounded down to whole seconds, and is at least one.
     pub lasts: Duration,
+    /// Whether the value is a JSON document of 300 bytes, and the nodes compress. Otherwise it has
+    /// 100 bytes, which are sent as they are.
+    pub documents: bool,
+}
+
+/// A status document with five random numbers. Its last field is the number of the write.
+fn document(rng: &mut ChaCha8Rng, node: usize, number: u64) -> String {
+    let [cpu, memory, connections, app, edge] =
+        [4000, 8 << 30, 1000, 5000, 5000].map(|max| between(rng, 0, max));
+    let zone = ["a", "b", "c"].get(node % 3).unwrap_or(&"a");
+    let (subnet, host, first, second) = (node % 16, node % 251, 2 * node, 2 * node + 1);
+    format!(
+        r#"{{"service":"indexer","version":"2.14.3","zone":"eu-west-1{zone}","grpc":"10.4.{subnet}.{host}:7281","status":"serving","cpu_millis":{cpu},"memory_bytes":{memory},"open_connections":{connections},"shards":[{{"index":"logs-app","id":{first},"state":"open","rate":{app}}},{{"index":"logs-edge","id":{second},"state":"open","rate":{edge}}}],"n":{number}}}"#
+    )
 }
 
 /// A write that a node does not read yet.
@@ -52,7 +67,8 @@ impl Lags {
             let world = &cluster.world;
             let number_at = |reader: &Node, writer| -> Option<u64> {
                 let state = reader.member(world.host(writer).node_id())?.state(KEY)?;
-                str::from_utf8(state.value).ok()?.parse().ok()
+                let last_field = str::from_utf8(state.value).ok()?.rsplit(':').next()?;
+                last_field.trim_end_matches('}').parse().ok()
             };
             if let Some(reader) = world.host(step.host).node()
                 && let Some(unread) = self.unread.get_mut(step.host.position())
@@ -76,7 +92,11 @@ impl Publishing {
     /// A run with these durations.
     #[must_use]
     pub const fn new(warm_up: Duration, lasts: Duration) -> Self {
-        Self { warm_up, lasts }
+        Self {
+            warm_up,
+            lasts,
+            documents: false,
+        }
     }
 
     /// Runs the scenario.
@@ -84,7 +104,10 @@ impl Publishing {
     /// # Errors
     /// [`Unplayable`] if the setup is invalid or the cluster does not form.
     pub fn play(&self, setup: &Setup, clock: &Clock) -> Result<Outcome, Unplayable> {
-        let mut cluster = setup.cluster(clock)?;
+        let mut cluster = match self.documents {
+            true => setup.cluster_with(clock, |it| it.compression = Compression::On)?,
+            false => setup.cluster(clock)?,
+        };
         cluster.form(setup, self.warm_up)?;
         let phase = |host| {
             (
@@ -108,7 +131,11 @@ impl Publishing {
             for &(phase, writer) in &phases {
                 let at = start + Duration::from_nanos(phase);
                 lags.run_until(&mut cluster, at);
-                let status = AtomicBatch::new().put(key(KEY), value(format!("{number:0100}")));
+                let status = match self.documents {
+                    true => document(&mut cluster.rng, writer.position(), number),
+                    false => format!("{number:0100}"),
+                };
+                let status = AtomicBatch::new().put(key(KEY), value(status));
                 cluster.perform(Action::Command(writer, Command::update_state(status)));
                 if number >= LEAD_SECONDS && writer.position() < TIMED_WRITERS {
                     lags.on_write(Unread { writer, number, at });

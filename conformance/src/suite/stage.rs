@@ -76,6 +76,8 @@ impl<A: Adapter> Stage<A> {
     /// The parameters of a node that joins through `seeds`.
     pub(super) fn spec(&self, name: &str, seeds: &[&Peer<A>]) -> Spec {
         let mut config = Config::local();
+        // The cases load sockets with filler values, which would shrink eightfold.
+        config.compression = gossip_core::Compression::Off;
         config.cluster.clone_from(&self.cluster_name);
         config.seeds = seeds.iter().map(|seed| seed.address()).collect();
         Spec {

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use gossip_core::{Config, PhiModel};
+use gossip_core::{Compression, Config, PhiModel};
 use rand_chacha::ChaCha8Rng;
 
 use super::random::choose;
@@ -15,6 +15,9 @@ const MINUTE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3600);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// The first seed whose nodes may compress. Regression tests pin lower ones.
+const FIRST_COMPRESSION_SEED: u64 = 40_000;
 
 /// Changes each field with one probability, so that some trials differ from the base plan in one
 /// field and others in most.
@@ -115,6 +118,17 @@ pub(super) fn vary(seed: u64, config: &mut Config, hosts: usize) {
     );
     v.vary(&mut config.max_push_delay, &[Duration::ZERO, SECOND * 10]);
     v.vary(&mut config.answer_diagnostics, &[false]);
+    v.vary(&mut config.compression, &[Compression::Off]);
+    if seed >= FIRST_COMPRESSION_SEED {
+        // Filler values shrink eightfold, so half of the trials keep their full load on the links.
+        let settings = [
+            Compression::Auto,
+            Compression::Off,
+            Compression::Plaintext,
+            Compression::On,
+        ];
+        config.compression = *choose(&mut v.rng, &settings);
+    }
 }
 
 pub(super) fn name_of(host: usize) -> gossip_core::Name {

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use conformance::scenario::{Clock, Publishing, Setup};
 use conformance::sim::network::Delay;
+use conformance::swarm::{Recording, Trial};
 use conformance::testkit::{Cluster, MILLI, SECOND, host};
+use gossip_core::Compression;
 
 use super::figure;
 
@@ -200,4 +202,63 @@ fn a_hundred_publishers_send_a_third_of_a_packet_per_write() {
         "{:?}",
         outcome.report
     );
+}
+
+#[test]
+fn a_collector_fills_datagrams_by_their_compressed_size() {
+    let [plain, compressed] = [Compression::Off, Compression::On].map(|setting| {
+        let options = Cluster::of(NODES).config(|it| it.compression = setting);
+        let mut cluster = options.delay(Delay::constant(MILLI)).form();
+        cluster.pass(2 * SECOND);
+        let mut sent_after = |writes| {
+            for n in 0..writes {
+                cluster.put_state(n % NODES, "load", format!("{n:.<300}"));
+                cluster.pass(10 * MILLI);
+            }
+            cluster.traffic().datagrams_out
+        };
+        let before = sent_after(32);
+        let sent = sent_after(80) - before;
+        cluster.pass(DELAY + DIRECT);
+        cluster.assert_maps_agree();
+        sent
+    });
+    assert!(3 * compressed < 2 * plain, "{compressed} of {plain}");
+}
+
+#[test]
+#[ignore = "long"]
+fn a_hundred_publishers_of_documents_send_less_than_they_write() {
+    let setup = Setup {
+        nodes: 100,
+        ..Setup::default()
+    };
+    let mut publishing = Publishing::new(10 * SECOND, 4 * SECOND);
+    publishing.documents = true;
+    let outcome = publishing.play(&setup, &Clock::default()).unwrap();
+    assert_eq!(outcome.findings, []);
+    for (name, max) in [
+        ("never", 0.0),
+        ("bytes_per_s", 18_400.0),
+        ("packets_per_s", 30.0),
+        ("lag_mean_ms", 120.0),
+    ] {
+        assert!(figure(&outcome, name) <= max, "{:?}", outcome.report);
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn swarm_trials_compress_their_writes() {
+    let trials = (40_000..41_000).map(Trial::draw);
+    let small =
+        trials.filter(|it| it.plan.hosts <= 6 && it.plan.config.compression == Compression::On);
+    let has_compressed = small.take(12).any(|mut trial| {
+        let compressed = trial.run(Recording::Off);
+        assert_eq!(compressed.failure, None, "{trial}");
+        trial.plan.config.compression = Compression::Off;
+        // The capability alone changes the bytes of a run, but not the number of its datagrams.
+        compressed.steps != trial.run(Recording::Off).steps
+    });
+    assert!(has_compressed);
 }

@@ -5,6 +5,7 @@ use std::net::UdpSocket;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Instant, SystemTime};
 
+use gossip_core::Compression;
 use gossip_core::adapter::transport::Transport;
 use gossip_core::adapter::{Clock, Config, SpawnError, TlsError, TransportKind};
 use gossip_core::host::{self, Pump, Storage};
@@ -179,6 +180,7 @@ impl Builder {
         if config.tls.is_some() && kind != Some(TransportKind::Tcp) {
             return Err(TlsError::NeedsTcp.into());
         }
+        config.node.compression = compression_for(&config, kind);
         let invalid = |message| SpawnError::Transport(format!("invalid stream limits: {message}"));
         config.streams.validate().map_err(invalid)?;
         let tls = config.tls.as_ref();
@@ -227,6 +229,16 @@ impl Builder {
     }
 }
 
+/// Resolves the compression setting, because the node cannot see whether its transport encrypts.
+/// `kind` is `None` for a custom transport, which may.
+const fn compression_for(config: &Config, kind: Option<TransportKind>) -> Compression {
+    match config.node.compression {
+        Compression::Auto | Compression::Plaintext if config.tls.is_some() => Compression::Off,
+        Compression::Auto if kind.is_some() => Compression::Plaintext,
+        chosen => chosen,
+    }
+}
+
 fn system_random() -> Result<[u8; 32], SpawnError> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).map_err(|error| SpawnError::System(error.into()))?;
@@ -271,4 +283,27 @@ fn open_custom(
         ))
     })?;
     Ok((transport, placement::choose(config, local, false)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use gossip_core::Compression::{Auto, Off, On, Plaintext};
+    use gossip_core::adapter::TlsFiles;
+
+    use super::*;
+
+    #[test]
+    fn compression_is_opt_in_with_tls_and_on_a_custom_transport() {
+        let resolved = |kind, tls: Option<TlsFiles>| {
+            [Auto, Plaintext, On, Off].map(|setting| {
+                let mut config = Config::new("a", "127.0.0.1:0".parse().unwrap());
+                (config.node.compression, config.tls) = (setting, tls.clone());
+                compression_for(&config, kind)
+            })
+        };
+        let (tcp, tls) = (Some(TransportKind::Tcp), TlsFiles::new("ca", "cert", "key"));
+        assert_eq!(resolved(tcp, None), [Plaintext, Plaintext, On, Off]);
+        assert_eq!(resolved(tcp, Some(tls)), [Off, Off, On, Off]);
+        assert_eq!(resolved(None, None), [Auto, Plaintext, On, Off]);
+    }
 }

@@ -8,6 +8,8 @@
 
 mod admission;
 mod check;
+#[cfg(feature = "compression")]
+mod compression;
 mod digest;
 #[cfg(feature = "encryption")]
 pub(crate) mod secret;
@@ -21,6 +23,8 @@ use core::time::Duration;
 use crate::base::identity::Name;
 use crate::base::key_value::{Key, Value};
 pub use admission::{AddressRange, AddressRangeError, Admission};
+#[cfg(feature = "compression")]
+pub use compression::Compression;
 pub use digest::SettingsDigest;
 pub use setting::{ConfigError, ConfigWarning, Setting};
 
@@ -176,6 +180,10 @@ pub struct Config {
     /// The delay is at most a quarter of `interval`, and 0 turns batching off. Range 0 to 10 s.
     /// Default 100 ms.
     pub max_push_delay: Duration,
+    /// Whether batches of writes are compressed, which by default they are on a built-in transport
+    /// without keys or TLS. Nodes may differ in it. Default [`Compression::Auto`].
+    #[cfg(feature = "compression")]
+    pub compression: Compression,
     /// The number of ring neighbours that monitor each node. Must match on all nodes, because a
     /// verdict counts the votes of the expected observers. An even number from 2 to 16. Default 8,
     /// so that a majority survives several simultaneous failures.
@@ -348,6 +356,8 @@ impl Config {
             push_fanout: 10,
             push_trees: 2,
             max_push_delay: Duration::from_millis(100),
+            #[cfg(feature = "compression")]
+            compression: Compression::Auto,
             neighbours: DEFAULT_NEIGHBOURS,
             phi_model: PhiModel::StudentT,
             phi_suspect: 6.0,

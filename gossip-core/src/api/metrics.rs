@@ -24,6 +24,9 @@ pub struct Metrics {
     /// Payload bytes sent in heartbeats, pings and pongs. The remaining bytes are exchanges and
     /// pushes, which carry state and votes.
     pub liveness_bytes_out: u64,
+    /// Bytes by which compression has shortened outgoing write batches, before any padding.
+    #[cfg(feature = "compression")]
+    pub compression_saved_bytes: u64,
     /// Datagrams dropped on arrival, by reason.
     pub dropped: Dropped,
     /// Items of an unknown type that were skipped. The rest of the datagram was processed.

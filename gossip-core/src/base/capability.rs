@@ -59,6 +59,23 @@ pub(crate) fn accepts_steps(set: &[u8]) -> bool {
     set.get(1).is_some_and(|byte| byte & STEPS_BIT != 0)
 }
 
+/// The bit of the second byte by which a member declares that it takes part in compression. Unlike
+/// the others, it depends on the member's settings.
+#[cfg(feature = "compression")]
+const COMPRESSION_BIT: u8 = 0x40;
+
+/// Whether a member with this advertised set takes part in compression (rule W12a).
+#[cfg(feature = "compression")]
+pub(crate) fn has_compression(set: &[u8]) -> bool {
+    set.get(1).is_some_and(|byte| byte & COMPRESSION_BIT != 0)
+}
+
+/// Adds compression to this build's set.
+#[cfg(feature = "compression")]
+pub(crate) const fn with_compression([first, second]: [u8; 2]) -> [u8; 2] {
+    [first, second | COMPRESSION_BIT]
+}
+
 /// Whether a member with this advertised set checks logs for forks (rule M28).
 #[cfg(feature = "map")]
 pub(crate) fn has_log_checks(set: &[u8]) -> bool {

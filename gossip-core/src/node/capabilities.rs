@@ -65,8 +65,8 @@ impl Node {
     }
 
     /// Makes a new node advertise a build without the cargo features that provide these
-    /// capabilities. Without the map, it also ignores map traffic. For tests; exempt from the
-    /// compatibility promise.
+    /// capabilities, and without compression. Without the map, it also ignores map traffic. For
+    /// tests; exempt from the compatibility promise.
     #[cfg(feature = "unstable")]
     #[doc(hidden)]
     pub fn emulate_build_without(&mut self, omitted: &[Capability]) {

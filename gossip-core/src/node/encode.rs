@@ -211,7 +211,9 @@ impl Node {
             }
             #[cfg(feature = "map")]
             Outgoing::Map(message) => {
-                let written = self.shared_map.write_message(&self.env, message, space);
+                let written =
+                    self.shared_map
+                        .write_message(&self.env, &self.members, message, space);
                 return written.map(|(len, rest)| (len, rest.map(Outgoing::Map)));
             }
             #[cfg(feature = "map")]

@@ -206,6 +206,10 @@ impl Node {
     }
 
     pub(super) fn add_key(&mut self, key: SecretKey) -> Result<(), CommandError> {
+        #[cfg(feature = "compression")]
+        if self.env.config.compression != crate::Compression::On {
+            self.shared_map.stop_compressing();
+        }
         self.keys.mismatch = None;
         self.framing.keyring.add(key).map_err(refused)
     }

@@ -125,6 +125,9 @@ pub struct Node {
     #[cfg(feature = "encryption")]
     pub(super) keys: Keys,
     pub(super) outbox: Outbox,
+    /// Scratch space for the items of a compressed datagram.
+    #[cfg(feature = "compression")]
+    pub(super) decompressed: Vec<u8>,
     /// Whether the transport sends datagrams of equal length together.
     #[cfg(feature = "std")]
     pub(super) has_segmentation_offload: bool,
@@ -230,6 +233,8 @@ impl Node {
             #[cfg(feature = "encryption")]
             keys: Keys::default(),
             outbox: Outbox::new(usize::from(config.outbox)),
+            #[cfg(feature = "compression")]
+            decompressed: Vec::new(),
             #[cfg(feature = "std")]
             has_segmentation_offload: false,
             events: Events::new(usize::from(config.event_queue)),
@@ -522,7 +527,13 @@ fn first_log(config: &Config, identity: &Identity, generation: Generation) -> Lo
     if config.bridge {
         log.write(0, BRIDGE, Some(&[1]));
     }
-    log.write(0, CAPABILITIES, Some(&Capability::own_set()));
+    let capabilities = Capability::own_set();
+    #[cfg(feature = "compression")]
+    let capabilities = match config.allows_compression() {
+        true => crate::base::capability::with_compression(capabilities),
+        false => capabilities,
+    };
+    log.write(0, CAPABILITIES, Some(&capabilities));
     log.write(0, STATUS, Some(Declared::Joining.encode()));
     log
 }

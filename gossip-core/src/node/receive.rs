@@ -10,6 +10,8 @@ use crate::protocol::anti_entropy::step::{FIRST_EXCHANGE_STEP, LAST_EXCHANGE_STE
 use crate::protocol::failure::Sign;
 use crate::protocol::local::NameClaim;
 use crate::protocol::trust::Source;
+#[cfg(feature = "compression")]
+use crate::protocol::{shared_map::allows_compression, trust::Action};
 use crate::wire::datagram::{Datagram, DecodeError, Short};
 use crate::wire::frame::Refused;
 use crate::wire::framing::Opened;
@@ -70,7 +72,55 @@ impl Node {
         }
         let skipped = &mut self.effects.metrics.items_skipped;
         *skipped = skipped.saturating_add(datagram.found.skipped);
-        let budget = MemoryBudget::of(opened.body.len());
+        #[cfg(feature = "compression")]
+        if datagram.found.is_compressed {
+            return self.on_compressed(from, datagram, opened);
+        }
+        self.on_decoded(from, datagram, opened, 0);
+    }
+
+    /// Handles a datagram that starts with compressed batches (rule W12). Its frame is authentic.
+    #[cfg(feature = "compression")]
+    fn on_compressed(&mut self, from: SocketAddr, datagram: Datagram<'_>, opened: Opened<'_>) {
+        let sender = datagram.sender;
+        // A stranger's memory budget stays tied to the bytes that it has sent.
+        let is_known = self
+            .members
+            .table
+            .get(sender.id)
+            .is_some_and(|it| it.log().generation() == sender.generation)
+            || self.allows(from, sender, Action::Respond);
+        #[cfg(feature = "encryption")]
+        let is_known = is_known || opened.seal.is_some();
+        if !is_known || !allows_compression(&self.members, self.env.sender()) {
+            count(&mut self.effects.metrics.items_skipped);
+            return self.on_decoded(from, datagram, opened, 0);
+        }
+        let mut buffer = core::mem::take(&mut self.decompressed);
+        match datagram.decompress(&mut buffer) {
+            Some(whole) => {
+                let growth = whole
+                    .items
+                    .bytes()
+                    .len()
+                    .saturating_sub(datagram.items.bytes().len());
+                self.on_decoded(from, whole, opened, growth);
+            }
+            None => count(&mut self.effects.metrics.dropped.malformed),
+        }
+        self.decompressed = buffer;
+    }
+
+    /// Handles a valid datagram that decompression has lengthened by `growth` bytes.
+    #[inline]
+    fn on_decoded(
+        &mut self,
+        from: SocketAddr,
+        datagram: Datagram<'_>,
+        opened: Opened<'_>,
+        growth: usize,
+    ) {
+        let budget = MemoryBudget::of(opened.body.len().saturating_add(growth));
         #[cfg(feature = "encryption")]
         if let Some(seal) = opened.seal {
             return self.on_sealed(from, datagram, budget, seal);

@@ -8,6 +8,8 @@ mod batches;
 mod broadcasts;
 #[cfg(all(feature = "std", feature = "unstable"))]
 mod capabilities;
+#[cfg(feature = "compression")]
+mod compression;
 mod exchange_cost;
 #[cfg(feature = "map")]
 mod flows;

@@ -408,6 +408,8 @@ impl Node {
             outbox_dropped: (self.effects.metrics.outbox_dropped)
                 .saturating_add(self.outbox.dropped()),
             events_lost: self.events.lost(),
+            #[cfg(feature = "compression")]
+            compression_saved_bytes: self.shared_map.compression_saved_bytes(),
             index_collisions: self.members.table.collisions(),
             members: gauge(self.members.table.len()),
             live: gauge(self.members.table.live_len()),

@@ -527,6 +527,13 @@ pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
             ),
         ),
         (
+            "compressed",
+            from_a(
+                Message::MapRuns,
+                &[encoded(&Item::Compressed(&twice_compressed(run)))],
+            ),
+        ),
+        (
             "flow-ack",
             from_a(
                 Message::FlowAck(FlowAck {
@@ -538,6 +545,26 @@ pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
         ),
     ]
     .into()
+}
+
+/// The compressed form of two copies of a batch. The block is assembled here, so that the example
+/// does not depend on the choices of a compressor.
+fn twice_compressed(run: Run<'_>) -> Vec<u8> {
+    let item = encoded(&Item::MapRun(run));
+    let len = u8::try_from(item.len()).unwrap();
+    // The item as literals, a match of all but its last five bytes, and those as literals.
+    let block = [
+        &[0xff, len - 15],
+        &item[..],
+        &[len, 0, len - 24, 0x50],
+        &item[item.len() - 5..],
+    ]
+    .concat();
+    let payload = encoded(&(2 * u16::from(len), &block[..]));
+    let mut decoded = Vec::new();
+    crate::wire::compression::decompress(&payload, &mut decoded).unwrap();
+    assert_eq!(decoded, item.repeat(2));
+    payload
 }
 
 /// Examples of the remaining types and variants, which no datagram contains.

@@ -56,6 +56,9 @@ pub(crate) struct Found {
     pub(crate) filter: bool,
     /// Whether there is a check for a fork.
     pub(crate) check: bool,
+    /// Whether the first item holds compressed batches.
+    #[cfg(feature = "compression")]
+    pub(crate) is_compressed: bool,
     /// The header of the flow that has carried the message.
     pub(crate) flow: Option<FlowHead>,
     /// The bytes of padding before the message.
@@ -138,6 +141,29 @@ impl<'a> Datagram<'a> {
             message: Message::Heartbeat { counter },
             items: Items(rest),
             found: Found::default(),
+        })
+    }
+
+    /// Replaces the compressed first item with its batches, using `buffer`. `None` if the item is
+    /// malformed, or the message carries no batches.
+    #[cfg(feature = "compression")]
+    pub(crate) fn decompress<'b>(
+        &self,
+        buffer: &'b mut alloc::vec::Vec<u8>,
+    ) -> Option<Datagram<'b>> {
+        let mut rest = self.items;
+        let (Message::Push(_) | Message::MapRuns, Item::Compressed(payload)) =
+            (self.message, rest.next()?)
+        else {
+            return None;
+        };
+        super::compression::decompress(payload, buffer)?;
+        buffer.extend_from_slice(rest.0);
+        Some(Datagram {
+            sender: self.sender,
+            message: self.message,
+            items: Items(buffer),
+            found: self.found,
         })
     }
 
@@ -253,6 +279,10 @@ impl<'a> Items<'a> {
                 Item::MapSummary(summary) => found.map = found.map.or(Some(summary)),
                 Item::Clock(bytes) => found.clock = found.clock.or(read_clock(bytes)),
                 Item::Check(_) => found.check = true,
+                #[cfg(feature = "compression")]
+                Item::Compressed(_) if is_first => found.is_compressed = true,
+                #[cfg(feature = "compression")]
+                Item::Compressed(_) => return None,
                 Item::Filter(_) => found.filter = true,
                 Item::Beat(bytes) => found.beat = found.beat.or(read_beat(bytes)),
                 _ => {}

@@ -99,6 +99,10 @@ impl<'a> Dissection<'a> {
             DecodeError::Unknown => Unreadable::Unknown,
             DecodeError::Malformed | DecodeError::Unrecognised => Unreadable::Malformed,
         })?;
+        #[cfg(feature = "compression")]
+        if datagram.found.is_compressed && datagram.decompress(&mut Vec::new()).is_none() {
+            return Err(Unreadable::Malformed);
+        }
         Ok(Self { tag, datagram })
     }
 

@@ -120,7 +120,11 @@ pub(super) const fn is_known(kind: u8) -> bool {
 
 /// The number of item kinds that this version knows. All versions know the first eleven. Later
 /// kinds, up to 127, are length-prefixed.
-pub(crate) const ITEM_KINDS: u8 = 18;
+pub(crate) const ITEM_KINDS: u8 = if cfg!(feature = "compression") {
+    19
+} else {
+    18
+};
 
 /// The header of one step of an exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -230,6 +234,10 @@ pub(crate) enum Item<'a> {
     MapBusy(#[serde(serialize_with = "codec::bytes")] &'a [u8]),
     /// What the sender holds of one of the receiver's logs, or a request for that (rule M28).
     Check(#[serde(serialize_with = "codec::bytes")] &'a [u8]),
+    /// [Compressed](super::compression) batches of map writes.
+    // Kinds are positions, so this must become unconditional when another kind follows it.
+    #[cfg(feature = "compression")]
+    Compressed(#[serde(serialize_with = "codec::bytes")] &'a [u8]),
 }
 
 /// The payload of an [`Item::Beat`], given the counter's little-endian bytes.
@@ -270,6 +278,9 @@ impl Item<'_> {
             Self::Clock(bytes) => bytes.len() == CLOCK_BYTES,
             Self::Prove(bytes) => bytes.len() == TOKEN_BYTES,
             Self::Beat(bytes) => read_beat(bytes).is_some(),
+            // Its content is validated when it is decompressed.
+            #[cfg(feature = "compression")]
+            Self::Compressed(_) => true,
             Self::Summary(_)
             | Self::Want(_)
             | Self::Resume(_)

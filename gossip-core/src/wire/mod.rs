@@ -7,13 +7,14 @@
 //! - [datagram] encodes and decodes bodies.
 //! - [frame] is the plaintext frame and [encryption] the encrypted one. [framing] selects one.
 //! - [padding] equalises the lengths of datagrams.
+//! - `compression` packs write batches into an LZ4 block.
 //! - `base::codec` encodes single values, and `base::fixed` encodes ids, generations and stamps.
 //! - [dissect] renders a datagram as text.
 //!
 //! # Invariants
 //!
 //! - Encoding appends an item only if all of it fits, so no datagram exceeds its limit.
-//! - Decoding borrows from the datagram and does not allocate.
+//! - Decoding borrows from the datagram and does not allocate, except to decompress.
 //! - The encoding is canonical: whatever decodes re-encodes to the same bytes.
 
 pub(crate) mod broadcast;
@@ -21,6 +22,8 @@ pub(crate) mod broadcast;
 pub(crate) mod check;
 #[cfg(feature = "encryption")]
 mod cipher;
+#[cfg(feature = "compression")]
+pub(crate) mod compression;
 pub(crate) mod datagram;
 pub(crate) mod direct;
 pub(crate) mod dissect;

@@ -11,7 +11,7 @@ use clap::ArgMatches;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use gossip_mio::gossip_core::Event;
 use gossip_mio::gossip_core::{
-    AddressRange, AddressRangeError, Encryption, Key, MAX_KEY, MAX_VALUE, Value,
+    AddressRange, AddressRangeError, Compression, Encryption, Key, MAX_KEY, MAX_VALUE, Value,
 };
 
 use crate::base::{entry, variables};
@@ -166,6 +166,17 @@ pub(crate) fn encryption(text: &str) -> Result<Encryption, String> {
         "prefer" => Ok(Encryption::Prefer),
         "require" => Ok(Encryption::Require),
         _ => Err("expected accept, prefer or require".to_owned()),
+    }
+}
+
+/// Parses when to compress.
+pub(crate) fn compression(text: &str) -> Result<Compression, String> {
+    match text {
+        "auto" => Ok(Compression::Auto),
+        "plaintext" => Ok(Compression::Plaintext),
+        "on" => Ok(Compression::On),
+        "off" => Ok(Compression::Off),
+        _ => Err("expected auto, plaintext, on or off".to_owned()),
     }
 }
 

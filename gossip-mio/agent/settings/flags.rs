@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::{Args, Command, FromArgMatches};
 use gossip_mio::TransportKind;
-use gossip_mio::gossip_core::{AddressRange, Encryption, Key, Name, Value};
+use gossip_mio::gossip_core::{AddressRange, Compression, Encryption, Key, Name, Value};
 
 use super::environment::Environment;
 use super::tls::TlsSettings;
@@ -131,6 +131,11 @@ pub(crate) struct Flags {
     #[arg(long, env = "GOSSIP_COORDINATES", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::truth)]
     coordinates: Option<bool>,
 
+    /// When to compress batches of writes: auto or plaintext (without keys and TLS), on or off.
+    /// Compressed sizes can reveal encrypted content [default: auto]
+    #[arg(long, env = "GOSSIP_COMPRESSION", value_name = "WHEN", value_parser = parse::compression)]
+    compression: Option<Compression>,
+
     /// The path of the control socket. Defaults to NAME.sock in the first usable directory of
     /// /run/gossip, $XDG_RUNTIME_DIR/gossip and /tmp/gossip-UID, or on Windows in
     /// %LOCALAPPDATA%/gossip
@@ -245,6 +250,7 @@ impl Flags {
         all.protocol.fanout = flags.fanout.or(all.protocol.fanout);
         all.protocol.leave_timeout = flags.leave_timeout.or(all.protocol.leave_timeout);
         all.protocol.coordinates = flags.coordinates.or(all.protocol.coordinates);
+        all.protocol.compression = flags.compression.or(all.protocol.compression);
         all.log.level = flags.log_level.unwrap_or(all.log.level);
         all.log.format = match flags.json {
             true => Format::Json,

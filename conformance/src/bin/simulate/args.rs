@@ -140,6 +140,9 @@ pub(crate) enum Command {
     /// Traffic and lag while every node publishes its status
     #[command(after_help = help::PUBLISHING)]
     Publishing {
+        /// Publish JSON documents of 300 bytes, with compression
+        #[arg(long)]
+        documents: bool,
         #[command(flatten)]
         common: Common,
     },

@@ -127,8 +127,10 @@ impl Command {
             Self::Ageing { common, args } => {
                 return Task::Play(Experiment::Ageing(args.scenario()), common);
             }
-            Self::Publishing { common } => {
-                let publishing = Publishing::new(common.warm_up(JOIN_WARM_UP), common.seconds(20));
+            Self::Publishing { documents, common } => {
+                let mut publishing =
+                    Publishing::new(common.warm_up(JOIN_WARM_UP), common.seconds(20));
+                publishing.documents = *documents;
                 return Task::Play(Experiment::Publishing(publishing), common);
             }
             Self::Lifecycle { common, args } => {

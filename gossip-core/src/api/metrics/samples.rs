@@ -87,6 +87,8 @@ impl Metrics {
             bytes_in,
             bytes_out,
             liveness_bytes_out,
+            #[cfg(feature = "compression")]
+            compression_saved_bytes,
             dropped,
             items_skipped,
             exchanges,
@@ -191,6 +193,8 @@ impl Metrics {
             counter("gossip_received_bytes_total", "Payload bytes received.", bytes_in),
             sent("liveness", liveness_bytes_out),
             sent("state", bytes_out.saturating_sub(liveness_bytes_out)),
+            #[cfg(feature = "compression")]
+            counter("gossip_compression_saved_bytes_total", "Bytes by which compression has shortened outgoing write batches, before any padding.", compression_saved_bytes),
             counter("gossip_items_skipped_total", "Items of an unknown type that were skipped.", items_skipped),
             counter("gossip_exchanges_total", "Anti-entropy exchanges initiated.", exchanges),
             counter("gossip_exchanges_agreed_total", "Incoming exchanges that found both member tables equal.", exchanges_in_agreement),

@@ -144,6 +144,8 @@ impl AntiEntropy {
             | Item::MapBusy(_)
             | Item::Check(_)
             | Item::Clock(_) => {}
+            #[cfg(feature = "compression")]
+            Item::Compressed(_) => {}
         }
     }
 

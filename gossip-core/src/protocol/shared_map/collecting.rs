@@ -76,6 +76,9 @@ pub(super) struct Collecting {
     bypass_until: Instant,
     /// The batches that this node has collected. They fit one datagram.
     held: Vec<SharedBatch>,
+    held_bytes: usize,
+    /// The value of `held_bytes` that is expected to fill a compressed datagram.
+    capacity: usize,
     held_until: Option<Instant>,
 }
 
@@ -113,24 +116,35 @@ impl Collecting {
     }
 
     /// Collects a batch. Returns the batches of a datagram that is full.
-    pub(super) fn hold(&mut self, env: &Env, batch: SharedBatch) -> Vec<SharedBatch> {
+    ///
+    /// `capacity` estimates how many bytes of batches like the given ones fit a compressed datagram.
+    pub(super) fn hold(
+        &mut self,
+        env: &Env,
+        batch: SharedBatch,
+        mut capacity: impl FnMut(&[SharedBatch]) -> Option<usize>,
+    ) -> Vec<SharedBatch> {
         let size = encoded_bytes(&batch);
-        let fits = |held: &[SharedBatch]| {
-            held.iter()
-                .map(encoded_bytes)
-                .fold(size, usize::saturating_add)
-                <= env.push_bytes()
+        let mut fits = |this: &mut Self| {
+            let bytes = this.held_bytes.saturating_add(size);
+            if bytes <= this.capacity.max(env.push_bytes()) {
+                return true;
+            }
+            // The ratio improves with the number of batches, so the last estimate may be too low.
+            this.capacity = capacity(&this.held).unwrap_or(0);
+            bytes <= this.capacity
         };
-        let mut full = if fits(&self.held) {
+        let mut full = if fits(self) {
             Vec::new()
         } else {
             self.take_held()
         };
         self.held.push(batch);
+        self.held_bytes = self.held_bytes.saturating_add(size);
         self.held_until
             .get_or_insert(env.now.saturating_add(max_delay(env)));
         // The next batch is probably as long as this one.
-        if !fits(&self.held) {
+        if !fits(self) {
             full.extend(self.take_held());
         }
         full
@@ -147,6 +161,7 @@ impl Collecting {
 
     fn take_held(&mut self) -> Vec<SharedBatch> {
         self.held_until = None;
+        (self.held_bytes, self.capacity) = (0, 0);
         core::mem::take(&mut self.held)
     }
 

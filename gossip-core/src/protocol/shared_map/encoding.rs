@@ -8,7 +8,7 @@ use super::machine::SharedMap;
 use super::pushing::PRIMARY_TREE;
 use super::sending::Postponed;
 use crate::base::codec;
-use crate::context::{Env, MapOutgoing, Receiver, SharedBatch};
+use crate::context::{Env, MapOutgoing, Members, Receiver, SharedBatch};
 use crate::model::membership::segment::Segment;
 use crate::model::replica::{
     AbridgedMark, ChunkEnd, Pull, VectorItem, VectorScope, write_pull, write_wanted,
@@ -16,6 +16,32 @@ use crate::model::replica::{
 use crate::wire::datagram::{Encoder, Space};
 use crate::wire::flow::FLOW_HEADER_BYTES;
 use crate::wire::message::{Item, Message, PushHead};
+
+/// Writes the batches that fit. Returns how many it has skipped, and how many written after those.
+fn write_uncompressed(
+    batches: &[SharedBatch],
+    encoder: &mut Encoder<'_>,
+) -> Option<(usize, usize)> {
+    let mut fits = |batch: &SharedBatch| encoder.item(&Item::MapRun(batch.batch()));
+    let mut batches = batches.iter();
+    // A batch that exceeds the path MTU is left to repair. Later ones are still sent.
+    let too_long = batches.position(&mut fits)?;
+    let more = batches.take_while(|batch| fits(batch)).count();
+    Some((too_long, more.saturating_add(1)))
+}
+
+#[cfg(feature = "compression")]
+impl SharedMap {
+    /// Sends all further batches uncompressed.
+    #[cfg(feature = "encryption")]
+    pub(crate) const fn stop_compressing(&mut self) {
+        self.pushing.compressor.is_stopped = true;
+    }
+
+    pub(crate) const fn compression_saved_bytes(&self) -> u64 {
+        self.pushing.compressor.saved_bytes
+    }
+}
 
 impl SharedMap {
     /// Encodes a request with `write`, which returns its length. A leaving node appends its mark.
@@ -36,9 +62,14 @@ impl SharedMap {
     }
 
     /// Encodes one datagram of a message. Returns its length and the remainder of the message.
+    #[cfg_attr(
+        not(feature = "compression"),
+        expect(unused_variables, reason = "only compression depends on the members")
+    )]
     pub(crate) fn write_message(
         &mut self,
         env: &Env,
+        members: &Members,
         message: MapOutgoing,
         space: Space<'_>,
     ) -> Option<(usize, Option<MapOutgoing>)> {
@@ -132,13 +163,24 @@ impl SharedMap {
                 let segment = delegation.segment;
                 let push = PushHead { tree, segment };
                 let mut encoder = Encoder::new(space, sender, Message::Push(push))?;
-                let mut fits = |batch: &SharedBatch| encoder.item(&Item::MapRun(batch.batch()));
                 let left = batches.get(sent..)?;
-                // A batch that exceeds the path MTU is left to repair. Later ones are still sent.
-                let too_long = left.iter().position(&mut fits)?;
+                #[cfg(feature = "compression")]
+                let compressed = {
+                    let (to, left) = (
+                        Receiver::Member(delegation.to),
+                        left.iter().map(SharedBatch::batch),
+                    );
+                    self.pushing
+                        .compressor
+                        .write(env, members, to, left, &mut encoder)
+                };
+                #[cfg(not(feature = "compression"))]
+                let compressed = None;
+                let (too_long, written) = match compressed {
+                    Some(written) => (0, written),
+                    None => write_uncompressed(left, &mut encoder)?,
+                };
                 let (_, left) = left.split_at(too_long);
-                let more = left.iter().skip(1).take_while(|batch| fits(batch)).count();
-                let written = more.saturating_add(1);
                 let (now, _) = left.split_at(written);
                 let is_omitted = |origin| {
                     now.iter().any(|it| it.batch().origin == origin) || self.pushing.delays(origin)
@@ -190,6 +232,20 @@ impl SharedMap {
             }
             MapOutgoing::Batches { to, mut batches } => {
                 let mut encoder = Encoder::new(space, sender, Message::MapRuns)?;
+                #[cfg(feature = "compression")]
+                {
+                    let kept = batches
+                        .iter()
+                        .rev()
+                        .map_while(|(origin, upto)| self.repair.batches.get(*origin, *upto));
+                    let compressor = &mut self.pushing.compressor;
+                    if let Some(written) = compressor.write(env, members, to, kept, &mut encoder) {
+                        batches.truncate(batches.len().saturating_sub(written));
+                        let rest =
+                            (!batches.is_empty()).then_some(MapOutgoing::Batches { to, batches });
+                        return Some((encoder.len(), rest));
+                    }
+                }
                 while let Some((origin, upto)) = batches.pop() {
                     let batch = self.repair.batches.get(origin, upto);
                     if batch.is_some_and(|batch| !encoder.item(&Item::MapRun(batch)))

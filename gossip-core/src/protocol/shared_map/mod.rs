@@ -38,6 +38,8 @@ mod backlog;
 mod clock_quorum;
 mod collecting;
 mod commands;
+#[cfg(feature = "compression")]
+mod compressing;
 mod confirming;
 mod dispatch;
 pub(crate) mod encoding;
@@ -77,6 +79,8 @@ mod syncing;
 mod upkeep;
 
 pub(crate) use commands::NewValue;
+#[cfg(feature = "compression")]
+pub(crate) use compressing::allows_compression;
 pub(crate) use dispatch::Incoming;
 pub(crate) use forks::answers_checks;
 pub(crate) use hand_over::Share;

@@ -15,6 +15,8 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::collecting::{Collecting, Load, max_delay};
+#[cfg(feature = "compression")]
+use super::compressing::Compressor;
 use super::offers::is_local;
 use crate::base::origin::Origin;
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, SharedBatch, Timer};
@@ -52,6 +54,8 @@ pub(super) struct Pushing {
     relay: Relay<SharedBatch>,
     load: Load,
     collecting: Collecting,
+    #[cfg(feature = "compression")]
+    pub(super) compressor: Compressor,
     /// The number of batches since the last idle advertisement.
     unadvertised: usize,
 }
@@ -81,7 +85,7 @@ impl Pushing {
             let earlier = self.collecting.select(collector.to);
             self.release(env, effects, earlier);
             if collector.to == env.own_id {
-                let full = self.collecting.hold(env, batch.clone());
+                let full = self.collect(env, members, batch.clone());
                 return self.release(env, effects, full);
             }
             self.collecting.submit(env, batch.clone(), timeout);
@@ -98,6 +102,19 @@ impl Pushing {
             let batches = batches.iter().cloned();
             self.relay.add(env.now, tree, Segment::ALL, batches);
         }
+    }
+
+    /// Holds a batch as the collector. Returns the batches of a datagram that is full.
+    #[cfg_attr(
+        not(feature = "compression"),
+        expect(unused_variables, reason = "only compression depends on the members")
+    )]
+    fn collect(&mut self, env: &Env, members: &Members, batch: SharedBatch) -> Vec<SharedBatch> {
+        #[cfg(feature = "compression")]
+        let capacity = |held: &[SharedBatch]| self.compressor.capacity(env, members, held);
+        #[cfg(not(feature = "compression"))]
+        let capacity = |_: &[SharedBatch]| None;
+        self.collecting.hold(env, batch, capacity)
     }
 
     /// Queues the batches that may no longer wait at a collector.
@@ -190,7 +207,7 @@ impl Pushing {
             return;
         }
         if is_collectable && head.segment == Segment::ALL {
-            let full = self.collecting.hold(env, batch);
+            let full = self.collect(env, members, batch);
             return self.release(env, effects, full);
         }
         self.relay.hold(env, members, effects, votes, head, [batch]);

@@ -439,6 +439,8 @@ choices!(Preset: Lan = "lan", Wan = "wan", Local = "local", LowTraffic = "low_tr
 choices!(Mode: Push = "push", Pull = "pull", PushPull = "push_pull");
 choices!(Dissemination: Eager = "eager", Periodic = "periodic");
 choices!(PhiModel: StudentT = "student_t", Normal = "normal", Exponential = "exponential");
+#[cfg(feature = "compression")]
+choices!(crate::Compression: Auto = "auto", Plaintext = "plaintext", On = "on", Off = "off");
 #[cfg(feature = "encryption")]
 choices!(crate::Encryption: Accept = "accept", Prefer = "prefer", Require = "require");
 
@@ -467,6 +469,8 @@ serde_by_form!(
     AddressRange,
     Admission
 );
+#[cfg(feature = "compression")]
+serde_by_form!(crate::Compression);
 
 /// The message for an unknown field or variant, in serde's wording, with the likely correction.
 pub(super) fn unknown(kind: &str, wrong: &str, known: &[&str]) -> String {

@@ -171,6 +171,8 @@ settings! {
         push_fanout: u8 as Plain,
         push_trees: u8 as Plain,
         max_push_delay: Duration as Plain,
+        #[cfg(feature = "compression")]
+        compression: crate::Compression as Plain,
         bridges: u8 as Plain,
         neighbours: u8 as Plain,
         phi_model: PhiModel as Plain,

@@ -323,6 +323,18 @@ impl fmt::Display for AnyItem<'_> {
             }
             Self::Known(Item::Echo(token)) => write!(f, "\n  echoes {token:08x}"),
             Self::Known(Item::Check(_)) => write!(f, "\n  checks a log for a fork"),
+            #[cfg(feature = "compression")]
+            Self::Known(Item::Compressed(payload)) => {
+                let mut items = alloc::vec::Vec::new();
+                crate::wire::compression::decompress(payload, &mut items).ok_or(fmt::Error)?;
+                write!(
+                    f,
+                    "\n  {} bytes of writes compressed to {}",
+                    items.len(),
+                    payload.len()
+                )?;
+                AllItems(&items).try_for_each(|item| fmt::Display::fmt(&item, f))
+            }
             Self::Known(Item::MapBusy(_)) => write!(f, "\n  receiving a map delta"),
             Self::Known(Item::Beat(bytes)) => {
                 write!(

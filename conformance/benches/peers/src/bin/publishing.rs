@@ -1,9 +1,12 @@
-//! Measures a cluster in which every node rewrites one key with 100 hexadecimal digits once a
-//! second, with gossip and with chitchat. Each node has a thread.
+//! Measures a cluster in which every node rewrites one key once a second, with gossip and with
+//! chitchat. Each node has a thread.
 //!
-//! `cargo run --release --bin publishing -- [NODES [RUNS [SECONDS]]]` in this directory. It needs
-//! Linux, `unshare` and `ip`: the nodes use the loopback device of a network namespace of their own,
-//! whose MTU is 1,500 and whose counters give the traffic.
+//! `cargo run --release --bin publishing -- [NODES [RUNS [SECONDS [PAYLOADS [SIDES]]]]]` in this
+//! directory. The last two are `all`, or comma-separated names from [`PAYLOADS`] and [`SIDES`]. The
+//! defaults are `100 3 10 status all`.
+//!
+//! It needs Linux, `unshare` and `ip`: the nodes use the loopback device of a network namespace of
+//! their own, whose MTU is 1,500 and whose counters give the traffic.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::os::unix::process::CommandExt;
@@ -14,7 +17,7 @@ use anyhow::{Context, Result, ensure};
 use chitchat::transport::UdpTransport;
 use chitchat::{ChitchatConfig, ChitchatHandle, ChitchatId, ProtocolVersion, spawn_chitchat};
 use cpu_time::ProcessTime;
-use gossip_core::{NodeId, SecretKey};
+use gossip_core::{Compression, NodeId, SecretKey};
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tokio::runtime::{Builder, Runtime};
@@ -28,6 +31,89 @@ const LEAD_SECONDS: u32 = 5;
 const LAG_SECONDS: u32 = 3;
 const SANDBOX: &str = "PUBLISHING_SANDBOX";
 
+/// Draws a value for the node with this number.
+type Payload = fn(&mut ChaCha8Rng, usize) -> String;
+
+const PAYLOADS: [(&str, Payload); 4] = [
+    ("status", status),
+    ("metrics", metrics),
+    ("hex", hex),
+    ("random", random),
+];
+
+#[derive(Clone, Copy, PartialEq)]
+enum Side {
+    Plaintext(Compression),
+    Encrypted(Compression),
+    Chitchat,
+}
+
+const SIDES: [(&str, Side); 5] = [
+    ("gossip", Side::Plaintext(Compression::Auto)),
+    ("uncompressed", Side::Plaintext(Compression::Off)),
+    ("encrypted", Side::Encrypted(Compression::Auto)),
+    ("encrypted-compressed", Side::Encrypted(Compression::On)),
+    ("chitchat", Side::Chitchat),
+];
+
+/// A JSON document of 300 bytes, in which five numbers change.
+fn status(rng: &mut ChaCha8Rng, node: usize) -> String {
+    let [cpu, memory, connections, app, edge] =
+        [4000_u64, 8 << 30, 1000, 5000, 5000].map(|max| rng.next_u64() % max);
+    let zone = ["a", "b", "c"][node % 3];
+    let (subnet, host, first, second) = (node % 16, node % 251, 2 * node, 2 * node + 1);
+    format!(
+        r#"{{"service":"indexer","version":"2.14.3","zone":"eu-west-1{zone}","grpc":"10.4.{subnet}.{host}:7281","status":"serving","cpu_millis":{cpu},"memory_bytes":{memory},"open_connections":{connections},"shards":[{{"index":"logs-app","id":{first},"state":"open","rate":{app}}},{{"index":"logs-edge","id":{second},"state":"open","rate":{edge}}}]}}"#
+    )
+}
+
+/// Six samples in the Prometheus text format, about 400 bytes, all of which change.
+fn metrics(rng: &mut ChaCha8Rng, node: usize) -> String {
+    let names = [
+        "http_requests_total",
+        "http_response_bytes_total",
+        "process_cpu_seconds_total",
+        "process_resident_memory_bytes",
+        "cache_hits_total",
+        "queue_wait_seconds_sum",
+    ];
+    let sample = |name: &str| {
+        let value = rng.next_u32();
+        format!("{name}{{job=\"api\",instance=\"web-{node}\"}} {value}\n")
+    };
+    names.map(sample).concat()
+}
+
+/// 100 random hexadecimal digits.
+fn hex(rng: &mut ChaCha8Rng, _node: usize) -> String {
+    (0..100)
+        .map(|_| char::from(b"0123456789abcdef"[rng.next_u32() as usize % 16]))
+        .collect()
+}
+
+/// 300 random ASCII characters, because chitchat takes only strings. LZ4 cannot shrink them, and an
+/// entropy coder saves at most an eighth.
+fn random(rng: &mut ChaCha8Rng, _node: usize) -> String {
+    (0..300)
+        .map(|_| char::from(rng.next_u32() as u8 & 0x7f))
+        .collect()
+}
+
+/// The choices that a comma-separated list names.
+fn select<T: Copy>(list: &str, choices: &[(&'static str, T)]) -> Result<Vec<(&'static str, T)>> {
+    if list == "all" {
+        return Ok(choices.to_vec());
+    }
+    let names: Vec<&str> = choices.iter().map(|it| it.0).collect();
+    list.split(',')
+        .map(|name| {
+            let found = choices.iter().find(|it| it.0 == name).copied();
+            found
+                .with_context(|| format!("unknown name {name:?}: use all, or {}", names.join(", ")))
+        })
+        .collect()
+}
+
 trait Publisher {
     fn publish(&self, value: String) -> Result<()>;
     fn read(&self, owner: &Self) -> Option<String>;
@@ -36,9 +122,15 @@ trait Publisher {
 struct Gossip(gossip_mio::Handle, NodeId);
 
 impl Gossip {
-    fn start(name: String, seeds: Vec<String>, keys: Vec<SecretKey>) -> Result<(Self, SocketAddr)> {
+    fn start(
+        name: String,
+        seeds: Vec<String>,
+        keys: Vec<SecretKey>,
+        compression: Compression,
+    ) -> Result<(Self, SocketAddr)> {
         let mut config = gossip_mio::Config::new(name, "127.0.0.1:0".parse()?);
         (config.seeds, config.node.keys) = (seeds, keys);
+        config.node.compression = compression;
         let (node, _) = gossip_mio::spawn(config)?;
         let (id, address) = (node.read(|node| node.id()), node.local_addr());
         Ok((Self(node, id), address))
@@ -51,7 +143,8 @@ impl Publisher for Gossip {
     }
 
     fn read(&self, owner: &Self) -> Option<String> {
-        Some(self.0.member_state().get(owner.1, KEY)?.to_string())
+        let value = self.0.member_state().get(owner.1, KEY)?;
+        String::from_utf8(value.as_bytes().to_vec()).ok()
     }
 }
 
@@ -116,20 +209,20 @@ impl Publisher for Chitchat {
 /// The nodes take turns to write.
 struct Load<N> {
     nodes: Vec<N>,
+    payload: Payload,
     rng: ChaCha8Rng,
     writes: usize,
     next: Instant,
 }
 
 impl<N: Publisher> Load<N> {
-    /// Makes the next write when it is due. Later values sort after earlier ones.
+    /// Makes the next write when it is due.
     fn write(&mut self) -> Result<(usize, String)> {
         std::thread::sleep(self.next.saturating_duration_since(Instant::now()));
         self.next += SECOND / self.nodes.len() as u32;
         self.writes += 1;
-        let mut value = format!("{:04x}", self.writes / self.nodes.len());
-        value.extend((0..6).map(|_| format!("{:016x}", self.rng.next_u64())));
         let writer = self.writes % self.nodes.len();
+        let value = (self.payload)(&mut self.rng, writer);
         self.nodes[writer].publish(value.clone())?;
         Ok((writer, value))
     }
@@ -143,19 +236,21 @@ impl<N: Publisher> Load<N> {
         let (count, began) = (self.nodes.len(), Instant::now());
         let samples = LAG_SECONDS as usize * count;
         let (mut unread, mut lags) = (Vec::new(), Vec::new());
+        let mut written: Vec<Vec<String>> = vec![Vec::new(); count];
         while lags.len() < samples {
             ensure!(began.elapsed() < TIMEOUT, "some writes did not arrive");
             while self.next <= Instant::now() {
                 let (writer, value) = self.write()?;
                 let reader = (writer + 1 + self.rng.next_u32() as usize % (count - 1)) % count;
                 if lags.len() + unread.len() < samples {
-                    unread.push((reader, writer, value, Instant::now()));
+                    unread.push((reader, writer, written[writer].len(), Instant::now()));
                 }
+                written[writer].push(value);
             }
-            let read = unread.extract_if(.., |(reader, writer, value, _)| {
+            let read = unread.extract_if(.., |(reader, writer, number, _)| {
                 self.nodes[*reader]
                     .read(&self.nodes[*writer])
-                    .is_some_and(|it| it >= *value)
+                    .is_some_and(|it| written[*writer][*number..].contains(&it))
             });
             lags.extend(read.map(|(.., at)| at.elapsed().as_secs_f64()));
             std::thread::sleep(POLL_PERIOD);
@@ -181,6 +276,7 @@ fn counters() -> Result<[f64; 3]> {
 fn measure<N: Publisher>(
     count: u32,
     seconds: u32,
+    payload: Payload,
     start: impl Fn(String, Vec<String>) -> Result<(N, SocketAddr)>,
 ) -> Result<[f64; 4]> {
     let (mut nodes, mut seeds) = (Vec::new(), Vec::new());
@@ -194,6 +290,7 @@ fn measure<N: Publisher>(
     let (rng, began) = (ChaCha8Rng::seed_from_u64(1), Instant::now());
     let mut load = Load {
         nodes,
+        payload,
         rng,
         writes: 0,
         next: began,
@@ -220,6 +317,8 @@ fn main() -> Result<()> {
     };
     let (nodes, runs) = (number("NODES", 100, 2)?, number("RUNS", 3, 1)?);
     let seconds = number("SECONDS", 10, 1)?;
+    let payloads = select(arguments.next().as_deref().unwrap_or("status"), &PAYLOADS)?;
+    let sides = select(arguments.next().as_deref().unwrap_or("all"), &SIDES)?;
     if std::env::var_os(SANDBOX).is_none() {
         // Without segmentation offload, the counters see each packet.
         let setup = r#"ip link set lo mtu 1500 gso_max_segs 1 up && exec "$0" "$@""#;
@@ -230,29 +329,55 @@ fn main() -> Result<()> {
             .exec();
         return Err(error).context("cannot run unshare: install util-linux");
     }
-    let mut results = Vec::new();
-    for _ in 0..runs {
-        let gossip = |keys: &[SecretKey]| {
-            measure(nodes, seconds, |name, seeds| {
-                Gossip::start(name, seeds, keys.to_vec())
+    for (name, payload) in payloads {
+        let gossip = |keys: &[SecretKey], compression: Compression| {
+            measure(nodes, seconds, payload, |name, seeds| {
+                Gossip::start(name, seeds, keys.to_vec(), compression)
             })
         };
-        let (plain, encrypted) = (gossip(&[])?, gossip(&[SecretKey::new([7; 32])])?);
-        results.push([plain, encrypted, measure(nodes, seconds, Chitchat::start)?]);
-    }
-    println!("| Per node, {nodes} nodes | gossip | Encrypted | chitchat |\n|---|---|---|---|");
-    for (row, name) in ["CPU (µs/s)", "Bytes/s", "Packets/s", "Mean lag (ms)"]
-        .iter()
-        .enumerate()
-    {
-        let [plain, encrypted, theirs] = [0, 1, 2].map(|side| {
-            let mut figures: Vec<f64> = results.iter().map(|run| run[side][row]).collect();
-            figures.sort_by(f64::total_cmp);
-            figures[figures.len() / 2]
-        });
-        let [plain, encrypted] =
-            [plain, encrypted].map(|it| format!("{it:.1} ({:.2}×)", it / theirs));
-        println!("| {name} | {plain} | {encrypted} | {theirs:.1} |");
+        let mut results: Vec<Vec<[f64; 4]>> = vec![Vec::new(); sides.len()];
+        for _ in 0..runs {
+            for ((_, side), figures) in sides.iter().zip(&mut results) {
+                figures.push(match *side {
+                    Side::Plaintext(compression) => gossip(&[], compression)?,
+                    Side::Encrypted(compression) => {
+                        gossip(&[SecretKey::new([7; 32])], compression)?
+                    }
+                    Side::Chitchat => measure(nodes, seconds, payload, Chitchat::start)?,
+                });
+            }
+        }
+        print_table(
+            &format!("Per node, {nodes} nodes, {name}"),
+            &sides,
+            &results,
+        );
     }
     Ok(())
+}
+
+/// Prints the median of each side's runs, and its ratio to chitchat's if that was measured.
+fn print_table(title: &str, sides: &[(&str, Side)], results: &[Vec<[f64; 4]>]) {
+    let names: Vec<&str> = sides.iter().map(|it| it.0).collect();
+    println!("| {title} | {} |", names.join(" | "));
+    println!("|---|{}", "---|".repeat(sides.len()));
+    let chitchat = sides.iter().position(|it| it.1 == Side::Chitchat);
+    let rows = ["CPU (µs/s)", "Bytes/s", "Packets/s", "Mean lag (ms)"];
+    for (row, name) in rows.iter().enumerate() {
+        let median = |side: usize| {
+            let mut figures: Vec<f64> = results[side].iter().map(|run| run[row]).collect();
+            figures.sort_by(f64::total_cmp);
+            figures[figures.len() / 2]
+        };
+        print!("| {name} |");
+        for side in 0..sides.len() {
+            let figure = median(side);
+            match chitchat.filter(|it| *it != side) {
+                Some(theirs) => print!(" {figure:.1} ({:.2}×) |", figure / median(theirs)),
+                None => print!(" {figure:.1} |"),
+            }
+        }
+        println!();
+    }
+    println!();
 }

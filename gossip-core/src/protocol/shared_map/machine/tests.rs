@@ -154,9 +154,12 @@ impl Side {
                 let Some((to, _)) = self.context.members.locate(message.receiver()) else {
                     break;
                 };
-                let written =
-                    self.map
-                        .write_message(&self.context.env, message, Space::all(&mut body));
+                let written = self.map.write_message(
+                    &self.context.env,
+                    &self.context.members,
+                    message,
+                    Space::all(&mut body),
+                );
                 let Some((len, rest)) = written else {
                     break;
                 };
