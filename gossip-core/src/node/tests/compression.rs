@@ -90,6 +90,15 @@ fn datagrams_are_filled_by_their_compressed_size() {
 }
 
 #[test]
+fn large_datagrams_are_filled_too() {
+    let large = |config: &mut Config| (config.max_datagram, config.safe_datagram) = (8192, 8192);
+    let value = |n| [noise(n, 200), [b'.'; 700].into()].concat();
+    let [plain, compressed] =
+        [Off, On].map(|it| replicate(&mut pair_with([it; 2], large), 240, value));
+    assert!(2 * compressed < plain, "{compressed} of {plain}");
+}
+
+#[test]
 fn compression_needs_the_consent_of_sender_and_receiver() {
     assert!(compresses(pair([Plaintext, On])));
     for settings in [[On, Off], [Off, On], [On, Auto], [Auto, On]] {
