@@ -327,6 +327,20 @@ pub struct Config {
     pub encryption: crate::Encryption,
 }
 
+#[cfg(feature = "compression")]
+impl Config {
+    /// Whether a node that starts with these settings takes part in compression (rule W12a).
+    pub(crate) const fn allows_compression(&self) -> bool {
+        match self.compression {
+            // At any encryption level, because the level can rise at run time.
+            #[cfg(feature = "encryption")]
+            Compression::Plaintext if !self.keys.is_empty() => false,
+            Compression::Plaintext | Compression::On => true,
+            Compression::Auto | Compression::Off => false,
+        }
+    }
+}
+
 impl Default for Config {
     fn default() -> Self {
         Self::lan()

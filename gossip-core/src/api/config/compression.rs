@@ -21,16 +21,3 @@ pub enum Compression {
     /// Never.
     Off,
 }
-
-impl super::Config {
-    /// Whether a node that starts with these settings takes part in compression (rule W12a).
-    pub(crate) const fn allows_compression(&self) -> bool {
-        match self.compression {
-            // At any encryption level, because the level can rise at run time.
-            #[cfg(feature = "encryption")]
-            Compression::Plaintext if !self.keys.is_empty() => false,
-            Compression::Plaintext | Compression::On => true,
-            Compression::Auto | Compression::Off => false,
-        }
-    }
-}
