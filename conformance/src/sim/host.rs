@@ -53,6 +53,8 @@ pub struct Host {
     pub(crate) map_step: Option<usize>,
     /// The capabilities whose cargo features its node is built without.
     pub(crate) omitted: Vec<Capability>,
+    /// Whether its transport carries large datagrams.
+    pub(crate) large_datagrams: bool,
 }
 
 /// What runs on a host.
@@ -226,6 +228,7 @@ impl Host {
             disk: None,
             map_step: None,
             omitted: Vec::new(),
+            large_datagrams: false,
         }
     }
 
@@ -286,7 +289,11 @@ impl Host {
     }
 
     pub(crate) fn set_config(&mut self, config: Config) {
-        self.limits = Limits::of(&config);
+        let before = core::mem::replace(&mut self.limits, Limits::of(&config));
+        if self.large_datagrams {
+            // The running node keeps them.
+            self.limits.datagram = self.limits.datagram.max(before.datagram);
+        }
         self.config = config;
     }
 

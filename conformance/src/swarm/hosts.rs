@@ -14,6 +14,8 @@ use crate::sim::{Seeds, Time, TrialStream, chance, pick};
 
 /// The first seed whose hosts may sleep. Regression tests pin lower ones.
 const FIRST_SLEEP_SEED: u64 = 40_000;
+/// The same for large datagrams.
+const FIRST_LARGE_DATAGRAM_SEED: u64 = 40_000;
 
 /// The settings in which one host differs from the others.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -23,6 +25,8 @@ pub struct HostSettings {
     pub bridge: bool,
     /// The capabilities whose cargo features its node is built without.
     pub omitted: Vec<Capability>,
+    /// Whether its transport carries large datagrams.
+    pub large_datagrams: bool,
     /// `Config::attributes`.
     pub attributes: Vec<(Key, Value)>,
     /// The work budget of one step of the map's long operations. A small one makes a small map
@@ -61,7 +65,7 @@ pub(super) fn draw_hosts(plan: &Plan) -> Vec<HostSettings> {
     let steps = &mut Seeds::new(plan.seed).trial_rng(TrialStream::MapSteps);
     let map_step = *choose(steps, &[None, None, None, None, Some(4), Some(32)]);
     let sleep = &mut Seeds::new(plan.seed).trial_rng(TrialStream::Sleep);
-    let draw = |_| {
+    let draw = |host: usize| {
         // Plans also set and unset this key, which frees its space for stored attributes.
         let key = Key::new("a").expect("a valid key");
         let value = Value::new(vec![b'c'; pick(rng, max_len)]).expect("a valid value");
@@ -71,6 +75,8 @@ pub(super) fn draw_hosts(plan: &Plan) -> Vec<HostSettings> {
             attributes: attribute.into_iter().collect(),
             map_step,
             sleeps: plan.seed >= FIRST_SLEEP_SEED && chance(sleep, 0.5),
+            // Every fourth host stands for a caller with regular buffers.
+            large_datagrams: plan.seed >= FIRST_LARGE_DATAGRAM_SEED && host % 4 != 3,
             ..HostSettings::default()
         }
     };

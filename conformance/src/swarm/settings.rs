@@ -129,6 +129,7 @@ pub(super) fn vary(seed: u64, config: &mut Config, hosts: usize) {
         ];
         config.compression = *choose(&mut v.rng, &settings);
     }
+    v.vary(&mut config.large_datagrams, &[false]);
 }
 
 pub(super) fn name_of(host: usize) -> gossip_core::Name {

@@ -146,6 +146,10 @@ impl Transport for Auto {
         self.udp.has_segmentation_offload()
     }
 
+    fn carries_large_datagrams(&self) -> bool {
+        self.udp.carries_large_datagrams()
+    }
+
     fn monitor(&self) -> Option<Arc<dyn Monitor>> {
         Some(Arc::new(Both([self.udp.monitor(), self.tcp.monitor()])))
     }

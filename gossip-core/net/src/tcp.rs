@@ -413,6 +413,10 @@ impl Transport for Tcp {
         self.pool.set_interval(interval);
     }
 
+    fn carries_large_datagrams(&self) -> bool {
+        true
+    }
+
     fn monitor(&self) -> Option<Arc<dyn Monitor>> {
         let published = Arc::clone(&self.published);
         Some(published)

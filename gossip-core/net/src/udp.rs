@@ -9,6 +9,7 @@ mod send;
 mod stall;
 #[cfg(test)]
 mod tests;
+mod unfragmented;
 
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -33,6 +34,8 @@ pub(crate) struct Udp {
     socket: Box<dyn DatagramSocket>,
     local: SocketAddr,
     sender: Sender,
+    /// The size above which a datagram must not be fragmented.
+    max_datagram: usize,
     /// Set while the send buffer accepts nothing.
     stall: Option<Stall>,
     receiver: Receiver,
@@ -57,6 +60,7 @@ impl Udp {
             socket: reactor.udp(socket)?,
             local,
             sender,
+            max_datagram: config.node.max_datagram.into(),
             stall: None,
             receiver,
             monitor: Arc::new(monitor),
@@ -74,7 +78,14 @@ impl Transport for Udp {
         cx: &mut Context<'_>,
         datagrams: &Datagrams,
     ) -> Poll<io::Result<usize>> {
-        let send = &mut |socket: SockRef<'_>| self.sender.send(&socket, datagrams);
+        let send = &mut |socket: SockRef<'_>| match datagrams.get(0) {
+            // No datagram of a send is longer than its first.
+            Some((to, first)) if first.len() > self.max_datagram => {
+                unfragmented::send(&socket, to, || self.sender.send(&socket, datagrams))
+                    .and_then(unfragmented::drop_oversized)
+            }
+            _ => self.sender.send(&socket, datagrams),
+        };
         let result = match self.socket.poll_io(cx, Direction::Write, send) {
             Poll::Ready(result) => result,
             // A socket becomes writable only once half of its buffer is free.
@@ -84,8 +95,14 @@ impl Transport for Udp {
             (Err(error), Some((to, payload))) if error.kind() == ErrorKind::WouldBlock => {
                 let now = Instant::now();
                 let stall = self.stall.get_or_insert_with(|| Stall::new(now));
-                let result = stall.poll_send(now, &self.socket.socket(), to, payload);
-                result.map_ok(|()| 1)
+                let socket = self.socket.socket();
+                let mut send = || stall.poll_send(now, &socket, to, payload).map_ok(|()| 1);
+                match payload.len() > self.max_datagram {
+                    true => {
+                        unfragmented::send(&socket, to, send)?.map(unfragmented::drop_oversized)
+                    }
+                    false => send(),
+                }
             }
             (result, _) => {
                 // An error, such as a missing route, says nothing about the buffer.
@@ -113,6 +130,10 @@ impl Transport for Udp {
 
     fn has_segmentation_offload(&self) -> bool {
         self.sender.is_offloading()
+    }
+
+    fn carries_large_datagrams(&self) -> bool {
+        unfragmented::IS_SUPPORTED
     }
 
     fn monitor(&self) -> Option<Arc<dyn Monitor>> {

@@ -31,6 +31,9 @@ pub use setting::{ConfigError, ConfigWarning, Setting};
 /// The default of `Config::neighbours`.
 pub(crate) const DEFAULT_NEIGHBOURS: u8 = 8;
 
+/// The default of [`Config::max_datagram`].
+const DEFAULT_MAX_DATAGRAM: u16 = 1400;
+
 /// The default of [`Config::safe_datagram`].
 const DEFAULT_SAFE_DATAGRAM: u16 = 1200;
 
@@ -289,6 +292,12 @@ pub struct Config {
     /// If lowered, it must match on all nodes: it bounds the vote list, and each node uses its own
     /// bound to decide whether a peer's list is full.
     pub safe_datagram: u16,
+    /// Whether map data may use datagrams of 8,192 bytes on busy paths that carry them. Default
+    /// true, except in a configuration file that sets `max_datagram` or `safe_datagram`.
+    ///
+    /// It takes effect only while both of those have their default values. A caller with its own
+    /// event loop also has to call `Node::enable_large_datagrams`.
+    pub large_datagrams: bool,
     /// The maximum number of live and down members in the member table. Members that left or were
     /// removed have a separate budget of the same size; when half of it is used, all nodes forget
     /// them early. Must match on all nodes. Range 2 to 1,000,000. Default 20,000.
@@ -348,6 +357,14 @@ impl Default for Config {
 }
 
 impl Config {
+    /// Whether large datagrams are on, and no configured size forbids them.
+    #[cfg(feature = "map")]
+    pub(crate) const fn allows_large_datagrams(&self) -> bool {
+        self.large_datagrams
+            && self.max_datagram == DEFAULT_MAX_DATAGRAM
+            && self.safe_datagram == DEFAULT_SAFE_DATAGRAM
+    }
+
     /// The defaults, for nodes in one datacenter or region.
     #[must_use]
     #[cfg_attr(target_os = "none", inline(never))]
@@ -392,8 +409,9 @@ impl Config {
             broadcast_buffer: 32 << 20,
             leave_timeout: Duration::from_secs(20),
             sync_timeout: None,
-            max_datagram: 1400,
+            max_datagram: DEFAULT_MAX_DATAGRAM,
             safe_datagram: DEFAULT_SAFE_DATAGRAM,
+            large_datagrams: true,
             max_members: 20_000,
             max_state: 10 * 1024,
             event_queue: 4096,

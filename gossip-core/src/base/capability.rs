@@ -82,6 +82,27 @@ pub(crate) fn has_log_checks(set: &[u8]) -> bool {
     set.get(1).is_some_and(|byte| byte & CHECKS_BIT != 0)
 }
 
+/// The bit of the second byte by which a member declares that it receives large datagrams. It
+/// depends on the caller's buffers, so it is not in the set of a build.
+#[cfg(feature = "map")]
+const LARGE_DATAGRAMS_BIT: u8 = 0x80;
+
+/// Whether a member with this advertised set receives large datagrams (rule W8b).
+#[cfg(feature = "map")]
+pub(crate) fn accepts_large_datagrams(set: &[u8]) -> bool {
+    set.get(1)
+        .is_some_and(|byte| byte & LARGE_DATAGRAMS_BIT != 0)
+}
+
+/// Adds large datagrams to this node's set. `None` if it is that of a node without a map.
+#[cfg(feature = "map")]
+pub(crate) const fn with_large_datagrams(set: &[u8]) -> Option<[u8; OWN_SET_BYTES]> {
+    match *set {
+        [first, second] => Some([first, second | LARGE_DATAGRAMS_BIT]),
+        _ => None,
+    }
+}
+
 /// The length of this build's set, which has no trailing zero byte.
 const OWN_SET_BYTES: usize = if cfg!(feature = "map") { 2 } else { 1 };
 

@@ -17,7 +17,7 @@ use super::waits::Waiter;
 use crate::adapter::transport::Datagrams;
 use crate::base::logging::{log, log_limited};
 use crate::base::time::Instant;
-use crate::node::Standing;
+use crate::node::{Node, Standing};
 
 /// The event loop's access to the node, which a [`Pump`](super::Pump) connects to a transport.
 ///
@@ -61,6 +61,11 @@ impl Driver {
             node_settings: None,
             has_segmentation_offload: false,
         }
+    }
+
+    pub(super) fn enable_large_datagrams(&mut self) {
+        self.send_buffer = vec![0; Node::LARGE_DATAGRAM];
+        self.host.lock().node.enable_large_datagrams();
     }
 
     /// Records the loop's lag, runs the node's expired timers and applies resolved seeds.

@@ -63,7 +63,10 @@ type Retry = Option<Duration>;
 impl Pump {
     /// Connects a node to its transport.
     #[must_use]
-    pub fn new(driver: Driver, transport: Box<dyn Transport>) -> Self {
+    pub fn new(mut driver: Driver, transport: Box<dyn Transport>) -> Self {
+        if transport.carries_large_datagrams() {
+            driver.enable_large_datagrams();
+        }
         Self {
             transport,
             driver,

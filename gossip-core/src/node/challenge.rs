@@ -213,6 +213,10 @@ impl Node {
         self.failure.on_pong(&self.env, source.sender.id, token);
         #[cfg(feature = "map")]
         self.shared_map.on_pong(&mut self.effects, token);
+        #[cfg(feature = "map")]
+        if let Some(paths) = &mut self.large_paths {
+            paths.on_pong(source.sender, token);
+        }
         for address in self.trust.addresses_of(&self.members.table, source) {
             self.path_mtu.on_pong(address, token);
         }

@@ -92,7 +92,15 @@ impl Node {
             if matches!(message, Outgoing::Syn { .. }) {
                 self.trust.on_syn_sent(to);
             }
-            let Lengths { fill, max } = self.lengths(to, &message);
+            let lengths = self.lengths(to, &message);
+            #[cfg(feature = "map")]
+            let (pushed_to, regular) = (super::flows::receiver_of_push(&message), lengths.fill);
+            #[cfg(feature = "map")]
+            let lengths = match pushed_to {
+                Some(_) => self.bulk_lengths(now, receiver, lengths, buffer.len()),
+                None => lengths,
+            };
+            let Lengths { fill, max } = lengths;
             let is_buffer_short = buffer.len() < fill.min(max);
             let max = max.min(buffer.len());
             let (is_liveness, is_repeated) = (message.is_liveness(), message.is_repeated());
@@ -106,6 +114,8 @@ impl Node {
             let body = self.framing.body(buffer.get_mut(..max)?);
             let frame = max.saturating_sub(body.len());
             let fill = fill.saturating_sub(frame);
+            #[cfg(feature = "map")]
+            let regular = regular.saturating_sub(frame);
             let space = Space { buffer: body, fill };
             #[cfg(feature = "map")]
             if let Some(flow) = self.flow_for(&message) {
@@ -114,8 +124,6 @@ impl Node {
                     None => continue,
                 }
             }
-            #[cfg(feature = "map")]
-            let pushed_to = super::flows::receiver_of_push(&message);
             let Some((len, rest)) = self.write_message(now, message, space) else {
                 if is_buffer_short {
                     count(&mut self.effects.metrics.outbox_dropped);
@@ -124,16 +132,20 @@ impl Node {
             };
             #[cfg(feature = "map")]
             if let Some(to) = pushed_to {
-                if !self.flows.admit_push(now, to, len, fill) {
+                let full = len
+                    .div_ceil(self.weight(len, regular).try_into().ok()?)
+                    .max(regular);
+                if !self.flows.admit_push(now, to, len, full) {
                     continue;
                 }
                 self.shared_map.on_pushed(&self.env, &mut self.effects, len);
+                self.on_bulk_sent(now, receiver, len);
             }
             let Some(rest) = rest else {
                 return Some(described(len));
             };
             #[cfg(feature = "std")]
-            let len = self.pad_push(&rest, Space { buffer: body, fill }, len);
+            let len = self.pad_push(&rest, Space { buffer: body, fill }, len, regular);
             self.outbox.push(rest);
             return Some(described(len));
         }
@@ -152,10 +164,20 @@ impl Node {
             .then_some(Receiver::Peer(source.address, source.sender))
     }
 
-    /// The largest datagram that this node sends or accepts, in bytes.
+    /// The largest datagram that this node sends or accepts, in bytes, unless large datagrams are
+    /// enabled.
     #[must_use]
     pub fn max_datagram(&self) -> usize {
         self.env.max_datagram()
+    }
+
+    /// Like [`Node::max_datagram`], including large datagrams.
+    pub(super) fn max_frame(&self) -> usize {
+        #[cfg(feature = "map")]
+        if self.large_paths.is_some() {
+            return Self::LARGE_DATAGRAM;
+        }
+        self.max_datagram()
     }
 
     /// The size limits for a message to this address.
@@ -163,7 +185,7 @@ impl Node {
         match message {
             Outgoing::PathProbe(PathProbe { len, .. }) => Lengths {
                 fill: *len,
-                max: self.max_datagram(),
+                max: self.max_frame(),
             },
             _ => self.path_mtu.limits(&self.env, to),
         }

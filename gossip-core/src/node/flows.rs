@@ -106,6 +106,7 @@ impl Node {
         let (len, rest) = self.write_message(now, message, space.reborrow())?;
         let payload = Payload {
             lane,
+            weight: 1,
             body: space.buffer.get(..len)?.into(),
         };
         Some((payload, rest))
@@ -124,12 +125,17 @@ impl Node {
             let Some((address, _)) = self.members.locate(to) else {
                 continue;
             };
-            let Lengths { fill, max } = self.path_mtu.limits(&self.env, address);
+            let regular = self.path_mtu.limits(&self.env, address);
+            let Lengths { fill, max } = self.bulk_lengths(now, to, regular, buffer.len());
+            let extra = Lengths {
+                fill: fill.saturating_sub(regular.fill),
+                max: max.saturating_sub(regular.max),
+            };
             let max = max.min(buffer.len());
             let body = self.framing.body(buffer.get_mut(..max)?);
             let fill = fill.saturating_sub(max.saturating_sub(body.len()));
             let mut space = Space { buffer: body, fill };
-            self.encode_for_flow(now, peer, without_header(space.reborrow())?);
+            self.encode_for_flow(now, peer, without_header(space.reborrow())?, extra);
             let flow = self.flows.get_mut(peer)?;
             let Some((head, payload)) = flow.poll_send(now) else {
                 continue;
@@ -146,8 +152,9 @@ impl Node {
                 continue;
             };
             rest.copy_from_slice(message);
+            self.on_bulk_sent(now, to, len);
             #[cfg(feature = "std")]
-            let len = self.pad_flow(space, len);
+            let len = self.pad_flow(space, len, fill.saturating_sub(extra.fill));
             self.flows.set_timer(now, &self.env, &mut self.effects);
             return Some(Body {
                 receiver: to,
@@ -161,13 +168,25 @@ impl Node {
         None
     }
 
-    /// Gives a flow its next new datagram. Repairs and the delta take turns.
-    fn encode_for_flow(&mut self, now: Instant, peer: Origin, mut space: Space<'_>) -> Option<()> {
+    /// Gives a flow its next new datagram. Repairs and the delta take turns. `extra` is the part
+    /// of the space that exceeds a regular datagram, which only the delta uses.
+    fn encode_for_flow(
+        &mut self,
+        now: Instant,
+        peer: Origin,
+        space: Space<'_>,
+        extra: Lengths,
+    ) -> Option<()> {
+        let (fill, max) = (
+            space.fill.checked_sub(extra.fill)?,
+            space.buffer.len().checked_sub(extra.max)?,
+        );
         let flow = self.flows.get_mut(peer).filter(|flow| flow.wants_new())?;
         if !flow.is_turn_of_delta() {
             while let Some((lane, message)) = self.flows.get_mut(peer)?.repairs.pop_front() {
+                let buffer = space.buffer.get_mut(..max)?;
                 if let Some((payload, rest)) =
-                    self.write_repair(now, lane, message, space.reborrow())
+                    self.write_repair(now, lane, message, Space { buffer, fill })
                 {
                     let flow = self.flows.get_mut(peer)?;
                     flow.push(payload);
@@ -176,11 +195,14 @@ impl Node {
                 }
             }
         }
+        let mut stream = self.flows.get(peer)?.stream?;
+        let chunk = (self.shared_map).write_stream(&self.env, peer, &mut stream, space);
+        let chunk = chunk.map(|chunk| Payload {
+            weight: self.weight(chunk.body.len(), fill),
+            ..chunk
+        });
         let flow = self.flows.get_mut(peer)?;
-        let mut stream = flow.stream?;
-        if let Some(chunk) = (self.shared_map).write_stream(&self.env, peer, &mut stream, space) {
-            flow.push(chunk);
-        }
+        chunk.into_iter().for_each(|chunk| flow.push(chunk));
         flow.stream = Some(stream);
         flow.release();
         Some(())

@@ -51,6 +51,8 @@ use crate::protocol::failure::Failure;
 #[cfg(feature = "map")]
 use crate::protocol::flow::{Acknowledgements, Flows};
 use crate::protocol::local::{Local, attributes, settings};
+#[cfg(feature = "map")]
+use crate::protocol::path_mtu::LargePaths;
 use crate::protocol::path_mtu::PathMtu;
 #[cfg(feature = "queries")]
 use crate::protocol::query::Queries;
@@ -96,6 +98,9 @@ pub struct Node {
     pub(super) effects: Effects,
     pub(super) clocks: ClockSkew,
     pub(super) path_mtu: PathMtu,
+    /// `None` unless large datagrams are enabled.
+    #[cfg(feature = "map")]
+    pub(super) large_paths: Option<LargePaths>,
     pub(super) failure: Failure,
     pub(super) anti_entropy: AntiEntropy,
     pub(super) push: Push,
@@ -249,6 +254,8 @@ impl Node {
             effects,
             clocks: ClockSkew::default(),
             path_mtu: PathMtu::default(),
+            #[cfg(feature = "map")]
+            large_paths: None,
         };
         let (env, members, effects) = (&mut node.env, &mut node.members, &mut node.effects);
         attributes::restore(env, members, effects, stored);
@@ -304,7 +311,7 @@ impl Node {
             self.record_excluded_source(from, datagram);
             return count(&mut self.effects.metrics.dropped.stranger);
         }
-        let max = self.max_datagram();
+        let max = self.max_frame();
         #[cfg(not(feature = "encryption"))]
         match self.framing.open(max, datagram) {
             Ok(opened) => self.on_frame(from, opened),

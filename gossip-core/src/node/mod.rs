@@ -69,6 +69,8 @@ mod flows;
 mod hosting;
 #[cfg(feature = "encryption")]
 mod keys;
+#[cfg(feature = "map")]
+mod large_datagrams;
 mod leaving;
 mod machine;
 #[cfg(feature = "map")]

@@ -19,8 +19,18 @@ impl Node {
     }
 
     /// Pads a body of `len` bytes that `rest` follows at once, if they are part of a burst of
-    /// pushes. Returns its new length.
-    pub(super) fn pad_push(&self, rest: &Outgoing, space: Space<'_>, len: usize) -> usize {
+    /// pushes. Returns its new length. `regular` is the target size without large datagrams.
+    pub(super) fn pad_push(
+        &self,
+        rest: &Outgoing,
+        mut space: Space<'_>,
+        len: usize,
+        regular: usize,
+    ) -> usize {
+        // The receiver's memory budget can leave most of a large datagram empty.
+        if space.fill.saturating_sub(len) > regular {
+            space.fill = regular;
+        }
         let is_burst = self.has_segmentation_offload
             && matches!(rest, Outgoing::Map(it) if self.shared_map.is_burst(&self.env, &self.members, it));
         match is_burst && self.accepts_padding(rest.receiver()) {
@@ -30,7 +40,10 @@ impl Node {
     }
 
     /// Pads a flow's body of `len` bytes if it is nearly full. Returns its new length.
-    pub(super) fn pad_flow(&self, space: Space<'_>, len: usize) -> usize {
+    pub(super) fn pad_flow(&self, mut space: Space<'_>, len: usize, regular: usize) -> usize {
+        if len <= regular {
+            space.fill = regular;
+        }
         let is_nearly_full = space.fill.saturating_sub(len) <= MAX_FLOW_PADDING_BYTES;
         match self.has_segmentation_offload && is_nearly_full {
             true => fill(space, len).unwrap_or(len),

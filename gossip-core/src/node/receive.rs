@@ -19,11 +19,12 @@ use crate::wire::message::Message;
 
 impl Node {
     /// Counts and reports a datagram that is not a valid frame or cannot be decrypted.
-    #[cfg_attr(
-        not(feature = "std"),
-        expect(unused_variables, reason = "senders are not recorded")
-    )]
     pub(super) fn on_refused(&mut self, from: SocketAddr, refused: Refused, datagram: &[u8]) {
+        // Only a valid frame may be a large datagram.
+        let refused = match datagram.len() > self.max_datagram() {
+            true => Refused::Length,
+            false => refused,
+        };
         #[cfg(feature = "std")]
         self.record_refused(from, refused, datagram);
         #[cfg(feature = "encryption")]

@@ -16,6 +16,8 @@ mod flows;
 mod identity;
 pub(crate) mod inputs;
 mod joining;
+#[cfg(feature = "map")]
+mod large_datagrams;
 #[cfg(all(feature = "map", feature = "store"))]
 mod large_map;
 mod leaving;

@@ -18,6 +18,9 @@
 //! - Nothing is concluded if the small probes go unanswered too, since the peer is then gone. A
 //!   size fails only after enough large probes to rule out chance at the current loss rate.
 
+#[cfg(feature = "map")]
+mod large;
+
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::net::SocketAddr;
@@ -32,6 +35,8 @@ use crate::api::event::Event;
 use crate::base::compact;
 use crate::base::time::Instant;
 use crate::context::{Effects, Env, Outgoing, PathProbe};
+#[cfg(feature = "map")]
+pub(crate) use large::{LARGE_DATAGRAM_BYTES, LargePaths};
 
 /// The smallest result of a search, in bytes, which is the minimum of `max_datagram`.
 const MIN_PATH_BYTES: usize = 512;

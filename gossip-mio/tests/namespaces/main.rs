@@ -61,6 +61,7 @@ const TESTS: &[Test] = &[
     ("forty_agents_over_tcp", &[FILTER], transports::forty_agents),
     ("udp_outage_of_one_node_in_ten", &[FILTER], transports::udp_outage),
     ("low_path_mtu_over_tcp", &[FILTER], transports::low_path_mtu),
+    ("large_datagrams_are_never_fragmented", &[IPV6], transports::large_datagrams),
     ("lag_behind_a_slow_link", &[SHAPING], transports::lag),
     ("rolling_change_of_transport", &[], transports::rolling_change),
     ("flat_network_over_tcp", &[FILTER], || transports::flat_network(Tcp)),

@@ -226,6 +226,67 @@ pub(crate) fn low_path_mtu() {
     });
 }
 
+/// A catch-up uses large datagrams if the transport or the link carries them. The kernel would
+/// deliver them on any link if it were allowed to fragment them.
+pub(crate) fn large_datagrams() {
+    let (peers, host) = (Host::new("peers"), Host::new("host"));
+    host.connect(
+        "eth0",
+        &["10.0.0.2/24", "fd00::2/64"],
+        &peers,
+        &["10.0.0.1/24", "fd00::1/64"],
+    );
+    let (ipv4, ipv6) = (["10.0.0.1", "10.0.0.2"], ["[fd00::1]", "[fd00::2]"]);
+    let cases = [
+        ("udp", ipv4, "10.0.0.1", 1500, false),
+        ("udp", ipv4, "[::]", 1500, false),
+        ("udp", ipv6, "[fd00::1]", 1500, false),
+        ("tcp", ipv4, "10.0.0.1", 1500, true),
+        ("udp", ipv4, "10.0.0.1", 9000, true),
+        ("auto", ipv6, "[fd00::1]", 9000, true),
+    ];
+    for (port, case) in (7946..).zip(cases) {
+        let (transport, [first, second], bind, mtu, is_carried) = case;
+        for side in [&peers, &host] {
+            side.run(&format!("ip link set eth0 mtu {mtu}"));
+        }
+        let flags =
+            format!("--transport {transport} --bind {bind}:{port} --advertise {first}:{port}");
+        let holder = Agent::start(&peers, &format!("holder{port}"), &flags);
+        let flags = format!("--transport {transport} --bind {second}:{port} --seed {first}:{port}");
+        let reader = Agent::start(&host, &format!("reader{port}"), &flags);
+        reader.await_ready();
+        until("large values are allowed", || {
+            holder.json("status")["members"]["up"] == 2
+        });
+        let received = || {
+            [
+                "gossip_received_bytes_total",
+                "gossip_datagrams_received_total",
+            ]
+            .map(|it| reader.metric(it))
+        };
+        let mut keys = 0;
+        let mut is_transfer_large = || {
+            let before = received();
+            keys += 1;
+            holder.request(&format!("POST /v1/raw/{keys}"), &"x".repeat(1_000_000));
+            until("the value arrives", || {
+                reader.metric("gossip_map_keys") == f64::from(keys)
+            });
+            let after = received();
+            (after[0] - before[0]) / (after[1] - before[1]) > 1400.0
+        };
+        // On a busy machine, a transfer may be too slow for a probe.
+        let attempts = if is_carried { 20 } else { 3 };
+        assert_eq!(
+            (0..attempts).any(|_| is_transfer_large()),
+            is_carried,
+            "{case:?}"
+        );
+    }
+}
+
 /// A member that fetches a large value over a slow link reports its lag, and stays ready.
 pub(crate) fn lag() {
     let (peers, host) = two_hosts();

@@ -121,6 +121,9 @@ impl World {
         if !host.omitted.is_empty() {
             node.emulate_build_without(&host.omitted);
         }
+        if host.large_datagrams && node.enable_large_datagrams() {
+            host.limits.datagram = Node::LARGE_DATAGRAM;
+        }
         if let Some(units) = host.map_step {
             node.limit_map_steps(units);
         }
@@ -242,6 +245,13 @@ impl World {
     pub fn build_without(&mut self, id: HostId, omitted: &[Capability]) {
         if let Some(host) = self.host_mut(id) {
             host.omitted = omitted.to_vec();
+        }
+    }
+
+    /// Sets whether a host calls [`Node::enable_large_datagrams`], from its next start on.
+    pub fn set_large_datagrams(&mut self, id: HostId, is_enabled: bool) {
+        if let Some(host) = self.host_mut(id) {
+            host.large_datagrams = is_enabled;
         }
     }
 

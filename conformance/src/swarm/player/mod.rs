@@ -111,6 +111,7 @@ impl Player {
                 world.set_map_step(id, own.map_step);
                 world.set_sleeps(id, own.sleeps);
                 world.build_without(id, &own.omitted);
+                world.set_large_datagrams(id, own.large_datagrams);
                 world.set_shape(id, own.shape);
                 world.set_stale_dns(id, own.stale_dns_until.unwrap_or(Time::START));
             }

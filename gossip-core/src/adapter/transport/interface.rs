@@ -73,6 +73,13 @@ pub trait Transport: Send {
         false
     }
 
+    /// Whether the transport sends and receives datagrams of up to
+    /// [`Node::LARGE_DATAGRAM`](crate::Node::LARGE_DATAGRAM) bytes. If a path cannot carry one, the
+    /// transport must drop it rather than use IP fragmentation. The node asks once, at start.
+    fn carries_large_datagrams(&self) -> bool {
+        false
+    }
+
     /// Receives the node's advertised address and gossip interval in every turn, because both can
     /// change. It serves the built-in transports and is not covered by the compatibility promise.
     #[doc(hidden)]

@@ -117,7 +117,7 @@ impl Congestion {
     }
 
     /// Spreads the window over somewhat less than an RTT (RFC 9002, 7.7).
-    pub(super) fn on_sent(&mut self, now: Instant) {
+    pub(super) fn on_sent(&mut self, now: Instant, datagrams: u32) {
         let rtt = self
             .delay
             .as_ref()
@@ -128,12 +128,14 @@ impl Congestion {
         } else {
             PACING_GAIN
         };
-        let gap = rtt.div_f64(gain * self.cubic.window());
+        let gap = rtt
+            .div_f64(gain * self.cubic.window())
+            .saturating_mul(datagrams);
         // Any further burst would overflow a queue of a few datagrams.
         let earliest = now.saturating_sub(TIMER_GRANULARITY);
         self.next_send = self.next_send.max(earliest).saturating_add(gap);
         // A full flow leaves part of the rate, so that small writes still overtake it.
-        self.charge(now, PACING_GAIN.recip());
+        self.charge(now, f64::from(datagrams) / PACING_GAIN);
     }
 
     /// Counts a number of full datagrams against the rate that pushes share with the flow while the

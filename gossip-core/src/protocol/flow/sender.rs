@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - `in_flight` counts the datagrams of `sent` that are neither acknowledged nor lost, and `lost`
-//!   those that wait for retransmission.
+//!   those that wait for retransmission. Each counts with its weight.
 //! - `sent` holds at most [`MAX_UNACKED_DATAGRAMS`], and does not start with an acknowledged one. A
 //!   receiver therefore needs to buffer no more than that behind a gap.
 
@@ -54,6 +54,8 @@ pub(crate) enum Lane {
 #[derive(Debug)]
 pub(crate) struct Payload {
     pub(crate) lane: Lane,
+    /// The number of regular datagrams that it counts as, so that its size does not affect the rate.
+    pub(crate) weight: u32,
     pub(crate) body: Box<[u8]>,
 }
 
@@ -348,8 +350,10 @@ impl Flow {
     pub(crate) fn poll_send(&mut self, now: Instant) -> Option<(FlowHead, &[u8])> {
         let (is_probe, is_early) = (self.probes > 0, core::mem::take(&mut self.is_probe_early));
         let at = if self.lost > 0 {
-            self.lost = self.lost.saturating_sub(1);
-            self.sent.iter().position(|sent| sent.fate == Fate::Lost)?
+            let (at, sent) =
+                (self.sent.iter().enumerate()).find(|(_, it)| it.fate == Fate::Lost)?;
+            self.lost = self.lost.saturating_sub(sent.payload.weight);
+            at
         } else if self.may_send_new()
             && let Some(payload) = self.unsent.pop_front()
         {
@@ -369,22 +373,24 @@ impl Flow {
             let dropped =
                 (in_flight.clone()).rfind(|(_, it)| is_early && it.payload.lane == Lane::Delta);
             let repeated = dropped.or_else(|| in_flight.min_by_key(|(_, sent)| sent.at));
-            let Some((at, _)) = repeated else {
+            let Some((at, sent)) = repeated else {
                 self.probes = 0;
                 return None;
             };
-            self.in_flight = self.in_flight.saturating_sub(1);
+            self.in_flight = self.in_flight.saturating_sub(sent.payload.weight);
             at
         };
-        self.in_flight = self.in_flight.saturating_add(1);
+        let Payload { lane, weight, .. } = self.sent.get(at)?.payload;
+        self.in_flight = self.in_flight.saturating_add(weight);
+        self.unrequested = self.unrequested.saturating_add(weight);
         self.probes = self.probes.saturating_sub(1);
         self.sent_at = now;
         // Unused time counts for a while, since lost datagrams come in bursts.
         self.next_probe = (self.next_probe.max(now.saturating_sub(MAX_PROBE_SPACING)))
-            .saturating_add(PROBE_SPACING_PER_DATAGRAM)
+            .saturating_add(PROBE_SPACING_PER_DATAGRAM.saturating_mul(weight))
             .min(self.max_next_probe);
-        self.congestion.on_sent(now);
-        let head = self.next_head(now, self.sent.get(at)?.payload.lane, is_probe);
+        self.congestion.on_sent(now, weight);
+        let head = self.next_head(now, lane, is_probe);
         let sent = self.sent.get_mut(at)?;
         (sent.number, sent.at, sent.fate) = (head.number, now, Fate::InFlight);
         sent.first.get_or_insert((head.number, now));
@@ -395,7 +401,6 @@ impl Flow {
         let (number, window, has_more) =
             (self.next_number, self.window(now), self.has_unsent(lane));
         self.next_number = number.wrapping_add(1);
-        self.unrequested = self.unrequested.saturating_add(1);
         let spacing = (window.div_euclid(ACKS_PER_WINDOW)).clamp(2, MAX_ACK_SPACING);
         let wants_ack = is_probe
             || !has_more
@@ -426,12 +431,14 @@ impl Flow {
                 Fate::Lost => &mut self.lost,
                 _ => &mut self.in_flight,
             };
-            *counter = counter.saturating_sub(1);
+            *counter = counter.saturating_sub(sent.payload.weight);
             if self.acked.is_none_or(|acked| precedes(acked, number)) {
                 self.acked = Some(number);
             }
             acked = Some(Acked {
-                count: acked.map_or(1, |it| it.count.saturating_add(1)),
+                count: acked
+                    .map_or(0, |it| it.count)
+                    .saturating_add(sent.payload.weight),
                 oldest: acked.map_or(at, |it| it.oldest.min(at)),
                 newest: acked.map_or(at, |it| it.newest.max(at)),
             });
@@ -465,7 +472,8 @@ impl Flow {
     }
 
     fn count(&self, fate: Fate) -> u32 {
-        self.sent.iter().map(|it| u32::from(it.fate == fate)).sum()
+        let sent = self.sent.iter().filter(|it| it.fate == fate);
+        sent.map(|it| it.payload.weight).sum()
     }
 
     /// Asserts the invariants of this module in a debug build. O(window).
@@ -517,8 +525,8 @@ impl Flow {
                 continue;
             }
             sent.fate = Fate::Lost;
-            self.in_flight = self.in_flight.saturating_sub(1);
-            self.lost = self.lost.saturating_add(1);
+            self.in_flight = self.in_flight.saturating_sub(sent.payload.weight);
+            self.lost = self.lost.saturating_add(sent.payload.weight);
             self.congestion.cubic.on_lost(now, sent.at);
         }
         self.lost > before

@@ -59,7 +59,7 @@ impl Flows {
     #[expect(clippy::as_conversions, reason = "datagram sizes are small")]
     pub(crate) fn admit_push(&mut self, now: Instant, to: NodeId, len: usize, fill: usize) -> bool {
         let flow = self.0.iter_mut().find(|flow| flow.peer.id == to);
-        flow.is_none_or(|flow| flow.admit_push(now, len as f64 / fill.max(len) as f64))
+        flow.is_none_or(|flow| flow.admit_push(now, len as f64 / fill as f64))
     }
 
     /// Whether the flow to `peer` takes no bandwidth from the delta to `other`.

@@ -58,6 +58,7 @@ impl SharedMap {
         }
         Some(Payload {
             lane: Lane::Delta,
+            weight: 1,
             body: space.buffer.get(..start.saturating_add(len))?.into(),
         })
     }

@@ -198,6 +198,7 @@ settings! {
         max_members: u32 as Plain,
         max_datagram: u16 as Size,
         safe_datagram: u16 as Size,
+        large_datagrams: bool as Plain,
         event_queue: u16 as Plain,
         outbox: u16 as Plain,
         #[cfg(feature = "coordinates")]
@@ -230,6 +231,9 @@ impl ProtocolTable {
         self.assign(config);
         if self.phi_suspect.is_none() {
             config.phi_suspect = config.phi_suspect.min(config.phi_convict);
+        }
+        if self.large_datagrams.is_none() && self.max_datagram.or(self.safe_datagram).is_some() {
+            config.large_datagrams = false;
         }
         if self.forget_after.is_none() {
             config.forget_after = config.forget_after.max(config.gc_grace);

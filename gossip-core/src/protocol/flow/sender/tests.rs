@@ -21,6 +21,7 @@ fn flow(datagrams: u8) -> Flow {
 
 fn payload(body: u8) -> Payload {
     Payload {
+        weight: 1,
         lane: Lane::Delta,
         body: Box::new([body]),
     }
