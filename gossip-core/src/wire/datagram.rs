@@ -21,6 +21,7 @@ use super::padding;
 use crate::base::codec;
 use crate::base::codec::Writer;
 use crate::base::key_value::{Key, MAX_VALUE};
+use crate::base::memory_budget::MemoryBudget;
 use crate::base::origin::Origin;
 use crate::base::query_id::TICKET_BYTES;
 #[cfg(feature = "queries")]
@@ -352,6 +353,8 @@ pub(crate) struct Encoder<'b> {
     /// The length of the header.
     head: usize,
     fill: usize,
+    /// The memory overhead of its write batches at the receiver.
+    overhead: usize,
 }
 
 impl<'b> Encoder<'b> {
@@ -362,7 +365,12 @@ impl<'b> Encoder<'b> {
         let mut writer = Writer::new(buffer);
         let fits = writer.put(&(sender, message));
         let head = writer.len();
-        fits.then_some(Self { writer, head, fill })
+        fits.then_some(Self {
+            writer,
+            head,
+            fill,
+            overhead: 0,
+        })
     }
 
     /// Writes the header of a body whose rest the caller encodes. Returns the header's length and
@@ -394,19 +402,27 @@ impl<'b> Encoder<'b> {
     }
 
     /// Appends an item and returns whether it fit. The first item may use the whole buffer; later
-    /// ones must stay within `fill`.
+    /// ones must stay within `fill`, and within the receiver's memory budget (rule M13).
     pub(crate) fn item(&mut self, item: &Item<'_>) -> bool {
         debug_assert!(
             !matches!(item, Item::Delta(delta) if !delta.is_consistent()),
             "peers drop a datagram whose deltas do not add up"
         );
         let before = self.writer.len();
-        let fits = self.writer.put(item);
-        if fits && self.writer.len() > self.fill && before > self.head {
+        if !self.writer.put(item) {
+            return false;
+        }
+        let overhead = match item {
+            Item::MapRun(batch) if HAS_MAP => self.overhead.saturating_add(batch.overhead()),
+            _ => self.overhead,
+        };
+        let len = self.writer.len();
+        if before > self.head && (len > self.fill || !MemoryBudget::of(len).take(overhead)) {
             self.writer.truncate(before);
             return false;
         }
-        fits
+        self.overhead = overhead;
+        true
     }
 
     /// Pads with zeros up to `fill`.

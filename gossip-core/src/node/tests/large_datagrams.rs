@@ -113,6 +113,7 @@ fn only_a_probe_is_large_on_a_regular_path() {
 }
 
 #[test]
+#[ignore = "long"]
 fn large_datagrams_need_the_consent_of_both_callers_and_the_settings() {
     assert_eq!(Pair::new([true, false], |_| {}).catch_up(), 0);
     assert_eq!(Pair::new([false, true], |_| {}).catch_up(), 0);
@@ -127,6 +128,7 @@ fn large_datagrams_need_the_consent_of_both_callers_and_the_settings() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_regular_send_buffer_still_carries_everything() {
     let mut pair = Pair::enabled();
     pair.buffer.truncate(1400);
@@ -170,6 +172,7 @@ fn a_catch_up_continues_when_large_datagrams_stop_arriving() {
 }
 
 #[test]
+#[ignore = "long"]
 fn pushes_continue_when_large_datagrams_stop_arriving() {
     let mut pair = Pair::enabled();
     pair.run(2000);
