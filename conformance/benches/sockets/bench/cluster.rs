@@ -109,9 +109,6 @@ impl Setup {
         if self.variant.is_encrypted() {
             command.arg("encrypt");
         }
-        if self.variant == Variant::Jumbo {
-            command.arg("datagram=8192");
-        }
         if self.variant.is_stored() {
             command.arg(format!("store={}", self.stores.path().join(name).display()));
         }

@@ -12,7 +12,7 @@ use crate::api::API;
 use crate::replication::{BUSY, CATCH_UP, CPU, MAX_RATE, READS};
 use crate::trial::Side::{self, Baseline, LowTraffic, Redis, RedisTls, Serf, Tcp, Udp};
 use crate::trial::{Results, Trial};
-use crate::variant::Variant::{self, Encrypted, Events, Jumbo, Plain, Stored, Writers};
+use crate::variant::Variant::{self, Encrypted, Events, Plain, Stored, Writers};
 
 /// A group of lines that the command line can select.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -91,8 +91,9 @@ pub(crate) const LINES: &[Line] = &[
         .variant(Encrypted)
         .peer_figure("cpu_with_client")
         .beside(&[(Redis, "")]),
-    line(Row::Cpu, &CPU, "cpu", "CPU, jumbo frames (µs)")
-        .variant(Jumbo)
+    line(Row::Cpu, &CPU, "cpu", "CPU over TCP (µs)")
+        .variant(Encrypted)
+        .side(Tcp)
         .beside(&[(RedisTls, "")]),
     line(Row::Cpu, &CPU, "cpu", "CPU, three writers (µs)")
         .variant(Writers)
@@ -112,14 +113,15 @@ pub(crate) const LINES: &[Line] = &[
         .beside(&[(Redis, ""), (Baseline, "")]),
     line(Row::CatchUp, &CATCH_UP, "catch_up", "Catch-up (MB/s)")
         .variant(Encrypted)
-        .beside(&[(Redis, ""), (RedisTls, "≥ 1"), (Baseline, "")]),
+        .beside(&[(Redis, ""), (RedisTls, "≥ 1.2"), (Baseline, "")]),
     line(
         Row::CatchUp,
         &CATCH_UP,
         "catch_up",
-        "Catch-up, jumbo frames (MB/s)",
+        "Catch-up over TCP (MB/s)",
     )
-    .variant(Jumbo)
+    .variant(Encrypted)
+    .side(Tcp)
     .beside(&[(RedisTls, "")]),
     line(
         Row::CatchUp,

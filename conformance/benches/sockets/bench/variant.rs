@@ -12,8 +12,6 @@ pub(crate) enum Variant {
     Stored,
     /// Like `encrypted`, with an event per write on each replica (`cpu` only)
     Events,
-    /// Like `encrypted`, with datagrams of 8,192 bytes
-    Jumbo,
     /// No encryption, values of 100 bytes, and only new keys
     Plain,
 }

@@ -52,10 +52,6 @@ pub(crate) fn run(
         match option.split_once('=') {
             Some(("seed", seed)) => config.seeds.push(seed.to_owned()),
             Some(("store", file)) => store = Some(Store::open(file, STORE_PACE)?),
-            Some(("datagram", bytes)) => {
-                config.node.max_datagram = bytes.parse()?;
-                config.node.safe_datagram = config.node.max_datagram;
-            }
             None if option == "encrypt" => config.node.keys = vec![SecretKey::new([7; 32])],
             _ => return Err(format!("unknown option: {option}").into()),
         }
