@@ -19,6 +19,7 @@
 mod coalescing;
 mod driver;
 mod hand_over;
+mod heap;
 #[cfg(feature = "json")]
 mod json_watch;
 mod leases;

@@ -10,6 +10,7 @@ use core::time::Duration;
 use std::io;
 use std::panic::catch_unwind;
 
+use super::heap::HeapGrowth;
 use super::lock::Caller;
 use super::state::{Host, Phase, State};
 use super::waiters::Interest;
@@ -28,6 +29,7 @@ pub struct Driver {
     pub(super) host: Host,
     waiter: Waiter,
     send_buffer: Vec<u8>,
+    heap: HeapGrowth,
     /// The deadline that the previous turn set.
     deadline: Option<Instant>,
     /// When the seed resolver must next be polled.
@@ -56,6 +58,7 @@ impl Driver {
             waiter: Waiter::new(&host, Interest::Work),
             host,
             send_buffer: vec![0; max_datagram],
+            heap: HeapGrowth::default(),
             deadline: None,
             seed_deadline: None,
             node_settings: None,
@@ -112,6 +115,7 @@ impl Driver {
         let (was_full, mut handled) = (outbound.is_full(), 0_usize);
         for (from, payload) in inbound {
             let (now, from) = (state.now(), state.network.incoming(from));
+            self.heap.on_received(payload.len());
             state.node.handle_datagram(now, from, payload);
             handled = handled.saturating_add(1);
             // The node's queues of events and replies are bounded, and a batch could overflow them.
