@@ -45,6 +45,14 @@ impl<'a> Reader<'a> {
         Some(*byte)
     }
 
+    /// Four little-endian bytes.
+    #[inline(always)]
+    pub(crate) fn fixed_u32(&mut self) -> Option<u32> {
+        let (bytes, rest) = self.0.split_first_chunk()?;
+        self.0 = rest;
+        Some(u32::from_le_bytes(*bytes))
+    }
+
     /// Eight little-endian bytes.
     #[inline(always)]
     pub(crate) fn fixed(&mut self) -> Option<u64> {

@@ -11,7 +11,6 @@ use super::pushing::PRIMARY_TREE;
 use super::sending::{Peer, summary_of};
 use super::upkeep::keep_own_log_open;
 use crate::base::capability::has_log_checks;
-use crate::base::codec;
 use crate::base::fingerprint::CHECKS_LOGS;
 use crate::base::identity::NodeId;
 use crate::base::logging::log_limited;
@@ -48,7 +47,7 @@ fn is_abridged(datagram: &Datagram<'_>) -> bool {
 
 fn chunk_head(datagram: &Datagram<'_>) -> Option<ChunkHead> {
     let chunk = (datagram.message == Message::MapChunk).then(|| datagram.items.bytes())?;
-    codec::take(chunk).map(|(head, _)| head)
+    ChunkHead::take(chunk).map(|(head, _)| head)
 }
 
 /// The frontier of a log that a request or a SYN shows its sender to have.

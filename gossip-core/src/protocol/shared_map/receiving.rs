@@ -12,7 +12,6 @@ use super::sources::{MIN_IGNORED_REQUESTS, Purpose, Sources};
 use super::sync_peers::is_live;
 use super::upkeep::keep_own_log_open;
 use crate::base::bounded::Bounded;
-use crate::base::codec;
 use crate::base::hlc::Stamp;
 use crate::base::identity::NodeId;
 use crate::base::logging::log;
@@ -22,7 +21,6 @@ use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, Receiver, Tim
 use crate::model::membership::{MemberState, Record};
 use crate::model::replica::{
     ChunkEnd, ChunkHead, ChunkOutcome, DeltaPiece, Map, OwnLog, Pull, VectorItem, VectorScope,
-    read_chunk,
 };
 
 /// The maximum number of version vector entries in a request. If more differ, the abridged or
@@ -315,7 +313,7 @@ impl Receiving {
         (peer, delivery): (Peer, Delivery),
         chunk: &[u8],
     ) -> Receipt {
-        let Some((head, _)) = codec::take::<ChunkHead>(chunk) else {
+        let Some((head, _)) = ChunkHead::take(chunk) else {
             return Receipt::Deferred;
         };
         // Keep freeing ahead of staging, even if the caller is late with `work`.
@@ -433,7 +431,7 @@ impl Receiving {
         fetch: &mut Fetch,
         (peer, delivery, chunk): (Origin, Delivery, &[u8]),
     ) -> bool {
-        let Some((head, pieces)) = read_chunk(chunk) else {
+        let Some((head, pieces)) = ChunkHead::with_pieces(chunk) else {
             return false;
         };
         let (before, limits) = (map.merged(), limits(env, members, chunk.len()));

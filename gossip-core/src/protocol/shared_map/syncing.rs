@@ -7,7 +7,7 @@ use super::sync_witness::Witness;
 use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
 use crate::context::{Effects, Env, Members};
-use crate::model::replica::{DeltaPiece, VectorItem, Write, read_chunk};
+use crate::model::replica::{ChunkHead, DeltaPiece, VectorItem, Write};
 use crate::protocol::local::readiness::MapSync;
 use crate::wire::datagram::Datagram;
 use crate::wire::message::Item;
@@ -104,7 +104,7 @@ impl SharedMap {
         if !self.first_sync.needs_evidence() {
             return;
         }
-        let Some((head, pieces)) = read_chunk(chunk) else {
+        let Some((head, pieces)) = ChunkHead::with_pieces(chunk) else {
             return;
         };
         // The empty delta of a peer without a basis must not delay the requests to others.

@@ -38,6 +38,16 @@ pub struct Cursor {
 }
 
 impl Cursor {
+    #[inline(always)]
+    fn read(reader: &mut codec::Reader<'_>) -> Option<Self> {
+        Some(Self {
+            live_set: reader.fixed_u32()?,
+            segments: reader.fixed_u32()?,
+            position: reader.fixed()?,
+            offset: reader.fixed_u32()?,
+        })
+    }
+
     /// Orders the positions of one stream.
     pub(crate) const fn sort_key(&self) -> (u32, u32, u64, u32) {
         (self.live_set, self.segments, self.position, self.offset)
@@ -117,6 +127,35 @@ pub struct ChunkHead {
     pub prune_stamp: Generation,
     /// What follows the chunk.
     pub end: ChunkEnd,
+}
+
+impl ChunkHead {
+    /// Like [`codec::take`], but without serde, since each header is read several times.
+    pub(crate) fn take(bytes: &[u8]) -> Option<(Self, &[u8])> {
+        use ChunkEnd::{Complete, More, Pause, Step, Synced};
+        let mut reader = codec::Reader::new(bytes);
+        let head = Self {
+            session: reader.fixed_u32()?,
+            receiver: Origin {
+                id: Fixed::of_number(reader.fixed()?),
+                generation: Fixed::of_number(reader.fixed()?),
+            },
+            after: Cursor::read(&mut reader)?,
+            upto: Cursor::read(&mut reader)?,
+            as_of: reader.varint()?,
+            prune_stamp: Fixed::of_number(reader.fixed()?),
+            end: *[More, Pause, Complete, Synced, Step].get(usize::from(reader.byte()?))?,
+        };
+        Some((head, reader.rest()))
+    }
+
+    /// Like [`read_chunk`], for a chunk that it has already accepted.
+    #[cfg(feature = "map")]
+    pub(crate) fn with_pieces(chunk: &[u8]) -> Option<(Self, EncodedItems<'_, DeltaPiece<'_>>)> {
+        debug_assert!(read_chunk(chunk).is_some());
+        let (head, rest) = Self::take(chunk)?;
+        Some((head, EncodedItems::validated(rest, DeltaPiece::take)))
+    }
 }
 
 /// A run-length encoded set of one writer's live or dead versions in `(after, upto]`.
@@ -243,7 +282,7 @@ impl<'a> DeltaPiece<'a> {
 /// Decodes a chunk's header and pieces. `None` unless all of `bytes` is valid.
 #[must_use]
 pub fn read_chunk(bytes: &[u8]) -> Option<(ChunkHead, EncodedItems<'_, DeltaPiece<'_>>)> {
-    let (head, rest) = codec::take(bytes)?;
+    let (head, rest) = ChunkHead::take(bytes)?;
     let pieces = EncodedItems::read_with(rest, DeltaPiece::take, DeltaPiece::is_valid)?;
     Some((head, pieces))
 }
@@ -276,6 +315,20 @@ mod tests {
                     changed[at] = byte;
                     assert_eq!(DeltaPiece::take(&changed), codec::take(&changed));
                 }
+            }
+        }
+    }
+
+    #[test]
+    fn a_header_is_read_exactly_as_serde_reads_it() {
+        let valid: Vec<u8> = (1..=69).chain([4, 0]).collect();
+        assert_eq!(ChunkHead::take(&valid).unwrap().0.end, ChunkEnd::Step);
+        for at in 0..valid.len() {
+            assert_eq!(ChunkHead::take(&valid[..at]), codec::take(&valid[..at]));
+            let mut bytes = valid.clone();
+            for byte in 0..=u8::MAX {
+                bytes[at] = byte;
+                assert_eq!(ChunkHead::take(&bytes), codec::take(&bytes));
             }
         }
     }

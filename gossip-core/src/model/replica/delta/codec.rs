@@ -35,7 +35,12 @@ impl<'a, T: Deserialize<'a> + Serialize> EncodedItems<'a, T> {
                 return None;
             }
         }
-        Some(Self { bytes, take })
+        Some(Self::validated(bytes, take))
+    }
+
+    /// The items of `bytes`, which [`read_with`](Self::read_with) has accepted.
+    pub(super) const fn validated(bytes: &'a [u8], take: Take<'a, T>) -> Self {
+        Self { bytes, take }
     }
 }
 
