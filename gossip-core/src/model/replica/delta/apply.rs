@@ -109,6 +109,7 @@ impl Map {
                 MergePhase::DoomUnlisted(_) => merge.phase = MergePhase::InsertWrites,
                 MergePhase::InsertWrites => match merge.delta.writes.pop() {
                     Some((origin, bytes)) => {
+                        merge.delta.prefetch();
                         budget.spend(match self.unstored.is_tracking() {
                             true => write_cost(bytes.len()),
                             false => UNCOPIED_WRITE_COST,

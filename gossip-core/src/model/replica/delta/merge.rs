@@ -30,7 +30,20 @@ pub(crate) struct ReceivedDelta {
     pub(crate) bytes: usize,
 }
 
+/// The number of staged writes that are loaded into the cache together.
+const PREFETCHED_WRITES: usize = 16;
+
 impl ReceivedDelta {
+    /// Reads both ends of the next few writes, so that their cache misses overlap. A large delta has
+    /// left the cache by the time it is merged. Call this once per merged write.
+    pub(super) fn prefetch(&self) {
+        if self.writes.len().is_multiple_of(PREFETCHED_WRITES) {
+            for (_, bytes) in self.writes.first_page().take(PREFETCHED_WRITES) {
+                core::hint::black_box((bytes.first().copied(), bytes.last().copied()));
+            }
+        }
+    }
+
     /// Frees, within `budget`, the data whose size grows with the map. Returns whether all is
     /// freed.
     pub(crate) fn free(&mut self, budget: &mut Budget) -> bool {

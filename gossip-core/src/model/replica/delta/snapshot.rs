@@ -156,8 +156,13 @@ impl DeltaSnapshot {
     /// them, which makes the snapshot unusable.
     pub(super) fn follow(&mut self, map: &Map, vector: &VersionVector) -> Option<()> {
         let (start, as_of) = (self.start, self.state.as_of);
+        let mut changes = map.journal.after(self.recorded)?.peekable();
+        // This runs after every input, for each session.
+        if changes.peek().is_none() {
+            return Some(());
+        }
         let mut moved = BTreeMap::new();
-        for &(position, ref former) in map.journal.after(self.recorded)? {
+        for &(position, ref former) in changes {
             let is_needed = |origin, version| {
                 start < position && position <= as_of && version > vector.frontier(origin)
             };

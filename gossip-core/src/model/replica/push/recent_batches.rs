@@ -142,7 +142,9 @@ impl RecentBatches {
         let id = (batch.origin, batch.upto);
         // The replica may have lost an applied batch, if its log was pruned and forgotten.
         let is_settled = map.known(batch.origin) >= batch.upto;
-        if let Some(known) = self.batches.get_mut(&id)
+        let known = self.batches.get_mut(&id);
+        let is_replacement = known.is_some();
+        if let Some(known) = known
             && known.after <= batch.after
             && (is_settled || known.waits_for.is_some())
         {
@@ -172,6 +174,9 @@ impl RecentBatches {
                 };
             }
         };
+        if is_replacement {
+            self.drop_replaced(id);
+        }
         let is_kept = self.keep(id, batch.after, batch.writes.into(), bit, waits_for);
         if has_risen && !self.waits.is_empty() {
             self.release(map, batch.origin);
@@ -194,11 +199,20 @@ impl RecentBatches {
     pub fn keep_own(&mut self, batch: &Run<'_>) -> Arc<[u8]> {
         let writes: Arc<[u8]> = batch.writes.into();
         let id = (batch.origin, batch.upto);
+        self.drop_replaced(id);
         self.keep(id, batch.after, Arc::clone(&writes), u8::MAX, None);
         writes
     }
 
-    /// Stores a batch, evicting the oldest applied ones if necessary. Returns whether it fit.
+    /// Drops a batch that a longer one with the same last version replaces.
+    fn drop_replaced(&mut self, id: BatchId) {
+        if self.batches.contains_key(&id) {
+            self.order.retain(|other| *other != id);
+            self.drop_batch(id);
+        }
+    }
+
+    /// Stores a new batch, evicting the oldest applied ones if necessary. Returns whether it fit.
     fn keep(
         &mut self,
         id: BatchId,
@@ -207,11 +221,6 @@ impl RecentBatches {
         trees: u8,
         waits_for: Option<Dot>,
     ) -> bool {
-        if self.batches.contains_key(&id) {
-            // A longer batch with the same last version replaces it.
-            self.order.retain(|other| *other != id);
-            self.drop_batch(id);
-        }
         let is_early = waits_for.is_some();
         let size = size(&writes, is_early);
         if is_early && self.early_bytes.saturating_add(size) > MAX_EARLY_BATCH_BYTES {

@@ -13,6 +13,8 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::ops::Range;
 
+use smallvec::SmallVec;
+
 use super::slab::{Held, NO_SLOT, Slab, WriteSlot};
 use crate::base::growth::reserve_more;
 
@@ -41,8 +43,8 @@ struct Page {
 /// Prefix-compressed abbreviations of sorted keys.
 #[derive(Clone, Debug, Default)]
 struct Heads {
-    /// The common prefix of the keys.
-    prefix: Box<[u8]>,
+    /// The common prefix of the keys. Storing it inline saves a cache miss per lookup.
+    prefix: SmallVec<[u8; 16]>,
     /// The eight bytes after that prefix, of each key.
     list: Vec<u64>,
 }

@@ -89,6 +89,11 @@ impl<T> Paged<T> {
         item
     }
 
+    /// The first items, as far as they share a page.
+    pub(crate) fn first_page(&self) -> impl Iterator<Item = &T> {
+        self.pages.front().into_iter().flatten()
+    }
+
     /// The items from index `start` on.
     pub(crate) fn iter_from(&self, start: usize) -> impl DoubleEndedIterator<Item = &T> {
         (start..self.len).filter_map(|index| self.get(index))
