@@ -10,7 +10,7 @@ use crate::base::capability::accepts_steps;
 #[cfg(feature = "map")]
 use crate::base::key_value::{Key, Value};
 #[cfg(feature = "map")]
-use crate::model::member_log::attribute::{CAPABILITIES, STATUS};
+use crate::model::member_log::attribute::CAPABILITIES;
 use crate::model::membership::lacking::outdated_in;
 #[cfg(feature = "map")]
 use crate::protocol::capabilities;
@@ -70,14 +70,10 @@ impl Node {
     #[cfg(feature = "unstable")]
     #[doc(hidden)]
     pub fn emulate_build_without(&mut self, omitted: &[Capability]) {
-        self.replace_capabilities(&Capability::set_without(omitted));
-    }
+        use crate::model::member_log::attribute::{CAPABILITIES, STATUS};
 
-    /// Changes the set that a new node advertises.
-    #[cfg(feature = "map")]
-    pub(super) fn replace_capabilities(&mut self, set: &[u8]) {
         self.members.table.change_log(self.env.own_id, |log| {
-            log.write(0, CAPABILITIES, Some(set));
+            log.write(0, CAPABILITIES, Some(&Capability::set_without(omitted)));
             // Capabilities precede the status (rule U1).
             let status = log.get(STATUS).map(<[u8]>::to_vec);
             log.write(0, STATUS, status.as_deref());

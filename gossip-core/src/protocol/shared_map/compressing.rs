@@ -194,6 +194,11 @@ impl Compressor {
         batches: impl Iterator<Item = Run<'a>> + Clone,
         space: usize,
     ) -> Option<Packed> {
+        let allowed = batches.clone().take_while(|it| writer_allows(members, it));
+        // This says nothing about the other writers' data, so it is no reason to back off.
+        if !has_bytes(allowed.clone(), MIN_INPUT_BYTES) {
+            return None;
+        }
         let mut rest = batches.clone();
         if let Some(last) = self.packed
             && last.output <= space
@@ -210,7 +215,6 @@ impl Compressor {
             true => estimate,
             false => decoded_limit(space),
         };
-        let allowed = batches.clone().take_while(|it| writer_allows(members, it));
         self.packed = self.search(allowed, space, target);
         let next = self.packed.and_then(|it| batches.clone().nth(it.batches));
         self.filled = next.map(|_| space);
