@@ -51,6 +51,10 @@ impl Agent {
         let mut command = host.command(program);
         command.args(["agent", "--json"]);
         command.env("GOSSIP_INTERVAL", "200ms");
+        if program == GOSSIP {
+            // Filler values have to load the links. Earlier releases lack the setting.
+            command.env("GOSSIP_COMPRESSION", "off");
+        }
         command.stdout(File::create(format!("/run/{name}.log")).unwrap());
         command.args(flags.split_whitespace());
         command.env("GOSSIP_NAME", name);

@@ -7,7 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use gossip_mio::gossip_core::adapter::{StreamStatistics, TransportKind};
-use gossip_mio::gossip_core::{Command, Event, Key, Status, Value};
+use gossip_mio::gossip_core::{Command, Compression, Event, Key, Status, Value};
 use gossip_mio::{Config, Events, Handle, SpawnError, spawn};
 use gossip_net::connection_pool::{MAX_PAYLOAD_BYTES, encode_datagram, preamble};
 
@@ -23,6 +23,8 @@ fn config(name: &str, transport: TransportKind, seeds: &[SocketAddr]) -> Config 
     let mut config = super::config(name, &[]);
     config.transport = transport;
     config.node.seeds = seeds.to_vec();
+    // Filler values have to fill the queues.
+    config.node.compression = Compression::Off;
     config
 }
 
