@@ -37,8 +37,9 @@ impl Node {
     /// Encodes the next datagram into `buffer`. Returns `None` if there is none until the next
     /// input.
     ///
-    /// The buffer should hold [`Node::max_datagram`] bytes. A message that does not fit is dropped.
-    /// If no part of it fits, [`Metrics::outbox_dropped`](crate::Metrics::outbox_dropped) counts it.
+    /// The buffer should hold [`Node::max_datagram`] bytes, or `Node::LARGE_DATAGRAM` if large
+    /// datagrams are enabled. A message that does not fit is dropped. If no part of it fits,
+    /// [`Metrics::outbox_dropped`](crate::Metrics::outbox_dropped) counts it.
     pub fn poll_transmit<'b>(
         &mut self,
         now: Instant,

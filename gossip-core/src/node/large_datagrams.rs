@@ -6,7 +6,6 @@ use crate::base::origin::Origin;
 use crate::base::time::Instant;
 use crate::context::{Outgoing, Receiver};
 use crate::model::member_log::attribute::CAPABILITIES;
-use crate::protocol::local::Standing;
 use crate::protocol::path_mtu::{LARGE_DATAGRAM_BYTES, LargePaths, Lengths};
 
 impl Node {
@@ -18,7 +17,7 @@ impl Node {
     /// as [`Config::large_datagrams`](crate::Config::large_datagrams) allows. Returns whether it
     /// does. The adapters call this for their built-in transports.
     ///
-    /// Call it on a new node, and only if both of these hold:
+    /// It has no effect once the node has sent a datagram. Call it only if both of these hold:
     ///
     /// - The buffers for sending and receiving hold that size.
     /// - The transport drops a datagram above [`Node::max_datagram`] that exceeds the path MTU,
@@ -26,11 +25,12 @@ impl Node {
     pub fn enable_large_datagrams(&mut self) -> bool {
         if self.large_paths.is_none()
             && self.env.config.allows_large_datagrams()
-            && matches!(self.local.standing(), Standing::Joining | Standing::Up)
+            && self.effects.metrics.datagrams_out == 0
             && let Some(own) = self.members.table.get(self.env.own_id)
             && let Some(set) = own.log().get(CAPABILITIES).and_then(with_large_datagrams)
         {
-            self.replace_capabilities(&set);
+            // Peers expect the capabilities among the first versions (rule U1).
+            (self.members.table).change_log(self.env.own_id, |log| log.amend(CAPABILITIES, &set));
             self.large_paths = Some(LargePaths::default());
         }
         self.large_paths.is_some()
@@ -56,8 +56,9 @@ impl Node {
     /// The number of datagrams that a body of `len` bytes counts as in congestion control, where a
     /// `regular` one has that many bytes.
     pub(super) fn weight(&self, len: usize, regular: usize) -> u32 {
+        let rounded = len.saturating_add(regular.div_euclid(2));
         match len > self.max_datagram() {
-            true => u32::try_from(len.div_euclid(regular.max(1)))
+            true => u32::try_from(rounded.div_euclid(regular.max(1)))
                 .unwrap_or(1)
                 .max(1),
             false => 1,

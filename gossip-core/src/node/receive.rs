@@ -20,10 +20,10 @@ use crate::wire::message::Message;
 impl Node {
     /// Counts and reports a datagram that is not a valid frame or cannot be decrypted.
     pub(super) fn on_refused(&mut self, from: SocketAddr, refused: Refused, datagram: &[u8]) {
-        // Only a valid frame may be a large datagram.
-        let refused = match datagram.len() > self.max_datagram() {
-            true => Refused::Length,
-            false => refused,
+        // Only this cluster's frames may be large datagrams.
+        let refused = match refused {
+            Refused::Cluster if datagram.len() > self.max_datagram() => Refused::Length,
+            _ => refused,
         };
         #[cfg(feature = "std")]
         self.record_refused(from, refused, datagram);

@@ -117,6 +117,19 @@ impl Log {
         self.frontier
     }
 
+    /// Changes a value of this node's own log and keeps its version. No peer may have seen the log.
+    #[cfg(feature = "map")]
+    pub(crate) fn amend(&mut self, key: &[u8], value: &[u8]) {
+        let mut entries = Vec::new();
+        for mut entry in self.entries() {
+            if entry.key == key {
+                entry.value = Some(value);
+            }
+            entry.append_to(&mut entries);
+        }
+        self.content = Content::new(entries, self.floor());
+    }
+
     /// Rewrites all live entries of this node's own log under a new generation.
     ///
     /// Tombstones are omitted, because a new generation replaces the whole log.

@@ -182,3 +182,26 @@ fn pushes_continue_when_large_datagrams_stop_arriving() {
     pair.stream(1200);
     pair.assert_replicated_within(8000);
 }
+
+#[test]
+fn the_capability_keeps_its_version_and_cannot_change_once_sent() {
+    let known = |node: &Node| node.members.table.get(node.id()).unwrap().log().known();
+    let [mut new, mut started] = [(); 2].map(|()| node_with_seed("b", 2, 1));
+    assert!(new.enable_large_datagrams());
+    assert_eq!(known(&new), known(&started));
+    play(core::slice::from_mut(&mut started), 0, 2000);
+    assert!(!started.enable_large_datagrams());
+}
+
+#[cfg(feature = "json")]
+#[test]
+fn a_size_in_a_configuration_file_turns_large_datagrams_off() {
+    let allows = |json| {
+        serde_json::from_str::<Config>(json)
+            .unwrap()
+            .allows_large_datagrams()
+    };
+    assert!(allows("{}"));
+    assert!(!allows(r#"{"max_datagram": 1400}"#));
+    assert!(allows(r#"{"max_datagram": 1400, "large_datagrams": true}"#));
+}

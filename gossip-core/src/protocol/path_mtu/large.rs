@@ -102,7 +102,10 @@ impl LargePaths {
         if let Some(at) = self.0.iter().position(|path| path.to == to) {
             return self.0.get_mut(at);
         }
-        (self.0).retain(|path| now < path.period_end || path.is_confirmed(now, 2));
+        let is_recent = |(_, sent_at)| now.saturating_since(sent_at) < LARGE_PROBE_PERIOD;
+        (self.0).retain(|path| {
+            now < path.period_end || path.probe.is_some_and(is_recent) || path.is_confirmed(now, 2)
+        });
         if self.0.len() >= MAX_PATH_CANDIDATES {
             return None;
         }
