@@ -99,9 +99,9 @@ impl<'a> Write<'a> {
         };
         // The stamp and the version all but identify a write, so a few bytes settle the rare tie,
         // and the cost does not grow with the value.
-        let tail = |bytes: &[u8]| {
-            let last = bytes.iter().rev().take(size_of::<u64>());
-            last.fold(0, |word: u64, byte| word << 8 | u64::from(*byte))
+        let tail = |bytes: &[u8]| match bytes.last_chunk() {
+            Some(last) => u64::from_le_bytes(*last),
+            None => (bytes.iter()).rfold(0, |word: u64, byte| word << 8 | u64::from(*byte)),
         };
         let words = [
             self.stamp.to_bits(),
