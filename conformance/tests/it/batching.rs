@@ -233,7 +233,7 @@ fn a_hundred_publishers_of_documents_send_less_than_they_write() {
         nodes: 100,
         ..Setup::default()
     };
-    let mut publishing = Publishing::new(10 * SECOND, 4 * SECOND);
+    let mut publishing = Publishing::new(30 * SECOND, 4 * SECOND);
     publishing.documents = true;
     let outcome = publishing.play(&setup, &Clock::default()).unwrap();
     assert_eq!(outcome.findings, []);
