@@ -301,7 +301,12 @@ mod tests {
             let one = assignment(key, default, &text).unwrap();
             one.apply(&mut sources);
             let read = sources.settings().unwrap().flattened();
-            assert_eq!(read, Settings::default().flattened(), "{key}");
+            let mut expected = Settings::default();
+            if key.ends_with("_datagram") {
+                // A configured size is a limit even if it is the default.
+                expected.protocol.large_datagrams = Some(false);
+            }
+            assert_eq!(read, expected.flattened(), "{key}");
             count += 1;
         }
         assert!(count > 40, "{count}");
