@@ -127,3 +127,10 @@ fn replicas_keep_advancing_under_steady_writes_on_lossy_and_slow_links() {
         run(&Procedure::draw_steady_writes(seed).encrypted());
     }
 }
+
+#[cfg(feature = "encryption")]
+#[test]
+#[ignore = "long"]
+fn a_hand_over_finishes_behind_a_stream_queue_of_several_seconds() {
+    run(&Procedure::draw(1_798_801_903).encrypted());
+}

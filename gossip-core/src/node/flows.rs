@@ -214,7 +214,7 @@ impl Node {
         self.flows.expire(env, peer);
         let streams = self.flows.streams();
         let Some(flow) = self.flows.get_mut(peer) else {
-            return;
+            return self.flows.after_ack(env.now, peer);
         };
         let stream = flow.stream;
         let has_loss = flow.on_ack(env.now, ack);
@@ -237,6 +237,7 @@ impl Node {
         } else if let Some(stream) = stream {
             self.shared_map.on_stream_delivered(env, peer, stream);
         }
+        self.flows.after_ack(env.now, peer);
         self.flows.set_timer(env.now, env, effects);
     }
 

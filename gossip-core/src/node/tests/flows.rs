@@ -98,3 +98,35 @@ fn repeated_requests_add_at_most_one_copy_of_a_delta_to_a_queue() {
     let copies = chunks.iter().filter(|it| *it == last).count();
     assert!(copies <= 2, "{copies} copies");
 }
+
+#[test]
+fn a_delta_arrives_through_a_queue_that_is_longer_than_the_flow_timeout() {
+    let periodic = |config: &mut Config| config.dissemination = crate::Dissemination::Periodic;
+    let mut nodes = [node_with("a", 1, periodic), node_with_seed("b", 2, 1)];
+    play(&mut nodes, 0, 2000);
+    let [writer, reader] = &mut nodes;
+    let value = Value::new(std::vec![1; 200_000]).unwrap();
+    writer
+        .handle_command(at(2000), Command::put(Key::new("k").unwrap(), value))
+        .unwrap();
+    let mut queue: Vec<(u64, Vec<u8>)> = Vec::new();
+    let arrival = (2000..100_000).step_by(20).find(|&millis| {
+        let now = at(millis);
+        writer.handle_timeout(now);
+        for (_, datagram) in sent(writer, now) {
+            // As in a stream, short datagrams overtake the queue.
+            let wait = if datagram.len() > 200 { 5000 } else { 0 };
+            queue.push((millis + wait, datagram));
+        }
+        for (_, datagram) in queue.extract_if(.., |(due, _)| *due <= millis) {
+            reader.handle_datagram(now, address(1), &datagram);
+        }
+        reader.handle_timeout(now);
+        for (_, datagram) in sent(reader, now) {
+            writer.handle_datagram(now, address(2), &datagram);
+        }
+        reader.metrics().map_keys == 1
+    });
+    let bytes = writer.metrics().bytes_out;
+    assert!(arrival.is_some() && bytes < 400_000, "{arrival:?}, {bytes}");
+}

@@ -205,16 +205,28 @@ impl Flow {
             && self.sent.is_empty()
     }
 
+    pub(super) const fn has_rtt(&self) -> bool {
+        self.congestion.has_rtt()
+    }
+
     /// Whether the flow has ended, because it has been idle or unacknowledged for too long, or
     /// this process was paused. The acknowledgements that have waited would inflate its RTT.
-    pub(super) fn has_timed_out(&self, env: &Env) -> bool {
+    pub(super) fn has_timed_out(&self, env: &Env, late_ack_at: Option<Instant>) -> bool {
         let patience = env
             .link_intervals(1)
             .saturating_add(self.congestion.probe_timeout());
         let silence = env.now.saturating_since(self.heard_at);
         let lateness = self.probe_at().map(|at| env.now.saturating_since(at));
-        silence > patience.saturating_mul(FLOW_TIMEOUT)
-            || lateness > Some(env.config.interval.max(MAX_PROBE_SPACING))
+        let mut timeout = patience.saturating_mul(FLOW_TIMEOUT);
+        // If the RTT exceeds the timeout, no flow would ever measure it. Each would add its first window
+        // to the queue that causes the delay.
+        let extended = timeout.saturating_mul(FLOW_TIMEOUT);
+        if !self.has_rtt()
+            && late_ack_at.is_some_and(|at| self.heard_at.saturating_since(at) < extended)
+        {
+            timeout = extended;
+        }
+        silence > timeout || lateness > Some(env.config.interval.max(MAX_PROBE_SPACING))
     }
 
     /// Handles a request, from a validated address, for data that is on the way. A flow that is

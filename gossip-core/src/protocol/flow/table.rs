@@ -28,37 +28,41 @@ pub(crate) fn has_flows(members: &Members, peer: Origin) -> bool {
 
 /// The outgoing flows, in the order in which they take turns.
 #[derive(Debug, Default)]
-pub(crate) struct Flows(VecDeque<Flow>);
+pub(crate) struct Flows {
+    list: VecDeque<Flow>,
+    /// When an acknowledgement last arrived after its flow had ended.
+    late_ack_at: Option<Instant>,
+}
 
 impl Flows {
     pub(crate) fn len(&self) -> usize {
-        self.0.len()
+        self.list.len()
     }
 
     pub(crate) fn get(&self, peer: Origin) -> Option<&Flow> {
-        self.0.iter().find(|flow| flow.peer == peer)
+        self.list.iter().find(|flow| flow.peer == peer)
     }
 
     pub(crate) fn get_mut(&mut self, peer: Origin) -> Option<&mut Flow> {
-        self.0.iter_mut().find(|flow| flow.peer == peer)
+        self.list.iter_mut().find(|flow| flow.peer == peer)
     }
 
     /// The number of flows that carry a delta.
     pub(crate) fn streams(&self) -> u32 {
-        self.0
+        self.list
             .iter()
             .map(|flow| u32::from(flow.stream.is_some()))
             .sum()
     }
 
     pub(crate) fn is_streaming_to(&self, peer: NodeId) -> bool {
-        (self.0.iter()).any(|flow| flow.peer.id == peer && flow.stream.is_some())
+        (self.list.iter()).any(|flow| flow.peer.id == peer && flow.stream.is_some())
     }
 
     /// Whether a push of `len` bytes may be sent to a member now, where a full datagram has `fill`.
     #[expect(clippy::as_conversions, reason = "datagram sizes are small")]
     pub(crate) fn admit_push(&mut self, now: Instant, to: NodeId, len: usize, fill: usize) -> bool {
-        let flow = self.0.iter_mut().find(|flow| flow.peer.id == to);
+        let flow = self.list.iter_mut().find(|flow| flow.peer.id == to);
         flow.is_none_or(|flow| flow.admit_push(now, len as f64 / fill as f64))
     }
 
@@ -71,7 +75,7 @@ impl Flows {
     pub(crate) fn has_capacity(&self, peer: Origin, lane: Lane) -> bool {
         let is_usable = |flow: &Flow| flow.peer == peer || flow.is_idle();
         (lane != Lane::Delta || self.streams() < MAX_STREAMS)
-            && (self.0.len() < MAX_FLOWS || self.0.iter().any(is_usable))
+            && (self.list.len() < MAX_FLOWS || self.list.iter().any(is_usable))
     }
 
     /// The flow for a new response, which must have [capacity](Self::has_capacity).
@@ -83,16 +87,16 @@ impl Flows {
         (peer, to): (Origin, Receiver),
     ) -> Option<&mut Flow> {
         if self.get(peer).is_none() {
-            if self.0.len() >= MAX_FLOWS {
-                self.0.remove(self.0.iter().position(Flow::is_idle)?);
+            if self.list.len() >= MAX_FLOWS {
+                self.list.remove(self.list.iter().position(Flow::is_idle)?);
             }
             // Flows that start together share this node's uplink.
-            let busy = self.0.iter().filter(|flow| !flow.is_idle()).count();
+            let busy = self.list.iter().filter(|flow| !flow.is_idle()).count();
             let sharing = u32::try_from(busy).unwrap_or(u32::MAX).saturating_add(1);
             let window = INITIAL_WINDOW.div_ceil(sharing).max(MIN_INITIAL_WINDOW);
             let first = effects.rng.next_u32();
             let congestion = Congestion::new(now, window, env.config.interval);
-            self.0
+            self.list
                 .push_back(Flow::new(now, (peer, to), first, congestion));
         }
         let flow = self.get_mut(peer)?;
@@ -102,36 +106,45 @@ impl Flows {
 
     /// Ends the turn of the first flow, and returns it.
     pub(crate) fn rotate(&mut self) -> Option<&mut Flow> {
-        if !self.0.is_empty() {
-            self.0.rotate_left(1);
+        if !self.list.is_empty() {
+            self.list.rotate_left(1);
         }
-        self.0.back_mut()
+        self.list.back_mut()
     }
 
     pub(crate) fn remove(&mut self, peer: Origin) {
-        self.0.retain(|flow| flow.peer != peer);
+        self.list.retain(|flow| flow.peer != peer);
     }
 
     /// Drops a peer's flow if it has timed out although its timer has not run, because this process
     /// was paused. The messages that have waited meanwhile say nothing about the path.
     pub(crate) fn expire(&mut self, env: &Env, peer: Origin) {
-        self.0
-            .retain(|flow| flow.peer != peer || !flow.has_timed_out(env));
+        self.list
+            .retain(|flow| flow.peer != peer || !flow.has_timed_out(env, self.late_ack_at));
+    }
+
+    /// Records an acknowledgement that its peer's flow, if there is one, has just handled. Unless
+    /// that has an RTT by now, it belongs to an earlier flow.
+    pub(crate) fn after_ack(&mut self, now: Instant, peer: Origin) {
+        if !self.get(peer).is_some_and(Flow::has_rtt) {
+            self.late_ack_at = Some(now);
+        }
     }
 
     /// Drops the flows that have timed out, and runs the timers of the others.
     pub(crate) fn on_timeout(&mut self, env: &Env, effects: &mut Effects) {
-        self.0.retain(|flow| !flow.has_timed_out(env));
-        if self.0.is_empty() {
-            *self = Self::default();
+        self.list
+            .retain(|flow| !flow.has_timed_out(env, self.late_ack_at));
+        if self.list.is_empty() {
+            self.list = VecDeque::new();
         }
-        self.0.iter_mut().for_each(|flow| flow.on_timeout(env));
+        self.list.iter_mut().for_each(|flow| flow.on_timeout(env));
         self.set_timer(env.now, env, effects);
     }
 
     /// Sets the timer to the earliest deadline of any flow.
     pub(crate) fn set_timer(&self, now: Instant, env: &Env, effects: &mut Effects) {
-        let deadlines = self.0.iter().filter_map(|flow| flow.deadline(now));
+        let deadlines = self.list.iter().filter_map(|flow| flow.deadline(now));
         let next = deadlines.min().map(|next| next.max(env.next_instant()));
         effects.timers.set(Timer::Flow, next);
     }

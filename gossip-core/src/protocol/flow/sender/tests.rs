@@ -142,7 +142,7 @@ fn a_flow_ends_if_a_pause_has_kept_its_timer_from_running() {
         }
         let mut context = context(|_| ());
         context.env.now = at(2000);
-        assert_eq!(flow.has_timed_out(&context.env), is_paused);
+        assert_eq!(flow.has_timed_out(&context.env, None), is_paused);
     }
 }
 
