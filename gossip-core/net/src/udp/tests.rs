@@ -146,11 +146,12 @@ fn a_refused_segmented_send_loses_nothing_and_offload_resumes() {
 #[test]
 #[cfg(target_os = "linux")]
 #[ignore = "requires ipv6"]
-fn a_datagram_above_the_mtu_is_fragmented() {
+fn a_datagram_above_the_mtu_is_fragmented_only_within_max_datagram() {
     // With IPv6 headers, this exceeds the loopback interface's MTU of 65,536.
     let sent = payloads([65_500]);
-    let mut udp = open("[::1]:0", |_| {}).unwrap();
+    let mut udp = open("[::1]:0", |config| config.node.max_datagram = 65_500).unwrap();
     let to = udp.local;
+    send(&mut udp, to, &payloads([65_501]));
     send(&mut udp, to, &sent);
     assert!(receive(&mut udp, 1) == sent);
 }
