@@ -392,3 +392,23 @@ fn a_cluster_survives_a_crash_and_the_replacement_of_all_but_its_seeds() {
     let hurried = serde_json::to_value(run(core::time::Duration::ZERO).report).unwrap();
     assert!(hurried["detect_last_s"].is_null() && hurried["replace_agreed_s"].is_null());
 }
+
+/// Members answer the pings of their seed with a SYN, which has to pass its check of its own link.
+#[test]
+#[ignore = "long"]
+fn a_seed_on_a_healthy_link_withholds_no_push() {
+    for seed in 1..=3 {
+        let load = Scenario::Load(Load {
+            warm_up: 25 * SECOND,
+            rate: 100.0,
+            value: 100,
+            keys: 1000,
+            one_at_a_time: false,
+            to: Target::Map,
+            lasts: 10 * SECOND,
+        });
+        let outcome = play(load, &Setup { seed, ..nodes(50) });
+        let late = figure(&outcome, "late_max_s");
+        assert!(late <= 0.052 + MAX_PUSH_DELAY, "seed {seed}: {late} s");
+    }
+}

@@ -189,6 +189,11 @@ impl Node {
         self.local.on_answer();
         #[cfg(feature = "map")]
         self.shared_map.on_datagram(&self.env);
+        // A member that has contacted this node, typically as its seed, answers a ping with a SYN.
+        #[cfg(feature = "map")]
+        if let Some(token) = datagram.found.echo {
+            self.shared_map.on_pong(&mut self.effects, token);
+        }
         #[cfg(feature = "coordinates")]
         self.sample_rtt(&datagram);
         match datagram.message {
