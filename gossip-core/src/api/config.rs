@@ -282,12 +282,13 @@ pub struct Config {
     /// the keys arrive, or by [`Command::MarkSynced`](crate::Command::MarkSynced).
     pub sync_timeout: Option<Duration>,
     /// The maximum UDP payload in bytes. Must match on all nodes. Range 512 to 8192. Default 1400,
-    /// which fits the Ethernet MTU with tunnel overhead and holds a 1 KiB value.
+    /// which fits the Ethernet MTU with tunnel overhead and holds a 1 KiB value. Only
+    /// `large_datagrams` can exceed it.
     pub max_datagram: u16,
     /// The UDP payload size up to which datagrams are filled, in bytes, capped by `max_datagram`.
     /// Only an entry that does not fit is sent in a larger datagram, so a path with a low MTU still
     /// carries everything else. Range 512 to 8192. Default 1200, which fits the IPv6 minimum MTU of
-    /// 1280 bytes and most tunnels.
+    /// 1280 bytes and most tunnels. See `large_datagrams` for the exception on busy paths.
     ///
     /// If lowered, it must match on all nodes: it bounds the vote list, and each node uses its own
     /// bound to decide whether a peer's list is full.
