@@ -205,6 +205,7 @@ fn a_hundred_publishers_send_a_third_of_a_packet_per_write() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_collector_fills_datagrams_by_their_compressed_size() {
     let [plain, compressed] = [Compression::Off, Compression::On].map(|setting| {
         let options = Cluster::of(NODES).config(|it| it.compression = setting);

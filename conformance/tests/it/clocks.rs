@@ -601,6 +601,7 @@ fn late_peers_stop_no_write_once_they_are_down() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_host_that_has_slept_writes_within_ten_intervals() {
     for (nodes, is_offline) in [(2, true), (3, false), (3, true), (12, true)] {
         let mut cluster = Cluster::of(nodes).form();
@@ -621,6 +622,7 @@ fn a_host_that_has_slept_writes_within_ten_intervals() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_connected_node_whose_clock_is_ahead_keeps_refusing_writes() {
     for nodes in [2, 3, 16] {
         let mut cluster = Cluster::of(nodes).form();

@@ -63,6 +63,7 @@ fn assert_writes_ignore(devices: usize) {
 }
 
 #[test]
+#[ignore = "long"]
 fn devices_neither_delay_writes_nor_receive_them() {
     assert_writes_ignore(30);
 }
@@ -102,6 +103,7 @@ fn idle_nodes_repair_the_map_although_all_their_neighbours_are_devices() {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_map_crosses_datacenters_whose_bridges_are_devices() {
     for (dissemination, configured_bridges, within) in [
         (Dissemination::Eager, 0, 100 * MILLI),

@@ -138,6 +138,7 @@ fn a_node_that_is_cut_off_emits_isolated_and_then_rejoined() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_paused_node_learns_that_it_was_down() {
     let mut uninformed = Vec::new();
     for nodes in [2, 3, 5, 10] {

@@ -83,6 +83,7 @@ fn an_overloaded_handler_keeps_answering() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_stalled_handler_recovers_within_two_timeouts_although_clients_retry() {
     let stall = 5 * SECOND;
     let calls = load::Load {

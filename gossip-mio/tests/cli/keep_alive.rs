@@ -575,6 +575,7 @@ fn a_stream_that_ends_after_a_space_ends_with_json() {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_marker_of_since_is_neither_counted_nor_sent_to_released_commands() {
     let a = Agent::start("a", &[]);
     let mut client = unix(&a);

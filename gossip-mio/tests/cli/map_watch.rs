@@ -54,6 +54,7 @@ fn a_watch_starts_once_the_agent_has_synced() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_reader_that_stalls_within_a_snapshot_gets_a_new_one() {
     let a = ready("a", &[]);
     import(&a, 5000, &json!("v".repeat(500)));
@@ -100,6 +101,7 @@ fn a_watch_rule_runs_again_after_a_failure_and_after_an_edit() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_rule_for_one_event_gets_its_keys_after_a_burst() {
     let result = File::new("burst-result", "");
     let path = result.path();

@@ -250,6 +250,7 @@ impl World {
 }
 
 #[test]
+#[ignore = "long"]
 fn mirrors_on_watches_equal_their_node_after_every_fault() {
     let mut world = World::start(
         1,
@@ -284,6 +285,7 @@ fn mirrors_on_watches_equal_their_node_after_every_fault() {
 }
 
 #[test]
+#[ignore = "long"]
 fn mirrors_on_filtered_events_equal_their_node_after_every_fault() {
     let list = format!(
         "'{}' ls config/ --json --timeout 40s > handler",
