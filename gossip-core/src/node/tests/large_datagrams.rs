@@ -184,6 +184,12 @@ fn pushes_continue_when_large_datagrams_stop_arriving() {
 }
 
 #[test]
+fn a_large_datagram_counts_as_the_nearest_number_of_regular_ones() {
+    let weights = [100, 1400, 1500, 1900, 8192].map(|len| node().weight(len, 1200));
+    assert_eq!(weights, [1, 1, 1, 2, 7]);
+}
+
+#[test]
 fn the_capability_keeps_its_version_and_cannot_change_once_sent() {
     let known = |node: &Node| node.members.table.get(node.id()).unwrap().log().known();
     let [mut new, mut started] = [(); 2].map(|()| node_with_seed("b", 2, 1));

@@ -128,3 +128,32 @@ impl LargePaths {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use rand_core::SeedableRng;
+
+    use super::*;
+    use crate::base::identity::{Generation, NodeId};
+
+    #[test]
+    fn an_outstanding_probe_outlives_its_period_beside_other_paths() {
+        let at = |millis| Instant::default().saturating_add(Duration::from_millis(millis));
+        let [busy, other] = [1_u16, 2].map(|port| {
+            let (id, generation) = (NodeId::from_u64(port.into()), Generation::default());
+            (([127, 0, 0, 1], port).into(), Origin { id, generation })
+        });
+        let (mut paths, mut rng) = (LargePaths::default(), ChaCha8Rng::seed_from_u64(1));
+        paths.on_sent(at(0), busy, 1, &mut rng);
+        let probe = paths.on_sent(at(240), busy, BUSY_PATH_BYTES, &mut rng);
+        paths.on_sent(at(260), other, 1, &mut rng);
+        paths.on_pong(busy.1, probe.unwrap().token);
+
+        let regular = Lengths {
+            fill: 1200,
+            max: 1400,
+        };
+        let fills = [busy, other].map(|to| paths.raise(at(280), to, regular).fill);
+        assert_eq!(fills, [LARGE_DATAGRAM_BYTES, 1200]);
+    }
+}
