@@ -91,8 +91,8 @@ impl Input {
         fits
     }
 
-    /// Whether the first `count` batches are the next ones of `batches`.
-    fn matches<'a>(&self, count: usize, batches: &mut impl Iterator<Item = Run<'a>>) -> bool {
+    /// Whether the first `count` batches are the first ones of `batches`.
+    fn matches<'a>(&self, count: usize, mut batches: impl Iterator<Item = Run<'a>>) -> bool {
         let rest = (0..count).try_fold(self.items.as_slice(), |items, _| {
             let (item, rest) = postcard::take_from_bytes::<Item<'_>>(items).ok()?;
             (item == Item::MapRun(batches.next()?)).then_some(rest)
@@ -199,11 +199,10 @@ impl Compressor {
         if !has_bytes(allowed.clone(), MIN_INPUT_BYTES) {
             return None;
         }
-        let mut rest = batches.clone();
         if let Some(last) = self.packed
             && last.output <= space
-            && self.input.matches(last.batches, &mut rest)
-            && (rest.next().is_none() || self.filled == Some(space))
+            && self.input.matches(last.batches, allowed.clone())
+            && (self.filled == Some(space) || batches.clone().nth(last.batches).is_none())
         {
             return Some(last);
         }
@@ -284,4 +283,42 @@ fn has_bytes<'a>(mut batches: impl Iterator<Item = Run<'a>>, mut bytes: usize) -
         bytes = bytes.saturating_sub(batch.writes.len());
         bytes == 0
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::capability::with_compression;
+    use crate::protocol::testing::{context, generation};
+
+    #[test]
+    fn a_cached_result_is_not_reused_after_any_of_its_writers_withdraws_consent() {
+        let mut context = context(|_| ());
+        let writers = [2, 3].map(|number| context.learn(number));
+        let advertise = |members: &mut Members, id, set: [u8; 2]| {
+            (members.table).change_log(id, |log| log.write(0, CAPABILITIES, Some(&set)));
+        };
+        let mut writes = Vec::new();
+        codec::append(&mut writes, &codec::Bytes(&[0; 900]));
+        let batches = writers.map(|id| Run {
+            origin: Origin {
+                id,
+                generation: generation(),
+            },
+            after: 0,
+            upto: 1,
+            writes: &writes,
+        });
+        let mut compressor = Compressor::default();
+        let mut pack = |members: &Members| {
+            (compressor.pack(members, batches.into_iter(), 1200)).map(|it| it.batches)
+        };
+
+        for id in writers {
+            advertise(&mut context.members, id, with_compression([0; 2]));
+        }
+        assert_eq!(pack(&context.members), Some(2));
+        advertise(&mut context.members, writers[1], [0; 2]);
+        assert_eq!(pack(&context.members), Some(1));
+    }
 }
