@@ -99,8 +99,8 @@ fn repeated_requests_add_at_most_one_copy_of_a_delta_to_a_queue() {
     assert!(copies <= 2, "{copies} copies");
 }
 
-#[test]
-fn a_delta_arrives_through_a_queue_that_is_longer_than_the_flow_timeout() {
+/// The bytes sent to deliver 200 kB through a queue of `delay` ms, which must end by `deadline`.
+fn bytes_through_queue(delay: u64, deadline: u64) -> u64 {
     let periodic = |config: &mut Config| config.dissemination = crate::Dissemination::Periodic;
     let mut nodes = [node_with("a", 1, periodic), node_with_seed("b", 2, 1)];
     play(&mut nodes, 0, 2000);
@@ -110,12 +110,12 @@ fn a_delta_arrives_through_a_queue_that_is_longer_than_the_flow_timeout() {
         .handle_command(at(2000), Command::put(Key::new("k").unwrap(), value))
         .unwrap();
     let mut queue: Vec<(u64, Vec<u8>)> = Vec::new();
-    let arrival = (2000..100_000).step_by(20).find(|&millis| {
+    let arrival = (2000..deadline).step_by(20).find(|&millis| {
         let now = at(millis);
         writer.handle_timeout(now);
         for (_, datagram) in sent(writer, now) {
             // As in a stream, short datagrams overtake the queue.
-            let wait = if datagram.len() > 200 { 5000 } else { 0 };
+            let wait = if datagram.len() > 200 { delay } else { 0 };
             queue.push((millis + wait, datagram));
         }
         for (_, datagram) in queue.extract_if(.., |(due, _)| *due <= millis) {
@@ -127,6 +127,21 @@ fn a_delta_arrives_through_a_queue_that_is_longer_than_the_flow_timeout() {
         }
         reader.metrics().map_keys == 1
     });
-    let bytes = writer.metrics().bytes_out;
-    assert!(arrival.is_some() && bytes < 400_000, "{arrival:?}, {bytes}");
+    assert!(arrival.is_some(), "stalled at a delay of {delay} ms");
+    writer.metrics().bytes_out
+}
+
+#[test]
+fn a_delta_arrives_through_a_queue_that_is_longer_than_the_flow_timeout() {
+    let bytes = bytes_through_queue(5000, 100_000);
+    assert!(bytes < 400_000, "{bytes}");
+}
+
+#[test]
+#[ignore = "long"]
+fn a_delta_arrives_although_its_flow_pauses_for_many_intervals() {
+    for delay in [7000, 10_000, 15_000] {
+        let bytes = bytes_through_queue(delay, 40 * delay);
+        assert!(bytes < 1_000_000, "{delay} ms: {bytes}");
+    }
 }

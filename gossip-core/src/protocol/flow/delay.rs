@@ -23,7 +23,8 @@ const JITTER_RANGE: u32 = 3;
 /// The number of latest RTT samples whose minimum is the current RTT.
 const DELAY_FILTER_SAMPLES: usize = 4;
 
-/// How often the base RTT is measured again, since the route may have changed.
+/// The time between two measurements of the base RTT, since the route may have changed. It excludes
+/// the drain, which on a slow path would otherwise fill the whole period.
 const BASE_RTT_PERIOD: Duration = Duration::from_secs(30);
 /// The RTTs for which the flow drains its queue to do so.
 const DRAIN_RTTS: u32 = 3;
@@ -54,9 +55,8 @@ pub(super) struct Delay {
     /// The mean difference between consecutive samples (RFC 3550, 6.4.1). A queue changes too slowly
     /// to add much to it.
     jitter: Duration,
-    /// The lowest RTT since `base_since`.
+    /// The lowest RTT since the last drain began.
     pub(super) base: Duration,
-    base_since: Instant,
     draining_until: Instant,
     /// Since when the delay has exceeded its target with the current window.
     excessive_since: Option<Instant>,
@@ -77,7 +77,6 @@ impl Delay {
             latest: [shortest; DELAY_FILTER_SAMPLES],
             jitter: Duration::ZERO,
             base: shortest,
-            base_since: now,
             draining_until: now,
             excessive_since: None,
             acceptable_at: now,
@@ -89,10 +88,10 @@ impl Delay {
 
     pub(super) fn sample(&mut self, now: Instant, shortest: Duration, longest: Duration) {
         self.rtt.update(longest);
-        if now.saturating_since(self.base_since) > BASE_RTT_PERIOD {
+        if now.saturating_since(self.draining_until) > BASE_RTT_PERIOD {
             self.draining_until =
                 now.saturating_add(self.rtt.smoothed().saturating_mul(DRAIN_RTTS));
-            (self.base, self.base_since) = (Duration::MAX, now);
+            self.base = Duration::MAX;
             self.tolerance = Duration::ZERO;
         }
         self.base = self.base.min(shortest);

@@ -61,6 +61,8 @@ pub(super) struct Receiving {
     /// The peers whose deltas were too large, with the time until which each is avoided. Oldest
     /// first.
     avoided_peers: Bounded<(Origin, Instant), MAX_AVOIDED_PEERS>,
+    /// The deltas that were abandoned for ignored requests since one was last applied.
+    abandoned: u32,
     pub(super) overflow: Overflow,
     /// The sender of the last delta that took several steps to merge, and the writer of its latest
     /// large write.
@@ -526,6 +528,7 @@ impl Receiving {
         own: OwnLog,
     ) {
         self.overflow.on_applied(peer.id);
+        self.abandoned = 0;
         (self.counter_requested_at, self.applied_at) = (None, env.now);
         self.requested.take_if(|(to, _)| *to == peer);
         // A delta that contests the own log may have been abandoned. A step does not cover its
@@ -656,7 +659,14 @@ impl Receiving {
                 stalled.extend(fetch.peer());
             }
         }
-        let max_retries = max_retries.unwrap_or(u32::MAX).max(MIN_IGNORED_REQUESTS);
+        // A flow ignores requests, and pauses for an RTT that the receiver cannot measure. Without
+        // backoff, each new delta would be abandoned at the same pause.
+        let min_retries = MIN_IGNORED_REQUESTS.saturating_mul(2_u32.saturating_pow(self.abandoned));
+        let max_retries = max_retries.unwrap_or(u32::MAX).max(min_retries);
+        let is_ignored = |fetch: &Fetch| fetch.is_stalled && fetch.ignored_requests > max_retries;
+        if (self.sources.iter()).any(|it| it.delivery == Delivery::Flow && is_ignored(it)) {
+            self.abandoned = self.abandoned.saturating_add(1);
+        }
         self.sources.discard(env, |fetch| {
             let may_return = |peer: Origin| {
                 members.table.get(peer.id).is_some_and(|record| {
@@ -666,7 +676,7 @@ impl Receiving {
             };
             fetch.is_stalled
                 && (!fetch.peer().is_some_and(may_return)
-                    || fetch.ignored_requests > max_retries
+                    || is_ignored(fetch)
                     || env.now.saturating_since(fetch.progress)
                         > env.intervals(MAX_STALLED_INTERVALS)
                     || fetch.is_redundant(map))
