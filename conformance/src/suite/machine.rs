@@ -3,12 +3,17 @@
 use core::time::Duration;
 use std::fs;
 
+/// The helper thread of `async-io`. After each event it wakes up to ten times as it backs off, which
+/// depends on scheduling and not on the adapter. It runs no task, so an adapter that polls still
+/// wakes another thread.
+const BACKOFF_THREAD: &str = "async-io";
+
 /// The cumulative resource usage of this process.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cost {
     /// CPU time.
     pub(super) cpu: Duration,
-    /// Voluntary context switches, summed over all threads.
+    /// Voluntary context switches, summed over all threads except [`BACKOFF_THREAD`].
     pub(super) wake_ups: u64,
 }
 
@@ -42,10 +47,12 @@ fn of_thread(task: &std::path::Path) -> Option<(Duration, u64)> {
     let times = fs::read_to_string(task.join("schedstat")).ok()?;
     let nanos = times.split_whitespace().next()?.parse().ok()?;
     let status = fs::read_to_string(task.join("status")).ok()?;
-    let waits = status
-        .lines()
-        .find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"))?;
-    Some((Duration::from_nanos(nanos), waits.trim().parse().ok()?))
+    let field = |name| status.lines().find_map(|line| line.strip_prefix(name));
+    let waits = match field("Name:")?.trim() {
+        BACKOFF_THREAD => 0,
+        _ => field("voluntary_ctxt_switches:")?.trim().parse().ok()?,
+    };
+    Some((Duration::from_nanos(nanos), waits))
 }
 
 /// The resident memory of this process in bytes, or `None` if the system does not report it.
