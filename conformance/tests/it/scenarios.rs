@@ -52,7 +52,7 @@ fn a_thousand_join_quickly_and_with_little_traffic() {
 #[ignore = "long"]
 fn a_hundred_nodes_join_quickly_over_a_slow_network() {
     let join = Scenario::Join(Join { limit: 60 * SECOND });
-    // With two rounds an interval, seed 19 takes 4.03 s.
+    // Seed 19 needs more than two rounds an interval to meet the limit.
     for seed in [1, 2, 3, 4, 5, 19] {
         let mut setup = Setup { seed, ..nodes(100) };
         setup.delay = Delay::uniform(MILLI, 900 * MILLI);

@@ -201,7 +201,8 @@ pub struct Metrics {
 pub struct Dropped {
     /// [`Config::admit`](crate::Config::admit) excludes the source address or node.
     pub stranger: u64,
-    /// The datagram is shorter than the smallest frame, or longer than `max_datagram`.
+    /// The datagram is shorter than the smallest frame, or longer than both `max_datagram` and any
+    /// large datagram that the node accepts.
     pub length: u64,
     /// It has another protocol version.
     pub version: u64,
