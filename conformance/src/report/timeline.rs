@@ -16,6 +16,10 @@ const KEPT_OLDER: usize = 400;
 const MAX_TEXT: usize = 200;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(
+    not(feature = "service"),
+    allow(dead_code, reason = "only services have clients and data")
+)]
 pub(crate) enum Kind {
     Fault,
     Client,
