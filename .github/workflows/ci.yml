@@ -36,7 +36,7 @@ jobs:
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0 kernel.yama.ptrace_scope=0
       - run: bash .ci/run
         env:
-          CI_REQUIRES: ipv6 mount namespaces ptrace strace thumbv7m-none-eabi x86_64-pc-windows-msvc
+          CI_REQUIRES: chromium ipv6 mount namespaces ptrace strace thumbv7m-none-eabi x86_64-pc-windows-msvc
   platforms:
     strategy:
       fail-fast: false
