@@ -322,6 +322,26 @@ fn hundreds_of_broadcasts_a_second_reach_all_within_a_second() {
 
 /// The sender has yet to learn its cluster, so the broadcast is in its log.
 #[test]
+fn a_broadcast_survives_a_partition_in_which_all_clocks_are_ahead() {
+    let mut cluster = Cluster::of(1).spare(2).seeds([1]).start();
+    cluster.broadcast(0, "topic", "payload");
+    cluster.start(1);
+    cluster.pass(5 * SECOND);
+    for node in [1, 2] {
+        cluster.break_link(0, node);
+        cluster.break_link(node, 0);
+        cluster.set_clock(node, 3_600_000);
+    }
+    cluster.start(2);
+    cluster.pass(20 * SECOND);
+    cluster.heal();
+    cluster.set_clock(1, 0);
+    cluster.set_clock(2, 0);
+    cluster.pass(20 * SECOND);
+    assert!(cluster.has_emitted(2, |event| matches!(event, Event::Broadcast { .. })));
+}
+
+#[test]
 fn a_broadcast_survives_a_newcomer_and_its_seed_both_being_an_hour_ahead() {
     let mut cluster = Cluster::of(1).spare(2).seeds([1]).start();
     cluster.broadcast(0, "topic", "payload");

@@ -48,8 +48,10 @@ pub(crate) struct Broadcasts {
     /// were set back.
     delivered_ahead: Bounded<(NodeId, BroadcastNumber), MAX_DELIVERY_POSITIONS>,
     /// Writers whose broadcasts look expired, each with the last one delivered. Those broadcasts
-    /// are dropped once a peer's clock is known and the writer is not live.
+    /// are dropped once a peer's clock is known and the writer has left or was removed.
     undecided: Vec<(NodeId, BroadcastNumber)>,
+    /// Whether their last review included a peer's clock.
+    knew_peer_clock: bool,
 }
 
 /// What decides whether the broadcasts in a log have expired.
@@ -289,11 +291,18 @@ impl Broadcasts {
     ) -> Vec<(NodeId, Vec<Event>)> {
         let mut released = Vec::new();
         for position in core::mem::take(&mut self.undecided) {
+            // Otherwise any slow clock could release the old broadcasts of a crashed writer.
+            let state = members.table.get(position.0).map(Record::state);
+            if state == Some(MemberState::Down) && self.knew_peer_clock {
+                self.undecided.push(position);
+                continue;
+            }
             let events = self.deliver(env, members, clocks, position, ExpiryAuthority::Clocks);
             if !events.is_empty() {
                 released.push((position.0, events));
             }
         }
+        self.knew_peer_clock = !self.undecided.is_empty() && clocks.knows_peer_clock(env);
         released
     }
 
@@ -336,8 +345,10 @@ impl Broadcasts {
             })
         });
         let events: Vec<Event> = events.collect();
-        // A live writer would have expired them, so all clocks known so far may be ahead.
-        let is_doubtful = || record.state() == MemberState::Live || !clocks.knows_peer_clock(env);
+        // A live writer would have expired them, so all clocks known so far may be ahead. One that
+        // is down may be running behind a partition.
+        let may_run = matches!(record.state(), MemberState::Live | MemberState::Down);
+        let is_doubtful = || may_run || !clocks.knows_peer_clock(env);
         // Once a later broadcast is delivered, the skipped ones would be out of order.
         if has_skipped && events.is_empty() && is_doubtful() {
             self.undecided.push((from, last_delivered));
