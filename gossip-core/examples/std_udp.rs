@@ -31,7 +31,6 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut out = vec![0; node.max_datagram()];
     // One extra byte, so that oversized datagrams are detected.
     let mut input = vec![0; node.max_datagram() + 1];
-    let mut wall_set_at = now();
 
     loop {
         while let Some(datagram) = node.poll_transmit(now(), &mut out) {
@@ -48,7 +47,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         if let Some((from, payload)) = receive(&socket, &mut input, wait)? {
             node.handle_datagram(now(), from, payload);
         }
-        sync_wall_clock(now(), &mut node, &mut wall_set_at);
+        sync_wall_clock(now(), &mut node);
         node.handle_timeout(now());
     }
 }
@@ -68,15 +67,12 @@ fn receive<'a>(
     }
 }
 
-/// Passes the wall clock to the node once a second. That clock can be stepped, and keeps running
-/// while the machine is suspended.
-fn sync_wall_clock(now: Instant, node: &mut Node, set_at: &mut Instant) {
-    if now.saturating_since(*set_at) >= Duration::from_secs(1) {
-        *set_at = now;
-        let wall = SystemTime::now().into();
-        // Fails only if the node is leaving, when it needs no clock.
-        let _ = node.handle_command(now, Command::SetWallClock { wall });
-    }
+/// Passes the wall clock to the node. That clock can be stepped, and keeps running while the
+/// machine is suspended.
+fn sync_wall_clock(now: Instant, node: &mut Node) {
+    let wall = SystemTime::now().into();
+    // Fails only if the node is leaving, when it needs no clock.
+    let _ = node.handle_command(now, Command::SetWallClock { wall });
 }
 
 /// Timeouts and ICMP errors about earlier datagrams are not fatal.

@@ -45,15 +45,11 @@ pub(crate) async fn run(mut node: Node, socket: UdpSocket, started: Clock, mut e
     // The datagram being sent. While the socket is full, later ones wait in the node.
     let mut parked = None;
     let mut event = None;
-    let mut wall_set_at = Instant::ORIGIN;
     loop {
         // The wall clock can be stepped, and keeps running while the machine is suspended.
-        if now().saturating_since(wall_set_at) >= Duration::from_secs(1) {
-            wall_set_at = now();
-            let wall = SystemTime::now().into();
-            // Fails only if the node is leaving, when it needs no clock.
-            let _ = node.handle_command(wall_set_at, Command::SetWallClock { wall });
-        }
+        let wall = SystemTime::now().into();
+        // Fails only if the node is leaving, when it needs no clock.
+        let _ = node.handle_command(now(), Command::SetWallClock { wall });
         node.handle_timeout(now());
         if parked.is_none() {
             let transmit = node.poll_transmit(now(), &mut out);

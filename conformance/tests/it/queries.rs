@@ -6,7 +6,7 @@ use core::time::Duration;
 use conformance::scenario::{Query, Scenario, Setup};
 use conformance::sim::Answers;
 use conformance::sim::network::{Delay, Effect, Scope};
-use conformance::testkit::{Cluster, MILLI, SECOND, key, value};
+use conformance::testkit::{Cluster, MILLI, SECOND, host, key, value};
 use gossip_core::{Command, Event, NodeId, QueryId, Targets, Value};
 
 use crate::{figure, play};
@@ -281,4 +281,22 @@ fn an_empty_answer_costs_the_querying_node_at_most_sixty_bytes() {
     assert!(figure(&outcome, "answered") >= 1.0);
     let bytes = ["received_per_answer", "sent_per_answer"].map(|key| figure(&outcome, key));
     assert!(bytes.iter().sum::<f64>() <= 60.0, "{bytes:?}");
+}
+
+#[test]
+fn a_requester_whose_host_has_slept_does_not_repeat_a_forgotten_query() {
+    for seconds in [10, 25, 60] {
+        let mut cluster = Cluster::of(2).form();
+        cluster.world.set_answers(None);
+        cluster.world.set_sleeps(host(0), true);
+        ask(&mut cluster, 0, Targets::All, 20 * SECOND);
+        cluster.pass(20 * MILLI);
+        cluster.pause(0);
+        cluster.pass(seconds * SECOND);
+        cluster.resume(0);
+        cluster.pass(21 * SECOND);
+        let asked = (cluster.events().iter()).filter(|it| matches!(it.event, Event::Query { .. }));
+        assert_eq!(asked.count(), 1, "after {seconds} s");
+        assert!(cluster.has_emitted(0, |it| matches!(it, Event::QueryDone { .. })));
+    }
 }

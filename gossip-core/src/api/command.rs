@@ -299,7 +299,8 @@ pub enum Command {
         encryption: crate::Encryption,
     },
     /// Updates the node's wall clock, which may have been stepped. It is cheap; adapters should
-    /// send it about once a second.
+    /// send it about once a second. On a host that may sleep, send it before each timeout, or a
+    /// query that was open during the sleep can be delivered twice.
     ///
     /// A forward jump of `remove_after` or more is treated as a system suspend, and the node probes
     /// the other members.

@@ -77,7 +77,7 @@ impl Queries {
         let (sender, space) = (env.sender(), Space::all(space.buffer));
         match message {
             QueryOutgoing::Ask { ticket, .. } => {
-                let (name, payload, left) = self.requester.request(now, *ticket)?;
+                let (name, payload, left) = self.requester.request(now, env, *ticket)?;
                 let ticket = *ticket;
                 let (head, buffer) = Encoder::split(space, sender, Message::Ask { ticket, left })?;
                 let mut writer = Writer::new(buffer);

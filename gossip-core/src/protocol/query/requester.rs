@@ -10,6 +10,7 @@ use core::time::Duration;
 
 use rand_core::Rng;
 
+use super::responder::REQUEST_LINGER_INTERVALS;
 use super::retired::EPOCH_FLAG;
 use crate::api::command::CommandError;
 use crate::api::event::Event;
@@ -19,7 +20,7 @@ use crate::base::key_value::{Key, Value};
 use crate::base::origin::Origin;
 use crate::base::query_id::{MAX_QUERIES, MAX_QUERY_TIMEOUT, QueryId, Targets, Ticket};
 use crate::base::rtt::RttEstimator;
-use crate::base::time::Instant;
+use crate::base::time::{Instant, UnixTime};
 use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing, Timer};
 use crate::model::member_log::attribute::{Declared, STATUS, is_draining};
 use crate::model::membership::{MemberState, Record, Reported, Table};
@@ -102,6 +103,8 @@ struct Query {
     name: Key,
     payload: Value,
     until: Instant,
+    /// The deadline by the wall clock, which keeps running while the host sleeps.
+    wall_until: UnixTime,
     /// The members that are queried. A ticket begins with an index into this list.
     targets: Vec<Target>,
     /// The number of targets whose answers are outstanding.
@@ -170,6 +173,7 @@ impl Requester {
         let awaited = targets.iter().filter(|target| target.is_awaited()).count();
         let fits_byte = u8::try_from(targets.len()).is_ok();
         let epoch = if fits_byte { self.epoch(env) } else { 0 };
+        let timeout = timeout.min(MAX_QUERY_TIMEOUT);
         self.open.push(Query {
             id,
             budget,
@@ -177,7 +181,8 @@ impl Requester {
             epoch,
             name,
             payload,
-            until: env.now.saturating_add(timeout.min(MAX_QUERY_TIMEOUT)),
+            until: env.now.saturating_add(timeout),
+            wall_until: env.clock.wall(env.now).saturating_add(timeout),
             targets,
             awaited,
         });
@@ -405,15 +410,26 @@ impl Requester {
     }
 
     /// The topic, payload and remaining milliseconds of a ticket's request. `None` if it is no
-    /// longer awaited.
-    pub(super) fn request(&self, now: Instant, ticket: Ticket) -> Option<(&Key, &Value, u16)> {
+    /// longer awaited, or may not be repeated.
+    pub(super) fn request(
+        &self,
+        now: Instant,
+        env: &Env,
+        ticket: Ticket,
+    ) -> Option<(&Key, &Value, u16)> {
         let Ticket([_, _, secret @ ..]) = ticket;
         let query = self.open.iter().find(|query| query.secret == secret)?;
         let index = query.index_of(ticket);
         let left = query.until.saturating_since(now).as_millis();
         let left = u16::try_from(left).ok().filter(|left| *left > 0)?;
-        let is_awaited = query.targets.get(index)?.is_awaited();
-        is_awaited.then_some((&query.name, &query.payload, left))
+        let TargetState::Awaited { times, .. } = query.targets.get(index)?.state else {
+            return None;
+        };
+        // If this host has slept, the target may have forgotten the ticket (rule Q4). Half of its
+        // margin allows for small clock steps, and the other half for the request's delay.
+        let margin = env.intervals(REQUEST_LINGER_INTERVALS / 2);
+        let is_remembered = env.clock.wall(now) < query.wall_until.saturating_add(margin);
+        (times <= 1 || is_remembered).then_some((&query.name, &query.payload, left))
     }
 }
 

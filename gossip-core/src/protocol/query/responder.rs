@@ -31,7 +31,7 @@ const MAX_REMEMBERED_REQUESTS: usize = 1024;
 const MAX_CACHED_ANSWER_BYTES: usize = 65_536;
 
 /// The number of intervals after its deadline for which a request is recognised as a duplicate.
-const REQUEST_LINGER_INTERVALS: u32 = 10;
+pub(super) const REQUEST_LINGER_INTERVALS: u32 = 10;
 
 /// The requests that this node has received. See the [module](self).
 #[derive(Debug, Default)]
