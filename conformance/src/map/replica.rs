@@ -26,6 +26,10 @@ use super::tamper::{Missing, Tampered};
 use super::truth::{Kept, Knowledge, Ledger};
 use crate::sim::Fingerprint;
 
+/// The requests after which a sync counts as stalled. It must exceed what the largest delta of a
+/// schedule needs, because a sync with another replica discards an unfinished one.
+const MAX_SYNC_REQUESTS: usize = 10_000;
+
 /// A datagram between two replicas.
 #[derive(Clone, Debug)]
 pub(super) enum Datagram {
@@ -592,7 +596,7 @@ impl Replica {
             self.staging.discard();
         }
         let mut requests = self.pull(it, true, 400);
-        for _ in 0..100 {
+        for _ in 0..MAX_SYNC_REQUESTS {
             let mut chunks = Vec::new();
             for datagram in core::mem::take(&mut requests) {
                 // A part of the vector may be left from an earlier request, so any part can draw
