@@ -86,7 +86,8 @@
 //! 3. Pass [`Node::new`] a fresh random `seed` at every start. With encryption, it must come from
 //!    the operating system.
 //! 4. Provide a wall clock that is right to within [`max_clock_skew`](Config::max_clock_skew), and
-//!    send [`Command::SetWallClock`] about once a second.
+//!    send [`Command::SetWallClock`] about once a second, and before each timeout if the host may
+//!    sleep.
 //! 5. Give each node a unique [name](Identity::new). If two live nodes share one, the newer goes
 //!    silent ([`Event::IdentityConflict`]).
 //!
