@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use super::limits::max_map;
 use super::machine::SharedMap;
-use super::upkeep::keep_own_log_open;
+use super::reclaim::upkeep::keep_own_log_open;
 use crate::api::batch::{AtomicBatch, BatchOperation, MAX_BATCH_BYTES, MAX_BATCH_OPERATIONS};
 use crate::api::command::{Command, CommandError, MAX_WATCHED};
 use crate::api::event::Event;

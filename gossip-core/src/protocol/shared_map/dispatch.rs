@@ -1,8 +1,8 @@
 //! The entry points for messages and timers.
 
-use super::fetch::Delivery;
 use super::machine::SharedMap;
-use super::sending::{FlowAction, Peer};
+use super::transfer::fetch::Delivery;
+use super::transfer::sending::{FlowAction, Peer};
 use crate::base::memory_budget::MemoryBudget;
 use crate::context::{Effects, Env, Members, Timer};
 use crate::protocol::failure::votes::Votes;

@@ -3,10 +3,10 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::confirming::leaving_mark;
+use super::confirm::routing::leaving_mark;
 use super::machine::SharedMap;
-use super::pushing::PRIMARY_TREE;
-use super::sending::Postponed;
+use super::push::batches::PRIMARY_TREE;
+use super::transfer::sending::Postponed;
 use crate::base::codec;
 use crate::context::{Env, MapOutgoing, Members, Receiver, SharedBatch};
 use crate::model::membership::segment::Segment;

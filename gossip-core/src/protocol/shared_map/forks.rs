@@ -7,9 +7,9 @@
 use smallvec::SmallVec;
 
 use super::machine::SharedMap;
-use super::pushing::PRIMARY_TREE;
-use super::sending::{Peer, summary_of};
-use super::upkeep::keep_own_log_open;
+use super::push::batches::PRIMARY_TREE;
+use super::reclaim::upkeep::keep_own_log_open;
+use super::transfer::sending::{Peer, summary_of};
 use crate::base::capability::has_log_checks;
 use crate::base::fingerprint::CHECKS_LOGS;
 use crate::base::identity::NodeId;

@@ -3,7 +3,7 @@
 use super::commands::distinct_operations;
 use super::limits::{max_map, used_bytes};
 use super::machine::SharedMap;
-use super::orphans::committed_bytes;
+use super::reclaim::orphans::committed_bytes;
 use crate::api::batch::{AtomicBatch, BatchOperation};
 use crate::api::command::CommandError;
 use crate::base::capability::Capability;

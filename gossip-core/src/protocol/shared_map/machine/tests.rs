@@ -19,7 +19,7 @@ use crate::model::member_log::attribute::Declared;
 use crate::model::membership::segment::Segment;
 use crate::model::replica::VectorItem;
 use crate::protocol::shared_map::NewValue;
-use crate::protocol::shared_map::sources::Purpose;
+use crate::protocol::shared_map::transfer::sources::Purpose;
 use crate::protocol::testing::{Context, OWN, WALL, address, at, context, log_of};
 use crate::wire::datagram::{Datagram, Encoder, Space};
 use crate::wire::message::{Message, ModeTag};

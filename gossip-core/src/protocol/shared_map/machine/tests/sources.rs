@@ -1,7 +1,7 @@
 //! Which sources a node uses, and how long it waits for them.
 
 use super::*;
-use crate::protocol::shared_map::fetch::Delivery;
+use crate::protocol::shared_map::transfer::fetch::Delivery;
 
 #[test]
 fn a_chunk_that_answers_a_syn_is_no_rtt_sample_for_an_old_request() {

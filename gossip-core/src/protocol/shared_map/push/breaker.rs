@@ -1,0 +1,130 @@
+//! A circuit breaker (RFC 8084) for pushes that overload this node's own link (rule M10k).
+//!
+//! Pushes are not acknowledged, and a peer that receives none of them cannot ask for a pause. A
+//! node that pushes much therefore pings random members. The pings wait in the same queue as its
+//! heartbeats, so it learns of their loss before its monitors reach a verdict.
+
+use alloc::vec::Vec;
+
+use crate::base::identity::NodeId;
+use crate::base::rng::below;
+use crate::base::time::{Instant, part};
+use crate::context::{Effects, Env, Members, Outgoing, Timer};
+use crate::model::membership::Audience;
+use crate::protocol::dissemination::timing::any_other;
+
+use super::pauses::LONG_PAUSE_INTERVALS;
+
+/// The bytes of pushes within an interval that start a check.
+const CHECKED_BYTES: usize = 8 * 1024;
+/// The pings of a check. At 30 % random loss, all of them fail once in a million checks.
+const PINGS: u32 = 21;
+
+/// See the [module](self).
+#[derive(Debug, Default)]
+pub(crate) struct PushBreaker {
+    /// The bytes pushed in the current period, and its end.
+    period: (usize, Instant),
+    /// The token of the unanswered pings, and their number.
+    check: Option<(u32, u32)>,
+    next_check: Instant,
+    /// Whether pushes are withheld. Only a check that passes ends this, because the queue of a
+    /// stream transport can take any time to drain.
+    pub(crate) is_open: bool,
+}
+
+impl PushBreaker {
+    pub(crate) fn on_pushed(&mut self, env: &Env, effects: &mut Effects, len: usize) {
+        if self.period.1 <= env.now {
+            self.period = (0, env.now.saturating_add(env.link_intervals(1)));
+        }
+        self.period.0 = self.period.0.saturating_add(len);
+        if self.period.0 >= CHECKED_BYTES && effects.timers.get(Timer::PushCheck).is_none() {
+            self.period.0 = 0;
+            let at = self.next_check.max(env.next_instant());
+            effects.timers.set(Timer::PushCheck, Some(at));
+        }
+    }
+
+    pub(crate) fn on_pong(&mut self, effects: &mut Effects, token: u32) {
+        if self.check.take_if(|check| check.0 == token).is_some() {
+            // This spaces the checks of a healthy link.
+            self.next_check = effects.timers.get(Timer::PushCheck).unwrap_or_default();
+            self.is_open = false;
+            effects.timers.set(Timer::PushCheck, None);
+        }
+    }
+
+    /// Sends the next ping, or opens the breaker after the last one.
+    pub(crate) fn on_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        let check = self.check.take();
+        // Every other retry leaves the datacenter, in case the few local peers have crashed.
+        let remote = check.filter(|(_, sent)| !sent.is_multiple_of(2));
+        let remote = remote.and_then(|_| any_remote(env, members, effects));
+        let Some(to) = remote.or_else(|| any_other(env, members, effects, Audience::All)) else {
+            self.is_open = false;
+            return;
+        };
+        // A healthy path answers the first ping before the second is due.
+        let (check, pings_per_interval) = match check {
+            None => ((effects.ping_with_token(to), 1), 4),
+            Some((token, sent @ ..PINGS)) => {
+                effects.send(Outgoing::Ping { to, token });
+                ((token, sent.saturating_add(1)), 32)
+            }
+            Some(_) => {
+                let pause = env.link_intervals(LONG_PAUSE_INTERVALS.into());
+                self.is_open = true;
+                return effects
+                    .timers
+                    .set(Timer::PushCheck, Some(env.now.saturating_add(pause)));
+            }
+        };
+        self.check = Some(check);
+        let wait = part(env.link_intervals(1), pings_per_interval);
+        (effects.timers).set(Timer::PushCheck, Some(env.now.saturating_add(wait)));
+    }
+}
+
+/// Selects a bridge of the map in another datacenter. Draws nothing if this node pushes to none.
+fn any_remote(env: &Env, members: &Members, effects: &mut Effects) -> Option<NodeId> {
+    let overlay = members.table.overlay(Audience::Map);
+    let bridges = overlay.datacenters().bridges().live().iter().copied();
+    let remote: Vec<_> = bridges
+        .filter(|id| !members.table.share_datacenter(env.own_id, *id))
+        .collect();
+    if remote.is_empty() || !overlay.may_cross(env.own_id) {
+        return None;
+    }
+    remote.get(below(&mut effects.rng, remote.len())).copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::member_log::attribute::{CAPABILITIES, DATACENTER};
+    use crate::protocol::testing::context;
+
+    #[test]
+    fn a_crashed_peer_withholds_no_push_while_a_device_or_another_site_answers() {
+        for (key, value) in [(CAPABILITIES, &[0x20][..]), (DATACENTER, b"far")] {
+            for is_link_up in [true, false] {
+                let mut it = context(|_| {});
+                let [_crashed, healthy] = [2, 3].map(|number| it.learn(number));
+                (it.members.table).change_log(healthy, |log| log.write(0, key, Some(value)));
+                let mut breaker = PushBreaker::default();
+                for _ in 0..=PINGS {
+                    breaker.on_due(&it.env, &it.members, &mut it.effects);
+                    let sent = it.effects.drain_messages().next();
+                    if let Some(Outgoing::Ping { to, token }) = sent
+                        && to == healthy
+                        && is_link_up
+                    {
+                        breaker.on_pong(&mut it.effects, token);
+                    }
+                }
+                assert_eq!(breaker.is_open, !is_link_up, "{value:?}");
+            }
+        }
+    }
+}

@@ -1,0 +1,14 @@
+//! Reclaiming: frees the data that no replica needs any more.
+//!
+//! This group owns the schedules; the replica does the work. Its parts run independently:
+//!
+//! - `collection` frees expired values and tombstones, and `clock_quorum` confirms expiry for it;
+//! - `orphans` ends the member state of departed members;
+//! - `folding` folds their counter subtotals;
+//! - `upkeep` closes their logs, and prunes those that the other parts have emptied.
+
+pub(super) mod clock_quorum;
+pub(super) mod collection;
+pub(super) mod folding;
+pub(super) mod orphans;
+pub(super) mod upkeep;

@@ -1,0 +1,362 @@
+//! Anti-entropy for the map: digests in SYNs, delta requests and their responses.
+
+use core::time::Duration;
+
+use smallvec::SmallVec;
+
+use super::fetch::{Delivery, Receipt};
+use super::receiving::MAX_PULL_FRONTIERS;
+use super::sending::{FlowAction, Peer, summary_of, write_hash};
+use super::sources::Purpose;
+use super::streaming::is_cancellation;
+use crate::api::config::Mode;
+use crate::base::codec;
+use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing};
+use crate::model::membership::Record;
+use crate::model::replica::{
+    AbridgedMark, Ask, ChunkHead, Pull, PullReply, VectorItem, VectorScope, VersionVector,
+    read_pull,
+};
+use crate::protocol::shared_map::confirm::hand_over::Share;
+use crate::protocol::shared_map::confirm::routing::{is_vector_request, leaving_mark};
+use crate::protocol::shared_map::machine::SharedMap;
+use crate::wire::datagram::{Encoder, Items};
+use crate::wire::message::{Item, MapSummary, ModeTag};
+
+/// A peer's request for a delta, with the part of its version vector that it sent.
+#[derive(Clone, Copy)]
+struct DeltaRequest<'a> {
+    pull: &'a Pull,
+    frontiers: &'a [VectorItem],
+}
+
+impl DeltaRequest<'_> {
+    fn mark(&self) -> Option<AbridgedMark> {
+        AbridgedMark::read(self.frontiers.first().copied())
+    }
+
+    fn is_part_of_whole_vector(&self) -> bool {
+        let is_range = |item: &VectorItem| matches!(item, VectorItem::Complete(..));
+        self.mark().is_none() && self.frontiers.iter().any(is_range)
+    }
+
+    /// The vector to respond with, if the request has not explained its hash (rule M27a).
+    fn response_scope(&self, reply: &PullReply) -> Option<VectorScope> {
+        if !reply.unexplained || self.is_part_of_whole_vector() {
+            return None;
+        }
+        match (is_vector_request(self.pull), self.mark()) {
+            // Earlier releases take confirmations only from the frontiers that are listed.
+            (true, None) => Some(VectorScope::Whole),
+            (true, Some(_)) | (false, None) => Some(VectorScope::Active),
+            (false, Some(mark)) => (!reply.is_partial).then(|| mark.next_scope()),
+        }
+    }
+}
+
+/// How many datagrams answer a request.
+#[derive(Clone, Copy)]
+enum Window {
+    Single,
+    /// As many as flow control and the peer's share allow.
+    Adaptive(Share),
+}
+
+impl SharedMap {
+    /// Adds the map's digest to a SYN.
+    pub(crate) fn write_summary(&self, env: &Env, encoder: &mut Encoder<'_>) {
+        if !self.receiving.admits(env, Purpose::AntiEntropy) {
+            encoder.item(&Item::MapBusy(&[]));
+        }
+        self.sending.write_summary(&self.map, encoder);
+    }
+
+    /// Adds only the hash of the map's digest to a SYN.
+    pub(crate) fn write_hash(&self, encoder: &mut Encoder<'_>) {
+        write_hash(&self.map, encoder);
+    }
+
+    /// Whether the map has changed recently.
+    pub(crate) fn has_updates(&self) -> bool {
+        self.sending.has_updates(&self.map)
+    }
+
+    /// Whether the sender of a SYN has the same map.
+    pub(crate) fn agrees(&self, advertised: Option<MapSummary>) -> bool {
+        summary_of(advertised) == self.map.summary()
+    }
+
+    /// Handles the map digest in a SYN.
+    pub(in super::super) fn on_summary(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        peer: Peer,
+        mode: ModeTag,
+        advertised: Option<MapSummary>,
+        items: Items<'_>,
+    ) {
+        if self.agrees(advertised) {
+            return;
+        }
+        let is_busy = { items }.any(|item| matches!(item, Item::MapBusy(_)));
+        let frontiers: SmallVec<[VectorItem; 16]> = items
+            .filter_map(|item| match item {
+                Item::MapTold(advertised) => Some(advertised),
+                _ => None,
+            })
+            .collect();
+        let (may_send, may_request) = match mode {
+            ModeTag::PushPull => (true, true),
+            ModeTag::Push => (false, true),
+            ModeTag::Pull => (true, false),
+        };
+        let pull = summary_of(advertised).to_pull(may_send && !is_busy);
+        // Send only one datagram: several nodes may answer the peer, and it continues with just
+        // one.
+        let request = DeltaRequest {
+            pull: &pull,
+            frontiers: &frontiers,
+        };
+        self.answer_pull(env, effects, peer, request, Window::Single, may_request);
+    }
+
+    /// Handles a delta request.
+    pub(in super::super) fn on_pull(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        mut peer: Peer,
+        items: Items<'_>,
+    ) -> FlowAction {
+        let Some((pull, advertised)) = read_pull(items.bytes()) else {
+            return FlowAction::Nothing;
+        };
+        // The flow retransmits, so it ignores repeated requests (rule J4).
+        let action = match peer.streaming {
+            Some(stream) if is_cancellation(&pull) && stream.session == pull.session => {
+                self.sending.sessions.release(peer.origin);
+                return FlowAction::StopStream;
+            }
+            _ if is_cancellation(&pull) => return FlowAction::Nothing,
+            Some(_) if pull.session != 0 => return FlowAction::KeepStream,
+            // The request for the next delta may overtake the last acknowledgement.
+            Some(stream) if pull.ask != Ask::Nothing && stream.is_encoded && stream.has_ack => {
+                self.on_stream_delivered(env, peer.origin, stream);
+                peer.streaming = None;
+                FlowAction::StopStream
+            }
+            _ => FlowAction::Nothing,
+        };
+        let advertised: SmallVec<[VectorItem; 64]> = advertised.collect();
+        if is_vector_request(&pull) && self.hand_over.has_begun() {
+            // The requester would count on this node to stay.
+            return action;
+        }
+        let hash = u128::from_le_bytes(pull.hash);
+        let confirms = advertised.last() != Some(&leaving_mark(peer.origin.id));
+        if confirms {
+            self.on_peer_vector(members, peer.origin, hash, advertised.iter().copied());
+        }
+        let log = members.table.get(peer.origin.id).map(Record::log);
+        let is_known = log.is_some_and(|log| log.generation() == peer.origin.generation);
+        let share = match pull.session {
+            // A flow needs the peer's capabilities. Whole windows would delay the exchange that
+            // brings them, and every repeated request would draw another (rule M6c).
+            _ if !is_known => Share::AtMost(1),
+            0 => Share::Normal,
+            _ => (self.hand_over).on_window_request(env, members, peer.origin, Duration::ZERO),
+        };
+        let may_request = env.config.mode == Mode::PushPull || pull.ask == Ask::Nothing;
+        let request = DeltaRequest {
+            pull: &pull,
+            frontiers: &advertised,
+        };
+        let vector = self.answer_pull(
+            env,
+            effects,
+            peer,
+            request,
+            Window::Adaptive(share),
+            may_request,
+        );
+        if let Some(vector) = vector.filter(|_| confirms && request.mark().is_some()) {
+            self.on_abridged_vector(members, peer.origin, &vector);
+        }
+        action
+    }
+
+    /// Makes the logs active in which a request differs. A whole vector is exempt, because one stale
+    /// peer would lengthen the abridged vectors for all.
+    fn activate_differing(&mut self, request: DeltaRequest<'_>) {
+        if request.is_part_of_whole_vector() {
+            return;
+        }
+        for (origin, upto) in request.frontiers.iter().filter_map(|it| it.frontier()) {
+            if !self.map.is_active(origin) && self.map.frontier(origin) != upto {
+                self.map.activate(origin);
+            }
+        }
+    }
+
+    /// Returns the scope of a vector that lists all of `differs`. If they are few, it makes them
+    /// active, so that the next attempt lists them too.
+    fn cover(&mut self, differs: &[VectorItem]) -> VectorScope {
+        for (origin, _) in differs.iter().filter_map(|it| it.frontier()) {
+            if differs.len() <= MAX_PULL_FRONTIERS {
+                self.map.activate(origin);
+            } else if !self.map.is_active(origin) {
+                return VectorScope::Whole;
+            }
+        }
+        VectorScope::Active
+    }
+
+    /// Responds to a request or a digest. Returns the peer's version vector, if that is known.
+    fn answer_pull(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        peer: Peer,
+        request: DeltaRequest<'_>,
+        window: Window,
+        may_request: bool,
+    ) -> Option<VersionVector> {
+        self.activate_differing(request);
+        let (pull, advertised) = (request.pull, request.frontiers);
+        // Small gaps are requested by version range, which recovers quickly from a lost datagram.
+        for advertised in advertised {
+            self.repair
+                .record_advertised(env, effects, &self.map, *advertised, peer.origin.id);
+        }
+        let may_request = may_request && !self.map.is_busy();
+        let may_request = may_request && !self.receiving.avoids(env, peer.origin);
+        let may_request = may_request && !self.offers.awaits_other_than(env.now, peer.origin.id);
+        let pull = self.defer_to_stream(peer, *pull);
+        let pull = &self.sending.admit(env.now, pull);
+        let sessions = &mut self.sending.sessions;
+        let reply = sessions.on_pull(&self.map, peer.origin, pull, advertised.iter().copied());
+        if reply.resumed == Some(false) && !self.offers.is_empty() {
+            // A peer that fetches an offer requests no batches, so lost chunks are its only signal.
+            self.push_budget.on_congestion(env.now);
+        }
+        if let Some(number) = reply.serve {
+            // An initial sync and a hand-over wait for the current state.
+            if peer.accepts_steps
+                && pull.ask == Ask::News
+                && !self.hand_over.has_begun()
+                && let Some(bytes) = self.sending.backlog.step_bytes(env.now, peer.origin)
+            {
+                self.sending
+                    .sessions
+                    .allow_step((peer.origin, number), bytes);
+            }
+            let window = match window {
+                Window::Single => 1,
+                Window::Adaptive(share) => {
+                    let shared = self.sending.window(env.now, peer.origin, reply.resumed);
+                    match share {
+                        Share::Normal => shared,
+                        Share::Whole => self.sending.unshared_window(peer.origin).unwrap_or(shared),
+                        Share::AtMost(chunks) => shared.min(chunks),
+                    }
+                }
+            };
+            self.send_missing(env, effects, peer, number, pull, window);
+        }
+        let purpose = match self.map.is_synced() {
+            true => Purpose::AntiEntropy,
+            false => Purpose::InitialSync,
+        };
+        if let Some(differs) = reply.ask {
+            if may_request {
+                let scope = self.cover(&differs);
+                self.receiving
+                    .counter_request(env, effects, peer, purpose, differs, scope);
+            }
+        } else if let Some(scope) = request.response_scope(&reply)
+            && !peer.awaits_vector
+        {
+            effects.send(Outgoing::Map(MapOutgoing::Vector {
+                to: peer.receiver(),
+                scope,
+                after: None,
+                ask: may_request
+                    && self
+                        .receiving
+                        .sources
+                        .try_reserve(env, peer.origin, purpose),
+            }));
+        }
+        reply.vector
+    }
+
+    /// Sends a peer what it lacks, in at most `window` datagrams: batches if it missed only recent
+    /// writes, otherwise a delta.
+    fn send_missing(
+        &self,
+        env: &Env,
+        effects: &mut Effects,
+        peer: Peer,
+        number: u32,
+        pull: &Pull,
+        window: u32,
+    ) {
+        let session = (peer.origin, number);
+        // Only a delta shows its receiver that nothing else is missing.
+        let is_delta = pull.ask == Ask::Delta && self.map.serves_initial_sync();
+        let lacking = (pull.session == 0 && !is_delta)
+            .then(|| self.sending.sessions.lacking(&self.map, session))
+            .flatten();
+        let datagrams = usize::try_from(window).unwrap_or(usize::MAX);
+        let bytes = env.max_batch_bytes().saturating_mul(datagrams);
+        let is_served = lacking.is_some_and(|lacking| {
+            let to = peer.receiver();
+            self.repair
+                .send_missing(effects, &self.map, to, &lacking, bytes)
+        });
+        if !is_served && !peer.is_outdated {
+            effects.send(Outgoing::Map(MapOutgoing::Chunks {
+                to: peer.receiver(),
+                session,
+                left: window,
+            }));
+        }
+    }
+
+    /// Handles a chunk of a delta.
+    pub(in super::super) fn on_chunk(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        (peer, delivery): (Peer, Delivery),
+        items: Items<'_>,
+    ) -> FlowAction {
+        let chunk = items.bytes();
+        self.observe_chunk(members, peer.origin, chunk);
+        if self.map.is_busy() {
+            return FlowAction::Nothing;
+        }
+        let before = self.map.latest_position();
+        let from = (peer, delivery);
+        let receipt = (self.receiving).on_chunk(env, members, effects, &mut self.map, from, chunk);
+        self.receiving.watch(effects, self.repair.timing.timeout());
+        if self.map.latest_position() != before && !self.map.is_busy() {
+            self.repair.batches.release_all(&mut self.map);
+            self.reclaim.enforce_limit(env, &mut self.map);
+        }
+        self.emit_changes(effects);
+        if (receipt, delivery) == (Receipt::Unwanted, Delivery::Flow)
+            && let Some((ChunkHead { session, .. }, _)) = codec::take(chunk)
+        {
+            let to = peer.receiver();
+            effects.send(Outgoing::Map(MapOutgoing::Cancel { to, session }));
+        }
+        match receipt {
+            Receipt::Accepted => FlowAction::Acknowledge,
+            Receipt::Deferred | Receipt::Unwanted => FlowAction::Nothing,
+        }
+    }
+}

@@ -1,0 +1,322 @@
+//! One delta that is being received: its chunks, its speed and its retransmission timer.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use crate::base::backoff::Backoff;
+use crate::base::origin::Origin;
+use crate::base::rtt::moving_average;
+use crate::base::time::{Instant, part};
+use crate::model::replica::{ChunkEnd, ChunkHead, DeltaReceiver, Map, VectorScope};
+use crate::protocol::dissemination::timing::REPAIR_GRACE;
+use crate::protocol::flow::MAX_UNACKED_DATAGRAMS;
+
+/// The backoff of the retransmission timeout.
+const CHUNK_BACKOFF: Backoff = Backoff {
+    attempts_per_doubling: 1,
+    max_doublings: 4,
+};
+
+/// The minimum retransmission timeout, as a multiple of the average gap between chunks. On a slow
+/// link this exceeds the RTT.
+const CHUNK_GAP_FACTOR: u32 = 4;
+
+/// The number of retransmission requests in a large transfer after which they repeat the version
+/// vector.
+const MAX_BARE_RETRANSMISSIONS: u32 = 2;
+/// About the size of a delta's first window.
+const FIRST_WINDOW_BYTES: usize = 16 * 1024;
+
+/// The ratio of bytes that the map already holds to bytes that it needs, from which a delta is
+/// dropped.
+const REDUNDANCY: usize = 8;
+
+/// The maximum number of buffered chunks that did not come in a flow: one full window.
+pub(crate) const MAX_REORDERED_CHUNKS: usize = 64;
+/// The maximum size of the buffered chunks of one delta. A flow's sender stays below it.
+const MAX_REORDERED_BYTES: usize = 3 << 20;
+
+/// How a chunk has travelled.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Delivery {
+    /// In response to a request. The receiver requests it again if it is lost.
+    #[default]
+    Window,
+    /// In a flow, whose sender retransmits it.
+    Flow,
+}
+
+/// What has become of a chunk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Receipt {
+    /// It was used or buffered, or is a duplicate.
+    Accepted,
+    /// It is needed, but cannot be taken now.
+    Deferred,
+    /// Its delta is not wanted.
+    Unwanted,
+}
+
+/// A buffered chunk's position in the apply order, then in the live set.
+type ChunkKey = (u64, u32, u32, u32);
+
+const fn key_of(head: &ChunkHead) -> ChunkKey {
+    let after = head.after;
+    (after.position, after.offset, after.live_set, after.segments)
+}
+
+/// A period in which a delta has to outrun the others if it duplicates them.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Trial {
+    pub(crate) began: Instant,
+    /// The bytes that its sender and all others have delivered since.
+    pub(crate) own_bytes: usize,
+    pub(crate) rival_bytes: usize,
+}
+
+/// A delta that is being received.
+#[derive(Debug, Default)]
+pub(crate) struct Fetch {
+    pub(crate) receiver: DeltaReceiver,
+    pub(crate) delivery: Delivery,
+    /// When its first chunk arrived.
+    pub(crate) began: Instant,
+    /// When it last grew.
+    pub(crate) progress: Instant,
+    /// Whether it has been requested again since then.
+    pub(crate) is_stalled: bool,
+    /// Whether it has stalled for so long that it no longer holds up other deltas.
+    pub(crate) is_suspended: bool,
+    /// The number of rounds without any new chunk in which its sender was heard.
+    pub(crate) ignored_requests: u32,
+    /// Whether its sender was heard in this round.
+    pub(crate) is_heard: bool,
+    /// The writer of its latest large write.
+    pub(crate) large_writer: Option<Origin>,
+    pub(crate) trial: Trial,
+    /// The size of the steps that it continues.
+    pub(crate) earlier_bytes: usize,
+    /// When the first of them began, or else this delta.
+    pub(crate) since: Instant,
+    /// Its size at the start of the last two rounds, earlier first.
+    marks: [usize; 2],
+    /// When a chunk last arrived or was requested again.
+    heard_at: Instant,
+    /// The number of retransmission requests since it last grew.
+    retransmissions: u32,
+    /// Whether the last chunk of a window has arrived out of order, with no request sent since.
+    pub(crate) is_window_over: bool,
+    /// Whether a flow has been asked to continue from the cursor since the delta last grew.
+    is_redirected: bool,
+    /// The smoothed gap between two chunks.
+    spacing: Duration,
+    /// The chunks that have overtaken others, and their size.
+    ahead: BTreeMap<ChunkKey, (ChunkHead, Vec<u8>)>,
+    ahead_bytes: usize,
+}
+
+impl Fetch {
+    pub(crate) fn new(now: Instant) -> Self {
+        Self {
+            began: now,
+            since: now,
+            progress: now,
+            heard_at: now,
+            trial: Trial {
+                began: now,
+                ..Trial::default()
+            },
+            ..Self::default()
+        }
+    }
+
+    /// The sender. `None` if the delta has ended and only waits to be freed.
+    pub(crate) fn peer(&self) -> Option<Origin> {
+        self.receiver.peer()
+    }
+
+    pub(crate) fn is_active(&self) -> bool {
+        self.peer().is_some() && !self.is_suspended
+    }
+
+    /// Whether it yields to another delta that its sender has begun in a flow, which would otherwise
+    /// be cancelled after a whole window.
+    pub(crate) fn is_tentative(&self) -> bool {
+        self.is_stalled && self.delivery == Delivery::Window && self.bytes() < FIRST_WINDOW_BYTES
+    }
+
+    /// Drops the buffered chunks of a delta that has ended.
+    pub(crate) fn clear(&mut self) {
+        (self.ahead, self.ahead_bytes) = (BTreeMap::new(), 0);
+    }
+
+    /// The received bytes, including those behind a gap.
+    pub(crate) fn bytes(&self) -> usize {
+        self.receiver.bytes().saturating_add(self.ahead_bytes)
+    }
+
+    /// The bytes that its sender has delivered in order, including earlier steps.
+    pub(crate) fn total_bytes(&self) -> usize {
+        self.earlier_bytes.saturating_add(self.receiver.bytes())
+    }
+
+    /// Whether more of it has arrived during the last one to two rounds.
+    pub(crate) fn is_advancing(&self) -> bool {
+        let [before, _] = self.marks;
+        self.delivery == Delivery::Flow && self.bytes() > before
+    }
+
+    pub(crate) fn on_round(&mut self) {
+        let [_, last] = self.marks;
+        self.marks = [last, self.bytes()];
+    }
+
+    /// The writers of a sample of the received writes that the map lacks.
+    pub(crate) fn needed_writers<'a>(&'a self, map: &'a Map) -> impl Iterator<Item = Origin> + 'a {
+        let dots = self.receiver.sample();
+        dots.filter_map(|(origin, version, _)| (map.frontier(origin) < version).then_some(origin))
+    }
+
+    /// Whether it carries more of a writer's log than repair would bring quickly. A slow delta that
+    /// carries only a little must not hold that writer's pushes up.
+    pub(crate) fn carries(&self, map: &Map, writer: Origin) -> bool {
+        let held = map.frontier(writer);
+        let needed = (self.receiver.sample()).filter(|it| it.0 == writer && held < it.1);
+        let needed: usize = needed.map(|(.., bytes)| bytes).sum();
+        self.large_writer == Some(writer) || needed >= FIRST_WINDOW_BYTES
+    }
+
+    /// Whether the received writes have reached the map by another way, except for a few that a new
+    /// request would bring sooner.
+    pub(crate) fn is_redundant(&self, map: &Map) -> bool {
+        let (mut held, mut needed) = (0_usize, 0_usize);
+        for (origin, version, bytes) in self.receiver.sample() {
+            match map.frontier(origin) < version {
+                true => needed = needed.saturating_add(bytes),
+                false => held = held.saturating_add(bytes),
+            }
+        }
+        let is_mostly_held = held >= FIRST_WINDOW_BYTES.max(needed.saturating_mul(REDUNDANCY));
+        is_mostly_held || held > 0 && needed == 0
+    }
+
+    /// Whether it is redundant, and long enough for that to show that its request was outdated.
+    pub(crate) fn is_outdated(&self, map: &Map) -> bool {
+        self.receiver.bytes() >= FIRST_WINDOW_BYTES
+            && !self.is_mostly_live_set()
+            && self.is_redundant(map)
+    }
+
+    /// Whether the map already holds the write that is arriving.
+    pub(crate) fn repeats_write(&self, map: &Map) -> bool {
+        let latest = self.receiver.sample().next();
+        latest.is_some_and(|(origin, version, _)| version <= map.frontier(origin))
+    }
+
+    /// Whether most of it is a long live set, which another source would have to repeat.
+    pub(crate) fn is_mostly_live_set(&self) -> bool {
+        let half = self.receiver.bytes().div_euclid(2);
+        self.receiver.live_set_bytes() >= FIRST_WINDOW_BYTES.max(half)
+    }
+
+    /// Buffers a chunk that has overtaken others. Returns `false` if there is no room.
+    pub(crate) fn keep_ahead(&mut self, head: ChunkHead, chunk: &[u8]) -> bool {
+        self.is_window_over |= head.end != ChunkEnd::More;
+        let limit = match self.delivery {
+            Delivery::Window => MAX_REORDERED_CHUNKS,
+            Delivery::Flow => MAX_UNACKED_DATAGRAMS,
+        };
+        // Of two chunks at one position, keep the later: the earlier may be stale by now.
+        match self.ahead.get(&key_of(&head)) {
+            Some((known, _)) if known.as_of >= head.as_of => return true,
+            _ => self.take_ahead(key_of(&head)),
+        };
+        let has_room = self.ahead.len() < limit && self.ahead_bytes < MAX_REORDERED_BYTES;
+        if has_room {
+            self.ahead_bytes = self.ahead_bytes.saturating_add(chunk.len());
+            self.ahead.insert(key_of(&head), (head, chunk.to_vec()));
+        }
+        has_room
+    }
+
+    /// Whether its last chunk waits behind a gap.
+    pub(crate) fn has_end_ahead(&self) -> bool {
+        self.ahead.values().any(|(head, _)| head.end.is_complete())
+    }
+
+    fn take_ahead(&mut self, key: ChunkKey) -> Option<Vec<u8>> {
+        let (_, chunk) = self.ahead.remove(&key)?;
+        self.ahead_bytes = self.ahead_bytes.saturating_sub(chunk.len());
+        Some(chunk)
+    }
+
+    /// Takes the buffered chunk that continues the delta, and drops those that it has passed.
+    pub(crate) fn next_ahead(&mut self) -> Option<Vec<u8>> {
+        let peer = self.peer()?;
+        loop {
+            let (&first, (head, _)) = self.ahead.first_key_value()?;
+            if self.receiver.continues_with(head) && head.as_of >= self.receiver.as_of() {
+                return self.take_ahead(first);
+            }
+            if self.receiver.is_ahead(peer, head) {
+                // A rebuilt live set restarts at the same position.
+                let mut same = (self.ahead.iter()).take_while(|(key, _)| key.0 == first.0);
+                let (&key, _) = same.find(|(_, (head, _))| self.receiver.continues_with(head))?;
+                return self.take_ahead(key);
+            }
+            self.take_ahead(first);
+        }
+    }
+
+    /// Records that the delta has grown.
+    pub(crate) fn on_progress(&mut self, now: Instant) {
+        self.on_chunk(now);
+        (self.progress, self.retransmissions, self.ignored_requests) = (now, 0, 0);
+        (self.is_stalled, self.is_suspended, self.is_redirected) = (false, false, false);
+    }
+
+    /// Returns whether a flow's chunk is the first to show that the flow misses the cursor.
+    pub(crate) fn on_bypass(&mut self, head: &ChunkHead) -> bool {
+        self.receiver.is_bypassed_by(head) && !core::mem::replace(&mut self.is_redirected, true)
+    }
+
+    /// Records when a chunk arrived, in order or not. This postpones retransmission: while chunks
+    /// keep arriving, the missing ones may too.
+    pub(crate) fn on_chunk(&mut self, now: Instant) {
+        if self.retransmissions == 0 {
+            let since = now.saturating_since(self.heard_at);
+            self.spacing = moving_average(self.spacing, since);
+        }
+        self.heard_at = now;
+    }
+
+    /// When to request a missing chunk again, with exponential backoff. `None` if the delta is not
+    /// active, or its sender retransmits.
+    pub(crate) fn retransmit_at(&self, rtt: Duration, timeout: Duration) -> Option<Instant> {
+        let timeout = match (self.delivery, self.is_window_over) {
+            (Delivery::Flow, _) => return None,
+            // After the end of a window, only reordered chunks can still arrive (RFC 8985, 6.2).
+            (Delivery::Window, true) => REPAIR_GRACE.max(part(rtt, 4)),
+            (Delivery::Window, false) => timeout,
+        };
+        let timeout = timeout.max(self.spacing.saturating_mul(CHUNK_GAP_FACTOR));
+        let pause = CHUNK_BACKOFF.delay(timeout, self.retransmissions);
+        self.is_active()
+            .then(|| self.heard_at.saturating_add(pause))
+    }
+
+    /// Records a retransmission request. Returns the vector to repeat if the sender of a large write
+    /// may have dropped the session. It does so first with a session that has needed only one window.
+    pub(crate) fn on_retransmission(&mut self, now: Instant) -> Option<VectorScope> {
+        let scope = match self.retransmissions > MAX_BARE_RETRANSMISSIONS {
+            true => VectorScope::Whole,
+            false => VectorScope::Active,
+        };
+        let may_be_forgotten = self.large_writer.is_some()
+            && (self.retransmissions >= MAX_BARE_RETRANSMISSIONS
+                || self.receiver.bytes() < FIRST_WINDOW_BYTES);
+        (self.retransmissions, self.heard_at) = (self.retransmissions.saturating_add(1), now);
+        may_be_forgotten.then_some(scope)
+    }
+}

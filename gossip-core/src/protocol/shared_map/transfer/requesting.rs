@@ -1,0 +1,73 @@
+//! Requests for deltas that no digest or offer prompts: repair, trials and the next step.
+
+use super::receiving::MAX_PULL_FRONTIERS;
+use super::sources::Purpose;
+use crate::base::identity::NodeId;
+use crate::base::origin::Origin;
+use crate::base::time::part;
+use crate::context::{Effects, Env, Members, Receiver};
+use crate::protocol::shared_map::first_sync::peers::{candidates, is_live};
+use crate::protocol::shared_map::machine::SharedMap;
+
+impl SharedMap {
+    /// Asks a member for a delta, if its address is known.
+    pub(in super::super) fn request_delta(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        member: NodeId,
+    ) {
+        if !self.map.is_busy()
+            && let Some((to, Some(sender))) = members.locate(Receiver::Member(member))
+        {
+            let frontiers = match self.receiving.sources.expects(env.now, sender) {
+                // This node lags, so its recent frontiers would hardly explain its hash.
+                true => self.frontiers_for(true),
+                false => self.sending.recent(&self.map, MAX_PULL_FRONTIERS),
+            };
+            (self.receiving).ask(env, effects, (to, sender), Purpose::AntiEntropy, frontiers);
+        }
+    }
+
+    /// Asks the next member in rotation, if the deltas in progress are slow (rule M6i).
+    pub(in super::super) fn try_next_source(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+    ) {
+        let sources = &mut self.receiving.sources;
+        sources.compare(env, &self.map);
+        if sources.is_trial_due(env) {
+            let peers = candidates(env, members).map(|it| Origin {
+                id: it.id(),
+                generation: it.log().generation(),
+            });
+            if let Some(peer) = sources.choose_challenger(env, peers) {
+                self.request_delta(env, members, effects, peer.id);
+            }
+        }
+    }
+
+    /// Takes checkpoints for peers, and requests this node's next step. Call this at the end of
+    /// each input.
+    pub(crate) fn review_steps(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        (self.sending.backlog).checkpoint(env, &mut self.sending.sessions, &mut self.map);
+        if self.map.is_busy() || !self.receiving.sources.has_sequel() {
+            return;
+        }
+        let timeout = self.receiving.timeout(part(env.link_intervals(1), 4));
+        let is_behind = self.is_synced() && self.repair.has_pending();
+        let may_have_more = |peer| is_behind && is_live(&members.table, peer);
+        if let Some(peer) = self
+            .receiving
+            .sources
+            .poll_sequel(env.now, timeout, may_have_more)
+            // The sender would take another request for the end of that delta (rule J4).
+            && !self.receiving.awaits_first_chunk(peer)
+        {
+            self.request_delta(env, members, effects, peer.id);
+        }
+    }
+}
