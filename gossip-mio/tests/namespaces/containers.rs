@@ -19,7 +19,7 @@ fn containers() -> [Host; 4] {
     })
 }
 
-/// The flags of the Compose file in `docs/operations/deployment.md`.
+/// The flags of the Compose file in `docs/operations/containers.md`.
 pub(crate) fn compose() {
     let hosts = containers();
     let names = Names::new();
