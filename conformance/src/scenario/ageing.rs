@@ -17,6 +17,45 @@ use fleet::Fleet;
 ///
 /// Time is compressed: a day has 150 intervals, and three more per node. `remove_after`, `gc_grace`
 /// and `forget_after` last as many of these days as they do by default.
+///
+/// # Workload
+///
+/// Nodes are replaced one at a time. A tenth of the processes are killed, and the others leave.
+/// Half of the nodes keep their name and store. The others get a new name and address, and have no
+/// store.
+///
+/// Each item gives the live amount, and then what each new process writes. Values have 100 bytes.
+///
+/// - **Plain keys:** 2,000 (`--keys`). Overwrites the two oldest, so 1,000 writers have live keys.
+/// - **Status keys:** One per node. Overwrites its own. The measured puts also write these.
+/// - **Sets:** 500 elements. Removes the oldest element, and inserts a new one.
+/// - **Counters:** 50 (`--counters`). Adds to each.
+/// - **Keys with a TTL:** Two per node. One new key for an hour, and one for two days.
+/// - **Member state:** 10 keys per node. Publishes all.
+///
+/// A day of 30 nodes has 240 intervals: 90 for the deployment, 90 to settle and 60 for
+/// measurements. Limits that count records or intervals keep their defaults.
+///
+/// # Measurements
+///
+/// - **Heap:** The bytes freed by ending a node, averaged over every fifth node.
+/// - **Map, store:** The mean size of all writes, and of all store records. The store's file format
+///   is not simulated.
+/// - **Cost per write:** The nodes take turns to make 200 writes in 10 intervals. All traffic and
+///   CPU time of the cluster count, including heartbeats. A replication wait asks for two peers.
+/// - **Newcomer's sync:** The bytes that the successor of a killed node sends and receives until it
+///   is ready, without a store.
+/// - **Cost per replacement:** The traffic and CPU time of a deployment and its settling time,
+///   divided by the nodes.
+/// - **New cluster:** A second cluster, whose nodes write the live contents of the last day.
+///
+/// CPU times include the simulator's own work, which brings their ratios closer to 1. Map events
+/// are turned off. Records are dropped in batches, so sizes vary from day to day; `--plot` shows
+/// every day. A prune happens about every other day. If it falls into a measurement, that cost per
+/// write is higher, so compare several seeds.
+///
+/// After each deployment, the scenario checks every key, counter total and member state on two
+/// nodes. On the measured days it checks all nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Ageing {
