@@ -1,4 +1,4 @@
-"""Tests .ci/publish with Cargo, three empty crates and a mock registry on loopback."""
+"""Tests the check of the release tag, and .ci/publish against a mock registry on loopback."""
 
 import hashlib
 import json
@@ -93,6 +93,20 @@ class Publish(unittest.TestCase):
             run = subprocess.run(command, env=env, capture_output=True, text=True, check=False)
             outcome = run.returncode, list(registry.index)[1:], registry.statuses
             self.assertEqual(outcome, (code, CRATES[:published], []), run.stdout + run.stderr)
+
+
+class Tag(unittest.TestCase):
+    def test_must_name_the_version_of_the_crates(self) -> None:
+        root = Path(tempfile.mkdtemp())
+        self.addCleanup(shutil.rmtree, root)
+        (root / ".ci").mkdir()
+        shutil.copy(Path(__file__).with_name("release"), root / ".ci")
+        (root / "Cargo.toml").write_text('[workspace.package]\nversion = "1.2.3"\n')
+        (root / "CHANGELOG.md").touch()
+        for tag, code in [("v1.2.3", 0), ("v1.2.4", 1), ("v1.2.3-rc.1", 1), ("1.2.3", 1), ("", 1)]:
+            command = [str(root / ".ci/release"), "--tag", tag]
+            run = subprocess.run(command, capture_output=True, check=False)
+            self.assertEqual(run.returncode, code, tag)
 
 
 if __name__ == "__main__":

@@ -16,6 +16,7 @@ jobs:
           persist-credentials: false
           # .ci/compat builds earlier releases from the history.
           fetch-depth: 0
+      - run: .ci/release --tag "$GITHUB_REF_NAME"
       # For its copyright notice.
       - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends musl
       - run: cargo install --locked cargo-semver-checks
