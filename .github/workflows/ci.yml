@@ -49,3 +49,5 @@ jobs:
         with:
           persist-credentials: false
       - run: cargo test --locked -p gossip-mio --all-features --no-fail-fast --bin gossip --test cli --test conformance
+      - run: cargo test --locked -p gossip-net -p gossip-store --all-features --no-fail-fast --lib
+        if: ${{ !cancelled() }}

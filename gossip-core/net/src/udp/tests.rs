@@ -126,10 +126,11 @@ fn datagrams_keep_their_boundaries_and_order_with_and_without_offload() {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "Windows accepts this many segments")]
 fn a_refused_segmented_send_loses_nothing_and_offload_resumes() {
     let (mut a, mut b) = (loopback(true), loopback(true));
     let is_supported = stats(&a).send_offload;
-    // No kernel accepts this many segments.
+    // Linux accepts at most 128 segments.
     a.sender
         .set_max_segments(if is_supported { 150 } else { 1 });
     let sent = payloads([10; 150]);
