@@ -1,4 +1,7 @@
-//! Console events. They all count as [`Signal::Stop`].
+//! Console events. Ctrl-C and Ctrl-Break count as [`Signal::Stop`].
+//!
+//! Closing the console leaves no time for a hand-over: the handler of `ctrlc` returns at once, and
+//! Windows then ends the process.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
 
+/// The NetBIOS name, which has at most 15 characters. The DNS host name would give existing nodes
+/// new identities.
 pub(crate) fn host_name() -> Option<OsString> {
     std::env::var_os("COMPUTERNAME")
 }
