@@ -6,6 +6,7 @@ use std::os::unix::net::UnixStream;
 use std::thread;
 use std::time::Instant;
 
+use rustix::process::{Resource, getrlimit, setrlimit};
 use serde_json::Value;
 
 use crate::agent::{Agent, LIMIT};
@@ -325,6 +326,12 @@ fn count_streams(agent: &Agent) -> usize {
 
 #[test]
 fn watchers_get_what_the_hard_descriptor_limit_allows_and_block_no_export() {
+    // This process holds the other end of each stream, and macOS allows 256 descriptors by default.
+    const MIN_DESCRIPTORS: u64 = 1024;
+    let mut own = getrlimit(Resource::Nofile);
+    own.current = own.current.map(|current| current.max(MIN_DESCRIPTORS));
+    setrlimit(Resource::Nofile, own).expect("this test needs a higher ulimit -Hn");
+
     for (limit, expected) in [("-Sn 128", 256), ("-n 128", 21)] {
         let mut shell = std::process::Command::new("sh");
         let script = format!(r#"ulimit {limit} && exec "$0" "$@""#);
@@ -340,7 +347,7 @@ fn watchers_get_what_the_hard_descriptor_limit_allows_and_block_no_export() {
 #[cfg(target_os = "linux")]
 #[test]
 fn a_client_is_told_when_the_agent_runs_out_of_descriptors() {
-    use rustix::process::{Pid, Resource, Rlimit, prlimit};
+    use rustix::process::{Pid, Rlimit, prlimit};
 
     let a = Agent::start("a", &[]);
     let limit = Rlimit {
