@@ -1,8 +1,13 @@
-//! The parts of `gossip --help` that clap does not derive: command groups and first steps.
+//! The parts of `gossip --help` that clap does not derive: command groups, first steps and topics.
 
+use std::ffi::OsString;
 use std::fmt::Write;
 
 use clap::Command;
+
+use crate::daemon::help::{TOPICS, topic};
+
+pub(crate) const MAX_WIDTH: usize = 100;
 
 /// Every subcommand under its heading. Commands that a platform lacks are skipped.
 #[rustfmt::skip]
@@ -34,7 +39,18 @@ Exit codes: 0 success, 1 failure, 2 usage or configuration error, 3 agent not re
 
 /// The text after the options of `gossip --help`.
 pub(crate) fn overview() -> String {
-    format!("{FIRST_STEPS}\n{CLIENT_HELP}\n\n{EXIT_CODES}")
+    format!("{FIRST_STEPS}\n{CLIENT_HELP}\n\n{TOPICS}\n\n{EXIT_CODES}")
+}
+
+/// The text to print if the arguments are `gossip help TOPIC`. clap has help only for commands.
+pub(crate) fn requested_topic(arguments: &[OsString]) -> Option<String> {
+    let text = match arguments {
+        [_, help, name] if help == "help" => topic(name.to_str()?)?,
+        _ => return None,
+    };
+    // clap wraps the text to the terminal.
+    let page = Command::new("gossip").about(text).help_template("{about}");
+    Some(page.max_term_width(MAX_WIDTH).render_help().to_string())
 }
 
 /// The command line with its subcommands listed by group, which clap cannot do by itself.
@@ -78,6 +94,15 @@ mod tests {
         all.sort_unstable();
         grouped.sort_unstable();
         assert_eq!(grouped, all);
+    }
+
+    #[test]
+    fn every_listed_topic_has_help_and_hides_no_command() {
+        for line in TOPICS.lines().skip(1) {
+            let words: Vec<OsString> = line.split_whitespace().take(3).map(Into::into).collect();
+            let is_command = Cli::command().find_subcommand(&words[2]).is_some();
+            assert_ne!(requested_topic(&words).is_some(), is_command, "{line}");
+        }
     }
 
     #[test]

@@ -27,7 +27,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use crate::base::failure::Failure;
 use crate::base::{parse, variables};
 use crate::daemon::agent;
-use crate::output::report;
+use crate::output::report::{self, Format, Report};
 use crate::storage::store;
 use crate::tools::{config, demo, dissect, generate, keygen};
 
@@ -35,7 +35,7 @@ use crate::tools::{config, demo, dissect, generate, keygen};
 ///
 /// Each node gossips with a few random peers per interval. There is no leader and no server.
 #[derive(Debug, Parser)]
-#[command(name = "gossip", version, arg_required_else_help = true, max_term_width = 100, after_help = help::overview())]
+#[command(name = "gossip", version, arg_required_else_help = true, max_term_width = help::MAX_WIDTH, after_help = help::overview())]
 struct Cli {
     /// When to use colours: auto, always or never. auto respects NO_COLOR
     #[arg(long, global = true, display_order = 900, value_name = "WHEN", default_value = "auto", value_parser = parse::colour)]
@@ -65,6 +65,12 @@ fn main() -> ExitCode {
         Ok(arguments) => arguments,
         Err(sentence) => return fail(&Failure::Usage(sentence)),
     };
+    if let Some(text) = help::requested_topic(&arguments) {
+        return match Report::new(Format::Text).text(text.trim_end()) {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(error) => fail(&error.into()),
+        };
+    }
     variables::set_arguments(arguments.clone());
     let command = command.mut_subcommand("agent", |agent| agent.mut_args(variables::read));
     let cli = command.try_get_matches_from(arguments);

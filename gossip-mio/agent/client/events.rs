@@ -18,8 +18,8 @@ use crate::output::report::Tone;
 /// Stream the agent's events
 #[derive(Args, Debug)]
 pub(crate) struct Events {
-    /// Only events of this kind, such as member_down; repeatable. gossip agent --help lists the
-    /// kinds
+    /// Only events of this kind, such as member_down; repeatable. gossip help event-kinds lists
+    /// them
     #[arg(long, value_name = "KIND", value_delimiter = ',', value_parser = parse::event)]
     kind: Vec<String>,
 

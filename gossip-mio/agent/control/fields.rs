@@ -82,7 +82,7 @@ fn refusal_for(error: &serde_json::Error) -> Refusal {
     if problem.starts_with("the ") {
         return wrong(problem);
     }
-    let remedy = "gossip agent --help lists the fields of each route";
+    let remedy = "gossip help routes lists the fields of each route";
     Refusal::with_remedy(400, problem.replace(": ", ", "), remedy)
 }
 

@@ -163,7 +163,7 @@ fn unrouted(request: &Request) -> Refusal {
     let allowed = routes::methods(&request.path).join(" or ");
     if allowed.is_empty() {
         let error = format!("no route for {method} /{path}");
-        return Refusal::with_remedy(404, error, "gossip agent --help lists the routes");
+        return Refusal::with_remedy(404, error, "gossip help routes lists the routes");
     }
     let error = format!("/{path} does not support the method {method}");
     Refusal::with_remedy(405, error, format!("use {allowed}"))
@@ -501,7 +501,7 @@ mod tests {
             body["error"],
             "invalid type, integer `1`, expected a string"
         );
-        assert!(body["remedy"].as_str().unwrap().contains("--help"));
+        assert!(body["remedy"].as_str().unwrap().contains("help routes"));
     }
 
     #[test]

@@ -39,7 +39,7 @@ use crate::storage::unused::UnusedStores;
 /// exits with 1. With config files or TLS, SIGHUP reloads the files. SIGUSR1 prints the status to
 /// standard error.
 #[derive(Args, Debug)]
-#[command(after_long_help = help::agent())]
+#[command(after_long_help = help::TOPICS)]
 pub(crate) struct Options {
     #[command(flatten)]
     flags: Flags,

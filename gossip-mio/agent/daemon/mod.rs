@@ -3,7 +3,7 @@
 pub(crate) mod agent;
 mod event_log;
 mod event_loop;
-mod help;
+pub(crate) mod help;
 pub(crate) mod lines;
 mod profiles;
 mod shutdown;

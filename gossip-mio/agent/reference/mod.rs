@@ -79,9 +79,8 @@ fn markdown(text: &str) -> String {
             .to_owned()
     };
     let is_command = |word: &str| {
-        COMMAND_GROUPS
-            .iter()
-            .any(|(_, names)| names.contains(&&*bare(word)))
+        let mut groups = COMMAND_GROUPS.iter();
+        word == "help" || groups.any(|(_, names)| names.contains(&&*bare(word)))
     };
     let mut words = text.split(' ').peekable();
     let mut marked = Vec::new();
@@ -90,7 +89,8 @@ fn markdown(text: &str) -> String {
         let command = words.next_if(|next| word == "gossip" && is_command(next));
         if let Some(command) = command {
             let rest = words.next_if(|next| {
-                bare(command) == command && (next.starts_with("--") || bare(next) == "list")
+                let is_argument = next.starts_with("--") || bare(next) == "list";
+                command == "help" || bare(command) == command && is_argument
             });
             span = [word, command]
                 .into_iter()

@@ -61,7 +61,7 @@ The file is TOML and needs only the settings that differ from gossip config prin
   not_isolated = true
 
   [[on]]                            # an event handler; repeatable
-  event = \"member_down\"             # gossip agent --help lists the events
+  event = \"member_down\"             # see gossip help event-kinds
   where = { name = \"db-*\" }         # run only if these fields match
   run = [\"/usr/local/bin/page\", \"db\"]
 

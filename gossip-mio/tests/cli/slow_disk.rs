@@ -93,7 +93,7 @@ impl Drop for Stall {
 
 /// All routes, from the help, so that a new one is tested too.
 fn routes() -> BTreeSet<String> {
-    let help = stdout(&output(&["agent", "--help"]));
+    let help = stdout(&output(&["help", "routes"]));
     let route = |line: &str| {
         let mut words = line.split([' ', '?', '[']).filter(|word| !word.is_empty());
         let (method, path) = (words.next()?, words.next()?);
