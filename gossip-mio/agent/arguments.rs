@@ -7,6 +7,9 @@ use std::ffi::OsString;
 
 use clap::Command;
 
+use crate::base::variables;
+use crate::settings::tuning_key;
+
 /// The client options that may precede the subcommand, and whether they take a value.
 const LEADING_OPTIONS: [(&str, bool); 8] = [
     ("-a", true),
@@ -85,7 +88,8 @@ const SERF_OPTIONS: &[(&str, &str, Equivalent)] = &[
 /// Returns the arguments, including the program name, as `program` defines them.
 ///
 /// # Errors
-/// A message with a remedy, for a Serf command or option that has no direct equivalent.
+/// A message with a remedy, for a Serf command or option that has no direct equivalent, or for a
+/// setting that has no flag.
 pub(crate) fn normalised(
     program: &Command,
     arguments: impl IntoIterator<Item = OsString>,
@@ -171,6 +175,15 @@ fn option(command: &Command, word: &str) -> Result<Option<String>, String> {
         let mut options = command.get_arguments();
         options.any(|option| option.get_long() == Some(name))
     };
+    if command.get_name() == "agent"
+        && !is_defined(name)
+        && let Some(key) = tuning_key(name)
+    {
+        let variable = variables::of_key(&key);
+        return Err(format!(
+            "unknown option {given}: set {key} in the config file, or the variable {variable}"
+        ));
+    }
     let applies = |(of, serf, _): &&(&str, &str, _)| {
         *serf == name && (of.is_empty() || *of == command.get_name())
     };
@@ -251,6 +264,18 @@ mod tests {
         ] {
             assert_eq!(rewritten(line).unwrap(), line);
         }
+    }
+
+    #[test]
+    fn a_setting_without_a_flag_names_its_key_and_variable() {
+        for (line, remedy) in [
+            ("agent --preset wan", "GOSSIP_PRESET"),
+            ("agent --phi-convict=12", "set protocol.phi_convict in"),
+        ] {
+            let message = rewritten(line).unwrap_err();
+            assert!(message.contains(remedy), "{line}: {message}");
+        }
+        assert_eq!(rewritten("agent --fanout 4").unwrap(), "agent --fanout 4");
     }
 
     #[test]

@@ -35,6 +35,15 @@ pub(super) fn section_of(name: &str) -> Option<&'static str> {
     keys.find(|(_, known)| *known == name).map(|found| found.0)
 }
 
+/// The key of the preset or protocol setting that an option such as `phi-convict` is named after.
+pub(crate) fn tuning_key(option: &str) -> Option<String> {
+    let key = match option {
+        "preset" => option.to_owned(),
+        _ => format!("protocol.{}", option.replace('-', "_")),
+    };
+    default_of(&key).map(|_| key)
+}
+
 impl Settings {
     /// The effective value of every key in the catalog. Keys without a value are null.
     pub(crate) fn flattened(&self) -> Vec<(String, Value)> {

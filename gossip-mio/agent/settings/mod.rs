@@ -47,6 +47,7 @@ use ready::Ready;
 use rule::Rule;
 use tls::TlsSettings;
 
+pub(crate) use catalog::tuning_key;
 pub(crate) use flags::Flags;
 pub(crate) use sources::Sources;
 
