@@ -328,6 +328,10 @@ pub(super) fn summary(member: &cluster::Member, rtt: Option<&str>) -> Summary {
         lines.add("sends from", Plain, format!("{source} ({message})"));
     }
     lines.add_each("datacenter", Plain, &snapshot.datacenter);
+    // Bridges are also chosen in a cluster without datacenters, where they have no role.
+    if snapshot.is_bridge && snapshot.datacenter.is_some() {
+        lines.add("bridge", Plain, "yes");
+    }
     lines.add("id", Plain, snapshot.id);
     lines.add("generation", Plain, snapshot.generation);
     let phi = snapshot.phi.map(|phi| match details.phi_suspect {
