@@ -129,7 +129,8 @@ fn run(page: Page, mode: &str) -> Result<(), Failed> {
     let enter = match page.start {
         Start::Checkout => "link_checkout\ncd gossip\n",
         Start::BesideCheckout => "link_checkout\n",
-        Start::EmptyDirectory | Start::Cluster => "",
+        Start::Cluster => "link_agent bin\n",
+        Start::EmptyDirectory => "",
     };
     // A file, unlike a pipe, does not make this process wait for the script's background jobs.
     let log_path = scratch.path().join("log");

@@ -48,6 +48,9 @@ fails() {
   done
 }
 
+# link_agent DIRECTORY: stands in for a command that builds the agent there.
+link_agent() { mkdir -p "$1" && ln -sf "$BUILT_AGENT" "$1/gossip"; }
+
 link_checkout() { ln -s "${REPOSITORY#file://}" gossip; }
 
 # Prints the libraries that this test was built with, which would take minutes to compile again.
@@ -82,22 +85,25 @@ if [ "$MODE" = long ]; then
   export CARGO_PROFILE_DEV_DEBUG=0
   # Cargo sets these for the test. The build script of ring would run again because of them.
   unset CARGO_MANIFEST_DIR "${!CARGO_PKG_@}"
-  PATH=$SCRATCH/bin:$PATH
 elif [ "$MODE" = linked ]; then
-  PATH=$(dirname "$BUILT_AGENT"):$PATH
   built_libraries >libraries
+  export CARGO_TARGET_DIR=$SCRATCH/target
 else
-  PATH=$(dirname "$BUILT_AGENT"):$PATH
+  export CARGO_TARGET_DIR=$SCRATCH/target
   git() { [ "$1" = clone ]; }
 fi
+PATH=$SCRATCH/bin:$PATH
 
 cargo() {
   case "$MODE: $*" in
     # This is the command that is running.
     *": test --workspace --all-features") ;;
     # The quick test covers it.
-    "linked: run "*" -- demo") ;;
-    *": run -p gossip-mio --features cli -- "*) launch "$BUILT_AGENT" "${@:7}" ;;
+    "linked: run "*" -- demo") link_agent "$CARGO_TARGET_DIR/debug" ;;
+    "quick: run -p gossip-mio --features cli -- "*)
+      link_agent "$CARGO_TARGET_DIR/debug"
+      launch "$BUILT_AGENT" "${@:7}"
+      ;;
     # With the `dev` profile, CI can supply the dependencies that it has already compiled.
     "long: install "*) launch nice -n 19 cargo "$@" --debug ;;
     # Builds yield to the tests with deadlines that CI runs meanwhile.
@@ -106,7 +112,8 @@ cargo() {
     "linked: test") run_linked --test ;;
     "linked: test "*" -- "*) run_linked --test "$2" "${@:4}" ;;
     long:* | "linked: new "* | "linked: add "*) launch cargo "$@" ;;
-    *": install "* | *": add "* | *": build") ;;
+    *": install "*) link_agent "$SCRATCH/bin" ;;
+    *": add "* | *": build") ;;
     *": new service") mkdir -p service/src ;;
     *": run -- "*) launch MANUAL_EXAMPLE=service "$BUILT_EXAMPLES" "${@:3}" ;;
     *)
