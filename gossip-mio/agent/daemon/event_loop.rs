@@ -104,11 +104,7 @@ impl EventLoop {
     /// Logs events until the node has stopped.
     pub(super) fn run(mut self, mut events: Events) -> Result<ExitCode, Failure> {
         self.names.remember(self.id, &self.name);
-        self.print(&Line::started(
-            self.id,
-            &self.name,
-            self.handle.local_addr(),
-        ));
+        self.print(&self.started());
         let mut faults = Faults::default();
         let mut conflict = None;
         let mut looked = Instant::now();
@@ -149,6 +145,18 @@ impl EventLoop {
                 "a live node at {address} already has this name: choose another --name"
             ))),
             None => Ok(ExitCode::SUCCESS),
+        }
+    }
+
+    fn started(&self) -> Line {
+        let local = self.handle.local_addr();
+        let own = |node: &Node| node.member(self.id).map(|own| own.address());
+        let advertised = self.handle.read(own).unwrap_or(local);
+        let line = Line::started(self.id, &self.name, local)
+            .with("advertised_address", advertised.to_string());
+        match advertised == local {
+            true => line,
+            false => line.with_details(format!("{local}, advertising {advertised}")),
         }
     }
 

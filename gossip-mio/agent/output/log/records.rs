@@ -53,13 +53,15 @@ const REPORTED_AS_EVENTS: &[&str] = &[
     "UDP is failing, falling back to TCP",
 ];
 
-/// Whether the records of a call site are logged at `level`. Those of the libraries need at least
+/// Whether the records of a call site are logged at `level`. Most of the libraries' need at least
 /// `debug`. Those of other crates never are, because nothing keeps secrets out of them.
 pub(super) fn is_enabled(metadata: &Metadata<'_>, level: Level) -> bool {
     let own = Level::from_tracing(*metadata.level());
     let module = metadata.module_path().unwrap_or_default();
     let needed = match module.split("::").next() {
         Some("gossip") => own,
+        // No event reports that the advertised address has changed or is lost.
+        _ if module == "gossip_net::address_watch" => own,
         Some(name) if name.starts_with("gossip_") => own.max(Level::Debug),
         _ => return false,
     };
