@@ -93,26 +93,21 @@ pub(crate) fn choose(
     }
 }
 
-/// Chooses among the current addresses of `interface`, or of the whole host. Resolves no name.
-/// Keeps the family of `lost`, because peers may not support the other one.
+/// Chooses a replacement for a lost address. `peers` take the place of the seeds.
 pub(crate) fn choose_again(
     local: SocketAddr,
-    lost: IpAddr,
-    interface: Option<&str>,
-    seeds: &[SocketAddr],
+    candidates: Vec<Interface>,
+    peers: &[SocketAddr],
     network: &impl Network,
-) -> Result<SocketAddr, AdvertiseError> {
-    let choice = Choice {
-        replaces: Some(lost),
-        ..Choice::new(local, seeds)
-    };
-    let Some(name) = interface else {
-        return choice.detect(network);
-    };
-    let mut all = network.interfaces().map_err(AdvertiseError::Interfaces)?;
-    all.retain(|interface| interface.name == name && is_routable(interface.ip));
-    let candidates = choice.best(all.into_iter().map(Candidate::from));
-    only(candidates, AdvertiseError::NoAddress)
+) -> Option<Interface> {
+    let choice = Choice::new(local, peers);
+    let chosen = choice.by_route(candidates.clone(), network).ok()?;
+    candidates.into_iter().find(|it| it.ip == chosen.ip())
+}
+
+/// Whether `ip` is the source address of a default route.
+pub(crate) fn has_default_route(ip: IpAddr, network: &impl Network) -> bool {
+    ELSEWHERE.iter().any(|to| network.source(*to) == Some(ip))
 }
 
 struct Choice {
@@ -121,8 +116,6 @@ struct Choice {
     /// Whether there are seeds whose addresses are not known yet.
     has_seed_names: bool,
     prefers_ipv6: bool,
-    /// The address to replace, which fixes the family.
-    replaces: Option<IpAddr>,
 }
 
 impl Choice {
@@ -131,21 +124,25 @@ impl Choice {
             bound: local.ip().to_canonical(),
             seeds: seeds.iter().map(|seed| seed.ip().to_canonical()).collect(),
             has_seed_names: false,
-            replaces: None,
             prefers_ipv6: !seeds.is_empty() && seeds.iter().all(SocketAddr::is_ipv6),
         }
     }
 
     fn can_receive_at(&self, ip: IpAddr) -> bool {
-        (self.bound == Ipv6Addr::UNSPECIFIED || ip.is_ipv4() == self.bound.is_ipv4())
-            && self
-                .replaces
-                .is_none_or(|lost| ip.is_ipv4() == lost.is_ipv4())
+        self.bound == Ipv6Addr::UNSPECIFIED || ip.is_ipv4() == self.bound.is_ipv4()
     }
 
     fn detect(&self, network: &impl Network) -> Result<SocketAddr, AdvertiseError> {
         let mut all = network.interfaces().map_err(AdvertiseError::Interfaces)?;
         all.retain(|it| it.is_running && is_routable(it.ip) && self.can_receive_at(it.ip));
+        self.by_route(all, network)
+    }
+
+    fn by_route(
+        &self,
+        mut all: Vec<Interface>,
+        network: &impl Network,
+    ) -> Result<SocketAddr, AdvertiseError> {
         let sources = |to: &[IpAddr]| -> Vec<IpAddr> {
             to.iter().filter_map(|to| network.source(*to)).collect()
         };
@@ -230,14 +227,14 @@ fn only(
 
 /// Whether an interface is named like a bridge to the host's own containers or virtual machines.
 /// Other hosts use the same addresses for theirs.
-fn is_guest_bridge(name: &str) -> bool {
+pub(crate) fn is_guest_bridge(name: &str) -> bool {
     const PREFIXES: [&str; 6] = ["docker", "podman", "cni", "virbr", "lxcbr", "lxdbr"];
     let is_network_id = |id: &str| id.len() == 12 && id.bytes().all(|it| it.is_ascii_hexdigit());
     PREFIXES.iter().any(|prefix| name.starts_with(prefix))
         || name.strip_prefix("br-").is_some_and(is_network_id)
 }
 
-const fn is_routable(ip: IpAddr) -> bool {
+pub(crate) const fn is_routable(ip: IpAddr) -> bool {
     let is_autoconfigured = matches!(ip, IpAddr::V4(ip) if ip.is_link_local());
     !(ip.is_loopback() || ip.is_unspecified() || is_autoconfigured || is_link_local(ip))
 }
@@ -247,7 +244,8 @@ pub(crate) mod tests {
     use super::*;
 
     /// Interfaces as `name=ip`; those named `down` are not running. `dns=ip` is an address of the
-    /// host name `dns`. An IPv4 interface has a route to its /24, and `wan` has the default route.
+    /// host name `dns`. A running interface has a route to its /24 or /64, and `wan` has the default
+    /// route.
     pub(crate) struct Mock(pub(crate) &'static str);
 
     impl Mock {
@@ -270,14 +268,13 @@ pub(crate) mod tests {
 
     impl Network for Mock {
         fn source(&self, to: IpAddr) -> Option<IpAddr> {
-            let on_link = self.pairs().find(|(_, ip)| match (ip, to) {
-                (IpAddr::V4(ip), IpAddr::V4(to)) => ip.octets()[..3] == to.octets()[..3],
-                _ => false,
-            });
+            let all = self.interfaces().unwrap();
+            let own = all.iter().find(|it| it.ip == to);
+            let on_link = own.or_else(|| all.iter().find(|it| it.is_running && it.contains(to)));
             let default = self
                 .pairs()
                 .find(|(name, ip)| *name == "wan" && ip.is_ipv4() == to.is_ipv4());
-            on_link.or(default).map(|(_, ip)| ip)
+            on_link.map(|it| it.ip).or(default.map(|(_, ip)| ip))
         }
 
         fn interfaces(&self) -> io::Result<Vec<Interface>> {
@@ -285,6 +282,7 @@ pub(crate) mod tests {
             let all = all.map(|(name, ip)| Interface {
                 name: name.to_owned(),
                 ip,
+                prefix_len: if ip.is_ipv4() { 24 } else { 64 },
                 index: 7,
                 is_running: name != "down",
             });

@@ -10,15 +10,37 @@ use crate::mapping::is_link_local;
 pub(crate) struct Interface {
     pub(crate) name: String,
     pub(crate) ip: IpAddr,
+    /// The length of the subnet's prefix, in bits.
+    pub(crate) prefix_len: u8,
     /// The scope id of the interface's link-local addresses.
     pub(crate) index: u32,
     pub(crate) is_running: bool,
+}
+
+impl Interface {
+    /// Whether `ip` is in the subnet of this address.
+    pub(crate) fn contains(&self, ip: IpAddr) -> bool {
+        let common_bits = match (self.ip, ip) {
+            (IpAddr::V4(own), IpAddr::V4(ip)) => (own.to_bits() ^ ip.to_bits()).leading_zeros(),
+            (IpAddr::V6(own), IpAddr::V6(ip)) => (own.to_bits() ^ ip.to_bits()).leading_zeros(),
+            _ => return false,
+        };
+        common_bits >= u32::from(self.prefix_len)
+    }
+
+    pub(crate) fn shares_subnet(&self, other: &Self) -> bool {
+        self.contains(other.ip) && other.contains(self.ip)
+    }
 }
 
 pub(crate) fn list() -> io::Result<Vec<Interface>> {
     let all = if_addrs::get_if_addrs()?.into_iter();
     let all = all.map(|interface| Interface {
         ip: interface.ip(),
+        prefix_len: match &interface.addr {
+            if_addrs::IfAddr::V4(address) => address.prefixlen,
+            if_addrs::IfAddr::V6(address) => address.prefixlen,
+        },
         index: interface.index.unwrap_or(0),
         is_running: interface.is_oper_up(),
         name: interface.name,

@@ -59,6 +59,10 @@ impl Network for SystemNetwork {
         self.resolver.poll(now, node, faults)
     }
 
+    fn may_send(&mut self, now: Instant, to: SocketAddr) -> bool {
+        (self.address_watch.as_mut()).is_none_or(|watch| watch.may_send(now, to.ip(), &System))
+    }
+
     fn outgoing(&self, to: SocketAddr) -> SocketAddr {
         self.addresses.outgoing(to)
     }

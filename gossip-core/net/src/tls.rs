@@ -75,6 +75,11 @@ impl Tls {
         self.0.set_advertised(ip)
     }
 
+    /// Whether the certificate is valid for peers that dial `ip`.
+    pub(crate) fn covers(&self, ip: IpAddr) -> bool {
+        self.0.covers(ip)
+    }
+
     /// Starts a session for a connection that this node opens to `peer`.
     pub(crate) fn connect(&self, peer: SocketAddr) -> io::Result<Session> {
         Session::connect(&self.0, peer)

@@ -41,7 +41,8 @@ pub struct Config {
     /// Default `None`: `advertise_host`, or else the bound address. If `bind` is `0.0.0.0` or
     /// `[::]`, the adapter advertises the source address of the route to the seeds, or else of the
     /// default route, or else the host's only routable address. It fails with
-    /// [`SpawnError::Advertise`] if in doubt, and chooses again if the host loses the address.
+    /// [`SpawnError::Advertise`] if in doubt. The route to the first peer corrects a choice that no
+    /// seed has confirmed. After that, a lost address is replaced only within its network.
     pub advertise: Option<SocketAddr>,
     /// An interface, host name or IP address to advertise, with an optional port: `eth0` or
     /// `node.example:7946`. Ignored if `advertise` is set. Default `None`.

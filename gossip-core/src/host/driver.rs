@@ -255,6 +255,10 @@ fn collect(now: Instant, state: &mut State, buffer: &mut [u8], outbound: &mut Da
         && !outbound.is_full()
         && let Some(transmit) = state.node.poll_transmit(now, buffer)
     {
-        outbound.push(state.network.outgoing(transmit.to), transmit.payload);
+        if state.network.may_send(now, transmit.to) {
+            outbound.push(state.network.outgoing(transmit.to), transmit.payload);
+        } else {
+            state.faults.send = state.faults.send.saturating_add(1);
+        }
     }
 }

@@ -27,6 +27,11 @@ pub trait Network: Debug + Send {
     /// Applies finished lookups and starts those that are due. Returns when to call it again.
     fn poll_seeds(&mut self, now: Instant, node: &mut Node, faults: &mut Faults)
     -> Option<Instant>;
+    /// Whether a datagram may be sent to `to`, which is in the node's form. If not, it is dropped
+    /// and counted as a failed send.
+    fn may_send(&mut self, _now: Instant, _to: SocketAddr) -> bool {
+        true
+    }
     /// Translates a destination from the node's form to the socket's.
     fn outgoing(&self, to: SocketAddr) -> SocketAddr;
     /// Translates a source from the socket's form to the node's.

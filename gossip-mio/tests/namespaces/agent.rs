@@ -56,6 +56,7 @@ impl Agent {
             command.env("GOSSIP_COMPRESSION", "off");
         }
         command.stdout(File::create(format!("/run/{name}.log")).unwrap());
+        command.stderr(File::create(format!("/run/{name}.err")).unwrap());
         command.args(flags.split_whitespace());
         command.env("GOSSIP_NAME", name);
         command.env("GOSSIP_SOCKET", format!("/run/{name}.sock"));
@@ -150,6 +151,11 @@ impl Agent {
         fs::read_to_string(format!("/run/{}.log", self.name)).unwrap()
     }
 
+    /// What the agent has written to standard error.
+    pub(crate) fn records(&self) -> String {
+        fs::read_to_string(format!("/run/{}.err", self.name)).unwrap()
+    }
+
     /// The events of one kind that the agent has logged.
     pub(crate) fn logged(&self, event: &str) -> Vec<Value> {
         let log = self.log();
@@ -199,6 +205,6 @@ impl Drop for Agent {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
-        println!("log of {}:\n{}", self.name, self.log());
+        println!("log of {}:\n{}{}", self.name, self.log(), self.records());
     }
 }

@@ -12,6 +12,7 @@
     reason = "a test may panic"
 )]
 
+mod addresses;
 mod agent;
 mod containers;
 mod datacenters;
@@ -27,6 +28,7 @@ use std::{env, thread};
 
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
 
+use addresses::{V4, V6};
 use procedures::Storage::{Disk, Memory};
 use topologies::Mode::{Auto, AutoWithoutUdp, Tcp, Udp};
 
@@ -59,6 +61,9 @@ const TESTS: &[Test] = &[
     ("fleet_survives_kills", &[SHAPING], fleet::kills),
     ("key_rotation_behind_bridges", &[SHAPING, FILTER], datacenters::key_rotation),
     ("forty_agents_over_tcp", &[FILTER], transports::forty_agents),
+    ("address_survives_a_vpn_restart", &[FILTER], || addresses::vpn_restart(V4, "")),
+    ("address_survives_a_vpn_restart_over_tcp", &[FILTER], || addresses::vpn_restart(V4, "--transport tcp")),
+    ("address_survives_a_vpn_restart_with_auto_on_ipv6", &[FILTER, IPV6], || addresses::vpn_restart(V6, "--transport auto")),
     ("udp_outage_of_one_node_in_ten", &[FILTER], transports::udp_outage),
     ("low_path_mtu_over_tcp", &[FILTER], transports::low_path_mtu),
     ("large_datagrams_are_never_fragmented", &[IPV6], transports::large_datagrams),
@@ -79,6 +84,12 @@ const TESTS: &[Test] = &[
     ("first_seed_under_another_address", &[], || topologies::first_seed_alias(Udp)),
     ("first_seed_under_another_address_over_tcp", &[FILTER], || topologies::first_seed_alias(Tcp)),
     ("first_seed_under_another_address_with_auto", &[], || topologies::first_seed_alias(Auto)),
+    ("address_follows_the_first_peer", &[], || addresses::seedless_node(V4, "")),
+    ("address_follows_the_first_peer_over_tcp_on_ipv6", &[IPV6], || addresses::seedless_node(V6, "--transport tcp")),
+    ("address_follows_the_first_peer_after_a_restart", &[], addresses::seedless_restart),
+    ("address_ignores_local_peers_and_strangers", &[], addresses::local_peers_and_strangers),
+    ("address_follows_a_vpn_that_starts_late", &[], addresses::start_before_the_vpn),
+    ("address_follows_a_seed_that_resolves_late", &[HOSTS], addresses::seed_resolves_late),
     ("dual_stack", &[IPV6], || topologies::dual_stack(Udp)),
     ("dual_stack_over_tcp", &[IPV6, FILTER], || topologies::dual_stack(Tcp)),
     ("dual_stack_with_auto_without_udp", &[IPV6, FILTER], || topologies::dual_stack(AutoWithoutUdp)),

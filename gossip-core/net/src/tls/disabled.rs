@@ -14,6 +14,10 @@ impl Shared {
         Err(TlsError::Unsupported)
     }
 
+    pub(super) fn covers(&self, _: IpAddr) -> bool {
+        match *self {}
+    }
+
     pub(super) fn set_advertised(&self, _: IpAddr) -> Result<(), TlsError> {
         match *self {}
     }

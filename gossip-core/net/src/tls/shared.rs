@@ -108,6 +108,10 @@ impl Shared {
         status
     }
 
+    pub(super) fn covers(&self, ip: IpAddr) -> bool {
+        self.credentials().check_address(&self.files, ip).is_ok()
+    }
+
     pub(super) fn set_advertised(&self, ip: IpAddr) -> Result<(), TlsError> {
         *self
             .advertised

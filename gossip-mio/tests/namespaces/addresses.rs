@@ -1,0 +1,201 @@
+//! Agents on a wildcard address, on hosts with a VPN and a public interface.
+
+use crate::agent::{Agent, until};
+use crate::network::{Host, Names};
+
+/// The addresses of one IP version. A host's number completes a prefix.
+pub(crate) struct Family {
+    any: &'static str,
+    vpn: &'static str,
+    public: &'static str,
+    prefix_len: u8,
+}
+
+pub(crate) const V4: Family = Family {
+    any: "0.0.0.0",
+    vpn: "10.9.0.",
+    public: "192.0.2.",
+    prefix_len: 24,
+};
+pub(crate) const V6: Family = Family {
+    any: "[::]",
+    vpn: "fd09::",
+    public: "fd02::",
+    prefix_len: 64,
+};
+
+/// The host under test has the number 1, and its peer, which is only on the VPN, has 2.
+struct Site {
+    family: Family,
+    host: Host,
+    peer: Host,
+}
+
+impl Site {
+    /// The VPN is not up yet. The gateway accepts packets, and forwards none.
+    fn new(family: Family) -> Self {
+        let [host, peer, gateway] = ["host", "peer", "gateway"].map(Host::new);
+        let [own, theirs] = [1, 9].map(|n| format!("{}{n}/{}", family.public, family.prefix_len));
+        host.connect("wan0", &[&own], &gateway, &[&theirs]);
+        host.run(&format!("ip route add default via {}9", family.public));
+        Self { family, host, peer }
+    }
+
+    fn start_vpn(&self, link: &str, number: u8) {
+        let Family {
+            vpn, prefix_len, ..
+        } = self.family;
+        let [own, theirs] = [number, 2].map(|n| format!("{vpn}{n}/{prefix_len}"));
+        self.host.connect(link, &[&own], &self.peer, &[&theirs]);
+    }
+
+    fn vpn_address(&self, number: u8) -> String {
+        let ip = format!("{}{number}", self.family.vpn).parse().unwrap();
+        std::net::SocketAddr::new(ip, 7946).to_string()
+    }
+
+    fn start(&self, host: &Host, name: &str, flags: &str) -> Agent {
+        Agent::start(
+            host,
+            name,
+            &format!("--bind {}:7946 {flags}", self.family.any),
+        )
+    }
+
+    /// Waits until `b` knows `a` under this number, and a write has passed in each direction.
+    #[track_caller]
+    fn await_contact(&self, a: &Agent, b: &Agent, number: u8) {
+        b.await_status("a", "up");
+        until("b has a's VPN address", || {
+            b.json("member a")["address"] == self.vpn_address(number)
+        });
+        let round = b.rounds();
+        for (from, to, key) in [(a, b, "out"), (b, a, "in")] {
+            from.await_ready();
+            from.run(&format!("put {key}{round}=v"));
+            until("the write arrives", || {
+                to.succeeds(&format!("get {key}{round}"))
+            });
+        }
+    }
+}
+
+/// The VPN goes away in three ways, and returns unchanged, under another name, and with another
+/// address.
+pub(crate) fn vpn_restart(family: Family, flags: &str) {
+    let site = Site::new(family);
+    site.start_vpn("vpn0", 1);
+    let b = site.start(&site.peer, "b", flags);
+    let a = site.start(
+        &site.host,
+        "a",
+        &format!("--seed {} {flags}", site.vpn_address(2)),
+    );
+    site.await_contact(&a, &b, 1);
+    // Only a packet with the value is this long. Probes and connection attempts carry no data.
+    site.host.run(
+        "nft 'add table inet tap
+        add chain inet tap out { type filter hook postrouting priority 0; }
+        add rule inet tap out oifname wan0 meta length > 800 counter'",
+    );
+    for (outages, stop, link, number) in [
+        (1, "ip address flush dev vpn0", "vpn0", 1),
+        (2, "ip link set vpn0 down", "vpn1", 1),
+        (3, "ip link delete vpn1", "vpn2", 7),
+    ] {
+        site.host.run(stop);
+        a.await_rounds(2);
+        a.run(&format!("put secret={}", outages.to_string().repeat(800)));
+        a.await_rounds(15);
+        site.host
+            .run("nft list table inet tap | grep -q 'packets 0 '");
+        assert_eq!(a.json("member a")["address"], site.vpn_address(1), "{stop}");
+        until("the loss is reported", || {
+            a.records().matches("restart the node").count() >= outages
+        });
+        site.host.run("ip link delete vpn0 2>/dev/null || true");
+        site.start_vpn(link, number);
+        site.await_contact(&a, &b, number);
+        // The agent has to see the address in a check before it reports another loss.
+        a.await_rounds(15);
+    }
+}
+
+pub(crate) fn seedless_node(family: Family, flags: &str) {
+    let site = Site::new(family);
+    site.start_vpn("vpn0", 1);
+    let a = site.start(&site.host, "a", flags);
+    let guess = a.json("member a")["address"].clone();
+    let b = site.start(
+        &site.peer,
+        "b",
+        &format!("--seed {} {flags}", site.vpn_address(1)),
+    );
+    site.await_contact(&a, &b, 1);
+    assert_eq!(a.logged("started")[0]["advertised_address"], guess);
+    until("the change is logged", || {
+        let is_change =
+            |it: &str| it.contains("address changed") && it.contains(&site.vpn_address(1));
+        a.records().lines().any(is_change)
+    });
+}
+
+/// Members on the host or in its containers, and another cluster, neither move nor fix the address.
+pub(crate) fn local_peers_and_strangers() {
+    let (site, guest) = (Site::new(V4), Host::new("guest"));
+    site.start_vpn("vpn0", 1);
+    site.host
+        .connect("docker0", &["172.17.0.1/16"], &guest, &["172.17.0.2/16"]);
+    guest.run("ip route add default via 172.17.0.1");
+    let a = site.start(&site.host, "a", "");
+    let local = Agent::start(
+        &site.host,
+        "local",
+        "--bind 0.0.0.0:7947 --seed 127.0.0.1:7946",
+    );
+    let _guest = site.start(&guest, "guest", "--seed 172.17.0.1");
+    let stranger = site.start(&site.peer, "stranger", "--cluster other --seed 10.9.0.1");
+    a.await_status("local", "up");
+    a.await_status("guest", "up");
+    a.await_rounds(15);
+    assert_eq!(a.json("member a")["address"], "192.0.2.1:7946");
+    drop(stranger);
+    let _b = site.start(&site.peer, "b", "--seed 10.9.0.1");
+    until("both agents on the host move", || {
+        local.json("member a")["address"] == "10.9.0.1:7946"
+            && a.json("member local")["address"] == "10.9.0.1:7947"
+    });
+}
+
+/// The seed list includes the node itself.
+pub(crate) fn start_before_the_vpn() {
+    let site = Site::new(V4);
+    let seeds = "--seed 10.9.0.2 --seed 10.9.0.1";
+    let a = site.start(&site.host, "a", seeds);
+    a.await_rounds(5);
+    site.start_vpn("vpn0", 1);
+    site.await_contact(&a, &site.start(&site.peer, "b", seeds), 1);
+}
+
+pub(crate) fn seed_resolves_late() {
+    let (site, names) = (Site::new(V4), Names::new());
+    // Without a route to a name server, a lookup fails at once.
+    site.host.run("ip route delete default");
+    let a = site.start(&site.host, "a", "--seed b.test");
+    site.start_vpn("vpn0", 1);
+    let b = site.start(&site.peer, "b", "");
+    names.publish(&[("10.9.0.2", "b.test")]);
+    site.await_contact(&a, &b, 1);
+}
+
+/// The restarted node guesses again, while its peer knows it under the corrected address.
+pub(crate) fn seedless_restart() {
+    let site = Site::new(V4);
+    site.start_vpn("vpn0", 1);
+    let b = site.start(&site.peer, "b", "--seed 10.9.0.1");
+    for flags in ["--state /run/store", "--state /run/store", ""] {
+        let a = site.start(&site.host, "a", flags);
+        a.await_status("b", "up");
+        site.await_contact(&a, &b, 1);
+    }
+}
