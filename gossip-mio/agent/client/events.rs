@@ -136,7 +136,7 @@ pub(super) fn read_stream<T: DeserializeOwned>(
                 return Err(timed_out());
             }
             let socket = events.get_ref().get_ref().1;
-            (socket.set_read_timeout(Some(remaining))).map_err(|e| link.broken(&e))?;
+            message::set_read_timeout(socket, Some(remaining)).map_err(|e| link.broken(&e))?;
         }
         let event = next_as(&mut events).map_err(|e| match message::is_timeout(&e) {
             true => timed_out(),

@@ -227,8 +227,8 @@ impl Link {
     /// Opens an event stream that has no read timeout.
     pub(crate) fn listen(&self, target: &str) -> Result<Stream, Failure> {
         let stream = self.ask("GET", target, &[])?;
-        let socket = &stream.get_ref().get_ref().1;
-        socket.set_read_timeout(None).map_err(|e| self.broken(&e))?;
+        let socket = stream.get_ref().get_ref().1;
+        message::set_read_timeout(socket, None).map_err(|e| self.broken(&e))?;
         Ok(stream)
     }
 

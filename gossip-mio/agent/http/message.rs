@@ -4,6 +4,7 @@ use std::io::{self, BufRead, ErrorKind, Read, Write};
 use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
+use socket2::Socket;
 
 use super::refusal::{Refusal, wrong};
 use super::routes;
@@ -115,6 +116,17 @@ fn form_decoded(text: &str) -> String {
 
 fn decoded(text: &str) -> String {
     percent_decode_str(text).decode_utf8_lossy().into_owned()
+}
+
+/// Sets the read timeout of a socket whose peer may have disconnected.
+pub(crate) fn set_read_timeout(socket: &Socket, timeout: Option<Duration>) -> io::Result<()> {
+    // Less than a microsecond would round to no timeout at all.
+    match socket.set_read_timeout(timeout.map(|it| it.max(Duration::from_millis(1)))) {
+        // After a disconnect, macOS refuses every option with `EINVAL`. The remaining data can
+        // still be read, and no read blocks any more.
+        Err(error) if error.kind() == ErrorKind::InvalidInput => Ok(()),
+        result => result,
+    }
 }
 
 /// Whether an error is a socket timeout. The error kind depends on the platform.

@@ -4,12 +4,13 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::{Shutdown, TcpStream};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
+use std::process::Command;
 use std::time::Instant;
 
 use serde_json::Value;
 use socket2::Socket;
 
-use crate::agent::LIMIT;
+use crate::agent::{Agent, LIMIT};
 use crate::http::{ask, readable};
 
 /// Subscribes to map changes and reads the response's head. Returns `None` if it is refused.
@@ -53,4 +54,28 @@ fn a_half_closed_stream_continues_and_a_closed_one_frees_its_slot() {
         let line = reader.lines().next().expect("the stream is open").unwrap();
         assert_eq!(serde_json::from_str::<Value>(&line).unwrap()["key"], "k");
     }
+}
+
+/// Once the agent has disconnected, macOS refuses all socket options, although events remain unread.
+#[test]
+#[ignore = "requires strace"]
+fn events_are_read_from_a_socket_that_refuses_a_timeout() {
+    let a = Agent::start("a", &[]);
+    a.json(&["put", "k=v"]);
+    // The first two calls set the timeouts of the request.
+    let output = Command::new("strace")
+        .args([
+            "--trace=setsockopt",
+            "--inject=setsockopt:error=EINVAL:when=3+",
+        ])
+        .args([env!("CARGO_BIN_EXE_gossip"), "events", "--kind=map_changed"])
+        .args(["--since=1h", "--count=1", "--timeout=40s"])
+        .env("GOSSIP_SOCKET", &a.socket)
+        .output()
+        .unwrap();
+    let trace = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        output.status.success() && trace.contains("INJECTED"),
+        "{trace}"
+    );
 }
