@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use super::backlog::Line;
 use super::head::Head;
-use super::message::{HTTP_TIMEOUT, MAX_BODY_BYTES, MAX_HEAD_BYTES, is_timeout};
+use super::message::{HTTP_TIMEOUT, MAX_BODY_BYTES, MAX_HEAD_BYTES, is_timeout, set_read_timeout};
 use super::refusal::{Refusal, wrong};
 use super::response::Delimiter;
 use super::slots::{Phase, Slot};
@@ -38,6 +38,9 @@ pub(crate) struct Connection {
     written_at: Cell<Instant>,
     /// Whether the last write was a space, which begins a line.
     has_open_line: Cell<bool>,
+    /// Splits the input at known positions, which a stream socket does not.
+    #[cfg(test)]
+    max_read_bytes: u64,
 }
 
 impl Connection {
@@ -52,6 +55,8 @@ impl Connection {
             keep_alive: None,
             has_open_line: Cell::new(false),
             written_at: Cell::new(Instant::now()),
+            #[cfg(test)]
+            max_read_bytes: u64::MAX,
         }
     }
 
@@ -72,10 +77,11 @@ impl Connection {
         (self.start, self.end) = (0, self.end - self.start);
         let mut socket = self.slot.socket();
         if timeout != self.read_timeout {
-            // Less than a microsecond would round to no timeout at all.
-            socket.set_read_timeout(Some(timeout.max(Duration::from_millis(1))))?;
+            set_read_timeout(socket, Some(timeout))?;
             self.read_timeout = timeout;
         }
+        #[cfg(test)]
+        let mut socket = (&mut socket).take(self.max_read_bytes);
         loop {
             match socket.read(self.buffer.get_mut(self.end..).unwrap_or_default()) {
                 Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
@@ -248,21 +254,20 @@ fn has_blank_line(bytes: &[u8]) -> bool {
 #[cfg(unix)]
 pub(crate) mod tests {
     use std::os::fd::OwnedFd;
-    use std::os::unix::net::UnixDatagram;
+    use std::os::unix::net::UnixStream;
 
     use super::*;
     use crate::http::slots::Slots;
 
-    /// A connection on which each read returns `step` bytes of the text, and then the end.
+    /// A connection on which each read returns up to `step` bytes of the text, and then the end.
     pub(in crate::http) fn receiving(text: &str, step: usize) -> Connection {
-        let (server, client) = UnixDatagram::pair().unwrap();
+        let (server, mut client) = UnixStream::pair().unwrap();
         let text = text.to_owned();
-        std::thread::spawn(move || {
-            let mut pieces = text.as_bytes().chunks(step).chain([&[][..]]);
-            pieces.try_for_each(|piece| client.send(piece).map(drop))
-        });
+        std::thread::spawn(move || client.write_all(text.as_bytes()));
         let slot = Slots::new(1).try_admit(OwnedFd::from(server).into());
-        Connection::new(slot.unwrap())
+        let mut connection = Connection::new(slot.unwrap());
+        connection.max_read_bytes = step.try_into().unwrap();
+        connection
     }
 
     fn paths(text: &str, step: usize) -> Result<Vec<String>, u16> {
