@@ -1,5 +1,5 @@
 //! Checks that the documentation matches the repository: links, code excerpts, file names, test
-//! names and alerts.
+//! names and alerts. The saved failures of property tests must match it too.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -308,4 +308,27 @@ fn every_alert_has_a_remedy() {
         .filter(|word| word.len() > "Gossip".len() && word.starts_with("Gossip"))
         .collect();
     assert_eq!(documented, rules);
+}
+
+/// Proptest finds saved failures by the path of the test's source, and silently ignores the rest.
+#[test]
+fn every_saved_proptest_failure_belongs_to_a_property_test() {
+    let mut checked = 0;
+    for saved in files(&root(), "txt") {
+        let mut directories = saved.ancestors();
+        let Some(directory) = directories.find(|it| it.ends_with("proptest-regressions")) else {
+            continue;
+        };
+        let module = saved.strip_prefix(directory).unwrap().with_extension("rs");
+        // The directory is a sibling of the one that holds `lib.rs` or `main.rs`.
+        let siblings = fs::read_dir(directory.parent().unwrap()).unwrap();
+        let mut sources = siblings.flat_map(|it| fs::read_to_string(it?.path().join(&module)));
+        assert!(
+            sources.any(|source| source.contains("proptest!")),
+            "{} is never replayed: give it the path of its test's module",
+            saved.display()
+        );
+        checked += 1;
+    }
+    assert!(checked > 0, "no saved failure was found");
 }
