@@ -1,7 +1,7 @@
 //! Operator procedures on slow links. Replay a seed with
 //! `simulate swarm --procedures --seeds 1 --seed N --trace`.
 
-use conformance::invariant::SweepTimings;
+use conformance::invariant::{Deadline, SweepTimings};
 use conformance::swarm::{Procedure, ProcedureOutcome, Recording};
 
 fn run(procedure: &Procedure) -> ProcedureOutcome {
@@ -9,6 +9,16 @@ fn run(procedure: &Procedure) -> ProcedureOutcome {
     let failures = procedure.describe(&outcome);
     assert!(outcome.findings.is_empty(), "{procedure}\n{failures}");
     outcome
+}
+
+/// Runs a seed that was chosen to guard the speed of one mechanism. Unlike a random seed, it must
+/// meet the deadline itself, not only `Deadline::MAX_RATIO` times that.
+fn run_in_time(procedure: &Procedure) {
+    let ratio = run(procedure).timings.ratio(Deadline::CatchUp).unwrap();
+    assert!(
+        ratio <= 1.0,
+        "{procedure}\ncatching up took {ratio:.2} times its deadline"
+    );
 }
 
 /// Runs many seeds, and checks the percentiles of their deadlines too.
@@ -45,12 +55,12 @@ fn procedures_that_strain_one_mechanism_finish_in_time() {
     // A stream that misses the receiver's cursor, a delta that has become mostly redundant, random
     // loss on a long path, and a dropped delta whose source is asked again.
     for seed in [10_723, 10_526, 10_950, 10_441] {
-        run(&Procedure::draw(seed));
+        run_in_time(&Procedure::draw(seed));
     }
     // Compaction during a delta, a queue far longer than the probe timeout, a hand-over on a
     // saturated uplink, a fast source that loses datagrams, and a source that was paused.
     for seed in [11_570, 11_405, 11_592, 11_686, 11_701, 11_748] {
-        run(&Procedure::draw(seed).encrypted());
+        run_in_time(&Procedure::draw(seed).encrypted());
     }
 }
 
@@ -82,10 +92,10 @@ fn a_procedure_is_deterministic_with_and_without_recording() {
 #[test]
 #[ignore = "long"]
 fn a_newcomer_on_a_slow_link_asks_one_source_at_a_time() {
-    run(&Procedure::draw(30_784));
+    run_in_time(&Procedure::draw(30_784));
     #[cfg(feature = "encryption")]
     for seed in [30_431, 30_610] {
-        run(&Procedure::draw(seed).encrypted());
+        run_in_time(&Procedure::draw(seed).encrypted());
     }
 }
 
