@@ -1,21 +1,23 @@
-//! Test agents: real `gossip agent` processes with JSON output.
+//! Starts agents on loopback, and runs client commands against them.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::Write;
 use std::path::PathBuf;
-use std::process::{Child, ChildStdin, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc::{self, Receiver};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::Value;
+
+pub(crate) use crate::harness::Agent;
+use crate::harness::GOSSIP;
 
 pub(crate) const LIMIT: Duration = Duration::from_secs(40);
 
 /// The `gossip` command with a unique control socket and cluster name, because concurrent tests use
 /// the same agent names.
 pub(crate) fn gossip(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_gossip"));
+    let mut command = Command::new(GOSSIP);
     command.args(arguments);
     command.env("GOSSIP_SOCKET", new_socket());
     command.env("GOSSIP_CLUSTER", cluster());
@@ -40,16 +42,6 @@ pub(crate) fn output(arguments: &[&str]) -> Output {
     gossip(arguments).output().unwrap()
 }
 
-/// A running agent that prints JSON.
-pub(crate) struct Agent {
-    pub(crate) child: Child,
-    input: ChildStdin,
-    lines: Receiver<Value>,
-    pub(crate) address: String,
-    /// Its control socket.
-    pub(crate) socket: PathBuf,
-}
-
 impl Agent {
     pub(crate) fn start(name: &str, more: &[&str]) -> Self {
         Self::start_at("100ms", name, more)
@@ -67,61 +59,12 @@ impl Agent {
     /// Starts an agent with no default `--bind` or `--interval`.
     pub(crate) fn run(mut command: Command, name: &str, more: &[&str]) -> Self {
         let socket = new_socket();
-        let mut child = command
-            .env("GOSSIP_SOCKET", &socket)
-            .args(["agent", "--name", name, "--json"])
-            .args(more)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap();
-        // Forward standard error, so that a failed test shows why its agent stopped.
-        let (stderr, who) = (child.stderr.take().unwrap(), name.to_owned());
-        thread::spawn(move || {
-            for line in BufReader::new(stderr).split(b'\n').map_while(Result::ok) {
-                eprintln!("{who}: {}", String::from_utf8_lossy(&line));
-            }
-        });
-        let input = child.stdin.take().unwrap();
-        let (sender, lines) = mpsc::channel();
-        let stdout = BufReader::new(child.stdout.take().unwrap());
-        thread::spawn(move || {
-            for line in stdout.lines().map_while(Result::ok) {
-                let _ = sender.send(serde_json::from_str(&line).expect(&line));
-            }
-        });
-        let mut agent = Self {
-            child,
-            input,
-            lines,
-            address: String::new(),
-            socket,
-        };
-        let started = agent.wait_for("started", |_| true);
-        assert_eq!(started["name"], name);
-        agent.address = started["address"].as_str().unwrap().to_owned();
+        command.env("GOSSIP_SOCKET", &socket).stdin(Stdio::piped());
+        command.args(["agent", "--name", name, "--json"]).args(more);
+        let mut agent = Self::launch(command, socket);
+        agent.owns_socket = true;
+        assert_eq!(agent.name, name);
         agent
-    }
-
-    /// Reads output lines until one is an event of this kind that satisfies `wanted`.
-    pub(crate) fn wait_for(&self, event: &str, wanted: impl Fn(&Value) -> bool) -> Value {
-        let deadline = Instant::now() + LIMIT;
-        loop {
-            let left = deadline.saturating_duration_since(Instant::now());
-            let line = self
-                .lines
-                .recv_timeout(left)
-                .unwrap_or_else(|e| panic!("no {event}: {e}"));
-            if line["event"] == event && wanted(&line) {
-                return line;
-            }
-        }
-    }
-
-    /// Writes a line to its standard input.
-    pub(crate) fn send_line(&mut self, line: &str) {
-        writeln!(self.input, "{line}").unwrap();
     }
 
     /// Runs a command against this agent, and returns its output.
@@ -155,20 +98,5 @@ impl Agent {
             "{arguments:?}: {text}{error}"
         );
         serde_json::from_str(&text).expect(&text)
-    }
-
-    #[cfg(unix)]
-    pub(crate) fn signal(&self, signal: &str) {
-        let pid = self.child.id().to_string();
-        let status = Command::new("kill").args([signal, &pid]).status().unwrap();
-        assert!(status.success());
-    }
-}
-
-impl Drop for Agent {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-        let _ = std::fs::remove_file(&self.socket);
     }
 }

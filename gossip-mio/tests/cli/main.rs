@@ -34,6 +34,8 @@ mod files;
 mod hand_over;
 #[cfg(unix)]
 mod handlers;
+#[path = "../harness/mod.rs"]
+mod harness;
 #[cfg(unix)]
 mod http;
 #[cfg(target_os = "linux")]

@@ -7,8 +7,8 @@ use std::os::unix::fs::MetadataExt;
 use serde_json::{Value, json};
 
 use crate::agent::Agent;
+use crate::harness::until;
 use crate::schema::check;
-use crate::secrets::until;
 use crate::settings::{Outcome, Site};
 
 fn finding(agent: &Agent, name: &str) -> Value {
@@ -80,9 +80,11 @@ fn a_settings_mismatch_names_the_setting() {
     let a = Agent::start("a", &[]);
     let more = ["--seed", &a.address, "--admit=127.0.0.0/8", "--fanout=4"];
     let b = Agent::start_at("200ms", "b", &more);
-    until(|| printed(&b, "status").contains("settings differ on a"));
+    until("the status shows the difference", || {
+        printed(&b, "status").contains("settings differ on a")
+    });
     assert!(printed(&b, "check").contains("settings differ"));
-    until(|| {
+    until("the doctor names the settings", || {
         finding(&b, "settings")["value"] == "different on a (interval is 100ms, here 200ms; admit)"
     });
 }
@@ -136,7 +138,9 @@ fn only_lines_for_the_journal_start_with_their_priority() {
         let mut command = site.command(&arguments, &[("JOURNAL_STREAM", &stream)]);
         let mut child = command.stdout(out).stderr(err).spawn().unwrap();
         let logs = || ["out", "err"].map(|name| fs::read_to_string(site.path(name)).unwrap());
-        until(|| logs().iter().all(|log| log.contains('\n')));
+        until("both logs have a line", || {
+            logs().iter().all(|log| log.contains('\n'))
+        });
         child.kill().unwrap();
         child.wait().unwrap();
         for (log, start) in logs().iter().zip(starts) {

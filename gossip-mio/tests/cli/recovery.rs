@@ -5,12 +5,13 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use serde_json::Value;
 
 use crate::agent::{Agent, LIMIT, cluster, gossip, output};
 use crate::control::{stderr, stdout};
+use crate::harness::until;
 
 const GOSSIP: &str = env!("CARGO_BIN_EXE_gossip");
 
@@ -41,14 +42,6 @@ fn put(agent: &Agent, key: &str, value: &str) {
 fn files(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).unwrap();
     entries.map(|entry| entry.unwrap().path()).collect()
-}
-
-pub(crate) fn wait_until(what: &str, holds: impl Fn() -> bool) {
-    let begun = Instant::now();
-    while !holds() {
-        assert!(begun.elapsed() < LIMIT, "timed out waiting for {what}");
-        thread::sleep(Duration::from_millis(20));
-    }
 }
 
 /// The store of agent `a` after two acknowledged writes and a SIGKILL.
@@ -206,7 +199,7 @@ fn a_long_name_has_a_store_and_a_roster_and_reset_removes_both() {
         };
         let agent = start(&name, folder.path(), &["--seed", &seed.address]);
         put(&agent, "key", "value");
-        wait_until("the roster", || find("members").is_some());
+        until("the roster", || find("members").is_some());
         drop(agent);
         let agent = start(&name, folder.path(), &[]);
         assert!(succeeds(&agent.cli(&["get", "key"])).contains("value"));
@@ -252,7 +245,7 @@ fn every_new_or_replaced_file_is_followed_by_a_sync_of_its_directory() {
         ("O_CREAT", draft(&keys), draft(&keys)),
         ("rename", keys.clone(), path("secrets")),
     ] {
-        wait_until(&format!("fsync of {synced} after {call} {target}"), || {
+        until(&format!("fsync of {synced} after {call} {target}"), || {
             let trace = fs::read_to_string(path("trace")).unwrap();
             let is_call = |line: &str| line.contains(call) && line.contains(&format!("{target}\""));
             let mut later = trace.lines().skip_while(|line| !is_call(line));
@@ -276,7 +269,7 @@ fn a_renamed_agent_and_doctor_name_the_store_that_no_agent_uses() {
     shell.args(["-c", r#"exec "$@" 2>"$0""#, text(&log), GOSSIP]);
     shell.env("GOSSIP_CLUSTER", cluster());
     let renamed = Agent::spawn(shell, "100ms", "new", &["--state", text(&state)]);
-    wait_until("the warning is logged", || {
+    until("the warning is logged", || {
         fs::read_to_string(&log)
             .unwrap()
             .contains("beside old.redb, which")
@@ -288,7 +281,7 @@ fn a_renamed_agent_and_doctor_name_the_store_that_no_agent_uses() {
         "{report}"
     );
     let _old = start("old", &state, &[]);
-    wait_until("the store counts as used", || {
+    until("the store counts as used", || {
         !doctor().contains("old.redb")
     });
 }

@@ -184,7 +184,7 @@ fn a_member_that_has_left_stops_a_rotation_even_after_a_restart() {
     a.wait_for("member_left", |_| true);
     assert_exits(&hosts.change(&a, &["rotate"], "0b"), 4, "b (left");
     let roster = || fs::read_to_string(state.join("a.members")).unwrap_or_default();
-    crate::recovery::wait_until("the roster", || roster().contains("has_left"));
+    crate::harness::until("the roster", || roster().contains("has_left"));
     a.signal("-TERM");
     a.child.wait().unwrap();
     let a = start();
@@ -226,7 +226,9 @@ fn a_rotation_succeeds_if_an_agent_that_shares_the_key_file_removes_the_old_key_
         .stdout(Stdio::piped());
     let rotation = rotation.stderr(Stdio::piped()).spawn().unwrap();
     // The rotation now waits for c to use the new key.
-    crate::secrets::until(|| hosts.read("a").lines().nth(1) == Some(&key("0b")));
+    crate::harness::until("the key is saved", || {
+        hosts.read("a").lines().nth(1) == Some(&key("0b"))
+    });
     for (agent, change, byte) in [(&b, "remove", "0a"), (&c, "use", "0b")] {
         let arguments = ["keys", change, "--force", &fingerprint(&key(byte))];
         assert_exits(&agent.cli(&arguments), 0, "");

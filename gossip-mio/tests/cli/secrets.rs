@@ -7,22 +7,13 @@ use std::net::{SocketAddr, TcpStream};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
 
 use crate::agent::{Agent, LIMIT, cluster};
+use crate::harness::until;
 use crate::http::{ask, readable};
 use crate::settings::{Outcome, Site, Unnamed};
 
 #[track_caller]
-pub(crate) fn until(holds: impl Fn() -> bool) {
-    let deadline = Instant::now() + LIMIT;
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out");
-        thread::sleep(Duration::from_millis(20));
-    }
-}
-
 /// The diagnostics of an agent that exits with a usage error, or `None` if it starts.
 fn refusal(mut command: Command) -> Option<String> {
     command.args([
@@ -217,7 +208,7 @@ fn a_replaced_token_stops_working_and_its_streams_end() {
     assert!(!accepts(address, "new") && !accepts(address, ""));
     // The file is also watched.
     site.write("token", "newer");
-    until(|| accepts(address, "newer"));
+    until("the new token is accepted", || accepts(address, "newer"));
 }
 
 #[test]
@@ -233,7 +224,7 @@ fn new_state_is_private_whatever_the_umask() {
     let state = site.path("var/state");
     let a = Agent::spawn(shell, "100ms", "a", &["--state", state.to_str().unwrap()]);
     let _b = Agent::start("b", &["--seed", &a.address]);
-    until(|| state.join("a.members").exists());
+    until("the roster is saved", || state.join("a.members").exists());
     let mode = |name| fs::metadata(state.join(name)).unwrap().permissions().mode() & 0o777;
     assert_eq!(
         [".", "a.redb", "a.members"].map(mode),

@@ -9,9 +9,9 @@ use std::process::{Child, Command};
 
 use crate::agent::{Agent, LIMIT, output};
 use crate::control::stdout;
+use crate::harness::until;
 use crate::http::{ask, readable_at};
 use crate::map::run;
-use crate::recovery::wait_until;
 
 /// The routes that need the disk, with their bodies.
 #[rustfmt::skip]
@@ -78,7 +78,7 @@ impl Stall {
 
     /// Waits until a thread is blocked on a file.
     fn wait_for(&self, file: &str) {
-        wait_until(file, || {
+        until(file, || {
             fs::read_to_string(&self.trace).unwrap().contains(file)
         });
     }
@@ -172,7 +172,7 @@ fn only_durable_writes_wait_for_a_stalled_disk() {
     assert!(head.starts_with("HTTP/1.1 200"), "{head}");
     assert_eq!(status(send(&a, "POST /v1/raw/KEY", "v")), Some(503));
 
-    wait_until("the agent reports its keys to a peer", || {
+    until("the agent reports its keys to a peer", || {
         stdout(&peer.cli(&["keys", "list", "--json"])).contains(r#""held_by":["NAME","a"]"#)
     });
     let answer = stdout(&peer.cli(&["query", "role", "--name=a", "--timeout=30s"]));
@@ -188,10 +188,10 @@ fn only_durable_writes_wait_for_a_stalled_disk() {
             "{route}: {answer:?}"
         );
     }
-    wait_until("the roster is saved", || {
+    until("the roster is saved", || {
         fs::read_to_string(disk.join("a.members")).is_ok_and(|text| text.contains("NAME"))
     });
-    wait_until("the store has caught up", || {
+    until("the store has caught up", || {
         status(send(&a, "POST /v1/raw/KEY", "v")) == Some(200)
     });
     let _stall = Stall::begin(&a, &disk);

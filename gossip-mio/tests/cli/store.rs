@@ -379,7 +379,7 @@ fn deleting_keys_frees_a_full_disk() {
         }
         post(&agent, "/v1/delete_prefix", json!({"prefix": "k"}));
         // A failed commit is retried after a second.
-        crate::recovery::wait_until("the store", || put(&agent, 0) == 200);
+        crate::harness::until("the store", || put(&agent, 0) == 200);
         let again = (0..fitted / 2)
             .take_while(|n| put(&agent, *n) == 200)
             .count();

@@ -10,7 +10,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::agent::{Agent, TIMEOUT, command, eventually, exchange};
+use crate::agent::{Agent, LIMIT, command, eventually, exchange};
 use crate::release::{Subject, current_agent, lines, record_into};
 use crate::schema::Schema;
 
@@ -185,7 +185,7 @@ impl Cluster {
 /// The status and the first JSON line of a response that never ends.
 fn first_line(socket: &Path, request: &str) -> (u16, String) {
     let mut stream = UnixStream::connect(socket).unwrap();
-    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    stream.set_read_timeout(Some(LIMIT)).unwrap();
     write!(stream, "{request} HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
     let mut lines = BufReader::new(stream).lines().map(Result::unwrap);
     let status = lines.next().unwrap().split(' ').nth(1).unwrap().parse();

@@ -15,6 +15,8 @@ mod api;
 mod capabilities;
 mod cluster;
 mod folds;
+#[path = "../harness/mod.rs"]
+mod harness;
 mod keys;
 mod mixture;
 mod options;

@@ -184,7 +184,7 @@ fn check_group_of_variables(program: &Path, base: &[String], checked: &[String])
         let mut agent = command(program, dir);
         agent.arg("agent").envs(variables.clone());
         agent.env("GOSSIP_NO_CONTROL", no_control);
-        Agent::spawn(agent, dir.join("control.sock"))
+        Agent::launch(agent, dir.join("control.sock"))
     };
 
     let without_control = start("true");

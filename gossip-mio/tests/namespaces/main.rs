@@ -17,6 +17,8 @@ mod agent;
 mod containers;
 mod datacenters;
 mod fleet;
+#[path = "../harness/mod.rs"]
+mod harness;
 mod network;
 mod procedures;
 mod topologies;

@@ -144,12 +144,12 @@ impl Cluster {
     }
 
     fn stop(&mut self, n: usize) {
-        if needs_hash_check(self.agents[n].program()) {
+        if needs_hash_check(&self.agents[n].program) {
             self.await_equal_hashes();
         }
         let mut agent = self.agents.remove(n);
         agent.run(LEAVE);
-        agent.await_exit();
+        agent.wait_for_exit();
     }
 
     /// Skips the values, so that the check delays the next step very little.
