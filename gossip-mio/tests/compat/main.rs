@@ -25,6 +25,7 @@ mod schema;
 mod since_0_3;
 mod since_0_4;
 mod since_0_5;
+mod since_0_6;
 mod state;
 mod transfer;
 mod version;

@@ -136,8 +136,9 @@ fn check_commands(subject: &Subject) {
         assert!(parses(wrong).is_err(), "{wrong}");
     }
     let files = subject.recordings("commands.txt");
-    let lines = files.iter().flat_map(|file| lines(file));
-    let errors: Vec<_> = lines.filter_map(|line| parses(&line).err()).collect();
+    // Each release repeats the lines of the previous one.
+    let lines: BTreeSet<_> = files.iter().flat_map(|file| lines(file)).collect();
+    let errors: Vec<_> = lines.iter().filter_map(|line| parses(line).err()).collect();
     assert!(errors.is_empty(), "{}", errors.concat());
 }
 

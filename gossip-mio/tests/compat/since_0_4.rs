@@ -8,7 +8,7 @@ use crate::release::{current_agent, released_agent};
 use crate::since_0_3::wait_until_ready;
 
 /// Runs a test twice, so that each version is the writer once and the reader once.
-fn in_both_directions(test: impl Fn(Agent, Agent)) {
+pub(crate) fn in_both_directions(test: impl Fn(Agent, Agent)) {
     let (old, new) = (released_agent(), current_agent());
     for (first, second) in [(&old, &new), (&new, &old)] {
         let cluster = Cluster::new(Keys::None);
