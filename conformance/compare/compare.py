@@ -1,0 +1,150 @@
+#!/usr/bin/env python3
+"""Compares the working tree with a release, on ordinary situations that are drawn from seeds.
+
+Exits with 1 if a kind of situation has become worse. See docs/internals/testing.md.
+"""
+
+import argparse
+import hashlib
+import json
+import math
+import os
+import shutil
+import statistics
+import subprocess
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+HERE = Path(__file__).resolve().parent
+ROOT = HERE.parents[1]
+WORK = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "compare"
+TREE = "tree"
+# A figure is worse if it has grown both by this factor and by this amount.
+TOLERANCES = {
+    "staleness": (1.5, 1.0),
+    "copies": (1.3, 0.3),
+    "detection": (1.3, 1.0),
+    "false_verdicts": (1.5, 0.0),
+}
+
+Report = dict[str, Any]
+Pair = tuple[Report, Report]
+
+
+def releases() -> dict[str, str]:
+    lines = (ROOT / ".ci/releases").read_text().splitlines()
+    return dict(line.split() for line in lines if line[:1].isdigit())
+
+
+def build(version: str) -> Path:
+    """Builds the program against a release or the working tree."""
+    package, work = HERE, WORK / version
+    if version != TREE:
+        source = work / "source"
+        package = source / HERE.relative_to(ROOT)
+        if not package.exists():
+            source.mkdir(parents=True, exist_ok=True)
+            archive = subprocess.check_output(["git", "archive", releases()[version]], cwd=ROOT)
+            subprocess.run(["tar", "-x", "-C", source], input=archive, check=True)
+        shutil.copytree(HERE, package, dirs_exist_ok=True, ignore=shutil.ignore_patterns("target"))
+    command = ["cargo", "build", "--quiet", "--release", "--target-dir", str(work)]
+    subprocess.run(command, cwd=package, check=True)
+    return work / "release/gossip-compare"
+
+
+def measure(version: str, names: list[str]) -> list[Report]:
+    """Runs situations. They are deterministic, so each build runs each of them only once."""
+    program = build(version)
+    cache = WORK / version / "reports" / hashlib.sha256(program.read_bytes()).hexdigest()
+    cache.mkdir(parents=True, exist_ok=True)
+
+    def run(name: str) -> Report:
+        path = cache / name
+        if not path.exists():
+            path.write_bytes(subprocess.check_output([program, *name.split()], timeout=600))
+        return {"name": name, **json.loads(path.read_text())}
+
+    with ThreadPoolExecutor(os.cpu_count()) as pool:
+        return list(pool.map(run, names))
+
+
+def is_worse(metric: str, old: Report, new: Report) -> bool:
+    before, after = old["outcome"][metric], new["outcome"][metric]
+    factor, amount = TOLERANCES[metric]
+    # A version that delivers less also sends less.
+    if before is None or (metric == "copies" and is_worse("staleness", new, old)):
+        return False
+    return bool(after > max(before * factor, before + amount))
+
+
+def summary(metric: str, reports: list[Report]) -> str:
+    values = [it["outcome"][metric] for it in reports if it["outcome"][metric] is not None]
+    if metric == "false_verdicts":
+        return str(sum(values))
+    return f"{statistics.median(values):.1f}" if values else "-"
+
+
+def print_kind(kind: str, pairs: list[Pair]) -> list[str]:
+    """Prints a row of the table. Returns what has become worse."""
+    sides = [old for old, _ in pairs], [new for _, new in pairs]
+    fresh = [
+        sum((it["outcome"]["staleness"] or 0) <= it["situation"]["bound"] for it in side)
+        for side in sides
+    ]
+    row, found = f"{kind:28}{len(pairs):5}{f'{fresh[0]} > {fresh[1]}':>12}", []
+    for metric in TOLERANCES:
+        worse = sum(is_worse(metric, old, new) for old, new in pairs)
+        better = sum(is_worse(metric, new, old) for old, new in pairs)
+        figures = " > ".join(summary(metric, side) for side in sides)
+        row += f"{figures:>14} {f'+{better} -{worse}':8}"
+        # Any change moves single runs both ways. The excess must exceed one standard deviation.
+        if worse - better > math.sqrt(worse + better):
+            found.append(f"{kind}: {metric}")
+    print(row.rstrip())
+    return found
+
+
+def main() -> int:
+    # Earlier releases lack part of the API that the program uses.
+    versions = list(releases())
+    versions = versions[versions.index("0.5.0") :]
+    parser = argparse.ArgumentParser(description=__doc__)
+    add = parser.add_argument
+    add("release", nargs="?", choices=versions, default=versions[-1], help="default: the latest")
+    add("--candidate", choices=[TREE, *versions], default=TREE, help="default: the working tree")
+    add("--seed", type=int, default=int(time.time()), help="the first seed; default: the time")
+    add("--seeds", type=int, default=200, help="the number of seeds; default: 200")
+    add("--family", choices=["link", "fleet"], help="default: both")
+    options = parser.parse_args()
+    if not (0 <= options.seed < 2**63 and 1 <= options.seeds <= 100_000):
+        parser.error("use a --seed from 0 to 2^63 - 1, and --seeds from 1 to 100000")
+    families = [options.family] if options.family else ["link", "fleet"]
+    names = [f"{it} {options.seed + at}" for it in families for at in range(options.seeds)]
+    print(f"{options.release} > {options.candidate}: --seed {options.seed} --seeds {options.seeds}")
+    pairs = list(zip(measure(options.release, names), measure(options.candidate, names)))
+
+    for old, new in pairs:
+        for metric in TOLERANCES:
+            if is_worse(metric, old, new):
+                change = f"{summary(metric, [old])} > {summary(metric, [new])}"
+                print(f"{new['name']}: {metric} {change} ({'; '.join(reversed(new['kinds']))})")
+    print("\nMedians, or the sum of false verdicts; then the runs that are +better and -worse")
+    print(f"{'':28} runs    in bound" + "".join(f"{it:>14}{'':9}" for it in TOLERANCES).rstrip())
+    worse = []
+    for family in families:
+        runs = [pair for pair in pairs if pair[0]["name"].startswith(family)]
+        for kind in sorted({kind for old, _ in runs for kind in old["kinds"]}):
+            worse += print_kind(kind, [pair for pair in runs if kind in pair[0]["kinds"]])
+    print("\n  ".join(["\nWorse:", *worse]) if worse else "\nNo kind of situation is worse.")
+    return 1 if worse else 0
+
+
+if __name__ == "__main__":
+    try:
+        sys.exit(main())
+    except (OSError, subprocess.SubprocessError) as error:
+        print(f"error: {error}", file=sys.stderr)
+        sys.exit(2)
