@@ -49,7 +49,10 @@ def progress(_: Options) -> Iterator[Requirement]:
         "200 kbit/s, new keys": slow(NEW_KEYS),
         "200 kbit/s, overwrites": slow(OVERWRITES),
     }.items():
-        yield Requirement(f"{name}: longest standstill", it, "standstill", "{:.0f} s", at_most=25)
+        # Under overwrites, the age of the data matters, which the release comparison measures.
+        if it.load != OVERWRITES:
+            label = f"{name}: longest standstill"
+            yield Requirement(label, it, "standstill", "{:.0f} s", at_most=25)
         label = f"{name}: checks that miss a lag"
         yield Requirement(label, it, "unreported", "{:g}", at_most=0, out_of="overdue")
 

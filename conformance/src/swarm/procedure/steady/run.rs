@@ -6,7 +6,7 @@ use core::time::Duration;
 use gossip_core::Node;
 
 use super::writer::{Writer, command};
-use super::{MAX_STANDSTILL, SteadyWrites};
+use super::{MAX_STANDSTILL, Pattern, SteadyWrites};
 use crate::sim::network::Bandwidth;
 use crate::sim::{Action, HostId, Time};
 use crate::swarm::procedure::ProcedureFailure;
@@ -39,6 +39,7 @@ fn write_steadily(operator: &mut Operator<'_>, load: SteadyWrites) -> Result<(),
         host: HostId::at(host),
         has_read: vec![true; operator.ledger.next_number()],
         advanced_at: operator.world.now(),
+        max_pending: (load.pattern != Pattern::NewKeys).then_some(0),
         is_reported: false,
     });
     let mut readers: Vec<Reader> = readers.collect();
@@ -70,12 +71,15 @@ fn submit(operator: &mut Operator<'_>, writer: &mut Writer) -> Result<(), Stalle
     Ok(())
 }
 
-/// The progress of a replica as its user sees it. Frontiers and unfinished deltas do not count.
+/// The progress of a replica as its user sees it. Frontiers do not count.
 struct Reader {
     host: HostId,
     /// Whether it has read each write, by number.
     has_read: Vec<bool>,
     advanced_at: Time,
+    /// Under overwrites, the most bytes that were in transit since it last read a new value. A replica
+    /// then skips to the current state (rule M6e), so a delta that grows counts as progress.
+    max_pending: Option<u64>,
     is_reported: bool,
 }
 
@@ -86,8 +90,9 @@ impl Reader {
         self.has_read.resize(operator.ledger.next_number(), false);
         let (new, pending) = (self.read(node), node.metrics().map_transfer_bytes);
         operator.note(|| format!("progress of {host}: {new} new values, {pending} bytes pending"));
-        if new > 0 {
+        if new > 0 || self.max_pending.is_some_and(|max| pending > max) {
             self.advanced_at = now;
+            self.max_pending = self.max_pending.map(|_| if new > 0 { 0 } else { pending });
         }
         let standstill = now.since(self.advanced_at);
         operator.longest_standstill = operator.longest_standstill.max(Some(standstill));
@@ -114,7 +119,7 @@ mod tests {
     use super::*;
     use crate::invariant::Violation;
     use crate::sim::network::{Effect, Fault, FaultId, Scope};
-    use crate::swarm::procedure::steady::Pattern;
+
     use crate::swarm::{Procedure, Recording};
 
     /// Runs a light load of two writers on perfect links, except for this fault.

@@ -30,7 +30,8 @@ impl Map {
     }
 
     /// The longest step of at most `max_bytes` that ends after the position `after`, or else the
-    /// shortest. `None` if the current state is at most twice as far, or there is no checkpoint.
+    /// shortest. `None` if the current state is at most twice as far, if most of the step has been
+    /// replaced since, or if there is no checkpoint.
     /// O(checkpoints + the journal since the peer fell behind).
     pub(super) fn next_step(
         &self,
@@ -56,6 +57,8 @@ impl Map {
 
         // The bytes that enter and leave the delta at each checkpoint. The last stands for now.
         let mut changes = vec![(0_usize, 0_usize); checkpoints.len().saturating_add(1)];
+        // The checkpoints that contain each replaced write, and its size.
+        let mut replaced = vec![];
         for ((position, former), count) in journal.zip(recorded..=u64::MAX) {
             let (origin, version, bytes) = match former {
                 Former::Dropped(origin, version, bytes) => (origin, version, bytes.len()),
@@ -73,6 +76,9 @@ impl Map {
                 let gone_at = checkpoints.partition_point(|it| it.recorded <= count);
                 let (_, leaving) = changes.get_mut(gone_at)?;
                 *leaving = leaving.saturating_add(encoded_size(bytes));
+                if matches!(former, Former::Dropped(..)) {
+                    replaced.push((index_at(*position)..gone_at, encoded_size(bytes)));
+                }
             }
         }
         let (mut scanned, mut writes) = (start, 0_usize);
@@ -97,10 +103,17 @@ impl Map {
             let is_usable = |it: &&Checkpoint| after < it.position && it.position <= scanned;
             let checkpoint = checkpoints.get(at).filter(is_usable);
             if at >= first_unknown && checkpoint.is_some() && (end.is_none() || size <= limit) {
-                (limit, end) = (limit.max(size), checkpoint);
+                (limit, end) = (limit.max(size), checkpoint.map(|it| (*it, at, size)));
             }
         }
         let is_near = scanned >= self.apply_order.latest() && size <= limit.saturating_mul(2);
-        end.filter(|_| !is_near).map(|&end| Step { start, end })
+        let (end, at, step_bytes) = end.filter(|_| !is_near)?;
+        // A peer that replays replaced values falls behind without bound if they are written faster
+        // than its link carries them. The current state costs each key only once.
+        let replaced = replaced
+            .iter()
+            .filter(|(checkpoints, _)| checkpoints.contains(&at));
+        let replaced: usize = replaced.map(|(_, bytes)| bytes).sum();
+        (replaced.saturating_mul(5) <= step_bytes.saturating_mul(3)).then_some(Step { start, end })
     }
 }
