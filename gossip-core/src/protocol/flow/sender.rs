@@ -70,6 +70,8 @@ pub(crate) struct Stream {
     pub(crate) is_step: bool,
     /// Whether any chunk has been acknowledged.
     pub(crate) has_ack: bool,
+    /// The base RTT of its flow, or zero until that is known.
+    pub(crate) rtt: Duration,
     /// Whether the last chunk has been encoded.
     pub(crate) is_encoded: bool,
 }
@@ -82,6 +84,7 @@ impl Stream {
             bytes: 0,
             is_step: false,
             has_ack: false,
+            rtt: Duration::ZERO,
             is_encoded: false,
         }
     }
@@ -474,6 +477,9 @@ impl Flow {
                 );
         (self.heard_at, self.timeouts, self.probes) = (now, 0, 0);
         self.congestion.on_acked(now, acked, in_flight);
+        if let Some(stream) = &mut self.stream {
+            stream.rtt = self.congestion.base_rtt();
+        }
         self.release();
         let has_loss = self.detect_loss(now);
         if has_loss && is_persistent {

@@ -17,6 +17,8 @@ use crate::protocol::flow::{MAX_FLOWS, Stream};
 const MIN_STEP_BYTES: usize = 16 * 1024;
 /// The time that a step should take.
 const STEP_TIME: Duration = Duration::from_secs(4);
+/// The same in RTTs, if that is longer. The link is idle for one RTT between two steps.
+const STEP_RTTS: u32 = 8;
 /// The intervals without a sign of lag after which no peer is taken to be behind.
 const LAG_TIMEOUT: u32 = 30;
 
@@ -54,7 +56,8 @@ impl Backlog {
         let max = stream.bytes.max(before).saturating_mul(4);
         let took = now.saturating_since(stream.began).as_micros().max(1);
         let bytes = u128::try_from(stream.bytes).unwrap_or(u128::MAX);
-        let carried = bytes.saturating_mul(STEP_TIME.as_micros()).div_euclid(took);
+        let time = STEP_TIME.max(stream.rtt.saturating_mul(STEP_RTTS));
+        let carried = bytes.saturating_mul(time.as_micros()).div_euclid(took);
         let next = usize::try_from(carried).map_or(max, |it| it.min(max));
         self.steps.push((
             peer,
