@@ -25,6 +25,9 @@ const PACING_GAIN: f64 = 1.25;
 const TIMER_GRANULARITY: Duration = Duration::from_millis(2);
 /// The time after a loss for which pushes share the rate of the flow.
 const CONGESTED_TIME: Duration = Duration::from_secs(5);
+/// The most of that rate that a datagram takes. A flow that carries only occasional repairs never
+/// grows its window, and would turn light pushes into further repairs.
+const MAX_DATAGRAM_COST: Duration = Duration::from_millis(10);
 /// How far pushes may run ahead of that rate, if the base RTT is shorter.
 const PUSH_BURST: Duration = Duration::from_millis(10);
 
@@ -146,8 +149,11 @@ impl Congestion {
             && self.cubic.recovery_start().is_some_and(is_recent)
         {
             let windows = datagrams / self.cubic.window();
-            self.paid_at =
-                (self.paid_at.max(now)).saturating_add(delay.current_rtt().mul_f64(windows));
+            let cost = delay
+                .current_rtt()
+                .mul_f64(windows)
+                .min(MAX_DATAGRAM_COST.mul_f64(datagrams));
+            self.paid_at = self.paid_at.max(now).saturating_add(cost);
         }
     }
 
