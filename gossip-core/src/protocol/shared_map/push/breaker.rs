@@ -3,8 +3,12 @@
 //! Pushes are not acknowledged, and a peer that receives none of them cannot ask for a pause. A
 //! node that pushes much therefore pings random members. The pings wait in the same queue as its
 //! heartbeats, so it learns of their loss before its monitors reach a verdict.
+//!
+//! A long path or another program's traffic delays pongs too. That delay persists while pushes are
+//! withheld, so the node measures it then, and allows for it in later checks.
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use crate::base::identity::NodeId;
 use crate::base::rng::below;
@@ -20,15 +24,29 @@ const CHECKED_BYTES: usize = 8 * 1024;
 /// The pings of a check. At 30 % random loss, all of them fail once in a million checks.
 const PINGS: u32 = 21;
 
+/// Pings that share a token, none of which has been answered.
+#[derive(Clone, Copy, Debug)]
+struct LinkCheck {
+    token: u32,
+    pings: u32,
+    began: Instant,
+    /// Whether pushes were withheld when it began.
+    is_unloaded: bool,
+}
+
 /// See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct PushBreaker {
     /// The bytes pushed in the current period, and its end.
     period: (usize, Instant),
-    /// The token of the unanswered pings, and their number.
-    check: Option<(u32, u32)>,
+    check: Option<LinkCheck>,
+    /// The last check that timed out. Its pong may still arrive.
+    overdue: Option<LinkCheck>,
+    /// The part of the RTT that pushes do not cause.
+    base_rtt: Duration,
+
     next_check: Instant,
-    /// Whether pushes are withheld. Only a check that passes ends this, because the queue of a
+    /// Whether pushes are withheld. Only a pong ends this, because the queue of a
     /// stream transport can take any time to drain.
     pub(crate) is_open: bool,
 }
@@ -46,12 +64,23 @@ impl PushBreaker {
         }
     }
 
-    pub(crate) fn on_pong(&mut self, effects: &mut Effects, token: u32) {
-        if self.check.take_if(|check| check.0 == token).is_some() {
+    pub(crate) fn on_pong(&mut self, env: &Env, effects: &mut Effects, token: u32) {
+        if let Some(check) = self.check.take_if(|it| it.token == token) {
+            self.base_rtt = self.base_rtt.min(env.now.saturating_since(check.began));
             // This spaces the checks of a healthy link.
-            self.next_check = effects.timers.get(Timer::PushCheck).unwrap_or_default();
-            self.is_open = false;
+            self.next_check = check.began.saturating_add(part(env.link_intervals(1), 4));
+            (self.is_open, self.overdue) = (false, None);
             effects.timers.set(Timer::PushCheck, None);
+        } else if let Some(check) = self.overdue.take_if(|it| it.token == token) {
+            if check.is_unloaded {
+                (self.base_rtt, self.is_open) = (env.now.saturating_since(check.began), false);
+            }
+            // After a loaded check, the next one measures the path alone. After an unloaded one,
+            // it corrects an RTT that still included the queue of earlier pushes.
+            self.check = None;
+            effects
+                .timers
+                .set(Timer::PushCheck, Some(env.next_instant()));
         }
     }
 
@@ -59,29 +88,46 @@ impl PushBreaker {
     pub(crate) fn on_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         let check = self.check.take();
         // Every other retry leaves the datacenter, in case the few local peers have crashed.
-        let remote = check.filter(|(_, sent)| !sent.is_multiple_of(2));
+        let remote = check.filter(|it| !it.pings.is_multiple_of(2));
         let remote = remote.and_then(|_| any_remote(env, members, effects));
         let Some(to) = remote.or_else(|| any_other(env, members, effects, Audience::All)) else {
             self.is_open = false;
             return;
         };
-        // A healthy path answers the first ping before the second is due.
-        let (check, pings_per_interval) = match check {
-            None => ((effects.ping_with_token(to), 1), 4),
-            Some((token, sent @ ..PINGS)) => {
+        let mut check = match check {
+            None => LinkCheck {
+                token: effects.ping_with_token(to),
+                pings: 0,
+                began: env.now,
+                is_unloaded: self.is_open,
+            },
+            Some(
+                check @ LinkCheck {
+                    token,
+                    pings: ..PINGS,
+                    ..
+                },
+            ) => {
                 effects.send(Outgoing::Ping { to, token });
-                ((token, sent.saturating_add(1)), 32)
+                check
             }
             Some(_) => {
                 let pause = env.link_intervals(LONG_PAUSE_INTERVALS.into());
-                self.is_open = true;
+                (self.is_open, self.overdue) = (true, check);
+
                 return effects
                     .timers
                     .set(Timer::PushCheck, Some(env.now.saturating_add(pause)));
             }
         };
+        check.pings = check.pings.saturating_add(1);
+        let wait = match check.pings {
+            // A healthy path answers the first ping before the second is due.
+            1 => part(env.link_intervals(1), 4),
+            PINGS => part(env.link_intervals(1), 32).saturating_add(self.base_rtt),
+            _ => part(env.link_intervals(1), 32),
+        };
         self.check = Some(check);
-        let wait = part(env.link_intervals(1), pings_per_interval);
         (effects.timers).set(Timer::PushCheck, Some(env.now.saturating_add(wait)));
     }
 }
@@ -120,7 +166,7 @@ mod tests {
                         && to == healthy
                         && is_link_up
                     {
-                        breaker.on_pong(&mut it.effects, token);
+                        breaker.on_pong(&it.env, &mut it.effects, token);
                     }
                 }
                 assert_eq!(breaker.is_open, !is_link_up, "{value:?}");

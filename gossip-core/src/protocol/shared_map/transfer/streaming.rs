@@ -189,8 +189,8 @@ impl SharedMap {
         self.breaker.on_pushed(env, effects, len);
     }
 
-    pub(crate) fn on_pong(&mut self, effects: &mut Effects, token: u32) {
-        self.breaker.on_pong(effects, token);
+    pub(crate) fn on_pong(&mut self, env: &Env, effects: &mut Effects, token: u32) {
+        self.breaker.on_pong(env, effects, token);
     }
 
     /// Redirects or drops a push that its receiver or this node's link cannot take.
