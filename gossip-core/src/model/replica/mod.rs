@@ -120,8 +120,8 @@ pub(crate) use local::put::Overwrite;
 pub use local::put::Put;
 pub use map::Map;
 pub use member_state::own::OwnState;
-pub(crate) use push::recent_batches::RECENT_BATCH_ROUNDS;
 pub use push::recent_batches::{BatchOutcome, RecentBatches, Wanted, read_wanted, write_wanted};
+pub(crate) use push::recent_batches::{EARLY_BATCH_ROUNDS, RECENT_BATCH_ROUNDS};
 pub use push::run::{Pushed, Run};
 #[cfg(feature = "map")]
 pub(crate) use push::unpushed::MIN_UNPUSHED_LIMIT;

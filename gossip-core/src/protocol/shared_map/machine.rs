@@ -436,7 +436,9 @@ impl SharedMap {
                     if (outcome.is_first || has_returned) && env.is_eager() {
                         self.serve(env, members, effects, votes, head, &batch);
                     }
-                    if matches!(outcome.pushed, Pushed::Early(..)) {
+                    if matches!(outcome.pushed, Pushed::Early(..))
+                        && !self.can_use_early(env, &batch)
+                    {
                         self.pause_pushes(env, members, effects, by, batch.origin);
                     }
                 }
@@ -490,7 +492,7 @@ impl SharedMap {
             if outcome.pushed == Pushed::Applied || is_numbered {
                 (self.repair).on_response(env, effects, batch.origin, incoming.is_unfinished);
             }
-            let forward_head = head.filter(|_| outcome.is_new && is_fresh(env, &batch));
+            let forward_head = head.filter(|_| outcome.is_new && is_fresh(env, &batch, 1));
             if let Some(head) = forward_head {
                 self.repair
                     .batches
@@ -627,14 +629,13 @@ fn begins_by_delta(map: &Map, log: Origin) -> bool {
     !map.is_synced() && map.frontier(log) == 0
 }
 
-/// Whether a batch was written within the last interval by this node's clock, so that other nodes
-/// probably lack it too.
-fn is_fresh(env: &Env, batch: &Run<'_>) -> bool {
+/// Whether a batch was written within this many intervals, by this node's clock.
+pub(super) fn is_fresh(env: &Env, batch: &Run<'_>, intervals: u32) -> bool {
     let latest = stamps(batch).max().unwrap_or_default();
     let written = latest.time().as_millis();
     let now = env.clock.wall(env.now).as_millis();
     latest <= env.clock.limit(env.now)
-        && u128::from(now.saturating_sub(written)) <= env.config.interval.as_millis()
+        && u128::from(now.saturating_sub(written)) <= env.intervals(intervals).as_millis()
 }
 
 /// Advances the clock past a batch's stamps. Future stamps are reported instead.

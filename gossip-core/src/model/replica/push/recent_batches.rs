@@ -44,7 +44,10 @@ pub(crate) const RECENT_BATCH_ROUNDS: u32 = 5;
 
 /// The number of rounds for which a batch may wait for a dependency. After that, a delta delivers
 /// its writes.
-const EARLY_BATCH_ROUNDS: u32 = 16;
+pub(crate) const EARLY_BATCH_ROUNDS: u32 = 16;
+
+/// The number of a writer's latest batches that are searched for gaps.
+const GAP_SAMPLE_BATCHES: usize = 32;
 
 /// The memory overhead of a batch, in bytes.
 const BATCH_OVERHEAD_BYTES: usize = 224;
@@ -396,6 +399,18 @@ impl RecentBatches {
             .range((wanted.origin, from)..=(wanted.origin, u64::MAX))
             .take_while(move |(_, batch)| batch.after < wanted.upto)
             .map(|(id, batch)| batch.to_run(*id))
+    }
+
+    /// Whether a writer's latest early batches have at most one gap between them, and more would fit.
+    /// They then take effect as soon as the versions before them arrive.
+    pub(crate) fn is_buffering(&self, origin: Origin) -> bool {
+        let latest = self.batches.range((origin, 0)..=(origin, u64::MAX)).rev();
+        let early = latest
+            .take(GAP_SAMPLE_BATCHES)
+            .take_while(|(_, it)| it.waits_for.is_some());
+        let pairs = early.clone().zip(early.skip(1));
+        let gaps = pairs.filter(|((_, next), ((_, upto), _))| *upto < next.after);
+        self.early_bytes < MAX_EARLY_BATCH_BYTES - MAX_EARLY_BATCH_BYTES / 8 && gaps.count() <= 1
     }
 
     /// Whether a range begins before an applied batch that is about to expire.

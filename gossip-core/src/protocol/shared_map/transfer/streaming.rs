@@ -9,16 +9,19 @@ use crate::base::origin::Origin;
 use crate::base::time::part;
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing};
 use crate::model::member_log::attribute::CAPABILITIES;
-use crate::model::replica::{Ask, ChunkEnd, Pull, Wanted};
+use crate::model::replica::{Ask, ChunkEnd, EARLY_BATCH_ROUNDS, Pull, Run, Wanted};
 use crate::protocol::flow::{Lane, Payload, Stream};
 use crate::protocol::shared_map::confirm::hand_over::Share;
-use crate::protocol::shared_map::machine::SharedMap;
+use crate::protocol::shared_map::machine::{SharedMap, is_fresh};
 use crate::protocol::shared_map::push::pauses::LONG_PAUSE_INTERVALS;
 use crate::wire::datagram::{Encoder, Space};
 use crate::wire::message::Message;
 
 /// The intervals without a chunk after which no delta is taken to be in progress.
 const TRANSFER_PAUSE: u32 = 4;
+
+/// The age from which a push shows an overloaded link. A stream transport delays instead of dropping.
+const MAX_PUSH_AGE_INTERVALS: u32 = 3;
 
 /// Whether a request cancels a delta.
 pub(crate) fn is_cancellation(pull: &Pull) -> bool {
@@ -110,6 +113,14 @@ impl SharedMap {
     /// The peer for whose sake a hand-over limits the other deltas (rule M25a).
     pub(crate) fn preferred_peer(&self) -> Option<Origin> {
         self.hand_over.preferred_peer()
+    }
+
+    /// Whether a writer's early batches will be applied before they expire. Its pushes then fit the
+    /// link, and a pause would only leave the next gap for the next delta.
+    pub(in super::super) fn can_use_early(&self, env: &Env, batch: &Run<'_>) -> bool {
+        is_fresh(env, batch, MAX_PUSH_AGE_INTERVALS)
+            && self.lag.current < env.intervals(EARLY_BATCH_ROUNDS)
+            && self.repair.batches.is_buffering(batch.origin)
     }
 
     /// Asks the sender of an early batch for a pause, if that writer's log has to come by a slow
