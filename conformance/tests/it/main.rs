@@ -38,6 +38,7 @@ mod fleet;
 mod floods;
 mod folding;
 mod identity;
+mod imports;
 mod invariants;
 mod joining;
 mod large_spread;

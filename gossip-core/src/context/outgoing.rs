@@ -346,6 +346,11 @@ pub(crate) enum MapOutgoing {
         /// The length of the pause beyond half an interval.
         intervals: u8,
     },
+    /// A notice that this datacenter's importer is receiving from another datacenter.
+    Importing {
+        delegation: Delegation,
+        notice: crate::wire::message::ImportNotice,
+    },
     /// A check of the receiver's log, or the request for a check of this node's log (rule M28).
     Check { to: Receiver, log: Origin },
     /// A request to stop sending a delta.
@@ -389,9 +394,9 @@ impl MapOutgoing {
             | Self::Want { to, .. }
             | Self::Batches { to, .. } => *to,
             Self::PausePushes { to, .. } => Receiver::Member(*to),
-            Self::Push { delegation, .. } | Self::Advertise { delegation, .. } => {
-                Receiver::Member(delegation.to)
-            }
+            Self::Push { delegation, .. }
+            | Self::Advertise { delegation, .. }
+            | Self::Importing { delegation, .. } => Receiver::Member(delegation.to),
         }
     }
 }

@@ -68,6 +68,7 @@ impl Node {
                 || map.state_bytes() > 0 && lacks(Capability::MemberState),
             origin: source.sender,
             address: source.address,
+            datacenter: table.datacenter_of(source.sender.id),
             awaits_vector: self.outbox.holds_vector_for(source.address),
             streaming: (self.flows.get(source.sender)).and_then(|flow| flow.stream),
         };
@@ -152,7 +153,9 @@ impl Node {
     pub(super) fn write_map_digest(&self, to: Receiver, encoder: &mut Encoder<'_>) {
         let peer = self.members.locate(to).and_then(|(_, peer)| peer);
         if peer.is_none_or(|peer| self.shares_map_with(peer)) {
-            self.shared_map.write_summary(&self.env, encoder);
+            let datacenter = peer.map(|it| self.members.table.datacenter_of(it.id));
+            self.shared_map
+                .write_summary(&self.env, datacenter, encoder);
         } else {
             // The member may have restarted with a map, and would take a missing hash for proof that
             // this node holds nothing.

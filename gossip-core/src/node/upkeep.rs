@@ -61,6 +61,13 @@ impl Node {
             &mut self.effects,
             required_pings,
         );
+        #[cfg(feature = "map")]
+        self.shared_map.renew_imports(
+            &self.env,
+            &self.members,
+            &mut self.effects,
+            self.failure.votes(),
+        );
         #[cfg(feature = "store")]
         (self.local).review_awaited(&self.env, &mut self.members, &mut self.effects);
         self.effects.emit_outdated(&self.env, &self.members);

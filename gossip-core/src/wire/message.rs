@@ -177,6 +177,20 @@ impl From<Mode> for ModeTag {
 #[cfg(feature = "map")]
 pub(crate) const OFFER_TREE: u8 = u8::MAX;
 
+/// The payload of [`Item::MapBusy`] in an offer: the importer of the sender's datacenter is receiving
+/// another datacenter's writes (rule D4a).
+#[cfg(feature = "map")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ImportNotice {
+    /// The member that sends them.
+    #[serde(with = "fixed")]
+    pub(crate) source: NodeId,
+    /// How much of the current delta has arrived.
+    pub(crate) bytes: u64,
+    /// The importer's replication lag. `None` if it has no basis (rule M12a).
+    pub(crate) lag_ms: Option<u64>,
+}
+
 /// The header of a push. The receiver forwards the deltas to the members in the id range `segment`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PushHead {
@@ -230,7 +244,7 @@ pub(crate) enum Item<'a> {
     /// A heartbeat piggybacked on a SYN: its little-endian counter, without trailing zero bytes.
     Beat(#[serde(serialize_with = "codec::bytes")] &'a [u8]),
     /// The sender is receiving a map delta. In a SYN, it wants no other; in a push, it wants no
-    /// pushes of the writers that follow. The payload is unused.
+    /// pushes of the writers that follow. In an offer, the payload is an `ImportNotice`.
     MapBusy(#[serde(serialize_with = "codec::bytes")] &'a [u8]),
     /// What the sender holds of one of the receiver's logs, or a request for that (rule M28).
     Check(#[serde(serialize_with = "codec::bytes")] &'a [u8]),

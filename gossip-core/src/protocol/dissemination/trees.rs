@@ -34,6 +34,33 @@ pub(crate) fn remote_delegations(
         .map(move |(tree, to)| (tree, full_delegation(to)))
 }
 
+/// The bridges of the map in the datacenter of `id`. Those with votes against them come last. The
+/// first is its *importer* (rule D4a).
+#[cfg(feature = "map")]
+pub(crate) fn ranked_bridges(
+    members: &Members,
+    votes: &Votes,
+    id: NodeId,
+) -> impl Iterator<Item = NodeId> {
+    let table = &members.table;
+    let datacenters = table.overlay(Audience::Map).datacenters();
+    let bridges = datacenters
+        .bridges_of(table.datacenter_of(id))
+        .iter()
+        .copied();
+    let is_doubted = move |id: &NodeId| votes.has_any_against(table, *id);
+    let trusted = bridges.clone().filter(move |id| !is_doubted(id));
+    trusted.chain(bridges.filter(is_doubted))
+}
+
+/// Redirects a tree's map writes for another datacenter to a fixed bridge there. That of the first
+/// tree is the importer, which is thus the first to notice what its datacenter lacks.
+#[cfg(feature = "map")]
+pub(crate) fn by_rank(members: &Members, votes: &Votes, tree: u8, any: Delegation) -> Delegation {
+    let bridge = ranked_bridges(members, votes, any.to).nth(tree.into());
+    bridge.map_or(any, full_delegation)
+}
+
 /// Makes `to` responsible for forwarding a push to the whole id space.
 pub(super) const fn full_delegation(to: NodeId) -> Delegation {
     Delegation {

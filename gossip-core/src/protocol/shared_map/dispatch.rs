@@ -42,7 +42,7 @@ impl SharedMap {
                 self.on_summary(env, effects, peer, head.mode, datagram.found.map, items);
             }
             Message::Push(head) if head.tree == OFFER_TREE => {
-                self.on_offer(env, members, head.segment, &incoming)
+                self.on_offer(env, members, effects, votes, head.segment, &incoming);
             }
             Message::Push(head) => self.on_push(env, members, effects, votes, head, &mut incoming),
             Message::MapPull => action = self.on_pull(env, members, effects, peer, items),
@@ -59,6 +59,9 @@ impl SharedMap {
                 action = FlowAction::Acknowledge;
             }
             _ => {}
+        }
+        if action == FlowAction::Acknowledge && datagram.found.flow.is_some() {
+            self.announce_import(env, members, effects, votes, peer.origin);
         }
         self.spread(env, members, effects, votes);
         action

@@ -15,7 +15,7 @@ use crate::model::replica::{
 };
 use crate::wire::datagram::{Encoder, Space};
 use crate::wire::flow::FLOW_HEADER_BYTES;
-use crate::wire::message::{Item, Message, PushHead};
+use crate::wire::message::{Item, Message, OFFER_TREE, PushHead};
 
 /// Writes the batches that fit. Returns how many it has skipped, and how many written after those.
 fn write_uncompressed(
@@ -208,6 +208,17 @@ impl SharedMap {
                 for advertised in advertised {
                     encoder.item(&Item::MapTold(advertised));
                 }
+                Some((encoder.len(), None))
+            }
+            MapOutgoing::Importing { delegation, notice } => {
+                let push = PushHead {
+                    tree: OFFER_TREE,
+                    segment: delegation.segment,
+                };
+                let mut encoder = Encoder::new(space, sender, Message::Push(push))?;
+                let mut payload = Vec::new();
+                codec::append(&mut payload, &notice);
+                encoder.item(&Item::MapBusy(&payload));
                 Some((encoder.len(), None))
             }
             MapOutgoing::PausePushes {

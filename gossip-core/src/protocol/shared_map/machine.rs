@@ -13,15 +13,16 @@ use super::limits::{max_bytes_with_pushes, refuse_stamp};
 use super::push::batches::{PRIMARY_TREE, Pushing, Route};
 use super::push::breaker::PushBreaker;
 use super::push::budget::{PUSH_PERIOD, PushBudget};
-use super::push::offers::Offers;
+use super::push::offers::{Offers, is_local};
 use super::push::pauses::PushPauses;
-use super::push::repair::Repair;
+use super::push::repair::{Repair, RepairRoute};
 use super::reclaim::collection::Reclaim;
 use super::reclaim::folding::Folding;
 use super::reclaim::orphans::Orphans;
 use super::reclaim::upkeep::{Upkeep, keep_own_log_open};
 use super::stepping::{Stepping, settle_allocator};
 use super::suspicion::Suspicion;
+use super::transfer::imports::Imports;
 use super::transfer::receiving::Receiving;
 use super::transfer::sending::{Peer, Sending};
 use crate::api::config::Config;
@@ -35,6 +36,7 @@ use crate::base::origin::Origin;
 use crate::base::time::{Instant, UnixTime};
 use crate::context::{Effects, Env, Members, SharedBatch, Timer, count};
 use crate::model::membership::change::MemberChange;
+use crate::model::membership::segment::Segment;
 #[cfg(feature = "store")]
 use crate::model::replica::StoredReplica;
 use crate::model::replica::{
@@ -55,6 +57,7 @@ pub(crate) struct SharedMap {
     pub(super) orphans: Orphans,
     pub(super) sending: Sending,
     pub(super) receiving: Receiving,
+    pub(super) imports: Imports,
     pub(super) repair: Repair,
     pub(super) pushing: Pushing,
     pub(super) push_budget: PushBudget,
@@ -85,6 +88,7 @@ impl SharedMap {
             orphans: Orphans::default(),
             sending: Sending::default(),
             receiving: Receiving::default(),
+            imports: Imports::default(),
             repair: Repair::default(),
             pushing: Pushing::default(),
             push_budget: PushBudget::default(),
@@ -475,10 +479,7 @@ impl SharedMap {
         // members below from forwarding it when its push arrives.
         let may_forward = env.is_eager() && !self.is_batching(env);
         let segment = served(env, members, PRIMARY_TREE).filter(|_| may_forward);
-        let head = segment.map(|segment| PushHead {
-            tree: PRIMARY_TREE,
-            segment,
-        });
+        let is_remote = |id| !is_local(env, members, id);
         // A minimal node answers every request with batches.
         let sends_deltas = members.table.get(peer.origin.id).is_none_or(has_map);
         for item in incoming.datagram.items {
@@ -492,8 +493,16 @@ impl SharedMap {
             if outcome.pushed == Pushed::Applied || is_numbered {
                 (self.repair).on_response(env, effects, batch.origin, incoming.is_unfinished);
             }
-            let forward_head = head.filter(|_| outcome.is_new && is_fresh(env, &batch, 1));
-            if let Some(head) = forward_head {
+            // What was lost between datacenters is missing in all of this one.
+            let segment = match is_remote(peer.origin.id) && is_remote(batch.origin.id) {
+                true => env.is_eager().then_some(Segment::ALL),
+                false => segment.filter(|_| is_fresh(env, &batch, 1)),
+            };
+            if let Some(segment) = segment.filter(|_| outcome.is_new) {
+                let head = PushHead {
+                    tree: PRIMARY_TREE,
+                    segment,
+                };
                 self.repair
                     .batches
                     .mark_forwarded(batch.origin, batch.upto, PRIMARY_TREE);
@@ -569,8 +578,11 @@ impl SharedMap {
                 if outcome.is_new {
                     count(&mut effects.metrics.map_runs_held_back);
                 }
-                self.repair
-                    .schedule_request(env, effects, origin, incoming.peer.origin.id);
+                let by = incoming.peer.origin.id;
+                self.repair.schedule_request(env, effects, origin, by);
+                if tree.is_some() && !is_local(env, members, origin.id) {
+                    self.repair.set_source(origin, by);
+                }
             }
             Pushed::Known | Pushed::Refused => {}
         }
@@ -606,14 +618,17 @@ impl SharedMap {
         let is_expected = |wanted: Wanted| {
             is_syncing
                 || begins_by_delta(&self.map, wanted.origin)
-                || self.receiving.is_busy()
+                || self.receiving.sources.peers().next().is_some()
                     && self.lag.beyond_repair(env).any(|it| it == wanted.origin)
                 || self.offers.expects(wanted)
                 || self.receiving.carries(&self.map, wanted.origin)
         };
-        let check_for = self.check_before_repair(members);
+        let route = RepairRoute {
+            imports: &self.imports,
+            check_for: &self.check_before_repair(members),
+        };
         let mut source =
-            (self.repair).on_due(env, members, effects, &self.map, is_expected, check_for);
+            (self.repair).on_due(env, members, effects, &self.map, is_expected, &route);
         if self.map.is_synced() && !self.map.is_busy() && self.receiving.is_idle() {
             source = source.or_else(|| self.repair.next_delta_source(env, members));
         }

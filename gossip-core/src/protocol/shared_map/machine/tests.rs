@@ -122,6 +122,7 @@ impl Side {
     /// This side as the other sees it, with a validated address.
     fn peer(&self) -> Peer {
         Peer {
+            datacenter: Default::default(),
             origin: self.context.env.sender(),
             address: self.context.env.address,
             awaits_vector: false,
@@ -193,7 +194,9 @@ impl Side {
         let head = Message::Push(PushHead { tree, segment });
         let mut encoder =
             Encoder::new(Space::all(&mut body), other.context.env.sender(), head).unwrap();
-        other.map.write_summary(&other.context.env, &mut encoder);
+        other
+            .map
+            .write_summary(&other.context.env, None, &mut encoder);
         let len = encoder.len();
         let datagram = Datagram::decode(&body[..len]).unwrap();
         let advertised = datagram.found.map;

@@ -19,13 +19,14 @@ use super::collecting::{Collecting, Load, max_delay};
 use super::compressing::Compressor;
 use super::offers::is_local;
 use crate::base::origin::Origin;
+use crate::base::time::Instant;
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, SharedBatch, Timer};
 use crate::model::membership::Audience;
 use crate::model::membership::segment::{Delegation, Segment};
 use crate::model::replica::{RecentBatches, Run, VectorItem};
 use crate::protocol::dissemination::relay::{Payload, Relay};
 use crate::protocol::dissemination::trees::{
-    bridge_delegations, collector, has_delegates, listener, remote_delegations,
+    bridge_delegations, by_rank, collector, has_delegates, listener, remote_delegations,
 };
 use crate::protocol::failure::votes::Votes;
 use crate::wire::message::PushHead;
@@ -58,6 +59,8 @@ pub(crate) struct Pushing {
     pub(crate) compressor: Compressor,
     /// The number of batches since the last idle advertisement.
     unadvertised: usize,
+    /// When an interval has passed without a batch.
+    quiet_from: Instant,
 }
 
 impl Pushing {
@@ -71,11 +74,13 @@ impl Pushing {
         batches: &[SharedBatch],
         route: Route,
     ) {
+        let is_lone = batches.len() == 1 && self.quiet_from <= env.now;
         self.schedule_advertisement(env, effects, batches.len());
-        // The trees of other datacenters start at their bridges. Several bridges receive the
-        // batches in case a datagram is lost, and each batch is forwarded once.
+        // The trees of other datacenters start at their bridges. Only a lone write goes to several,
+        // because no later push would reveal its loss.
         let bridges = remote_delegations(env, members, effects, Audience::Map)
-            .map(|(_, delegation)| delegation);
+            .filter(|(tree, _)| *tree == PRIMARY_TREE || is_lone)
+            .map(|(tree, any)| by_rank(members, votes, tree, any));
         SharedBatch::send(effects, PRIMARY_TREE, bridges, batches);
         if let (Route::Batched(timeout), [batch]) = (route, batches)
             && self.load.is_high(env)
@@ -201,6 +206,9 @@ impl Pushing {
             writer,
             head.tree,
         );
+        let beyond = beyond
+            .into_iter()
+            .map(|any| by_rank(members, votes, head.tree, any));
         SharedBatch::send(effects, head.tree, beyond, core::slice::from_ref(&batch));
         let live = members.table.overlay(Audience::Map).local(env.own_id);
         if head.segment.is_empty_but_for(env.own_id, live) {
@@ -238,6 +246,7 @@ impl Pushing {
     /// Counts new batches and restarts the idle advertisement timer.
     fn schedule_advertisement(&mut self, env: &Env, effects: &mut Effects, batches: usize) {
         self.unadvertised = self.unadvertised.saturating_add(batches);
+        self.quiet_from = env.in_intervals(1);
         let mut at = env.now.saturating_add(IDLE_ADVERTISE_DELAY);
         if self.load.is_high(env) {
             // The next push waits for a write, and then at the collector.

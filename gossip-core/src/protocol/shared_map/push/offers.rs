@@ -18,7 +18,8 @@ use crate::model::membership::segment::{Delegation, Segment};
 use crate::model::replica::{Map, VectorItem, Wanted};
 use crate::protocol::dissemination::timing::{any_other, pick_peer};
 use crate::protocol::dissemination::trees::{
-    bridge_delegations, listener, offer_delegations, remote_delegations, understands_offers,
+    bridge_delegations, by_rank, listener, offer_delegations, remote_delegations,
+    understands_offers,
 };
 use crate::protocol::failure::votes::Votes;
 use crate::wire::message::OFFER_TREE;
@@ -331,6 +332,9 @@ impl Offer {
                 PRIMARY_TREE,
             );
             delegations.extend(beyond);
+            for any in &mut delegations {
+                *any = by_rank(members, votes, PRIMARY_TREE, *any);
+            }
         }
         for waiting in self.waiting.iter_mut().filter(|it| it.first <= held) {
             delegations.extend(offer_delegations(env, members, votes, waiting.segment));

@@ -125,9 +125,14 @@ impl PushPauses {
         if !is_paused(to) {
             return Some(to);
         }
-        // Another datacenter gets the push through its other bridges, if their links carry it.
-        let live =
-            is_local(env, members, to).then(|| members.table.overlay(Audience::Map).local(to))?;
+        let overlay = members.table.overlay(Audience::Map);
+        let live = match is_local(env, members, to) {
+            true => overlay.local(to),
+            // The next bridge pauses too, unless only the first one's own link is slow.
+            false => overlay
+                .datacenters()
+                .bridges_of(members.table.datacenter_of(to)),
+        };
         // A writer does not forward its own batch.
         let others = segment.of(live).iter().copied();
         others

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 
 use smallvec::SmallVec;
 
+use super::offers::is_local;
 use crate::base::identity::NodeId;
 use crate::base::logging::log;
 use crate::base::origin::Origin;
@@ -18,6 +19,7 @@ use crate::protocol::dissemination::timing::{
     ADVERTISED_NEWEST, ADVERTISED_ROTATING, MAX_REPAIR_REQUESTS, REPAIR_ATTEMPTS_PER_DOUBLING,
     REPAIR_GRACE, RepairTiming, any_other,
 };
+use crate::protocol::shared_map::transfer::imports::Imports;
 
 /// The number of requests after which a delta is requested too. At 50 % loss, where one attempt in
 /// eight succeeds, 96 % of repairs have succeeded by then.
@@ -54,6 +56,14 @@ const MAX_SCANNED_BATCHES: usize = 16;
 /// failed to arrive through the first tree.
 const ALL_TREES_ROUNDS: u32 = 4;
 
+/// Where repair requests may go.
+pub(crate) struct RepairRoute<'a> {
+    /// The datacenters that are left to the importer (rule D4a).
+    pub(crate) imports: &'a Imports,
+    /// Returns a message that has to replace the request to a member.
+    pub(crate) check_for: &'a dyn Fn(NodeId) -> Option<MapOutgoing>,
+}
+
 /// The recent batches and the outstanding repair requests.
 #[derive(Debug, Default)]
 pub(crate) struct Repair {
@@ -83,6 +93,14 @@ impl Repair {
         let next = env.now.saturating_add(REPAIR_GRACE);
         self.pending.insert(origin, (), source, next);
         effects.timers.advance(Timer::Repair, next);
+    }
+
+    /// Makes the repair of a remote writer's log follow the route of its pushes, so that only the
+    /// bridge that receives them asks the other datacenter.
+    pub(crate) fn set_source(&mut self, origin: Origin, source: NodeId) {
+        if let Some(pending) = self.pending.get_mut(origin) {
+            pending.source = source;
+        }
     }
 
     /// Handles a peer's report of the latest version of a log, and schedules a request if this node
@@ -190,7 +208,7 @@ impl Repair {
 
     /// Sends the repair requests that are due. Returns a node to request a delta from, if the
     /// versions that it revealed could not be repaired. Ranges that a delta is expected to bring
-    /// are not requested. `check_for` returns a message that has to replace the request to a member.
+    /// are not requested.
     pub(crate) fn on_due(
         &mut self,
         env: &Env,
@@ -198,7 +216,7 @@ impl Repair {
         effects: &mut Effects,
         map: &Map,
         is_expected: impl Fn(Wanted) -> bool,
-        check_for: impl Fn(NodeId) -> Option<MapOutgoing>,
+        route: &RepairRoute<'_>,
     ) -> Option<NodeId> {
         let now = env.now;
         let missing = self.batches.missing(map);
@@ -233,7 +251,15 @@ impl Repair {
                 pending.postpone(self.recheck_at);
                 continue;
             }
-            let to = pending.attempt(env, members, &self.timing, origin.id, other);
+            // If every member asked a remote writer, each would draw a copy across the link.
+            let holder = match is_local(env, members, origin.id) {
+                true => origin.id,
+                false => pending.source,
+            };
+            let to = match pending.attempt(env, members, &self.timing, holder, other) {
+                Some(to) if route.imports.awaits(env, members.table.datacenter_of(to)) => other,
+                to => to,
+            };
             if pending.tries >= REPAIR_ATTEMPTS_BEFORE_DELTA
                 && pending.tries.is_multiple_of(REPAIR_ATTEMPTS_PER_DOUBLING)
             {
@@ -247,7 +273,7 @@ impl Repair {
             let remaining = MAX_WANTED_RANGES.saturating_sub(request.len());
             request.extend(wanted.iter().take(remaining));
         }
-        self.send(env, effects, requests, check_for);
+        self.send(env, effects, requests, route.check_for);
         effects
             .timers
             .set(Timer::Repair, self.pending.deadline(now));
@@ -422,7 +448,11 @@ mod tests {
             let mut wakeups = 0;
             while env.now < counted.end {
                 env.now = repair.pending.deadline(env.now).unwrap();
-                repair.on_due(env, members, effects, &map, |_| true, |_| None);
+                let route = RepairRoute {
+                    imports: &Imports::default(),
+                    check_for: &|_| None,
+                };
+                repair.on_due(env, members, effects, &map, |_| true, &route);
                 wakeups += u32::from(counted.contains(&env.now));
             }
             assert!((1..=max_wakeups).contains(&wakeups), "{wakeups}");

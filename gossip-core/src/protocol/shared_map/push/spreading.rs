@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 
 use super::offers::is_local;
+use crate::base::codec;
 use crate::context::{Effects, Env, Members, Receiver};
 use crate::model::membership::segment::Segment;
 use crate::model::replica::VectorItem;
@@ -29,6 +30,8 @@ impl SharedMap {
         &mut self,
         env: &Env,
         members: &Members,
+        effects: &mut Effects,
+        votes: &Votes,
         segment: Segment,
         incoming: &Incoming<'_>,
     ) {
@@ -42,6 +45,13 @@ impl SharedMap {
                 && (origin != self.map.own() || upto <= self.map.frontier(origin))
             {
                 self.offers.record(env, (origin, upto), source, segment);
+                self.announce_import(env, members, effects, votes, incoming.peer.origin);
+            } else if let Item::MapBusy(payload) = item
+                && is_local(env, members, source)
+                && let Some((notice, _)) = codec::take(payload)
+            {
+                // One notice per datagram, because each is forwarded.
+                return self.on_import_notice(env, members, effects, votes, segment, notice);
             }
         }
     }
@@ -54,14 +64,16 @@ impl SharedMap {
         effects: &mut Effects,
         votes: &Votes,
     ) {
-        if let Some((origin, from)) = self.receiving.take_large_arrival() {
-            // Anti-entropy may have brought it, in which case nobody has offered it here.
-            let segment = match is_local(env, members, from) {
-                true => Segment::only(env.own_id),
-                false => Segment::ALL,
+        if let Some(arrival) = self.receiving.take_arrival() {
+            // Anti-entropy may have brought it, in which case no member has offered it here.
+            let (writer, segment) = match is_local(env, members, arrival.from) {
+                true => (arrival.large_writer, Segment::only(env.own_id)),
+                false => (arrival.large_writer.or(arrival.writer), Segment::ALL),
             };
-            let latest = (origin, self.map.frontier(origin));
-            self.offers.record(env, latest, from, segment);
+            if let Some(writer) = writer {
+                let latest = (writer, self.map.frontier(writer));
+                self.offers.record(env, latest, arrival.from, segment);
+            }
         }
         if self.offers.is_empty() || self.map.is_busy() {
             return;
@@ -75,7 +87,18 @@ impl SharedMap {
             return;
         }
         let timeout = self.receiving.timeout(self.repair.timing.timeout());
-        let is_underway = |source, writer| self.receiving.is_fetching(&self.map, source, writer);
+        let is_underway = |source, writer| {
+            self.receiving.is_fetching(&self.map, source, writer)
+                || self
+                    .receiving
+                    .sources
+                    .across_link_to(env, members, source)
+                    .count()
+                    > 0
+                || self
+                    .imports
+                    .awaits(env, members.table.datacenter_of(source))
+        };
         if let Some(request) =
             (self.offers).poll_request(env, members, effects, timeout, is_underway)
             && let Some((to, Some(peer))) = members.locate(Receiver::Member(request.to))
@@ -91,7 +114,7 @@ impl SharedMap {
 
     /// Schedules [`spread`](Self::spread) after a change that no message has caused.
     pub(in super::super) fn spread_soon(&self, env: &Env, effects: &mut Effects) {
-        if !self.offers.is_empty() || self.receiving.has_large_arrival() {
+        if !self.offers.is_empty() || self.receiving.has_arrival() {
             effects.flush_soon(env);
         }
     }

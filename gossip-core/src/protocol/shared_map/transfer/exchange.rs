@@ -13,6 +13,7 @@ use crate::api::config::Mode;
 use crate::base::codec;
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing};
 use crate::model::membership::Record;
+use crate::model::membership::datacenter::DatacenterId;
 use crate::model::replica::{
     AbridgedMark, Ask, ChunkHead, Pull, PullReply, VectorItem, VectorScope, VersionVector,
     read_pull,
@@ -63,9 +64,16 @@ enum Window {
 }
 
 impl SharedMap {
-    /// Adds the map's digest to a SYN.
-    pub(crate) fn write_summary(&self, env: &Env, encoder: &mut Encoder<'_>) {
-        if !self.receiving.admits(env, Purpose::AntiEntropy) {
+    /// Adds the map's digest to a SYN for a member of the datacenter `to`, or for an address.
+    pub(crate) fn write_summary(
+        &self,
+        env: &Env,
+        to: Option<DatacenterId>,
+        encoder: &mut Encoder<'_>,
+    ) {
+        if !self.receiving.admits(env, Purpose::AntiEntropy)
+            || to.is_some_and(|it| self.awaits_import(env, it))
+        {
             encoder.item(&Item::MapBusy(&[]));
         }
         self.sending.write_summary(&self.map, encoder);
@@ -233,6 +241,7 @@ impl SharedMap {
         let may_request = may_request && !self.map.is_busy();
         let may_request = may_request && !self.receiving.avoids(env, peer.origin);
         let may_request = may_request && !self.offers.awaits_other_than(env.now, peer.origin.id);
+        let may_request = may_request && !self.awaits_import(env, peer.datacenter);
         let pull = self.defer_to_stream(peer, *pull);
         let pull = &self.sending.admit(env.now, pull);
         let sessions = &mut self.sending.sessions;

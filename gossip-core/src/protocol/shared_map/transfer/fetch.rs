@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use crate::base::backoff::Backoff;
+use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
 use crate::base::rtt::moving_average;
 use crate::base::time::{Instant, part};
@@ -26,7 +27,7 @@ const CHUNK_GAP_FACTOR: u32 = 4;
 /// vector.
 const MAX_BARE_RETRANSMISSIONS: u32 = 2;
 /// About the size of a delta's first window.
-const FIRST_WINDOW_BYTES: usize = 16 * 1024;
+pub(super) const FIRST_WINDOW_BYTES: usize = 16 * 1024;
 
 /// The ratio of bytes that the map already holds to bytes that it needs, from which a delta is
 /// dropped.
@@ -56,6 +57,27 @@ pub(crate) enum Receipt {
     Deferred,
     /// Its delta is not wanted.
     Unwanted,
+}
+
+/// A delta that has just been applied.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Arrival {
+    pub(crate) from: NodeId,
+    /// The writer of its latest large write.
+    pub(crate) large_writer: Option<Origin>,
+    /// The log that advanced last. A member that fetches it receives the others too.
+    pub(crate) writer: Option<Origin>,
+}
+
+impl Arrival {
+    pub(crate) fn new(map: &Map, from: NodeId, large_writer: Option<Origin>) -> Self {
+        let latest = map.recent(0, 1).pop().and_then(|it| it.frontier());
+        Self {
+            from,
+            large_writer,
+            writer: latest.map(|(origin, _)| origin),
+        }
+    }
 }
 
 /// A buffered chunk's position in the apply order, then in the live set.

@@ -8,11 +8,14 @@
 //! 3. `streaming` hands its chunks to a flow, which paces and retransmits them.
 //! 4. On the receiver, `receiving` collects the chunks in a `fetch`, and merges the complete delta.
 //!
+//! `imports` and `importing` let one member fetch from another datacenter for all.
 //! `overflow` reports the peers whose writes do not fit into this node's map.
 
 pub(super) mod backlog;
 pub(super) mod exchange;
 pub(super) mod fetch;
+mod importing;
+pub(super) mod imports;
 pub(super) mod overflow;
 pub(super) mod receiving;
 pub(super) mod requesting;

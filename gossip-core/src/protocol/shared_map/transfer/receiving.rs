@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use super::fetch::{Delivery, Fetch, MAX_REORDERED_CHUNKS, Receipt};
+use super::fetch::{Arrival, Delivery, Fetch, MAX_REORDERED_CHUNKS, Receipt};
 use super::overflow::Overflow;
 use super::sending::{LARGE_TRANSFER_OFFSET, Peer};
 use super::sources::{MIN_IGNORED_REQUESTS, Purpose, Sources};
@@ -69,8 +69,7 @@ pub(crate) struct Receiving {
     merging: Option<(Origin, Option<Origin>)>,
     /// Whether the last complete delta was a step.
     is_step: bool,
-    /// The writer of a large write that has just been applied, and the delta's sender.
-    large_arrival: Option<(Origin, NodeId)>,
+    arrival: Option<Arrival>,
     /// The sender of a delta that has just been applied.
     applied: Option<Origin>,
     /// When a delta was last applied.
@@ -138,13 +137,12 @@ impl Receiving {
         (self.sources.iter()).filter_map(|it| Some((it.peer()?, it.receiver.bytes(), it.began)))
     }
 
-    pub(crate) const fn has_large_arrival(&self) -> bool {
-        self.large_arrival.is_some()
+    pub(crate) const fn has_arrival(&self) -> bool {
+        self.arrival.is_some()
     }
 
-    /// Takes the writer of a large write that has just been applied, and the delta's sender.
-    pub(crate) const fn take_large_arrival(&mut self) -> Option<(Origin, NodeId)> {
-        self.large_arrival.take()
+    pub(crate) const fn take_arrival(&mut self) -> Option<Arrival> {
+        self.arrival.take()
     }
 
     /// Takes the sender of a delta that has just been applied.
@@ -322,7 +320,7 @@ impl Receiving {
         self.sources.work();
         let mut fetch = match self.sources.take(peer.origin, head.session) {
             Some(fetch) => fetch,
-            None => match self.begin(env, (peer.origin, delivery), head, chunk) {
+            None => match self.begin(env, members, (peer.origin, delivery), head, chunk) {
                 Ok(fetch) => fetch,
                 Err(receipt) => return receipt,
             },
@@ -367,6 +365,7 @@ impl Receiving {
     fn begin(
         &mut self,
         env: &Env,
+        members: &Members,
         (peer, delivery): (Origin, Delivery),
         head: ChunkHead,
         chunk: &[u8],
@@ -387,7 +386,9 @@ impl Receiving {
             (self.sources).discard(env, |it| it.peer() == Some(peer) && it.is_tentative());
         }
         // A single chunk that asks for a request answers a SYN.
-        let purpose = match head.end == ChunkEnd::Pause && head.after.is_beginning() {
+        let answers_syn = head.end == ChunkEnd::Pause && head.after.is_beginning();
+        let shares_link = self.sources.across_link_to(env, members, peer.id).count() > 0;
+        let purpose = match answers_syn || shares_link {
             true => Purpose::AntiEntropy,
             false => Purpose::Requested,
         };
@@ -534,9 +535,7 @@ impl Receiving {
         // A delta that contests the own log may have been abandoned. A step does not cover its
         // sender, which matters if the initial sync starts again (rule M12e).
         self.applied = Some(peer).filter(|_| own != OwnLog::Contested && !self.is_step);
-        if let Some(writer) = large_writer {
-            self.large_arrival = Some((writer, peer.id));
-        }
+        self.arrival = Some(Arrival::new(map, peer.id, large_writer));
         self.sources.on_applied(env, map, peer);
         count(&mut effects.metrics.map_deltas_applied);
         log!(debug, effects.logger, "repair", "applied a map delta", peer = %peer.id);

@@ -9,6 +9,7 @@ use crate::base::bounded::Bounded;
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, nanos, part};
 use crate::context::{Effects, MapOutgoing, Outgoing, Receiver};
+use crate::model::membership::datacenter::DatacenterId;
 use crate::model::replica::{Ask, ChunkEnd, DeltaSender, Map, Pull, ReplicaSummary, VectorItem};
 use crate::protocol::flow::Stream;
 use crate::wire::datagram::Encoder;
@@ -25,6 +26,7 @@ const RECENT_ROUNDS: usize = 4;
 pub(crate) struct Peer {
     pub(crate) origin: Origin,
     pub(crate) address: SocketAddr,
+    pub(crate) datacenter: DatacenterId,
     /// Whether a full version vector, which is large, is already queued for this address.
     pub(crate) awaits_vector: bool,
     /// Whether the map holds a write that this peer cannot decode (rule M6h).

@@ -7,14 +7,14 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::fetch::{Delivery, Fetch, Receipt, Trial};
+use super::fetch::{Delivery, FIRST_WINDOW_BYTES, Fetch, Receipt, Trial};
 use crate::base::backoff::Backoff;
 use crate::base::bounded::Bounded;
 use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
 use crate::base::rtt::RttEstimator;
 use crate::base::time::{Instant, part};
-use crate::context::Env;
+use crate::context::{Env, Members};
 use crate::model::replica::{ChunkEnd, ChunkHead, Map};
 
 /// The maximum number of deltas in progress, each from another peer.
@@ -123,6 +123,26 @@ impl Sources {
 
     pub(crate) fn active(&self) -> impl Iterator<Item = &Fetch> {
         self.fetches.iter().filter(|fetch| fetch.is_active())
+    }
+
+    /// The deltas that come from the datacenter of `peer`, if that is not this node's own.
+    pub(crate) fn across_link_to(
+        &self,
+        env: &Env,
+        members: &Members,
+        peer: NodeId,
+    ) -> impl Iterator<Item = &Fetch> {
+        let is_beside = move |id| members.table.share_datacenter(peer, id);
+        self.active().filter(move |it| {
+            !is_beside(env.own_id) && it.peer().is_some_and(|it| is_beside(it.id))
+        })
+    }
+
+    /// The peers that are sending a delta, or are about to send the next step.
+    pub(crate) fn peers(&self) -> impl Iterator<Item = Origin> {
+        self.active()
+            .filter_map(Fetch::peer)
+            .chain(self.sequel.map(|it| it.peer))
     }
 
     pub(crate) fn get(&self, peer: Origin) -> Option<&Fetch> {
@@ -326,6 +346,23 @@ impl Sources {
             }
         }
         self.remove_freed();
+    }
+
+    /// Stops fetching from the datacenter of which the importer has received `bytes`. As in a trial,
+    /// a delta that is much further continues.
+    pub(crate) fn yield_to_import(
+        &mut self,
+        env: &Env,
+        bytes: usize,
+        is_there: impl Fn(NodeId) -> bool,
+    ) {
+        let max = bytes.max(FIRST_WINDOW_BYTES).saturating_mul(TRIAL_SPEEDUP);
+        self.sequel
+            .take_if(|it| is_there(it.peer.id) && it.earlier_bytes <= max);
+        self.discard(env, |it| {
+            it.peer().is_some_and(|peer| is_there(peer.id))
+                && (!it.is_active() || it.total_bytes() <= max)
+        });
     }
 
     /// Drops all deltas, which were built for an earlier generation of this node.

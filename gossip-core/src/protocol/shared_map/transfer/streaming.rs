@@ -137,8 +137,11 @@ impl SharedMap {
         if is_long && !self.pauses.renewable.contains(&(by, writer)) {
             self.pauses.renewable.push((by, writer));
         }
+        let is_imported = self
+            .imports
+            .is_running(env.now, members.table.datacenter_of(by));
         if !self.pauses.has_requested(env.now, by, writer)
-            && (is_long || self.receiving.is_catching_up(env, &self.map, writer))
+            && (is_long || is_imported || self.receiving.is_catching_up(env, &self.map, writer))
         {
             // A lag behind several writers points to this node's own link. Releases without steps
             // know no general pause.

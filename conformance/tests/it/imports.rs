@@ -1,0 +1,124 @@
+//! A write crosses between datacenters about once, whatever happens to the importer (rule D4a).
+//!
+//! The writer is alone in its datacenter, so all that it sends crosses the link.
+
+use std::time::Duration;
+
+use conformance::sim::network::{Bandwidth, Delay};
+use conformance::testkit::{Cluster, MILLI, SECOND, host};
+
+/// The bytes per second of the link, and of the writes.
+const LINK: u64 = 125_000;
+const LOAD: u32 = 36_000;
+
+struct Sites {
+    cluster: Cluster,
+    /// The members of the far site in id order, so the importer comes first.
+    readers: Vec<usize>,
+    size: u32,
+    writes: u32,
+}
+
+impl Sites {
+    /// One cluster whose values are pushed, and one whose values are offered.
+    fn both() -> [Self; 2] {
+        [900, 8000].map(|size| {
+            let options = Cluster::of(6).datacenters(&[1, 5]).warm_up(20 * SECOND);
+            let options = options.bandwidth([0], Bandwidth::symmetric(LINK));
+            let cluster = options.delay(Delay::constant(5 * MILLI)).form();
+            let readers = cluster.ring().into_iter().filter(|it| *it != 0).collect();
+            Self {
+                cluster,
+                readers,
+                size,
+                writes: 0,
+            }
+        })
+    }
+
+    fn write(&mut self, seconds: u32) {
+        for _ in 0..seconds * LOAD / self.size {
+            let value = vec![0; self.size.try_into().unwrap()];
+            self.cluster.put(0, &format!("k{}", self.writes), value);
+            self.cluster.pass(self.size * SECOND / LOAD);
+            self.writes += 1;
+        }
+    }
+
+    fn build_backlog(&mut self) {
+        self.cluster.cut_off([0]);
+        self.write(20);
+        self.cluster.heal();
+    }
+
+    fn sent(&self) -> u64 {
+        self.cluster.world.host(host(0)).traffic().bytes_out
+    }
+
+    #[track_caller]
+    fn assert_fresh(&self, max_age: Duration) {
+        for reader in &self.readers {
+            let held = u32::try_from(self.cluster.node(*reader).metrics().map_keys).unwrap();
+            let age = (self.writes - held) * self.size * SECOND / LOAD;
+            assert!(
+                age <= max_age,
+                "values of {} bytes: {age:?} at {reader}",
+                self.size
+            );
+        }
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn writes_and_backlogs_cross_between_datacenters_about_once() {
+    for has_backlog in [false, true] {
+        for mut sites in Sites::both() {
+            if has_backlog {
+                sites.build_backlog();
+            }
+            let before = sites.sent();
+            sites.write(30);
+            sites.assert_fresh(SECOND);
+            let percent = 100 * (sites.sent() - before) / u64::from(sites.writes * sites.size);
+            assert!(
+                percent < 170,
+                "{percent} % of {} bytes, {has_backlog}",
+                sites.size
+            );
+        }
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn an_importer_that_fails_during_a_backlog_loses_nothing() {
+    let lose_route = |it: &mut Cluster, importer| it.break_link(0, importer);
+    for fail in [Cluster::crash, Cluster::pause, lose_route] {
+        for mut sites in Sites::both() {
+            sites.build_backlog();
+            sites.write(4);
+            fail(&mut sites.cluster, sites.readers.remove(0));
+            sites.write(40);
+            sites.assert_fresh(SECOND);
+        }
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn an_importer_with_a_slow_link_does_not_hold_up_its_datacenter() {
+    for uplink in [12_000, 100 * LINK] {
+        for mut sites in Sites::both() {
+            let importer = sites.readers.remove(0);
+            sites
+                .cluster
+                .set_bandwidth(importer, Bandwidth::asymmetric(uplink, 12_000));
+            sites.write(50);
+            for _ in 0..60 {
+                sites.write(1);
+                sites.assert_fresh(5 * SECOND);
+            }
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Connects [imports](super::imports) to the messages and the deltas in progress.
+
+use smallvec::SmallVec;
+
+use super::imports::{NOTICE_INTERVALS, TrialTurn};
+use crate::base::identity::NodeId;
+use crate::base::origin::Origin;
+use crate::base::time::millis;
+use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, Receiver};
+use crate::model::membership::datacenter::DatacenterId;
+use crate::model::membership::segment::Segment;
+use crate::protocol::dissemination::trees::{offer_delegations, ranked_bridges};
+use crate::protocol::failure::votes::Votes;
+use crate::protocol::shared_map::machine::SharedMap;
+use crate::protocol::shared_map::push::offers::is_local;
+use crate::wire::message::ImportNotice;
+
+impl SharedMap {
+    /// Whether this node requests nothing from a datacenter, because the importer does.
+    pub(in super::super) fn awaits_import(&self, env: &Env, from: DatacenterId) -> bool {
+        // The end of an initial sync needs a short delta from remote bridges too (rule M12d).
+        self.imports.awaits(env, from) && (self.is_synced() || !self.map.is_synced())
+    }
+
+    /// Sends a notice if this node is the importer, and `source` is in another datacenter.
+    pub(in super::super) fn announce_import(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        votes: &Votes,
+        source: Origin,
+    ) {
+        if !is_local(env, members, source.id)
+            && ranked_bridges(members, votes, env.own_id).next() == Some(env.own_id)
+            // A full map cannot pass on what it receives.
+            && self.overflow_peers() == 0
+            && (self.imports).admit_notice(env, members.table.datacenter_of(source.id))
+        {
+            let fetches = self
+                .receiving
+                .sources
+                .across_link_to(env, members, source.id);
+            let bytes = fetches.map(|it| it.bytes()).max().unwrap_or(0);
+            let notice = ImportNotice {
+                source: source.id,
+                bytes: u64::try_from(bytes).unwrap_or(u64::MAX),
+                lag_ms: self.map.is_synced().then(|| millis(self.lag())),
+            };
+            send_notice(env, members, effects, votes, Segment::ALL, notice);
+        }
+    }
+
+    /// Renews the notices once per round, because chunks pause for a round trip at a time.
+    pub(crate) fn renew_imports(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        votes: &Votes,
+    ) {
+        let sources: SmallVec<[Origin; 4]> = self.receiving.sources.peers().collect();
+        for source in sources {
+            self.announce_import(env, members, effects, votes, source);
+        }
+    }
+
+    /// Handles a notice, which this node is to pass on to `segment`.
+    pub(in super::super) fn on_import_notice(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        votes: &Votes,
+        segment: Segment,
+        notice: ImportNotice,
+    ) {
+        send_notice(env, members, effects, votes, segment, notice);
+        let bridges = || ranked_bridges(members, votes, env.own_id);
+        let rank = bridges().position(|id| id == env.own_id);
+        let tolerance = env.link_intervals(NOTICE_INTERVALS);
+        // An importer that is far behind would deliver this node's missing writes last. Only
+        // bridges can compare, because other members do not learn what they lack.
+        let max_lag = millis(self.lag().saturating_mul(2).saturating_add(tolerance));
+        let is_level = notice.lag_ms.is_some() == self.map.is_synced()
+            && (rank.is_none() || notice.lag_ms <= Some(max_lag));
+        let is_remote =
+            members.table.get(notice.source).is_some() && !is_local(env, members, notice.source);
+        if !is_level || !is_remote || rank == Some(0) {
+            return;
+        }
+        // While the importer keeps this node up to date, a trial has nothing to gain.
+        let turn = rank.filter(|_| self.lag() > tolerance || !self.map.is_synced());
+        let turn = turn.map(|rank| TrialTurn {
+            index: rank.saturating_sub(1),
+            bridges: bridges().skip(1).count(),
+        });
+        let from = members.table.datacenter_of(notice.source);
+        self.imports.on_notice(env, from, turn);
+        if self.awaits_import(env, from) {
+            let bytes = usize::try_from(notice.bytes).unwrap_or(usize::MAX);
+            let is_there = |id: NodeId| members.table.datacenter_of(id) == from;
+            self.receiving.sources.yield_to_import(env, bytes, is_there);
+        } else if turn.is_some() && self.receiving.sources.across_link_to(env, members, notice.source).count() == 0
+&& let Some((_, source)) = members.locate(Receiver::Member(notice.source))
+// As a challenger, it is admitted beside a slow delta from the importer.
+&& self.receiving.sources.choose_challenger(env, source.into_iter()).is_some()
+        {
+            self.request_delta(env, members, effects, notice.source);
+        }
+    }
+}
+
+fn send_notice(
+    env: &Env,
+    members: &Members,
+    effects: &mut Effects,
+    votes: &Votes,
+    segment: Segment,
+    notice: ImportNotice,
+) {
+    for delegation in offer_delegations(env, members, votes, segment) {
+        effects.send(Outgoing::Map(MapOutgoing::Importing { delegation, notice }));
+    }
+}

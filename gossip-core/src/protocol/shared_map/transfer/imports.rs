@@ -1,0 +1,99 @@
+//! Lets one member fetch another datacenter's writes for its whole datacenter (rule D4a).
+//!
+//! All members of a datacenter lack the same remote writes, and share the link that brings them.
+//! While the importer receives them, it sends notices, and the other members ask only each other.
+//! Without notices, every member fetches for itself, so a failed importer loses nothing.
+
+use crate::base::bounded::Bounded;
+use crate::base::time::{Instant, nanos, part};
+use crate::context::Env;
+use crate::model::membership::datacenter::DatacenterId;
+
+/// The maximum number of datacenters that are tracked, in each role.
+const MAX_IMPORTS: usize = 32;
+/// The intervals for which a notice holds. It outlasts the loss of the next one.
+pub(crate) const NOTICE_INTERVALS: u32 = 2;
+/// The intervals from one trial to the next. An importer whose own link is slow looks like a slow
+/// link between the datacenters, until another bridge tries.
+const IMPORT_TRIAL_INTERVALS: u32 = 16;
+
+/// A datacenter from which the importer is receiving.
+#[derive(Clone, Copy, Debug)]
+struct Import {
+    from: DatacenterId,
+    since: Instant,
+    until: Instant,
+    turn: Option<TrialTurn>,
+}
+
+impl Import {
+    /// Whether this node may fetch for itself, as one bridge does at the end of each period.
+    fn is_in_trial(&self, env: &Env) -> Option<bool> {
+        let turn = self.turn?;
+        let period = nanos(env.link_intervals(IMPORT_TRIAL_INTERVALS));
+        let waited = nanos(env.now.saturating_since(self.since));
+        let trial = usize::try_from(waited.checked_div(period)?).ok()?;
+        let remaining = period.saturating_sub(waited.checked_rem(period)?);
+        Some(
+            trial.checked_rem(turn.bridges)? == turn.index
+                && remaining <= nanos(env.link_intervals(NOTICE_INTERVALS)),
+        )
+    }
+}
+
+/// This node's place among the bridges that take turns at trials.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TrialTurn {
+    pub(crate) index: usize,
+    pub(crate) bridges: usize,
+}
+
+/// See the [module](self).
+#[derive(Debug, Default)]
+pub(crate) struct Imports {
+    awaited: Bounded<Import, MAX_IMPORTS>,
+    /// As the importer: when the next notice about a datacenter may be sent.
+    announced: Bounded<(DatacenterId, Instant), MAX_IMPORTS>,
+}
+
+impl Imports {
+    /// Records that the importer is receiving from a datacenter.
+    pub(crate) fn on_notice(&mut self, env: &Env, from: DatacenterId, turn: Option<TrialTurn>) {
+        self.awaited.retain(|it| env.now < it.until);
+        let known = self.awaited.take_first(|it| it.from == from);
+        self.awaited.push(Import {
+            from,
+            turn,
+            since: known.map_or(env.now, |it| it.since),
+            until: env.now.saturating_add(env.link_intervals(NOTICE_INTERVALS)),
+        });
+    }
+
+    fn current(&self, now: Instant, from: DatacenterId) -> Option<&Import> {
+        self.awaited
+            .iter()
+            .find(|it| it.from == from && now < it.until)
+    }
+
+    /// Whether the importer is receiving from a datacenter.
+    pub(crate) fn is_running(&self, now: Instant, from: DatacenterId) -> bool {
+        self.current(now, from).is_some()
+    }
+
+    /// Whether this node leaves a datacenter to the importer.
+    pub(crate) fn awaits(&self, env: &Env, from: DatacenterId) -> bool {
+        self.current(env.now, from)
+            .is_some_and(|it| it.is_in_trial(env) != Some(true))
+    }
+
+    /// Returns whether a notice about a datacenter is due, and counts it as sent.
+    pub(crate) fn admit_notice(&mut self, env: &Env, from: DatacenterId) -> bool {
+        self.announced.retain(|(_, next)| env.now < *next);
+        let is_due = self.announced.iter().all(|(other, _)| *other != from);
+        if is_due {
+            let next = env.now.saturating_add(part(env.link_intervals(1), 2));
+            self.announced.push((from, next));
+        }
+        is_due
+    }
+}
