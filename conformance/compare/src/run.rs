@@ -42,6 +42,7 @@ enum Input {
     },
     Write(usize),
     Sample,
+    GrowAttributes(usize),
 }
 
 struct Process {
@@ -103,11 +104,6 @@ fn start(it: &Situation, at: usize, rng: &mut Rng) -> Result<Process> {
     }
     if it.stress == Some(Stress::LargeAttributes) && it.stressed.contains(&at) {
         config.max_state *= 2;
-        for key in 0..14 {
-            config
-                .attributes
-                .push((Key::new(&format!("a{key}"))?, Value::new(vec![0; 900])?));
-        }
     }
     let identity = Identity::new(&format!("n{at}-{}", rng.u16(..)), address(at))?;
     let (seed, wall) = (
@@ -150,6 +146,11 @@ impl<'a> Run<'a> {
             self.schedule(nanos(LOAD_FROM), Input::Write(0));
             self.schedule(nanos(self.it.judged.start), Input::Sample);
         }
+        if self.it.stress == Some(Stress::LargeAttributes) {
+            for node in self.it.stressed.clone() {
+                self.schedule(nanos(LOAD_FROM), Input::GrowAttributes(node));
+            }
+        }
         let mut now = 0;
         while now < nanos(self.it.judged.end) {
             let timers = self.processes.iter().map(|it| it.wakes_at).zip(0..);
@@ -170,6 +171,7 @@ impl<'a> Run<'a> {
                     self.drain(now, to);
                 }
                 Input::Write(write) => self.write(now, write)?,
+                Input::GrowAttributes(node) => self.grow_attributes(now, node)?,
                 Input::Sample => self.sample(seconds(now)),
             }
         }
@@ -288,6 +290,18 @@ impl<'a> Run<'a> {
             .is_some()
             || !outage.is_empty() && (outage.start..outage.end + OUTAGE_AFTERMATH).contains(&now);
         self.false_verdicts += usize::from(is_down && !is_excused);
+    }
+
+    /// Sets more attributes than the default `max_state` allows.
+    fn grow_attributes(&mut self, now: u64, node: usize) -> Result<()> {
+        for key in 0..16 {
+            let (key, value) = (Key::new(&format!("a{key}"))?, Value::new(vec![0; 900])?);
+            self.processes[node]
+                .node
+                .handle_command(Instant::from_nanos(now), Command::Set { key, value })?;
+        }
+        self.drain(now, node);
+        Ok(())
     }
 
     fn key(&self, write: usize) -> String {

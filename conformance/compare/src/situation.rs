@@ -170,10 +170,10 @@ impl Situation {
         let stresses = [
             None,
             Some(Stress::Pauses(2.0, 1.5)),
-            Some(Stress::Pauses(1.0 + 1.2 * rng.f64(), 0.5 + 2.0 * rng.f64())),
+            Some(Stress::Pauses(1.0 + 2.0 * rng.f64(), 0.5 + 2.0 * rng.f64())),
             Some(Stress::Pauses(0.9, 0.1)),
             Some(Stress::Loss(pick(rng, &[0.02, 0.1]))),
-            Some(Stress::Loss(pick(rng, &[0.3, 0.5]))),
+            Some(Stress::Loss(pick(rng, &[0.3, 0.5, 0.8]))),
             Some(Stress::LargeAttributes),
         ];
         let stress = pick(rng, &stresses);
