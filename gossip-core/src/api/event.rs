@@ -518,12 +518,12 @@ pub enum Event {
         /// The kinds of data concerned.
         unconfirmed: Unconfirmed,
     },
-    /// A member has voted this node down or removed it, or this node was paused long enough for that.
+    /// Members have voted this node down or removed it, or this node was paused long enough for that.
     /// The node rejoins by itself, but others may have taken over its work.
     ///
-    /// One vote is enough, so a single broken link can also cause this event. So can a forward step
-    /// of the wall clock, which looks like a host that has slept. It is emitted at most once
-    /// per [`Config::interval`](crate::Config::interval).
+    /// It takes two votes, or one if no other member has stayed in contact with this node. A forward
+    /// step of the wall clock also causes it, because that looks like a host that has slept. It is
+    /// emitted at most once per [`Config::interval`](crate::Config::interval).
     #[doc(alias = "refuted")]
     ReportedDown,
 }

@@ -296,7 +296,11 @@ impl Node {
             .failure
             .on_votes(env, members, effects, id, log_change, lists);
         for vote in against_own {
-            self.local.refute(env, members, effects, &vote);
+            if self.local.refute(env, members, effects, &vote)
+                && !self.failure.is_lone_voter(env, members, id)
+            {
+                self.local.emit_reported_down(env, members, effects);
+            }
         }
         if change.was != MemberState::Removed {
             self.failure.on_progress(members, effects, id);

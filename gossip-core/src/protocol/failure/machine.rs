@@ -18,6 +18,7 @@ use crate::base::identity::NodeId;
 use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members};
 use crate::model::member_log::attribute::MAX_VOTES;
+use crate::model::membership::Record;
 use crate::protocol::member_events::ReportedGenerations;
 
 /// The number of heartbeat intervals after which a down member no longer counts as monitoring its
@@ -194,6 +195,27 @@ impl Failure {
         let others = self.votes.valid_against(members.table.get(id), env.now);
         let own = usize::from(self.observes_silence(id));
         others.count().saturating_add(own)
+    }
+
+    /// Whether a member's vote against this node points to a fault of that member or its link: no
+    /// other live member votes too, and one has stayed in contact (rule F19a).
+    pub(crate) fn is_lone_voter(&self, env: &Env, members: &Members, voter: NodeId) -> bool {
+        let table = &members.table;
+        let mut votes = self.votes.against(env.own_id).iter();
+        // A member that has just returned may already have withdrawn its vote.
+        let has_stayed =
+            |it: &Record| it.flaps() == 0 || it.since() <= env.intervals_ago(SETTLING_INTERVALS);
+        let mut others = self
+            .neighbours
+            .iter()
+            .filter(|id| **id != voter && !self.finds_silent(**id));
+        !votes.any(|it| {
+            it.observer != voter
+                && table.is_live(it.observer)
+                && table
+                    .get(env.own_id)
+                    .is_some_and(|own| it.is_against_generation_of(own.log()))
+        }) && others.any(|id| table.get(*id).is_some_and(has_stayed))
     }
 
     /// Releases spare capacity. A partition leaves capacity for thousands of votes.

@@ -279,30 +279,29 @@ impl Local {
         effects.timers.clear();
     }
 
-    /// Refutes a vote against this node by writing one more entry (rule F19).
+    /// Refutes a vote against this node by writing one more entry (rule F19). Returns whether the
+    /// vote is newer than the last `ReportedDown`.
     pub(crate) fn refute(
         &mut self,
         env: &Env,
         members: &mut Members,
         effects: &mut Effects,
         vote: &PublishedVote,
-    ) {
+    ) -> bool {
         debug_assert_eq!(vote.subject, env.own_id);
         let (generation, frontier) = members.known(env.own_id);
         let stands = vote.generation == generation && vote.frontier >= frontier;
         if !stands {
             // A node that resumes often writes before it learns of the votes, which voids them.
             let is_new = |(_, reported)| (generation, vote.frontier) >= reported;
-            if vote.generation == generation && self.reported_down.is_none_or(is_new) {
-                self.emit_reported_down(env, members, effects);
-            }
-            return;
+            return vote.generation == generation && self.reported_down.is_none_or(is_new);
         }
         if vote.frontier > frontier {
             // No peer can know more of this log than its writer. The vote is forged, with a
             // frontier that writes might never reach, or refers to an earlier process with the same
             // generation.
-            return request_new_generation(env, members, effects, vote.generation);
+            request_new_generation(env, members, effects, vote.generation);
+            return false;
         }
         log!(
             debug,
@@ -312,7 +311,7 @@ impl Local {
         );
         count(&mut effects.metrics.refutations);
         self.declare(env, members, effects);
-        self.emit_reported_down(env, members, effects);
+        true
     }
 
     /// Refutes this node's removal by writing an entry with a higher version than the tombstone
@@ -355,7 +354,12 @@ impl Local {
     }
 
     /// Emits `ReportedDown`, at most once per interval (rule F19a).
-    fn emit_reported_down(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+    pub(crate) fn emit_reported_down(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+    ) {
         let is_due = |(at, _)| env.now.saturating_since(at) >= env.config.interval;
         if self.reported_down.is_none_or(is_due) {
             self.reported_down = Some((env.now, members.known(env.own_id)));
