@@ -1,7 +1,7 @@
 //! Heartbeats, other evidence of liveness, and the suspicion that follows from their absence.
 
 use super::flaps::{self, damping};
-use super::loss::{Loss, probe_timeout};
+use super::loss::{Loss, MAX_HEARING_INTERVALS, probe_timeout};
 use super::machine::{Failure, MAX_OBSERVED, Sign};
 use super::observation::{Beat, Due, LivenessChange, Observation, position};
 use crate::api::event::{Event, SuspicionReason};
@@ -31,11 +31,6 @@ const FORMER_NEIGHBOUR_INTERVALS: u32 = 5;
 /// The maximum number of former neighbours that still get heartbeats.
 const MAX_FORMER_NEIGHBOURS: usize = 32;
 
-/// The number of heartbeat intervals for which any message is evidence of liveness after its sender
-/// last proved that it hears this node (rule F4a). At 50 % loss, all heartbeats and responses are
-/// lost for that long once in a billion times.
-const HEARING_INTERVALS: u32 = 30;
-
 /// The maximum number of pings in the burst to a suspected member. All are sent within half a
 /// second.
 const MAX_BURST_PINGS: u32 = 40;
@@ -47,7 +42,7 @@ impl Failure {
     /// silence or a probe, or revives a down member. Any other message from such a member triggers
     /// a reciprocal ping, except that a ping only gets its `Pong`, which the member confirms. One
     /// datagram never triggers two. For all other members, any message counts for
-    /// `HEARING_INTERVALS` after the last such proof.
+    /// [a while](Observation::hearing_time) after the last such proof.
     pub(crate) fn on_liveness(
         &mut self,
         env: &Env,
@@ -65,6 +60,7 @@ impl Failure {
             }
         }
         let hears = matches!(sign, Sign::Hearing | Sign::Answer);
+        let (loss, is_congested) = (self.loss, self.is_congested());
         let observation = self.observation_mut(sender.id);
         let observed = observation.filter(|observed| observed.generation == sender.generation);
         if let Some(observation) = observed {
@@ -75,7 +71,11 @@ impl Failure {
             let change = if hears {
                 observation.shows_hearing(env.now)
             } else {
-                observation.sends(env.now, env.intervals_ago(HEARING_INTERVALS))
+                let time = match is_congested {
+                    true => env.intervals(MAX_HEARING_INTERVALS),
+                    false => observation.hearing_time(loss, env.config.interval),
+                };
+                observation.sends(env.now, env.now.saturating_sub(time))
             };
             self.on_liveness_change(members, effects, sender.id, change);
             // Fast path for neighbours: skip the table lookup unless a member is down, probed or
@@ -342,6 +342,8 @@ impl Failure {
         debug_assert!(own_missing <= missing, "part of a sum");
         let of_others = missing.saturating_sub(own_missing);
         let pings = self.loss.and_missing(of_others).pings();
+        // A member that still sends may suffer from loss that has only just begun.
+        let pings = pings.filter(|_| !observation.is_sending());
         let pings = pings.unwrap_or(MAX_BURST_PINGS).min(MAX_BURST_PINGS);
         let is_down = members.table.is_down(id);
         let due = observation.take_step(env.now, pings, is_down);

@@ -14,6 +14,10 @@ pub(super) const PINGS_AT_HALF_LOSS: u32 = 41;
 /// needed, so silence is not evidence of failure.
 const MAX_PROBE_PINGS: u32 = 200;
 
+/// The maximum number of intervals for which any message is evidence of liveness after its sender
+/// last proved that it hears this node (rule F4a). It is [`Loss::longest_run`] at 50 % loss.
+pub(super) const MAX_HEARING_INTERVALS: u32 = 30;
+
 /// The response timeout for the last ping of a burst to a suspect.
 ///
 /// It adds directly to the detection latency. It can be shorter than [`MIN_PROBE_TIMEOUT`] because
@@ -72,6 +76,15 @@ impl Loss {
         let expected = u32::try_from(self.expected).unwrap_or(u32::MAX);
         let received = u32::try_from(self.received).unwrap_or(u32::MAX);
         (1.0 - f64::from(received) / f64::from(expected)).clamp(0.0, 1.0)
+    }
+
+    /// The length of a run of lost heartbeats that occurs at most once in a billion times, up to
+    /// [`MAX_HEARING_INTERVALS`].
+    pub(super) fn longest_run(&self) -> u32 {
+        // Each lost heartbeat halves the probability at least this often.
+        let lost = self.expected.saturating_sub(self.received);
+        let halvings = self.expected.checked_div(lost).and_then(u64::checked_ilog2);
+        halvings.map_or(0, |it| MAX_HEARING_INTERVALS.div_ceil(it.max(1)))
     }
 
     /// Returns the estimate with `missing` overdue heartbeats counted as lost.

@@ -248,10 +248,7 @@ impl Failure {
             // The silence of a down member keeps running, since it cannot be marked down too early.
             // A node that pauses repeatedly would otherwise never vote against it.
             if !members.table.is_down(observation.id) {
-                observation.restart_silence(env.now, gap, interval);
-            }
-            if !observation.is_silent() && observation.end_suspicion() {
-                effects.emit_cleared(members, observation.id);
+                observation.discount_pause(env.now, gap, interval);
             }
         }
     }

@@ -4,7 +4,7 @@
 //! returns it to `Alive`.
 //!
 //! - A message that proves that the member hears this node is always evidence of liveness. Any
-//!   other message is evidence only within `HEARING_INTERVALS` of the last such proof (or of the
+//!   other message is evidence only for a while after the last such proof (or after the
 //!   start of the observation), and never in `Silent`. Only heartbeats are samples.
 //! - *Overdue*: the heartbeat is late, and the node pings the member once. If only the heartbeat
 //!   was lost, the response arrives a second before the member would be suspected, and a subsequent
@@ -26,7 +26,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::detector::{Detector, Thresholds, Window};
-use super::loss::{BURST_TIMEOUT, Loss};
+use super::loss::{BURST_TIMEOUT, Loss, MAX_HEARING_INTERVALS};
 use crate::base::identity::{Generation, NodeId};
 use crate::base::origin::Origin;
 #[cfg(feature = "serde")]
@@ -109,7 +109,21 @@ pub(crate) struct Observation {
     address: Option<SocketAddr>,
     /// Whether a suspicion was reported to the application and has not ended yet.
     is_suspected: bool,
+    /// Whether the latest heartbeat was overtaken, and so proved nothing (rule F9).
+    is_reordered: bool,
+    silence: Silence,
     damping: Damping,
+}
+
+/// What has happened since the last evidence of liveness.
+#[derive(Clone, Copy, Debug, Default)]
+struct Silence {
+    /// Whether this process has been paused.
+    has_paused: bool,
+    /// Whether a pause has restarted the ping burst.
+    has_restarted_burst: bool,
+    /// Whether messages have arrived that were no evidence.
+    has_messages: bool,
 }
 
 #[cfg(target_pointer_width = "64")]
@@ -226,6 +240,8 @@ impl Observation {
             last_hearing: now,
             state: ObservationState::Alive,
             is_suspected: false,
+            is_reordered: false,
+            silence: Silence::default(),
             damping: Damping::default(),
         }
     }
@@ -262,7 +278,7 @@ impl Observation {
             }
             Some(last) => counter.saturating_sub(last),
         };
-        self.counter = Some(counter);
+        (self.counter, self.is_reordered) = (Some(counter), false);
         let last_beat = self.last_beat.replace(now);
         if !(1..=MAX_COUNTER_STEP).contains(&expected) {
             return Beat::Jumped;
@@ -288,6 +304,7 @@ impl Observation {
         if self.counter.and_then(|last| last.checked_add(1)) == Some(counter) {
             (self.counter, self.last_beat) = (Some(counter), None);
         }
+        self.is_reordered |= self.counter <= Some(counter);
     }
 
     /// Records a message that proves that the member hears this node.
@@ -301,14 +318,33 @@ impl Observation {
     pub(super) fn sends(&mut self, now: Instant, since: Instant) -> LivenessChange {
         debug_assert!(!self.is_silent(), "only hearing ends a silence");
         if self.last_hearing < since {
+            self.silence.has_messages = true;
             return LivenessChange::None;
         }
         self.mark_alive(now)
     }
 
+    /// For how long after a proof that the member hears this node any message counts: until loss
+    /// cannot explain the absence of the next proof. `node_loss` covers all neighbours.
+    pub(super) fn hearing_time(&self, node_loss: Loss, interval: Duration) -> Duration {
+        let intervals = match self.is_reordered {
+            true => MAX_HEARING_INTERVALS,
+            false => self.loss.longest_run().max(node_loss.longest_run()),
+        };
+        interval
+            .saturating_mul(intervals)
+            .max(self.thresholds.overdue)
+    }
+
+    /// Whether the member has sent messages since the last evidence of liveness.
+    pub(super) const fn is_sending(&self) -> bool {
+        self.silence.has_messages
+    }
+
     fn mark_alive(&mut self, now: Instant) -> LivenessChange {
         self.silent_from = self.silent_from.max(now);
         self.heard = Some(self.silent_from);
+        self.silence = Silence::default();
         match core::mem::replace(&mut self.state, ObservationState::Alive) {
             ObservationState::Alive | ObservationState::Overdue => LivenessChange::None,
             ObservationState::Suspect { .. } => LivenessChange::Cleared,
@@ -332,21 +368,30 @@ impl Observation {
 
     /// Discounts a process pause of `gap` from the member's silence.
     ///
-    /// Messages sent during the pause may still be queued. In any case, the next heartbeat is due
-    /// within an interval.
-    pub(super) fn restart_silence(&mut self, now: Instant, gap: Duration, interval: Duration) {
-        let grace = self
-            .thresholds
-            .suspect
-            .saturating_sub(interval.saturating_mul(2));
+    /// Messages sent during the pause may still be queued, so the member gets more time. It does
+    /// only once per silence, or a process that keeps pausing would never vote (rule F48).
+    pub(super) fn discount_pause(&mut self, now: Instant, gap: Duration, interval: Duration) {
         self.last_hearing = self.last_hearing.saturating_add(gap).min(now);
-        self.silent_from = self
-            .silent_from
-            .saturating_add(gap)
-            .max(now.saturating_sub(grace))
-            .min(now);
-        if self.is_suspect() {
-            self.state = ObservationState::Alive;
+        self.silent_from = self.silent_from.saturating_add(gap).min(now);
+        let is_first = !core::mem::replace(&mut self.silence.has_paused, true);
+        match self.state {
+            ObservationState::Alive if is_first => {
+                let max = self
+                    .thresholds
+                    .suspect
+                    .saturating_sub(interval.saturating_mul(2));
+                self.silent_from = self.silent_from.max(now.saturating_sub(max));
+            }
+            // The response to its ping may have been dropped during the pause, so it gets another.
+            ObservationState::Overdue => self.state = ObservationState::Alive,
+            ObservationState::Suspect { .. } if !self.silence.has_restarted_burst => {
+                self.silence.has_restarted_burst = true;
+                self.state = ObservationState::Suspect {
+                    pinged: 0,
+                    next: now,
+                };
+            }
+            _ => {}
         }
     }
 
@@ -398,6 +443,7 @@ impl Observation {
         self.last_hearing = now;
         self.state = ObservationState::Alive;
         self.is_suspected = false;
+        self.silence = Silence::default();
         self.damping = Damping::default();
     }
 

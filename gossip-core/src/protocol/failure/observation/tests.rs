@@ -191,7 +191,7 @@ fn a_local_pause_does_not_count_as_the_neighbours_silence() {
     let mut observation = after(70);
     let before = observation.thresholds.convict;
     observation.skip_sample(at(100.0), SECOND);
-    observation.restart_silence(at(100.0), Duration::from_secs(30), SECOND);
+    observation.discount_pause(at(100.0), Duration::from_secs(30), SECOND);
     assert!(
         suspicion(&observation) >= at(102.0),
         "the neighbour has time to be heard"
