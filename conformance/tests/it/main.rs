@@ -20,6 +20,7 @@ mod broadcast_channel;
 mod broadcast_ends;
 mod builds;
 mod clocks;
+mod completeness;
 mod coordinates;
 mod corpora;
 mod counters;

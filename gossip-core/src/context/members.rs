@@ -1,5 +1,6 @@
 //! The member table, together with the list of recently changed logs.
 
+use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use super::env::Env;
@@ -22,6 +23,7 @@ pub(crate) struct Members {
     pub(crate) recent_changes: RecentChanges,
     /// Whether this node has learned which members its cluster has (rule U1a). Never reset.
     pub(crate) is_learned: bool,
+    oversized: Vec<NodeId>,
 }
 
 impl Members {
@@ -30,7 +32,27 @@ impl Members {
             table,
             recent_changes: RecentChanges::default(),
             is_learned: false,
+            oversized: Vec::new(),
         }
+    }
+
+    /// The members whose logs have outgrown this node's `max_state`, in id order (rule E12a).
+    pub(crate) fn oversized(&self) -> &[NodeId] {
+        &self.oversized
+    }
+
+    /// Records that an update of a member's log was refused for its size.
+    pub(crate) fn on_oversized(&mut self, id: NodeId) {
+        if let Err(at) = self.oversized.binary_search(&id) {
+            self.oversized.insert(at, id);
+        }
+        self.retain_oversized(|_| true);
+    }
+
+    /// Keeps the oversized members that match, and have neither left nor been removed.
+    pub(crate) fn retain_oversized(&mut self, keep: impl Fn(NodeId) -> bool) {
+        self.oversized
+            .retain(|id| keep(*id) && self.table.is_living(*id));
     }
 
     /// Resolves a receiver to its address and, if known, its id and generation.

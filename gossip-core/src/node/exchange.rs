@@ -14,6 +14,7 @@ use crate::model::member_log::log::has_member_tombstone;
 use crate::model::membership::MemberState;
 use crate::model::membership::change::MemberChange;
 use crate::protocol::anti_entropy::accept::IncomingDelta;
+use crate::protocol::anti_entropy::apply_refused_leave;
 use crate::protocol::anti_entropy::exchange::{JoinProgress, send_member_tombstone};
 use crate::protocol::anti_entropy::staging::Sent;
 use crate::protocol::anti_entropy::step::ExchangeStep;
@@ -242,7 +243,7 @@ impl Node {
         let (outcome, change) = self
             .anti_entropy
             .accept(env, members, effects, incoming, budget);
-        if let Some(change) = change {
+        if let Some(change) = change.or_else(|| apply_refused_leave(env, members, effects, delta)) {
             self.on_change(&change);
         }
         outcome

@@ -119,8 +119,7 @@ impl AntiEntropy {
             Acceptance::Kept if sent == Sent::InParts => (DeltaOutcome::Staged, None),
             Acceptance::Kept | Acceptance::Gap => (DeltaOutcome::Lacks, None),
             Acceptance::TooLarge => {
-                count(&mut effects.metrics.refused_state);
-                log_oversized(env, effects, delta.origin);
+                refuse_oversized(env, members, effects, delta.origin);
                 self.staging.discard(delta.origin);
                 self.record_refused(members, delta);
                 nothing
@@ -165,15 +164,16 @@ fn admit_and_apply(
         refuse(env, effects, id, complete.entries, account);
         None
     } else if exceeds_limit(held(&members.table, id), complete, max_bytes) {
-        count(&mut effects.metrics.refused_state);
-        log_oversized(env, effects, id);
+        refuse_oversized(env, members, effects, id);
         None
     } else {
         apply(env, members, effects, id, complete)
     }
 }
 
-fn log_oversized(env: &Env, effects: &mut Effects, id: NodeId) {
+fn refuse_oversized(env: &Env, members: &mut Members, effects: &mut Effects, id: NodeId) {
+    count(&mut effects.metrics.refused_state);
+    members.on_oversized(id);
     log_limited!(warn, effects.logger, env.now, "repair", "rejected a member log above max_state",
         member = %id);
 }

@@ -6,12 +6,14 @@
 use crate::base::identity::{Generation, Name, NodeId};
 use crate::base::logging::log;
 use crate::context::{Effects, Env, Members, add};
-use crate::model::member_log::attribute::{ADDRESS, Declared, VOTES};
+use crate::model::member_log::attribute::{ADDRESS, Declared, STATUS, VOTES};
 use crate::model::member_log::entry::Entries;
 use crate::model::member_log::log::{CompleteDelta, Log};
+use crate::model::membership::capacity::CapacityPool;
 use crate::model::membership::change::MemberChange;
 use crate::model::membership::observers::is_near;
 use crate::model::membership::{MemberState, Record};
+use crate::wire::message::Delta;
 
 /// Applies a complete delta about another member to the table.
 pub(super) fn apply(
@@ -31,6 +33,7 @@ pub(super) fn apply(
     let down_at = down.and_then(Record::address);
     members.table.apply(id, now, delta);
     members.recent_changes.record(id, now);
+    members.retain_oversized(|other| other != id);
     count_entries(effects, delta, &old);
     log!(trace, effects.logger, "repair", "applied a member log delta",
         member = %id, after = delta.after, frontier = delta.frontier);
@@ -70,6 +73,48 @@ pub(super) fn apply(
         removed_name: is_removed_now.then_some(name),
         address_when_removed: down_at.filter(|_| is_removed_now),
         votes,
+    })
+}
+
+/// Marks a member as left if a part of its oversized log says so (rule E12a). The log stays as it
+/// is, because peers that fetched it from this node would miss the refused entries for good.
+pub(crate) fn apply_refused_leave(
+    env: &Env,
+    members: &mut Members,
+    effects: &mut Effects,
+    delta: &Delta<'_>,
+) -> Option<MemberChange> {
+    let id = delta.origin;
+    members.oversized().binary_search(&id).ok()?;
+    let record = members
+        .table
+        .get(id)
+        .filter(|it| it.log().generation() == delta.generation)?;
+    let status = Entries::new(delta.entries)
+        .find(|entry| entry.key == STATUS)?
+        .value?;
+    if Declared::decode(status) != Declared::Left
+        || !members.table.is_living(id)
+        || !members
+            .table
+            .has_capacity_for(&env.config, Some(record.state()), CapacityPool::Gone)
+    {
+        return None;
+    }
+    let (old, was) = (record.log().clone(), record.state());
+    members.table.set_state(id, env.now, MemberState::Left);
+    members.retain_oversized(|_| true);
+    (effects.stale.neighbours, effects.stale.verdicts) = (true, true);
+    Some(MemberChange {
+        id,
+        votes: old.get(VOTES).unwrap_or_default().to_vec(),
+        old,
+        was,
+        is_new: false,
+        restarted: false,
+        is_removed: false,
+        removed_name: None,
+        address_when_removed: None,
     })
 }
 

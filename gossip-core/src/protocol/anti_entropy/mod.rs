@@ -40,5 +40,6 @@ pub(crate) mod step;
 mod tests;
 pub(crate) mod updates;
 
+pub(crate) use apply::apply_refused_leave;
 pub(crate) use machine::AntiEntropy;
 pub(crate) use step::DeltaOutcome;

@@ -22,6 +22,7 @@ impl Evidence<'_> {
         let lost = self
             .recently_down()
             .iter()
+            .chain(self.oversized)
             .copied()
             .chain(self.found_silent());
         let mut beside: Vec<NodeId> = lost.flat_map(|id| self.observers(id)).collect();

@@ -233,6 +233,14 @@ impl Probes {
         self.get(id).is_some_and(Probe::is_silent)
     }
 
+    /// When a member was last found not to answer.
+    pub(super) fn silent_since(&self, id: NodeId) -> Option<Instant> {
+        match *self.get(id)? {
+            Probe::Silent { since, .. } => Some(since),
+            Probe::Pinging { .. } => None,
+        }
+    }
+
     /// The members that did not answer, in the order of their ids.
     pub(super) fn silent(&self) -> impl Iterator<Item = NodeId> + '_ {
         let silent = self.0.iter().filter(|(_, probe)| probe.is_silent());

@@ -7,6 +7,10 @@
 //!   they are new after a mass failure, or they cannot be probed and have an unrefuted vote;
 //! - this node, if it has evidence of its own.
 //!
+//! The absence of a vote is only a presumption that the observer hears the member. If it did, it
+//! would carry votes to the member and refutations back. Once a vote has long been unrefuted, no
+//! observer vouches against this node's own evidence, whatever has kept it from voting.
+//!
 //! The member is down if a strict majority of its witnesses is against it. The clearest case is
 //! decided first. A down member stops being a witness, and the evaluation repeats until it reaches
 //! a fixed point. As a result:
@@ -42,6 +46,10 @@ pub(super) struct Evidence<'a> {
     /// Sorted by id.
     pub(super) observations: &'a [Observation],
     pub(super) probes: &'a Probes,
+    /// The members whose logs, and so whose votes and refutations, this node cannot hold. Sorted.
+    pub(super) oversized: &'a [NodeId],
+    /// Whether datagrams queue for so long that a refutation may still be on its way.
+    pub(super) is_congested: bool,
     /// The number of ring neighbours that monitor each member.
     pub(super) neighbours: usize,
     pub(super) now: Instant,
@@ -108,6 +116,8 @@ pub(super) struct Tally {
     /// The number of votes against a live member from nodes in its datacenter that are not its ring
     /// neighbours in this node's view, because their rings differ.
     non_observer_votes: usize,
+    /// Whether missing votes may not mean that the member is heard.
+    lacks_evidence: bool,
 }
 
 impl Tally {
@@ -163,7 +173,8 @@ impl Tally {
     /// from outside. So do those of local non-observers, because all observers may be dead.
     pub(super) fn is_doubtful(self) -> bool {
         let others = self.remote_votes.saturating_add(self.non_observer_votes);
-        self.against.saturating_add(others) >= 2
+        self.lacks_evidence
+            || self.against.saturating_add(others) >= 2
             || self.vouching.saturating_mul(2) <= self.observers
     }
 
@@ -321,6 +332,14 @@ impl Evidence<'_> {
         let held = self.votes.against(subject);
         let observers = self.observers(subject);
         tally.observers = observers.len();
+        let is_unrefuted = self.is_long_unrefuted(record);
+        let silent_since = self.silent_since(subject);
+        let unreadable = observers
+            .iter()
+            .filter(|id| self.is_oversized(**id))
+            .count();
+        tally.lacks_evidence = record.state() == MemberState::Live
+            && (is_unrefuted || unreadable.saturating_mul(2) >= observers.len());
         for observer in observers.iter().copied() {
             let position = contested.binary_search(&observer).ok();
             if observer == self.own || self.is_out(observer, position.is_some()) {
@@ -330,7 +349,10 @@ impl Evidence<'_> {
             let votes_against = vote.is_some_and(|vote| vote.is_valid(record.log(), self.now));
             let cannot_vouch = || {
                 vote.is_some_and(|vote| vote.is_refuted(record.log()))
-                    || self.votes.is_full(observer)
+                    || is_unrefuted && silent_since.is_some()
+// A probe alone is too short to outlast a pause of the member.
+|| self.is_oversized(observer) && silent_since.is_some_and(|it| it <= self.heard_after)
+|| self.votes.is_full(observer)
                     || self.is_new_among_dead(observer)
                     || self.is_remote_and_unrefuted(observer)
             };
@@ -368,6 +390,36 @@ impl Evidence<'_> {
     /// Counts the evidence for and against a member, without deciding on any other member first.
     pub(super) fn tally_alone(&self, subject: NodeId) -> Tally {
         self.tally(subject, &[], |_, _| ())
+    }
+
+    /// Whether a vote against a member has stood for longer than any refutation takes.
+    fn is_long_unrefuted(&self, member: &Record) -> bool {
+        let (id, log) = (member.id(), member.log());
+        let has_own_vote = || {
+            let since = self.observation(id).and_then(Observation::silent_since);
+            since.is_some_and(|it| it <= self.settled_before)
+                && self
+                    .votes
+                    .own
+                    .iter()
+                    .any(|it| it.subject == id && (it.generation, it.frontier) == log.known())
+        };
+        !self.is_congested
+            && !self.is_oversized(id)
+            && (self
+                .votes
+                .has_valid_against(Some(member), self.settled_before)
+                || has_own_vote())
+    }
+
+    fn is_oversized(&self, id: NodeId) -> bool {
+        self.oversized.binary_search(&id).is_ok()
+    }
+
+    /// Since when this node finds a member silent, if it does.
+    fn silent_since(&self, id: NodeId) -> Option<Instant> {
+        let observed = self.observation(id).and_then(Observation::silent_since);
+        observed.or_else(|| self.probes.silent_since(id))
     }
 
     /// Whether the absence of an observer's vote means nothing, because it is new or its liveness

@@ -48,7 +48,10 @@ impl Failure {
     /// - members that are down without a vote against them.
     pub(crate) fn sweep(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         self.review_remote(env, members, effects);
-        if !self.has_silence_reports() && members.table.down_len() == 0 {
+        if !self.has_silence_reports()
+            && members.table.down_len() == 0
+            && members.oversized().is_empty()
+        {
             return self.maintain_probes(env, members, effects);
         }
         let mut in_doubt: Vec<NodeId> = Vec::new();
@@ -215,6 +218,8 @@ impl Failure {
             votes: &self.votes,
             observations: &self.observations,
             probes: &self.probes,
+            oversized: members.oversized(),
+            is_congested: self.is_congested(),
             neighbours: usize::from(env.config.neighbours),
             now: env.now,
             settled_before: env.intervals_ago(SETTLING_INTERVALS),

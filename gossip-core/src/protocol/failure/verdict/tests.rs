@@ -150,6 +150,8 @@ impl Scene {
 
     fn evidence(&self) -> Evidence<'_> {
         Evidence {
+            oversized: &[],
+            is_congested: false,
             own: id(0),
             table: &self.table,
             votes: &self.votes,
