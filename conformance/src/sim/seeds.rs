@@ -81,6 +81,7 @@ pub(crate) enum TrialStream {
     MemberState,
     Fleet,
     SteadyWrites,
+    Impairments,
 }
 
 /// The seed of a whole run.
@@ -140,6 +141,7 @@ impl Seeds {
             TrialStream::MemberState => 111,
             TrialStream::Fleet => 112,
             TrialStream::SteadyWrites => 113,
+            TrialStream::Impairments => 132,
         };
         self.keyed(purpose, 0, 0)
     }

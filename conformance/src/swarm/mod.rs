@@ -23,6 +23,7 @@ mod faults;
 mod features;
 mod final_crash;
 mod hosts;
+mod impairments;
 mod links;
 mod load;
 pub(crate) mod member_state;

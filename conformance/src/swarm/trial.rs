@@ -22,6 +22,8 @@
 //!   Deadlines grow by the time that those steps take.
 //! - **Networks.** In three quarters of all trials, the network shapes of the hosts and their DNS
 //!   answers.
+//!
+//! From seed 50,000, every tenth seed instead crashes a member among impaired observers.
 
 use core::fmt;
 use std::collections::BTreeSet;
@@ -30,6 +32,7 @@ use gossip_core::Config;
 
 use super::features::NetworkFeature;
 use super::hosts::{HostSettings, Liveness};
+use super::impairments::{self, ImpairedCrash};
 use super::outcome::{Exploration, Failure, Recording};
 use super::plan::Plan;
 use super::shrink::shrink_with;
@@ -56,6 +59,7 @@ pub struct Trial {
     pub hosts: Vec<HostSettings>,
     /// The liveness checks. Safety is always checked.
     pub liveness: Liveness,
+    pub(super) impaired_crash: Option<ImpairedCrash>,
 }
 
 impl From<Plan> for Trial {
@@ -65,6 +69,7 @@ impl From<Plan> for Trial {
             plan,
             hosts: Vec::new(),
             liveness: Liveness::Bounded,
+            impaired_crash: None,
         }
     }
 }
@@ -74,22 +79,34 @@ impl Trial {
     /// maps and attribute logs at their limits, restarts nodes with wrong clocks, and puts hosts
     /// behind NATs, on several interfaces and on IPv6. From seed 40,000 on, it also builds nodes
     /// without optional features.
+    ///
+    /// From seed 50,000 on, every tenth seed instead crashes a member while its observers keep
+    /// pausing or have other limits.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
         let mut trial = Self::draw_on_plain_network(seed);
-        networks::draw(&trial.plan, &mut trial.hosts);
+        if trial.impaired_crash.is_none() {
+            networks::draw(&trial.plan, &mut trial.hosts);
+        }
         trial
     }
 
     /// Draws the same trial as [`Trial::draw`], but with one IPv4 address per host and correct DNS.
     #[must_use]
     pub fn draw_on_plain_network(seed: u64) -> Self {
+        if let Some((plan, crash)) = impairments::draw(seed) {
+            return Self {
+                impaired_crash: Some(crash),
+                ..Self::from(plan)
+            };
+        }
         let plan = Plan::draw_for_trial(seed);
         let mut hosts = hosts::draw_hosts(&plan);
         builds::draw(&plan, &mut hosts);
         Self {
             hosts,
             liveness: hosts::liveness(&plan),
+            impaired_crash: None,
             plan,
         }
     }
@@ -140,6 +157,11 @@ impl Trial {
             if let Some(seeds) = &own.seeds {
                 config.seeds.clone_from(seeds);
             }
+        }
+        if let Some(crash) = &self.impaired_crash
+            && let Some((_, impairment)) = crash.hosts.get(host)
+        {
+            impairment.configure(&mut config);
         }
         // A plan's allowlist covers the simulated IPv4 network only.
         let has_ipv6 = self.hosts.iter().any(|own| own.shape.stack != Stack::V4);
@@ -220,6 +242,9 @@ impl fmt::Display for Trial {
                 let len = value.as_bytes().len();
                 write!(f, "\n      n{host} starts with {key} ({len} bytes)")?;
             }
+        }
+        if let Some(crash) = &self.impaired_crash {
+            write!(f, "\n      {crash}")?;
         }
         for line in self.describe_network() {
             write!(f, "\n      {line}")?;

@@ -256,6 +256,22 @@ fn a_late_crash_detection_is_caught() {
 
 #[test]
 #[ignore = "long"]
+fn crashes_are_detected_while_observers_are_impaired() {
+    assert_all_pass((50_000..50_200).step_by(10).map(Trial::draw));
+}
+
+#[test]
+#[ignore = "long"]
+fn a_crash_that_no_impaired_observer_votes_on_is_caught() {
+    let mut trial = Trial::draw(50_000);
+    trial.plan.config.acceptable_pause = 60.0;
+    let failure = trial.run(Recording::Off).failure;
+    let failure = failure.map(|failure| failure.describe(&trial.plan));
+    assert!(failure.is_some_and(|words| words.contains("has not reported")));
+}
+
+#[test]
+#[ignore = "long"]
 fn late_writes_are_caught() {
     let mut plan = plans_with_pushed_streams()
         .next()

@@ -1,5 +1,6 @@
 //! Plays a trial in the simulator and checks its invariants.
 
+mod impaired_crash;
 mod roll_call;
 
 use core::time::Duration;
@@ -169,6 +170,11 @@ impl Player {
             && self.findings.is_empty()
         {
             self.check_final_crash(plan, death);
+        }
+        if let Some(crash) = &trial.impaired_crash
+            && self.findings.is_empty()
+        {
+            self.check_impaired_crash(crash);
         }
     }
 
