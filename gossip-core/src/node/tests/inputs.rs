@@ -164,9 +164,8 @@ fn time_never_runs_backwards() {
     assert!(node.poll_timeout().unwrap() > at(500));
 }
 
-/// As long as no one else votes against it, a member that this node finds silent stays suspect.
 #[test]
-fn a_silent_member_is_suspect_while_nobody_else_votes_against_it() {
+fn a_silent_member_without_other_votes_is_suspect_until_its_refutation_is_overdue() {
     let mut node = node();
     let generation = generation_after(0);
     // Heartbeats identify their sender by the upper bytes of its id, so those must differ.
@@ -197,7 +196,8 @@ fn a_silent_member_is_suspect_while_nobody_else_votes_against_it() {
         }
         match second {
             0..=10 => assert_eq!(status(&node), Status::Up),
-            20.. => assert_eq!(status(&node), Status::Suspect, "{second} s"),
+            16..=25 => assert_eq!(status(&node), Status::Suspect, "{second} s"),
+            28.. => assert_eq!(status(&node), Status::Down, "{second} s"),
             _ => {}
         }
     }

@@ -539,7 +539,13 @@ fn uncleared_suspicion_still_ends_with_an_event() {
         &mut context.effects,
         Duration::from_secs(10),
     );
-    assert_eq!(cleared(&mut context), [id(1), id(2)]);
+    assert_eq!(cleared(&mut context), [], "a pause ends no suspicion");
+    assert!(
+        failure
+            .observations
+            .iter_mut()
+            .all(|it| it.is_suspect() && it.end_suspicion())
+    );
     let (mut failure, mut context) = suspecting();
     for number in 3..60 {
         context.learn(number);

@@ -347,12 +347,13 @@ impl Evidence<'_> {
             }
             let vote = held.iter().find(|vote| vote.observer == observer);
             let votes_against = vote.is_some_and(|vote| vote.is_valid(record.log(), self.now));
+            // A probe alone is too short to outlast a pause of the member.
+            let is_long_silent = silent_since.is_some_and(|it| it <= self.heard_after);
             let cannot_vouch = || {
                 vote.is_some_and(|vote| vote.is_refuted(record.log()))
                     || is_unrefuted && silent_since.is_some()
-// A probe alone is too short to outlast a pause of the member.
-|| self.is_oversized(observer) && silent_since.is_some_and(|it| it <= self.heard_after)
-|| self.votes.is_full(observer)
+                    || is_long_silent && self.is_oversized(observer)
+                    || self.votes.is_full(observer)
                     || self.is_new_among_dead(observer)
                     || self.is_remote_and_unrefuted(observer)
             };

@@ -72,12 +72,12 @@ impl Scene {
     }
 
     fn vote(&mut self, observer: u64, subject: u64) {
-        self.vote_from(observer, subject, Instant::ORIGIN);
+        self.vote_from(observer, subject, NOW);
     }
 
     /// Adds a vote whose author knows the subject's log up to `frontier`.
     fn vote_at(&mut self, observer: u64, subject: u64, frontier: u64) {
-        self.vote_with(observer, subject, frontier, Instant::ORIGIN);
+        self.vote_with(observer, subject, frontier, NOW);
     }
 
     fn vote_from(&mut self, observer: u64, subject: u64, counts_from: Instant) {
