@@ -202,20 +202,18 @@ impl Failure {
     pub(crate) fn is_lone_voter(&self, env: &Env, members: &Members, voter: NodeId) -> bool {
         let table = &members.table;
         let mut votes = self.votes.against(env.own_id).iter();
-        // A member that has just returned may already have withdrawn its vote.
-        let has_stayed =
-            |it: &Record| it.flaps() == 0 || it.since() <= env.intervals_ago(SETTLING_INTERVALS);
-        let mut others = self
-            .neighbours
-            .iter()
-            .filter(|id| **id != voter && !self.finds_silent(**id));
-        !votes.any(|it| {
+        let own = table.get(env.own_id).map(Record::log);
+        let has_second = votes.any(|it| {
             it.observer != voter
                 && table.is_live(it.observer)
-                && table
-                    .get(env.own_id)
-                    .is_some_and(|own| it.is_against_generation_of(own.log()))
-        }) && others.any(|id| table.get(*id).is_some_and(has_stayed))
+                && own.is_some_and(|log| it.is_against_generation_of(log))
+        });
+        // A member that was out of contact may already have withdrawn its vote.
+        let since = env.intervals_ago(SETTLING_INTERVALS);
+        let has_stayed = |it: &Observation| {
+            it.id != voter && it.heard().is_some() && it.has_been_heard_since(since)
+        };
+        !has_second && self.observations.iter().any(has_stayed)
     }
 
     /// Releases spare capacity. A partition leaves capacity for thousands of votes.

@@ -103,6 +103,8 @@ pub(crate) struct Observation {
     samples_from: Instant,
     /// When the observation of this generation began.
     observed_from: Instant,
+    /// When its last suspicion or silence ended.
+    regained_at: Instant,
     window: Window,
     /// The address in the member's log, cached because a lookup would dominate the cost of a
     /// heartbeat.
@@ -235,6 +237,7 @@ impl Observation {
             last_beat: None,
             samples_from: now,
             observed_from: now,
+            regained_at: Instant::ORIGIN,
             silent_from: now,
             heard: None,
             last_hearing: now,
@@ -344,6 +347,9 @@ impl Observation {
     fn mark_alive(&mut self, now: Instant) -> LivenessChange {
         self.silent_from = self.silent_from.max(now);
         self.heard = Some(self.silent_from);
+        if self.is_suspect() || self.is_silent() {
+            self.regained_at = now;
+        }
         self.silence = Silence::default();
         match core::mem::replace(&mut self.state, ObservationState::Alive) {
             ObservationState::Alive | ObservationState::Overdue => LivenessChange::None,
@@ -466,6 +472,11 @@ impl Observation {
     /// The counter of the member's latest heartbeat.
     pub(crate) const fn counter(&self) -> Option<u64> {
         self.counter
+    }
+
+    /// Whether the member has not been suspected since `time`, and is on time now.
+    pub(super) fn has_been_heard_since(&self, time: Instant) -> bool {
+        self.state == ObservationState::Alive && self.regained_at <= time
     }
 
     /// Whether a heartbeat is late and the resulting ping is still unanswered.
