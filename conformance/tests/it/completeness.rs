@@ -101,6 +101,15 @@ fn a_node_sees_crashes_and_leaves_of_members_whose_logs_it_refuses() {
 }
 
 #[test]
+fn a_node_refutes_a_vote_in_a_log_that_it_refuses() {
+    let mut cluster = with_oversized_logs(4);
+    cluster.break_link(JUDGE, VICTIM);
+    cluster.pass(30 * SECOND);
+    assert!(cluster.node(JUDGE).metrics().refutations > 0);
+    assert_eq!(cluster.status(VICTIM, JUDGE), Some(Status::Suspect));
+}
+
+#[test]
 #[ignore = "long"]
 fn a_member_that_cannot_receive_is_down_soon_and_alarms_no_other() {
     for count in [2, 3, 4, 5, 7, 12, 40] {

@@ -5,10 +5,11 @@
 
 use super::challenge::StepTrust;
 use super::machine::Node;
+
 use crate::base::memory_budget::MemoryBudget;
 use crate::base::origin::Origin;
 use crate::context::count;
-use crate::model::member_log::attribute::VOTES;
+use crate::model::member_log::attribute::{VOTES, decode_votes};
 use crate::model::member_log::entry::Entries;
 use crate::model::member_log::log::has_member_tombstone;
 use crate::model::membership::MemberState;
@@ -245,6 +246,13 @@ impl Node {
             .accept(env, members, effects, incoming, budget);
         if let Some(change) = change.or_else(|| apply_refused_leave(env, members, effects, delta)) {
             self.on_change(&change);
+        } else if members.oversized().binary_search(&delta.origin).is_ok() {
+            // The author would take the lack of a refutation for a crash (rule F22).
+            let list = Entries::new(delta.entries).find(|entry| entry.key == VOTES);
+            let mut votes = decode_votes(list.and_then(|it| it.value).unwrap_or_default());
+            if let Some(vote) = votes.find(|it| it.subject == env.own_id) {
+                self.local.refute(env, members, effects, &vote);
+            }
         }
         outcome
     }
