@@ -19,7 +19,7 @@ use super::collecting::{Collecting, Load, max_delay};
 use super::compressing::Compressor;
 use super::offers::is_local;
 use crate::base::origin::Origin;
-use crate::base::time::Instant;
+use crate::base::time::{Instant, part};
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, SharedBatch, Timer};
 use crate::model::membership::Audience;
 use crate::model::membership::segment::{Delegation, Segment};
@@ -40,6 +40,9 @@ const IDLE_ADVERTISE_DELAY: Duration = Duration::from_millis(50);
 /// The maximum number of batches that one idle advertisement covers.
 const MAX_IDLE_ADVERTISED_BATCHES: usize = 64;
 
+/// The rate of writes up to which several bridges get each push: one datagram.
+const LIGHT_BYTES_PER_INTERVAL: u32 = 1400;
+
 /// How local batches travel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Route {
@@ -59,8 +62,8 @@ pub(crate) struct Pushing {
     pub(crate) compressor: Compressor,
     /// The number of batches since the last idle advertisement.
     unadvertised: usize,
-    /// When an interval has passed without a batch.
-    quiet_from: Instant,
+    /// When the batches so far are paid for, at [`LIGHT_BYTES_PER_INTERVAL`].
+    light_from: Instant,
 }
 
 impl Pushing {
@@ -74,12 +77,15 @@ impl Pushing {
         batches: &[SharedBatch],
         route: Route,
     ) {
-        let is_lone = batches.len() == 1 && self.quiet_from <= env.now;
+        batches
+            .iter()
+            .for_each(|batch| self.count_traffic(env, batch));
+        let is_light = self.light_from <= env.in_intervals(1);
         self.schedule_advertisement(env, effects, batches.len());
-        // The trees of other datacenters start at their bridges. Only a lone write goes to several,
-        // because no later push would reveal its loss.
+        // The trees of other datacenters start at their bridges. Only light writes go to several:
+        // their copies cost little, and the next push would reveal a loss late.
         let bridges = remote_delegations(env, members, effects, Audience::Map)
-            .filter(|(tree, _)| *tree == PRIMARY_TREE || is_lone)
+            .filter(|(tree, _)| *tree == PRIMARY_TREE || is_light)
             .map(|(tree, any)| by_rank(members, votes, tree, any));
         SharedBatch::send(effects, PRIMARY_TREE, bridges, batches);
         if let (Route::Batched(timeout), [batch]) = (route, batches)
@@ -197,6 +203,7 @@ impl Pushing {
             self.load.on_batch(env, writer);
         }
         self.schedule_advertisement(env, effects, 1);
+        self.count_traffic(env, &batch);
         let beyond = bridge_delegations(
             env,
             members,
@@ -243,10 +250,21 @@ impl Pushing {
         self.relay.forward(env, members, effects, votes);
     }
 
+    /// Counts a batch of any writer, because they all share the links between datacenters.
+    fn count_traffic(&mut self, env: &Env, batch: &SharedBatch) {
+        let bytes = u32::try_from(batch.batch().writes.len()).unwrap_or(u32::MAX);
+        let cost = part(env.config.interval, LIGHT_BYTES_PER_INTERVAL).saturating_mul(bytes);
+        self.light_from = self
+            .light_from
+            .max(env.now)
+            .saturating_add(cost)
+            .min(env.in_intervals(2));
+    }
+
     /// Counts new batches and restarts the idle advertisement timer.
     fn schedule_advertisement(&mut self, env: &Env, effects: &mut Effects, batches: usize) {
         self.unadvertised = self.unadvertised.saturating_add(batches);
-        self.quiet_from = env.in_intervals(1);
+
         let mut at = env.now.saturating_add(IDLE_ADVERTISE_DELAY);
         if self.load.is_high(env) {
             // The next push waits for a write, and then at the collector.
