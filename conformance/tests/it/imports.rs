@@ -108,12 +108,12 @@ fn an_importer_that_fails_during_a_backlog_loses_nothing() {
 #[test]
 #[ignore = "long"]
 fn an_importer_with_a_slow_link_does_not_hold_up_its_datacenter() {
-    for uplink in [12_000, 100 * LINK] {
+    for (uplink, downlink) in [(12_000, 12_000), (100 * LINK, 12_000), (24_000, 100 * LINK)] {
         for mut sites in Sites::both() {
             let importer = sites.readers.remove(0);
             sites
                 .cluster
-                .set_bandwidth(importer, Bandwidth::asymmetric(uplink, 12_000));
+                .set_bandwidth(importer, Bandwidth::asymmetric(uplink, downlink));
             sites.write(50);
             for _ in 0..60 {
                 sites.write(1);

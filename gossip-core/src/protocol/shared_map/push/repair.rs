@@ -251,8 +251,14 @@ impl Repair {
                 pending.postpone(self.recheck_at);
                 continue;
             }
-            // If every member asked a remote writer, each would draw a copy across the link.
-            let holder = match is_local(env, members, origin.id) {
+            // If every member asked a remote writer, each would draw a copy across the link. A
+            // bridge does once the importer has failed to deliver, for example over a slow uplink.
+            let overlay = members.table.overlay(Audience::Map);
+            let bypasses = pending.tries >= REPAIR_ATTEMPTS_PER_DOUBLING
+                && overlay.is_bridge(env.own_id)
+                && overlay.may_cross(origin.id)
+                && is_local(env, members, pending.source);
+            let holder = match bypasses || is_local(env, members, origin.id) {
                 true => origin.id,
                 false => pending.source,
             };
@@ -263,7 +269,11 @@ impl Repair {
             if pending.tries >= REPAIR_ATTEMPTS_BEFORE_DELTA
                 && pending.tries.is_multiple_of(REPAIR_ATTEMPTS_PER_DOUBLING)
             {
-                delta_peer = Some(pending.source);
+                delta_peer = Some(if bypasses && members.table.is_live(holder) {
+                    holder
+                } else {
+                    pending.source
+                });
             }
             if pending.tries >= MAX_MAP_REPAIR_ATTEMPTS {
                 self.batches.forget_advertised(origin);

@@ -101,10 +101,14 @@ impl SharedMap {
             let bytes = usize::try_from(notice.bytes).unwrap_or(usize::MAX);
             let is_there = |id: NodeId| members.table.datacenter_of(id) == from;
             self.receiving.sources.yield_to_import(env, bytes, is_there);
-        } else if turn.is_some() && self.receiving.sources.across_link_to(env, members, notice.source).count() == 0
-&& let Some((_, source)) = members.locate(Receiver::Member(notice.source))
-// As a challenger, it is admitted beside a slow delta from the importer.
-&& self.receiving.sources.choose_challenger(env, source.into_iter()).is_some()
+            return;
+        }
+        // As a challenger, the source is admitted beside a slow delta from the importer.
+        let sources = &mut self.receiving.sources;
+        if turn.is_some()
+            && sources.across_link_to(env, members, notice.source).count() == 0
+            && let Some((_, source)) = members.locate(Receiver::Member(notice.source))
+            && sources.choose_challenger(env, source.into_iter()).is_some()
         {
             self.request_delta(env, members, effects, notice.source);
         }
