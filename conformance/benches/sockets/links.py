@@ -13,6 +13,7 @@ from dataclasses import replace
 from functools import partial
 
 from link_bench import requirements, speed, table
+from link_bench.arguments import count, executable
 from link_bench.base import BenchmarkError, Options
 from link_bench.sandbox import run_isolated
 from link_bench.sharing import BOTTLENECKS
@@ -27,18 +28,6 @@ def positive(limit: float) -> Callable[[str], float]:
         return float(text)
 
     return number
-
-
-def count(text: str) -> int:
-    if int(text) < 1:
-        raise argparse.ArgumentTypeError("use 1 or more")
-    return int(text)
-
-
-def executable(path: str) -> str:
-    if not (os.path.isfile(path) and os.access(path, os.X_OK)):
-        raise argparse.ArgumentTypeError(f"{path} is not an executable: name a gossip build")
-    return os.path.abspath(path)
 
 
 def parse_arguments() -> argparse.Namespace:
