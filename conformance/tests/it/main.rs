@@ -62,6 +62,7 @@ mod overload;
 mod partition;
 mod past_writers;
 mod paths;
+mod pause_tolerance;
 #[cfg(feature = "simulate")]
 mod pipes;
 mod procedures;
