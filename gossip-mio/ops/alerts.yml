@@ -209,7 +209,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value | humanizePercentage }} of the members marked down in {{ $labels.job }} were alive"
-          description: "Failure detection is too aggressive for this network. Raise phi_convict or the interval."
+          description: "Failure detection is too aggressive for this network. Raise acceptable_pause."
 
       - alert: GossipNeighbourDoubtful
         expr: gossip_phi_max > 6

@@ -206,7 +206,7 @@ tests:
           - exp_labels: { job: g, severity: warning }
             exp_annotations:
               summary: "25% of the members marked down in g were alive"
-              description: "Failure detection is too aggressive for this network. Raise phi_convict or the interval."
+              description: "Failure detection is too aggressive for this network. Raise acceptable_pause."
       - eval_time: 10m
         alertname: GossipNeighbourDoubtful
         exp_alerts:
