@@ -278,9 +278,16 @@ impl SharedMap {
             true => Purpose::AntiEntropy,
             false => Purpose::InitialSync,
         };
-        if let Some(differs) = reply.ask {
+        if let Some(mut differs) = reply.ask {
             if may_request {
                 let scope = self.cover(&differs);
+                if self.lag.beyond_repair(env).next().is_some() {
+                    // A busy log that is equal now has advanced on the peer when the request arrives,
+                    // so a request without it would never explain its hash.
+                    let mut busy = self.sending.recent(&self.map, MAX_PULL_FRONTIERS);
+                    busy.retain(|it| !differs.contains(it));
+                    differs.append(&mut busy);
+                }
                 self.receiving
                     .counter_request(env, effects, peer, purpose, differs, scope);
             }
