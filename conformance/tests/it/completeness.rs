@@ -103,6 +103,9 @@ fn a_node_sees_crashes_and_leaves_of_members_whose_logs_it_refuses() {
 #[test]
 fn a_node_refutes_a_vote_in_a_log_that_it_refuses() {
     let mut cluster = with_oversized_logs(4);
+    // The judge votes first, so that this write does not void the vote against it.
+    cluster.disturb(Scope::Between(hosts([VICTIM]), hosts([JUDGE])), Effect::Cut);
+    cluster.pass(2 * SECOND);
     cluster.break_link(JUDGE, VICTIM);
     cluster.pass(30 * SECOND);
     assert!(cluster.node(JUDGE).metrics().refutations > 0);
