@@ -114,10 +114,13 @@ fn an_importer_with_a_slow_link_does_not_hold_up_its_datacenter() {
             sites
                 .cluster
                 .set_bandwidth(importer, Bandwidth::asymmetric(uplink, downlink));
+            // With only a slow uplink it stays current, so a member may try it as the source of a
+            // large value, until a trial finds a faster one (rule M6i).
+            let is_source = downlink > LINK && sites.size > 1000;
             sites.write(50);
             for _ in 0..60 {
                 sites.write(1);
-                sites.assert_fresh(5 * SECOND);
+                sites.assert_fresh(if is_source { 15 } else { 5 } * SECOND);
             }
         }
     }

@@ -218,7 +218,8 @@ impl Node {
         };
         let stream = flow.stream;
         let has_loss = flow.on_ack(env.now, ack);
-        if flow.stream.is_some() {
+        if let Some(Stream { began, .. }) = flow.stream {
+            self.shared_map.on_forwarding(env, members, peer.id, began);
             let timeout = flow.probe_timeout().saturating_mul(2);
             let share = (self.shared_map).on_stream_ack(env, members, peer, has_loss, timeout);
             let is_independent = |preferred| self.flows.is_independent(peer, preferred);

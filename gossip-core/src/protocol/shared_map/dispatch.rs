@@ -5,6 +5,7 @@ use super::transfer::fetch::Delivery;
 use super::transfer::sending::{FlowAction, Peer};
 use crate::base::memory_budget::MemoryBudget;
 use crate::context::{Effects, Env, Members, Timer};
+use crate::model::membership::segment::Segment;
 use crate::protocol::failure::votes::Votes;
 use crate::wire::datagram::Datagram;
 use crate::wire::message::{Message, OFFER_TREE};
@@ -33,6 +34,9 @@ impl SharedMap {
         self.receiving.on_heard(peer.origin);
         if !self.admit_message(members, effects, peer, datagram) {
             return FlowAction::Nothing;
+        }
+        if matches!(datagram.message, Message::Push(head) if head.segment == Segment::ALL) {
+            self.decline_import(env, members, effects, votes, peer.origin.id);
         }
         let mut action = FlowAction::Nothing;
         let items = datagram.items;

@@ -11,7 +11,7 @@ use crate::base::bounded::Bounded;
 use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, part};
-use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, SharedBatch};
+use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing};
 use crate::model::membership::segment::Delegation;
 use crate::model::membership::{Audience, Record};
 
@@ -108,15 +108,14 @@ impl PushPauses {
     }
 
     /// The member that gets a push: its delegate, or another member of the segment if the delegate
-    /// has paused all its batches.
+    /// has paused all its writers.
     pub(crate) fn delegate(
         &self,
         env: &Env,
         members: &Members,
         Delegation { to, segment }: Delegation,
-        batches: &[SharedBatch],
+        writers: impl Iterator<Item = Origin> + Clone,
     ) -> Option<NodeId> {
-        let writers = batches.iter().map(|batch| batch.batch().origin);
         let is_paused = |id| {
             writers
                 .clone()

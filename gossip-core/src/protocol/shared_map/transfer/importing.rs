@@ -5,7 +5,7 @@ use smallvec::SmallVec;
 use super::imports::{NOTICE_INTERVALS, TrialTurn};
 use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
-use crate::base::time::millis;
+use crate::base::time::{Instant, millis};
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, Receiver};
 use crate::model::membership::datacenter::DatacenterId;
 use crate::model::membership::segment::Segment;
@@ -13,6 +13,7 @@ use crate::protocol::dissemination::trees::{offer_delegations, ranked_bridges};
 use crate::protocol::failure::votes::Votes;
 use crate::protocol::shared_map::machine::SharedMap;
 use crate::protocol::shared_map::push::offers::is_local;
+use crate::protocol::shared_map::push::pauses::LONG_PAUSE_INTERVALS;
 use crate::wire::message::ImportNotice;
 
 impl SharedMap {
@@ -35,6 +36,7 @@ impl SharedMap {
             && ranked_bridges(members, votes, env.own_id).next() == Some(env.own_id)
             // A full map cannot pass on what it receives.
             && self.overflow_peers() == 0
+            && !self.imports.has_resigned(env.now)
             && (self.imports).admit_notice(env, members.table.datacenter_of(source.id))
         {
             let fetches = self
@@ -48,6 +50,44 @@ impl SharedMap {
                 lag_ms: self.map.is_synced().then(|| millis(self.lag())),
             };
             send_notice(env, members, effects, votes, Segment::ALL, notice);
+        }
+    }
+
+    /// Handles an acknowledgement of a delta that this node began to send at `began`.
+    pub(crate) fn on_forwarding(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        to: NodeId,
+        began: Instant,
+    ) {
+        let is_slow = env.now.saturating_since(began) > env.link_intervals(NOTICE_INTERVALS);
+        if is_slow && is_local(env, members, to) {
+            self.imports.on_slow_peer(env, to);
+        }
+    }
+
+    /// As an importer that has resigned, has a remote sender turn to the next bridge.
+    pub(in super::super) fn decline_import(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        votes: &Votes,
+        by: NodeId,
+    ) {
+        let own = self.map.own();
+        if !self.imports.has_resigned(env.now)
+            || is_local(env, members, by)
+            || self.pauses.has_requested(env.now, by, own)
+        {
+            return;
+        }
+        let mut bridges = ranked_bridges(members, votes, own.id);
+        if bridges.next() == Some(own.id) && bridges.next().is_some() {
+            let log = (own, self.map.frontier(own));
+            self.pauses
+                .request(env, effects, by, log, LONG_PAUSE_INTERVALS);
         }
     }
 

@@ -5,6 +5,7 @@
 //! Without notices, every member fetches for itself, so a failed importer loses nothing.
 
 use crate::base::bounded::Bounded;
+use crate::base::identity::NodeId;
 use crate::base::time::{Instant, nanos, part};
 use crate::context::Env;
 use crate::model::membership::datacenter::DatacenterId;
@@ -16,6 +17,9 @@ pub(crate) const NOTICE_INTERVALS: u32 = 2;
 /// The intervals from one trial to the next. An importer whose own link is slow looks like a slow
 /// link between the datacenters, until another bridge tries.
 const IMPORT_TRIAL_INTERVALS: u32 = 16;
+
+/// The intervals after which an importer that has resigned tries again.
+const RESIGNED_INTERVALS: u32 = 300;
 
 /// A datacenter from which the importer is receiving.
 #[derive(Clone, Copy, Debug)]
@@ -54,9 +58,27 @@ pub(crate) struct Imports {
     awaited: Bounded<Import, MAX_IMPORTS>,
     /// As the importer: when the next notice about a datacenter may be sent.
     announced: Bounded<(DatacenterId, Instant), MAX_IMPORTS>,
+    /// The last local member that fell behind this node, and when.
+    slow_peer: Option<(NodeId, Instant)>,
+    resigned_until: Instant,
 }
 
 impl Imports {
+    /// Records that a local member falls behind this node. Two at once point to this node's uplink.
+    pub(crate) fn on_slow_peer(&mut self, env: &Env, peer: NodeId) {
+        if let Some((other, at)) = self.slow_peer.replace((peer, env.now))
+            && other != peer
+            && env.now.saturating_since(at) <= env.link_intervals(NOTICE_INTERVALS)
+        {
+            self.resigned_until = env.in_intervals(RESIGNED_INTERVALS);
+        }
+    }
+
+    /// Whether this node forwards too slowly to be the importer.
+    pub(crate) fn has_resigned(&self, now: Instant) -> bool {
+        now < self.resigned_until
+    }
+
     /// Records that the importer is receiving from a datacenter.
     pub(crate) fn on_notice(&mut self, env: &Env, from: DatacenterId, turn: Option<TrialTurn>) {
         self.awaited.retain(|it| env.now < it.until);

@@ -13,6 +13,7 @@ use crate::model::replica::{Ask, ChunkEnd, EARLY_BATCH_ROUNDS, Pull, Run, Wanted
 use crate::protocol::flow::{Lane, Payload, Stream};
 use crate::protocol::shared_map::confirm::hand_over::Share;
 use crate::protocol::shared_map::machine::{SharedMap, is_fresh};
+use crate::protocol::shared_map::push::offers::is_local;
 use crate::protocol::shared_map::push::pauses::LONG_PAUSE_INTERVALS;
 use crate::wire::datagram::{Encoder, Space};
 use crate::wire::message::Message;
@@ -182,10 +183,11 @@ impl SharedMap {
         env: &Env,
         members: &Members,
         peer: Peer,
-        wanted: impl Iterator<Item = Wanted> + Clone,
+        mut wanted: impl Iterator<Item = Wanted> + Clone,
     ) {
         let mut is_lagging = self.repair.exceeds_response(wanted.clone());
         for expired in wanted
+            .clone()
             .filter(|it| it.origin.id != peer.origin.id && self.repair.batches.has_expired(*it))
         {
             // The peer's own request comes seconds later if the pushes have filled a queue.
@@ -195,6 +197,14 @@ impl SharedMap {
         }
         if is_lagging {
             self.sending.backlog.on_lag(env);
+            let is_remote = |id| !is_local(env, members, id);
+            let is_current = self.lag.current.is_zero();
+            if is_current
+                && !is_remote(peer.origin.id)
+                && wanted.any(|it| is_remote(it.origin.id) && it.after > 0)
+            {
+                self.imports.on_slow_peer(env, peer.origin.id);
+            }
         }
     }
 
@@ -223,7 +233,19 @@ impl SharedMap {
             if self.breaker.is_open {
                 return None;
             }
-            delegation.to = self.pauses.delegate(env, members, *delegation, batches)?;
+            let writers = batches.iter().map(|batch| batch.batch().origin);
+            delegation.to = self.pauses.delegate(env, members, *delegation, writers)?;
+        } else if let Outgoing::Map(MapOutgoing::Advertise {
+            delegation,
+            advertised,
+            ..
+        }) = &mut message
+            && !is_local(env, members, delegation.to)
+        {
+            // An offer follows the pushes to the next bridge, but is too small to withhold.
+            let writers = advertised.iter().filter_map(|it| Some(it.frontier()?.0));
+            let next = self.pauses.delegate(env, members, *delegation, writers);
+            delegation.to = next.unwrap_or(delegation.to);
         }
         Some(message)
     }
@@ -242,7 +264,7 @@ impl SharedMap {
         };
         self.push_budget
             .is_uncongested_burst(env.now, batches.len())
-            && crate::protocol::shared_map::push::offers::is_local(env, members, delegation.to)
+            && is_local(env, members, delegation.to)
     }
 
     /// Keeps a request for a new delta from disturbing the one that its sender is receiving.
