@@ -62,7 +62,9 @@ impl SharedMap {
         began: Instant,
     ) {
         let is_slow = env.now.saturating_since(began) > env.link_intervals(NOTICE_INTERVALS);
-        if is_slow && is_local(env, members, to) {
+        // An importer that lags itself is passed by the trials, which need its notices.
+        let is_current = self.lag() <= env.link_intervals(NOTICE_INTERVALS);
+        if is_slow && is_current && is_local(env, members, to) {
             self.imports.on_slow_peer(env, to);
         }
     }
