@@ -48,8 +48,8 @@ pub(super) struct Evidence<'a> {
     pub(super) probes: &'a Probes,
     /// The members whose logs, and so whose votes and refutations, this node cannot hold. Sorted.
     pub(super) oversized: &'a [NodeId],
-    /// Whether datagrams queue for so long that a refutation may still be on its way.
-    pub(super) is_congested: bool,
+    /// Whether this node may miss refutations, because its datagrams queue or are lost.
+    pub(super) is_degraded: bool,
     /// The number of ring neighbours that monitor each member.
     pub(super) neighbours: usize,
     pub(super) now: Instant,
@@ -405,7 +405,7 @@ impl Evidence<'_> {
                     .iter()
                     .any(|it| it.subject == id && (it.generation, it.frontier) == log.known())
         };
-        !self.is_congested
+        !self.is_degraded
             && !self.is_oversized(id)
             && (self
                 .votes

@@ -29,6 +29,9 @@ const HEARD_INTERVALS: u32 = 3;
 /// against it, by writing to its log.
 const REFUTATION_INTERVALS: u32 = 2;
 
+/// The heartbeat loss from which a node does not rely on receiving refutations in time (rule F22).
+const DEGRADED_LOSS: f64 = 0.25;
+
 /// How often per interval, at most, this node decides which members are down (rule F26). When half
 /// of a cluster fails, votes arrive by the hundred.
 pub(super) const MAX_EVALUATIONS_PER_INTERVAL: u32 = 50;
@@ -219,7 +222,7 @@ impl Failure {
             observations: &self.observations,
             probes: &self.probes,
             oversized: members.oversized(),
-            is_congested: self.is_congested(),
+            is_degraded: self.is_congested() || self.loss.share() >= DEGRADED_LOSS,
             neighbours: usize::from(env.config.neighbours),
             now: env.now,
             settled_before: env.intervals_ago(SETTLING_INTERVALS),

@@ -151,7 +151,7 @@ impl Scene {
     fn evidence(&self) -> Evidence<'_> {
         Evidence {
             oversized: &[],
-            is_congested: false,
+            is_degraded: false,
             own: id(0),
             table: &self.table,
             votes: &self.votes,
