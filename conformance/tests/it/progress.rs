@@ -124,7 +124,8 @@ fn pushes_continue_while_they_do_not_cause_the_delay() {
     let mut cluster = Cluster::of(3).form();
     let download = Effect::Delay(Delay::constant(1200 * MILLI));
     cluster.disturb(Scope::To(hosts([0])), download);
-    let age = staleness(&mut cluster, u32::MAX, 15, 40);
+    // The sudden delay trips the breaker once, and the gap has to be fetched at the long RTT.
+    let age = staleness(&mut cluster, u32::MAX, 45, 100);
     assert!(age < 200 * MILLI, "{age:?}");
 }
 
