@@ -343,7 +343,8 @@ impl Failure {
         let of_others = missing.saturating_sub(own_missing);
         let pings = self.loss.and_missing(of_others).pings();
         // A member that still sends may suffer from loss that has only just begun.
-        let pings = pings.filter(|_| !observation.is_sending());
+        let is_sending = observation.is_sending();
+        let pings = pings.filter(|_| !is_sending);
         let pings = pings.unwrap_or(MAX_BURST_PINGS).min(MAX_BURST_PINGS);
         let is_down = members.table.is_down(id);
         let due = observation.take_step(env.now, pings, is_down);
@@ -354,7 +355,10 @@ impl Failure {
             Due::Nothing => {}
             Due::Ping => self.congestion.ping(env, effects, id),
             Due::Suspected => {
-                self.emit_suspected(env, members, effects, id);
+                // A burst of traffic can displace heartbeats. The pings decide within half a second.
+                if !is_sending {
+                    self.emit_suspected(env, members, effects, id);
+                }
                 self.congestion.ping(env, effects, id);
             }
             Due::Silent => {
