@@ -57,10 +57,14 @@ fn a_watch_starts_once_the_agent_has_synced() {
 #[ignore = "long"]
 fn a_reader_that_stalls_within_a_snapshot_gets_a_new_one() {
     let a = ready("a", &[]);
-    import(&a, 5000, &json!("v".repeat(500)));
+    import(&a, 5000, &json!("v"));
+    // The first line exceeds the socket's buffer, so the agent stalls once it has begun to send it.
+    // With short lines, it could still be filling that buffer, and keep up with the deletes.
+    import(&a, 1, &json!("v".repeat(1 << 20)));
     let mut watch = watch(&a, "");
-    assert_eq!(next(&mut watch)["complete"], false);
+    assert!(!watch.fill_buf().unwrap().is_empty());
     run(&a, "delete --prefix k/");
+    assert_eq!(next(&mut watch)["complete"], false);
     let mut lines = std::iter::repeat_with(|| next(&mut watch))
         .skip_while(|line| line["change"] != "snapshot")
         .inspect(|line| assert_eq!(line["entries"], json!([])));
