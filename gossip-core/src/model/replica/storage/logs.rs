@@ -63,6 +63,9 @@ pub(crate) struct OriginLog {
 /// apart.
 const MAX_LOG_MARKS: usize = 32;
 
+/// A delta scans at most this many times the positions since the first write that its peer lacks.
+const MAX_SCAN_FACTOR: u64 = 4;
+
 impl OriginLog {
     fn new(origin: Origin) -> Self {
         Self {
@@ -123,14 +126,27 @@ impl OriginLog {
             "a frontier has risen since the last mark"
         );
         if self.marks.len() >= MAX_LOG_MARKS {
-            // Keep every second mark of the older half.
-            let mut n = 0_usize;
-            self.marks.retain(|_| {
-                n = n.saturating_add(1);
-                n > MAX_LOG_MARKS.div_euclid(2) || n % 2 == 1
-            });
+            self.thin_marks(position);
         }
         self.marks.push((self.frontier, position));
+    }
+
+    /// Spaces the marks geometrically by their age in the apply order. Their versions would not do:
+    /// other logs can have any number of writes between two versions of this one.
+    fn thin_marks(&mut self, latest: u64) {
+        let age = |(_, at): &(u64, u64)| latest.saturating_sub(*at).saturating_add(1);
+        let mut kept = 0_usize;
+        while let Some([before, _, after, ..]) = self.marks.get(kept..) {
+            if age(before) <= age(after).saturating_mul(MAX_SCAN_FACTOR) {
+                self.marks.remove(kept.saturating_add(1));
+            } else {
+                kept = kept.saturating_add(1);
+            }
+        }
+        // Only a mark that is a billion positions old can be in excess.
+        if self.marks.len() >= MAX_LOG_MARKS {
+            self.marks.remove(1);
+        }
     }
 }
 
@@ -609,5 +625,28 @@ mod tests {
             assert!(log.applied_after(known) <= (known + 1) * 10);
         }
         assert_eq!(log.applied_after(999), 10_000);
+    }
+
+    #[test]
+    fn a_delta_scans_in_proportion_to_what_the_peer_lacks() {
+        for (earlier, by_others) in [(500, 0), (50_000, 0), (100, 500_000)] {
+            for lacking in [1, 30, 50, 1000] {
+                let mut logs = Logs::new(HashKey::of("test"));
+                let slot = logs.ensure(origin(1)).unwrap();
+                for version in 0..earlier + lacking {
+                    logs.mark(
+                        slot,
+                        version + if version < earlier { 0 } else { by_others },
+                    );
+                    logs.raise(slot, version + 1);
+                }
+                let start = logs.at(slot).unwrap().applied_after(earlier);
+                let scanned = earlier + by_others + lacking - start;
+                assert!(
+                    scanned <= 4 * lacking,
+                    "{scanned} for {lacking} after {earlier}"
+                );
+            }
+        }
     }
 }
