@@ -79,6 +79,7 @@ pub fn read_bounded_page<T>(
 mod tests {
     use alloc::format;
     use alloc::string::ToString;
+    use core::time::Duration;
 
     use super::*;
     use crate::base::key_value::{Key, Value};
@@ -86,18 +87,20 @@ mod tests {
 
     #[test]
     #[ignore = "long"]
-    fn a_page_behind_many_tombstones_releases_the_lock_in_between() {
+    fn a_page_behind_many_expired_values_releases_the_lock_in_between() {
         let identity = Identity::new("a", "127.0.0.1:1".parse().unwrap()).unwrap();
         let (now, wall) = (Instant::ORIGIN, UnixTime::from_millis(1 << 40));
         let mut node = Node::new(Config::lan(), identity, [1; 32], now, wall).unwrap();
         for n in 0..10_000 {
             let key = Key::new(&format!("k{n:04}")).unwrap();
-            let put = Command::put(key.clone(), Value::new("v").unwrap());
-            node.handle_command(now, put).unwrap();
-            if n % 4500 != 0 {
-                node.handle_command(now, Command::Delete { key }).unwrap();
+            let mut put = Command::put(key, Value::new("v").unwrap());
+            if let Command::Put { lifetime, .. } = &mut put {
+                *lifetime = (n % 4500 != 0).then_some(Duration::from_secs(1));
             }
+            node.handle_command(now, put).unwrap();
         }
+        let now = now.saturating_add(Duration::from_secs(2));
+        node.handle_timeout(now);
         let page = |after, limit| {
             let mut locks = 0;
             let read = |view: &mut dyn FnMut(&Node)| {

@@ -606,7 +606,8 @@ impl Node {
         map.prefix_after(prefix.as_bytes(), after.as_bytes())
     }
 
-    /// As [`Node::entries_after`], and also the keys in between that have no value.
+    /// As [`Node::entries_after`], and also keys in between that have no value, except most
+    /// deleted ones.
     #[cfg(feature = "std")]
     pub(crate) fn scan_after<'a>(
         &'a self,

@@ -14,6 +14,10 @@ use crate::base::key_value::{Policy, Value, parse_count};
 use crate::base::origin::Origin;
 use crate::base::time::UnixTime;
 
+/// A scan decodes one in this many consecutive tombstones, to notice the end of its prefix and to
+/// let its caller pause.
+const TOMBSTONE_STRIDE: usize = 64;
+
 /// A value with its metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -215,7 +219,8 @@ impl Map {
         keys.filter_map(|(key, reading)| Some((key, reading?)))
     }
 
-    /// Like [`Map::prefix_after`], but also yields held keys that have no value.
+    /// Like [`Map::prefix_after`], but also yields keys without a readable value: all that hold
+    /// a hidden one, and enough of the others to bound the work per item.
     pub fn scan_after<'a>(
         &'a self,
         prefix: &'a [u8],
@@ -224,7 +229,11 @@ impl Map {
         let (Ok(start) | Err(start)) = self.writes.find(prefix.max(after));
         self.writes
             .firsts_from(start)
-            .map_while(move |first| {
+            .enumerate()
+            .filter(|(n, first)| {
+                n % TOMBSTONE_STRIDE == 0 || !self.writes.is_lone_tombstone(*first)
+            })
+            .map_while(move |(_, first)| {
                 let key = self.writes.get(first)?.key();
                 (key.starts_with(prefix) && !is_reserved(key)).then_some((key, first))
             })

@@ -44,7 +44,7 @@ pub(crate) struct Marks {
 }
 
 /// The index of the bit set's word that holds a slot, and the slot's mask in that word.
-fn locate(slot: u32) -> (usize, u64) {
+pub(super) fn locate(slot: u32) -> (usize, u64) {
     let word = usize::try_from(slot.div_euclid(64)).unwrap_or(usize::MAX);
     (word, 1_u64.rotate_left(slot))
 }

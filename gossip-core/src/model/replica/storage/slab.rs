@@ -8,12 +8,14 @@
 //! next. Only [`Slab::get`], [`Slab::linked`] and [`Slab::next_siblings`] return hidden writes.
 
 use alloc::boxed::Box;
+use alloc::vec::Vec;
 
 use super::logs::LogSlot;
-use super::marks::{Marks, Totals};
+use super::marks::{Marks, Totals, locate};
 use super::paged::Paged;
 use super::section_index::SectionIndex;
 use super::write_bytes::WriteBytes;
+use crate::base::growth::reserve_more;
 use crate::base::hlc::Stamp;
 use crate::base::key_value::{MAX_KEY, MAX_VALUE, Policy};
 use crate::model::replica::write::{Replaces, Write, key_of};
@@ -89,6 +91,9 @@ pub(crate) struct Slab {
     totals: Totals,
     hidden: Marks,
     doomed: Marks,
+    /// One bit per slot: whether its write has no value. It lets a scan pass a tombstone without
+    /// reading its bytes.
+    dead: Vec<u64>,
     /// The number of [extended](Write::is_extended) writes, visible or hidden.
     extended: usize,
     sections: SectionIndex,
@@ -102,6 +107,7 @@ impl Slab {
             totals: Totals::default(),
             hidden: Marks::default(),
             doomed: Marks::default(),
+            dead: Vec::new(),
             extended: 0,
             sections: SectionIndex::default(),
         }
@@ -210,11 +216,30 @@ impl Slab {
         };
         self.totals = self.totals.plus(size);
         self.extended = self.extended.saturating_add(extended);
-        self.index_section(slot);
+        self.index(slot, size);
         Some(slot)
     }
 
-    fn index_section(&mut self, slot: WriteSlot) {
+    /// Whether the list that starts at `first` consists of one tombstone.
+    pub(crate) fn is_lone_tombstone(&self, first: WriteSlot) -> bool {
+        let (word, bit) = locate(first);
+        self.dead.get(word).is_some_and(|word| word & bit != 0)
+            && self.get(first).is_some_and(|held| held.next == NO_SLOT)
+    }
+
+    fn index(&mut self, slot: WriteSlot, size: Totals) {
+        let (word, bit) = locate(slot);
+        if word == self.dead.len() {
+            reserve_more(&mut self.dead, 1);
+            self.dead.push(0);
+        }
+        if let Some(word) = self.dead.get_mut(word) {
+            *word = if size.dead > 0 {
+                *word | bit
+            } else {
+                *word & !bit
+            };
+        }
         if let Some(held) = usize::try_from(slot).ok().and_then(|at| self.held.get(at)) {
             self.sections.add(slot, &held.bytes);
         }
@@ -233,7 +258,7 @@ impl Slab {
         self.extended = (self.extended.saturating_sub(was_extended)).saturating_add(is_extended);
         self.totals = self.totals.minus(before).plus(after);
         self.sections.remove(slot, &old);
-        self.index_section(slot);
+        self.index(slot, after);
         for marks in [&mut self.hidden, &mut self.doomed] {
             if marks.contains(slot) {
                 marks.remove(slot, before);

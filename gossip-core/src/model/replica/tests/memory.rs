@@ -82,3 +82,25 @@ fn hiding_tombstones_do_not_block_early_collection() {
     }
     assert_eq!(a.writes(), 0);
 }
+
+#[test]
+fn a_listing_decodes_few_of_the_tombstones_that_it_passes() {
+    let mut a = map(1);
+    for n in 0..1000 {
+        let name = format!("k{n:03}");
+        put(&mut a, 2 * n + 2, &name, "v");
+        if n % 300 != 7 {
+            a.put(
+                at(2 * n + 3),
+                &key(&name),
+                Put::delete(Policy::LastWriteWins),
+            );
+        }
+    }
+    // This write takes the slot of a replaced one, and the next that of a tombstone.
+    put(&mut a, 3000, "k500", "v");
+    put(&mut a, 3001, "k501", "v");
+    let keys: Vec<_> = a.prefix(b"k").map(|(key, _)| key).collect();
+    assert_eq!(keys, ["k007", "k307", "k500", "k501", "k607", "k907"]);
+    assert!((16..30).contains(&a.scan_after(b"k", b"").count()));
+}
