@@ -224,7 +224,7 @@ pub struct Config {
     /// (24 of 32 entries).
     pub remove_after: Duration,
     /// How long the tombstone of a deleted attribute or map key is kept. The oldest tombstones are
-    /// collected earlier when live data needs the space (`max_state`, `max_map`). Range 1 min to 1
+    /// collected earlier when they run out of space (`max_state`, `max_map`). Range 1 min to 1
     /// year. Default 10 days, as in Cassandra.
     pub gc_grace: Duration,
     /// How long a removed member's tombstone is kept, and how long a departed map writer with no
@@ -242,9 +242,9 @@ pub struct Config {
     /// Range 8 to 1,000,000. Default 1024.
     pub max_tombstones: u32,
     /// The maximum size of the shared map in bytes: keys, values, and 20 to 60 bytes per write.
-    /// Tombstones use the remaining space, at least a sixteenth of the limit, and the oldest are
-    /// collected first. Must match on all nodes. Range 4 KiB to 4 GiB. Default 64 MiB, about
-    /// 100,000 keys of 500 bytes.
+    /// Tombstones use the remaining space, and at least a sixteenth of the limit. At most one is
+    /// kept per 160 bytes of the limit, and the oldest are collected first. Must match on all
+    /// nodes. Range 4 KiB to 4 GiB. Default 64 MiB, about 100,000 keys of 500 bytes.
     pub max_map: u32,
     /// The maximum length in bytes of a map key that this node writes. It does not limit what the
     /// node receives or deletes. Range 64 to 512. Default 512.

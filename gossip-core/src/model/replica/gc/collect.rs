@@ -46,15 +46,23 @@ impl Map {
         let Some(due) = self.wall.as_millis().checked_sub(millis(grace)) else {
             return false;
         };
-        let mut retired = 0_usize;
-        for batch in self
-            .garbage
-            .tombstones()
-            .oldest_batches(due, self.writes_per_step())
-        {
-            retired = retired.saturating_add(self.retire(batch));
-        }
-        retired > 0 && self.garbage.tombstones().has_due(due)
+        self.retire_oldest(due, usize::MAX) > 0 && self.garbage.tombstones().has_due(due)
+    }
+
+    /// Collects the oldest tombstones of shared keys beyond `max`. Returns whether work is left.
+    pub(crate) fn collect_excess(&mut self, max: usize) -> bool {
+        let excess = self.garbage.tombstones().len().saturating_sub(max);
+        excess > 0
+            && self.retire_oldest(u64::MAX, excess) > 0
+            && self.garbage.tombstones().len() > max
+    }
+
+    /// Retires about `count` tombstones that date from `due` or earlier, and at most one step's
+    /// worth. Returns how many it has handled.
+    fn retire_oldest(&mut self, due: u64, count: usize) -> usize {
+        let count = count.min(self.writes_per_step());
+        let batches = self.garbage.tombstones().oldest_batches(due, count);
+        batches.into_iter().map(|batch| self.retire(batch)).sum()
     }
 
     /// Collects the oldest tombstones early, until the map has at most `bytes`, or its tombstones

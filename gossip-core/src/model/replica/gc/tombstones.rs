@@ -42,6 +42,10 @@ pub(crate) struct Deletes(RangeInclusive<Tombstone>);
 pub(crate) struct Tombstones(BTreeSet<Tombstone>);
 
 impl Tombstones {
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
     /// Lists the write in a slot, unless it has a value.
     pub(crate) fn insert(&mut self, slot: WriteSlot, held: &Held) {
         self.0.extend(Tombstone::of(slot, held));

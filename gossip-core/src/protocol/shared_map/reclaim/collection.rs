@@ -17,6 +17,10 @@ use crate::protocol::shared_map::limits::max_map;
 /// A full map stops collecting tombstones early once they take at most `max_map` divided by this.
 const TOMBSTONE_RESERVE_DIVISOR: usize = 16;
 
+/// About the memory that the tombstone of a short key takes with its index entries, which is five
+/// times its encoded size. A map keeps at most `max_map` divided by this many.
+const TOMBSTONE_MEMORY_BYTES: usize = 160;
+
 /// A full map frees `max_map` divided by this beyond what it must, to collect in batches.
 const MARGIN_DIVISOR: usize = 64;
 
@@ -202,10 +206,12 @@ impl Reclaim {
         self.enforce_limit(env, map);
     }
 
-    /// Frees expired values and tombstones early while the map exceeds `max_map`. A peer that has
-    /// missed a collected tombstone is sent the list of live versions instead.
+    /// Frees expired values and tombstones early while the map, or the memory of its tombstones,
+    /// exceeds `max_map`. A peer that has missed a collected tombstone is sent the list of live
+    /// versions instead.
     pub(crate) fn enforce_limit(&mut self, env: &Env, map: &mut Map) {
         let max = max_map(env);
+        self.has_work |= map.collect_excess(max.div_euclid(TOMBSTONE_MEMORY_BYTES));
         if map.bytes() <= max || map.bytes() < self.retry_at_bytes || map.is_busy() {
             return;
         }

@@ -80,3 +80,30 @@ fn tombstones_are_kept_for_gc_grace_below_the_limit() {
     assert_eq!(a.map.map().writes(), 100);
     assert_eq!(a.map.map().bytes(), a.map.map().dead_bytes());
 }
+
+#[test]
+fn tombstones_are_limited_by_their_memory_and_resurrect_nothing() {
+    let (mut a, mut b) = pair(|config| config.max_map = 16_000);
+    a.put("key/0", "v");
+    b.receive_summary(&a, ModeTag::PushPull);
+    deliver(&mut a, &mut b);
+    assert!(live_bytes(&b) > 0);
+    for n in 0..300 {
+        let name = format!("key/{n}");
+        a.put(&name, "v");
+        let it = &mut a.context;
+        (a.map.delete(
+            &it.env,
+            &it.members,
+            &it.clocks,
+            &mut it.effects,
+            &key(&name),
+        ))
+        .unwrap();
+        assert_eq!(a.map.map().writes(), (n + 1).min(100));
+    }
+    assert!(a.map.map().is_deleted(b"key/299"));
+    b.receive_summary(&a, ModeTag::PushPull);
+    deliver(&mut a, &mut b);
+    assert_eq!((live_bytes(&a), live_bytes(&b)), (0, 0));
+}
