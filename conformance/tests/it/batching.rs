@@ -263,3 +263,56 @@ fn swarm_trials_compress_their_writes() {
     });
     assert!(has_compressed);
 }
+
+/// Text that does not compress by itself.
+fn noise(seed: usize, bytes: usize) -> String {
+    let mut state = seed as u64;
+    let mut next = || {
+        state = state
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1);
+        char::from((state >> 58) as u8 + b'0')
+    };
+    (0..bytes).map(|_| next()).collect()
+}
+
+/// A cluster that has published 100 values a second, and its datagrams for the last 80.
+fn publish(value: impl Fn(usize) -> String) -> (Cluster, u64) {
+    let options = Cluster::of(NODES).config(|it| it.compression = Compression::On);
+    let mut cluster = options.delay(Delay::constant(MILLI)).form();
+    cluster.pass(2 * SECOND);
+    let [before, after] = [0..64, 64..144].map(|writes| {
+        for n in writes {
+            cluster.put_state(n % NODES, "load", value(n));
+            cluster.pass(10 * MILLI);
+        }
+        cluster.traffic().datagrams_out
+    });
+    (cluster, after - before)
+}
+
+#[test]
+#[ignore = "long"]
+fn documents_of_any_size_share_datagrams_if_they_compress_together() {
+    let sent = [300, 440, 500, 700, 1000].map(|bytes| {
+        let fields = format!("{:.<bytes$}", noise(0, bytes.min(600)));
+        let (mut cluster, sent) = publish(|n| noise(n, 30) + &fields[30..]);
+        cluster.pass(DELAY + DIRECT);
+        cluster.assert_maps_agree();
+        sent
+    });
+    let direct = 80 * (NODES as u64 - 1);
+    assert!(
+        sent.iter().all(|it| 2 * it < direct),
+        "{sent:?} of {direct}"
+    );
+}
+
+#[test]
+#[ignore = "long"]
+fn large_values_that_do_not_compress_are_not_delayed() {
+    let (mut cluster, _) = publish(|n| noise(n, 700));
+    cluster.put(3, "last", &noise(1000, 700));
+    cluster.pass(DIRECT);
+    assert!((0..NODES).all(|it| !cluster.read(it, "last").is_empty()));
+}

@@ -34,8 +34,12 @@ const SANDBOX: &str = "PUBLISHING_SANDBOX";
 /// Draws a value for the node with this number.
 type Payload = fn(&mut ChaCha8Rng, usize) -> String;
 
-const PAYLOADS: [(&str, Payload); 4] = [
+const PAYLOADS: [(&str, Payload); 8] = [
     ("status", status),
+    ("json-100", json::<100>),
+    ("json-500", json::<500>),
+    ("json-700", json::<700>),
+    ("json-1000", json::<1000>),
     ("metrics", metrics),
     ("hex", hex),
     ("random", random),
@@ -65,6 +69,22 @@ fn status(rng: &mut ChaCha8Rng, node: usize) -> String {
     format!(
         r#"{{"service":"indexer","version":"2.14.3","zone":"eu-west-1{zone}","grpc":"10.4.{subnet}.{host}:7281","status":"serving","cpu_millis":{cpu},"memory_bytes":{memory},"open_connections":{connections},"shards":[{{"index":"logs-app","id":{first},"state":"open","rate":{app}}},{{"index":"logs-edge","id":{second},"state":"open","rate":{edge}}}]}}"#
     )
+}
+
+/// A [`status`] with more shards, cut to this length.
+fn json<const BYTES: usize>(rng: &mut ChaCha8Rng, node: usize) -> String {
+    let mut text = status(rng, node);
+    text.truncate(text.len() - 2);
+    for (n, index) in ["audit", "traces", "billing", "search"]
+        .repeat(4)
+        .iter()
+        .enumerate()
+    {
+        let (id, rate) = (16 * node + n, rng.next_u32() % 5000);
+        text += &format!(r#",{{"index":"logs-{index}","id":{id},"state":"open","rate":{rate}}}"#);
+    }
+    // The first 100 bytes never change.
+    text[60..60 + BYTES].into()
 }
 
 /// Six samples in the Prometheus text format, about 400 bytes, all of which change.

@@ -14,7 +14,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::collecting::{Collecting, Load, max_delay};
+use super::collecting::{Collecting, Load, is_small, max_delay};
 #[cfg(feature = "compression")]
 use super::compressing::Compressor;
 use super::offers::is_local;
@@ -60,6 +60,9 @@ pub(crate) struct Pushing {
     collecting: Collecting,
     #[cfg(feature = "compression")]
     pub(crate) compressor: Compressor,
+    /// The latest batch of another writer under load, as a sample of what a collector holds.
+    #[cfg(feature = "compression")]
+    sample: Option<SharedBatch>,
     /// The number of batches since the last idle advertisement.
     unadvertised: usize,
     /// When the batches so far are paid for, at [`LIGHT_BYTES_PER_INTERVAL`].
@@ -90,7 +93,8 @@ impl Pushing {
         SharedBatch::send(effects, PRIMARY_TREE, bridges, batches);
         if let (Route::Batched(timeout), [batch]) = (route, batches)
             && self.load.is_high(env)
-            && self.collecting.accepts(env, batch)
+            && self.collecting.is_available(env)
+            && self.leaves_space(env, members, batch)
             && let Some(collector) = collector(env, members, votes)
         {
             let earlier = self.collecting.select(collector.to);
@@ -113,6 +117,29 @@ impl Pushing {
             let batches = batches.iter().cloned();
             self.relay.add(env.now, tree, Segment::ALL, batches);
         }
+    }
+
+    /// Whether a local batch can share a datagram with another. Otherwise a collector would only
+    /// delay it.
+    #[cfg_attr(
+        not(feature = "compression"),
+        allow(
+            unused_variables,
+            clippy::unused_self,
+            reason = "only compression needs them"
+        )
+    )]
+    fn leaves_space(&mut self, env: &Env, members: &Members, batch: &SharedBatch) -> bool {
+        #[cfg(feature = "compression")]
+        if !is_small(env, batch)
+            && let Some(sample) = self.sample.clone()
+        {
+            return (self
+                .compressor
+                .capacity(env, members, &[sample, batch.clone()]))
+            .is_some();
+        }
+        is_small(env, batch)
     }
 
     /// Holds a batch as the collector. Returns the batches of a datagram that is full.
@@ -201,6 +228,10 @@ impl Pushing {
             && is_local(env, members, writer);
         if is_collectable {
             self.load.on_batch(env, writer);
+            #[cfg(feature = "compression")]
+            if writer != env.own_id {
+                self.sample = self.load.is_high(env).then(|| batch.clone());
+            }
         }
         self.schedule_advertisement(env, effects, 1);
         self.count_traffic(env, &batch);

@@ -36,6 +36,11 @@ fn encoded_bytes(batch: &SharedBatch) -> usize {
     postcard::experimental::serialized_size(&Item::MapRun(batch.batch())).unwrap_or(0)
 }
 
+/// Whether two batches of this size fit a datagram without compression.
+pub(crate) fn is_small(env: &Env, batch: &SharedBatch) -> bool {
+    encoded_bytes(batch) <= env.push_bytes().div_euclid(2)
+}
+
 /// Decides whether several members write often. It is a leaky bucket.
 #[derive(Debug, Default)]
 pub(crate) struct Load {
@@ -83,9 +88,9 @@ pub(crate) struct Collecting {
 }
 
 impl Collecting {
-    /// Whether a local batch may go to a collector. It must leave room for another.
-    pub(crate) fn accepts(&self, env: &Env, batch: &SharedBatch) -> bool {
-        self.bypass_until <= env.now && encoded_bytes(batch) <= env.push_bytes().div_euclid(2)
+    /// Whether local batches may go to a collector.
+    pub(crate) fn is_available(&self, env: &Env) -> bool {
+        self.bypass_until <= env.now
     }
 
     /// Selects the collector of a local batch. Returns the batches that it would overtake, because
@@ -125,16 +130,22 @@ impl Collecting {
         mut capacity: impl FnMut(&[SharedBatch]) -> Option<usize>,
     ) -> Vec<SharedBatch> {
         let size = encoded_bytes(&batch);
-        let mut fits = |this: &mut Self| {
+        let is_small = cfg!(not(feature = "compression")) || is_small(env, &batch);
+        let mut fits = |this: &mut Self, next: Option<&SharedBatch>| {
             let bytes = this.held_bytes.saturating_add(size);
             if bytes <= this.capacity.max(env.push_bytes()) {
                 return true;
             }
             // The ratio improves with the number of batches, so the last estimate may be too low.
+            let held = this.held.len();
+            this.held.extend(next.cloned());
             this.capacity = capacity(&this.held).unwrap_or(0);
+            this.held.truncate(held);
             bytes <= this.capacity
         };
-        let mut full = if fits(self) {
+        // A few large batches compress far worse than the next one will, so it has to be tried.
+        let next = (!is_small).then_some(&batch);
+        let mut full = if self.held.is_empty() || fits(self, next) {
             Vec::new()
         } else {
             self.take_held()
@@ -144,7 +155,7 @@ impl Collecting {
         self.held_until
             .get_or_insert(env.now.saturating_add(max_delay(env)));
         // The next batch is probably as long as this one.
-        if !fits(self) {
+        if is_small && !fits(self, None) {
             full.extend(self.take_held());
         }
         full

@@ -116,6 +116,8 @@ pub(crate) struct Compressor {
     /// The datagrams to skip after the last failure, and how many of them remain.
     backoff: u8,
     skips: u8,
+    /// Whether the last attempt had only one batch.
+    was_single: bool,
     /// Whether the node has been given a key, and may not compress what it encrypts.
     pub(crate) is_stopped: bool,
     pub(crate) saved_bytes: u64,
@@ -132,8 +134,8 @@ impl Compressor {
         batches: impl Iterator<Item = Run<'a>> + Clone,
         encoder: &mut Encoder<'_>,
     ) -> Option<usize> {
-        if let Some(skips) = self.skips.checked_sub(1) {
-            self.skips = skips;
+        if self.is_backing_off(batches.clone()) {
+            self.skips = self.skips.saturating_sub(1);
             return None;
         }
         if !self.should_try(env, members, batches.clone())
@@ -160,7 +162,7 @@ impl Compressor {
         held: &[SharedBatch],
     ) -> Option<usize> {
         let batches = held.iter().map(SharedBatch::batch);
-        if self.skips > 0 || !self.should_try(env, members, batches.clone()) {
+        if self.is_backing_off(batches.clone()) || !self.should_try(env, members, batches.clone()) {
             return None;
         }
         let space = env.push_bytes().checked_sub(ITEM_HEADER_BYTES)?;
@@ -173,6 +175,11 @@ impl Compressor {
             .checked_div(excess);
         (packed.batches == held.len())
             .then(|| packed.capacity(space).min(affordable.unwrap_or(usize::MAX)))
+    }
+
+    /// A document that hardly compresses alone often compresses well beside another of its kind.
+    fn is_backing_off<'a>(&self, mut batches: impl Iterator<Item = Run<'a>>) -> bool {
+        self.skips > 0 && !(self.was_single && batches.nth(1).is_some())
     }
 
     fn should_try<'a>(
@@ -230,6 +237,7 @@ impl Compressor {
                 .clamp(1, MAX_BACKOFF_DATAGRAMS),
         };
         self.skips = self.backoff;
+        self.was_single = batches.clone().nth(1).is_none();
         self.packed
     }
 
