@@ -106,7 +106,7 @@ pub fn start(
     // Restoring takes time, and the node's origin must be the moment at which `wall` was read.
     let (origin, wall) = (clock.now(), clock.wall().into());
     let node = match &mut store {
-        Some(store) => config.restore(local, random, wall, store.take_records())?,
+        Some(store) => config.restore(local, random, wall, store.drain_records())?,
         None => config.node(local, random, wall)?,
     };
     let (clock, router) = (

@@ -24,15 +24,16 @@
 //! | `Log`, by origin | the frontier and GC watermark | the same |
 //! | `Write`, by origin and version | the write | the map's content |
 
+mod segment;
+
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::mem::take;
-use core::ops::Range;
 
 use crate::api::config::ConfigError;
 use crate::base::hlc::Stamp;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::origin::Origin;
+use segment::{KeyBytes, Segment, Update};
 
 /// The format of a store that has never held a long key or a large value. Release 0.2.0 reads it.
 pub(crate) const BASE_FORMAT: u8 = 1;
@@ -51,7 +52,10 @@ pub(crate) const FORMAT: u8 = 3;
 pub struct StoreBatch {
     /// The changes, in pieces of bounded size, so that a batch can grow or be joined with another
     /// without moving them.
-    segments: Vec<BatchSegment>,
+    segments: Vec<Segment>,
+    /// The order of the changes from `settle` until the next change, and otherwise empty. Sorting
+    /// the changes themselves would copy a batch that may hold the whole map.
+    sorted: Vec<Position>,
     len: usize,
     /// The number of changes that remained after the batch was last compacted by `settle`.
     settled: usize,
@@ -61,28 +65,11 @@ pub struct StoreBatch {
     settled_bytes: usize,
 }
 
-/// Consecutive changes of a batch.
-#[derive(Clone, Debug, Default)]
-struct BatchSegment {
-    changes: Vec<Change>,
-    /// The concatenated new values. An allocation per value would dominate the cost of a batch.
-    values: Vec<u8>,
-}
+/// The index of a segment, and of a change in it.
+type Position = (u32, u16);
 
-/// The number of changes at which a `BatchSegment` is full.
-const MAX_SEGMENT_CHANGES: usize = 4096;
-/// The bytes of values at which a `BatchSegment` is full.
-const MAX_SEGMENT_BYTES: usize = 256 * 1024;
-
-impl BatchSegment {
-    fn iter(&self) -> impl Iterator<Item = (&KeyBytes, Option<&[u8]>)> {
-        let value = |at: &Range<usize>| self.values.get(at.clone()).unwrap_or_default();
-        (self.changes.iter()).map(move |(key, at)| (key, at.as_ref().map(value)))
-    }
-
-    const fn is_full(&self) -> bool {
-        self.changes.len() >= MAX_SEGMENT_CHANGES || self.values.len() >= MAX_SEGMENT_BYTES
-    }
+fn segment_index((segment, _): Position) -> usize {
+    usize::try_from(segment).unwrap_or(usize::MAX)
 }
 
 impl PartialEq for StoreBatch {
@@ -93,12 +80,6 @@ impl PartialEq for StoreBatch {
 
 impl Eq for StoreBatch {}
 
-/// A key and the range of its new value, or `None` for a removal.
-type Change = (KeyBytes, Option<Range<usize>>);
-
-/// An encoded key. The longest has a kind and three numbers.
-type KeyBytes = heapless::Vec<u8, 25>;
-
 /// The number of changes by which a batch may grow, beyond doubling, before it is compacted.
 const BATCH_SLACK_CHANGES: usize = 65_536;
 /// The same for the bytes of its values.
@@ -108,8 +89,10 @@ impl StoreBatch {
     /// The changes in order: each is a key of at most 25 bytes with its new value, or `None` for a
     /// removal. If a key occurs twice, the later change wins.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&[u8], Option<&[u8]>)> {
-        let changes = self.segments.iter().flat_map(BatchSegment::iter);
-        let mut changes = changes.map(|(key, value)| (key.as_slice(), value));
+        let sorted = self.sorted.iter().filter_map(|at| self.get(*at));
+        // `sorted` is empty or complete, so only one of the two is read.
+        let changes = sorted.chain(self.segments.iter().flat_map(Segment::iter));
+        let mut changes = changes.map(|(key, update)| (key.as_slice(), update.value()));
         (0..self.len).map(move |_| changes.next().unwrap_or_default())
     }
 
@@ -138,7 +121,7 @@ impl StoreBatch {
     }
 
     /// Appends the next batch without compacting the result. It copies at most a few thousand
-    /// changes, and moves one pointer for every few thousand more.
+    /// changes, and moves a few pointers for every further 64 KiB.
     ///
     /// To bound memory, call [`settle`](Self::settle) when [`should_settle`](Self::should_settle)
     /// returns `true`.
@@ -149,6 +132,7 @@ impl StoreBatch {
             only.iter()
                 .for_each(|(key, value)| self.push(key.clone(), value));
         } else {
+            self.sorted.clear();
             self.len = self.len.saturating_add(later.len);
             self.bytes = self.bytes.saturating_add(later.bytes);
             self.segments.append(&mut later.segments);
@@ -182,55 +166,86 @@ impl StoreBatch {
 
     /// Compacts the batch, and also drops removals of keys that are absent from the store.
     pub(crate) fn settle_without(&mut self, is_absent: impl Fn(&[u8]) -> bool) {
-        let unsettled = take(self);
-        let mut changes: Vec<_> = unsettled
-            .segments
-            .iter()
-            .flat_map(BatchSegment::iter)
-            .collect();
-        changes.sort_by_key(|(key, _)| *key);
-        for of_key in changes.chunk_by(|(one, _), (other, _)| one == other) {
-            match of_key.last() {
-                Some((key, None)) if is_absent(key) => {}
-                Some((key, value)) => self.push((*key).clone(), *value),
-                None => {}
+        self.sort();
+        let mut has_discarded = false;
+        for (rank, at) in self.sorted.iter().enumerate() {
+            let next = self.sorted.get(rank.saturating_add(1));
+            let is_obsolete = self.get(*at).is_some_and(|(key, update)| {
+                next.is_some_and(|next| self.key(*next) == key.as_slice())
+                    || update.value().is_none() && is_absent(key)
+            });
+            if is_obsolete && let Some(segment) = self.segments.get_mut(segment_index(*at)) {
+                segment.discard(at.1.into());
+                has_discarded = true;
             }
+        }
+        if has_discarded {
+            self.segments.iter_mut().for_each(Segment::sweep);
+            self.segments.retain(|segment| segment.len() > 0);
+            self.len = self.segments.iter().map(Segment::len).sum();
+            self.bytes = self.segments.iter().map(Segment::bytes).sum();
+            self.sort();
         }
         (self.settled, self.settled_bytes) = (self.len, self.bytes);
     }
 
-    /// Drops the last few thousand changes. Returns whether there were any.
+    /// Fills `sorted`. The changes of one key keep their order.
+    fn sort(&mut self) {
+        self.sorted = Vec::new();
+        let mut sorted = Vec::with_capacity(self.len);
+        for (number, segment) in (0..).zip(&self.segments) {
+            sorted.extend((0..).take(segment.len()).map(|index| (number, index)));
+        }
+        sorted.sort_by_key(|at| self.key(*at));
+        self.sorted = sorted;
+    }
+
+    fn key(&self, at: Position) -> &[u8] {
+        let segment = self.segments.get(segment_index(at));
+        segment.map_or(&[], |segment| segment.key(at.1.into()))
+    }
+
+    fn get(&self, at: Position) -> Option<(&KeyBytes, Update<'_>)> {
+        self.segments.get(segment_index(at))?.get(at.1.into())
+    }
+
+    /// Drops up to a few thousand changes. Returns whether there were any.
     pub(crate) fn drop_segment(&mut self) -> bool {
+        self.sorted.clear();
         let segment = self.segments.pop();
-        let changes = segment.as_ref().map_or(0, |segment| segment.changes.len());
-        let bytes = segment.as_ref().map_or(0, |segment| segment.values.len());
+        let changes = segment.as_ref().map_or(0, Segment::len);
+        let bytes = segment.as_ref().map_or(0, Segment::bytes);
         self.len = self.len.saturating_sub(changes);
         self.bytes = self.bytes.saturating_sub(bytes);
         segment.is_some()
     }
 
     pub(crate) fn put(&mut self, key: RecordKey, value: &[u8]) {
-        self.push(key.encode(), Some(value));
+        self.push(key.encode(), Update::Copy(value));
+    }
+
+    /// As [`put`](Self::put), without copying the value.
+    #[cfg(feature = "map")]
+    pub(crate) fn put_shared(&mut self, key: RecordKey, value: &segment::SharedBytes) {
+        self.push(key.encode(), Update::Share(value));
     }
 
     pub(crate) fn remove(&mut self, key: RecordKey) {
-        self.push(key.encode(), None);
+        self.push(key.encode(), Update::Remove);
     }
 
-    fn push(&mut self, key: KeyBytes, value: Option<&[u8]>) {
-        if self.segments.last().is_none_or(BatchSegment::is_full) {
-            self.segments.push(BatchSegment::default());
+    fn push(&mut self, key: KeyBytes, update: Update<'_>) {
+        self.sorted.clear();
+        match self.segments.last_mut() {
+            Some(last) if last.fits(update) => last.push(key, update),
+            full => {
+                full.into_iter().for_each(Segment::shrink);
+                let mut next = Segment::default();
+                next.push(key, update);
+                self.segments.push(next);
+            }
         }
-        let Some(BatchSegment { changes, values }) = self.segments.last_mut() else {
-            return;
-        };
-        let at = value.map(|value| {
-            let begin = values.len();
-            values.extend_from_slice(value);
-            begin..values.len()
-        });
-        changes.push((key, at));
-        self.bytes = self.bytes.saturating_add(value.map_or(0, <[u8]>::len));
+        self.bytes = self.bytes.saturating_add(update.bytes());
         self.len = self.len.saturating_add(1);
     }
 }
@@ -338,7 +353,13 @@ impl RecordKey {
 
 #[cfg(test)]
 mod tests {
+    use alloc::collections::BTreeMap;
+
     use super::*;
+
+    fn owned((key, value): (&[u8], Option<&[u8]>)) -> (Vec<u8>, Option<Vec<u8>>) {
+        (key.to_vec(), value.map(<[u8]>::to_vec))
+    }
 
     #[test]
     fn a_key_is_read_as_it_was_written() {
@@ -371,6 +392,32 @@ mod tests {
             later.put(RecordKey::Stamp, &value);
             batch.append(later);
             assert!(batch.len() <= 34, "{}", batch.len());
+        }
+    }
+
+    #[test]
+    fn settling_keeps_the_last_change_of_each_key_at_any_size() {
+        let (mut batch, mut expected) = (StoreBatch::default(), BTreeMap::new());
+        for round in 0..6_u8 {
+            let mut later = StoreBatch::default();
+            let lengths = [65_535, 0, 65_536, 1].into_iter().chain((0..90).cycle());
+            for (n, len) in (0..[2500, 1][usize::from(round % 2)]).zip(lengths) {
+                let key = RecordKey::Member(NodeId::from_u64((n * 7 + u64::from(round)) % 2300));
+                let value = (n % 5 != 4).then(|| alloc::vec![round; len]);
+                match &value {
+                    Some(value) => later.put(key, value),
+                    None => later.remove(key),
+                }
+                expected.insert(key.encode().to_vec(), value);
+            }
+            batch.chain(later);
+            let applied: BTreeMap<_, _> = batch.iter().map(owned).collect();
+            assert!(applied == expected, "round {round}");
+            batch.settle();
+            assert!(
+                batch.iter().map(owned).eq(expected.clone()),
+                "round {round}"
+            );
         }
     }
 

@@ -1,5 +1,6 @@
 //! What an adapter supplies to a host: name resolution and storage.
 
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -47,6 +48,10 @@ pub trait Network: Debug + Send {
 pub trait Storage: Debug + Send + Sync {
     /// Takes the records that were loaded when the store was opened.
     fn take_records(&mut self) -> Vec<(Vec<u8>, Vec<u8>)>;
+    /// Takes the same records one by one, which may need less memory.
+    fn drain_records(&mut self) -> Box<dyn Iterator<Item = (Vec<u8>, Vec<u8>)>> {
+        Box::new(self.take_records().into_iter())
+    }
     /// Queues the node's changes if the store's minimum time between batches has passed. Otherwise
     /// returns the time left.
     fn follow(&self, node: &mut Node) -> Option<Duration>;

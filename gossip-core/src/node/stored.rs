@@ -44,6 +44,8 @@ pub(super) struct Stored {
     /// When the members' addresses were last compared with the stored ones, and the numbers of
     /// members and of outdated ones then.
     pub(super) scanned: Option<(Instant, (usize, u32))>,
+    /// The numbers of live and of outdated members at the last poll, if the node was ready then.
+    pub(super) polled: Option<(usize, u32)>,
 }
 
 /// All records of a store.

@@ -30,6 +30,10 @@ const ADDRESS_SCAN_INTERVALS: u32 = 10;
 /// plus one more for each known member.
 const MAX_UNSEEN_STORED_MEMBERS: usize = 64;
 
+/// The size from which delaying a batch costs memory and saves little.
+#[cfg(feature = "map")]
+const URGENT_BATCH_BYTES: usize = 4 << 20;
+
 impl Node {
     /// Creates a node from the records that an earlier run has stored, given in any order. From
     /// then on, [`poll_store`](Self::poll_store) returns what to store. Without records, the node
@@ -118,6 +122,7 @@ impl Node {
     /// O(changes), plus O(members) once per ten intervals and when the member count changes.
     pub fn poll_store(&mut self) -> Option<StoreBatch> {
         let mut stored = self.stored.take()?;
+        stored.polled = self.member_counts_if_ready();
         let mut batch = StoreBatch::default();
         #[cfg(feature = "map")]
         self.shared_map.poll_store(&mut batch);
@@ -150,6 +155,35 @@ impl Node {
         }
         self.stored = Some(stored);
         (!batch.is_empty()).then_some(batch)
+    }
+
+    /// Whether a caller that delays [`poll_store`](Self::poll_store) should call it now. O(1).
+    ///
+    /// That is the case:
+    ///
+    /// - until the first poll after the node has become [ready](Self::readiness), and while it
+    ///   leaves;
+    /// - when the number of live members has changed, since this node may now hold the only copy;
+    /// - for one interval after a peer's hand-over or replication wait has asked for confirmation;
+    /// - when several megabytes of changes are waiting.
+    #[must_use]
+    pub fn is_store_urgent(&self) -> bool {
+        let Some(stored) = &self.stored else {
+            return false;
+        };
+        #[cfg(feature = "map")]
+        if self.shared_map.is_confirming(&self.env)
+            || self.shared_map.map().unstored_bytes() >= URGENT_BATCH_BYTES
+        {
+            return true;
+        }
+        stored.polled.is_none() || stored.polled != self.member_counts_if_ready()
+    }
+
+    fn member_counts_if_ready(&self) -> Option<(usize, u32)> {
+        let table = &self.members.table;
+        let counts = (table.live_len(), table.lacking_len(Capability::LargeWrites));
+        self.readiness().is_ready().then_some(counts)
     }
 
     /// Writes the `Format` record.

@@ -8,7 +8,8 @@ use redb::{
 };
 
 use crate::backend::{Overlay, Shared};
-use crate::creation;
+use crate::loaded::Loaded;
+use crate::{bulk, creation};
 
 /// A key and its value.
 pub(crate) type Record = (Vec<u8>, Vec<u8>);
@@ -63,16 +64,14 @@ pub(crate) struct Database {
 
 impl Database {
     /// Creates or recovers the database, verifies it, and returns its records.
-    pub(crate) fn open(backend: Shared) -> Result<(Self, Vec<Record>), Error> {
+    pub(crate) fn load(backend: Shared) -> Result<(Self, Loaded), Error> {
         catch_corruption(|| {
             if creation::is_pending(&backend)? {
                 creation::create(&backend)?;
             }
             let redb = open_verified(&backend)?;
-            let mut records = Vec::new();
-            let usage = scan(&redb, |key, value| {
-                records.push((key.to_vec(), value.to_vec()))
-            })?;
+            let mut records = Loaded::default();
+            let usage = scan(&redb, |key, value| records.push(key, value))?;
             let redb = Some(redb);
             Ok((
                 Self {
@@ -83,6 +82,12 @@ impl Database {
                 records,
             ))
         })
+    }
+
+    /// As [`load`](Self::load), with the records in a vector.
+    pub(crate) fn open(backend: Shared) -> Result<(Self, Vec<Record>), Error> {
+        let (database, records) = Self::load(backend)?;
+        Ok((database, records.into_records().collect()))
     }
 
     /// Returns what [`open`](Self::open) would, without writing to the backend.
@@ -128,13 +133,7 @@ impl Database {
         self.modify(|redb, usage| {
             let transaction = redb.begin_write()?;
             let mut table = transaction.open_table(RECORDS)?;
-            for (key, value) in changes {
-                let old = match value {
-                    Some(value) => table.insert(key, value)?,
-                    None => table.remove(key)?,
-                };
-                usage.replace(key, old.as_ref().map(AccessGuard::value), value);
-            }
+            bulk::apply(&mut table, usage, changes)?;
             drop(table);
             transaction.commit()?;
             // redb keeps its last two commits. It takes a corrupt last commit for one that a crash

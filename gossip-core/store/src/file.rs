@@ -11,6 +11,7 @@ use redb::backends::FileBackend;
 use crate::backend::Shared;
 use crate::database::{Database, Record};
 use crate::error::OpenError;
+use crate::loaded::Loaded;
 use crate::reserve::ReserveFile;
 use crate::space::Space;
 
@@ -25,7 +26,7 @@ pub(crate) struct File {
 }
 
 impl File {
-    pub(crate) fn open(path: &Path) -> Result<(Self, Vec<Record>), OpenError> {
+    pub(crate) fn open(path: &Path) -> Result<(Self, Loaded), OpenError> {
         with_path(path, || {
             // If the directory is something else, opening the file gives the clearer error.
             if let Some(directory) = path.parent().filter(|directory| !directory.exists()) {
@@ -36,7 +37,7 @@ impl File {
             // died before this.
             let real_path = fs::canonicalize(path)?;
             real_path.ancestors().try_for_each(sync_parent)?;
-            let (database, records) = Database::open(lock.backend()?)?;
+            let (database, records) = Database::load(lock.backend()?)?;
             let mut file = Self {
                 path: path.to_owned(),
                 id: FileId::of(&lock.0.metadata()?),

@@ -15,6 +15,10 @@ impl Storage for Store {
         self.take_records()
     }
 
+    fn drain_records(&mut self) -> Box<dyn Iterator<Item = Record>> {
+        Box::new(self.drain_records())
+    }
+
     fn follow(&self, node: &mut Node) -> Option<Duration> {
         self.follow(node)
     }

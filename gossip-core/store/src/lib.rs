@@ -19,7 +19,7 @@
 //! let mut store = Store::open(&path, Duration::ZERO)?;
 //! let identity = Identity::new("a", "10.0.0.1:7946".parse()?)?;
 //! let wall = UnixTime::from_millis(1_767_225_600_000);
-//! let records = store.take_records();
+//! let records = store.drain_records();
 //! let mut node = Node::restore(Config::lan(), identity, [1; 32], Instant::ORIGIN, wall, records)?;
 //!
 //! let put = Command::put(Key::new("color")?, Value::new("blue")?);
@@ -49,6 +49,7 @@
 //! - `tracing`: logs failed commits under the target `gossip::store`.
 
 mod backend;
+mod bulk;
 #[cfg(feature = "tracing")]
 mod commit_log;
 mod creation;
@@ -56,6 +57,7 @@ mod database;
 mod error;
 mod file;
 mod host;
+mod loaded;
 mod reserve;
 mod space;
 mod writer;
@@ -68,9 +70,9 @@ use std::time::{Duration, Instant};
 
 use gossip_core::{Node, StoreBatch};
 
-use database::Record;
 pub use error::{NotStored, OpenError};
 use file::File;
+use loaded::Loaded;
 use writer::Writer;
 
 /// The upper limit of the time between two batches, so that adding it to an `Instant` cannot
@@ -83,7 +85,8 @@ pub struct Store {
     /// The minimum time between two batches taken by [`follow`](Store::follow).
     pace: Duration,
     due: Mutex<Instant>,
-    records: Vec<Record>,
+    has_urgent_commits: bool,
+    records: Loaded,
     writer: Arc<Writer>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
@@ -112,10 +115,19 @@ impl Store {
         Ok(Self {
             pace: pace.min(MAX_PACE),
             due: Mutex::new(Instant::now()),
+            has_urgent_commits: false,
             records,
             writer,
             thread: Mutex::new(Some(thread)),
         })
+    }
+
+    /// Makes [`follow`](Self::follow) ignore the pace while storing
+    /// [is urgent](Node::is_store_urgent), for example while a leaving peer hands over its data.
+    #[must_use]
+    pub const fn with_urgent_commits(mut self) -> Self {
+        self.has_urgent_commits = true;
+        self
     }
 
     /// Verifies a store and returns its records, without writing to the file.
@@ -141,7 +153,13 @@ impl Store {
     /// Takes the records loaded at opening, for [`Node::restore`](gossip_core::Node::restore).
     /// Later calls return an empty vector.
     pub fn take_records(&mut self) -> Vec<(Vec<u8>, Vec<u8>)> {
-        std::mem::take(&mut self.records)
+        self.drain_records().collect()
+    }
+
+    /// As [`take_records`](Self::take_records), but frees the records as they are read, which
+    /// lowers the peak memory of a restart.
+    pub fn drain_records(&mut self) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> + use<> {
+        std::mem::take(&mut self.records).into_records()
     }
 
     /// Queues the node's pending changes if the `pace` given to `open` has passed since the last
@@ -150,7 +168,7 @@ impl Store {
     ///
     /// Call [`catch_up`](Self::catch_up) before closing the store, to queue the remaining changes.
     pub fn follow(&self, node: &mut Node) -> Option<Duration> {
-        if self.pace.is_zero() {
+        if self.pace.is_zero() || self.has_urgent_commits && node.is_store_urgent() {
             self.catch_up(node);
             return None;
         }

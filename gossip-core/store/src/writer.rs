@@ -203,7 +203,7 @@ impl Writer {
                     state.failure = None;
                 }
                 Err(error) => {
-                    state.put_back(batch);
+                    state.put_back(std::mem::take(&mut batch));
                     state.failure = Some(error.to_string());
                 }
             }
@@ -215,6 +215,8 @@ impl Writer {
                 return;
             }
             if is_stored {
+                // Compaction takes long, and needs memory of its own.
+                drop(batch);
                 file.reclaim();
             }
         }

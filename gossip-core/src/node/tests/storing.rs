@@ -416,3 +416,39 @@ fn stored_attributes_that_no_longer_fit_are_reported_and_do_not_block_the_start(
         }
     }
 }
+
+#[test]
+fn storing_is_urgent_only_while_something_depends_on_it() {
+    let first = restore("a", 1, WALL, &Records::new(), |_| ()).unwrap();
+    let mut nodes = [first, node_with_seed("b", 2, 1)];
+    let poll = |node: &mut Node| (node.is_store_urgent(), node.poll_store()).0;
+    assert!(poll(&mut nodes[0]), "the start");
+    play(&mut nodes, 0, 3_000);
+    assert!(poll(&mut nodes[0]), "a new member");
+
+    put(&mut nodes[1], "key", "value");
+    play(&mut nodes, 3_000, 5_000);
+    assert!(read(&nodes[0], "key").is_some());
+    assert!(!poll(&mut nodes[0]), "a write that nobody waits for");
+
+    put(&mut nodes[1], "key", "awaited");
+    let wait = nodes[1].begin_replication_wait(at(5_000), 1).unwrap();
+    play(&mut nodes, 5_000, 5_050);
+    assert_eq!(nodes[1].replicas(&wait), 1);
+    assert!(poll(&mut nodes[0]), "a confirmation");
+    nodes[1].end_replication_wait(wait);
+    play(&mut nodes, 5_050, 8_000);
+    assert!(!poll(&mut nodes[0]), "the wait has ended");
+
+    nodes[1].handle_command(at(8_000), Command::Leave).unwrap();
+    play(&mut nodes, 8_000, 14_000);
+    assert!(poll(&mut nodes[0]), "a member has left");
+    assert!(!poll(&mut nodes[0]));
+
+    for key in ["a", "b", "c", "d", "e"] {
+        put(&mut nodes[0], key, &key.repeat(1_000_000));
+    }
+    assert!(poll(&mut nodes[0]), "a backlog");
+    nodes[0].handle_command(at(14_000), Command::Leave).unwrap();
+    assert!(poll(&mut nodes[0]) && poll(&mut nodes[0]), "the own leave");
+}

@@ -72,6 +72,9 @@ pub(crate) struct SharedMap {
     pub(super) first_sync: FirstSync,
     pub(super) hand_over: MapHandOver,
     pub(super) waits: ReplicationWaits,
+    /// When a peer last asked this node to confirm its writes.
+    #[cfg(feature = "store")]
+    pub(super) asked_to_confirm: Option<Instant>,
     pub(super) suspicion: Suspicion,
     pub(super) lag: Lag,
     stepping: Stepping,
@@ -102,6 +105,8 @@ impl SharedMap {
             first_sync: FirstSync::default(),
             hand_over: MapHandOver::default(),
             waits: ReplicationWaits::default(),
+            #[cfg(feature = "store")]
+            asked_to_confirm: None,
             suspicion: Suspicion::default(),
             lag: Lag::default(),
             stepping: Stepping::default(),
@@ -141,6 +146,13 @@ impl SharedMap {
     ) -> Result<(), RestoreError> {
         self.reclaim.restore(members);
         self.map.restore(stored)
+    }
+
+    /// Whether a peer may be waiting for this node to hold its writes. They can arrive after its
+    /// request, which it repeats several times per interval.
+    pub(crate) fn is_confirming(&self, env: &Env) -> bool {
+        let is_recent = |at| env.now.saturating_since(at) < env.config.interval;
+        self.asked_to_confirm.is_some_and(is_recent)
     }
 
     /// Adds the map's unstored changes to `batch`.

@@ -1,3 +1,4 @@
+mod bulk;
 mod crash;
 mod disk;
 mod full_disk;
@@ -227,6 +228,22 @@ fn a_file_that_was_cut_short_or_changed_is_damaged() {
     }
     std::fs::write(&path, &sound).unwrap();
     Store::open(&path, Duration::ZERO).unwrap();
+}
+
+#[test]
+fn only_urgent_changes_are_committed_ahead_of_the_pace() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = Store::open(folder.path().join("a.redb"), Duration::MAX).unwrap();
+    let mut store = store.with_urgent_commits();
+    let mut node = node(&mut store, "a").unwrap();
+    for n in 0..100 {
+        put(&mut node, "key", &n.to_string());
+        store.follow(&mut node);
+    }
+    assert_eq!(store.latest(), 2, "the start, and the first write after it");
+    node.handle_command(Instant::ORIGIN, Command::Leave)
+        .unwrap();
+    assert_eq!((store.follow(&mut node), store.latest()), (None, 3));
 }
 
 #[test]

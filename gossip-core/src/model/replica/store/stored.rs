@@ -87,6 +87,9 @@ struct StoredPruned {
     owes_marker: bool,
 }
 
+/// The unused capacity at which the list of writes is shrunk during a restore.
+const MAX_SPARE_WRITES: usize = 65_536;
+
 /// The decoded map records of a store.
 #[derive(Debug, Default)]
 pub struct StoredReplica {
@@ -174,7 +177,12 @@ impl Map {
         // No stored write replaces another, so any order works. This one approximates the original
         // apply order.
         writes.sort_unstable_by_key(|(stamp, origin, _)| (*stamp, *origin));
-        for (_, origin, bytes) in writes {
+        writes.reverse();
+        while let Some((_, origin, bytes)) = writes.pop() {
+            // The list shrinks while the map grows, so that their sizes do not add up.
+            if writes.capacity().saturating_sub(writes.len()) >= MAX_SPARE_WRITES {
+                writes.shrink_to_fit();
+            }
             let log = logs.get(&origin).ok_or(Damaged)?;
             let version = Write::decode(&bytes).map_or(u64::MAX, |write| write.version);
             if version > log.frontier {
@@ -216,6 +224,11 @@ impl Map {
         );
         self.unstored = Unstored::begin(frontiers.collect(), pruned);
         Ok(())
+    }
+
+    /// A lower bound for the size of the next batch.
+    pub(crate) const fn unstored_bytes(&self) -> usize {
+        self.unstored.encoded_bytes()
     }
 
     /// Adds the unstored changes to `batch`. There are none unless this replica was

@@ -24,7 +24,7 @@ const UNSTORED_SLACK_CHANGES: usize = 65_536;
 /// They are also compacted when their values exceed twice the size of the map by this much.
 const UNSTORED_SLACK_BYTES: usize = 32 << 20;
 
-/// The size at which pending large writes are encoded, which bounds what one call copies.
+/// The size at which pending large writes are encoded, and so count as a backlog.
 const MAX_UNENCODED_LARGE_BYTES: usize = 4 << 20;
 
 /// Whether a store may hold a write, given the latest stored version of each log.
@@ -108,7 +108,7 @@ impl Unstored {
         core::mem::replace(&mut self.pruned, pruned) != pruned
     }
 
-    #[cfg(all(test, feature = "store"))]
+    #[cfg(feature = "store")]
     pub(crate) const fn encoded_bytes(&self) -> usize {
         self.encoded.bytes()
     }
@@ -231,6 +231,7 @@ impl Unstored {
 mod records {
     use crate::api::store::{RecordKey, StoreBatch};
     use crate::base::origin::Origin;
+    use crate::model::replica::storage::write_bytes::WriteBytes;
 
     /// An ordered list of writes to put into or remove from the store.
     #[derive(Clone, Debug, Default)]
@@ -245,9 +246,10 @@ mod records {
             self.0.bytes()
         }
 
-        pub(crate) fn set(&mut self, origin: Origin, version: u64, write: Option<&[u8]>) {
+        pub(crate) fn set(&mut self, origin: Origin, version: u64, write: Option<&WriteBytes>) {
             let key = RecordKey::Write(origin, version);
             match write {
+                Some(WriteBytes::Large(write)) => self.0.put_shared(key, write),
                 Some(write) => self.0.put(key, write),
                 None => self.0.remove(key),
             }
@@ -276,6 +278,7 @@ mod records {
 #[cfg(not(feature = "store"))]
 mod records {
     use crate::base::origin::Origin;
+    use crate::model::replica::storage::write_bytes::WriteBytes;
 
     #[derive(Clone, Debug, Default)]
     pub(crate) struct Records;
@@ -289,7 +292,7 @@ mod records {
             0
         }
 
-        pub(crate) const fn set(&mut self, _: Origin, _: u64, _: Option<&[u8]>) {}
+        pub(crate) const fn set(&mut self, _: Origin, _: u64, _: Option<&WriteBytes>) {}
 
         pub(crate) const fn chain(&mut self, _: Self) {}
 

@@ -158,6 +158,10 @@ impl SharedMap {
             _ => FlowAction::Nothing,
         };
         let advertised: SmallVec<[VectorItem; 64]> = advertised.collect();
+        #[cfg(feature = "store")]
+        if is_vector_request(&pull) {
+            self.asked_to_confirm = Some(env.now);
+        }
         if is_vector_request(&pull) && self.hand_over.has_begun() {
             // The requester would count on this node to stay.
             return action;
