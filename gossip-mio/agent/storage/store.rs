@@ -37,6 +37,9 @@ const STORE_MAGIC: [u8; 9] = *b"redb\x1A\x0A\xA9\x0D\x0A";
 /// directory holds the lock for a moment, to find unused stores.
 const LOCK_RETRY_DELAY: Duration = Duration::from_millis(250);
 
+/// The time between commits that nobody waits for. Even the smallest writes about 40 kB.
+const COMMIT_PACE: Duration = Duration::from_secs(1);
+
 /// The warning after a leave that was asked to remove the store, and did not.
 pub(crate) const KEPT_WARNING: &str = "the store was kept, because no member has confirmed its \
     data: start the agent and leave again while a member is up, or run gossip store reset";
@@ -84,7 +87,7 @@ pub(crate) fn open(directory: &Path, name: &Name) -> Result<Store, Failure> {
     {
         print_diagnostic("warning", &warning);
     }
-    let open = || quietly(|| Store::open(&file, Duration::ZERO));
+    let open = || quietly(|| Store::open(&file, COMMIT_PACE).map(Store::with_urgent_commits));
     let mut opened = open();
     if matches!(opened, Err(OpenError::Locked(_))) {
         thread::sleep(LOCK_RETRY_DELAY);

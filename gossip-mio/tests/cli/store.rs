@@ -25,8 +25,8 @@ const AGENTS: usize = 5;
 /// The number of keys per writer. It is small, so that keys are repeatedly written and deleted.
 const KEYS: usize = 20;
 
-/// Longer than the one second within which a stored write reaches the other stores.
-const QUIET: Duration = Duration::from_millis(1500);
+/// Longer than a write takes to reach the other agents, and then their stores: a second each.
+const QUIET: Duration = Duration::from_millis(2500);
 
 /// A loopback address that is unique to this process and stable across agent restarts. Linux routes
 /// all of 127.0.0.0/8 locally.
