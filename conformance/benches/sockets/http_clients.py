@@ -8,67 +8,16 @@ import argparse
 import json
 import random
 import select
-import socket
-import subprocess
-import tempfile
 import time
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
-from dataclasses import dataclass
-from http.client import HTTPConnection, HTTPException, HTTPResponse
-from pathlib import Path
+from contextlib import closing
+from http.client import HTTPException, HTTPResponse
 
-TIMEOUT_S = 300
+from agent_bench.agent import TIMEOUT_S, Agent, Client, running
+
 REQUESTS_PER_CLIENT = 20
 STATE_KEYS = 70
 VALUE_BYTES = 100_000
-
-
-@dataclass
-class Agent:
-    pid: int
-    socket: str
-
-    def memory_mib(self, field: str) -> float:
-        status = Path(f"/proc/{self.pid}/status").read_text()
-        return int(status.split(f"{field}:")[1].split()[0]) / 1024
-
-
-class Client(HTTPConnection):
-    def __init__(self, agent: Agent) -> None:
-        super().__init__("localhost")
-        self.agent = agent
-
-    def connect(self) -> None:
-        self.sock = socket.socket(socket.AF_UNIX)
-        self.sock.connect(self.agent.socket)
-        self.sock.settimeout(TIMEOUT_S)
-
-    def get(self, target: str) -> HTTPResponse:
-        self.request("GET", target)
-        return self.getresponse()
-
-    def post(self, target: str, body: object) -> None:
-        self.request("POST", target, json.dumps(body))
-        response = self.getresponse()
-        text = response.read()
-        if response.status != 200:
-            raise HTTPException(text)
-
-
-@contextmanager
-def running(binary: str) -> Iterator[Agent]:
-    with tempfile.TemporaryDirectory() as folder:
-        path = f"{folder}/a.sock"
-        start = [binary, "agent", "--name=a", "--bind=127.0.0.1:0", f"--socket={path}"]
-        wait = [binary, "wait", "--ready", "--timeout=60s", f"--socket={path}"]
-        with subprocess.Popen(start, stdout=subprocess.DEVNULL) as process:
-            try:
-                subprocess.run(wait, check=True, capture_output=True)
-                yield Agent(process.pid, path)
-            finally:
-                process.kill()
 
 
 def follow(agent: Agent, target: str) -> list[HTTPResponse]:

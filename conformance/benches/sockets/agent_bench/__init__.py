@@ -1,0 +1,1 @@
+"""Benchmarks that drive agents on loopback through their HTTP API."""
