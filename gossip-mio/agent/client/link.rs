@@ -104,6 +104,14 @@ impl Link {
         self.parse(self.fetch(target))
     }
 
+    /// Like [`get_as`](Self::get_as), with `None` for status 404.
+    pub(crate) fn find_as<T: DeserializeOwned>(&self, target: &str) -> Result<Option<T>, Failure> {
+        match self.fetch(target) {
+            Ok((404, _)) => Ok(None),
+            response => Ok(Some(self.parse(response)?.value)),
+        }
+    }
+
     /// Parses a response. Status 503 without an error is a result, such as that of a failed probe.
     fn parse<T: DeserializeOwned>(
         &self,

@@ -7,14 +7,15 @@ use gossip_mio::gossip_core::{Key, MAX_KEY};
 
 use super::events::{Span, follow, read_stream};
 use super::link::{Link, Received, encoded};
-use super::print::{print, screen};
+use super::listing::{LongArray, LongTable};
+use super::print::screen;
 use super::summary::age;
 use crate::api::cluster::{Event, Status};
 use crate::api::data::{ChangeKind, MapEntry, MapLine};
 use crate::base::entry;
 use crate::base::failure::Failure;
 use crate::client::options::ClientOptions;
-use crate::output::printable::{escaped, plain, plain_bytes, width};
+use crate::output::printable::{plain, plain_bytes, width};
 use crate::output::report::{print_diagnostic, print_stderr};
 use crate::output::table::{Cell, amount, head, span, tail};
 
@@ -101,28 +102,19 @@ impl Get {
 impl Ls {
     pub(super) fn run(&self) -> Result<(), Failure> {
         if self.client.is_json() {
-            return self.print_json();
+            let mut array = LongArray::new();
+            self.for_each_page("", |page| array.extend(&page.json))?;
+            return Ok(array.finish()?);
         }
         let key_chars = (screen().saturating_sub(METADATA_CHARS) / 2).max(METADATA_CHARS / 2);
-        let mut rows = Vec::new();
-        self.for_each_page("&preview", |page| {
-            rows.extend(page.iter().map(|entry| row(entry, key_chars)));
-            Ok(())
-        })?;
         let titles = ["KEY", "VALUE", "SIZE", "WRITER", "AGE", "TTL"];
-        print(&mut self.client.report(), &titles, &rows)
-    }
-
-    /// Prints one array, without holding more than a page of it.
-    fn print_json(&self) -> Result<(), Failure> {
-        let mut out = io::BufWriter::new(io::stdout().lock());
-        let mut separator = '[';
-        self.for_each_page("", |page| {
-            let separator = std::mem::replace(&mut separator, ',');
-            write!(out, "{separator}{}", escaped(elements(&page.json)))
+        let mut report = self.client.report();
+        let mut table = LongTable::new(&titles, screen(), |line: &str| report.text(line));
+        self.for_each_page("&preview", |page| {
+            page.iter()
+                .try_for_each(|entry| table.push(row(entry, key_chars)))
         })?;
-        writeln!(out, "{}", if separator == '[' { "[]" } else { "]" })?;
-        Ok(out.flush()?)
+        Ok(table.finish()?)
     }
 
     fn for_each_page(
@@ -205,11 +197,6 @@ pub(super) fn warn_if_unsynced(link: &Link) -> Result<Status, Failure> {
         print_diagnostic("warning", sentence);
     }
     Ok(status)
-}
-
-/// A JSON array of objects without its brackets.
-pub(super) fn elements(array: &str) -> &str {
-    array.trim_matches(['[', ']'])
 }
 
 /// The remaining TTL of a value, or an empty string if it has none.

@@ -6,10 +6,11 @@ use clap::{Args, Subcommand};
 use gossip_mio::gossip_core::{AtomicBatch, Command, Key, Status, Value};
 
 use super::events::{Limit, read_stream};
-use super::link::{Received, encoded};
-use super::map::{elements, ttl, warn_if_unsynced};
+use super::link::{Link, Received, encoded};
+use super::listing::{LongArray, LongTable, MAX_HELD_BYTES};
+use super::map::{ttl, warn_if_unsynced};
 use super::options::ClientOptions;
-use super::print::{count, print};
+use super::print::{count, screen};
 use super::write::{Batch, Write};
 use crate::api::data::{ChangeKind, OwnerState, WatchLine};
 use crate::base::entry;
@@ -170,34 +171,66 @@ impl Ls {
     fn run(self) -> Result<(), Failure> {
         let link = self.client.link()?;
         warn_if_unsynced(&link)?;
-        let mut target = format!("/v1/state?prefix={}", encoded(&self.prefix));
-        if let Some(member) = &self.member {
-            target += &format!("&member={}", encoded(member));
+        if !self.client.is_json() {
+            return self.print_table(&link);
         }
-        let (mut after, mut objects, mut rows) = (String::new(), Vec::new(), Vec::new());
-        loop {
-            let page = link.get_as::<Vec<OwnerState>>(&format!("{target}&after={after}"))?;
-            let Some(last) = page.last() else { break };
-            after = last.owner.id.to_string();
-            match self.client.is_json() {
-                true => objects.push(elements(&page.json).to_owned()),
-                false => rows.extend(page.iter().flat_map(rows_of)),
+        let mut array = LongArray::new();
+        self.for_each_page(&link, |page| array.extend(&page.json))?;
+        Ok(array.finish()?)
+    }
+
+    /// Pages arrive in the order of ids, but the table is sorted by name. States beyond
+    /// [`MAX_HELD_BYTES`] are therefore dropped, and read again in their turn.
+    fn print_table(&self, link: &Link) -> Result<(), Failure> {
+        let (mut owners, mut bytes) = (Vec::new(), 0);
+        self.for_each_page(link, |page| {
+            bytes += page.json.len();
+            let is_held = owners.is_empty() || bytes <= MAX_HELD_BYTES;
+            for state in page.value {
+                let name = state.owner.name.as_str().to_owned();
+                owners.push((name, is_held.then_some(state)));
+            }
+            Ok(())
+        })?;
+        owners.sort_by_cached_key(|(name, _)| plain(name));
+        let titles = ["MEMBER", "STATUS", "KEY", "VALUE", "TTL"];
+        let mut report = self.client.report();
+        let mut table = LongTable::new(&titles, screen(), |line: &str| report.text(line));
+        for (name, held) in owners {
+            let states = match held {
+                Some(state) => vec![state],
+                // The member may have been removed since.
+                None => link.find_as(&self.target(Some(&name)))?.unwrap_or_default(),
+            };
+            for row in states.iter().flat_map(rows_of) {
+                table.push(row.map(Cell::from).into())?;
             }
         }
-        let mut report = self.client.report();
-        if self.client.is_json() {
-            return Ok(report.text(&format!("[{}]", objects.join(",")))?);
+        Ok(table.finish()?)
+    }
+
+    fn for_each_page(
+        &self,
+        link: &Link,
+        mut visit: impl FnMut(Received<Vec<OwnerState>>) -> io::Result<()>,
+    ) -> Result<(), Failure> {
+        let (target, mut after) = (self.target(self.member.as_deref()), String::new());
+        loop {
+            let page = link.get_as::<Vec<OwnerState>>(&format!("{target}&after={after}"))?;
+            let Some(last) = page.last() else {
+                return Ok(());
+            };
+            after = last.owner.id.to_string();
+            visit(page)?;
         }
-        rows.sort();
-        let rows: Vec<Vec<Cell>> = rows
-            .into_iter()
-            .map(|row| row.map(Cell::from).into())
-            .collect();
-        print(
-            &mut report,
-            &["MEMBER", "STATUS", "KEY", "VALUE", "TTL"],
-            &rows,
-        )
+    }
+
+    fn target(&self, member: Option<&str>) -> String {
+        let mut target = format!("/v1/state?prefix={}", encoded(&self.prefix));
+        if let Some(member) = member {
+            target += &format!("&member={}", encoded(member));
+        }
+        target
     }
 }
 

@@ -13,6 +13,7 @@ mod input;
 mod join;
 mod keys;
 mod link;
+mod listing;
 mod map;
 mod member_state;
 mod members;

@@ -75,15 +75,15 @@ impl<T: Into<String>> From<T> for Cell {
 /// Renders a table, shrunk to `screen` columns if possible. Empty columns other than the first
 /// are omitted.
 pub(crate) fn lines(titles: &[&str], rows: &[Vec<Cell>], screen: usize) -> Vec<String> {
+    let header = header(titles);
+    let mut widths = vec![0; titles.len()];
+    widen(&mut widths, std::iter::once(&header).chain(rows));
     let is_used = |at: usize| {
         let mut cells = rows.iter().filter_map(|row| row.get(at));
         at == 0 || cells.any(|cell| !cell.text.is_empty())
     };
-    let used: Vec<usize> = (0..titles.len()).filter(|at| is_used(*at)).collect();
-    let header: Vec<Cell> = titles.iter().map(|title| Cell::from(*title)).collect();
-    let all = || std::iter::once(&header).chain(rows);
-    let widest = |at: &usize| all().filter_map(|row| row.get(*at)).map(Cell::width).max();
-    let mut widths: Vec<usize> = used.iter().map(|at| widest(at).unwrap_or(0)).collect();
+    let columns = widths.into_iter().enumerate();
+    let (used, mut widths): (Vec<_>, Vec<_>) = columns.filter(|(at, _)| is_used(*at)).unzip();
     // Wrapping loses nothing, so that column gives way first.
     let wraps = |at: &usize| {
         rows.iter()
@@ -96,24 +96,41 @@ pub(crate) fn lines(titles: &[&str], rows: &[Vec<Cell>], screen: usize) -> Vec<S
         *width = remaining.max(MIN_WRAPPED_CHARS).min(*width);
     }
     fit(&mut widths, screen);
-    let row_lines = |row: &Vec<Cell>| {
-        // Each line, with the number of columns that it fills.
-        let mut lines: Vec<(String, usize)> = Vec::new();
-        let mut start = 0;
-        for (at, columns) in used.iter().zip(&widths) {
-            let Some(cell) = row.get(*at) else { continue };
-            let texts = cell.lines(*columns);
-            lines.resize(lines.len().max(texts.len()), Default::default());
-            for ((line, filled), text) in lines.iter_mut().zip(texts) {
-                line.push_str(&" ".repeat(start - start.min(*filled)));
-                line.push_str(&cell.tone.paint(&text));
-                *filled = start + width(&text);
-            }
-            start += columns + COLUMN_GAP_CHARS;
+    let columns: Vec<_> = used.into_iter().zip(widths).collect();
+    let all = std::iter::once(&header).chain(rows);
+    all.flat_map(|row| row_lines(row, &columns)).collect()
+}
+
+pub(crate) fn header(titles: &[&str]) -> Vec<Cell> {
+    titles.iter().map(|title| Cell::from(*title)).collect()
+}
+
+/// Raises the width of each column to that of its widest cell.
+pub(crate) fn widen<'a>(widths: &mut [usize], rows: impl IntoIterator<Item = &'a Vec<Cell>>) {
+    for row in rows {
+        for (width, cell) in widths.iter_mut().zip(row) {
+            *width = cell.width().max(*width);
         }
-        lines.into_iter().map(|(line, _)| line)
-    };
-    all().flat_map(row_lines).collect()
+    }
+}
+
+/// Renders one row. `columns` has the index and the width of each column that is shown.
+pub(crate) fn row_lines(row: &[Cell], columns: &[(usize, usize)]) -> impl Iterator<Item = String> {
+    // Each line, with the number of columns that it fills.
+    let mut lines: Vec<(String, usize)> = Vec::new();
+    let mut start = 0;
+    for &(at, chars) in columns {
+        let Some(cell) = row.get(at) else { continue };
+        let texts = cell.lines(chars);
+        lines.resize(lines.len().max(texts.len()), Default::default());
+        for ((line, filled), text) in lines.iter_mut().zip(texts) {
+            line.push_str(&" ".repeat(start - start.min(*filled)));
+            line.push_str(&cell.tone.paint(&text));
+            *filled = start + width(&text);
+        }
+        start += chars + COLUMN_GAP_CHARS;
+    }
+    lines.into_iter().map(|(line, _)| line)
 }
 
 /// Shrinks the widest columns until all fit. Returns whether they do.

@@ -115,3 +115,22 @@ fn a_rejected_update_names_the_limit_and_changes_nothing() {
         "unknown member z",
     );
 }
+
+#[test]
+fn a_listing_that_is_too_large_to_hold_is_complete_and_sorted_by_name() {
+    let a = ready("a", &[]);
+    let b = ready("b", &["--seed", &a.address]);
+    for agent in [&a, &b] {
+        for file in ["1=-", "2=-"] {
+            succeeded(&agent.piped(&["state", "batch", "--file", file], &vec![b'v'; 1 << 20]));
+        }
+    }
+    let wait = r#"{"peers":1,"timeout_s":60}"#;
+    assert_eq!(post(&b, "/v1/wait_replicated", wait).0, 200);
+    let listed = run(&a, "state ls");
+    let rows = listed.lines().skip(1).map(|line| {
+        let words: Vec<_> = line.split_whitespace().collect();
+        format!("{}{}", words[0], words[2])
+    });
+    assert_eq!(rows.collect::<Vec<_>>(), ["a1", "a2", "b1", "b2"]);
+}
