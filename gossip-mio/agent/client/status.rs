@@ -13,7 +13,7 @@ use crate::base::version;
 use crate::client::options::ClientOptions;
 use crate::output::map::describe_stall;
 use crate::output::report::Tone::{Bad, Doubt, Plain};
-use crate::output::table::span;
+use crate::output::table::{amount, span};
 
 /// The number of other members whose use of member state is printed.
 const MAX_PRINTED_OWNERS: usize = 5;
@@ -145,6 +145,15 @@ fn sizes(status: &cluster::Status, lines: &mut Summary) {
         map_text += ", including member state";
     }
     lines.add("map", usage_tone(map), map_text);
+    if status.map_dead_bytes > 0 {
+        let size = amount(
+            u32::try_from(status.map_dead_bytes)
+                .unwrap_or(u32::MAX)
+                .into(),
+        );
+        let message = format!("{size} of deleted and expired keys, several times that in memory");
+        lines.add("tombstones", Plain, message);
+    }
 }
 
 /// The member state of this agent, and of the members that are closest to their limits.

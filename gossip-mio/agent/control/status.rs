@@ -87,6 +87,7 @@ impl Control {
             missing_map_holders: map::missing_holders(node),
             state_bytes: own.map(|own| own.state_bytes()),
             map_bytes: metrics.map_bytes,
+            map_dead_bytes: metrics.map_dead_bytes,
             seeds: node.seeds().to_vec(),
             clock_ahead_ms: metrics.clock_ahead_ms,
             outdated: outdated(node),

@@ -160,6 +160,16 @@ fn get_and_ls_show_the_remaining_ttl() {
 }
 
 #[test]
+fn status_shows_what_deleted_keys_take() {
+    let a = ready("a", &[]);
+    run(&a, "put job running");
+    assert!(!run(&a, "status").contains("tombstones"));
+    run(&a, "delete job");
+    let bytes = a.json(&["status"])["map_dead_bytes"].as_u64().unwrap();
+    assert!(run(&a, "status").contains(&format!(" {bytes} B of deleted")));
+}
+
+#[test]
 fn a_batch_applies_all_changes_or_none() {
     let settings = File::new("batch", "[protocol]\nmax_value = 2048\n");
     let a = ready("a", &["--config", settings.path()]);

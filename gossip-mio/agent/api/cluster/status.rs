@@ -29,6 +29,7 @@ pub(crate) struct Status {
     /// The size of the attributes.
     pub(crate) state_bytes: Option<usize>,
     pub(crate) map_bytes: u64,
+    pub(crate) map_dead_bytes: u64,
     pub(crate) seeds: Vec<SocketAddr>,
     pub(crate) clock_ahead_ms: i64,
     pub(crate) outdated: Vec<Outdated>,
