@@ -11,7 +11,7 @@ use core::time::Duration;
 use cap::Cap;
 use conformance::forge::{self, Body, Known};
 use conformance::testkit::{FORGER, FORGER_ADDRESS, Loopback, MILLI, MINUTE, SECOND, stamp};
-use gossip_core::{Config, Node};
+use gossip_core::{Command, Config, Identity, Instant, Key, Node, UnixTime, Value};
 use libtest_mimic::{Arguments, Failed, Trial};
 
 #[global_allocator]
@@ -26,7 +26,7 @@ const ROUNDS: usize = 8;
 fn main() {
     let mut arguments = Arguments::from_args();
     arguments.test_threads = Some(1);
-    let tests: [(&str, fn()); 7] = [
+    let tests: [(&str, fn()); 8] = [
         ("in_steady_state_nothing_is_allocated", || steady(|_| {})),
         (
             "in_steady_state_nothing_is_allocated_for_encryption",
@@ -46,6 +46,10 @@ fn main() {
             early_flood,
         ),
         ("a_reply_allocates_no_more_than_it_can_send", answers),
+        (
+            "a_store_batch_copies_small_writes_once_and_large_ones_never",
+            store_batch,
+        ),
     ];
     let trials = tests.map(|(name, test)| {
         Trial::test(name, move || -> Result<(), Failed> {
@@ -586,4 +590,38 @@ fn answers() {
     let holds = victim.holds_more_after(&body);
     let limit = 2 * 16 * DATAGRAM;
     assert!(holds <= limit, "{holds} bytes of {limit}");
+}
+
+/// A batch may hold the whole map, so each copy and each byte per change counts.
+fn store_batch() {
+    for (keys, len, copied) in [
+        (5000, 0, 0),
+        (5000, 100, 100),
+        (500, 900, 900),
+        (100, 9000, 0),
+    ] {
+        let identity = Identity::new("a", FORGER_ADDRESS.into()).unwrap();
+        let (now, wall) = (Instant::ORIGIN, UnixTime::from_millis(1 << 40));
+        let records: [(&[u8], &[u8]); 0] = [];
+        let mut node = Node::restore(Config::lan(), identity, [1; 32], now, wall, records).unwrap();
+        for n in 0..keys {
+            let put = Command::put(
+                Key::new(&n.to_string()).unwrap(),
+                Value::new(vec![1; len]).unwrap(),
+            );
+            node.handle_command(now, put).unwrap();
+        }
+        let mut batch = node.poll_store().unwrap();
+        let before = ALLOCATOR.total_allocated();
+        batch.settle();
+        let sorting = (ALLOCATOR.total_allocated() - before) / keys;
+        assert!(sorting <= 20, "{sorting} bytes to sort a value of {len}");
+        let before = ALLOCATOR.allocated();
+        drop(batch);
+        let held = (before - ALLOCATOR.allocated()) / keys;
+        assert!(
+            held <= copied + copied / 10 + 80,
+            "{held} bytes to hold a value of {len}"
+        );
+    }
 }
