@@ -137,6 +137,9 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: status.podIP
+            # Keeps values and payloads out of the log.
+            - name: GOSSIP_LOG_REDACT
+              value: "true"
             - name: GOSSIP_SOCKET
               value: /run/gossip/agent.sock
           ports:
@@ -166,7 +169,8 @@ spec:
               cpu: 10m
               memory: 32Mi
             limits:
-              memory: 256Mi
+              # Ten times max_map: a full map of tiny keys, with a store and an import.
+              memory: 640Mi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
