@@ -169,8 +169,8 @@ spec:
               cpu: 10m
               memory: 32Mi
             limits:
-              # Ten times max_map: a full map of tiny keys, with a store and an import.
-              memory: 640Mi
+              # Twelve times max_map: a full map of tiny keys, with a store and an import.
+              memory: 768Mi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
