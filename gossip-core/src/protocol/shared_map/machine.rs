@@ -1,30 +1,30 @@
 //! The map component, which routes each input to the part that handles it.
 
+mod pushes;
+
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::confirm::hand_over::MapHandOver;
 use super::confirm::replication_waits::ReplicationWaits;
-use super::dispatch::Incoming;
-use super::first_sync::peers::{has_map, is_live};
+use super::first_sync::peers::is_live;
 use super::first_sync::progress::FirstSync;
 use super::lag::Lag;
-use super::limits::{max_bytes_with_pushes, refuse_stamp};
-use super::push::batches::{PRIMARY_TREE, Pushing, Route};
+use super::push::batches::Pushing;
 use super::push::breaker::PushBreaker;
-use super::push::budget::{PUSH_PERIOD, PushBudget};
-use super::push::offers::{Offers, is_local};
+use super::push::budget::PushBudget;
+use super::push::offers::Offers;
 use super::push::pauses::PushPauses;
-use super::push::repair::{Repair, RepairRoute};
+use super::push::repair::Repair;
 use super::reclaim::collection::Reclaim;
 use super::reclaim::folding::Folding;
 use super::reclaim::orphans::Orphans;
-use super::reclaim::upkeep::{Upkeep, keep_own_log_open};
+use super::reclaim::upkeep::Upkeep;
 use super::stepping::{Stepping, settle_allocator};
 use super::suspicion::Suspicion;
 use super::transfer::imports::Imports;
 use super::transfer::receiving::Receiving;
-use super::transfer::sending::{Peer, Sending};
+use super::transfer::sending::Sending;
 use crate::api::config::Config;
 #[cfg(feature = "store")]
 use crate::api::store::{RestoreError, StoreBatch};
@@ -34,20 +34,12 @@ use crate::base::hlc::Stamp;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, UnixTime};
-use crate::context::{Effects, Env, Members, SharedBatch, Timer, count};
+use crate::context::{Effects, Env, Members};
 use crate::model::membership::change::MemberChange;
-use crate::model::membership::segment::Segment;
 #[cfg(feature = "store")]
 use crate::model::replica::StoredReplica;
-use crate::model::replica::{
-    BatchOutcome, Map, OwnLog, OwnState, Pushed, Run, SectionWatches, VectorItem, Wanted,
-    read_wanted,
-};
+use crate::model::replica::{Map, OwnLog, OwnState, Run, SectionWatches};
 use crate::protocol::clock_skew::ClockSkew;
-use crate::protocol::dissemination::trees::served;
-use crate::protocol::failure::votes::Votes;
-use crate::wire::datagram::Items;
-use crate::wire::message::{Item, PushHead};
 
 /// A node's shared map component. See the [module](super).
 #[derive(Debug)]
@@ -364,298 +356,6 @@ impl SharedMap {
     }
 }
 
-/// Eager push and its repair.
-impl SharedMap {
-    /// Pushes the new local writes, and the batches that are waiting to be forwarded.
-    pub(crate) fn flush(
-        &mut self,
-        env: &Env,
-        members: &Members,
-        effects: &mut Effects,
-        votes: &Votes,
-    ) {
-        self.suspicion.on_flush(env.now, &self.map);
-        if !env.is_eager() {
-            self.map.drop_unpushed();
-            return self.spread(env, members, effects, votes);
-        }
-        let batches = self.take_unpushed(env, effects);
-        let route = match self.repair.is_lossy() {
-            true => Route::Direct(env.config.push_trees),
-            false if self.has_replication_waits() || self.hand_over.has_begun() => Route::Direct(1),
-            false => Route::Batched(self.repair.timing.timeout()),
-        };
-        self.pushing.release_due(env, effects, route);
-        if !batches.is_empty() {
-            self.pushing
-                .begin(env, members, effects, votes, &batches, route);
-        }
-        self.pushing.forward(env, members, effects, votes);
-        self.offer_skipped(env);
-        self.spread(env, members, effects, votes);
-        if self.map.has_unpushed() {
-            let next = env.now.saturating_add(PUSH_PERIOD);
-            effects.timers.advance(Timer::Flush, next);
-        }
-    }
-
-    /// Whether batches pass through a collector, and arrive without loss (rule M10l).
-    pub(crate) fn is_batching(&self, env: &Env) -> bool {
-        self.pushing.is_under_load(env) && !self.repair.is_lossy()
-    }
-
-    /// Takes the unpushed local writes that the budget allows, as batches that each fit a datagram.
-    fn take_unpushed(&mut self, env: &Env, effects: &mut Effects) -> Vec<SharedBatch> {
-        let (target_bytes, max_bytes) = (env.max_batch_bytes(), env.max_entry_bytes());
-        let mut batches = Vec::new();
-        for _ in 0..self.push_budget.available(env.now) {
-            let Some(batch) = self
-                .map
-                .poll_push(target_bytes, max_bytes, &mut self.buffer)
-            else {
-                break;
-            };
-            self.push_budget.on_pushed(env.now, &batch);
-            let writes = self.repair.batches.keep_own(&batch);
-            batches.push(SharedBatch::new(
-                batch.origin,
-                batch.after,
-                batch.upto,
-                writes,
-            ));
-        }
-        if self.map.has_unpushed() {
-            self.push_budget.on_exhausted(env.now, batches.len());
-        }
-        self.map.limit_unpushed(self.push_budget.queue_limit());
-        effects.metrics.map_pushes_skipped = self.map.skipped_pushes();
-        batches
-    }
-
-    /// Handles batches that arrive through a push tree.
-    pub(super) fn on_push(
-        &mut self,
-        env: &Env,
-        members: &Members,
-        effects: &mut Effects,
-        votes: &Votes,
-        head: PushHead,
-        incoming: &mut Incoming<'_>,
-    ) {
-        let (by, mut pause) = (incoming.peer.origin.id, None);
-        for item in incoming.datagram.items {
-            match item {
-                Item::MapRun(batch) => {
-                    let tree = Some(head.tree);
-                    let outcome = self.on_batch(env, members, effects, incoming, &batch, tree);
-                    let has_returned = self.pushing.on_arrival(env, effects, head, &batch);
-                    if (outcome.is_first || has_returned) && env.is_eager() {
-                        self.serve(env, members, effects, votes, head, &batch);
-                    }
-                    if matches!(outcome.pushed, Pushed::Early(..))
-                        && !self.can_use_early(env, &batch)
-                    {
-                        self.pause_pushes(env, members, effects, by, batch.origin);
-                    }
-                }
-                Item::MapBusy(intervals) => pause = Some(intervals.first().copied().unwrap_or(0)),
-                Item::MapTold(VectorItem::Frontier(writer, _)) if pause.is_some() => {
-                    self.pauses
-                        .grant(env, members, incoming.peer, writer, pause.unwrap_or(0));
-                }
-                Item::MapTold(advertised) => {
-                    self.repair
-                        .record_advertised(env, effects, &self.map, advertised, by);
-                }
-                _ => {}
-            }
-        }
-        self.pushing.forward_when_due(env, members, effects, votes);
-        self.emit_changes(effects);
-    }
-
-    /// Handles the response to a repair request. Forwards the new batches that were written within
-    /// the last interval, since other nodes probably lack them too (rule M10f).
-    pub(super) fn on_batches(
-        &mut self,
-        env: &Env,
-        members: &Members,
-        effects: &mut Effects,
-        votes: &Votes,
-        incoming: &mut Incoming<'_>,
-    ) {
-        let peer = incoming.peer;
-        let mut is_duplicate = !self.repair.timing.awaits(peer.origin.id);
-        self.repair.timing.on_answer(env, peer.origin.id);
-        // A batch that still waits at a collector is not lost. Forwarding it now would keep the
-        // members below from forwarding it when its push arrives.
-        let may_forward = env.is_eager() && !self.is_batching(env);
-        let segment = served(env, members, PRIMARY_TREE).filter(|_| may_forward);
-        let is_remote = |id| !is_local(env, members, id);
-        // A minimal node answers every request with batches.
-        let sends_deltas = members.table.get(peer.origin.id).is_none_or(has_map);
-        for item in incoming.datagram.items {
-            let Item::MapRun(batch) = item else { continue };
-            if sends_deltas && begins_by_delta(&self.map, batch.origin) {
-                continue;
-            }
-            let outcome = self.on_batch(env, members, effects, incoming, &batch, None);
-            is_duplicate &= !outcome.is_new;
-            let is_numbered = incoming.datagram.found.flow.is_some();
-            if outcome.pushed == Pushed::Applied || is_numbered {
-                (self.repair).on_response(env, effects, batch.origin, incoming.is_unfinished);
-            }
-            // What was lost between datacenters is missing in all of this one.
-            let segment = match is_remote(peer.origin.id) && is_remote(batch.origin.id) {
-                true => env.is_eager().then_some(Segment::ALL),
-                false => segment.filter(|_| is_fresh(env, &batch, 1)),
-            };
-            if let Some(segment) = segment.filter(|_| outcome.is_new) {
-                let head = PushHead {
-                    tree: PRIMARY_TREE,
-                    segment,
-                };
-                self.repair
-                    .batches
-                    .mark_forwarded(batch.origin, batch.upto, PRIMARY_TREE);
-                self.serve(env, members, effects, votes, head, &batch);
-            }
-        }
-        if is_duplicate && incoming.datagram.found.flow.is_none() {
-            self.repair.timing.on_duplicate(env);
-        }
-        self.pushing.forward_when_due(env, members, effects, votes);
-        self.emit_changes(effects);
-    }
-
-    /// Queues a batch for forwarding to the members in the range of the ring that `head` names.
-    fn serve(
-        &mut self,
-        env: &Env,
-        members: &Members,
-        effects: &mut Effects,
-        votes: &Votes,
-        head: PushHead,
-        batch: &Run<'_>,
-    ) {
-        if let Some(writes) = self.repair.batches.share(batch.origin, batch.upto) {
-            let batch = SharedBatch::new(batch.origin, batch.after, batch.upto, writes);
-            self.pushing
-                .serve(env, members, effects, votes, head, batch);
-        }
-    }
-
-    /// Tells one other node the latest versions received, after a pause in new batches, so that it
-    /// can detect a lost push (rule M10e).
-    pub(super) fn on_advertise_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
-        self.pushing
-            .advertise(env, members, effects, &self.repair.batches);
-    }
-
-    /// Applies a received batch, or buffers it if a dependency is missing.
-    ///
-    /// A batch is forwarded whether or not it could be applied. Otherwise a gap at one node would
-    /// spread to all the nodes that it forwards to.
-    fn on_batch(
-        &mut self,
-        env: &Env,
-        members: &Members,
-        effects: &mut Effects,
-        incoming: &mut Incoming<'_>,
-        batch: &Run<'_>,
-        tree: Option<u8>,
-    ) -> BatchOutcome {
-        const REFUSED_BATCH: BatchOutcome = BatchOutcome {
-            pushed: Pushed::Refused,
-            is_first: false,
-            is_new: false,
-        };
-        let size = self.map.bytes().saturating_add(batch.writes.len());
-        // Deletes free space, so they are accepted at any size.
-        let is_too_large = size > max_bytes_with_pushes(env) && has_values(batch);
-        if is_too_large || !incoming.budget.take(batch.overhead()) {
-            count(&mut effects.metrics.refused_state);
-            return REFUSED_BATCH;
-        }
-        if self.dispute(members, effects, batch) {
-            return REFUSED_BATCH;
-        }
-        let outcome = self.repair.batches.take(&mut self.map, batch, tree);
-        self.reclaim.enforce_limit(env, &mut self.map);
-        match outcome.pushed {
-            Pushed::Own => keep_own_log_open(env, effects, &mut self.map, OwnLog::Contested),
-            Pushed::Applied => observe(env, members, effects, batch),
-            Pushed::Early(origin, _) => {
-                observe(env, members, effects, batch);
-                if outcome.is_new {
-                    count(&mut effects.metrics.map_runs_held_back);
-                }
-                let by = incoming.peer.origin.id;
-                self.repair.schedule_request(env, effects, origin, by);
-                if tree.is_some() && !is_local(env, members, origin.id) {
-                    self.repair.set_source(origin, by);
-                }
-            }
-            Pushed::Known | Pushed::Refused => {}
-        }
-        outcome
-    }
-
-    /// Handles a peer's repair request.
-    pub(super) fn on_want(
-        &mut self,
-        env: &Env,
-        members: &Members,
-        effects: &mut Effects,
-        peer: Peer,
-        items: Items<'_>,
-    ) {
-        if let Some(wanted) = read_wanted(items.bytes()) {
-            let own = wanted.clone().filter(|it| it.origin == self.map.own());
-            self.push_budget.on_wanted(env.now, own);
-            let is_unpushed = |wanted: &Wanted| !self.repair.batches.cover(&self.map, *wanted);
-            let unpushed = wanted.clone().filter(is_unpushed);
-            if self.sending.count_large_transfers(env.now) == 0 {
-                self.offers
-                    .on_want(env, members, effects, peer.origin.id, unpushed);
-            }
-            self.detect_lag(env, members, peer, wanted.clone());
-            self.repair.on_want(env, effects, peer.receiver(), wanted);
-        }
-    }
-
-    /// Handles the repair timer.
-    pub(super) fn on_repair_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
-        let is_syncing = self.receiving.is_busy() && !self.first_sync.is_synced();
-        let is_expected = |wanted: Wanted| {
-            is_syncing
-                || begins_by_delta(&self.map, wanted.origin)
-                || self.receiving.sources.peers().next().is_some()
-                    && self.lag.beyond_repair(env).any(|it| it == wanted.origin)
-                || self.offers.expects(wanted)
-                || self.receiving.carries(&self.map, wanted.origin)
-        };
-        let route = RepairRoute {
-            imports: &self.imports,
-            check_for: &self.check_before_repair(members),
-        };
-        let mut source =
-            (self.repair).on_due(env, members, effects, &self.map, is_expected, &route);
-        if self.map.is_synced() && !self.map.is_busy() && self.receiving.is_idle() {
-            source = source.or_else(|| self.repair.next_delta_source(env, members));
-        }
-        if let Some(member) = source {
-            self.request_delta(env, members, effects, member);
-        }
-    }
-}
-
-/// Whether repair must leave a log to the initial sync. The start of a log may hold a witness,
-/// which would then no longer show that the rest is missing (rule M12f).
-fn begins_by_delta(map: &Map, log: Origin) -> bool {
-    !map.is_synced() && map.frontier(log) == 0
-}
-
 /// Whether a batch was written within this many intervals, by this node's clock.
 pub(super) fn is_fresh(env: &Env, batch: &Run<'_>, intervals: u32) -> bool {
     let latest = stamps(batch).max().unwrap_or_default();
@@ -663,19 +363,6 @@ pub(super) fn is_fresh(env: &Env, batch: &Run<'_>, intervals: u32) -> bool {
     let now = env.clock.wall(env.now).as_millis();
     latest <= env.clock.limit(env.now)
         && u128::from(now.saturating_sub(written)) <= env.intervals(intervals).as_millis()
-}
-
-/// Advances the clock past a batch's stamps. Future stamps are reported instead.
-fn observe(env: &Env, members: &Members, effects: &mut Effects, batch: &Run<'_>) {
-    let stamps = stamps(batch).chain([batch.origin.generation.stamp()]);
-    let refused = stamps.filter(|stamp| effects.hlc.observe(&env.clock, env.now, *stamp).is_err());
-    if let Some(latest) = refused.max() {
-        refuse_stamp(env, members, effects, batch.origin.id, latest);
-    }
-}
-
-fn has_values(batch: &Run<'_>) -> bool {
-    batch.parsed().any(|(write, _)| write.value.is_some())
 }
 
 /// The stamps of a batch's writes.
