@@ -135,7 +135,9 @@ fn a_send_names_a_member_without_the_capability_until_it_is_upgraded() {
     let command = Command::send(cluster.id(1), key("job"), value(""));
     let error = cluster.ask(0, command.clone()).unwrap_err();
     assert!(matches!(error, CommandError::MissingCapability { .. }));
-    let expected = format!("member {old} does not support direct messages: upgrade it");
+    let expected = format!(
+        "member {old} does not support direct messages: upgrade it if older than 0.3.0; otherwise build with the `messages` feature"
+    );
     assert_eq!(error.to_string(), expected);
     cluster.restart(1);
     cluster.pass(5 * SECOND);

@@ -76,6 +76,8 @@ pub enum Command {
     /// Sends an application event to every other node, which emits
     /// [`Event::Broadcast`](crate::Event::Broadcast).
     ///
+    /// The topic and the payload may total 1,007 bytes.
+    ///
     /// It is retained for `broadcast_ttl`; for longer retention, write a map key with a TTL. A
     /// sender that exceeds its rate gets [`CommandError::BroadcastRateExceeded`].
     ///
@@ -398,6 +400,25 @@ pub(crate) fn check_small(key: Option<&Key>, value: Option<&Value>) -> Result<()
     }
 }
 
+/// What helps if a member of the current release was built without a capability.
+const fn other_remedies(capability: Capability) -> &'static str {
+    match capability {
+        Capability::Messages => " if older than 0.3.0; otherwise build with the `messages` feature",
+        Capability::BroadcastChannel => {
+            " if older than 0.3.0; otherwise build with the `broadcast-channel` feature, or send fewer broadcasts"
+        }
+        _ => "",
+    }
+}
+
+/// A broadcast shares [`MAX_VALUE`] with a header of varying size, and no setting raises that.
+const fn entry_remedy(limit: usize) -> &'static str {
+    match MAX_VALUE.saturating_sub(limit) {
+        12..=21 => "put the data in the shared map",
+        _ => "raise max_datagram on every node",
+    }
+}
+
 /// Why a command was rejected. A rejected command has no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -494,8 +515,9 @@ pub enum CommandError {
     /// For a capability of the map, the member may also have left, or not have been seen since a
     /// restart of the cluster. If it is gone for good, [`Command::Forget`] it.
     #[error(
-        "member {name} does not support {capability}: upgrade it{}",
-        if *others == 0 { alloc::string::String::new() } else { alloc::format!(" and {others} more") }
+        "member {name} does not support {capability}: upgrade it{}{}",
+        if *others == 0 { alloc::string::String::new() } else { alloc::format!(" and {others} more") },
+        other_remedies(*capability)
     )]
     #[non_exhaustive]
     MissingCapability {
@@ -597,9 +619,11 @@ pub enum CommandError {
     /// Peers cannot send to this address.
     #[error("peers cannot send to {0}: use a specific IP address and a nonzero port")]
     Unreachable(SocketAddr),
-    /// The key and value do not fit in `max_datagram`.
+    /// The key and value do not fit in `max_datagram`, or a broadcast's topic and payload exceed
+    /// their fixed limit.
     #[error(
-        "key and value total {size} bytes, but max_datagram allows {limit}: shorten the value, or raise max_datagram on every node"
+        "key and value total {size} bytes, but the limit is {limit}: shorten the value, or {}",
+        entry_remedy(*limit)
     )]
     EntryTooLarge {
         /// Bytes of key and value.

@@ -148,3 +148,17 @@ fn only_lines_for_the_journal_start_with_their_priority() {
         }
     }
 }
+
+#[test]
+fn a_broadcast_above_the_fixed_limit_is_not_blamed_on_a_setting() {
+    let a = crate::map::ready("a", &[]);
+    let send = |bytes| {
+        let body = format!(r#"{{"topic":"t","payload":"{}"}}"#, "x".repeat(bytes));
+        crate::map::post(&a, "/v1/broadcast", &body)
+    };
+    assert_eq!(send(1006).0, 200);
+    assert_eq!(
+        send(1007).1["remedy"],
+        "shorten the value, or put the data in the shared map"
+    );
+}

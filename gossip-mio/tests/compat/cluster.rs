@@ -405,7 +405,7 @@ fn a_send_reaches_or_names_a_released_agent_and_succeeds_after_its_upgrade() {
     };
     let is_up = || node.read(|node| node.member(to).is_some_and(|it| it.status() == Status::Up));
     eventually("the released agent is up", || is_up().then_some(()));
-    let expected = "member old does not support direct messages: upgrade it";
+    let expected = "member old does not support direct messages: upgrade it if older than 0.3.0; otherwise build with the `messages` feature";
     if has_capabilities(&released_version()) {
         send(1).unwrap();
         old.wait_for_event("message", |event| event["payload"] == "run");

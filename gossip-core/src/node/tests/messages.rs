@@ -377,7 +377,7 @@ fn a_send_fails_for_a_member_that_is_unknown_incomplete_or_old() {
     let error = require(Capability::Messages, node.members.table.iter()).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "member ? does not support direct messages: upgrade it and 1 more"
+        "member ? does not support direct messages: upgrade it and 1 more if older than 0.3.0; otherwise build with the `messages` feature"
     );
 }
 
