@@ -136,8 +136,14 @@ impl Import {
             true => "/v1/import/check",
             false => "/v1/import?progress",
         };
+        let has_counters = records.iter().any(|(_, record)| record.counter.is_some());
         let answer = link.upload(target, move |out| send(&records, out))?;
-        self.summarise(&await_result(&link, answer)?)
+        let result = await_result(&link, answer)?;
+        if has_counters && result.written > 0 {
+            let sentence = "an imported counter is counted twice if an absent member returns with its old subtotals: after restoring a lost cluster, delete the old state directories";
+            print_diagnostic("warning", sentence);
+        }
+        self.summarise(&result)
     }
 
     /// Reads the input. Parsing it here refuses wrong or endless input at its first bad line.

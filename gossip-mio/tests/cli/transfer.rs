@@ -55,6 +55,7 @@ fn an_import_reproduces_an_export_and_repeats_without_effect() {
     let first = copy.cli(&["import", file.path()]);
     assert_eq!(succeeded(&first), "imported 6 keys\n");
     assert!(stderr(&first).contains("skipped 1 older sibling"));
+    assert!(stderr(&first).contains("counter is counted twice"));
     let second = copy.json(&["import", file.path()]);
     check("import", &second);
     assert!(second["unchanged"].as_u64() >= Some(5), "{second}");
