@@ -295,3 +295,46 @@ fn concurrent_rotations_leave_every_member_with_every_key_in_use() {
     assert_exits(&hosts.change(&c, &["rotate"], "0d"), 0, "");
     hosts.assert_only_key(&["a", "b", "c"], "0d");
 }
+
+#[test]
+#[ignore = "long"]
+fn the_manuals_steps_rotate_a_read_only_key_file() {
+    let page = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../docs/operations/encryption.md"
+    );
+    let page = fs::read_to_string(page).unwrap();
+    let section = page
+        .split("### ")
+        .find(|it| it.starts_with("With a read-only"));
+    let hosts = Hosts::new();
+    let source = write(&hosts.0, "keys", key("0a"));
+    write(&hosts.0, "NEW", key("0b"));
+    // Like systemd, this gives each process a copy that it cannot replace.
+    let start = |name: &str, more: &[&str]| {
+        let copy = hosts.0.path().join(name);
+        fs::copy(&source, &copy).unwrap();
+        fs::create_dir_all(copy.with_extension("gossip-draft")).unwrap();
+        hosts.start("100ms", name, more)
+    };
+    let mut a = start("a", &[]);
+    let new = hosts.0.path().join("NEW");
+    let refused = a.cli(&["keys", "add", "--key-file", new.to_str().unwrap()]);
+    assert_exits(&refused, 1, "edit its source and restart");
+    for block in section.unwrap().split("```sh").skip(1) {
+        let script = block
+            .split_once("```")
+            .unwrap()
+            .0
+            .replace("/etc/gossip/", "");
+        let mut shell = Command::new("sh");
+        shell.args(["-ec", &script]).current_dir(&hosts.0);
+        assert!(shell.status().unwrap().success());
+        // An agent that has taken the step must be able to join one that has not.
+        let b = start(&format!("{}a", a.name), &["--seed", &a.address]);
+        meet(&[&a, &b]);
+        a.stop();
+        a = b;
+    }
+    assert_eq!(hosts.read(&a.name), key("0b"));
+}

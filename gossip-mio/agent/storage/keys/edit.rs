@@ -90,7 +90,7 @@ impl KeyFile {
 fn write(path: &Path, change: &Change) -> Result<(), String> {
     let unwritable = |e: io::Error| {
         format!(
-            "the agent cannot update its key file, {e}: edit the file instead, and the agent reloads it within a second"
+            "the agent cannot update its key file, {e}: edit the file instead, which applies within a second; for a systemd credential, edit its source and restart"
         )
     };
     // If the file is a symlink, its target is replaced.
