@@ -324,6 +324,16 @@ impl Node {
         self.failure.is_isolated()
     }
 
+    /// The number of members that this node has marked down since all members stopped answering it.
+    /// Any answer resets it to zero.
+    ///
+    /// A node that is cut off marks its peers down a few at a time, so this shows the cut before
+    /// [`is_isolated`](Self::is_isolated) does. O(members) while a member is down.
+    #[must_use]
+    pub fn unwitnessed_losses(&self) -> usize {
+        self.failure.unwitnessed_losses(&self.env, &self.members)
+    }
+
     /// The current seeds.
     #[must_use]
     pub fn seeds(&self) -> &[SocketAddr] {

@@ -64,7 +64,7 @@ pub(crate) struct Broadcast {
 
 /// Reload the agent's config file
 ///
-/// Seeds, attributes, keys, the contents of the TLS files, event handlers, the log level and
+/// Seeds, attributes, keys, the contents of the TLS files, event handlers, log level, redaction and
 /// readiness conditions are reloaded. If any other setting has changed, the whole reload is
 /// rejected and the agent needs a restart. Attributes changed with gossip set are kept unless their
 /// entry in the file has changed.
@@ -79,6 +79,9 @@ pub(crate) struct Reload {
 /// An agent is not synced while a member that holds keys which it lacks is unavailable; gossip
 /// status names that member. Use this command if the member will not return. It also makes an agent
 /// ready whose seeds do not answer. If the member does return, its keys are merged as usual.
+///
+/// An agent that may be cut off withholds state from watches, rules and discovery. If it really is
+/// the only member, this command releases that state.
 #[derive(Args, Debug)]
 pub(crate) struct MarkSynced {
     #[command(flatten)]

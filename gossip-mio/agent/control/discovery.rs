@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU16;
 
-use gossip_mio::gossip_core::{self, Key, MemberSnapshot, Node, Status};
+use gossip_mio::gossip_core::{self, Key, MemberSnapshot, Status};
 
 use super::Control;
 use super::filter::MemberFilter;
@@ -26,13 +26,12 @@ impl Control {
     /// One target group for each live member that the request selects.
     pub(super) fn discovery(&self, request: &Request) -> Result<Vec<TargetGroup>, Refusal> {
         let selector = Selector::parse(request)?;
-        // Prometheus keeps its targets after an error, but would replace them with a partial list.
-        if !self.handle.read(Node::readiness).has_joined() {
-            let sentence = "this agent is not part of a cluster: gossip status shows why";
-            return Err(Refusal::new(503, sentence));
-        }
         // Members are copied in pages. Matching and formatting happen outside the node's lock.
         let mut members = self.snapshots(|member| selector.selects(member));
+        // Prometheus keeps its targets after an error, but would replace them with a partial list.
+        if let Some(doubt) = self.diagnosis.cut_off.withholds_members(members.len()) {
+            return Err(Refusal::with_remedy(503, doubt.reason(), doubt.remedy()));
+        }
         members.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(members.iter().map(|one| selector.group(one)).collect())
     }

@@ -64,6 +64,8 @@ pub(crate) struct MapLines {
     pages: Option<Blocking<PageWatch>>,
     /// The empty map of an agent that has just restarted must not replace a client's copy.
     awaits_sync: bool,
+    /// Whether the client has no copy to lose.
+    allows_cut_off: bool,
 }
 
 impl Control {
@@ -80,6 +82,7 @@ impl MapLines {
         let prefix = request.parameter("prefix").unwrap_or_default();
         Ok(Self {
             awaits_sync: !request.flag("allow_unsynced")?,
+            allows_cut_off: request.flag("allow_cut_off")?,
             prefix: prefix.to_owned(),
             pages: None,
         })
@@ -91,7 +94,11 @@ impl MapLines {
         control: &Control,
         timeout: Duration,
     ) -> Result<impl Serialize + use<>, RecvTimeoutError> {
-        if self.awaits_sync && !control.handle.read(is_synced) {
+        let is_withheld = || match self.allows_cut_off {
+            true => !control.handle.read(is_synced),
+            false => control.diagnosis.cut_off.withholds_map().is_some(),
+        };
+        if self.awaits_sync && is_withheld() {
             thread::sleep(SYNC_POLL_INTERVAL.min(timeout));
             return Err(match control.journal.is_over() {
                 true => RecvTimeoutError::Disconnected,

@@ -24,7 +24,6 @@ use crate::http::backlog::{Backlog, Line};
 use crate::http::message::Request;
 use crate::http::refusal::Refusal;
 use crate::http::response::json_line;
-use crate::output::map::is_synced;
 
 /// The result of polling a watch: an update's owner and line.
 type Rendered = Poll<Option<(NodeId, Line)>>;
@@ -186,7 +185,7 @@ impl StateLines {
         // A poll that began before the sync must not count towards the marker.
         if self.marker == Marker::AwaitingSync
             && self.watch.is_some()
-            && control.handle.read(is_synced)
+            && control.diagnosis.cut_off.withholds_member_state().is_none()
         {
             self.marker = Marker::SYNCED;
         }

@@ -94,7 +94,7 @@ pub(crate) const ROUTES: &[Route] = &[
     get("/v1/map/KEY", &[], "All values of a map key, newest first").returning("map"),
     get("/v1/raw/KEY", &[], "The exact bytes of a map value; 409 for siblings"),
     get("/v1/export", &["[prefix]", "[allow_unsynced]"], "The map as JSON Lines; 503 until synced").returning("record"),
-    get("/v1/watch_map", &["[prefix]", "[allow_unsynced]"], "Map entries and their changes, as JSON lines").returning("map_update"),
+    get("/v1/watch_map", &["[prefix]", "[allow_unsynced]", "[allow_cut_off]"], "Map entries and their changes, as JSON lines").returning("map_update"),
     get("/v1/state", &["[prefix]", "[member]", "[after]"], "A page of member state, sorted by owner id").returning("state"),
     get("/v1/state/KEY", &["[member]", "[after]"], "One key in the state of each member").returning("state"),
     get("/v1/watch_state", &["[prefix]", "[marker]"], "Member state and its changes, as JSON lines").returning("state_update"),

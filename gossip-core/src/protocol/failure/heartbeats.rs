@@ -60,6 +60,9 @@ impl Failure {
             }
         }
         let hears = matches!(sign, Sign::Hearing | Sign::Answer);
+        if hears {
+            self.answered_at = Some(env.now);
+        }
         let (loss, is_congested) = (self.loss, self.is_congested());
         let observation = self.observation_mut(sender.id);
         let observed = observation.filter(|observed| observed.generation == sender.generation);

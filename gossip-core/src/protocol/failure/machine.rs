@@ -18,7 +18,7 @@ use crate::base::identity::NodeId;
 use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members};
 use crate::model::member_log::attribute::MAX_VOTES;
-use crate::model::membership::Record;
+use crate::model::membership::{MemberState, Record};
 use crate::protocol::member_events::ReportedGenerations;
 
 /// The number of heartbeat intervals after which a down member no longer counts as monitoring its
@@ -66,6 +66,8 @@ pub(crate) struct Failure {
     pub(super) next_verdicts: Instant,
     /// Whether all other members are down.
     pub(super) isolated: bool,
+    /// When a member last proved that it hears this node.
+    pub(super) answered_at: Option<Instant>,
     pub(super) up_reports: UpReports,
     /// The generations under which restarted members were reported as up. Held here because marking
     /// a member down emits `MemberDown` at once.
@@ -116,6 +118,7 @@ impl Failure {
             has_crossed: false,
             next_verdicts: Instant::ORIGIN,
             isolated: false,
+            answered_at: None,
             up_reports: UpReports::default(),
             reported_generations: ReportedGenerations::default(),
         }
@@ -183,6 +186,19 @@ impl Failure {
     /// Measures the RTT of the ping that a pong answers.
     pub(crate) fn on_pong(&mut self, env: &Env, from: NodeId, token: u32) {
         self.congestion.on_pong(env, from, token);
+    }
+
+    /// Counts the members that went down when no member had answered for a while, if none has
+    /// answered since.
+    pub(crate) fn unwitnessed_losses(&self, env: &Env, members: &Members) -> usize {
+        if members.table.down_len() == 0 {
+            return 0;
+        }
+        // Longer than the gap between heartbeats, and shorter than any detection.
+        let gap = env.intervals(3).checked_div(2).unwrap_or_default();
+        let overdue = self.answered_at.map(|at| at.saturating_add(gap));
+        let is_lost = |it: &&Record| it.state() == MemberState::Down && Some(it.since()) > overdue;
+        members.table.iter().filter(is_lost).count()
     }
 
     /// Whether all other members are down in this node's view.

@@ -1,0 +1,77 @@
+//! What an agent that may be cut off withholds, and what it still serves.
+
+use std::fs;
+use std::net::UdpSocket;
+
+use crate::agent::Agent;
+use crate::harness::until;
+use crate::map::{ready, run};
+use crate::mirror_file::Mirror;
+
+fn discovery(agent: &Agent, filter: &str) -> (u16, String) {
+    let request = format!("GET /v1/discovery?port=80{filter}");
+    agent.control.try_request(&request, "").unwrap()
+}
+
+fn lists(agent: &Agent, members: usize) -> bool {
+    discovery(agent, "").1.matches("targets").count() == members
+}
+
+fn warns(agent: &Agent) -> bool {
+    let warnings = agent.control.get("/v1/status")["warnings"].to_string();
+    warnings.contains("gossip mark-synced")
+}
+
+/// An agent that is ready although its seed is silent.
+fn lone(seed: &UdpSocket, more: &[&str]) -> Agent {
+    let seed = seed.local_addr().unwrap().to_string();
+    ready("a", &[&["--bootstrap", "--seed", &seed], more].concat())
+}
+
+#[test]
+fn a_lone_first_seed_fills_a_new_file_but_replaces_none_until_it_is_confirmed() {
+    let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let a = lone(&silent, &[]);
+    run(&a, "put own v");
+    Mirror::start(&a.socket, None).wait_for("own");
+    assert!(!warns(&a));
+
+    let old = Mirror::start(&a.socket, Some(r#"{"good":"v"}"#));
+    old.wait_for_warning("gossip mark-synced");
+    assert_eq!(discovery(&a, "").0, 503);
+    assert!(warns(&a));
+    assert!(fs::read_to_string(&old.file).unwrap().contains("good"));
+
+    run(&a, "mark-synced");
+    old.wait_for("own");
+    assert!(lists(&a, 1) && !warns(&a));
+}
+
+#[test]
+fn a_stored_map_is_served_without_a_peer() {
+    let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let start = || lone(&silent, &["--state", folder.path().to_str().unwrap()]);
+    let mut first = start();
+    first.cli(&["put", "stored", "v"]);
+    first.stop();
+    let a = start();
+    Mirror::start(&a.socket, Some(r#"{"old":"v"}"#)).wait_for("stored");
+    assert_eq!(discovery(&a, "").0, 503);
+}
+
+#[test]
+fn the_survivor_of_two_serves_everything_but_an_empty_list() {
+    let a = ready("a", &[]);
+    let b = ready("b", &["--seed", &a.address]);
+    until("both are listed", || lists(&b, 2));
+    drop(a);
+    until("the survivor is listed", || lists(&b, 1));
+    run(&b, "put later v");
+    Mirror::start(&b.socket, Some(r#"{"old":"v"}"#)).wait_for("later");
+    until("the list is withheld", || {
+        discovery(&b, "&where=role=web").0 == 503
+    });
+    run(&b, "forget --all-down");
+    assert_eq!(discovery(&b, "&where=role=web").0, 200);
+}
