@@ -24,11 +24,32 @@ pub(crate) fn create_private_dir(directory: &Path) -> io::Result<()> {
 /// Atomically and durably creates or replaces a file. An existing file keeps its mode and owner.
 /// A new one is private.
 pub(crate) fn replace(path: &Path, contents: &[u8]) -> io::Result<()> {
+    replace_if(path, contents, |_| Ok(()))
+}
+
+/// Like [`replace`], for a file that other users read. It fails with [`ErrorKind::Other`] instead
+/// of locking them out.
+pub(crate) fn replace_shared(path: &Path, contents: &[u8]) -> io::Result<()> {
+    replace_if(path, contents, |draft| {
+        match files::loses_readers(draft, path) {
+            true => Err(io::Error::other("its owner or group would lose access")),
+            false => Ok(()),
+        }
+    })
+}
+
+fn replace_if(
+    path: &Path,
+    contents: &[u8],
+    check: impl FnOnce(&File) -> io::Result<()>,
+) -> io::Result<()> {
     let draft = draft_of(path);
     // A killed agent may have left one behind.
     let _ = fs::remove_file(&draft);
     let mut file = files::create_like(&draft, path)?;
-    let written = file.write_all(contents).and_then(|()| file.sync_all());
+    let written = check(&file)
+        .and_then(|()| file.write_all(contents))
+        .and_then(|()| file.sync_all());
     drop(file);
     if let Err(error) = written.and_then(|()| fs::rename(&draft, path)) {
         let _ = fs::remove_file(&draft);

@@ -159,7 +159,10 @@ impl Watch {
     }
 
     fn follow_state(&self) -> Result<(), Failure> {
-        let target = watch_target(&self.client.link()?, &self.prefix)?;
+        if let Some(reason) = watch_delay(&self.client.link()?)? {
+            print_diagnostic("warning", reason);
+        }
+        let target = watch_target(&self.prefix);
         let mut report = self.client.report();
         read_stream::<MapLine>(&self.client, &target, &self.span.limit, |line| {
             if self.client.is_json() {
@@ -181,12 +184,19 @@ impl Watch {
     }
 }
 
-/// The request for a watch of a prefix. Warns if the watch will be silent at first.
-pub(super) fn watch_target(link: &Link, prefix: &str) -> Result<String, Failure> {
-    if link.get_as::<Status>("/v1/status")?.map_synced == Some(false) {
-        print_diagnostic("warning", "waiting until this agent has synced the map");
-    }
-    Ok(format!("/v1/watch_map?prefix={}", encoded(prefix)))
+pub(super) fn watch_target(prefix: &str) -> String {
+    format!("/v1/watch_map?prefix={}", encoded(prefix))
+}
+
+/// Why a watch of the map would not start now.
+pub(super) fn watch_delay(link: &Link) -> Result<Option<&'static str>, Failure> {
+    let status = link.get_as::<Status>("/v1/status")?;
+    Ok(match status.map_synced {
+        Some(false) => Some("waiting until this agent has synced the map"),
+        _ => status.map_withheld.then_some(
+            "waiting until this agent has found its cluster: run gossip mark-synced if it is the only member",
+        ),
+    })
 }
 
 /// Warns if the agent may lack keys, and returns its status.

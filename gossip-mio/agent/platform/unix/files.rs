@@ -18,12 +18,46 @@ pub(crate) fn create_private(path: &Path) -> io::Result<File> {
 /// Creates a file with the mode and owner of `model`, or a private one if that does not exist.
 pub(crate) fn create_like(path: &Path, model: &Path) -> io::Result<File> {
     let file = create_private(path)?;
-    if let Ok(model) = model.metadata() {
-        // Only root can give a file away, and only root needs to.
-        let _ = fchown(&file, Some(model.uid()), Some(model.gid()));
-        file.set_permissions(Permissions::from_mode(model.mode() & 0o777))?;
+    if let Ok(old) = model.metadata() {
+        // Only root can give a file away, but any member of a group can select that group.
+        let _ = fchown(&file, None, Some(old.gid()));
+        let _ = fchown(&file, Some(old.uid()), None);
+        #[cfg(target_os = "linux")]
+        copy_acl(model, &file)?;
+        file.set_permissions(Permissions::from_mode(old.mode() & 0o777))?;
     }
     Ok(file)
+}
+
+#[cfg(target_os = "linux")]
+fn copy_acl(from: &Path, to: &File) -> io::Result<()> {
+    use rustix::fs::{XattrFlags, fsetxattr, getxattr};
+    const ACL_ATTRIBUTE: &str = "system.posix_acl_access";
+    const MAX_ACL_BYTES: usize = 64 << 10;
+
+    let mut acl = vec![0_u8; MAX_ACL_BYTES];
+    // The file has no ACL, or its file system supports none.
+    let Ok(len) = getxattr(from, ACL_ATTRIBUTE, acl.as_mut_slice()) else {
+        return Ok(());
+    };
+    acl.truncate(len);
+    match fsetxattr(to, ACL_ATTRIBUTE, &acl, XattrFlags::empty()) {
+        // The ACL names a user that this container does not map.
+        Err(rustix::io::Errno::INVAL) => Ok(()),
+        result => Ok(result?),
+    }
+}
+
+/// Whether the owner or the group of `model`, other than root, could not read `file`.
+pub(crate) fn loses_readers(file: &File, model: &Path) -> bool {
+    let (Ok(new), Ok(old)) = (file.metadata(), model.metadata()) else {
+        return false;
+    };
+    match old.mode() & 0o044 {
+        0 => ![0, new.uid()].contains(&old.uid()),
+        0o040 => ![0, new.gid()].contains(&old.gid()),
+        _ => false,
+    }
 }
 
 /// Creates a directory that only its owner can access, unless it exists.

@@ -27,6 +27,11 @@ pub(crate) fn create_like(path: &Path, model: &Path) -> io::Result<File> {
     }
 }
 
+/// Never, because [`create_like`] copies the whole ACL.
+pub(crate) const fn loses_readers(_file: &File, _model: &Path) -> bool {
+    false
+}
+
 fn permissions(file: &File) -> io::Result<LocalBox<SecurityDescriptor>> {
     GetSecurityInfo(file, SE_FILE_OBJECT, SecurityInformation::Dacl)
 }
