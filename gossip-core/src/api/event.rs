@@ -526,6 +526,18 @@ pub enum Event {
     /// emitted at most once per [`Config::interval`](crate::Config::interval).
     #[doc(alias = "refuted")]
     ReportedDown,
+    /// A member that is up advertises a new address, without a restart. If it was down or has
+    /// restarted, its next [`Event::MemberUp`] has the address instead. A node never emits this for
+    /// itself.
+    #[non_exhaustive]
+    MemberMoved {
+        /// The member.
+        id: NodeId,
+        /// Its name.
+        name: Name,
+        /// Its new address.
+        address: SocketAddr,
+    },
 }
 
 impl Event {

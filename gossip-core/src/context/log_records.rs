@@ -82,6 +82,10 @@ fn log_member(env: &Env, logger: &mut Logger, event: &Event) {
             log!(debug, logger, "member", "member is up",
                 member = %id, name = escape(name.as_str()), address = %address, cause = ?cause);
         }
+        Event::MemberMoved { id, name, address } => {
+            log_limited!(info, logger, now, "member", "member moved",
+                member = %id, name = escape(name.as_str()), address = %address);
+        }
         Event::MemberSuspected { id, name, phi, votes, reason } => {
             log!(debug, logger, "member", "suspected a member", member = %id,
                 name = escape(name.as_str()), reason = ?reason, phi = phi, votes = votes);

@@ -11,6 +11,7 @@
 //! | down ([`emit_down`]) | `Up` | `Ended` | `MemberDown` |
 //! | left ([`emit_status`]) | `Up` | `Ended` | `MemberLeft` |
 //! | | `Ended`, not restarted, was up or leaving | `Ended` | `MemberLeft` |
+//! | new address ([`emit_status`]) | `Up`, not restarted | `Up` | `MemberMoved` |
 //! | restart ([`emit_status`]) | `Up` or `Ended` | the same, restarted | none |
 //! | attributes ([`emit_attributes`]) | `Up` or `Ended` | the same | `AttributeChanged` |
 //! | removed ([`emit_removed`]) | any | `Never` | `MemberRemoved` |
@@ -27,7 +28,7 @@ use crate::api::event::{DownReason, Event, UpCause};
 use crate::base::identity::{Generation, Name, NodeId};
 use crate::base::key_value::{Key, Value};
 use crate::context::{Effects, Env, Members};
-use crate::model::member_log::attribute::{Declared, STATUS, user_key};
+use crate::model::member_log::attribute::{ADDRESS, Declared, STATUS, user_key};
 use crate::model::member_log::log::{Log, keys};
 use crate::model::membership::change::MemberChange;
 use crate::model::membership::ownership::{Group, ReportFields};
@@ -159,8 +160,8 @@ pub(crate) fn emit_removed(members: &mut Members, effects: &mut Effects, id: Nod
     effects.emit(Event::MemberRemoved { id, name });
 }
 
-/// Emits `MemberLeft` if a reported member has left, and records a restart. `generation` is the
-/// generation under which the member was reported as up.
+/// Emits `MemberMoved` or `MemberLeft` for a reported member, and records a restart. `generation`
+/// is the generation under which the member was reported as up.
 pub(crate) fn emit_status(
     env: &Env,
     members: &mut Members,
@@ -181,6 +182,15 @@ pub(crate) fn emit_status(
         debug_assert!(false, "a member that has changed is in the table");
         return Attributes::HeldBack;
     };
+    // In every other state, the next `MemberUp` has the address.
+    if record.reported() == Reported::Up
+        && !record.has_unreported_restart()
+        && change.old.get(ADDRESS) != record.log().get(ADDRESS)
+        && let Some(address) = record.address()
+    {
+        let name = record.display_name();
+        effects.emit(Event::MemberMoved { id, name, address });
+    }
     let was_up = matches!(before, Some(Declared::Up | Declared::Leaving));
     let begins_wait = record.is_unreported() && (change.restarted || !was_up);
     let is_known = record.reported() != Reported::Never;

@@ -83,6 +83,11 @@ fn events() -> Vec<Event> {
             phi: Some(0.25),
             votes: 1,
         },
+        Event::MemberMoved {
+            id,
+            name: name.clone(),
+            address,
+        },
         Event::MemberSuspected {
             id,
             name: name.clone(),

@@ -38,6 +38,7 @@ fn describe(event: &Event, f: &mut Escaping<'_, '_>) -> fmt::Result {
         }
         Event::SuspicionCleared { name, .. } => write!(f, "member {name} is no longer suspected"),
         Event::MemberDown { name, reason, .. } => write!(f, "member {name} is down ({reason})"),
+        Event::MemberMoved { name, address, .. } => write!(f, "member {name} moved to {address}"),
         Event::MemberLeft { name, .. } => write!(f, "member {name} left"),
         Event::MemberRemoved { name, .. } => write!(f, "member {name} was removed"),
         Event::AttributeChanged { id, key, value } => match value {

@@ -66,6 +66,7 @@ impl Event {
                 JoinCause::NoAnswer => Severity::Warn,
             },
             Self::MemberUp { .. }
+            | Self::MemberMoved { .. }
             | Self::MemberSuspected { .. }
             | Self::SuspicionCleared { .. }
             | Self::MemberLeft { .. }

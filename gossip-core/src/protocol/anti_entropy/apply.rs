@@ -208,6 +208,32 @@ mod tests {
     }
 
     #[test]
+    fn a_new_address_is_reported_once_unless_member_up_will_carry_it() {
+        use crate::model::member_log::attribute::encode_address;
+
+        let mut context = context(|_| ());
+        let mut log = log_of(generation(), 1, Declared::Up);
+        learn(&mut context, 1, &log);
+        for (report, port, is_reported) in [
+            (Report::Up, 2, true),
+            (Report::Up, 2, false),
+            (Report::Ended, 3, false),
+            (Report::Up, 1, true),
+        ] {
+            assume(&mut context.members, NodeId::from_u64(1), report);
+            log.write(0, ADDRESS, Some(&encode_address(address(port))));
+            let moved = is_reported.then(|| Event::MemberMoved {
+                id: NodeId::from_u64(1),
+                name: record(&mut context, 1).display_name(),
+                address: address(port),
+            });
+            assert_eq!(learn(&mut context, 1, &log), moved.as_slice());
+        }
+        let later = Generation::new(generation().stamp().next());
+        assert_eq!(learn(&mut context, 1, &log_of(later, 4, Declared::Up)), []);
+    }
+
+    #[test]
     fn restarted_member_is_reported_again_once_up() {
         let mut context = context(|_| ());
         learn(&mut context, 1, &log_of(generation(), 1, Declared::Up));
