@@ -16,4 +16,8 @@ pub struct Faults {
     pub unresolved: Vec<(String, String)>,
     /// The error of the store's latest commit, if it failed.
     pub store: Option<String>,
+    /// Datagrams that the node did not send, because its host had lost the advertised address and
+    /// they would have crossed another network.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub withheld: u64,
 }

@@ -258,7 +258,7 @@ fn collect(now: Instant, state: &mut State, buffer: &mut [u8], outbound: &mut Da
         if state.network.may_send(now, transmit.to) {
             outbound.push(state.network.outgoing(transmit.to), transmit.payload);
         } else {
-            state.faults.send = state.faults.send.saturating_add(1);
+            state.faults.withheld = state.faults.withheld.saturating_add(1);
         }
     }
 }
