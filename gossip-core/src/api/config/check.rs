@@ -44,7 +44,9 @@ impl Config {
             Setting::Decimal(12.0),
             "6 to 12",
         );
-        if !self.seeds.is_empty() {
+        // A longer list may cover several datacenters, whose number is unknown here.
+        let spans_datacenters = self.datacenter.is_some() && self.seeds.len() > 5;
+        if !self.seeds.is_empty() && !spans_datacenters {
             check(
                 "seeds",
                 whole(number(self.seeds.len())),
