@@ -194,6 +194,16 @@ pub(crate) fn amount(bytes: f64) -> String {
     }
 }
 
+/// A number of bytes in binary units, such as "64 MiB".
+pub(crate) fn binary_amount(bytes: f64) -> String {
+    let (number, unit) = match bytes {
+        ..1024.0 => (bytes, "B"),
+        ..1_048_576.0 => (bytes / 1024.0, "KiB"),
+        _ => (bytes / 1_048_576.0, "MiB"),
+    };
+    format!("{} {unit}", (number * 10.0).round() / 10.0)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

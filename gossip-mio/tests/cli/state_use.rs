@@ -40,7 +40,7 @@ fn each_owner_is_shown_against_its_own_limit() {
     let b = owner("b", 2000, &a);
     run(&a, &format!("state put k={}", "x".repeat(2951)));
     for (command, text) in [
-        ("status", "member state 3.0 kB of 8.4 MB on this agent"),
+        ("status", "member state 2.9 KiB of 8 MiB on this agent"),
         ("status", " 1.9 kB of 2.0 kB on b"),
         ("members", " 1.9 kB of 2.0 kB"),
         ("member b", "member state 1.9 kB of 2.0 kB"),

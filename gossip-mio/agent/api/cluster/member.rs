@@ -8,7 +8,7 @@ use gossip_mio::gossip_core::host::metrics::float;
 use gossip_mio::gossip_core::{Key, MemberSnapshot, Name, NodeId, UnixTime};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::output::table::amount;
+use crate::output::table::{amount, binary_amount};
 
 /// The share of a limit above which the tools warn.
 const NEARLY_FULL: f64 = 0.8;
@@ -100,11 +100,15 @@ impl Usage {
     }
 }
 
-/// Such as "1.0 MB of 8.4 MB".
+/// Such as "1.5 MiB of 8 MiB". The units are those in which the limit is a round number.
 impl fmt::Display for Usage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let used = amount(float(self.bytes));
         match self.limit_bytes {
+            Some(limit) if limit % 1024 == 0 && limit % 1000 != 0 => {
+                let [used, limit] = [float(self.bytes), limit.into()].map(binary_amount);
+                write!(f, "{used} of {limit}")
+            }
             Some(limit) => write!(f, "{used} of {}", amount(limit.into())),
             None => f.write_str(&used),
         }

@@ -401,7 +401,7 @@ q quit  Enter details  / find  f status
         let mut owner = member(1, "down", Some(9.0));
         owner["member_state"] = json!({ "bytes": 8_320_000, "limit_bytes": 8 << 20 });
         let screen = screen(&board(vec![owner]), 80, 12);
-        assert!(screen.contains("  8.3 MB of 8.4 MB  "), "{screen}");
+        assert!(screen.contains("  7.9 MiB of 8 MiB  "), "{screen}");
     }
 
     #[test]
