@@ -14,6 +14,8 @@ FROM scratch
 # The agent creates its control socket in /run/gossip, so it must own that directory.
 COPY --from=build --chown=65532:65532 /root-of-image/ /
 USER 65532:65532
+# Keeps values and payloads out of the log.
+ENV GOSSIP_LOG_REDACT=true
 EXPOSE 7946/udp 7946/tcp 7980/tcp
 HEALTHCHECK CMD ["/gossip", "check", "--live"]
 STOPSIGNAL SIGTERM

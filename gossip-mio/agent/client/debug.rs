@@ -13,11 +13,11 @@ use serde_json::{Map, Value, json};
 
 use super::link::{Link, Stream, encoded, next_as};
 use super::metrics::name_of;
-use crate::api::Empty;
 use crate::api::cluster::{Sample, Status};
 use crate::base::failure::Failure;
 use crate::base::parse;
 use crate::client::options::AgentSelector;
+use crate::output::report::redaction::redacted;
 use crate::output::report::{Format, Report, wall};
 use crate::platform::{files, signals};
 
@@ -35,11 +35,15 @@ const SNAPSHOT_ROUTES: [(&str, &str); 4] = [
     ("/v1/config", "config.json"),
 ];
 
+/// Converts a response or an event to its form in the bundle.
+type Filter = fn(&Value) -> Value;
+
 /// Collect a support bundle
 ///
 /// The bundle is a tar archive of the status, members, configuration, recent and live events, and
-/// metrics sampled every second. It contains no encryption keys and no file paths. Map values
-/// appear only in events. Ctrl-C ends the collection early and still writes the bundle.
+/// metrics sampled every second. It contains no encryption keys and no file paths. Map values,
+/// attribute values and payloads are redacted; their keys and topics, and the members' names and
+/// addresses are not. Ctrl-C ends the collection early and still writes the bundle.
 #[derive(Args, Debug)]
 pub(crate) struct Debug {
     /// How long to collect
@@ -50,6 +54,10 @@ pub(crate) struct Debug {
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
 
+    /// Keep map values, attribute values and payloads, which may be secret
+    #[arg(long)]
+    include_values: bool,
+
     #[command(flatten)]
     selector: AgentSelector,
 }
@@ -57,14 +65,24 @@ pub(crate) struct Debug {
 impl Debug {
     pub(super) fn run(&self) -> Result<(), Failure> {
         let link = self.selector.link()?;
+        let (filter, contents): (Filter, _) = match self.include_values {
+            true => (
+                Value::clone,
+                "it contains values and payloads, so share it with care",
+            ),
+            false => (
+                redacted,
+                "values are redacted, but not their keys, or names and addresses",
+            ),
+        };
         let mut files = Vec::new();
         let name = encoded(&link.get_as::<Status>("/v1/status")?.name);
         for (target, file) in SNAPSHOT_ROUTES {
             // The bundle keeps every field, including those that this version does not know.
-            let answer = link.get_as::<Value>(target)?.value;
+            let answer = filter(&link.get_as::<Value>(target)?.value);
             files.push((file, format!("{answer:#}\n")));
         }
-        let events = EventCollector::begin(link.listen("/v1/events?after=0")?)?;
+        let events = EventCollector::begin(link.listen("/v1/events?after=0")?, filter)?;
 
         let is_over = signals::interrupt_flag()
             .map_err(|e| Failure::Runtime(format!("cannot listen for Ctrl-C: {e}")))?;
@@ -92,7 +110,7 @@ impl Debug {
         write(file, &files, now)
             .map_err(|e| Failure::Runtime(format!("cannot write {shown}: {e}")))?;
         let seconds = begun.elapsed().as_secs();
-        let message = format!("{shown}: {seconds} s and {count} events");
+        let message = format!("{shown}: {seconds} s and {count} events; {contents}");
         Report::new(Format::Text).text(&message)?;
         ended
     }
@@ -137,11 +155,12 @@ impl Debug {
 struct EventCollector(Arc<Mutex<(String, usize)>>);
 
 impl EventCollector {
-    fn begin(mut stream: Stream) -> Result<Self, Failure> {
+    fn begin(mut stream: Stream, filter: Filter) -> Result<Self, Failure> {
         let collected = Arc::new(Mutex::new((String::new(), 0)));
         let to = Arc::clone(&collected);
         let collect_events = move || {
-            while let Ok(Some(event)) = next_as::<Empty>(&mut stream) {
+            while let Ok(Some(event)) = next_as::<Value>(&mut stream) {
+                let event = filter(&event);
                 let mut collected = to.lock().unwrap_or_else(PoisonError::into_inner);
                 collected.0 += &format!("{event}\n");
                 collected.1 += 1;

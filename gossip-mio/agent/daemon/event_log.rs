@@ -42,6 +42,13 @@ impl EventLog {
         }
     }
 
+    /// Like [`Self::line`], without application data.
+    pub(super) fn redacted_line(&self, line: &Line) {
+        if line.level <= log::level() {
+            self.line(&line.redacted());
+        }
+    }
+
     /// Prints the reply to a command, whatever the level. Blocks while the queue is full.
     pub(super) fn reply(&self, line: &Line) {
         log::reply(self.render(line));

@@ -188,6 +188,8 @@ impl EventLoop {
         self.services.peers.fetch_status_history();
         if let Some(roster) = self.services.peers.roster() {
             roster.check(&self.handle);
+            let cut_off = &self.services.diagnosis.cut_off;
+            cut_off.set_missing(roster.missing().len());
         }
         let now = self.handle.faults();
         let unresolved = now.unresolved.iter();
@@ -276,6 +278,9 @@ impl EventLoop {
         if is_text && line.event == "map_conflict" && !self.conflicts.admit() {
             return;
         }
-        self.log.line(line);
+        match self.services.reload.redacts_log() {
+            true => self.log.redacted_line(line),
+            false => self.log.line(line),
+        }
     }
 }

@@ -37,7 +37,7 @@ const FLAGS_BY_KEY: [(&str, &str); 18] = [
 
 /// The descriptions that neither a flag nor a field of `Config` provides.
 #[rustfmt::skip]
-const KEY_DESCRIPTIONS: [(&str, &str); 15] = [
+const KEY_DESCRIPTIONS: [(&str, &str); 16] = [
     ("preset", "The defaults for [protocol]: lan, wan, local or low_traffic"),
     ("receive_buffer", "The UDP receive buffer to request, in bytes; 0 keeps the system's default"),
     ("udp_offload", "Whether UDP uses batched system calls and segmentation offload where available"),
@@ -51,6 +51,7 @@ const KEY_DESCRIPTIONS: [(&str, &str); 15] = [
     ("streams.max_total_queue_bytes", "The limit on all send queues together"),
     ("control.enabled", "Whether to create the control socket. The flag and the variable disable it"),
     ("control.group", "A Unix group whose members may also use the control socket"),
+    ("log.redact", "Whether the log omits map values, attribute values and payloads"),
     ("ready.members", "The minimum number of members up, including this agent, for it to be ready"),
     ("ready.not_isolated", "Whether the agent is not ready while all other members are down"),
 ];

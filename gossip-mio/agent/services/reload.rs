@@ -132,6 +132,11 @@ impl Reload {
         self.used().shown()
     }
 
+    /// Whether the log omits application data.
+    pub(crate) fn redacts_log(&self) -> bool {
+        self.used().redacts_log()
+    }
+
     /// The additional readiness conditions.
     pub(crate) fn ready(&self) -> Ready {
         self.used().ready
@@ -201,6 +206,7 @@ impl Reload {
         changed.extend(has_new_token.then(|| "token".to_owned()));
         self.handlers.replace(&new.on);
         self.handlers.watch_map(&self.handle);
+        self.handlers.activate_rules();
         self.handlers.check_own_attributes(&self.handle);
         log::set_level(new.log_level());
         *self.warnings.lock().unwrap_or_else(PoisonError::into_inner) = warnings;
@@ -214,7 +220,7 @@ const KEY_FILE: &str = "encryption.key_file";
 /// Whether a running agent can change this setting, such as `ready.members`.
 pub(crate) fn is_reloadable(field: &str) -> bool {
     let section = field.split('.').next();
-    matches!(field, KEY_FILE | "log.level")
+    matches!(field, KEY_FILE | "log.level" | "log.redact")
         || matches!(section, Some("seeds" | "attributes" | "ready" | "on"))
 }
 

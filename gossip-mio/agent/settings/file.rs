@@ -245,7 +245,8 @@ pub(super) fn sentence(message: &str) -> String {
             return sentence;
         }
         let known: Vec<_> = words.collect();
-        let remedy = match nearest(wrong, known.iter().copied()) {
+        let only = known.first().copied().filter(|_| known.len() == 1);
+        let remedy = match nearest(wrong, known.iter().copied()).or(only) {
             Some(nearest) => format!("did you mean {nearest}?"),
             None => format!("use one of {}", known.join(", ")),
         };
@@ -317,7 +318,11 @@ mod tests {
             ),
             (
                 "[log]\nx = 1",
-                "unknown key or value x: use one of format, level",
+                "unknown key or value x: use one of format, level, redact",
+            ),
+            (
+                "[protocol]\ngc_grace_seconds = 1",
+                "unknown key or value gc_grace_seconds: did you mean gc_grace?",
             ),
             (
                 "key_file = '/k'",

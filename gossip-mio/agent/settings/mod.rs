@@ -11,6 +11,7 @@ mod flags;
 pub(crate) mod group;
 mod host;
 pub(crate) mod http;
+mod preset;
 mod protection;
 pub(crate) mod ready;
 pub(crate) mod rule;
@@ -165,6 +166,7 @@ impl Default for Control {
 struct Log {
     format: Format,
     level: Level,
+    redact: bool,
 }
 
 impl Default for Log {
@@ -172,6 +174,7 @@ impl Default for Log {
         Self {
             format: Format::Text,
             level: Level::default(),
+            redact: false,
         }
     }
 }
@@ -278,6 +281,10 @@ impl Settings {
 
     pub(crate) fn log_level(&self) -> Level {
         self.log.level
+    }
+
+    pub(crate) fn redacts_log(&self) -> bool {
+        self.log.redact
     }
 
     pub(crate) fn attributes(&self) -> &BTreeMap<Key, Value> {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use toml::{Table, Value};
 
 use super::file::{File, sentence};
-use super::{Settings, protection};
+use super::{Settings, preset, protection};
 use crate::base::failure::Failure;
 use crate::base::{parse, text};
 
@@ -120,6 +120,8 @@ impl Sources {
         let mut settings = settings.map_err(|error| sentence(error.message()))?;
         settings.fill_protocol();
         settings.notes.clone_from(&self.warnings);
+        let cancelled = preset::warning(&self.table, &settings);
+        settings.notes.extend(cancelled);
         Ok(settings)
     }
 }

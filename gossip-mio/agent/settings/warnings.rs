@@ -55,10 +55,13 @@ impl Settings {
             warnings.extend(text_warning("the attribute key", key.as_str()));
             // Unusual values are assumed to be intentional, except in variables.
             let value = String::from_utf8_lossy(value.as_bytes());
-            if parse::blemish(&value).is_some()
-                && variable_with(&format!("{}={value}", key.as_str())).is_some()
+            if let Some(blemish) = parse::blemish(&value)
+                && let Some(variable) = variable_with(&format!("{}={value}", key.as_str()))
             {
-                warnings.extend(text_warning(&format!("the attribute {key}"), &value));
+                // Warnings reach the log and support bundles, so this one omits the value.
+                warnings.push(format!(
+                    "the value of the attribute {key} (from {variable}) is used as written, but {blemish}"
+                ));
             }
         }
         warnings

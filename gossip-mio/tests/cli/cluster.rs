@@ -33,7 +33,7 @@ fn agree_groups_members_by_attribute_value() {
 }
 
 /// The files of an archive that `gossip debug` has written.
-fn unpacked(path: &Path) -> HashMap<String, String> {
+pub(crate) fn unpacked(path: &Path) -> HashMap<String, String> {
     let mut archive = tar::Archive::new(fs::File::open(path).unwrap());
     let files = archive.entries().unwrap().map(|entry| {
         let mut entry = entry.unwrap();

@@ -1,6 +1,7 @@
 //! The agent's output: aligned, coloured text, or one JSON object per line.
 
 mod events;
+pub(crate) mod redaction;
 
 use std::collections::HashMap;
 use std::fmt::Display;
@@ -338,6 +339,7 @@ impl Line {
 fn subject(event: &Event) -> Option<NodeId> {
     match event {
         Event::MemberUp { id, .. }
+        | Event::MemberMoved { id, .. }
         | Event::MemberSuspected { id, .. }
         | Event::SuspicionCleared { id, .. }
         | Event::MemberDown { id, .. }

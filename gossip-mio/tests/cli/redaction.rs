@@ -1,0 +1,83 @@
+//! Application data stays out of support bundles, and out of the log on request.
+
+use crate::agent::Agent;
+use crate::cluster::unpacked;
+use crate::harness::eventually;
+use crate::map::run;
+use crate::settings::Site;
+
+/// The text of a bundle that has the events up to the write of `last`.
+fn bundle(agent: &Agent, flags: &[&str]) -> String {
+    eventually("a bundle with all events", || {
+        let site = Site::new();
+        let path = site.path("bundle.tar");
+        let command = ["debug", "--for=100ms", "--out", path.to_str().unwrap()];
+        assert!(agent.cli(&[&command, flags].concat()).status.success());
+        let text: String = unpacked(&path).into_values().collect();
+        text.contains(r#""key":"last""#).then_some(text)
+    })
+}
+
+#[test]
+fn values_reach_a_bundle_or_a_redacted_log_only_on_request() {
+    let site = Site::new();
+    let rule = "[[on]]\nevent = 'map_changed'\nwhere = { new = 'SECRET*' }\nrun = ['true']";
+    site.write("f.toml", format!("log.redact = true\n{rule}"));
+    let flags = ["--config=f.toml", "--log-level=trace", "--watch=token"];
+    let a = site.agent(&flags, &[("GOSSIP_ATTRIBUTES", "token=SECRET,odd=$SECRET")]);
+    let b = Agent::start_at("1s", "b", &["--seed", &a.address, "--set=token=SECRET"]);
+    run(&b, "wait --ready --members=2 --timeout=40s");
+    run(&a, "wait --ready --members=2 --timeout=40s");
+    for (agent, command, event) in [
+        (&b, "put k=SECRET", "map_changed"),
+        (&b, "delete k", "map_changed"),
+        (&b, "broadcast topic=SECRET", "broadcast"),
+        (&b, "query token SECRET --timeout=30s", "query"),
+        (&a, "query token --timeout=30s", "answer"),
+        (&b, "put last=SECRET", "map_changed"),
+    ] {
+        run(agent, command);
+        assert!(
+            a.wait_for(event, |_| true)
+                .to_string()
+                .contains("[redacted]")
+        );
+    }
+    for text in [format!("{:?}", a.events()), a.records(), bundle(&a, &[])] {
+        assert!(!text.contains("SECRET"), "{text}");
+    }
+    assert!(bundle(&a, &["--include-values"]).contains("last = SECRET"));
+
+    site.write("f.toml", "");
+    run(&a, "reload");
+    run(&a, "put k=public");
+    a.wait_for("map_changed", |line| line["new"] == "public");
+}
+
+#[test]
+fn the_shipped_deployments_redact_the_log() {
+    for (file, setting) in [
+        (
+            include_str!("../../ops/gossip.service"),
+            " Environment=GOSSIP_LOG_REDACT=true ",
+        ),
+        (
+            include_str!("../../ops/Dockerfile"),
+            " ENV GOSSIP_LOG_REDACT=true ",
+        ),
+        (
+            include_str!("../../ops/kubernetes.yaml"),
+            " GOSSIP_LOG_REDACT value: \"true\" ",
+        ),
+    ] {
+        assert!(
+            Vec::from_iter(file.split_whitespace())
+                .join(" ")
+                .contains(setting)
+        );
+    }
+    let site = Site::new();
+    let a = site.agent(&[], &[("GOSSIP_LOG_REDACT", "true")]);
+    run(&a, "put k=v");
+    assert_eq!(a.wait_for("map_changed", |_| true)["new"], "[redacted]");
+}
