@@ -249,8 +249,9 @@ fn a_number_that_json_cannot_represent_is_not_written() {
 
 #[test]
 fn the_prometheus_text_has_the_metrics_of_the_alerts() {
-    // These come from the agent's state directory, settings and event journal.
+    // These come from the agent's state directory, settings, handlers and event journal.
     let agent_only = [
+        "gossip_condition",
         "gossip_members_missing",
         "gossip_own_member_state_bytes",
         "gossip_own_member_state_limit_bytes",

@@ -49,6 +49,62 @@ groups:
           summary: "{{ $labels.instance }} cannot write its store"
           description: "Writes get 503 and are not durable. gossip status shows the cause, such as a full disk."
 
+      - alert: GossipStoreStalled
+        expr: gossip_condition{condition="store_stalled"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} does not complete writes"
+          description: "Writes get 503. Check the disk and its load."
+
+      - alert: GossipHandlerFailing
+        expr: gossip_condition{condition="handlers"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A handler of {{ $labels.instance }} is failing"
+          description: "Its files or services may be stale. gossip status names the rule, and the log has its output."
+
+      - alert: GossipCutOff
+        expr: gossip_condition{condition="cut_off"} == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} withholds state because it may be cut off"
+          description: "Its mirrors and pools are not updated. Check the network, or run gossip mark-synced if it is the only member."
+
+      - alert: GossipMapOverflow
+        expr: gossip_condition{condition="map_overflow"} == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The keys of other members do not fit the map of {{ $labels.instance }}"
+          description: "Delete keys, or raise max_map on all nodes."
+
+      - alert: GossipAddressUnreachable
+        expr: gossip_condition{condition="address"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Peers cannot reach the advertised address of {{ $labels.instance }}"
+          description: "Correct --advertise, or forward its port."
+
+      - alert: GossipAddressLost
+        expr: gossip_condition{condition="address_lost"} == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "The host of {{ $labels.instance }} has lost the advertised address"
+          description: "Restore the address, or restart the agent to advertise another one."
+
+      - alert: GossipSettingsDiffer
+        expr: gossip_condition{condition="settings"} == 1
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "The settings of {{ $labels.instance }} differ from those of other members"
+          description: "gossip doctor names them. Use the same values on all nodes."
+
   - name: gossip members
     rules:
       - alert: GossipMemberDown
@@ -184,8 +240,11 @@ groups:
           summary: "The p99 write propagation delay to {{ $labels.instance }} is {{ $value | humanizeDuration }}"
           description: "The node cannot keep up with the write rate, or its clock is ahead of the writers'."
 
+      # The second term covers a max_clock_skew below this threshold.
       - alert: GossipClockWrong
-        expr: abs(gossip_clock_ahead_seconds) > 10
+        expr: |
+          abs(gossip_clock_ahead_seconds) > 10
+            or (abs(gossip_clock_ahead_seconds) and on(job, instance) gossip_condition{condition="clock"} == 1)
         for: 1m
         labels: { severity: warning }
         annotations:

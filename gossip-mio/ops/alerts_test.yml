@@ -446,3 +446,71 @@ tests:
             exp_annotations:
               summary: "No agent reports metrics"
               description: "All agents are down, or Prometheus cannot scrape them. No other rule can report on the cluster."
+
+  - name: health conditions fire and end
+    interval: 1m
+    input_series:
+      - { series: 'gossip_condition{job="g", instance="a", condition="store_stalled"}', values: "1x31 0x2" }
+      - { series: 'gossip_condition{job="g", instance="a", condition="handlers"}', values: "1x31 0x2" }
+      - { series: 'gossip_condition{job="g", instance="a", condition="cut_off"}', values: "1x31 0x2" }
+      - { series: 'gossip_condition{job="g", instance="a", condition="map_overflow"}', values: "1x31 0x2" }
+      - { series: 'gossip_condition{job="g", instance="a", condition="address"}', values: "1x31 0x2" }
+      - { series: 'gossip_condition{job="g", instance="a", condition="address_lost"}', values: "1x31 0x2" }
+      - { series: 'gossip_condition{job="g", instance="a", condition="settings"}', values: "1x31 0x2" }
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: GossipStoreStalled
+        exp_alerts:
+          - exp_labels: { job: g, instance: a, condition: store_stalled, severity: critical }
+            exp_annotations:
+              summary: "The disk of a does not complete writes"
+              description: "Writes get 503. Check the disk and its load."
+      - { eval_time: 33m, alertname: GossipStoreStalled }
+      - eval_time: 5m
+        alertname: GossipHandlerFailing
+        exp_alerts:
+          - exp_labels: { job: g, instance: a, condition: handlers, severity: warning }
+            exp_annotations:
+              summary: "A handler of a is failing"
+              description: "Its files or services may be stale. gossip status names the rule, and the log has its output."
+      - { eval_time: 33m, alertname: GossipHandlerFailing }
+      - eval_time: 5m
+        alertname: GossipMapOverflow
+        exp_alerts:
+          - exp_labels: { job: g, instance: a, condition: map_overflow, severity: critical }
+            exp_annotations:
+              summary: "The keys of other members do not fit the map of a"
+              description: "Delete keys, or raise max_map on all nodes."
+      - { eval_time: 33m, alertname: GossipMapOverflow }
+      - eval_time: 5m
+        alertname: GossipAddressUnreachable
+        exp_alerts:
+          - exp_labels: { job: g, instance: a, condition: address, severity: warning }
+            exp_annotations:
+              summary: "Peers cannot reach the advertised address of a"
+              description: "Correct --advertise, or forward its port."
+      - { eval_time: 33m, alertname: GossipAddressUnreachable }
+      - eval_time: 2m
+        alertname: GossipAddressLost
+        exp_alerts:
+          - exp_labels: { job: g, instance: a, condition: address_lost, severity: critical }
+            exp_annotations:
+              summary: "The host of a has lost the advertised address"
+              description: "Restore the address, or restart the agent to advertise another one."
+      - { eval_time: 33m, alertname: GossipAddressLost }
+      - eval_time: 30m
+        alertname: GossipSettingsDiffer
+        exp_alerts:
+          - exp_labels: { job: g, instance: a, condition: settings, severity: warning }
+            exp_annotations:
+              summary: "The settings of a differ from those of other members"
+              description: "gossip doctor names them. Use the same values on all nodes."
+      - { eval_time: 33m, alertname: GossipSettingsDiffer }
+      - eval_time: 2m
+        alertname: GossipCutOff
+        exp_alerts:
+          - exp_labels: { job: g, instance: a, condition: cut_off, severity: critical }
+            exp_annotations:
+              summary: "a withholds state because it may be cut off"
+              description: "Its mirrors and pools are not updated. Check the network, or run gossip mark-synced if it is the only member."
+      - { eval_time: 33m, alertname: GossipCutOff }

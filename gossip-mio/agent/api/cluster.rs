@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize, Serializer};
 
 pub(crate) use self::member::{AttributeWrite, Member, MemberDetails, Named, StateOwner, Usage};
 pub(crate) use self::status::{
-    Connections, Counts, FallbackPeer, Lag, MAX_MAP_LAG, Missing, Outdated, Problem, SeedProblem,
-    Status, Tls, TlsFailure, Transfer, Unreachable,
+    Connections, Counts, FallbackPeer, Lag, Missing, Outdated, Problem, SeedProblem, Status, Tls,
+    TlsFailure, Transfer, Unreachable,
 };
 
 /// The name that an enum variant without fields has in JSON.

@@ -7,7 +7,7 @@ use gossip_mio::gossip_core::{Readiness, Status as MemberStatus};
 
 use super::print::tone_of;
 use super::summary::{Summary, lasting, list, usage_tone};
-use crate::api::cluster::{self, Connections, FallbackPeer, Usage};
+use crate::api::cluster::{self, Connections, FallbackPeer, SeedProblem, Usage};
 use crate::base::failure::Failure;
 use crate::base::version;
 use crate::client::options::ClientOptions;
@@ -50,6 +50,13 @@ pub(crate) fn lines(status: &cluster::Status) -> Vec<String> {
     lines.add_each("http", Plain, status.http);
     lines.add("cluster", Plain, &status.cluster);
     lines.add_each("datacenter", Plain, &status.datacenter);
+    for (datacenter, names) in &status.bridges {
+        let names = list(names.iter().map(|name| name.as_str()));
+        match datacenter.is_empty() {
+            true => lines.add("bridges", Plain, names),
+            false => lines.add("bridges", Plain, format!("{names} in {datacenter}")),
+        }
+    }
     members(status, &mut lines);
     sizes(status, &mut lines);
     encryption(status, &mut lines);
@@ -197,14 +204,20 @@ fn encryption(status: &cluster::Status, lines: &mut Summary) {
 /// The reasons why the agent cannot join, each followed by its next step.
 fn join_problems(status: &cluster::Status, lines: &mut Summary) {
     let mut problems = Vec::new();
-    for (seeds, problem) in [
-        (&status.unresolved_seeds, "does not resolve"),
-        (&status.silent_seeds, "does not answer"),
+    for (seeds, verb) in [
+        (&status.unresolved_seeds, "resolve"),
+        (&status.silent_seeds, "answer"),
     ] {
-        for one in seeds {
+        let mut rest = Vec::from_iter(seeds);
+        while let Some(&one) = rest.first() {
+            let is_alike = |it: &&SeedProblem| it.reason == one.reason && it.remedy == one.remedy;
+            let alike: Vec<_>;
+            (alike, rest) = rest.into_iter().partition(is_alike);
+            let does = if alike.len() == 1 { "does" } else { "do" };
+            let names = list(alike.iter().map(|it| it.seed.as_str()));
             let message = match &one.reason {
-                Some(reason) => format!("{} {problem}: {reason}", one.seed),
-                None => format!("{} {problem}", one.seed),
+                Some(reason) => format!("{names} {does} not {verb}: {reason}"),
+                None => format!("{names} {does} not {verb}"),
             };
             problems.push(("seed", message, one.remedy.as_ref()));
         }
@@ -241,4 +254,19 @@ fn faults(status: &cluster::Status, lines: &mut Summary) {
     }
     lines.add_each("warning", Doubt, &status.refused);
     lines.add_each("warning", Doubt, &status.warnings);
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    #[test]
+    fn seeds_with_the_same_cause_share_a_line() {
+        let seeds = [("a", "dropped"), ("b", "closed"), ("c", "dropped")];
+        let seeds = seeds.map(|(seed, reason)| json!({ "seed": seed, "reason": reason }));
+        let status = serde_json::from_value(json!({ "silent_seeds": seeds })).unwrap();
+        let text = super::lines(&status).join("\n");
+        assert!(text.contains("a, c do not answer: dropped"), "{text}");
+        assert!(text.contains("b does not answer: closed"), "{text}");
+    }
 }

@@ -1,18 +1,19 @@
 //! The checks of `gossip doctor`, which compare a cluster with production recommendations.
 
+mod conditions;
 mod data;
+mod seeds;
 mod settings;
 mod tls;
 mod transport;
 
 use std::collections::{BTreeMap, HashSet};
-use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use gossip_mio::TransportKind;
 use gossip_mio::gossip_core::{
-    Capability, Config, Encryption, MemberSnapshot, Metrics, Node, NodeId, Status, Targets,
+    Capability, Config, Encryption, MemberSnapshot, Node, NodeId, Status, Targets,
 };
 
 use super::Control;
@@ -21,6 +22,7 @@ use crate::api::cluster::DoctorCheck;
 use crate::base::{protocol, version};
 use crate::http::refusal::Refusal;
 use crate::output::report::UNRESOLVED_REMEDY;
+use crate::services::diagnosis::recent::Counters;
 use crate::services::diagnosis::rejected;
 use crate::services::diagnosis::rejected::Rejected;
 use crate::services::health::Health;
@@ -87,28 +89,27 @@ impl Control {
     /// Runs all checks, using this agent's view and the answers of the others.
     pub(super) fn doctor(&self) -> Result<Vec<Timed<DoctorCheck>>, Refusal> {
         let members = self.snapshots(|_| true);
-        let (own, addresses, metrics) = self
-            .handle
-            .read(|node| (node.id(), node.seeds().to_vec(), node.metrics()));
+        let (own, metrics) = self.handle.read(|node| (node.id(), node.metrics()));
         let (replies, settled) = self.settle().map_err(|e| Refusal::new(503, e))?;
         let settings = &self.config.node;
+        let (recent, period) = self.diagnosis.recent();
         let mut findings = check_settings(settings);
         findings.extend([
             alive(&members, settings.expect),
             check_answers(&members, own, &replies, |id| self.peers.silence(id)),
-            seeding(&members, &addresses),
+            self.handle.read(|node| seeds::check(node, settings)),
             self.check_same_settings(&replies),
             versions(self.config.name.as_str(), &members, &replies),
             self.handle.read(check_capabilities),
             check_convergence(settled),
-            check_flaps(&metrics),
+            check_flaps(recent),
             clocks(&members, &replies),
             data::check_attributes(&members, settings.max_state),
             data::check_member_state(&self.current_state_owners(&replies)),
             data::map_capacity(&metrics, settings.max_map),
             self.check_lag(&members, &replies),
             self.check_persistence(&metrics, &members, &replies),
-            check_traffic(&metrics, self.started.elapsed()),
+            check_traffic(recent.bytes, period),
             self.check_encryption()?,
             self.check_cluster_name(),
         ]);
@@ -140,6 +141,7 @@ impl Control {
             Finding::new("seed", false, format!("{seed} does not resolve, {reason}"))
                 .advised("resolves", UNRESOLVED_REMEDY)
         }));
+        self.add_conditions(&members, &replies, &mut findings);
         Ok(findings.into_iter().map(Finding::into_response).collect())
     }
 
@@ -250,7 +252,9 @@ fn alive(members: &[MemberSnapshot], expected: u16) -> Finding {
     let (up, mut away) = (with(Status::Up).len(), with(Status::Down));
     away.extend(with(Status::Suspect));
     let expected = usize::from(expected);
+    let joining = with(Status::Joining).len();
     let value = match away.is_empty() {
+        true if joining > 0 => format!("{up} up, {joining} joining"),
         true => format!("{up} up"),
         false => format!("{up} up, unreachable: {}", names(&away)),
     };
@@ -297,41 +301,6 @@ fn check_answers(
     Finding::new("answers", silent.is_empty(), value).advised(
         "all",
         "run gossip reach to see whether they hang or are partitioned",
-    )
-}
-
-/// Checks that each datacenter has three to five seeds. In a smaller one, every member must be a
-/// seed.
-fn seeding(members: &[MemberSnapshot], seeds: &[SocketAddr]) -> Finding {
-    let mut datacenters: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
-    for member in members.iter().filter(|one| one.status == Status::Up) {
-        let datacenter = member.datacenter.as_deref().unwrap_or_default();
-        let (all, seeding) = datacenters.entry(datacenter).or_default();
-        *all += 1;
-        *seeding += usize::from(seeds.contains(&member.address));
-    }
-    let is_member = |seed: &&SocketAddr| {
-        let mut up = members.iter().filter(|one| one.status == Status::Up);
-        up.any(|one| one.address == **seed)
-    };
-    let gone = seeds.iter().filter(|seed| !is_member(seed));
-    let gone: Vec<_> = gone.map(ToString::to_string).collect();
-    let is_enough = |(all, seeding): &(usize, usize)| (3.min(*all)..=5).contains(seeding);
-    let counts = datacenters
-        .iter()
-        .map(|(name, (_, seeding))| match name.is_empty() {
-            true => seeding.to_string(),
-            false => format!("{seeding} in {name}"),
-        });
-    let counts = counts.collect::<Vec<_>>().join(", ");
-    let value = match gone.is_empty() {
-        true => counts,
-        false => format!("{counts}; no member is at {}", gone.join(", ")),
-    };
-    let is_fine = gone.is_empty() && datacenters.values().all(is_enough);
-    Finding::new("seeds", is_fine, value).advised(
-        "3 to 5 per datacenter, all up",
-        "give all agents the same three to five --seed addresses, including the seeds themselves; without seeds or --state, an agent cannot rejoin after a restart",
     )
 }
 
@@ -405,13 +374,14 @@ fn check_convergence(settled: Option<Duration>) -> Finding {
 
 /// Checks how often members that were marked down came back without a restart, which suggests that
 /// they were marked down too early. A few such cases are normal.
-fn check_flaps(metrics: &Metrics) -> Finding {
-    let (flaps, verdicts) = (metrics.flaps, metrics.verdicts);
+fn check_flaps(recent: Counters) -> Finding {
+    // A member may have been marked down before the last hour.
+    let (flaps, verdicts) = (recent.flaps, recent.verdicts.max(recent.flaps));
     let is_fine = flaps <= 3 || flaps * 100 <= verdicts;
-    let value = format!("{flaps} of {verdicts} down members recovered");
+    let value = format!("{flaps} of {verdicts} down members recovered in the last hour");
     Finding::new("flaps", is_fine, value).advised(
         "less than 1 in 100, or up to 3",
-        "check for overloaded hosts and lossy links, or raise phi_convict and acceptable_pause",
+        "unless a partition has healed, check for lossy links and overloaded hosts, then raise acceptable_pause",
     )
 }
 
@@ -451,9 +421,8 @@ fn clocks(members: &[MemberSnapshot], replies: &[Reply]) -> Finding {
         .advised("within 2 s", "correct the clocks and run NTP")
 }
 
-fn check_traffic(metrics: &Metrics, uptime: Duration) -> Finding {
-    let bytes = metrics.bytes_in + metrics.bytes_out;
-    let rate = bytes / uptime.as_secs().max(1);
+fn check_traffic(bytes: u64, period: Duration) -> Finding {
+    let rate = bytes / period.as_secs().max(1);
     Finding::new("traffic", rate <= MAX_TRAFFIC_BYTES_PER_SECOND, format!("{rate} bytes/s")).advised(
         "under 1% of the link: 125000 bytes/s at 100 Mbit/s",
         "if that is too much for the link, write attributes and map keys less often, or raise --interval",
@@ -518,6 +487,7 @@ fn check_refused_datagrams(rejected: &[Rejected]) -> Vec<Finding> {
 
 #[cfg(test)]
 mod tests {
+    use std::net::SocketAddr;
     use std::time::SystemTime;
 
     use gossip_mio::gossip_core::{Identity, Instant as Time, Node, UnixTime};
@@ -541,43 +511,22 @@ mod tests {
         }
     }
 
-    /// A member with this port and datacenter.
-    fn member(port: u16, datacenter: Option<&str>) -> MemberSnapshot {
+    /// A member with this port.
+    fn member(port: u16) -> MemberSnapshot {
         let name = format!("m{port}");
         let identity = Identity::new(&name, SocketAddr::from(([10, 0, 0, 1], port))).unwrap();
         let wall = UnixTime::from_millis(1_800_000_000_000);
         let node = Node::new(Config::lan(), identity, [1; 32], Time::ORIGIN, wall).unwrap();
         let mut snapshot = node.member(node.id()).unwrap().snapshot();
         snapshot.status = Status::Up;
-        snapshot.datacenter = datacenter.map(Into::into);
         snapshot
-    }
-
-    #[test]
-    fn each_datacenter_needs_seeds_that_are_members() {
-        let seeds = |ports: &[u16]| {
-            let seed = |port: &u16| SocketAddr::from(([10, 0, 0, 1], *port));
-            ports.iter().map(seed).collect::<Vec<_>>()
-        };
-        let all: Vec<_> = (1..=8).map(|port| member(port, None)).collect();
-        let is_fine = |members: &[MemberSnapshot], ports: &[u16]| {
-            let found = seeding(members, &seeds(ports));
-            found.is_fine
-        };
-        assert!(is_fine(&all, &[1, 2, 3]) && is_fine(&all, &[1, 2, 3, 4, 5]));
-        assert!(!is_fine(&all, &[1, 2]) && !is_fine(&all, &[1, 2, 3, 4, 5, 6]));
-        assert!(!is_fine(&all, &[1, 2, 3, 9]), "no seed is a member");
-        assert!(is_fine(&all[..2], &[1, 2]), "there are no more");
-        let two = [member(1, Some("x")), member(2, Some("y"))];
-        assert!(!is_fine(&two, &[1]) && is_fine(&two, &[1, 2]));
-        assert_eq!(seeding(&two, &seeds(&[1])).value, "1 in x, 0 in y");
     }
 
     #[test]
     fn an_extreme_remote_clock_is_reported_as_skewed() {
         for wall_ms in [i64::MIN, i64::MAX] {
             let reply = Reply {
-                from: member(1, None).id,
+                from: member(1).id,
                 took: SECOND,
                 wall: SystemTime::now(),
                 body: serde_json::json!({ "wall_ms": wall_ms }),
@@ -588,7 +537,7 @@ mod tests {
 
     #[test]
     fn agents_are_grouped_by_their_release() {
-        let members: Vec<_> = (1..=5).map(|port| member(port, None)).collect();
+        let members: Vec<_> = (1..=5).map(member).collect();
         let own = env!("CARGO_PKG_VERSION");
         let found = |bodies: &[Value]| {
             let reply = |(member, body): (&MemberSnapshot, &Value)| Reply {
@@ -615,9 +564,12 @@ mod tests {
     #[test]
     fn a_few_flaps_are_normal() {
         let flaps = |flaps, verdicts| {
-            let mut metrics = Metrics::default();
-            (metrics.flaps, metrics.verdicts) = (flaps, verdicts);
-            check_flaps(&metrics).is_fine
+            check_flaps(Counters {
+                flaps,
+                verdicts,
+                ..Counters::default()
+            })
+            .is_fine
         };
         assert!(flaps(0, 0) && flaps(3, 3) && flaps(10, 1000));
         assert!(!flaps(4, 4) && !flaps(11, 1000));
@@ -627,7 +579,7 @@ mod tests {
     fn skew_is_measured_against_the_median() {
         let wall = SystemTime::now();
         let found = |ahead: &[i64]| {
-            let members: Vec<_> = (1..=3).map(|port| member(port, None)).collect();
+            let members: Vec<_> = (1..=3).map(member).collect();
             let reply = |(member, ahead): (&MemberSnapshot, &i64)| Reply {
                 from: member.id,
                 took: 2 * SECOND,

@@ -17,6 +17,7 @@ use crate::base::parse;
 use crate::http::message::Request;
 use crate::http::refusal::Refusal;
 use crate::output::map;
+use crate::services::diagnosis::conditions::Condition;
 use crate::services::seeds;
 use crate::settings::ready::Ready;
 
@@ -227,37 +228,31 @@ impl Control {
                 message,
             });
         }
-        // A lagging agent stays ready: under heavy writes, all agents could lag at once.
-        if let Some(lag) = self.handle.read(lag).describe() {
-            checks.push(CheckResult {
-                name: "map_lag",
-                verdict: Verdict::Warn,
-                message: format!("replication is {lag}"),
-            });
-        }
-        if let Some(reason) = self.handle.faults().store {
-            checks.push(CheckResult {
-                name: "store",
-                verdict: Verdict::Warn,
-                message: format!("the store cannot be written, {reason}"),
-            });
-        }
-        // Probes need no token, so these messages name no address or peer.
-        if self.diagnosis.unreachable().is_some() {
-            checks.push(CheckResult {
-                name: "address",
-                verdict: Verdict::Warn,
-                message: "peers cannot reach the advertised address, see gossip status".to_owned(),
-            });
-        }
-        if !self.mismatched_members().is_empty() {
-            checks.push(CheckResult {
-                name: "settings",
-                verdict: Verdict::Warn,
-                message: "settings differ between members, see gossip doctor".to_owned(),
-            });
-        }
+        // Conditions leave the agent ready, because one cause can affect all agents at once.
+        checks.extend(self.diagnosis.conditions().iter().map(|one| CheckResult {
+            name: one.name,
+            verdict: Verdict::Warn,
+            message: self.probe_message(one),
+        }));
         Ok(probe_response(&checks, request))
+    }
+
+    /// Probes need no token, so most causes are left to `gossip doctor`.
+    fn probe_message(&self, condition: &Condition) -> String {
+        let summary = condition.summary;
+        let detailed = match *condition {
+            Condition::MAP_LAG => self
+                .handle
+                .read(lag)
+                .describe()
+                .map(|lag| format!("replication is {lag}")),
+            Condition::STORE => self
+                .diagnosis
+                .cause_of(condition)
+                .map(|cause| format!("{summary}, {cause}")),
+            _ => None,
+        };
+        detailed.unwrap_or_else(|| format!("{summary}, see gossip doctor"))
     }
 }
 

@@ -9,6 +9,7 @@ use super::Control;
 use crate::api::Timed;
 use crate::api::cluster::Sample;
 use crate::output::log;
+use crate::services::diagnosis::conditions::Condition;
 
 impl Control {
     /// All samples. Those with the same name are adjacent.
@@ -44,7 +45,14 @@ impl Control {
             let metrics = Metric::histogram("gossip_propagation_delay_seconds", help, times);
             metrics.into_iter().map(|metric| metric.of("kind", kind)).collect::<Vec<_>>()
         });
+        let present = self.diagnosis.conditions();
+        let conditions = Condition::ALL.iter().map(|one| {
+            let help = "1 while this agent has the health condition.";
+            let value = u8::from(present.contains(one));
+            gauge("gossip_condition", help, value.into()).of("condition", one.name)
+        });
         (agent.into_iter().chain(self.handle.metric_list()))
+            .chain(conditions)
             .chain(handlers)
             .chain(dropped_log_lines())
             .chain(delays.into_iter().flatten())

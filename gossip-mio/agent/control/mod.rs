@@ -117,6 +117,7 @@ impl Control {
     }
 
     pub(crate) fn reloading(self, reload: Arc<Reload>) -> Self {
+        self.diagnosis.observe_handlers(reload.handlers());
         Self {
             reload: Some(reload),
             ..self

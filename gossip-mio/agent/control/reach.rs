@@ -262,6 +262,7 @@ mod tests {
             let knows = answers.len();
             let (heard, unheard) = (ids(heard), ids(unheard));
             let report = Unreached {
+                is_shortened: false,
                 knows,
                 heard,
                 unheard,

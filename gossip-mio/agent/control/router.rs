@@ -286,6 +286,7 @@ impl Control {
             ("POST", ["v1", "mark_synced"]) => {
                 parse::<Empty>(body)?;
                 self.handle.command(Command::MarkSynced)?;
+                self.diagnosis.cut_off.confirm();
                 done()
             }
             _ => return Err(unrouted(request)),
@@ -315,11 +316,14 @@ impl Control {
     pub(super) fn flush_within(&self, timeout: Duration) -> Result<(), Refusal> {
         match self.handle.flush(timeout) {
             Ok(()) | Err(NotStored::NoStore) => Ok(()),
-            Err(late) => Err(Refusal::with_remedy(
-                503,
-                format!("the change was applied in memory, but is {late}"),
-                "check the disk and gossip status",
-            )),
+            Err(late) => {
+                self.diagnosis.on_late_flush();
+                Err(Refusal::with_remedy(
+                    503,
+                    format!("the change was applied in memory, but is {late}"),
+                    "check the disk and gossip status",
+                ))
+            }
         }
     }
 

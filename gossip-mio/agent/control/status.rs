@@ -1,9 +1,10 @@
 //! Builds the response of `/v1/status`.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use gossip_mio::gossip_core::host::metrics::beyond_grace;
-use gossip_mio::gossip_core::{Node, Status as MemberStatus};
+use gossip_mio::gossip_core::{Name, Node, Status as MemberStatus};
 
 use super::Control;
 use super::views::lacked_by;
@@ -14,6 +15,7 @@ use crate::api::cluster::{
 };
 use crate::output::map;
 use crate::output::report::UNRESOLVED_REMEDY;
+use crate::services::diagnosis::conditions::Condition;
 use crate::services::{fallback, tls};
 use crate::storage::roster::{Entry, Roster};
 
@@ -64,6 +66,7 @@ impl Control {
             missing: self.missing().into_iter().map(missing).collect(),
             unsettled_s: self.unsettled().as_secs(),
             unresolved_seeds: faults.unresolved.into_iter().map(unresolved).collect(),
+            map_withheld: self.diagnosis.cut_off.is_map_withheld(),
             send_errors: faults.send,
             store_failure: faults.store,
             warnings: self.status_warnings(),
@@ -92,6 +95,7 @@ impl Control {
             clock_ahead_ms: metrics.clock_ahead_ms,
             outdated: outdated(node),
             lag: lag(node),
+            bridges: bridges(node),
             members: counts(node),
             unreachable: unreachable(node),
             member_state: self.own_state_use(node),
@@ -106,6 +110,23 @@ impl Control {
         }
         let mut warnings = self.settings_warnings();
         warnings.extend(self.mismatch_warning());
+        warnings.extend(self.diagnosis.cut_off.notice().map(|it| it.to_string()));
+        // The other conditions have fields of their own.
+        let unlisted = [
+            Condition::STORE_STALLED,
+            Condition::MAP_OVERFLOW,
+            Condition::HANDLERS,
+            Condition::ADDRESS_LOST,
+        ];
+        let present = self.diagnosis.conditions().into_iter();
+        warnings.extend(present.filter(|one| unlisted.contains(one)).map(|one| {
+            let cause = self.diagnosis.cause_of(&one);
+            format!(
+                "{}: {}",
+                one.summary,
+                cause.as_deref().unwrap_or(one.remedy)
+            )
+        }));
         warnings.extend(config.warnings().iter().map(ToString::to_string));
         warnings
     }
@@ -192,6 +213,25 @@ pub(super) fn lag(node: &Node) -> Lag {
         map_lag_ms: millis(node.map_lag()),
         map_transfers: transfers.collect(),
     }
+}
+
+/// The live bridges by datacenter. A cluster with one datacenter needs none.
+fn bridges(node: &Node) -> BTreeMap<String, Vec<Name>> {
+    let mut all = BTreeMap::<_, Vec<_>>::new();
+    let own = node.member(node.id()).and_then(|own| own.datacenter());
+    if node.members().all(|one| one.datacenter() == own) {
+        return all;
+    }
+    for bridge in node
+        .members()
+        .filter(|one| one.is_bridge())
+        .take(MAX_STATUS_MEMBERS)
+    {
+        let datacenter = bridge.datacenter().unwrap_or_default().to_owned();
+        all.entry(datacenter).or_default().push(bridge.name());
+    }
+    all.values_mut().for_each(|names| names.sort());
+    all
 }
 
 fn unreachable(node: &Node) -> Vec<Unreachable> {

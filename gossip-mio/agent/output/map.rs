@@ -1,5 +1,7 @@
 //! Text for shared map events and reads.
 
+use std::time::Duration;
+
 use gossip_mio::Handle;
 pub(crate) use gossip_mio::gossip_core::host::metrics::is_synced;
 use gossip_mio::gossip_core::map::{Reading, Version};
@@ -8,6 +10,9 @@ use serde_json::json;
 
 use crate::output::printable::readable;
 use crate::output::report::{Line, Names, Tone};
+
+/// The lag above which an agent counts as behind. Ordinary repair takes a few round trips.
+pub(crate) const MAX_MAP_LAG: Duration = Duration::from_secs(5);
 
 /// Describes a change to a key's value.
 pub(crate) fn describe_change(key: &Key, old: Option<&Value>, new: Option<&Value>) -> String {

@@ -22,6 +22,9 @@ pub(crate) struct Health {
     /// Whether the agent has a store.
     pub(crate) stores: Option<bool>,
     pub(crate) max_member_state: Option<u32>,
+    /// The names of its health conditions.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) conditions: Vec<String>,
 }
 
 impl Health {

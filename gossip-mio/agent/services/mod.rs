@@ -1,6 +1,7 @@
 //! The components that run beside the node, shared by the main loop and the API.
 
 pub(crate) mod answers;
+pub(crate) mod cut_off;
 pub(crate) mod diagnosis;
 pub(crate) mod fallback;
 pub(crate) mod handlers;
@@ -13,6 +14,7 @@ mod question;
 pub(crate) mod reload;
 pub(crate) mod seeds;
 pub(crate) mod shared_settings;
+mod shorten;
 pub(crate) mod silence;
 pub(crate) mod since;
 pub(crate) mod tls;

@@ -21,6 +21,7 @@ use crate::services::diagnosis::Diagnosis;
 use crate::services::health::Health;
 use crate::services::key_changes::{self, ChangeRequest, ChangeResult, KeyReport};
 pub(crate) use crate::services::question::Question;
+use crate::services::shorten::shorten;
 use crate::services::silence::{Refusers, SilenceCause, retry_refused};
 use crate::services::since::Since;
 use crate::storage::keys::KeyFile;
@@ -39,6 +40,9 @@ const QUERY_DONE_GRACE: Duration = Duration::from_secs(2);
 
 /// The maximum number of member ids in a payload, which is limited to 1024 bytes.
 const MAX_IDS_PER_PAYLOAD: usize = 40;
+
+/// The number of member ids that fit at the lowest `max_datagram`.
+const MAX_IDS_PER_SMALL_PAYLOAD: usize = 10;
 
 /// How many of the longest-running members are asked when other members went down or left, if that
 /// was before this agent joined.
@@ -67,6 +71,8 @@ pub(crate) struct Unreached {
     /// Unreachable members whose own queries do arrive, so only the path to them is broken.
     pub(crate) heard: Vec<NodeId>,
     pub(crate) unheard: Vec<NodeId>,
+    /// Whether the lists were cut to fit `max_datagram`.
+    pub(crate) is_shortened: bool,
 }
 
 impl Unreached {
@@ -81,6 +87,7 @@ impl Unreached {
             knows: usize::try_from(body.get("knows")?.as_u64()?).ok()?,
             heard: ids("heard")?,
             unheard: ids("unheard")?,
+            is_shortened: body.get("partial").is_some(),
         })
     }
 
@@ -88,9 +95,9 @@ impl Unreached {
         self.heard.contains(&id) || self.unheard.contains(&id)
     }
 
-    /// Whether the lists may have been truncated at `MAX_IDS_PER_PAYLOAD`.
+    /// Whether the lists may have been truncated.
     pub(crate) fn is_partial(&self) -> bool {
-        self.heard.len() + self.unheard.len() >= MAX_IDS_PER_PAYLOAD
+        self.is_shortened || self.heard.len() + self.unheard.len() >= MAX_IDS_PER_PAYLOAD
     }
 }
 
@@ -129,6 +136,7 @@ pub(crate) struct Peers {
     has_coordinates: bool,
     max_member_state: Option<u32>,
     shared_settings: Value,
+    ids_per_query: usize,
     diagnosis: Option<Arc<Diagnosis>>,
 }
 
@@ -148,6 +156,7 @@ impl Peers {
             has_coordinates: false,
             max_member_state: None,
             shared_settings: Value::Null,
+            ids_per_query: MAX_IDS_PER_PAYLOAD,
             diagnosis: None,
         }
     }
@@ -163,6 +172,10 @@ impl Peers {
             has_coordinates: config.coordinates,
             max_member_state: Some(config.max_member_state),
             shared_settings: super::shared_settings::of(config),
+            ids_per_query: match config.max_datagram {
+                ..1200 => MAX_IDS_PER_SMALL_PAYLOAD,
+                _ => MAX_IDS_PER_PAYLOAD,
+            },
             ..self
         }
     }
@@ -418,7 +431,7 @@ impl Peers {
                 let check = move || {
                     // On an error, the requester lists this agent as missing.
                     if let Ok(unreached) = peers.unreached() {
-                        peers.reply(token, encoded(&unreached.form()));
+                        peers.reply_fitting(token, unreached.form());
                     }
                 };
                 let thread = thread::Builder::new().name("reach".to_owned());
@@ -426,7 +439,7 @@ impl Peers {
                 return;
             }
         };
-        self.reply(token, encoded(&body));
+        self.reply_fitting(token, body);
     }
 
     fn name_of(&self, id: NodeId) -> String {
@@ -479,10 +492,20 @@ impl Peers {
         let _ = self.handle.command(Command::Answer { token, payload });
     }
 
+    /// Replies with as much of `body` as `max_datagram` allows.
+    fn reply_fitting(&self, token: AnswerToken, body: Value) {
+        let payload = encoded(&body);
+        let sent = self.handle.command(Command::Answer { token, payload });
+        if let Err(CommandError::EntryTooLarge { limit, .. }) = sent {
+            self.reply(token, encoded(&shorten(body, limit)));
+        }
+    }
+
     /// The answer to `Question::Health`, which reveals diverged member tables and clock skew.
     pub(crate) fn health(&self) -> Value {
         let (table, lag) = self.handle.read(|node| (node.table_hash(), node.map_lag()));
         let unreachable = self.diagnosis.as_ref().and_then(|it| it.unreachable());
+        let conditions = self.diagnosis.iter().flat_map(|it| it.conditions());
         json!(Health {
             embedded: false,
             address_unreachable: unreachable.is_some(),
@@ -496,6 +519,7 @@ impl Peers {
             // The roster is kept in the state directory.
             stores: Some(self.roster.is_some()),
             max_member_state: self.max_member_state,
+            conditions: conditions.map(|it| it.name.to_owned()).collect(),
         })
     }
 
@@ -518,7 +542,7 @@ impl Peers {
         }
         let peers = Arc::clone(self);
         let ask = move || {
-            for some in unknown.chunks(MAX_IDS_PER_PAYLOAD) {
+            for some in unknown.chunks(peers.ids_per_query) {
                 peers.learn_since(some);
             }
             peers.is_fetching_history.store(false, Ordering::Relaxed);
@@ -594,6 +618,7 @@ impl Peers {
             knows: others.len(),
             heard,
             unheard,
+            is_shortened: false,
         })
     }
 }
@@ -639,6 +664,7 @@ mod tests {
     fn the_longest_answer_fits() {
         let longest = Unreached {
             knows: 1_000_000,
+            is_shortened: false,
             heard: Vec::new(),
             unheard: vec![NodeId::of(&Name::new("a").unwrap()); MAX_IDS_PER_PAYLOAD],
         };

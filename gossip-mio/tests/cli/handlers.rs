@@ -6,10 +6,11 @@ use std::process::Stdio;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::agent::{Agent, LIMIT, gossip, output};
 use crate::config::File;
+use crate::harness::{GOSSIP, until};
 
 /// Waits until a handler has finished writing this file, and returns its contents.
 fn written(file: &File) -> String {
@@ -157,7 +158,7 @@ fn handlers_that_hang_flood_or_fail_do_not_block_the_agent() {
     a.send_line("put k=1\nput k=2");
     wait_for_count(&a, "killed", 4.0);
     wait_for_count(&a, "failed", 1.0);
-    assert_eq!(a.json(&["check", "--ready"])["verdict"], "OK");
+    assert_eq!(a.json(&["check", "--ready"])["verdict"], "WARN");
 }
 
 #[test]
@@ -363,28 +364,59 @@ fn one_rule_follows_a_member_in_order_with_its_address_and_attributes() {
     assert_eq!(kinds[kinds.len() - 2..], ["member_down", "member_removed"]);
 }
 
+/// The pool recipe of release 0.6.0, which must keep working.
+pub(crate) const SIX_EVENTS: &str =
+    "event = ['member_up', 'member_down', 'member_left', 'attribute_changed', 'ready', 'lagged']";
+pub(crate) const LIST_POOL: &str = "members --status alive --role web --json";
+
 #[test]
-fn the_pool_of_the_manual_follows_roles_and_recovers_after_a_restart() {
-    let page = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../docs/operations/handlers.md"
-    );
-    let page = fs::read_to_string(page).unwrap();
-    let section = page.split_once("## Maintaining a pool").unwrap().1;
-    let block = |start| {
-        section
-            .split_once(start)
-            .unwrap()
-            .1
-            .split("```")
-            .next()
-            .unwrap()
+fn a_rule_that_watch_map_silences_is_reported() {
+    let rules = ["a*", "audit/x*", "config/*"].map(|key| {
+        let program = if key == "config/*" { "false" } else { "true" };
+        format!("[[on]]\nevent = 'map_changed'\nwhere.key = '{key}'\nrun = ['{program}']\n")
+    });
+    let settings = File::new("silenced", &rules.concat());
+    let a = Agent::start("a", &["--config", settings.path(), "--watch-map", "audit/"]);
+    let warning = "handler false for map_changed can never run, because --watch-map";
+    until("the warning", || a.records().contains(warning));
+    assert!(!a.records().contains("handler true"));
+}
+
+#[test]
+fn a_members_rule_runs_only_for_what_it_has_asked_for() {
+    let log = File::new("members-log", "");
+    let rule = |key: &str| {
+        let keys = format!("members = 'alive'\nwhere.name = 'a'\nwith_attributes = ['{key}']");
+        rule(&keys, &format!("cat >> {}", log.path()))
     };
-    let program = format!("'{}'", env!("CARGO_BIN_EXE_gossip"));
-    let script = File::new("pool-script", &block("```sh").replace("gossip", &program));
+    let settings = File::new("members", &rule("p*"));
+    let a = Agent::start("a", &["--config", settings.path()]);
+    let mut expected = String::new();
+    let mut expect = |attributes: Value| {
+        let list = json!([{ "name": "a", "address": a.address, "datacenter": null, "attributes": attributes }]);
+        expected = format!("{expected}{list}\n");
+        until(&expected, || {
+            fs::read_to_string(log.path()).unwrap() == expected
+        });
+    };
+    expect(json!({}));
+    for pair in ["load=1", "port=80"] {
+        assert!(a.cli(&["set", pair]).status.success());
+    }
+    expect(json!({ "port": "80" }));
+    settings.write(&rule("load"));
+    assert!(a.cli(&["reload"]).status.success());
+    expect(json!({ "load": "1" }));
+}
+
+#[test]
+fn a_pool_on_six_events_follows_roles_and_recovers_after_a_restart() {
     let pool = File::new("pool", "[]");
-    let rule = block("```toml").replace("/etc/gossip/pool.sh", script.path());
-    let settings = File::new("pool-rule", &rule.replace("/run/pool.json", pool.path()));
+    let script = format!(
+        "\"{GOSSIP}\" {LIST_POOL} > {0}.new && mv {0}.new {0}",
+        pool.path()
+    );
+    let settings = File::new("pool-rule", &rule(SIX_EVENTS, &script));
     let wait_for_size = |expected| {
         let deadline = Instant::now() + LIMIT;
         let read = || serde_json::from_slice::<Vec<Value>>(&fs::read(pool.path()).unwrap());

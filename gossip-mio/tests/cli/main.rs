@@ -17,11 +17,15 @@ mod browser;
 mod cluster;
 #[cfg(unix)]
 mod commands;
+#[cfg(unix)]
+mod conditions;
 mod config;
 #[cfg(target_os = "linux")]
 mod container;
 #[cfg(unix)]
 mod control;
+#[cfg(unix)]
+mod cut_off;
 #[cfg(unix)]
 mod diagnosis;
 #[cfg(unix)]
@@ -52,6 +56,8 @@ mod map;
 mod map_watch;
 #[cfg(unix)]
 mod member_state;
+#[cfg(unix)]
+mod mirror_file;
 #[cfg(target_os = "linux")]
 mod mirrors;
 #[cfg(unix)]
@@ -74,7 +80,11 @@ mod query;
 #[cfg(unix)]
 mod readiness;
 #[cfg(target_os = "linux")]
+mod recipes;
+#[cfg(target_os = "linux")]
 mod recovery;
+#[cfg(unix)]
+mod redaction;
 #[cfg(unix)]
 mod rotation;
 #[cfg(unix)]

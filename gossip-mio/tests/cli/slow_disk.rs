@@ -171,6 +171,7 @@ fn only_durable_writes_wait_for_a_stalled_disk() {
     let (head, _) = ask(http, "GET /metrics", "Authorization: Bearer secret\r\n");
     assert!(head.starts_with("HTTP/1.1 200"), "{head}");
     assert_eq!(status(send(&a, "POST /v1/raw/KEY", "v")), Some(503));
+    crate::conditions::expect_condition(&a, "store_stalled", "store");
 
     until("the agent reports its keys to a peer", || {
         stdout(&peer.cli(&["keys", "list", "--json"])).contains(r#""held_by":["NAME","a"]"#)
@@ -194,6 +195,7 @@ fn only_durable_writes_wait_for_a_stalled_disk() {
     until("the store has caught up", || {
         status(send(&a, "POST /v1/raw/KEY", "v")) == Some(200)
     });
+    crate::conditions::expect_cleared(&a, "store_stalled", "store");
     let _stall = Stall::begin(&a, &disk);
     assert_eq!(status(send(&a, LEAVE, "")), Some(200));
 }

@@ -413,8 +413,10 @@ fn an_agent_survives_a_full_disk_and_stores_everything_once_there_is_space() {
     agent.wait_for("store_failed", |line| {
         line["reason"].as_str().unwrap().contains("No space")
     });
+    crate::conditions::expect_condition(&agent, "store", "store");
     assert!(mount("remount,size=64m"));
     agent.wait_for("store_recovered", |_| true);
+    crate::conditions::expect_cleared(&agent, "store", "store");
     drop(agent);
     let check = output(&["store", "check", &format!("{place}/n11.redb")]);
     let printed = stdout(&check);

@@ -113,6 +113,9 @@ pub(crate) fn vpn_restart(family: Family, flags: &str) {
         until("the loss is reported", || {
             a.records().matches("restart the node").count() >= outages
         });
+        until("the status names the cause", || {
+            a.stdout("status").contains("datagrams are withheld")
+        });
         site.host.run("ip link delete vpn0 2>/dev/null || true");
         site.start_vpn(link, number);
         site.await_contact(&a, &b, number);

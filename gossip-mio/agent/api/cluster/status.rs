@@ -1,5 +1,6 @@
 //! The response of `/v1/status`. `ops/schema.json` describes each field.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -7,9 +8,7 @@ use gossip_mio::gossip_core::{Generation, Name, NodeId, Status as MemberStatus};
 use serde::{Deserialize, Serialize};
 
 use super::{StateOwner, Usage};
-
-/// The lag above which an agent counts as behind. Ordinary repair takes a few round trips.
-pub(crate) const MAX_MAP_LAG: Duration = Duration::from_secs(5);
+use crate::output::map::MAX_MAP_LAG;
 
 /// A summary of the agent and its cluster.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -25,6 +24,8 @@ pub(crate) struct Status {
     pub(crate) readiness: Option<String>,
     pub(crate) ready: Option<bool>,
     pub(crate) map_synced: Option<bool>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) map_withheld: bool,
     pub(crate) missing_map_holders: Vec<String>,
     /// The size of the attributes.
     pub(crate) state_bytes: Option<usize>,
@@ -46,6 +47,7 @@ pub(crate) struct Status {
     pub(crate) uptime_s: u64,
     pub(crate) cluster: String,
     pub(crate) datacenter: Option<String>,
+    pub(crate) bridges: BTreeMap<String, Vec<Name>>,
     pub(crate) encryption: Option<String>,
     pub(crate) tls: Option<Tls>,
     pub(crate) members: Counts,

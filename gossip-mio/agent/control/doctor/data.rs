@@ -3,8 +3,9 @@
 use gossip_mio::gossip_core::{MemberSnapshot, Metrics, Status};
 
 use super::{Control, Finding, names};
-use crate::api::cluster::{DoctorCheck, Lag, MAX_MAP_LAG, StateOwner};
+use crate::api::cluster::{DoctorCheck, Lag, StateOwner};
 use crate::control::status::lag;
+use crate::output::map::MAX_MAP_LAG;
 use crate::services::health::Health;
 use crate::services::peers::Reply;
 use crate::storage::unused;
@@ -162,7 +163,7 @@ pub(super) fn map_capacity(metrics: &Metrics, limit: u32) -> Finding {
         }
     };
     Finding::new("map", !overflows && bytes <= limit.into(), value)
-        .advised("within max_map", remedy)
+        .advised("within 80% of max_map", remedy)
 }
 
 #[cfg(test)]

@@ -1,30 +1,18 @@
 //! Checks of the settings that the members of a cluster share.
 
-use gossip_mio::gossip_core::{Encryption, Name, NodeId, Status};
+use gossip_mio::gossip_core::{Encryption, Name, NodeId};
 
 use super::{Finding, names};
 use crate::control::Control;
+use crate::services::diagnosis::conditions::mismatched_members;
 use crate::services::health::Health;
 use crate::services::peers::Reply;
 use crate::services::shared_settings;
 
 impl Control {
-    /// The members that are up and whose settings differ from this node's.
-    pub(in crate::control) fn mismatched_members(&self) -> Vec<(NodeId, Name)> {
-        self.handle.read(|node| {
-            // Probes are frequent, so skip the scan in the common case.
-            if node.metrics().settings_differed == 0 {
-                return Vec::new();
-            }
-            let live = node.members().filter(|one| one.status() == Status::Up);
-            let others = live.filter(|one| one.settings_differ());
-            others.map(|one| (one.id(), one.name())).collect()
-        })
-    }
-
-    /// The warning about those members for `gossip status`.
+    /// The warning about members with other settings, for `gossip status`.
     pub(in crate::control) fn mismatch_warning(&self) -> Option<String> {
-        let others = self.mismatched_members();
+        let others = self.handle.read(mismatched_members);
         let others: Vec<_> = others.iter().map(|(_, name)| name.as_str()).collect();
         (!others.is_empty())
             .then(|| format!("settings differ on {}: run gossip doctor", names(&others)))
@@ -42,7 +30,12 @@ impl Control {
                 None => name.as_str().to_owned(),
             }
         };
-        let others: Vec<_> = self.mismatched_members().iter().map(describe).collect();
+        let others: Vec<_> = self
+            .handle
+            .read(mismatched_members)
+            .iter()
+            .map(describe)
+            .collect();
         let others: Vec<_> = others.iter().map(String::as_str).collect();
         let value = match others.is_empty() {
             true => "no differences".to_owned(),

@@ -16,7 +16,9 @@ impl Control {
         members: &[MemberSnapshot],
         replies: &[Reply],
     ) -> Vec<Finding> {
-        let (own, stats) = (self.config.transport, self.handle.transport_stats());
+        let (own, mut stats) = (self.config.transport, self.handle.transport_stats());
+        let (recent, _) = self.diagnosis.recent();
+        stats.kernel_drops = stats.kernel_drops.and(Some(recent.kernel_drops));
         let others = replies.iter().filter_map(|reply| {
             let member = members.iter().find(|one| one.id == reply.from)?;
             // An agent that does not report its transport uses UDP.
@@ -86,6 +88,7 @@ fn check_receive_buffer(stats: &TransportStats, requested: usize) -> Option<Find
         true => format!("{size} of the requested {requested} bytes, {drops} datagrams dropped"),
         false => format!("{size} bytes, {drops} datagrams dropped"),
     };
+    let value = value + " in the last hour";
     Some(
         Finding::new("buffer", !is_capped || drops == 0, value).advised(
             "as requested, or no drops",

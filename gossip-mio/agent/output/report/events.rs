@@ -56,6 +56,9 @@ impl Line {
                 line("member_up", "up", Tone::Good)
                     .with_details(format!("{address}  {cause}"))
             }
+            Event::MemberMoved { address, .. } => {
+                line("member_moved", "moved", Tone::Plain).with_details(format!("now at {address}"))
+            }
             Event::MemberSuspected { phi, reason, .. } => {
                 let why = match reason {
                     SuspicionReason::LongestSilence => "silence limit reached",
@@ -74,12 +77,14 @@ impl Line {
                     DownReason::Silence => {
                         "unreachable, and no observer can vouch for it"
                     }
+                    // This node's own evidence counts before it has become a vote.
+                    _ if *votes == 1 => "most nodes that check it find it silent",
                     _ => "voted down by its observers",
                 };
-                let plural = if *votes == 1 { "" } else { "s" };
+                let suffix = if *votes == 1 { " so far" } else { "s" };
                 let phi_text = phi.map_or_else(String::new, |phi| format!("phi {phi:.1}, "));
                 line("member_down", "down", Tone::Bad)
-                    .with_details(format!("{phi_text}{votes} vote{plural}: {why}"))
+                    .with_details(format!("{phi_text}{votes} vote{suffix}: {why}"))
             }
             Event::MemberLeft { .. } => line("member_left", "left", Tone::Plain)
                 .with_details("graceful leave"),

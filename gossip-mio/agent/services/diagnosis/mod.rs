@@ -3,25 +3,33 @@
 //! A seed never answers a datagram that it rejects. So the joining node reports what the network
 //! and its own settings reveal ([`cause`], [`probe`], [`inbound`]), and the seed reports the exact
 //! mismatch ([`rejected`]).
+//!
+//! [`conditions`] and [`recent`] cover the faults of a node that has joined.
 
 mod cause;
+pub(crate) mod conditions;
 mod inbound;
 pub(crate) mod log;
 mod probe;
+pub(crate) mod recent;
 pub(crate) mod rejected;
 
-use std::net::{SocketAddr, UdpSocket};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use gossip_mio::gossip_core::{Admission, Encryption, Member, Name, Node, Readiness, Status};
 use gossip_mio::{Config, Handle, TransportKind};
 use serde_json::{Map, Value};
 
+use super::cut_off::CutOff;
+use super::seeds::receives_at;
 use super::tls;
 use cause::{Cause, Hints};
+use conditions::{Limits, Observations};
 use inbound::{Inbound, Unreachable};
 use probe::{Port, Probes, Protocol};
+use recent::{Counters, History};
 use rejected::Rejected;
 
 /// For this many gossip intervals, a rejected datagram from a seed counts as the reason why the
@@ -82,6 +90,7 @@ enum Evidence {
 
 #[derive(Debug)]
 pub(crate) struct Diagnosis {
+    pub(crate) cut_off: Arc<CutOff>,
     handle: Handle,
     interval: Duration,
     transport: TransportKind,
@@ -90,12 +99,16 @@ pub(crate) struct Diagnosis {
     encrypts: bool,
     probes: Mutex<Probes>,
     inbound: Mutex<Inbound>,
+    limits: Limits,
+    observations: Mutex<Observations>,
+    history: Mutex<History>,
 }
 
 impl Diagnosis {
     pub(crate) fn new(handle: Handle, config: &Config) -> Self {
         let node = &config.node;
         Self {
+            cut_off: Arc::new(CutOff::new(handle.clone(), config)),
             handle,
             interval: node.interval,
             transport: config.transport,
@@ -104,6 +117,9 @@ impl Diagnosis {
             encrypts: !node.keys.is_empty() && node.encryption != Encryption::Accept,
             probes: Mutex::default(),
             inbound: Mutex::default(),
+            limits: Limits::of(node),
+            observations: Mutex::default(),
+            history: Mutex::new(History::new(Instant::now())),
         }
     }
 
@@ -115,6 +131,15 @@ impl Diagnosis {
             .read(|node| inbound::sample(node, self.interval));
         lock(&self.inbound).update(now, sample);
         lock(&self.probes).expire(now);
+        self.cut_off.tick();
+        let withheld = self.handle.faults().withheld;
+        lock(&self.observations).on_withheld(now, withheld);
+        lock(&self.history).update(now, || Counters::of(&self.handle));
+    }
+
+    /// The growth of the counters in the last hour, and the time that it covers.
+    pub(crate) fn recent(&self) -> (Counters, Duration) {
+        lock(&self.history).growth(Instant::now(), Counters::of(&self.handle))
     }
 
     /// Whether the node has peers and their heartbeats arrive.
@@ -249,35 +274,6 @@ impl Diagnosis {
     }
 }
 
-/// Whether a socket bound to `local` receives what is sent to `address`.
-fn receives_at(local: SocketAddr, mut address: SocketAddr) -> bool {
-    if !local.ip().is_unspecified() || local.port() != address.port() {
-        return local == address;
-    }
-    // Only an address of this host can be bound.
-    address.set_port(0);
-    (local.is_ipv6() || address.is_ipv4()) && UdpSocket::bind(address).is_ok()
-}
-
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_wildcard_socket_receives_at_the_local_addresses_with_its_port() {
-        for (local, address, expected) in [
-            ("127.0.0.1:7946", "127.0.0.1:7946", true),
-            ("127.0.0.1:7946", "127.0.0.2:7946", false),
-            ("0.0.0.0:7946", "127.0.0.1:7946", true),
-            ("0.0.0.0:7946", "127.0.0.1:7947", false),
-            ("0.0.0.0:7946", "[::1]:7946", false),
-        ] {
-            let receives = receives_at(local.parse().unwrap(), address.parse().unwrap());
-            assert_eq!(receives, expected, "{local} at {address}");
-        }
-    }
 }
