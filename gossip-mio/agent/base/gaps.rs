@@ -31,6 +31,7 @@ pub(crate) fn reports_state(kind: &str) -> bool {
             | "agreement_reached"
             | "agreement_lost"
             | "member_up"
+            | "member_moved"
             | "member_suspected"
             | "suspicion_cleared"
             | "member_down"

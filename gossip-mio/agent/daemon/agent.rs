@@ -22,6 +22,7 @@ use crate::output::report::print_diagnostic;
 use crate::server::listener::{Listener, fit_limits};
 use crate::server::socket;
 use crate::services::diagnosis::Diagnosis;
+use crate::services::handlers::Context;
 use crate::services::peers::Peers;
 use crate::services::{journal::Journal, reload::Reload};
 use crate::settings::Flags;
@@ -52,7 +53,7 @@ pub(crate) struct Options {
     #[arg(long = "watch", value_name = "KEY", value_parser = Key::new)]
     watched: Vec<Key>,
 
-    /// Log map changes only for keys with this prefix; repeatable
+    /// Limit map events in the log, event streams and event handlers to this prefix; repeatable
     #[arg(long = "watch-map", value_name = "PREFIX", value_parser = Key::new)]
     prefixes: Vec<Key>,
 }
@@ -136,6 +137,9 @@ fn live(
     }
     let event_log = EventLog::start(settings.format(), &config.name).map_err(cannot_spawn)?;
     let diagnosis = Arc::new(Diagnosis::new(handle.clone(), &config));
+    if let Some(roster) = &roster {
+        diagnosis.cut_off.set_missing(roster.missing().len());
+    }
     let services = Services {
         peers: Arc::new(
             Peers::new(handle.clone(), key_file.clone(), roster)
@@ -157,7 +161,11 @@ fn live(
         .watched
         .into_iter()
         .map(|key| Command::Watch { key });
-    services.reload.handlers().restrict_map(&options.prefixes);
+    services.reload.handlers().start(Context {
+        handle: handle.clone(),
+        cut_off: Arc::clone(&services.diagnosis.cut_off),
+        shown_prefixes: options.prefixes.clone(),
+    });
     let watches_map = (!options.prefixes.is_empty()).then_some(Command::WatchMap {
         prefixes: options.prefixes,
     });

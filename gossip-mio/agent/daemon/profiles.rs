@@ -14,8 +14,10 @@ use crate::services::journal::Entry;
 
 #[derive(Default)]
 struct Profile {
-    /// The address at which the member was reported up, and so the one that a pool holds.
+    /// The address at which the member was reported up, and so the one that a consumer must remove
+    /// if it ignores moves.
     address: Option<SocketAddr>,
+    current_address: Option<SocketAddr>,
     attributes: Vec<(Key, Value)>,
 }
 
@@ -24,17 +26,19 @@ impl Profile {
         let copy = |(key, value): (&str, &[u8])| Key::new(key).ok().zip(Value::new(value).ok());
         Self {
             address: Some(member.address()),
+            current_address: Some(member.address()),
             attributes: member.attributes().filter_map(copy).collect(),
         }
     }
 
-    fn fields(&self) -> [(&'static str, serde_json::Value); 2] {
+    fn fields(&self) -> [(&'static str, serde_json::Value); 3] {
         let attributes = self.attributes.iter();
         let attributes: Map<_, _> = attributes
             .map(|(key, value)| (key.to_string(), json!(value)))
             .collect();
         [
             ("address", json!(self.address)),
+            ("current_address", json!(self.current_address)),
             ("attributes", attributes.into()),
         ]
     }
@@ -56,8 +60,14 @@ impl Profiles {
                 if let Some(current) = current(*id) {
                     *profile = current;
                 }
-                profile.address = Some(*address);
+                (profile.address, profile.current_address) = (Some(*address), Some(*address));
                 profile.fields()
+            }
+            Event::MemberMoved { id, address, .. } => {
+                let profile = self.0.entry(*id).or_insert_with_key(current_or_empty);
+                profile.current_address = Some(*address);
+                let [_, current, attributes] = profile.fields();
+                [("address", json!(address)), current, attributes]
             }
             Event::MemberSuspected { id, .. }
             | Event::SuspicionCleared { id, .. }

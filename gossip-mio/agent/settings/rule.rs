@@ -1,6 +1,7 @@
 //! The `[[on]]` sections of the config file.
 
 mod events;
+mod members;
 mod warnings;
 
 use std::borrow::Cow;
@@ -49,6 +50,9 @@ pub(crate) enum Trigger {
     Query(Pattern),
     /// A change of the map keys with this prefix. The program reads all of them.
     Watch(String),
+    /// A change of the live members that match the filter. The program reads all of them, with
+    /// the attributes whose keys match one of these patterns.
+    Members(Vec<Pattern>),
 }
 
 impl Trigger {
@@ -56,6 +60,7 @@ impl Trigger {
     pub(crate) fn overlaps(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Event(ours), Self::Event(theirs)) => ours.iter().any(|name| theirs.has(name)),
+            (Self::Members(_), Self::Members(_)) => true,
             _ => self == other,
         }
     }
@@ -67,6 +72,7 @@ impl fmt::Display for Trigger {
             Self::Event(names) => names.fmt(f),
             Self::Query(topic) => write!(f, "query {}", topic.0),
             Self::Watch(prefix) => write!(f, "watch {prefix:?}"),
+            Self::Members(_) => f.write_str("members"),
         }
     }
 }
@@ -76,10 +82,24 @@ impl Rule {
         matches!(self.trigger, Trigger::Query(_))
     }
 
+    /// Whether the program gets the latest state, with retries, instead of events.
+    pub(crate) fn follows_state(&self) -> bool {
+        matches!(self.trigger, Trigger::Watch(_) | Trigger::Members(_))
+    }
+
+    /// Whether the program keeps a list of members from events, but knows nothing of moves. Such a
+    /// program reads the whole list again on `ready` and `lagged`.
+    pub(crate) fn misses_moves(&self) -> bool {
+        ["member_up", "ready", "lagged"]
+            .into_iter()
+            .all(|event| self.takes(event))
+            && !self.takes("member_moved")
+    }
+
     /// The time after which the program is killed.
     pub(crate) fn timeout(&self) -> Duration {
         self.timeout.unwrap_or(match self.trigger {
-            Trigger::Event(_) | Trigger::Watch(_) => DEFAULT_EVENT_TIMEOUT,
+            Trigger::Event(_) | Trigger::Watch(_) | Trigger::Members(_) => DEFAULT_EVENT_TIMEOUT,
             Trigger::Query(_) => DEFAULT_QUERY_TIMEOUT,
         })
     }
@@ -88,7 +108,7 @@ impl Rule {
     pub(crate) fn events(&self) -> impl Iterator<Item = &str> {
         let names = match &self.trigger {
             Trigger::Event(names) => Some(names.iter()),
-            Trigger::Query(_) | Trigger::Watch(_) => None,
+            Trigger::Query(_) | Trigger::Watch(_) | Trigger::Members(_) => None,
         };
         names.into_iter().flatten()
     }
@@ -129,7 +149,7 @@ impl Rule {
             && match &self.trigger {
                 Trigger::Event(_) => true,
                 Trigger::Query(topic) => has("topic", topic),
-                Trigger::Watch(_) => false,
+                Trigger::Watch(_) | Trigger::Members(_) => false,
             }
     }
 
@@ -138,7 +158,7 @@ impl Rule {
         match &self.trigger {
             Trigger::Event(names) => names.has(event),
             Trigger::Query(_) => event == "query",
-            Trigger::Watch(_) => false,
+            Trigger::Watch(_) | Trigger::Members(_) => false,
         }
     }
 
@@ -166,6 +186,10 @@ struct Section {
     query: Option<Pattern>,
     #[serde(skip_serializing_if = "Option::is_none")]
     watch: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    members: Option<members::Alive>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    with_attributes: Vec<Pattern>,
     #[serde(rename = "where", default, skip_serializing_if = "BTreeMap::is_empty")]
     filter: BTreeMap<String, Pattern>,
     run: Program,
@@ -178,6 +202,24 @@ impl TryFrom<Section> for Rule {
 
     fn try_from(section: Section) -> Result<Self, String> {
         let (trigger, max_timeout) = match (section.event, section.query) {
+            (event, query) if section.members.is_some() => {
+                if event.is_some() || query.is_some() || section.watch.is_some() {
+                    return Err(
+                        "a handler with members takes no event, query or watch: remove them"
+                            .to_owned(),
+                    );
+                }
+                section
+                    .filter
+                    .keys()
+                    .try_for_each(|field| members::check_field(field))?;
+                (Trigger::Members(section.with_attributes), MAX_EVENT_TIMEOUT)
+            }
+            _ if !section.with_attributes.is_empty() => {
+                return Err(
+                    "with_attributes needs members = \"alive\": add that, or remove it".to_owned(),
+                );
+            }
             (event, query) if section.watch.is_some() => {
                 if event.is_some() || query.is_some() || !section.filter.is_empty() {
                     return Err(
@@ -196,7 +238,7 @@ impl TryFrom<Section> for Rule {
                 (Trigger::Query(topic), MAX_QUERY_TIMEOUT)
             }
             _ => {
-                let remedy = "like event = \"member_down\" or query = \"uptime\", or else watch = \"config/\"";
+                let remedy = "like event = \"member_down\" or query = \"uptime\", or else watch = \"config/\" or members = \"alive\"";
                 return Err(format!(
                     "a handler needs either an event or a query, {remedy}"
                 ));
@@ -220,15 +262,22 @@ impl TryFrom<Section> for Rule {
 
 impl From<Rule> for Section {
     fn from(rule: Rule) -> Self {
+        let (mut members, mut with_attributes) = (None, Vec::new());
         let (event, query, watch) = match rule.trigger {
             Trigger::Event(names) => (Some(names), None, None),
             Trigger::Query(topic) => (None, Some(topic), None),
             Trigger::Watch(prefix) => (None, None, Some(prefix)),
+            Trigger::Members(keys) => {
+                (members, with_attributes) = (Some(members::Alive), keys);
+                (None, None, None)
+            }
         };
         Self {
             event,
             query,
             watch,
+            members,
+            with_attributes,
             filter: rule.filter,
             run: rule.run,
             timeout: rule.timeout.map(Timeout),
@@ -348,6 +397,11 @@ mod tests {
             ("event = 'ready'\ntimeout = 30", "like timeout = \"30s\""),
             ("event = 'ready'\ntimeout = '0s'", "above 0 and at most 1h"),
             ("query = 'q'\ntimeout = '61s'", "at most 1m"),
+            ("members = true", "expected members = \"alive\""),
+            ("members = 'web'", "select them with where"),
+            ("members = 'alive'\nwatch = ''", "takes no event"),
+            ("members = 'alive'\nwhere.role = 'web'", "attributes.role"),
+            ("watch = ''\nwith_attributes = ['port']", "needs members"),
         ] {
             let error = rule(text).unwrap_err();
             assert!(error.message().contains(expected), "{text}: {error}");

@@ -3,12 +3,14 @@
 //! The event thread only matches events against the rules and queues them. Each rule has its own
 //! queue, worker thread and output pipe, so a program that hangs delays only its own rule.
 
+mod failures;
 mod known_keys;
 mod map_rules;
 mod output;
 mod own_attributes;
 mod process;
 mod queue;
+mod state_rules;
 mod variables;
 
 use std::collections::BTreeMap;
@@ -19,17 +21,21 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use gossip_mio::Handle;
 use gossip_mio::gossip_core::{self, Key};
 use serde_json::Value;
 
+pub(crate) use self::failures::FailingRule;
+use self::failures::Streak;
 use self::known_keys::KnownKeys;
 use self::output::OutputLog;
 use self::process::{Failed, Invocation, Stdout};
 use self::queue::{Queue, Skipped};
 use crate::base::answer::{AnswerError, ErrorKind};
 use crate::base::gaps;
-use crate::output::report::print_diagnostic;
+use crate::output::report::{Line, Tone, print_diagnostic};
 use crate::platform::children;
+use crate::services::cut_off::CutOff;
 use crate::services::journal::Entry;
 use crate::settings::rule::Rule;
 
@@ -68,6 +74,8 @@ struct LaneState {
     keys: Option<KnownKeys>,
     /// Whether a gap was logged since the last run.
     has_logged_gap: bool,
+    /// The failures since the last successful run.
+    failures: Option<Streak>,
 }
 
 impl Lane {
@@ -81,6 +89,7 @@ impl Lane {
                 skipped: Skipped::default(),
                 keys: None,
                 has_logged_gap: false,
+                failures: None,
             }),
             idle: Condvar::new(),
             output: OutputLog::default(),
@@ -103,6 +112,15 @@ impl LaneState {
             return None;
         }
         let (rule, event) = (Arc::clone(&self.rule), entry.object.get("event")?.as_str()?);
+        if event == "member_moved" && rule.misses_moves() {
+            let line = Line::new("lagged", "lagged", Tone::Doubt)
+                .with_details("a member has moved, and this rule does not list member_moved");
+            let skipped = self
+                .queue
+                .push_marker(Arc::new(Entry::new(entry.seq, &line)));
+            self.on_skipped(skipped);
+            return Some(skipped);
+        }
         let lost: Vec<_> = (rule.events())
             .filter(|kind| gaps::replaces(event, kind))
             .filter(|kind| *kind != "map_changed" || self.take_key_changes())
@@ -159,6 +177,15 @@ fn warn(rule: &Rule, problem: &str) {
     print_diagnostic("warning", &format!("{} {problem}", rule.label()));
 }
 
+/// The parts of a running agent that its rules use.
+#[derive(Debug)]
+pub(crate) struct Context {
+    pub(crate) handle: Handle,
+    pub(crate) cut_off: Arc<CutOff>,
+    /// The prefixes of `--watch-map`.
+    pub(crate) shown_prefixes: Vec<Key>,
+}
+
 /// An agent's handlers.
 #[derive(Debug, Default)]
 pub(crate) struct Handlers {
@@ -166,8 +193,7 @@ pub(crate) struct Handlers {
     lanes: Mutex<Vec<Arc<Lane>>>,
     /// The control socket, which programs receive as `GOSSIP_SOCKET`.
     socket: Option<PathBuf>,
-    /// The prefixes of `--watch-map`.
-    shown_prefixes: OnceLock<Vec<Key>>,
+    context: OnceLock<Arc<Context>>,
     own_attributes: Mutex<Option<BTreeMap<Key, gossip_core::Value>>>,
     /// The sequence number of the latest event.
     latest_seq: AtomicU64,
@@ -183,6 +209,38 @@ impl Handlers {
         };
         handlers.replace(rules);
         handlers
+    }
+
+    /// Connects the rules to the running agent.
+    pub(crate) fn start(self: &Arc<Self>, context: Context) {
+        self.context.get_or_init(|| Arc::new(context));
+        self.activate_rules();
+    }
+
+    /// Starts the rules that follow state, and reports those that cannot run.
+    pub(crate) fn activate_rules(self: &Arc<Self>) {
+        let Some(context) = self.context.get() else {
+            return;
+        };
+        for lane in self.lanes().iter() {
+            let mut state = lane.state();
+            if state.is_removed {
+                continue;
+            }
+            if state.is_silenced_by(&context.shown_prefixes) {
+                state.on_blocked(
+                    "can never run, because --watch-map excludes its keys: add their prefix",
+                );
+            } else if state.rule.follows_state() && state.workers == 0 {
+                let (handlers, lane, context) =
+                    (Arc::clone(self), Arc::clone(lane), Arc::clone(context));
+                let thread = thread::Builder::new().name("handler".to_owned());
+                match thread.spawn(move || handlers.follow(&lane, &context)) {
+                    Ok(_) => state.workers = 1,
+                    Err(e) => state.on_blocked(&format!("cannot start until the next reload: {e}")),
+                }
+            }
+        }
     }
 
     fn lanes(&self) -> MutexGuard<'_, Vec<Arc<Lane>>> {
@@ -214,6 +272,7 @@ impl Handlers {
         for (rule, lane) in rules.iter().zip(inherited) {
             let lane = lane.unwrap_or_else(|| Arc::new(Lane::new(rule)));
             let mut state = lane.state();
+            state.on_reload(rule);
             (state.rule, state.is_removed) = (Arc::new(rule.clone()), false);
             drop(state);
             lanes.push(lane);
@@ -233,9 +292,9 @@ impl Handlers {
 
     fn dispatch(self: &Arc<Self>, entry: &Arc<Entry>, is_eligible: fn(&Rule) -> bool) {
         let shown = self
-            .shown_prefixes
+            .context
             .get()
-            .map(Vec::as_slice)
+            .map(|context| context.shown_prefixes.as_slice())
             .unwrap_or_default();
         for lane in self.lanes().iter() {
             let mut state = lane.state();
@@ -356,6 +415,7 @@ impl Handlers {
             Err(Failed::Timeout(_)) => &self.counts.killed,
             Err(_) => &self.counts.failed,
         };
+        lane.state().on_outcome(rule, outcome.as_ref().err());
         count.fetch_add(1, Ordering::Relaxed);
         if let Err(failed) = &outcome {
             warn(rule, &failed.to_string());
@@ -408,8 +468,6 @@ mod tests {
 
     #[test]
     fn a_gap_runs_only_the_rules_that_may_have_missed_a_change_of_state() {
-        use crate::output::report::{Line, Tone};
-
         let config = gossip_mio::Config::new("a", "127.0.0.1:0".parse().unwrap());
         let (handle, _) = gossip_mio::spawn(config).unwrap();
         let [single, list] = ["'member_down'", "['member_up', 'member_down']"]

@@ -37,6 +37,7 @@ impl Handlers {
             let (key, value) = (key.clone(), new.get(key).cloned());
             let line = Line::of(&Event::AttributeChanged { id, key, value }, &names)
                 .with("address", json!(address))
+                .with("current_address", json!(address))
                 .with("attributes", json!(new));
             let entry = Entry::new(self.latest_seq.load(Ordering::Relaxed), &line);
             self.dispatch(&Arc::new(entry), Rule::has_several_events);

@@ -122,7 +122,7 @@ fn subject(event: &Value) -> Option<String> {
         "map_changed" | "agreement_reached" | "agreement_lost" => Some(field("key")?.to_owned()),
         "attribute_changed" => Some(format!("{}/{}", field("id")?, field("key")?)),
         "member_up" | "member_suspected" | "suspicion_cleared" | "member_down" | "member_left"
-        | "member_removed" => Some(field("id")?.to_owned()),
+        | "member_removed" | "member_moved" => Some(field("id")?.to_owned()),
         _ => None,
     };
     // A program may act on `member_down`, and ignore the `member_removed` that follows it.

@@ -28,7 +28,7 @@ pub(crate) fn warnings(rules: &[Rule]) -> Vec<String> {
         let events: Vec<_> = match &rule.trigger {
             Trigger::Event(names) => names.iter().map(|name| (name, name)).collect(),
             Trigger::Query(_) => vec![("query", trigger.as_str())],
-            Trigger::Watch(_) => Vec::new(),
+            Trigger::Watch(_) | Trigger::Members(_) => Vec::new(),
         };
         let filtered = events
             .into_iter()
@@ -138,7 +138,7 @@ fn topic_problem<'a>(rule: &Rule, mut earlier: impl Iterator<Item = &'a Rule>) -
     let topic = match &rule.trigger {
         Trigger::Query(topic) => topic,
         Trigger::Event(names) if names.iter().eq(["query"]) => rule.filter.get("topic")?,
-        Trigger::Event(_) | Trigger::Watch(_) => return None,
+        Trigger::Event(_) | Trigger::Watch(_) | Trigger::Members(_) => return None,
     };
     if topic.0.starts_with(RESERVED_TOPICS) {
         return Some(format!(
