@@ -1,7 +1,9 @@
-//! Mirrors of `config/` through every interface, under a seeded sequence of faults.
+//! Mirrors of `config/` through every interface, and a pool, under a seeded sequence of faults.
 //!
-//! `MIRROR_SEED` selects another sequence.
+//! `MIRROR_SEED` selects another sequence. `MIRROR_AGENT` names an agent of release 0.6.0 to follow
+//! instead, with the pool recipe of that release.
 
+mod published;
 mod relay;
 
 use std::collections::BTreeMap;
@@ -11,12 +13,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{env, fs, process, thread};
 
+use gossip_mio::gossip_core::Command::SetAddress;
 use gossip_mio::{Config, Handle};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use self::published::{ANCHOR, Samples};
 use self::relay::Relay;
 use crate::agent::{Agent, LIMIT, cluster, gossip, output};
+use crate::harness::{GOSSIP, until};
 use crate::map::{run, succeeded};
 
 type Keys = BTreeMap<String, String>;
@@ -42,7 +47,15 @@ enum Fault {
     Partition,
     SlowReaders,
     Restart,
+    /// The followed agent restarts as the first seed, before its network works.
+    FirstSeedRestart,
+    Move,
+    /// A move, while the pool's program fails.
+    FailingReload,
 }
+
+/// How long a restarted first seed stays cut off: enough for every reader to reconnect.
+const OUTAGE: Duration = Duration::from_secs(2);
 
 struct World {
     readers: Vec<Child>,
@@ -53,6 +66,8 @@ struct World {
     folder: TempDir,
     http: String,
     expected: Keys,
+    /// The socket of the relay that the embedded node advertises.
+    embedded_at: usize,
     seed: u64,
     draws: u64,
 }
@@ -73,12 +88,14 @@ impl World {
     fn start(test: u8, rules: &str) -> Self {
         let relay = Relay::start();
         let seed = relay.address(WRITER).to_string();
-        let writer = crate::map::ready("writer", &["--advertise", &seed]);
+        let writer = crate::map::ready("writer", &["--advertise", &seed, "--set", "role=web"]);
+        run(&writer, &format!("put {ANCHOR} 0 --timeout 40s"));
         relay.attach(WRITER, writer.address.parse().unwrap());
         let mut config = Config::new("embedded", "127.0.0.1:0".parse().unwrap());
         (config.advertise, config.seeds) = (Some(relay.address(EMBEDDED)), vec![seed]);
         (config.node.cluster, config.node.interval) = (cluster(), Duration::from_millis(100));
         let (embedded, _) = gossip_mio::spawn(config).unwrap();
+        embedded.set("role", "web").unwrap();
         relay.attach(EMBEDDED, embedded.local_addr());
         let [.., high, low] = process::id().to_be_bytes();
         let mut world = Self {
@@ -89,12 +106,13 @@ impl World {
             relay,
             folder: tempfile::tempdir().unwrap(),
             http: format!("127.{test}.{high}.{low}:0"),
-            expected: Keys::new(),
+            expected: Keys::from([(ANCHOR.into(), "0".into())]),
+            embedded_at: EMBEDDED,
             seed: env::var("MIRROR_SEED").map_or(3, |seed| seed.parse().unwrap()),
             draws: 0,
         };
         fs::write(world.path("rules.toml"), format!("{SETTINGS}\n{rules}")).unwrap();
-        world.start_followed();
+        world.start_followed(&[WRITER]);
         world
     }
 
@@ -102,13 +120,20 @@ impl World {
         self.folder.path().join(name).to_str().unwrap().to_owned()
     }
 
-    fn start_followed(&mut self) {
-        let [seed, own] = [WRITER, FOLLOWED].map(|node| self.relay.address(node).to_string());
+    fn start_followed(&mut self, seeds: &[usize]) {
+        let own = self.relay.address(FOLLOWED).to_string();
+        let seeds: Vec<_> = seeds
+            .iter()
+            .map(|node| format!("--seed={}", self.relay.address(*node)))
+            .collect();
         let (rules, socket) = (self.path("rules.toml"), self.path("socket"));
-        let network = ["--seed", &seed, "--advertise", &own, "--http", &self.http];
+        let mut network = vec!["--advertise", &own, "--http", &self.http];
+        network.extend(seeds.iter().map(String::as_str));
         let flags = [&network[..], &["--config", &rules, "--socket", &socket]].concat();
-        let mut command = gossip(&[]);
-        command.current_dir(&self.folder);
+        let mut command = Command::new(env::var("MIRROR_AGENT").as_deref().unwrap_or(GOSSIP));
+        command
+            .current_dir(&self.folder)
+            .env("GOSSIP_CLUSTER", cluster());
         let agent = Agent::spawn(command, "100ms", "followed", &flags);
         self.relay.attach(FOLLOWED, agent.address.parse().unwrap());
         let status = output(&["status", "--json", "--timeout", "40s", "--socket", &socket]);
@@ -140,7 +165,13 @@ impl World {
     /// Deletes a mirrored key, and then imports a few, followed by `count` keys under `bulk`.
     fn write(&mut self, (bulk, count): Burst) {
         let victim = self.draw(3);
-        if let Some(key) = self.expected.keys().nth(victim).cloned() {
+        if let Some(key) = self
+            .expected
+            .keys()
+            .nth(victim)
+            .filter(|key| *key != ANCHOR)
+            .cloned()
+        {
             run(&self.writer, &format!("delete {key} --timeout 40s"));
             self.expected.remove(&key);
         }
@@ -161,6 +192,14 @@ impl World {
         keys.retain(|key| key.starts_with("config/"));
         self.expected
             .extend(keys.into_iter().map(|key| (key, value.clone())));
+    }
+
+    fn move_embedded(&mut self) {
+        self.embedded_at += 1;
+        self.relay
+            .attach(self.embedded_at, self.embedded.local_addr());
+        let address = self.relay.address(self.embedded_at);
+        self.embedded.command(SetAddress { address }).unwrap();
     }
 
     fn signal_readers(&self, signal: &str) {
@@ -203,7 +242,28 @@ impl World {
             Fault::Restart => {
                 self.followed = None;
                 self.write(("", 0));
-                self.start_followed();
+                self.start_followed(&[WRITER]);
+            }
+            Fault::FirstSeedRestart => {
+                self.followed = None;
+                self.relay.isolate(Some(FOLLOWED));
+                self.start_followed(&[FOLLOWED, WRITER]);
+                self.followed.as_ref().unwrap().wait_for("ready", |_| true);
+                self.write(("", 0));
+                thread::sleep(OUTAGE);
+                self.relay.isolate(None);
+            }
+            Fault::Move => self.move_embedded(),
+            Fault::FailingReload => {
+                fs::write(self.path("broken"), "").unwrap();
+                self.move_embedded();
+                let address = self.relay.address(self.embedded_at).to_string();
+                until("a reload with the new address fails", || {
+                    fs::read_to_string(self.path("broken"))
+                        .unwrap()
+                        .contains(&address)
+                });
+                fs::rename(self.path("broken"), self.path("repaired")).unwrap();
             }
         }
     }
@@ -234,17 +294,26 @@ impl World {
         }
     }
 
-    fn survive_faults(&mut self, burst: Burst, mirrors: &[&str]) {
+    fn survive_faults(
+        &mut self,
+        burst: Burst,
+        mirrors: &[&str],
+        more: &[Fault],
+        check: impl Fn(&Self, &str),
+    ) {
         use Fault::{Expiry, Import, Partition, Restart, SlowReaders};
         self.write(("", 0));
         self.await_equal("at the start", mirrors);
         let mut faults = vec![Import, Expiry, Partition, SlowReaders, Restart];
+        faults.extend(more);
+        check(self, "at the start");
         while !faults.is_empty() {
             let fault = faults.swap_remove(self.draw(faults.len()));
             self.inject(fault, burst);
             for copies in [&["node"], mirrors] {
                 self.await_equal(&format!("after {fault:?}"), copies);
             }
+            check(self, &format!("after {fault:?}"));
         }
     }
 }
@@ -252,10 +321,7 @@ impl World {
 #[test]
 #[ignore = "long"]
 fn mirrors_on_watches_equal_their_node_after_every_fault() {
-    let mut world = World::start(
-        1,
-        "[[on]]\nwatch = 'config/'\nrun = ['sh', '-c', 'cat > new && mv new handler']",
-    );
+    let mut world = World::start(1, &published::rules());
     world.python("examples/mirror.py", "/v1/watch_map?prefix=config/", "http");
     let (file, socket) = (world.path("cli"), world.path("socket"));
     let cli = gossip(&[
@@ -281,7 +347,16 @@ fn mirrors_on_watches_equal_their_node_after_every_fault() {
             let _ = fs::write(&file, serde_json::to_vec(&copy).unwrap());
         }
     });
-    world.survive_faults(MIRRORED, &["http", "cli", "handler", "library"]);
+    let samples = ["http", "cli"].map(|file| Samples::start(world.path(file)));
+    let more = [Fault::FirstSeedRestart, Fault::Move, Fault::FailingReload];
+    world.survive_faults(
+        MIRRORED,
+        &["http", "cli", "handler", "library"],
+        &more,
+        |world, when| {
+            published::check(world, &samples, &format!("seed {}, {when}", world.seed));
+        },
+    );
 }
 
 #[test]
@@ -301,7 +376,7 @@ fn mirrors_on_filtered_events_equal_their_node_after_every_fault() {
     .map(rule);
     let mut world = World::start(2, &rules.concat());
     world.python("tests/cli/mirrors/events.py", "", "http");
-    world.survive_faults(UNRELATED, &["http", "handler"]);
+    world.survive_faults(UNRELATED, &["http", "handler"], &[], |_, _| ());
 }
 
 #[test]

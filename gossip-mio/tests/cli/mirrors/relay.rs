@@ -5,7 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
-const NODES: usize = 3;
+/// Three nodes, and two later addresses for one of them.
+const NODES: usize = 5;
 
 pub(super) struct Relay {
     sockets: [UdpSocket; NODES],
@@ -54,7 +55,7 @@ impl Relay {
 
     fn forward(&self, datagram: &[u8], source: SocketAddr, to: usize) {
         let (nodes, isolated) = (*self.nodes.lock().unwrap(), *self.isolated.lock().unwrap());
-        if let Some(from) = nodes.iter().position(|node| *node == Some(source))
+        if let Some(from) = nodes.iter().rposition(|node| *node == Some(source))
             && isolated.is_none_or(|node| node != from && node != to)
         {
             let _ = self.sockets[from].send_to(datagram, nodes[to].unwrap());
