@@ -1,6 +1,7 @@
 //! Batches on their way down a push tree.
 
 use super::*;
+use crate::protocol::dissemination::trees::served;
 
 #[test]
 fn local_writes_are_pushed_applied_and_reported() {
