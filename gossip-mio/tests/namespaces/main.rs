@@ -14,6 +14,8 @@
 
 mod addresses;
 mod agent;
+#[cfg(target_os = "linux")]
+mod board;
 mod containers;
 mod datacenters;
 mod fleet;
@@ -67,6 +69,8 @@ const TESTS: &[Test] = &[
     ("address_survives_a_vpn_restart_over_tcp", &[FILTER], || addresses::vpn_restart(V4, "--transport tcp")),
     ("address_survives_a_vpn_restart_with_auto_on_ipv6", &[FILTER, IPV6], || addresses::vpn_restart(V6, "--transport auto")),
     ("udp_outage_of_one_node_in_ten", &[FILTER], transports::udp_outage),
+    #[cfg(target_os = "linux")]
+    ("smoltcp_board_beside_dead_hosts", &["ip tuntap add tap0 mode tap"], board::dead_hosts),
     ("low_path_mtu_over_tcp", &[FILTER], transports::low_path_mtu),
     ("large_datagrams_are_never_fragmented", &[IPV6], transports::large_datagrams),
     ("lag_behind_a_slow_link", &[SHAPING], transports::lag),

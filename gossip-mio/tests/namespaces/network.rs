@@ -9,7 +9,7 @@ pub(crate) fn prepare_sandbox() {
     shell(Command::new("sh"), "mount -t tmpfs tmpfs /run");
 }
 
-fn shell(mut sh: Command, script: &str) {
+pub(crate) fn shell(mut sh: Command, script: &str) {
     let status = sh.args(["-ec", script]).status().unwrap();
     assert!(status.success(), "failed: {script}");
 }
