@@ -148,6 +148,8 @@ impl Builder {
 
     /// Replaces the system's clocks. Virtual time also needs a custom
     /// [`transport`](Self::transport), because the built-in ones run in real time.
+    ///
+    /// `gossip_net::tokio::TokioClock` follows a paused tokio runtime.
     pub fn clock(mut self, clock: impl Clock + 'static) -> Self {
         self.clock = Some(Arc::new(clock));
         self

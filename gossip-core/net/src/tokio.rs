@@ -15,8 +15,9 @@
 //!
 //! If other tasks block the runtime for several gossip intervals, peers mark the node down.
 //! `gossip-mio` avoids that by running the node on its own thread. The node follows the system's
-//! clock, so a paused runtime needs a matching [`Builder::clock`].
+//! clock. Under `#[tokio::test(start_paused = true)]`, give it a [`TokioClock`].
 
+mod clock;
 mod reactor;
 mod suspension;
 
@@ -26,6 +27,7 @@ use tokio::task::spawn_blocking;
 
 use crate::{Builder, Config, Events, Handle, SpawnError};
 
+pub use clock::TokioClock;
 pub use reactor::Tokio;
 
 /// Starts a node on the current runtime. It begins to join immediately, and stops at the latest
