@@ -80,6 +80,8 @@ impl Builder {
 /// A handle to a running node, usable from any task or thread. Clones refer to the same node.
 ///
 /// It converts into a [`gossip_net::Handle`], for a service that also runs elsewhere.
+///
+#[doc = gossip_core::handle_tasks!()]
 #[derive(Clone, Debug)]
 pub struct Handle(gossip_net::Handle);
 
@@ -89,9 +91,10 @@ impl From<Handle> for gossip_net::Handle {
     }
 }
 
-impl Handle {
-    gossip_core::handle_methods!(async);
+gossip_core::handle_methods!(async);
 
+/// # TLS
+impl Handle {
     /// The node's TLS credentials, to reload them or read their status. `None` without
     /// [`Config::tls`].
     #[must_use]
@@ -114,6 +117,7 @@ impl Handle {
     }
 }
 
+gossip_core::handle_methods!(deprecated);
 gossip_core::stream_types!(async);
 
 /// A node's events, as a stream that ends when the node has stopped.

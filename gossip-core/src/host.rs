@@ -197,6 +197,7 @@ impl Host {
     pub fn set_seeds(&self, seeds: &[String]) -> Result<(), SpawnError> {
         let mut state = self.lock();
         state.network.set_seeds(seeds)?;
+        state.has_late_seeds = true;
         state.poll_seeds();
         state.request_turn();
         Ok(())

@@ -14,7 +14,7 @@
 //! The repository's `docs/guarantees.md` states the guarantees and their exceptions, and
 //! `docs/concepts.md` has a glossary.
 //!
-//! # Driving a node
+//! # Inputs and outputs
 //!
 //! A [`Node`] opens no socket, reads no clock and starts no thread, so the same code runs in an
 //! event loop, a simulator or a microcontroller. The caller supplies inputs and polls for outputs:
@@ -27,7 +27,7 @@
 //!
 //! Most applications use an adapter instead: `gossip_net::tokio` for a tokio task, or `gossip-mio`
 //! for a thread that serves blocking code and any async runtime. To write your own loop, start from
-//! `examples/std_udp.rs` or `examples/tokio_udp.rs`.
+//! [the list of steps](Node#driving-a-node), `examples/std_udp.rs` or `examples/tokio_udp.rs`.
 //!
 //! # Example
 //!
@@ -76,22 +76,7 @@
 //!
 //! # Contract
 //!
-//! The caller must:
-//!
-//! 1. Drain transmits and events after each input, then read the deadline and call
-//!    [`handle_timeout`](Node::handle_timeout) when it passes. Early, late and extra calls are
-//!    harmless.
-//! 2. Measure [`Instant`] from one origin for the node's lifetime. A `now` that goes backwards is
-//!    treated as the latest one seen.
-//! 3. Pass [`Node::new`] a fresh random `seed` at every start. With encryption, it must come from
-//!    the operating system.
-//! 4. Provide a wall clock that is right to within [`max_clock_skew`](Config::max_clock_skew), and
-//!    send [`Command::SetWallClock`] about once a second, and before each timeout if the host may
-//!    sleep.
-//! 5. Give each node a unique [name](Identity::new). If two live nodes share one, the newer goes
-//!    silent ([`Event::IdentityConflict`]).
-//!
-//! In return, the node:
+//! The caller follows the steps in [Driving a node](Node#driving-a-node). In return, the node:
 //!
 //! 1. Is deterministic: the same seed and inputs produce the same bytes.
 //! 2. Never fails on network input. It drops unusable datagrams and counts them in [`Metrics`].

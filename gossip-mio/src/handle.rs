@@ -78,6 +78,8 @@ impl Builder {
 /// A handle to a running node, usable from any thread. Clones refer to the same node.
 ///
 /// It converts into a [`gossip_net::Handle`], for a service that also runs elsewhere.
+///
+#[doc = gossip_core::handle_tasks!()]
 #[derive(Clone, Debug)]
 pub struct Handle(pub(crate) gossip_net::Handle);
 
@@ -87,9 +89,10 @@ impl From<Handle> for gossip_net::Handle {
     }
 }
 
-impl Handle {
-    gossip_core::handle_methods!(blocking);
+gossip_core::handle_methods!(blocking);
 
+/// # TLS
+impl Handle {
     /// The node's TLS credentials, to reload them or read their status. `None` without
     /// [`Config::tls`].
     #[must_use]
@@ -106,6 +109,7 @@ impl Handle {
     }
 }
 
+gossip_core::handle_methods!(deprecated);
 gossip_core::stream_types!(blocking);
 
 /// A node's events, as a blocking iterator that ends when the node has stopped.

@@ -35,15 +35,18 @@ use crate::tls::Tls;
 /// # })?;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
+///
+#[doc = gossip_core::handle_tasks!()]
 #[derive(Clone, Debug)]
 pub struct Handle {
     pub(crate) owner: Owner,
     pub(crate) tls: Option<Tls>,
 }
 
-impl Handle {
-    gossip_core::handle_methods!(async);
+gossip_core::handle_methods!(async);
 
+/// # TLS and time
+impl Handle {
     /// The node's TLS credentials, to reload them or read their status. `None` without
     /// [`Config::tls`](crate::Config::tls).
     #[must_use]
@@ -93,6 +96,7 @@ impl Handle {
     }
 }
 
+gossip_core::handle_methods!(deprecated);
 gossip_core::stream_types!(async);
 
 /// A node's events, as a stream that ends when the node has stopped. It keeps the node running.

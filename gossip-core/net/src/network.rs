@@ -47,6 +47,10 @@ impl Network for SystemNetwork {
         self.resolver.set_seeds(seeds)
     }
 
+    fn has_pending_seeds(&self) -> bool {
+        self.resolver.has_pending_seeds()
+    }
+
     fn poll_seeds(
         &mut self,
         now: Instant,

@@ -169,6 +169,11 @@ impl Resolver {
         Ok(())
     }
 
+    /// Whether the node still has the seeds from before [`set_seeds`](Self::set_seeds).
+    pub(crate) const fn has_pending_seeds(&self) -> bool {
+        self.published.is_none()
+    }
+
     fn replace(&mut self, mut seeds: SeedList) {
         seeds.inherit(&self.seeds);
         let names = seeds.names().into_iter();

@@ -30,6 +30,19 @@ pub use severity::Severity;
 ///
 /// To log an event, use its `Display` text and its [`severity`](Event::severity).
 ///
+/// | Task | Variants, in the order below |
+/// |---|---|
+/// | [Follow members](#variant.MemberUp) | `MemberUp`, `MemberDown`, `MemberLeft`, `MemberMoved`, `MemberRemoved`, `MemberSuspected`, `SuspicionCleared` |
+/// | [Follow this node](#variant.Joined) | `Joined`, `MapSynced`, `MapSyncStalled`, `Isolated`, `Rejoined`, `ReportedDown`, `HandOverIncomplete`, `LeaveCompleted` |
+/// | [Recover from lost events](#variant.Lagged) | `Lagged`, `MapLagged` |
+/// | [Follow attributes](#variant.AttributeChanged) | `AttributeChanged`, `AgreementReached`, `AgreementLost`, `AttributesNotRestored` |
+/// | [Follow the map](#variant.MapChanged) | `MapChanged`, `Conflict`, `MapDropped`, `MapDroppedSummary`, `MapOverflow` |
+/// | [Receive broadcasts](#variant.Broadcast) | `Broadcast`, `BroadcastsMissed` |
+/// | [Serve and send queries](#variant.Query) | `Query`, `Answer`, `QueryRefused`, `QueryDone` |
+/// | [Exchange messages](#variant.Message) | `Message`, `MessageDelivered`, `MessageFailed` |
+/// | [Detect misconfiguration](#variant.IdentityConflict) | `IdentityConflict`, `NameContested`, `SettingsDiffer`, `EncryptionMismatch`, `VersionMismatch`, `MemberOutdated`, `TableFull`, `Refused` |
+/// | [Monitor clocks and paths](#variant.ClockSkew) | `ClockSkew`, `OwnClockDeviates`, `OwnClockAgrees`, `PathNarrowed`, `PathWidened` |
+///
 /// ```
 /// # use gossip_core::{Config, Identity, Instant, Node, UnixTime};
 /// # let identity = Identity::new("a", "10.0.0.1:7946".parse()?)?;
@@ -51,17 +64,7 @@ pub use severity::Severity;
 )]
 #[non_exhaustive]
 pub enum Event {
-    /// This node has finished joining and announced itself. This also happens when no seed answers:
-    /// only [`JoinCause::Learned`] means that it knows the cluster.
-    ///
-    /// [`Event::MemberUp`] precedes this event for each member counted in it. A node never emits
-    /// `MemberUp` for itself.
-    Joined {
-        /// The number of other live members known.
-        members: usize,
-        /// Why the join completed.
-        cause: JoinCause,
-    },
+    // Follow members.
     /// A member is up.
     MemberUp {
         /// The member.
@@ -78,27 +81,6 @@ pub enum Event {
         phi: Option<f64>,
         /// The number of valid votes against it, fewer than a majority.
         votes: usize,
-    },
-    /// A neighbour has missed heartbeats, and this node is probing it.
-    MemberSuspected {
-        /// The neighbour.
-        id: NodeId,
-        /// Its name.
-        name: Name,
-        /// Its current phi.
-        phi: f64,
-        /// The number of valid votes against it from other members.
-        votes: usize,
-        /// What triggered the suspicion.
-        reason: SuspicionReason,
-    },
-    /// A neighbour is no longer suspected: it responded, it is no longer a neighbour, or this
-    /// process was paused. Every suspicion ends with this event or another event about the member.
-    SuspicionCleared {
-        /// The neighbour.
-        id: NodeId,
-        /// Its name.
-        name: Name,
     },
     /// This node has marked a member down. [`Node::votes`](crate::Node::votes) lists the votes
     /// against it.
@@ -128,6 +110,18 @@ pub enum Event {
         /// Its generation when it was last reported up.
         generation: Generation,
     },
+    /// A member that is up advertises a new address, without a restart. If it was down or has
+    /// restarted, its next [`Event::MemberUp`] has the address instead. A node never emits this for
+    /// itself.
+    #[non_exhaustive]
+    MemberMoved {
+        /// The member.
+        id: NodeId,
+        /// Its name.
+        name: Name,
+        /// Its new address.
+        address: SocketAddr,
+    },
     /// A member that was down or had left was removed from the member table, by this node or a
     /// peer. If it is in fact alive, it rejoins and [`MemberUp`](Self::MemberUp) is emitted.
     MemberRemoved {
@@ -136,6 +130,91 @@ pub enum Event {
         /// The name that it had.
         name: Name,
     },
+    /// A neighbour has missed heartbeats, and this node is probing it.
+    MemberSuspected {
+        /// The neighbour.
+        id: NodeId,
+        /// Its name.
+        name: Name,
+        /// Its current phi.
+        phi: f64,
+        /// The number of valid votes against it from other members.
+        votes: usize,
+        /// What triggered the suspicion.
+        reason: SuspicionReason,
+    },
+    /// A neighbour is no longer suspected: it responded, it is no longer a neighbour, or this
+    /// process was paused. Every suspicion ends with this event or another event about the member.
+    SuspicionCleared {
+        /// The neighbour.
+        id: NodeId,
+        /// Its name.
+        name: Name,
+    },
+
+    // Follow this node.
+    /// This node has finished joining and announced itself. This also happens when no seed answers:
+    /// only [`JoinCause::Learned`] means that it knows the cluster.
+    ///
+    /// [`Event::MemberUp`] precedes this event for each member counted in it. A node never emits
+    /// `MemberUp` for itself.
+    Joined {
+        /// The number of other live members known.
+        members: usize,
+        /// Why the join completed.
+        cause: JoinCause,
+    },
+    /// This node has joined and has the map of the members that it knows. Emitted once;
+    /// [`Node::is_map_synced`](crate::Node::is_map_synced) returns the current status.
+    ///
+    /// A node whose seeds do not answer emits this too; see
+    /// [`Node::readiness`](crate::Node::readiness).
+    MapSynced,
+    /// This node cannot finish its initial sync: it reaches no ready member, and a member that held
+    /// shared keys is down, has left or has restarted without them. Bring the member back, or give
+    /// the keys up with [`Command::MarkSynced`](crate::Command::MarkSynced) on any one node.
+    /// [`Config::sync_timeout`](crate::Config::sync_timeout) bounds the wait.
+    ///
+    /// `Node::missing_map_holders` lists up to 16 such members.
+    #[non_exhaustive]
+    MapSyncStalled {
+        /// The member.
+        id: NodeId,
+    },
+    /// Every other member is down in this node's view. Most likely this node is partitioned.
+    Isolated,
+    /// This node has reached another member again after [`Event::Isolated`], or the members that
+    /// were down have been forgotten.
+    Rejoined,
+    /// Members have voted this node down or removed it, or this node was paused long enough for that.
+    /// The node rejoins by itself, but others may have taken over its work.
+    ///
+    /// It takes two votes, or one if no other member has stayed in contact with this node. A forward
+    /// step of the wall clock also causes it, because that looks like a host that has slept. It is
+    /// emitted at most once per [`Config::interval`](crate::Config::interval).
+    #[doc(alias = "refuted")]
+    ReportedDown,
+    /// This node is leaving although no member has confirmed some of its data within
+    /// [`Config::leave_timeout`](crate::Config::leave_timeout). That data may be lost, unless it is
+    /// in this node's store and the node starts again. [`Event::LeaveCompleted`] follows.
+    #[non_exhaustive]
+    HandOverIncomplete {
+        /// The kinds of data concerned.
+        unconfirmed: Unconfirmed,
+    },
+    /// The departure requested by [`Command::Leave`](crate::Command::Leave) is complete. The node
+    /// sends nothing more and can be dropped.
+    LeaveCompleted,
+
+    // Recover from lost events.
+    /// Events of any kind were dropped because the application did not poll them in time. Read the
+    /// node's views to catch up.
+    Lagged,
+    /// Map events were dropped because the application did not poll them in time. Read the map to
+    /// catch up.
+    MapLagged,
+
+    // Follow attributes.
     /// An attribute of a member changed.
     AttributeChanged {
         /// Whose attribute.
@@ -144,116 +223,6 @@ pub enum Event {
         key: Key,
         /// Its new value, or `None` if it was deleted.
         value: Option<Value>,
-    },
-    /// Another node sent a [`Command::Broadcast`](crate::Command::Broadcast).
-    ///
-    /// Each broadcast is delivered at most once per process, in order per sending process. After
-    /// the sender has restarted, late ones with an earlier `incarnation_start` may follow those of
-    /// its new process. A broadcast that does not arrive within `broadcast_ttl`, for example during
-    /// a partition, is skipped, and [`Event::BroadcastsMissed`] takes its place. While a member lacks
-    /// [`Capability::BroadcastChannel`](crate::Capability::BroadcastChannel), the only sign may be
-    /// a gap in `number`.
-    Broadcast {
-        /// The sender.
-        from: NodeId,
-        /// The generation at which the sender's process started, even if it has been raised since.
-        /// With `from` and `number` it identifies the broadcast permanently, so an application can
-        /// deduplicate across its own restarts.
-        incarnation_start: Generation,
-        /// The sequence number within the sender's process, starting at 1.
-        number: u64,
-        /// The topic.
-        #[cfg_attr(feature = "serde", serde(rename = "topic"))]
-        name: Key,
-        /// The payload.
-        payload: Value,
-    },
-    /// Another member sent a [`Command::Query`](crate::Command::Query). Respond with
-    /// [`Command::Answer`](crate::Command::Answer); otherwise the requester lists this node as
-    /// missing.
-    ///
-    /// Each query is delivered at most once per process.
-    #[cfg(feature = "queries")]
-    Query {
-        /// The requester.
-        from: NodeId,
-        /// The token to pass with the answer.
-        token: AnswerToken,
-        /// The topic.
-        #[cfg_attr(feature = "serde", serde(rename = "topic"))]
-        name: Key,
-        /// The request payload.
-        payload: Value,
-    },
-    /// A member answered one of this node's queries. Emitted at most once per member and query.
-    #[cfg(feature = "queries")]
-    Answer {
-        /// The query.
-        query: QueryId,
-        /// The responder.
-        from: NodeId,
-        /// The response payload.
-        payload: Value,
-    },
-    /// One of this node's queries has finished. Emitted exactly once per query.
-    #[cfg(feature = "queries")]
-    QueryDone {
-        /// The query.
-        query: QueryId,
-        /// The number of members that answered.
-        answered: usize,
-        /// The targets that did not answer: they were not up, went down, left or timed out.
-        missing: Vec<NodeId>,
-    },
-    /// A target refused one of this node's queries because it is overloaded or has no consumer for
-    /// the topic. It is not asked again,
-    /// and [`Event::QueryDone`] lists it as missing. Version 0.2.0 stays silent instead.
-    ///
-    /// Its handler may have run: a target also refuses a retransmission if it has had to discard
-    /// the answer.
-    #[cfg(feature = "queries")]
-    #[non_exhaustive]
-    QueryRefused {
-        /// The query.
-        query: QueryId,
-        /// The overloaded member.
-        from: NodeId,
-    },
-    /// A member sent a direct message to this node. Each message is delivered at most once.
-    ///
-    /// Messages and their outcomes have their own queues, which take turns with other events and
-    /// do not overflow. While 1,024 messages are waiting, the node accepts no more.
-    #[cfg(feature = "messages")]
-    #[non_exhaustive]
-    Message {
-        /// The sender.
-        from: NodeId,
-        /// The topic.
-        topic: Key,
-        /// The payload.
-        payload: Value,
-    },
-    /// A member confirmed a [`Command::SendAcked`](crate::Command::SendAcked): the message is in
-    /// its event queue. Its application may not have processed it yet.
-    #[cfg(feature = "messages")]
-    #[non_exhaustive]
-    MessageDelivered {
-        /// The id from the command.
-        message: MessageId,
-        /// The receiver.
-        to: NodeId,
-    },
-    /// A [`Command::SendAcked`](crate::Command::SendAcked) ended without a confirmation. The
-    /// message was delivered once or not at all.
-    #[cfg(feature = "messages")]
-    #[non_exhaustive]
-    MessageFailed {
-        /// The id from the command.
-        message: MessageId,
-        /// The receiver.
-        to: NodeId,
-        /// Why it ended.
-        reason: SendFailure,
     },
     /// All live members now agree on a new value of an attribute watched with
     /// [`Command::Watch`](crate::Command::Watch).
@@ -268,6 +237,16 @@ pub enum Event {
         /// The attribute key.
         key: Key,
     },
+    /// Stored attributes did not fit when the node was restored: the configured attributes take
+    /// their space, or `max_state` or `max_datagram` was lowered. The node runs without them and
+    /// removes them from its store. Emitted at most once, at the start.
+    #[non_exhaustive]
+    AttributesNotRestored {
+        /// The attributes with their stored values.
+        attributes: BTreeMap<Key, Value>,
+    },
+
+    // Follow the map.
     /// The value of a map key changed.
     ///
     /// For a counter, `old` and `new` are totals, which [`Value::as_counter`] returns as numbers.
@@ -306,11 +285,162 @@ pub enum Event {
         /// The value that was dropped.
         dropped: Version,
     },
-    /// Every other member is down in this node's view. Most likely this node is partitioned.
-    Isolated,
-    /// This node has reached another member again after [`Event::Isolated`], or the members that
-    /// were down have been forgotten.
-    Rejoined,
+    /// Map values were dropped as in [`Event::MapDropped`], but the event queue had no room for
+    /// their events. Every dropped value has either an event of its own or is counted in one of
+    /// these, which an overflow never discards.
+    #[non_exhaustive]
+    MapDroppedSummary {
+        /// The number of values.
+        count: u64,
+    },
+    /// This node cannot merge a peer's writes, because the shared map would exceed four times
+    /// [`Config::max_map`](crate::Config::max_map). It lacks keys that the peer has until keys are
+    /// deleted or `max_map` is raised, and then converges by itself.
+    ///
+    /// Emitted at most once in 60 intervals. `Metrics::map_overflow_peers` is positive for as long
+    /// as the condition lasts.
+    #[non_exhaustive]
+    MapOverflow {
+        /// The peer.
+        id: NodeId,
+    },
+
+    // Receive broadcasts.
+    /// Another node sent a [`Command::Broadcast`](crate::Command::Broadcast).
+    ///
+    /// Each broadcast is delivered at most once per process, in order per sending process. After
+    /// the sender has restarted, late ones with an earlier `incarnation_start` may follow those of
+    /// its new process. A broadcast that does not arrive within `broadcast_ttl`, for example during
+    /// a partition, is skipped, and [`Event::BroadcastsMissed`] takes its place. While a member lacks
+    /// [`Capability::BroadcastChannel`](crate::Capability::BroadcastChannel), the only sign may be
+    /// a gap in `number`.
+    Broadcast {
+        /// The sender.
+        from: NodeId,
+        /// The generation at which the sender's process started, even if it has been raised since.
+        /// With `from` and `number` it identifies the broadcast permanently, so an application can
+        /// deduplicate across its own restarts.
+        incarnation_start: Generation,
+        /// The sequence number within the sender's process, starting at 1.
+        number: u64,
+        /// The topic.
+        #[cfg_attr(feature = "serde", serde(rename = "topic"))]
+        name: Key,
+        /// The payload.
+        payload: Value,
+    },
+    /// Broadcasts of another node will never be delivered, because they expired or were evicted
+    /// before they arrived, or were lost with their sender. The event takes their place in the
+    /// sender's order, even if they were its last. A cache that relies on broadcasts for
+    /// invalidation should clear itself.
+    ///
+    /// Broadcasts that were gone before this node joined are reported only if it learns of them
+    /// after the join. Those reported just before [`Event::MemberRemoved`] are delivered after all
+    /// if the sender returns before they expire.
+    #[non_exhaustive]
+    BroadcastsMissed {
+        /// The sender.
+        from: NodeId,
+        /// As in [`Event::Broadcast`].
+        incarnation_start: Generation,
+        /// The number of the first missed broadcast.
+        first: u64,
+        /// The number of the last missed broadcast.
+        last: u64,
+    },
+
+    // Serve and send queries.
+    /// Another member sent a [`Command::Query`](crate::Command::Query). Respond with
+    /// [`Command::Answer`](crate::Command::Answer); otherwise the requester lists this node as
+    /// missing.
+    ///
+    /// Each query is delivered at most once per process.
+    #[cfg(feature = "queries")]
+    Query {
+        /// The requester.
+        from: NodeId,
+        /// The token to pass with the answer.
+        token: AnswerToken,
+        /// The topic.
+        #[cfg_attr(feature = "serde", serde(rename = "topic"))]
+        name: Key,
+        /// The request payload.
+        payload: Value,
+    },
+    /// A member answered one of this node's queries. Emitted at most once per member and query.
+    #[cfg(feature = "queries")]
+    Answer {
+        /// The query.
+        query: QueryId,
+        /// The responder.
+        from: NodeId,
+        /// The response payload.
+        payload: Value,
+    },
+    /// A target refused one of this node's queries because it is overloaded or has no consumer for
+    /// the topic. It is not asked again,
+    /// and [`Event::QueryDone`] lists it as missing. Version 0.2.0 stays silent instead.
+    ///
+    /// Its handler may have run: a target also refuses a retransmission if it has had to discard
+    /// the answer.
+    #[cfg(feature = "queries")]
+    #[non_exhaustive]
+    QueryRefused {
+        /// The query.
+        query: QueryId,
+        /// The overloaded member.
+        from: NodeId,
+    },
+    /// One of this node's queries has finished. Emitted exactly once per query.
+    #[cfg(feature = "queries")]
+    QueryDone {
+        /// The query.
+        query: QueryId,
+        /// The number of members that answered.
+        answered: usize,
+        /// The targets that did not answer: they were not up, went down, left or timed out.
+        missing: Vec<NodeId>,
+    },
+
+    // Exchange messages.
+    /// A member sent a direct message to this node. Each message is delivered at most once.
+    ///
+    /// Messages and their outcomes have their own queues, which take turns with other events and
+    /// do not overflow. While 1,024 messages are waiting, the node accepts no more.
+    #[cfg(feature = "messages")]
+    #[non_exhaustive]
+    Message {
+        /// The sender.
+        from: NodeId,
+        /// The topic.
+        topic: Key,
+        /// The payload.
+        payload: Value,
+    },
+    /// A member confirmed a [`Command::SendAcked`](crate::Command::SendAcked): the message is in
+    /// its event queue. Its application may not have processed it yet.
+    #[cfg(feature = "messages")]
+    #[non_exhaustive]
+    MessageDelivered {
+        /// The id from the command.
+        message: MessageId,
+        /// The receiver.
+        to: NodeId,
+    },
+    /// A [`Command::SendAcked`](crate::Command::SendAcked) ended without a confirmation. The
+    /// message was delivered once or not at all.
+    #[cfg(feature = "messages")]
+    #[non_exhaustive]
+    MessageFailed {
+        /// The id from the command.
+        message: MessageId,
+        /// The receiver.
+        to: NodeId,
+        /// Why it ended.
+        reason: SendFailure,
+    },
+
+    // Detect misconfiguration.
     /// An older live node has this node's name, so this node stops sending. It does not announce a
     /// departure, which peers would attribute to the older node.
     IdentityConflict {
@@ -322,6 +452,81 @@ pub enum Event {
         /// The address of the other node.
         address: SocketAddr,
     },
+    /// A member differs from this node in a [setting that must
+    /// match](crate::Config#settings-that-must-match-on-all-nodes). The cluster is degraded until
+    /// they match. Emitted once per incarnation of the member.
+    ///
+    /// The digests are those of [`Member::settings`](crate::Member::settings). If only
+    /// `max_members` or `admit` differ, they are the digests of these two settings.
+    SettingsDiffer {
+        /// The member.
+        id: NodeId,
+        /// The digest of its settings.
+        theirs: SettingsDigest,
+        /// The digest of this node's settings.
+        ours: SettingsDigest,
+    },
+    /// A datagram of this cluster was encrypted with an unknown key, or was plaintext although this
+    /// node requires encryption.
+    ///
+    /// Emitted for the first such datagram, then at most once in 60 intervals for a different host.
+    /// Changing the keys or the encryption mode resets this limit. [`Dropped`](crate::Dropped)
+    /// counts all such datagrams.
+    #[cfg(feature = "encryption")]
+    EncryptionMismatch {
+        /// The address that the datagram came from.
+        address: SocketAddr,
+    },
+    /// A node of this cluster uses another protocol version, so the two cannot communicate. Upgrade
+    /// all nodes, or run the new nodes as a separate cluster until the old ones are gone.
+    ///
+    /// Emitted at most once in 60 intervals. [`Dropped::version`](crate::Dropped::version) counts
+    /// the datagrams.
+    VersionMismatch {
+        /// The source address of the datagram.
+        address: SocketAddr,
+        /// Its protocol version.
+        version: u8,
+    },
+    /// A live member lacks a capability that the cluster already uses: it was downgraded, or joined
+    /// with an older release. Until it is upgraded it misses data, or applies batches partially, and
+    /// commands that need the capability fail.
+    ///
+    /// Emitted at most once in 60 intervals per capability, for one member.
+    /// [`Node::members_without`](crate::Node::members_without) lists all of them.
+    #[non_exhaustive]
+    MemberOutdated {
+        /// The member.
+        id: NodeId,
+        /// Its name.
+        name: Name,
+        /// The capability that it lacks.
+        capability: Capability,
+    },
+    /// This node rejected a live member because its member table holds `max_members` live or down
+    /// members. The member stays unknown until there is capacity.
+    ///
+    /// Emitted at most once in 60 intervals.
+    /// [`Metrics::refused_members`](crate::Metrics::refused_members) counts every rejection.
+    TableFull {
+        /// The rejected member.
+        id: NodeId,
+        /// Its name.
+        name: Name,
+    },
+    /// A member rejected this node because its member table holds `max_members` live or down
+    /// members. This node is unknown to it, and to peers with the same view, until there is
+    /// capacity.
+    ///
+    /// Emitted at most once in 60 intervals.
+    Refused {
+        /// The member.
+        id: NodeId,
+        /// Its address.
+        address: SocketAddr,
+    },
+
+    // Monitor clocks and paths.
     /// A member's wall clock differs from this node's by more than `max_clock_skew`. Until one
     /// clock is corrected, the node that is behind does not advance its clock to the other's
     /// timestamps, and rejects the other if it started with the skewed clock.
@@ -352,53 +557,6 @@ pub enum Event {
     },
     /// This node's wall clock agrees with its peers again after [`Event::OwnClockDeviates`].
     OwnClockAgrees,
-    /// A member differs from this node in a [setting that must
-    /// match](crate::Config#settings-that-must-match-on-all-nodes). The cluster is degraded until
-    /// they match. Emitted once per incarnation of the member.
-    ///
-    /// The digests are those of [`Member::settings`](crate::Member::settings). If only
-    /// `max_members` or `admit` differ, they are the digests of these two settings.
-    SettingsDiffer {
-        /// The member.
-        id: NodeId,
-        /// The digest of its settings.
-        theirs: SettingsDigest,
-        /// The digest of this node's settings.
-        ours: SettingsDigest,
-    },
-    /// This node rejected a live member because its member table holds `max_members` live or down
-    /// members. The member stays unknown until there is capacity.
-    ///
-    /// Emitted at most once in 60 intervals.
-    /// [`Metrics::refused_members`](crate::Metrics::refused_members) counts every rejection.
-    TableFull {
-        /// The rejected member.
-        id: NodeId,
-        /// Its name.
-        name: Name,
-    },
-    /// A member rejected this node because its member table holds `max_members` live or down
-    /// members. This node is unknown to it, and to peers with the same view, until there is
-    /// capacity.
-    ///
-    /// Emitted at most once in 60 intervals.
-    Refused {
-        /// The member.
-        id: NodeId,
-        /// Its address.
-        address: SocketAddr,
-    },
-    /// A node of this cluster uses another protocol version, so the two cannot communicate. Upgrade
-    /// all nodes, or run the new nodes as a separate cluster until the old ones are gone.
-    ///
-    /// Emitted at most once in 60 intervals. [`Dropped::version`](crate::Dropped::version) counts
-    /// the datagrams.
-    VersionMismatch {
-        /// The source address of the datagram.
-        address: SocketAddr,
-        /// Its protocol version.
-        version: u8,
-    },
     /// The path to an address has a low MTU, so this node now sends it smaller datagrams. This node
     /// cannot deliver an attribute that needs a larger datagram to that address.
     PathNarrowed {
@@ -410,132 +568,6 @@ pub enum Event {
     /// The path to an address carries full-size datagrams again after [`Event::PathNarrowed`].
     PathWidened {
         /// The address.
-        address: SocketAddr,
-    },
-    /// A datagram of this cluster was encrypted with an unknown key, or was plaintext although this
-    /// node requires encryption.
-    ///
-    /// Emitted for the first such datagram, then at most once in 60 intervals for a different host.
-    /// Changing the keys or the encryption mode resets this limit. [`Dropped`](crate::Dropped)
-    /// counts all such datagrams.
-    #[cfg(feature = "encryption")]
-    EncryptionMismatch {
-        /// The address that the datagram came from.
-        address: SocketAddr,
-    },
-    /// The departure requested by [`Command::Leave`](crate::Command::Leave) is complete. The node
-    /// sends nothing more and can be dropped.
-    LeaveCompleted,
-    /// This node has joined and has the map of the members that it knows. Emitted once;
-    /// [`Node::is_map_synced`](crate::Node::is_map_synced) returns the current status.
-    ///
-    /// A node whose seeds do not answer emits this too; see
-    /// [`Node::readiness`](crate::Node::readiness).
-    MapSynced,
-    /// Map events were dropped because the application did not poll them in time. Read the map to
-    /// catch up.
-    MapLagged,
-    /// Events of any kind were dropped because the application did not poll them in time. Read the
-    /// node's views to catch up.
-    Lagged,
-    /// Stored attributes did not fit when the node was restored: the configured attributes take
-    /// their space, or `max_state` or `max_datagram` was lowered. The node runs without them and
-    /// removes them from its store. Emitted at most once, at the start.
-    #[non_exhaustive]
-    AttributesNotRestored {
-        /// The attributes with their stored values.
-        attributes: BTreeMap<Key, Value>,
-    },
-    /// This node cannot merge a peer's writes, because the shared map would exceed four times
-    /// [`Config::max_map`](crate::Config::max_map). It lacks keys that the peer has until keys are
-    /// deleted or `max_map` is raised, and then converges by itself.
-    ///
-    /// Emitted at most once in 60 intervals. `Metrics::map_overflow_peers` is positive for as long
-    /// as the condition lasts.
-    #[non_exhaustive]
-    MapOverflow {
-        /// The peer.
-        id: NodeId,
-    },
-    /// A live member lacks a capability that the cluster already uses: it was downgraded, or joined
-    /// with an older release. Until it is upgraded it misses data, or applies batches partially, and
-    /// commands that need the capability fail.
-    ///
-    /// Emitted at most once in 60 intervals per capability, for one member.
-    /// [`Node::members_without`](crate::Node::members_without) lists all of them.
-    #[non_exhaustive]
-    MemberOutdated {
-        /// The member.
-        id: NodeId,
-        /// Its name.
-        name: Name,
-        /// The capability that it lacks.
-        capability: Capability,
-    },
-    /// Broadcasts of another node will never be delivered, because they expired or were evicted
-    /// before they arrived, or were lost with their sender. The event takes their place in the
-    /// sender's order, even if they were its last. A cache that relies on broadcasts for
-    /// invalidation should clear itself.
-    ///
-    /// Broadcasts that were gone before this node joined are reported only if it learns of them
-    /// after the join. Those reported just before [`Event::MemberRemoved`] are delivered after all
-    /// if the sender returns before they expire.
-    #[non_exhaustive]
-    BroadcastsMissed {
-        /// The sender.
-        from: NodeId,
-        /// As in [`Event::Broadcast`].
-        incarnation_start: Generation,
-        /// The number of the first missed broadcast.
-        first: u64,
-        /// The number of the last missed broadcast.
-        last: u64,
-    },
-    /// Map values were dropped as in [`Event::MapDropped`], but the event queue had no room for
-    /// their events. Every dropped value has either an event of its own or is counted in one of
-    /// these, which an overflow never discards.
-    #[non_exhaustive]
-    MapDroppedSummary {
-        /// The number of values.
-        count: u64,
-    },
-    /// This node cannot finish its initial sync: it reaches no ready member, and a member that held
-    /// shared keys is down, has left or has restarted without them. Bring the member back, or give
-    /// the keys up with [`Command::MarkSynced`](crate::Command::MarkSynced) on any one node.
-    /// [`Config::sync_timeout`](crate::Config::sync_timeout) bounds the wait.
-    ///
-    /// `Node::missing_map_holders` lists up to 16 such members.
-    #[non_exhaustive]
-    MapSyncStalled {
-        /// The member.
-        id: NodeId,
-    },
-    /// This node is leaving although no member has confirmed some of its data within
-    /// [`Config::leave_timeout`](crate::Config::leave_timeout). That data may be lost, unless it is
-    /// in this node's store and the node starts again. [`Event::LeaveCompleted`] follows.
-    #[non_exhaustive]
-    HandOverIncomplete {
-        /// The kinds of data concerned.
-        unconfirmed: Unconfirmed,
-    },
-    /// Members have voted this node down or removed it, or this node was paused long enough for that.
-    /// The node rejoins by itself, but others may have taken over its work.
-    ///
-    /// It takes two votes, or one if no other member has stayed in contact with this node. A forward
-    /// step of the wall clock also causes it, because that looks like a host that has slept. It is
-    /// emitted at most once per [`Config::interval`](crate::Config::interval).
-    #[doc(alias = "refuted")]
-    ReportedDown,
-    /// A member that is up advertises a new address, without a restart. If it was down or has
-    /// restarted, its next [`Event::MemberUp`] has the address instead. A node never emits this for
-    /// itself.
-    #[non_exhaustive]
-    MemberMoved {
-        /// The member.
-        id: NodeId,
-        /// Its name.
-        name: Name,
-        /// Its new address.
         address: SocketAddr,
     },
 }

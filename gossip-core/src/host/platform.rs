@@ -25,6 +25,10 @@ pub trait Network: Debug + Send {
     /// # Errors
     /// A seed is invalid, and nothing has changed.
     fn set_seeds(&mut self, seeds: &[String]) -> Result<(), SpawnError>;
+    /// Whether new seeds have yet to reach the node, because their names are being looked up.
+    fn has_pending_seeds(&self) -> bool {
+        false
+    }
     /// Applies finished lookups and starts those that are due. Returns when to call it again.
     fn poll_seeds(&mut self, now: Instant, node: &mut Node, faults: &mut Faults)
     -> Option<Instant>;

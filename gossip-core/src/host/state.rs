@@ -66,6 +66,8 @@ pub(super) struct State {
     pub(super) lag: Durations,
     pub(super) convergence: Convergence,
     pub(super) network: Box<dyn Network>,
+    /// Whether the application has set seeds since the start. A repeated lookup does not count.
+    pub(super) has_late_seeds: bool,
     /// Taken and closed when the event loop finishes.
     pub(super) store: Option<Arc<dyn Storage>>,
     pub(super) waiters: Waiters,
@@ -120,6 +122,7 @@ impl Host {
             lag: Durations::default(),
             convergence: Convergence::default(),
             network,
+            has_late_seeds: false,
             store,
             waiters: Waiters::default(),
             router,
@@ -224,6 +227,7 @@ impl State {
                 | Command::Batch { .. }
                 | Command::UpdateState { .. }
         );
+        self.has_late_seeds |= matches!(command, Command::SetSeeds { .. });
         self.node.handle_command(now, command)?;
         if is_write && self.coalescer.on_write(now, self.node.poll_timeout()) {
             // The push can wait for the next turn, but a local consumer should not.

@@ -154,8 +154,20 @@ impl Drop for EventStream {
     }
 }
 
+/// The readiness that a wait goes by. Late seeds delay only the wait: a lone node may be serving
+/// already, and a mistyped seed must not fail its readiness probe.
+fn awaited_readiness(state: &State) -> Readiness {
+    match (state.node.readiness(), state.node.lone_readiness()) {
+        (Readiness::Ready, Some(_)) if state.network.has_pending_seeds() => {
+            Readiness::SeedsUnresolved
+        }
+        (Readiness::Ready, Some(lone)) if state.has_late_seeds => lone,
+        (readiness, _) => readiness,
+    }
+}
+
 fn check_ready(state: &State) -> Result<(), NotReady> {
-    match state.node.readiness() {
+    match awaited_readiness(state) {
         _ if !state.is_running() => Err(NotReady::Stopped),
         Readiness::Leaving | Readiness::Left => Err(NotReady::Stopped),
         Readiness::Ready => Ok(()),

@@ -2,18 +2,12 @@
 
 use super::machine::Node;
 use super::view::Member;
-#[cfg(feature = "map")]
-use crate::api::command::CommandError;
 use crate::base::capability::Capability;
 #[cfg(feature = "map")]
 use crate::base::capability::accepts_steps;
 #[cfg(feature = "map")]
-use crate::base::key_value::{Key, Value};
-#[cfg(feature = "map")]
 use crate::model::member_log::attribute::CAPABILITIES;
 use crate::model::membership::lacking::outdated_in;
-#[cfg(feature = "map")]
-use crate::protocol::capabilities;
 
 impl Member<'_> {
     /// Whether the member's current incarnation advertises a capability.
@@ -52,16 +46,6 @@ impl Node {
             let record = self.members.table.get(member.id());
             record.is_some_and(|record| outdated_in(record).contains(capability))
         })
-    }
-
-    /// Checks the size of a map write against `max_key`, `max_value` and the capabilities of the
-    /// members, without writing.
-    ///
-    /// # Errors
-    /// The error that [`Command::Put`](crate::Command::Put) would return for that reason.
-    #[cfg(feature = "map")]
-    pub fn check_map_write(&self, key: &Key, value: &Value) -> Result<(), CommandError> {
-        capabilities::check_map_write(&self.env, &self.members, key, Some(value))
     }
 
     /// Makes a new node advertise a build without the cargo features that provide these

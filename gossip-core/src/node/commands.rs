@@ -8,7 +8,6 @@ use crate::api::command::{Command, CommandError, check_small};
 #[cfg(feature = "map")]
 use crate::base::capability::Capability;
 use crate::base::identity::{NodeId, is_reachable};
-use crate::base::key_value::Key;
 use crate::base::time::Instant;
 use crate::model::member_log::attribute::{ADDRESS, encode_address};
 use crate::model::membership::{MemberState, Record};
@@ -208,28 +207,6 @@ impl Node {
         }
     }
 
-    /// Makes [`Node::has_agreement`] O(1) for this attribute until a matching call of
-    /// [`Node::end_wait`]. An adapter calls it while a caller waits for agreement. It causes no
-    /// events.
-    ///
-    /// # Errors
-    /// [`CommandError::TooManyWatched`], since the attribute counts as watched, or
-    /// [`CommandError::Left`].
-    pub fn begin_wait(&mut self, key: &Key) -> Result<(), CommandError> {
-        if matches!(self.local.standing(), Standing::Leaving | Standing::Left) {
-            return Err(CommandError::Left);
-        }
-        check_small(Some(key), None)?;
-        self.local
-            .watches
-            .begin_wait(&self.env, &mut self.members, &mut self.effects, key)
-    }
-
-    /// Ends a wait that [`Node::begin_wait`] started.
-    pub fn end_wait(&mut self, key: &Key) {
-        self.local.watches.end_wait(&mut self.members, key);
-    }
-
     /// Removes a member that is down or has left, and stops contacting it.
     fn forget(&mut self, id: NodeId) -> Result<(), CommandError> {
         let state = self.members.table.state(id);
@@ -289,6 +266,8 @@ impl Node {
             return;
         }
         let before = core::mem::replace(&mut env.config.seeds, seeds);
+        #[cfg(feature = "std")]
+        self.local.on_seeds_changed(env);
         if members.table.live_len() <= 1 {
             return effects.contact_all_seeds(env);
         }

@@ -24,6 +24,7 @@ const RETRY_BACKOFF: Backoff = Backoff {
     max_doublings: 10,
 };
 
+/// # Waiting for replicas
 #[cfg(feature = "map")]
 impl Node {
     /// Starts to wait until `peers` other members hold every map write that this node has made so

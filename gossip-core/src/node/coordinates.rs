@@ -21,6 +21,7 @@ impl Member<'_> {
     }
 }
 
+/// # Network coordinates
 impl Node {
     /// A member's network coordinate. See [`Member::coordinate`].
     #[must_use]

@@ -47,7 +47,7 @@ fn without_header(space: Space<'_>) -> Option<Space<'_>> {
     })
 }
 
-/// Sending.
+// Sending.
 impl Node {
     /// The peer and the lane of a message that a flow delivers, unless it fits one datagram.
     pub(super) fn flow_for(&self, message: &Outgoing) -> Option<(Origin, Lane)> {
@@ -248,7 +248,7 @@ impl Node {
     }
 }
 
-/// Receiving.
+// Receiving.
 impl Node {
     /// Whether the datagram's flow is about to deliver more of the same response.
     pub(super) fn is_response_unfinished(&self, datagram: &Datagram<'_>) -> bool {

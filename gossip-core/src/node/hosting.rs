@@ -138,7 +138,7 @@ impl Node {
     }
 }
 
-/// Prefix watches, each of which collects the keys that change under its prefix.
+// Prefix watches, each of which collects the keys that change under its prefix.
 impl Node {
     pub(crate) fn add_watch(&mut self, id: u64, prefix: &str) {
         self.shared_map.map_mut().add_watch(id, prefix);
@@ -164,7 +164,7 @@ impl Node {
     }
 }
 
-/// Direct messages and outcomes that a consumer has claimed, and that do not become events.
+// Direct messages and outcomes that a consumer has claimed, and that do not become events.
 impl Node {
     /// Gives the messages of a topic their own queue.
     pub(crate) fn claim_topic(&mut self, topic: &Key) {

@@ -67,12 +67,17 @@ use crate::wire::framing::Framing;
 
 /// One node of a cluster, as a sans-IO state machine.
 ///
-/// Besides [`Node::new`], it has three kinds of methods:
+/// Inputs are named `handle_*` and outputs `poll_*`. Every write, message and query is a
+/// [`Command`](crate::Command).
 ///
-/// - **Inputs**, `handle_*`: a datagram, an application command or a timeout.
-/// - **Outputs**, `poll_*`: datagrams to send, events and the next deadline. After each input,
-///   drain transmits and events, then read the deadline.
-/// - **Views**: read-only access to the state of this node and the cluster.
+/// | Task | Start with |
+/// |---|---|
+/// | [Inputs and outputs](#inputs-and-outputs) | [`new`](Self::new), and the list below |
+/// | [Joining and leaving](#joining-and-leaving) | [`readiness`](Self::readiness) |
+/// | [Members](#members) | [`members`](Self::members) |
+/// | [The shared map](#the-shared-map) | `get`, `entries` (feature `map`) |
+/// | [Persistence](#persistence) | `restore` (feature `store`) |
+/// | [Monitoring](#monitoring) | [`metrics`](Self::metrics) |
 ///
 /// No input or output does work that grows with the shared map. Long operations, such as merging a
 /// large delta, run in steps: [`Node::poll_timeout`] asks for each of them.
@@ -80,15 +85,85 @@ use crate::wire::framing::Framing;
 /// No method blocks, reads a clock or panics on any input. Time never runs backwards: an earlier
 /// `now` counts as the latest one seen. The same seed and inputs produce the same outputs.
 ///
+/// # Driving a node
+///
+/// A custom loop must do all of the following. Steps 3 to 8 repeat.
+///
+/// 1. **Create** the node with [`new`](Self::new). Give it a [name](Identity::new) that no other
+///    live node has, and 32 fresh random bytes at every start. With encryption, they must come from
+///    a cryptographic generator. Measure every [`Instant`] from one origin, and read the first one
+///    together with a wall clock that is right within [`max_clock_skew`](Config::max_clock_skew).
+/// 2. **Size the buffers:** [`max_datagram`](Self::max_datagram) bytes for sending, and one more
+///    for receiving, so that oversized datagrams are detected.
+/// 3. **Send** what [`poll_transmit`](Self::poll_transmit) returns, until `None`. Treat a failed
+///    send as a lost datagram. You may keep a datagram while the whole link is busy, but one
+///    unreachable neighbour must not block datagrams to the others. The node keeps contacting dead
+///    hosts, so if your stack queues in order until ARP resolves, as smoltcp does, discard what it
+///    cannot send.
+/// 4. **Deliver events** from [`poll_event`](Self::poll_event), and never wait for their consumer.
+///    The node bounds those that you leave, and reports an overflow as
+///    [`Lagged`](crate::Event::Lagged) or [`MapLagged`](crate::Event::MapLagged).
+/// 5. **Sleep** until a datagram, a command or the deadline from
+///    [`poll_timeout`](Self::poll_timeout). Read the deadline after steps 3 and 4.
+/// 6. **Pass the input** to [`handle_datagram`](Self::handle_datagram) or
+///    [`handle_command`](Self::handle_command). After any input, do steps 3 and 4 before you sleep.
+/// 7. **Update the wall clock** with [`SetWallClock`](crate::Command::SetWallClock) about once a
+///    second. If the host may sleep, do so before every step 8, or an open query can be delivered
+///    twice. A node that is leaving may refuse it, which is harmless.
+/// 8. **Run the timers** with [`handle_timeout`](Self::handle_timeout), also under a flood of
+///    datagrams. Early, late and extra calls are harmless.
+/// 9. **To stop,** pass [`Leave`](crate::Command::Leave), and keep the loop running until
+///    `poll_timeout` returns `None`. It also does so after an
+///    [`IdentityConflict`](crate::Event::IdentityConflict).
+///
+/// The adapters also do these, which your loop may need:
+///
+/// | For | Do |
+/// |---|---|
+/// | Seeds with names | Set [`Config::seeds_to_come`], resolve them periodically, and call [`handle_seeds`](Self::handle_seeds) |
+/// | An address that changes | Pass [`SetAddress`](crate::Command::SetAddress) |
+/// | Persistence | Create the node with `restore`, and store each batch of `poll_store` atomically and in order |
+/// | Compression | Set `Config::compression`, whose default means off in a custom loop |
+/// | Large datagrams | Call `enable_large_datagrams` before the first step 3, size the buffers by `LARGE_DATAGRAM`, and use a socket that does not fragment |
+///
 /// ```
-/// use gossip_core::{Config, Identity, Instant, Node, UnixTime};
+/// use std::time::{Duration, SystemTime};
+/// use gossip_core::{Command, Config, Identity, Instant, Node, UnixTime};
 ///
 /// # let random = [7; 32];
-/// let identity = Identity::new("a", "10.0.0.1:7946".parse()?)?;
-/// let (now, wall) = (Instant::ORIGIN, UnixTime::from_millis(1_767_225_600_000));
-/// let mut node = Node::new(Config::lan(), identity, random, now, wall)?;
-/// node.handle_timeout(now);
-/// assert!(node.poll_timeout().is_some());
+/// # let should_stop = || true;
+/// let socket = std::net::UdpSocket::bind("127.0.0.1:0")?;
+/// let origin = std::time::Instant::now();
+/// let now = || Instant::from_origin(origin.elapsed());
+/// let wall = || {
+///     let time = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+///     UnixTime::from_millis(time.as_millis() as u64)
+/// };
+/// let mut config = Config::lan();
+/// config.seeds = vec![]; // The addresses of other nodes, unless this is the first.
+/// let identity = Identity::new("a", socket.local_addr()?)?;
+/// let mut node = Node::new(config, identity, random, now(), wall())?;
+/// let mut buffer = vec![0; node.max_datagram() + 1];
+///
+/// loop {
+///     while let Some(datagram) = node.poll_transmit(now(), &mut buffer) {
+///         let _ = socket.send_to(datagram.payload, datagram.to);
+///     }
+///     while let Some(event) = node.poll_event() {
+///         println!("{event}");
+///     }
+///     let Some(deadline) = node.poll_timeout() else { break };
+///     let wait = deadline.saturating_since(now()).max(Duration::from_millis(1));
+///     socket.set_read_timeout(Some(wait))?;
+///     if let Ok((length, from)) = socket.recv_from(&mut buffer) {
+///         node.handle_datagram(now(), from, &buffer[..length]);
+///     }
+///     if should_stop() {
+///         node.handle_command(now(), Command::Leave)?;
+///     }
+///     let _ = node.handle_command(now(), Command::SetWallClock { wall: wall() });
+///     node.handle_timeout(now());
+/// }
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Debug)]
@@ -146,6 +221,9 @@ pub struct Node {
     pub(super) stored: Option<Box<Stored>>,
 }
 
+/// # Inputs and outputs
+///
+/// [Driving a node](#driving-a-node) says when to call each.
 impl Node {
     /// Creates a node and starts joining. Its first messages to the seeds are ready to be polled.
     ///

@@ -4,17 +4,28 @@ use super::machine::Node;
 use crate::api::command::{Command, CommandError};
 use crate::api::forecast::CapacityForecast;
 use crate::base::capability::{Capability, accepts_steps};
+use crate::base::key_value::{Key, Value};
 use crate::base::memory_budget::MemoryBudget;
 use crate::base::origin::Origin;
 use crate::context::{Receiver, Timer};
 use crate::model::member_log::attribute::CAPABILITIES;
 use crate::model::membership::Audience;
 use crate::protocol::anti_entropy::round::Demand;
+use crate::protocol::capabilities;
 use crate::protocol::shared_map::{FlowAction, Incoming, Peer};
 use crate::protocol::trust::{Action, Source};
 use crate::wire::datagram::{Datagram, Encoder};
 
 impl Node {
+    /// Checks the size of a map write against `max_key`, `max_value` and the capabilities of the
+    /// members, without writing.
+    ///
+    /// # Errors
+    /// The error that [`Command::Put`](crate::Command::Put) would return for that reason.
+    pub fn check_map_write(&self, key: &Key, value: &Value) -> Result<(), CommandError> {
+        capabilities::check_map_write(&self.env, &self.members, key, Some(value))
+    }
+
     /// Checks that a [`Command::Put`] or [`Command::Add`] would fit in `max_map` after the commands
     /// in `forecast`, and adds it to them even if it would not. Nothing is written, and other
     /// commands are ignored.

@@ -23,7 +23,7 @@
 //! | [`settle`] | the end of each input |
 //! | [`encode`] | turning queued messages into datagrams |
 //! | [`outbox`], [`events`] | the bounded output queues |
-//! | [`view`], [`snapshot`], [`readiness`], [`capabilities`] | the read API |
+//! | [`view`], [`snapshot`], [`readiness`], [`agreement`], [`monitoring`], [`capabilities`] | the read API |
 //! | `map`, `no_map` | routing to the shared map, with and without the feature `map` |
 //! | `checks` | detecting a revert to a snapshot (feature `map`) |
 //! | `flows` | routing bulk responses through flows (feature `map`) |
@@ -44,23 +44,61 @@
 //! - After [`Node::handle_timeout`], the next deadline is in the future.
 //! - A node that has left queues no further messages or events.
 
+// Rustdoc lists the methods of `Node` in the order of these modules. The blank lines keep rustfmt
+// from sorting them.
+mod machine;
+
+mod commands;
+
+mod encode;
+
+mod polling;
+
+#[cfg(feature = "map")]
+mod large_datagrams;
+
+mod readiness;
+
+mod leaving;
+
+mod view;
+
+#[cfg(feature = "map")]
+mod map;
+
+#[cfg(feature = "store")]
+mod storing;
+
+#[cfg(any(feature = "map", feature = "broadcast-channel"))]
+mod confirming;
+
+mod agreement;
+
+#[cfg(feature = "map")]
+mod state_watcher;
+
+#[cfg(feature = "coordinates")]
+mod coordinates;
+
+mod monitoring;
+
+mod capabilities;
+
+mod challenge;
+
+#[cfg(feature = "std")]
+mod rejections;
+
+// These add no public method to `Node`.
 #[cfg(feature = "encryption")]
 mod addressees;
 #[cfg(feature = "broadcast-channel")]
 mod broadcasts;
-mod capabilities;
-mod challenge;
 #[cfg(feature = "map")]
 mod checks;
 mod clock;
-mod commands;
-#[cfg(any(feature = "map", feature = "broadcast-channel"))]
-mod confirming;
-#[cfg(feature = "coordinates")]
-mod coordinates;
 #[cfg(feature = "queries")]
 mod diagnostics;
-mod encode;
 mod events;
 mod exchange;
 #[cfg(feature = "map")]
@@ -69,12 +107,6 @@ mod flows;
 mod hosting;
 #[cfg(feature = "encryption")]
 mod keys;
-#[cfg(feature = "map")]
-mod large_datagrams;
-mod leaving;
-mod machine;
-#[cfg(feature = "map")]
-mod map;
 #[cfg(feature = "map")]
 mod member_state;
 #[cfg(feature = "map")]
@@ -88,29 +120,20 @@ mod no_map;
 mod outbox;
 #[cfg(feature = "std")]
 mod padding;
-mod polling;
 #[cfg(feature = "queries")]
 mod queries;
-mod readiness;
 mod receive;
 #[cfg(feature = "std")]
 mod rejection_log;
-#[cfg(feature = "std")]
-mod rejections;
 mod settle;
 mod snapshot;
-#[cfg(feature = "map")]
-mod state_watcher;
 #[cfg(feature = "store")]
 mod stored;
 #[cfg(all(feature = "store", feature = "map"))]
 mod stored_peak;
-#[cfg(feature = "store")]
-mod storing;
 #[cfg(test)]
 mod tests;
 mod upkeep;
-mod view;
 
 pub use crate::protocol::failure::Heartbeats;
 pub use crate::protocol::local::Standing;

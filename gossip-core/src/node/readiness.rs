@@ -6,6 +6,7 @@ use crate::api::seed::SeedList;
 use crate::base::time::Instant;
 use crate::protocol::local::readiness::{MapSync, Readiness};
 
+/// # Joining and leaving
 impl Node {
     /// Whether this node has joined its cluster and has the shared map, or why not. O(1).
     ///
@@ -22,6 +23,9 @@ impl Node {
     /// A ready node stays ready until it leaves, even while it [is isolated](Self::is_isolated).
     /// The exception is a node that became ready before it found its cluster: it is
     /// [`Syncing`](Readiness::Syncing) again until it has that cluster's map.
+    ///
+    /// New seeds do not make a node unready. If they arrive after the start, set
+    /// [`Config::seeds_to_come`](crate::Config::seeds_to_come).
     ///
     /// The view can change without an event, so read it after each input.
     ///
@@ -55,6 +59,14 @@ impl Node {
         let seeds = list.addresses();
         // Refused only by a node that is leaving, which needs no seeds.
         let _ = self.handle_command(now, Command::SetSeeds { seeds });
+    }
+
+    /// The readiness that this node would have if it had started with its current seeds. `None`
+    /// once it has synced with a member, or was declared synced.
+    #[cfg(feature = "std")]
+    pub(crate) fn lone_readiness(&self) -> Option<Readiness> {
+        let is_lone = self.shared_map.has_synced_alone();
+        is_lone.then(|| self.local.lone_readiness(&self.env))
     }
 
     pub(crate) fn set_seed_order(&mut self, list: &SeedList) {

@@ -34,6 +34,7 @@ const MAX_UNSEEN_STORED_MEMBERS: usize = 64;
 #[cfg(feature = "map")]
 const URGENT_BATCH_BYTES: usize = 4 << 20;
 
+/// # Persistence
 impl Node {
     /// Creates a node from the records that an earlier run has stored, given in any order. From
     /// then on, [`poll_store`](Self::poll_store) returns what to store. Without records, the node

@@ -1,14 +1,12 @@
 //! The read API of a node.
 
+#[cfg(feature = "map")]
 use alloc::vec::Vec;
 use core::fmt;
 use core::net::{Ipv4Addr, SocketAddr};
 
 use super::machine::Node;
 use crate::api::config::SettingsDigest;
-use crate::api::metrics::Metrics;
-#[cfg(feature = "map")]
-use crate::api::transfer::Transfer;
 use crate::base::identity::{Generation, Name, NodeId};
 use crate::base::key_value::Key;
 use crate::base::time::UnixTime;
@@ -16,13 +14,10 @@ use crate::model::member_log::attribute::{Declared, user_key};
 use crate::model::member_log::entry::Entry;
 use crate::model::membership::ring::Liveness;
 use crate::model::membership::{MemberState, Record, Reported};
-#[cfg(any(all(test, feature = "map"), feature = "unstable"))]
-use crate::model::replica::Map;
 #[cfg(feature = "map")]
 use crate::model::replica::Reading;
 use crate::protocol::failure::Heartbeats;
 use crate::protocol::local::Standing;
-use crate::protocol::local::agreement::{Agreement, agreement};
 use crate::protocol::local::broadcast::{Broadcast, held};
 
 /// The status of a member in the view of one node.
@@ -290,7 +285,26 @@ impl<'a> Member<'a> {
     }
 }
 
+/// # Members
+///
+/// To publish an attribute, pass [`Command::Set`](crate::Command::Set) to [`Node::handle_command`].
 impl Node {
+    /// All members in id order, including this node and excluding removed members.
+    pub fn members(&self) -> impl Iterator<Item = Member<'_>> {
+        self.members
+            .table
+            .iter()
+            .filter(|record| record.state() != MemberState::Removed)
+            .map(|record| Member { node: self, record })
+    }
+
+    /// One member. O(1).
+    #[must_use]
+    pub fn member(&self, id: NodeId) -> Option<Member<'_>> {
+        let record = self.members.table.get(id)?;
+        (record.state() != MemberState::Removed).then_some(Member { node: self, record })
+    }
+
     /// This node's id.
     #[must_use]
     pub const fn id(&self) -> NodeId {
@@ -310,28 +324,10 @@ impl Node {
         self.env.generation
     }
 
-    /// This node's lifecycle state.
+    /// This node's lifecycle state. To decide whether to serve, prefer [`Node::readiness`].
     #[must_use]
     pub const fn standing(&self) -> Standing {
         self.local.standing()
-    }
-
-    /// Whether this node has marked every other member down
-    /// ([`Event::Isolated`](crate::Event::Isolated)), which usually means that it is partitioned
-    /// itself.
-    #[must_use]
-    pub const fn is_isolated(&self) -> bool {
-        self.failure.is_isolated()
-    }
-
-    /// The number of members that this node has marked down since all members stopped answering it.
-    /// Any answer resets it to zero.
-    ///
-    /// A node that is cut off marks its peers down a few at a time, so this shows the cut before
-    /// [`is_isolated`](Self::is_isolated) does. O(members) while a member is down.
-    #[must_use]
-    pub fn unwitnessed_losses(&self) -> usize {
-        self.failure.unwitnessed_losses(&self.env, &self.members)
     }
 
     /// The current seeds.
@@ -345,193 +341,14 @@ impl Node {
     pub(crate) fn interval(&self) -> core::time::Duration {
         self.env.intervals(1)
     }
-
-    /// All members in id order, including this node and excluding removed members.
-    pub fn members(&self) -> impl Iterator<Item = Member<'_>> {
-        self.members
-            .table
-            .iter()
-            .filter(|record| record.state() != MemberState::Removed)
-            .map(|record| Member { node: self, record })
-    }
-
-    /// One member. O(1).
-    #[must_use]
-    pub fn member(&self, id: NodeId) -> Option<Member<'_>> {
-        let record = self.members.table.get(id)?;
-        (record.state() != MemberState::Removed).then_some(Member { node: self, record })
-    }
-
-    /// The current phi of a ring neighbour: `-log10` of the probability that its next message
-    /// arrives later than now. `None` for members that this node does not observe.
-    ///
-    /// "Now" is the time of the latest input. To get an up-to-date value, call
-    /// [`Node::handle_timeout`] first.
-    #[must_use]
-    pub fn phi(&self, id: NodeId) -> Option<f64> {
-        self.failure.phi(self.env.now, id)
-    }
-
-    /// The valid votes against a member, including that of this node.
-    pub fn votes(&self, id: NodeId) -> impl Iterator<Item = Vote> + '_ {
-        let record = self.members.table.get(id);
-        let generation = record.map_or(Generation::ZERO, |record| record.log().generation());
-        let vote = move |observer| Vote {
-            observer,
-            subject: id,
-            generation,
-        };
-        let own = self
-            .failure
-            .observes_silence(id)
-            .then(|| vote(self.env.own_id));
-        let others = self.failure.votes().valid_against(record, self.env.now);
-        own.into_iter()
-            .chain(others.map(move |cast| vote(cast.observer)))
-    }
-
-    /// The members whose votes against a member count in this node's view: the ring neighbours that
-    /// monitor its heartbeats. Sorted by id, and empty for an unknown member.
-    #[must_use]
-    pub fn observers(&self, id: NodeId) -> Vec<NodeId> {
-        match self.member(id) {
-            Some(_) => self
-                .failure
-                .observers(&self.env, &self.members, id)
-                .to_vec(),
-            None => Vec::new(),
-        }
-    }
-
-    /// The 128-bit hash of the member table. Nodes with equal tables have equal hashes.
-    #[must_use]
-    pub const fn table_hash(&self) -> u128 {
-        self.members.table.hash()
-    }
-
-    /// Counters and gauges.
-    #[must_use]
-    pub fn metrics(&self) -> Metrics {
-        let gauge = |n: usize| u64::try_from(n).unwrap_or(u64::MAX);
-        Metrics {
-            staging_dropped: self.anti_entropy.dropped(),
-            outbox_dropped: (self.effects.metrics.outbox_dropped)
-                .saturating_add(self.outbox.dropped()),
-            events_lost: self.events.lost(),
-            #[cfg(feature = "compression")]
-            compression_saved_bytes: self.shared_map.compression_saved_bytes(),
-            index_collisions: self.members.table.collisions(),
-            members: gauge(self.members.table.len()),
-            live: gauge(self.members.table.live_len()),
-            down: gauge(self.members.table.down_len()),
-            state_bytes: gauge(self.members.table.state_bytes()),
-            clock_ahead_ms: self.clocks.millis_ahead(&self.env, &self.members),
-            narrow_paths: gauge(self.path_mtu.narrow()),
-            #[cfg(feature = "map")]
-            map_bytes: gauge(self.shared_map.live_bytes()),
-            #[cfg(feature = "map")]
-            map_keys: gauge(self.shared_map.map().keys()),
-            #[cfg(feature = "map")]
-            map_dead_bytes: gauge(self.shared_map.dead_bytes()),
-            #[cfg(feature = "map")]
-            map_writes: gauge(self.shared_map.map().writes()),
-            #[cfg(feature = "map")]
-            map_loser_bytes: gauge(self.shared_map.map().loser_bytes()),
-            #[cfg(feature = "map")]
-            map_member_state_bytes: gauge(self.shared_map.map().state_bytes()),
-            #[cfg(feature = "map")]
-            map_overflow_peers: gauge(self.shared_map.overflow_peers()),
-            #[cfg(feature = "map")]
-            map_lag_ms: u64::try_from(self.map_lag().as_millis()).unwrap_or(u64::MAX),
-            #[cfg(feature = "map")]
-            map_transfer_bytes: gauge(self.map_transfers().map(|it| it.bytes).sum()),
-            #[cfg(feature = "map")]
-            map_tombstones_collected: self.shared_map.map().collected(),
-            #[cfg(feature = "broadcast-channel")]
-            broadcast_bytes: gauge(self.channel.bytes()),
-            ..self.effects.metrics
-        }
-    }
-
-    /// The live members' values of an attribute. O(size of all live members' state).
-    #[must_use]
-    pub fn agreement(&self, key: &Key) -> Agreement {
-        agreement(&self.env, &self.members, self.local.standing(), key)
-    }
-
-    /// Whether all live members publish the same value of an attribute, or none publishes any.
-    /// False unless this node is up. O(1) if the attribute is watched
-    /// ([`Command::Watch`](crate::Command::Watch)), otherwise as for [`Node::agreement`].
-    #[must_use]
-    pub fn has_agreement(&self, key: &Key) -> bool {
-        let watched = self.local.is_agreed(key);
-        watched.unwrap_or_else(|| self.agreement(key).is_reached())
-    }
 }
 
-/// The shared map.
+/// # The shared map
+///
+/// To write, pass [`Command::put`](crate::Command::put) or another map command to
+/// [`Node::handle_command`].
 #[cfg(feature = "map")]
 impl Node {
-    /// This node's replica of the shared map.
-    #[cfg(any(test, feature = "unstable"))]
-    #[must_use]
-    pub const fn map(&self) -> &Map {
-        self.shared_map.map()
-    }
-
-    /// Sets the budget of one step of the map's long operations, as [`Map::limit_steps`] does.
-    #[cfg(any(test, feature = "unstable"))]
-    pub fn limit_map_steps(&mut self, units: usize) {
-        self.shared_map.limit_steps(units);
-    }
-
-    /// Whether this node has the map of the members that it knows.
-    ///
-    /// It becomes true with [`Event::MapSynced`](crate::Event::MapSynced). If that happened before
-    /// the node found its cluster, it is false again until the node has that cluster's map. It is
-    /// true for a node whose seeds do not answer, so [`readiness`](Self::readiness) is the better
-    /// check before serving.
-    #[must_use]
-    pub const fn is_map_synced(&self) -> bool {
-        self.shared_map.is_synced()
-    }
-
-    /// Up to 16 absent members that held shared keys which this node lacks, while it reaches no
-    /// ready member. See [`Event::MapSyncStalled`](crate::Event::MapSyncStalled).
-    #[must_use]
-    pub fn missing_map_holders(&self) -> &[NodeId] {
-        self.shared_map.missing_holders()
-    }
-
-    /// The replication lag: for how long this node has known of map writes that it still lacks.
-    /// It is updated once per interval, and does not affect [`readiness`](Self::readiness).
-    ///
-    /// A node that is cut off knows of no new writes, so zero does not prove that it is up to date.
-    #[must_use]
-    #[doc(alias = "behind", alias = "staleness")]
-    pub const fn map_lag(&self) -> core::time::Duration {
-        self.shared_map.lag()
-    }
-
-    /// The deltas of the shared map that this node is receiving.
-    pub fn map_transfers(&self) -> impl Iterator<Item = Transfer> {
-        self.shared_map.transfers(self.env.now)
-    }
-
-    /// The 128-bit hash of the shared map and all member state. It is equal on converged nodes.
-    #[must_use]
-    pub const fn map_hash(&self) -> u128 {
-        self.shared_map.map().summary().hash
-    }
-
-    /// A hash of the writes that give the shared map's keys their values. It is equal on converged
-    /// nodes, once both have erased the values that have expired. Unlike [`Node::map_hash`], it
-    /// does not change with member state. O(1).
-    #[must_use]
-    pub const fn shared_keys_hash(&self) -> u64 {
-        self.shared_map.map().shared_hash()
-    }
-
     /// The value of a key in the shared map, or the latest one if there are several. `None` if the
     /// key was deleted, has expired or is unknown; [`Node::is_deleted`] distinguishes the last
     /// case.
@@ -541,6 +358,25 @@ impl Node {
     #[must_use]
     pub fn get(&self, key: &Key) -> Option<Reading<'_>> {
         self.shared_map.map().get(key.as_str().as_bytes())
+    }
+
+    /// The keys of the shared map that start with `prefix`, in order, with their values.
+    pub fn entries<'a>(
+        &'a self,
+        prefix: &'a str,
+    ) -> impl Iterator<Item = (&'a str, Reading<'a>)> + 'a {
+        self.entries_after(prefix, "")
+    }
+
+    /// Like [`Node::entries`], but starts at the first key after `after`. To page through a large
+    /// map, pass the last key of the previous page. Seeking is O(log keys).
+    pub fn entries_after<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: &'a str,
+    ) -> impl Iterator<Item = (&'a str, Reading<'a>)> + 'a {
+        let map = self.shared_map.map();
+        map.prefix_after(prefix.as_bytes(), after.as_bytes())
     }
 
     /// Whether a key of the shared map was deleted or has expired, as far as this node knows.
@@ -595,25 +431,6 @@ impl Node {
     pub fn siblings(&self, key: &Key) -> Vec<Reading<'_>> {
         let siblings = self.shared_map.map().siblings(key.as_str().as_bytes());
         siblings.into_vec()
-    }
-
-    /// The keys of the shared map that start with `prefix`, in order, with their values.
-    pub fn entries<'a>(
-        &'a self,
-        prefix: &'a str,
-    ) -> impl Iterator<Item = (&'a str, Reading<'a>)> + 'a {
-        self.entries_after(prefix, "")
-    }
-
-    /// Like [`Node::entries`], but starts at the first key after `after`. To page through a large
-    /// map, pass the last key of the previous page. Seeking is O(log keys).
-    pub fn entries_after<'a>(
-        &'a self,
-        prefix: &'a str,
-        after: &'a str,
-    ) -> impl Iterator<Item = (&'a str, Reading<'a>)> + 'a {
-        let map = self.shared_map.map();
-        map.prefix_after(prefix.as_bytes(), after.as_bytes())
     }
 
     /// As [`Node::entries_after`], and also keys in between that have no value, except most

@@ -2,7 +2,8 @@
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 mod adapter;
-mod clock;
+mod late_seeds;
+mod paused;
 mod peer_ids;
 mod runtimes;
 mod stress;

@@ -8,12 +8,11 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_lite::StreamExt;
+use gossip_net::tokio::TokioClock;
 use gossip_net::transport::{Datagrams, Transport};
 use gossip_net::{Builder, Config, Handle};
 use gossip_tokio_example::spawn_with;
 use tokio::sync::mpsc;
-
-use crate::clock::TokioClock;
 
 /// An address on the application's own network, such as a radio's serial number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,7 +81,7 @@ fn start(bus: &Bus, id: PeerId, seed: PeerId) -> Handle {
     config.node.seeds = vec![seed.to_address()];
     let bus = Arc::clone(bus);
     let builder = Builder::new(config).transport(Radio { id, bus, inbox });
-    let clock = TokioClock::new(Duration::from_secs(1_800_000_000));
+    let clock = TokioClock::current();
     spawn_with(builder.clock(clock)).unwrap().0
 }
 

@@ -9,11 +9,10 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, SystemTime};
 
 use futures_lite::{StreamExt, stream};
+use gossip_net::tokio::TokioClock;
 use gossip_net::transport::{Datagrams, Transport};
 use gossip_net::{Builder, Config, Event, Events, Handle};
 use turmoil::net::UdpSocket;
-
-use crate::clock::TokioClock;
 
 const PORT: u16 = 7946;
 const HOSTS: [&str; 3] = ["a", "b", "c"];
@@ -74,7 +73,7 @@ async fn start(name: &str, seed: u64) -> turmoil::Result<(Handle, Events)> {
     let now = turmoil::since_epoch().unwrap();
     let (node, events, event_loop) = Builder::new(config)
         .transport(Simulated::bind(address).await?)
-        .clock(TokioClock::new(now))
+        .clock(TokioClock::starting_at(SystemTime::UNIX_EPOCH + now))
         .random(random_bytes(seed, name, now))
         .start()?;
     tokio::spawn(event_loop.run(tokio::time::sleep));

@@ -164,9 +164,11 @@ fn the_previous_seeds_serve_until_a_new_name_has_resolved() {
     a.resolver.set_seeds(&texts(&["slow:3"])).unwrap();
     a.poll();
     assert_eq!(a.node.seeds(), [at(2)]);
+    assert!(a.resolver.has_pending_seeds());
     drop(slow);
     a.settle(0);
     assert_eq!(a.node.seeds(), [at(3)]);
+    assert!(!a.resolver.has_pending_seeds());
 }
 
 #[test]

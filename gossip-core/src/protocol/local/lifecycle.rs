@@ -21,7 +21,7 @@ use crate::protocol::clock_skew::ClockSkew;
 
 /// Intervals without new information after which a joining node declares itself up anyway, since it
 /// may be the first (rule N3).
-const JOIN_IDLE_INTERVALS: u32 = 3;
+pub(super) const JOIN_IDLE_INTERVALS: u32 = 3;
 
 /// Intervals after which a joining node declares itself up even if new information still arrives.
 const MAX_JOIN_INTERVALS: u32 = 30;

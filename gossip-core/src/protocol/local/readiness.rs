@@ -4,8 +4,12 @@
 use core::fmt;
 use core::net::SocketAddr;
 
+#[cfg(feature = "std")]
+use super::lifecycle::JOIN_IDLE_INTERVALS;
 use super::machine::Local;
 use super::standing::Standing;
+#[cfg(feature = "std")]
+use crate::base::time::Instant;
 use crate::context::{Env, Members};
 
 /// Whether a node has joined its cluster and has the shared map, or why not. See
@@ -98,6 +102,9 @@ pub(super) struct Tracker {
     first_seed: FirstSeed,
     /// A seed address that leads back to this node, although the node advertises another one.
     alias: Option<SocketAddr>,
+    /// When the seeds that were set last have had as long to answer as those at a start.
+    #[cfg(feature = "std")]
+    answer_deadline: Option<Instant>,
 }
 
 impl Tracker {
@@ -158,6 +165,29 @@ impl Local {
             _ if map == MapSync::Pending => Readiness::Syncing,
             _ => Readiness::Ready,
         }
+    }
+
+    /// The readiness that a lone node would have if it had started with its current seeds.
+    #[cfg(feature = "std")]
+    pub(crate) fn lone_readiness(&self, env: &Env) -> Readiness {
+        let (tracker, seeds) = (&self.readiness, &env.config.seeds);
+        let expects_answer =
+            env.config.seeds_to_come || seeds.iter().any(|seed| !tracker.is_own(env, *seed));
+        if expects_answer && tracker.answer_deadline.is_some_and(|at| env.now < at) {
+            Readiness::Joining
+        } else if tracker.may_start_cluster(env) {
+            Readiness::Ready
+        } else if seeds.is_empty() {
+            Readiness::SeedsUnresolved
+        } else {
+            Readiness::NoSeedAnswered
+        }
+    }
+
+    /// Gives new seeds time to answer.
+    #[cfg(feature = "std")]
+    pub(crate) fn on_seeds_changed(&mut self, env: &Env) {
+        self.readiness.answer_deadline = Some(env.in_intervals(JOIN_IDLE_INTERVALS));
     }
 
     /// Latches readiness, so that the failure of other members does not take this node out of

@@ -102,7 +102,12 @@ impl FirstSync {
 
     /// Whether facts about the peers' maps can still matter.
     pub(crate) const fn needs_evidence(&self) -> bool {
-        !self.is_synced() || matches!(self.phase, Phase::Synced(Restart::Any))
+        !self.is_synced() || self.has_synced_alone()
+    }
+
+    /// Whether the sync has ended only because there was no member to sync with.
+    pub(crate) const fn has_synced_alone(&self) -> bool {
+        matches!(self.phase, Phase::Synced(Restart::Any))
     }
 }
 

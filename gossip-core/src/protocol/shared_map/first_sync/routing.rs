@@ -18,6 +18,12 @@ impl SharedMap {
         self.first_sync.is_synced()
     }
 
+    /// Whether the initial sync has ended only because there was no member to sync with.
+    #[cfg(feature = "std")]
+    pub(crate) const fn has_synced_alone(&self) -> bool {
+        self.first_sync.has_synced_alone()
+    }
+
     /// The state of the initial sync, for readiness.
     pub(crate) const fn sync_progress(&self) -> MapSync {
         self.first_sync.progress()

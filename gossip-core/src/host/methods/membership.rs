@@ -1,0 +1,170 @@
+//! The handle methods for members, attributes and placement.
+
+/// Part of [`handle_methods`](crate::handle_methods).
+#[doc(hidden)]
+#[macro_export]
+macro_rules! membership_methods {
+    ($mode:ident $($async:tt $await:tt)?) => {
+    /// # Members and attributes
+    impl Handle {
+        /// A snapshot of every member, in id order. This includes the node itself and members that
+        /// are down or have left, so check [`status`](gossip_core::MemberSnapshot::status).
+        ///
+        /// The node is locked while all attributes are copied.
+        #[must_use]
+        pub fn members(&self) -> Vec<$crate::MemberSnapshot> {
+            self.read(|node| node.members().map(|member| member.snapshot()).collect())
+        }
+
+        /// A snapshot of one member, or `None` if it is unknown or was removed.
+        /// [`NodeId::of`](gossip_core::NodeId::of) gives the id for a name.
+        #[must_use]
+        pub fn member(&self, id: $crate::NodeId) -> Option<$crate::MemberSnapshot> {
+            self.read(|node| node.member(id).map(|member| member.snapshot()))
+        }
+
+        /// Watches all members, including this node and those that are down or have left.
+        ///
+        /// The watch yields the current list in id order, and the latest list whenever a member is
+        /// added or removed, or its status, address, generation or attributes change. A slow
+        /// consumer skips intermediate lists. Statistics such as `phi` do not trigger an item.
+        #[must_use]
+        pub fn watch_members(&self) -> MemberWatch {
+            self.watch_members_where($crate::adapter::MemberFilter::all())
+        }
+
+        /// Like [`Handle::watch_members`], for the members that match a filter, such as
+        /// `MemberFilter::up().attribute("role", "db")`. Changes of other members do not wake it.
+        #[must_use]
+        pub fn watch_members_where(&self, filter: $crate::adapter::MemberFilter) -> MemberWatch {
+            MemberWatch(self.host().watch_members(filter))
+        }
+
+        /// Sets an attribute of this node, such as `set("role", "db")`. It does not write the
+        /// shared map: for that, use [`map().put`](crate::MapView::put).
+        ///
+        /// # Errors
+        /// [`WriteError`](crate::WriteError) for an invalid argument, or as [`Handle::command`].
+        #[doc(alias = "set_tag")]
+        pub fn set(
+            &self,
+            key: impl AsRef<str>,
+            value: impl Into<Vec<u8>>,
+        ) -> Result<(), $crate::adapter::WriteError> {
+            let (key, value) = ($crate::Key::new(key.as_ref())?, $crate::Value::new(value)?);
+            Ok(self.command($crate::Command::Set { key, value })?)
+        }
+
+        /// Deletes an attribute of this node. Does nothing if it is not set.
+        ///
+        /// # Errors
+        /// As [`Handle::set`].
+        pub fn unset(&self, key: impl AsRef<str>) -> Result<(), $crate::adapter::WriteError> {
+            let key = $crate::Key::new(key.as_ref())?;
+            Ok(self.command($crate::Command::Unset { key })?)
+        }
+
+        /// The same as [`Handle::set`], which is preferred.
+        ///
+        /// # Errors
+        /// As [`Handle::set`].
+        pub fn set_attribute(
+            &self,
+            key: impl AsRef<str>,
+            value: impl Into<Vec<u8>>,
+        ) -> Result<(), $crate::adapter::WriteError> {
+            self.set(key, value)
+        }
+
+        /// Waits until all live members have the same value for an attribute, and returns it, or
+        /// `None` if none of them has the attribute.
+        ///
+        /// The value can differ from the one that this node set, if it was changed in the meantime.
+        ///
+        /// # Errors
+        /// [`NoAgreement`](crate::NoAgreement) holds each member's value if `timeout` elapses, or
+        /// the reason why the node cannot wait.
+        pub $($async)? fn wait_agreement(
+            &self,
+            key: &$crate::Key,
+            timeout: ::std::time::Duration,
+        ) -> Result<Option<$crate::Value>, $crate::adapter::NoAgreement> {
+            let wait = self.host().begin_agreement(key)?;
+            let reached = self.within(timeout, wait.reached())$(.$await)?;
+            reached.unwrap_or_else(|| wait.timed_out())
+        }
+
+        /// The keys that belong to one member and end with it. This node writes its own, as in
+        /// `member_state().put("shard/7", "1042")`, and reads or watches those of all members.
+        #[must_use]
+        #[doc(alias = "node_state")]
+        pub fn member_state(&self) -> $crate::adapter::StateView<'_> {
+            $crate::adapter::StateView::new(self.host())
+        }
+    }
+
+    /// # Sharding and distance
+    impl Handle {
+        /// The placement ring of the members that are up and match a filter.
+        /// [`owner_of`](crate::Ring::owner_of) gives the member that owns a key.
+        ///
+        /// Each call builds a ring, in O(n log n). To look up many keys, keep the ring that
+        /// [`Handle::watch_ring`] last yielded.
+        #[must_use]
+        pub fn ring(&self, filter: $crate::adapter::MemberFilter) -> $crate::placement::Ring {
+            self.host().ring(&filter)
+        }
+
+        /// Watches [`Handle::ring`]: yields the current ring, and then the latest one whenever it
+        /// differs. A slow consumer skips intermediate rings.
+        ///
+        /// Nodes learn of a change at different times, so a key can briefly have two owners or
+        /// none. See [`placement`](gossip_core::placement).
+        #[must_use]
+        pub fn watch_ring(&self, filter: $crate::adapter::MemberFilter) -> RingWatch {
+            RingWatch(self.host().watch_ring(filter))
+        }
+
+        /// The estimated round-trip time from this node to a member. See [`Handle::estimate_rtt`].
+        #[must_use]
+        pub fn rtt(&self, to: $crate::NodeId) -> Option<::std::time::Duration> {
+            self.read(|node| node.estimate_rtt(node.id(), to))
+        }
+
+        /// The estimated round-trip time between any two members. `None` if either has no
+        /// [coordinate](Handle::coordinate).
+        #[must_use]
+        #[doc(alias = "latency")]
+        pub fn estimate_rtt(
+            &self,
+            from: $crate::NodeId,
+            to: $crate::NodeId,
+        ) -> Option<::std::time::Duration> {
+            self.read(|node| node.estimate_rtt(from, to))
+        }
+
+        /// The members that are up or suspected, with their estimated RTT from the member `from`,
+        /// nearest first. See
+        /// [`Node::members_by_distance`](gossip_core::Node::members_by_distance).
+        #[must_use]
+        #[doc(alias = "nearest")]
+        pub fn members_by_distance(
+            &self,
+            from: $crate::NodeId,
+        ) -> Vec<($crate::MemberSnapshot, Option<::std::time::Duration>)> {
+            self.read(|node| {
+                let members = node.members_by_distance(from).into_iter();
+                members.map(|(it, rtt)| (it.snapshot(), rtt)).collect()
+            })
+        }
+
+        /// A member's network coordinate. `None` unless that member sets
+        /// [`Config::coordinates`](gossip_core::Config::coordinates), and for some intervals after
+        /// it starts.
+        #[must_use]
+        pub fn coordinate(&self, id: $crate::NodeId) -> Option<$crate::Coordinate> {
+            self.read(|node| node.coordinate(id))
+        }
+    }
+    };
+}
