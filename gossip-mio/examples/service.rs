@@ -19,13 +19,19 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     config.node.keys = vec![std::fs::read_to_string(key_file)?.trim().parse()?];
     let (node, _) = gossip_net::tokio::spawn(config).await?;
 
-    tokio::select! {
+    // The leave waits for open requests and unread messages, so `serve` runs until it is over.
+    let leave_on_ctrl_c = async {
+        let _ = tokio::signal::ctrl_c().await;
+        node.leave_and_wait().await
+    };
+    let served = tokio::select! {
         biased;
-        _ = tokio::signal::ctrl_c() => {}
-        result = serve(&node) => result?,
-    }
+        _ = leave_on_ctrl_c => Ok(()),
+        served = serve(&node) => served,
+    };
+    // Leaves if `serve` ended first, and reports a failed hand-over either way.
     node.leave_and_wait().await?;
-    Ok(())
+    served
 }
 
 async fn serve(node: &Handle) -> Result<(), Box<dyn Error>> {
