@@ -1,15 +1,13 @@
-//! A three-node cluster in 64 KB of RAM on a bare-metal Cortex-M3, with simulated time and lossy
-//! simulated links. `./check` builds it, runs it in QEMU and prints its sizes.
+//! A three-node cluster on smoltcp in 64 KB of RAM on a bare-metal Cortex-M3, with simulated time
+//! and a lossy simulated Ethernet. `./check` builds it, runs it in QEMU and prints its sizes.
 #![no_std]
 #![no_main]
 
 extern crate alloc;
 
 mod console;
-mod links;
+mod sizing;
 
-use alloc::boxed::Box;
-use core::net::{Ipv4Addr, SocketAddr};
 use core::time::Duration;
 
 use console::Part::Text;
@@ -17,18 +15,17 @@ use console::{number, print_line};
 use cortex_m_rt::entry;
 use cortex_m_semihosting::debug;
 use embedded_alloc::LlffHeap as Heap;
-use gossip_core::{Command, Config, Identity, Instant, Key, Node, UnixTime, Value};
-use links::Links;
+use gossip_core::{Command, Instant, Key, Value};
+use gossip_smoltcp_example::simulated::{Board, Switch, address};
+use gossip_smoltcp_example::small_config;
 
 #[global_allocator]
 static HEAP: Heap = Heap::empty();
 
 /// The heap size in bytes. Exhausting it panics, with exit code 1.
-const HEAP_SIZE: usize = 36 * 1024;
-/// The maximum datagram size in bytes, which is the minimum that the core supports.
-const MAX_DATAGRAM: usize = 512;
-/// A fixed start time, 2026-01-01. A real board without a clock would get it from a peer.
-const WALL: UnixTime = UnixTime::from_millis(1_767_225_600_000);
+const HEAP_SIZE: usize = if IS_SIZING { 16_000 } else { 36 } * 1024;
+/// A constant instead of `#[cfg]`, so that every build checks both programs.
+const IS_SIZING: bool = cfg!(feature = "sizing");
 
 #[entry]
 fn main() -> ! {
@@ -36,7 +33,19 @@ fn main() -> ! {
     unsafe {
         embedded_alloc::init!(HEAP, HEAP_SIZE);
     }
-    let mut nodes: [Box<Node>; 3] = [1, 2, 3].map(|number| Box::new(node(number)));
+    if IS_SIZING {
+        sizing::run();
+        debug::exit(debug::EXIT_SUCCESS);
+    } else {
+        run_cluster();
+    }
+    loop {
+        cortex_m::asm::wfi();
+    }
+}
+
+fn run_cluster() {
+    let mut boards = [board(1), board(2), board(3)];
     print_line(&[
         Text("heap: "),
         number(HEAP.used()),
@@ -49,16 +58,17 @@ fn main() -> ! {
         key: key.clone(),
         value,
     };
-    legal(nodes[0].handle_command(Instant::ORIGIN, set));
+    legal(boards[0].driver.node.handle_command(at(0), set));
 
-    let mut links = Links::losing_one_in(5);
+    let mut switch = Switch::with_loss(20);
     let mut peak = 0;
     let mut met = None;
-    let end = Instant::from_origin(Duration::from_secs(600));
-    while links.step(&mut nodes) < end {
-        peak = HEAP.used().max(peak);
-        if met.is_none() && have_converged(&nodes, &key) {
-            met = Some(links.now());
+    for second in 1..=600 {
+        switch.run_until(at(second), &mut boards, |_, _, _| {
+            peak = HEAP.used().max(peak)
+        });
+        if met.is_none() && have_converged(&boards, &key) {
+            met = Some(second);
         }
     }
     print_line(&[
@@ -69,21 +79,17 @@ fn main() -> ! {
         Text(" at most in ten minutes"),
     ]);
     print_line(&[
-        number(links.sent),
-        Text(" datagrams, "),
-        number(links.lost),
+        number(switch.sent),
+        Text(" frames, "),
+        number(switch.lost),
         Text(" of them lost"),
     ]);
-    if let Some(met) = met.filter(|_| have_converged(&nodes, &key)) {
-        let millis = number(met.as_nanos() / 1_000_000);
-        print_line(&[Text("converged after "), millis, Text(" ms")]);
+    if let Some(met) = met.filter(|_| have_converged(&boards, &key)) {
+        print_line(&[Text("converged within "), number(met), Text(" s")]);
         debug::exit(debug::EXIT_SUCCESS);
     } else {
         print_line(&[Text("not converged")]);
         debug::exit(debug::EXIT_FAILURE);
-    }
-    loop {
-        cortex_m::asm::wfi();
     }
 }
 
@@ -99,37 +105,20 @@ fn panic(_: &core::panic::PanicInfo<'_>) -> ! {
 }
 
 /// Whether every node sees all three as live, and has the first node's attribute.
-fn have_converged(nodes: &[Box<Node>], key: &Key) -> bool {
-    nodes.iter().all(|node| {
+fn have_converged(boards: &[Board], key: &Key) -> bool {
+    boards.iter().map(|board| &board.driver.node).all(|node| {
         let has_role = |member: &gossip_core::Member<'_>| member.attribute(key) == Some(b"sensor");
         node.metrics().live == 3
             && node
-                .member(nodes[0].id())
+                .member(boards[0].driver.node.id())
                 .is_some_and(|first| has_role(&first))
     })
 }
 
-/// Creates a node with the smallest useful limits.
-fn node(number: u8) -> Node {
-    let mut config = Config::lan();
+fn board(host: u8) -> Board {
+    let mut config = small_config();
     config.seeds.push(address(1));
-    config.max_datagram = legal(MAX_DATAGRAM.try_into());
-    config.max_members = 8;
-    config.max_state = 512;
-    config.neighbours = 2;
-    config.window = 16;
-    config.event_queue = 16;
-    config.outbox = 64;
-    let names = ["", "one", "two", "three"];
-    let identity = legal(Identity::new(names[usize::from(number)], address(number)));
-    // A real board would use a hardware RNG, or a serial number and a boot counter.
-    legal(Node::new(
-        config,
-        identity,
-        [number; 32],
-        Instant::ORIGIN,
-        WALL,
-    ))
+    legal(Board::new(at(0), host, config).ok_or(()))
 }
 
 /// Unwraps a result that depends only on constants. `expect` would link the formatting code.
@@ -140,6 +129,6 @@ fn legal<T, E>(result: Result<T, E>) -> T {
     legal
 }
 
-fn address(number: u8) -> SocketAddr {
-    SocketAddr::from((Ipv4Addr::LOCALHOST, u16::from(number)))
+fn at(second: u64) -> Instant {
+    Instant::from_origin(Duration::from_secs(second))
 }

@@ -112,7 +112,8 @@ impl Driver {
         })
     }
 
-    /// Receives, runs the timers and sends, in place of `Interface::poll`. `on_event` must not block.
+    /// Receives, runs the timers and sends, in place of `Interface::poll`. `on_event` must not
+    /// block.
     ///
     /// Call it again after the returned time, or as soon as a frame arrives. `None` means that the
     /// node has left.
