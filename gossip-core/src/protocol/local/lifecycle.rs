@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use super::departure::{Departure, LeaveStage};
 use super::machine::Local;
-use super::readiness::awaits_members;
+use super::readiness::{JOIN_IDLE_INTERVALS, awaits_members};
 use super::standing::Standing;
 use crate::api::event::{Event, JoinCause};
 use crate::api::hand_over::HandOver;
@@ -18,10 +18,6 @@ use crate::model::member_log::attribute::{
 use crate::model::member_log::log::Log;
 use crate::model::membership::MemberState;
 use crate::protocol::clock_skew::ClockSkew;
-
-/// Intervals without new information after which a joining node declares itself up anyway, since it
-/// may be the first (rule N3).
-pub(super) const JOIN_IDLE_INTERVALS: u32 = 3;
 
 /// Intervals after which a joining node declares itself up even if new information still arrives.
 const MAX_JOIN_INTERVALS: u32 = 30;

@@ -4,13 +4,15 @@
 use core::fmt;
 use core::net::SocketAddr;
 
-#[cfg(feature = "std")]
-use super::lifecycle::JOIN_IDLE_INTERVALS;
 use super::machine::Local;
 use super::standing::Standing;
 #[cfg(feature = "std")]
 use crate::base::time::Instant;
 use crate::context::{Env, Members};
+
+/// Intervals without new information after which a joining node declares itself up anyway, since it
+/// may be the first (rule N3).
+pub(super) const JOIN_IDLE_INTERVALS: u32 = 3;
 
 /// Whether a node has joined its cluster and has the shared map, or why not. See
 /// [`Node::readiness`](crate::Node::readiness).
