@@ -266,12 +266,12 @@ fn swarm_trials_compress_their_writes() {
 
 /// Text that does not compress by itself.
 fn noise(seed: usize, bytes: usize) -> String {
-    let mut state = seed as u64;
+    let mut state = u64::try_from(seed).unwrap();
     let mut next = || {
         state = state
             .wrapping_mul(6_364_136_223_846_793_005)
             .wrapping_add(1);
-        char::from((state >> 58) as u8 + b'0')
+        char::from(u8::try_from(state >> 58).unwrap() + b'0')
     };
     (0..bytes).map(|_| next()).collect()
 }
@@ -301,7 +301,7 @@ fn documents_of_any_size_share_datagrams_if_they_compress_together() {
         cluster.assert_maps_agree();
         sent
     });
-    let direct = 80 * (NODES as u64 - 1);
+    let direct = 80 * u64::try_from(NODES - 1).unwrap();
     assert!(
         sent.iter().all(|it| 2 * it < direct),
         "{sent:?} of {direct}"
@@ -312,7 +312,7 @@ fn documents_of_any_size_share_datagrams_if_they_compress_together() {
 #[ignore = "long"]
 fn large_values_that_do_not_compress_are_not_delayed() {
     let (mut cluster, _) = publish(|n| noise(n, 700));
-    cluster.put(3, "last", &noise(1000, 700));
+    cluster.put(3, "last", noise(1000, 700));
     cluster.pass(DIRECT);
     assert!((0..NODES).all(|it| !cluster.read(it, "last").is_empty()));
 }

@@ -108,12 +108,7 @@ fn entries(context: &Context, prefix: &str) -> impl FnMut(&Rule) -> Polled {
 
 /// Polls the live members that a rule selects.
 fn members(context: &Context) -> impl FnMut(&Rule) -> Polled {
-    let watch = || {
-        context
-            .handle
-            .watch_members_where(MemberFilter::up())
-            .into_iter()
-    };
+    let watch = || context.handle.watch_members_where(MemberFilter::up());
     let (mut updates, mut members, mut was_withheld) = (watch(), Vec::new(), true);
     move |rule| {
         thread::sleep(MEMBER_READ_PAUSE);
