@@ -125,3 +125,21 @@ fn an_importer_with_a_slow_link_does_not_hold_up_its_datacenter() {
         }
     }
 }
+
+#[test]
+#[ignore = "long"]
+fn a_backlog_crosses_once_after_a_brief_outage_of_two_members() {
+    let [mut sites, _] = Sites::both();
+    sites.write(2);
+    sites.cluster.cut_off([sites.readers[3], sites.readers[4]]);
+    sites.write(3);
+    sites.cluster.heal();
+    sites.write(8);
+    let written = sites.writes;
+    sites.build_backlog();
+    let before = sites.sent();
+    sites.write(30);
+    sites.assert_fresh(SECOND);
+    let percent = 100 * (sites.sent() - before) / u64::from((sites.writes - written) * sites.size);
+    assert!(percent < 170, "{percent} %");
+}

@@ -61,6 +61,8 @@ pub(crate) struct Imports {
     /// The last local member that fell behind this node, and when.
     slow_peer: Option<(NodeId, Instant)>,
     resigned_until: Instant,
+    /// The number of down members in the last round.
+    down: usize,
 }
 
 impl Imports {
@@ -71,6 +73,14 @@ impl Imports {
             && env.now.saturating_since(at) <= env.link_intervals(NOTICE_INTERVALS)
         {
             self.resigned_until = env.in_intervals(RESIGNED_INTERVALS);
+        }
+    }
+
+    /// Ends a resignation when members return, because their backlog must cross only once. It may
+    /// rest on no more than a brief local outage, and a slow uplink soon causes another.
+    pub(crate) fn on_round(&mut self, down: usize) {
+        if down < core::mem::replace(&mut self.down, down) {
+            self.resigned_until = Instant::ORIGIN;
         }
     }
 
