@@ -243,8 +243,9 @@ pub struct Config {
     pub max_tombstones: u32,
     /// The maximum size of the shared map in bytes: keys, values, and 20 to 60 bytes per write.
     /// Tombstones use the remaining space, and at least a sixteenth of the limit. At most one is
-    /// kept per 160 bytes of the limit, and the oldest are collected first. Must match on all
-    /// nodes. Range 4 KiB to 4 GiB. Default 64 MiB, about 100,000 keys of 500 bytes.
+    /// kept per 160 bytes of the limit, or 16,384 if that is more. The oldest are collected first.
+    /// Must match on all nodes. Range 4 KiB to 4 GiB. Default 64 MiB, about 100,000 keys of 500
+    /// bytes.
     pub max_map: u32,
     /// The maximum length in bytes of a map key that this node writes. It does not limit what the
     /// node receives or deletes. Range 64 to 512. Default 512.

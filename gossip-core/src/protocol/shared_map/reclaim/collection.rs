@@ -21,6 +21,9 @@ const TOMBSTONE_RESERVE_DIVISOR: usize = 16;
 /// times its encoded size. A map keeps at most `max_map` divided by this many.
 const TOMBSTONE_MEMORY_BYTES: usize = 160;
 
+/// The lowest value of that limit. Fewer tombstones take too little memory to give them up.
+const MIN_TOMBSTONE_LIMIT: usize = 16_384;
+
 /// A full map frees `max_map` divided by this beyond what it must, to collect in batches.
 const MARGIN_DIVISOR: usize = 64;
 
@@ -211,7 +214,10 @@ impl Reclaim {
     /// versions instead.
     pub(crate) fn enforce_limit(&mut self, env: &Env, map: &mut Map) {
         let max = max_map(env);
-        self.has_work |= map.collect_excess(max.div_euclid(TOMBSTONE_MEMORY_BYTES));
+        let max_tombstones = max
+            .div_euclid(TOMBSTONE_MEMORY_BYTES)
+            .max(MIN_TOMBSTONE_LIMIT);
+        self.has_work |= map.collect_excess(max_tombstones);
         if map.bytes() <= max || map.bytes() < self.retry_at_bytes || map.is_busy() {
             return;
         }

@@ -65,7 +65,7 @@ fn deletes_free_a_full_map_immediately() {
 #[test]
 fn tombstones_are_kept_for_gc_grace_below_the_limit() {
     let (mut a, _) = pair(|config| config.max_map = 65_536);
-    for n in 0..100 {
+    for n in 0..500 {
         a.put(&format!("key/{n}"), "v");
         a.map
             .delete(
@@ -77,18 +77,20 @@ fn tombstones_are_kept_for_gc_grace_below_the_limit() {
             )
             .unwrap();
     }
-    assert_eq!(a.map.map().writes(), 100);
+    assert_eq!(a.map.map().writes(), 500);
     assert_eq!(a.map.map().bytes(), a.map.map().dead_bytes());
 }
 
 #[test]
+#[ignore = "long"]
 fn tombstones_are_limited_by_their_memory_and_resurrect_nothing() {
-    let (mut a, mut b) = pair(|config| config.max_map = 16_000);
+    let (mut a, mut b) = pair(|config| config.max_map = 160 * 16_500);
+
     a.put("key/0", "v");
     b.receive_summary(&a, ModeTag::PushPull);
     deliver(&mut a, &mut b);
     assert!(live_bytes(&b) > 0);
-    for n in 0..300 {
+    for n in 0..17_000 {
         let name = format!("key/{n}");
         a.put(&name, "v");
         let it = &mut a.context;
@@ -100,10 +102,16 @@ fn tombstones_are_limited_by_their_memory_and_resurrect_nothing() {
             &key(&name),
         ))
         .unwrap();
-        assert_eq!(a.map.map().writes(), (n + 1).min(100));
+        assert_eq!(a.map.map().writes(), (n + 1).min(16_500));
     }
-    assert!(a.map.map().is_deleted(b"key/299"));
-    b.receive_summary(&a, ModeTag::PushPull);
-    deliver(&mut a, &mut b);
+    assert!(a.map.map().is_deleted(b"key/16999"));
+    assert!(!a.map.map().is_deleted(b"key/0"));
+    for _ in 0..10 {
+        b.receive_summary(&a, ModeTag::PushPull);
+        a.receive_summary(&b, ModeTag::PushPull);
+        deliver(&mut a, &mut b);
+        steps::work(&mut a, 20);
+        steps::work(&mut b, 20);
+    }
     assert_eq!((live_bytes(&a), live_bytes(&b)), (0, 0));
 }

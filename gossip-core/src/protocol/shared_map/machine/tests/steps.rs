@@ -21,7 +21,7 @@ fn fill(side: &mut Side) {
     side.map.map.limit_steps(256);
 }
 
-fn work(side: &mut Side, steps: usize) {
+pub(super) fn work(side: &mut Side, steps: usize) {
     for _ in 0..2 * steps {
         side.wait(1);
         side.map.work(&side.context.env, &mut side.context.effects);
