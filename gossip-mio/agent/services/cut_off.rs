@@ -28,7 +28,7 @@ pub(crate) enum Doubt {
     Settling,
     /// The agent expects other members, and has met none since it started.
     Unmet,
-    /// Members went down, and none has answered since.
+    /// At least half of the members are down, or none has answered since some went down.
     Lost,
 }
 
@@ -41,7 +41,7 @@ impl Doubt {
                 "this agent has not found its cluster since it started, so it withholds state from watches, rules or discovery"
             }
             Self::Lost => {
-                "this agent has lost contact with all members, so it withholds member lists from rules or discovery"
+                "this agent has lost contact with its cluster, so it withholds member lists from rules or discovery"
             }
         }
     }
@@ -51,7 +51,7 @@ impl Doubt {
             Self::Unready => "gossip status shows why",
             Self::Settling => "retry in a few seconds",
             Self::Unmet | Self::Lost => {
-                "check the network and the other members, or run gossip mark-synced if this is the only one"
+                "check the network and the other members, or run gossip mark-synced if they are gone"
             }
         }
     }
@@ -142,7 +142,7 @@ impl Judge {
                     _ => self.phase,
                 }
             }
-            Phase::Confirmed if has_contact => Phase::Established,
+            Phase::Confirmed if has_contact && facts.down < facts.live => Phase::Established,
             Phase::Starting | Phase::Unmet | Phase::Confirmed => self.phase,
             _ if facts.unwitnessed_losses > 1 => Phase::Lost,
             Phase::Lost | Phase::Healing { .. } if facts.down == 0 => Phase::Established,
@@ -173,6 +173,8 @@ impl Judge {
             _ if !facts.readiness.has_joined() => Some(Doubt::Unready),
             Phase::Confirmed => None,
             Phase::Unmet => Some(Doubt::Unmet),
+            // If the others have crashed, the survivor has to take over.
+            Phase::Lost if facts.is_isolated && listed > 0 => None,
             Phase::Lost => Some(Doubt::Lost),
             Phase::Meeting { .. } | Phase::Healing { .. } => Some(Doubt::Settling),
             Phase::Starting if !facts.has_met_peer && (facts.expects_peers || listed == 0) => {
@@ -182,8 +184,8 @@ impl Judge {
             _ if listed == 0 && facts.has_joining_peer => Some(Doubt::Settling),
             // The remaining members either answer, or go down next.
             _ if facts.live > 1 && facts.unwitnessed_losses > 0 => Some(Doubt::Settling),
-            // A single loss is more likely a crash, and the survivor has to take over.
-            _ => (facts.is_isolated && listed == 0).then_some(Doubt::Lost),
+            // Load balancers can be cut off together.
+            _ => (facts.down >= facts.live && listed == 0).then_some(Doubt::Lost),
         }
     }
 }
@@ -260,7 +262,7 @@ impl CutOff {
         self.state().missing_members = members;
     }
 
-    /// Trusts the agent's view until it has had a peer again.
+    /// Trusts the agent's view until it has a peer again, and most members are up.
     pub(crate) fn confirm(&self) {
         self.state().judge.phase = Phase::Confirmed;
         self.tick();
@@ -417,9 +419,11 @@ mod tests {
     }
 
     #[test]
-    fn survivors_and_minorities_are_served() {
+    fn survivors_and_minorities_are_served_all_but_an_empty_list() {
         assert_eq!(Agent::among(3).sees(1, 0, 0), SERVED);
-        assert_eq!(Agent::among(5).sees(2, 3, 0), SERVED);
+        assert_eq!(Agent::among(5).sees(3, 2, 0), SERVED);
+        assert_eq!(Agent::among(5).sees(2, 3, 0), [None, None, Some(Lost)]);
+        assert_eq!(Agent::among(3).sees(1, 2, 2), [None, None, Some(Lost)]);
         assert_eq!(Agent::among(2).sees(1, 1, 1), [None, None, Some(Lost)]);
         assert_eq!(Agent::among(3).sees(1, 2, 1), [None, None, Some(Lost)]);
     }
@@ -436,10 +440,10 @@ mod tests {
         ] {
             assert_eq!(
                 agent.sees(live, 5 - live, unwitnessed),
-                [None, Some(doubt), Some(doubt)]
+                [None, (live > 1).then_some(doubt), Some(doubt)]
             );
         }
-        assert_eq!(agent.waits(), SERVED);
+        assert_eq!(agent.waits(), [None, None, Some(Lost)]);
     }
 
     #[test]
@@ -447,7 +451,8 @@ mod tests {
         let mut agent = Agent::among(3);
         agent.0.phase = Phase::Confirmed;
         assert_eq!(agent.sees(1, 2, 2), SERVED);
+        assert_eq!(agent.sees(2, 2, 0), SERVED);
         assert_eq!(agent.sees(3, 0, 0), SERVED);
-        assert_eq!(agent.sees(1, 2, 2), [None, Some(Lost), Some(Lost)]);
+        assert_eq!(agent.sees(1, 2, 2), [None, None, Some(Lost)]);
     }
 }

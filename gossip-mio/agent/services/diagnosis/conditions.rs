@@ -87,7 +87,7 @@ impl Condition {
         name: "cut_off",
         check: "cut off",
         summary: "state is withheld from consumers for lack of peers",
-        remedy: "check the network and the other members, or run gossip mark-synced if this is the only one",
+        remedy: "check the network and the other members, or run gossip mark-synced if they are gone",
     };
     pub(crate) const MAP_LAG: Self = Self {
         name: "map_lag",
