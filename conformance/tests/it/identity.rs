@@ -351,11 +351,12 @@ fn a_running_node_that_gets_another_address_stays_up() {
             );
             passes && loss > 0.0
         };
-        let emitted: Vec<_> = cluster
+        let (moves, emitted): (Vec<_>, Vec<_>) = cluster
             .events()
             .iter()
             .map(|emitted| &emitted.event)
-            .collect();
+            .partition(|event| matches!(event, Event::MemberMoved { .. }));
+        assert_eq!(moves.len(), 3 * 7, "each peer reports each move once");
         assert!(emitted.iter().all(is_passing), "{loss}: {emitted:?}");
     }
 }
