@@ -14,7 +14,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::agent::{Agent, LIMIT, gossip};
-use crate::ended;
+use crate::process::ended;
 
 /// An agent named `b` whose output is read only when the test asks for it.
 struct Logging {
