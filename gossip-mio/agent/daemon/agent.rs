@@ -138,7 +138,7 @@ fn live(
     let event_log = EventLog::start(settings.format(), &config.name).map_err(cannot_spawn)?;
     let diagnosis = Arc::new(Diagnosis::new(handle.clone(), &config));
     if let Some(roster) = &roster {
-        diagnosis.cut_off.set_missing(roster.missing().len());
+        diagnosis.cut_off.restore(roster);
     }
     let services = Services {
         peers: Arc::new(

@@ -12,6 +12,7 @@ use gossip_mio::{Config, Handle};
 use super::seeds::receives_at;
 use crate::output::map::is_synced;
 use crate::output::report::print_diagnostic;
+use crate::storage::roster::Roster;
 
 /// The gossip intervals in which peers find an agent that has restarted or reconnected.
 const CONTACT_INTERVALS: u32 = 3;
@@ -109,18 +110,18 @@ struct Judge {
     phase: Phase,
     contact_time: Duration,
     start_ends: Instant,
-    /// Whether the store provided keys, which are about as recent as a consumer's copy.
+    /// Whether the store provided the cluster's keys, which are about as recent as a consumer's copy.
     has_stored_map: bool,
 }
 
 impl Judge {
-    fn new(now: Instant, interval: Duration, stored_keys: u64) -> Self {
+    fn new(now: Instant, interval: Duration) -> Self {
         let contact_time = interval * CONTACT_INTERVALS;
         Self {
             phase: Phase::Starting,
             contact_time,
             start_ends: now + contact_time.min(MAX_START_DELAY),
-            has_stored_map: stored_keys > 0,
+            has_stored_map: false,
         }
     }
 
@@ -207,18 +208,25 @@ pub(crate) struct CutOff {
 }
 
 impl CutOff {
-    /// Call this before the agent accepts writes, which would pass for stored keys.
     pub(crate) fn new(handle: Handle, config: &Config) -> Self {
-        let stored_keys = handle.read(|node| node.metrics().map_keys);
         Self {
             handle,
             bootstraps: config.node.bootstrap,
             state: Mutex::new(State {
-                judge: Judge::new(Instant::now(), config.node.interval, stored_keys),
+                judge: Judge::new(Instant::now(), config.node.interval),
                 missing_members: 0,
                 notice: None,
             }),
         }
+    }
+
+    /// Takes the earlier runs into account. Call this before the agent accepts writes, which would
+    /// pass for stored keys.
+    pub(crate) fn restore(&self, roster: &Roster) {
+        let has_keys = self.handle.read(|node| node.metrics().map_keys > 0);
+        // The store of an agent that has never met a member holds only its own writes.
+        self.state().judge.has_stored_map = has_keys && roster.had_peers();
+        self.set_missing(roster.missing().len());
     }
 
     /// Why a watch of the map must not start yet. One that has started never pauses.
@@ -356,7 +364,9 @@ mod tests {
                 down: 0,
                 unwitnessed_losses: 0,
             };
-            Self(Judge::new(facts.now, INTERVAL, stored_keys), facts)
+            let mut judge = Judge::new(facts.now, INTERVAL);
+            judge.has_stored_map = facts.has_keys;
+            Self(judge, facts)
         }
 
         fn among(live: u64) -> Self {

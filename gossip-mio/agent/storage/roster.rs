@@ -49,6 +49,7 @@ impl Entry {
 pub(crate) struct Roster {
     /// Locked during a write, and `None` once the roster is closed.
     file: Mutex<Option<PathBuf>>,
+    had_peers: bool,
     begun: Instant,
     /// How long members that have not returned are reported as missing.
     timeout: Duration,
@@ -71,7 +72,7 @@ struct State {
 impl Roster {
     /// Reads the file, if it exists. Every member in it is missing until it is seen again.
     pub(crate) fn open(file: PathBuf, timeout: Duration) -> Self {
-        // The roster is only a diagnostic, so an unreadable file counts as empty.
+        // The agent can run without the roster, so an unreadable file counts as empty.
         let text = text::read(&file, MAX_ROSTER_BYTES).unwrap_or_default();
         let written: Vec<Entry> = serde_json::from_str(&text).unwrap_or_default();
         let state = State {
@@ -81,6 +82,7 @@ impl Roster {
             ..State::default()
         };
         Self {
+            had_peers: file.exists(),
             file: Mutex::new(Some(file)),
             changed: Condvar::new(),
             begun: Instant::now(),
@@ -91,6 +93,12 @@ impl Roster {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether any earlier run has met a member. The first one creates the file, which stays when
+    /// the cluster is scaled down to this node.
+    pub(crate) const fn had_peers(&self) -> bool {
+        self.had_peers
     }
 
     /// The members of the previous run that have not been seen since this agent started.

@@ -48,16 +48,48 @@ fn a_lone_first_seed_fills_a_new_file_but_replaces_none_until_it_is_confirmed() 
 }
 
 #[test]
-fn a_stored_map_is_served_without_a_peer() {
+fn a_stored_map_is_served_without_a_peer_but_not_exported() {
     let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
     let folder = tempfile::tempdir().unwrap();
     let start = || lone(&silent, &["--state", folder.path().to_str().unwrap()]);
-    let mut first = start();
-    first.cli(&["put", "stored", "v"]);
-    first.stop();
-    let a = start();
-    Mirror::start(&a.socket, Some(r#"{"old":"v"}"#)).wait_for("stored");
-    assert_eq!(discovery(&a, "").0, 503);
+    let mut a = start();
+    run(&a, "put stored v");
+    let mut b = ready("b", &["--seed", &a.address]);
+    let roster = || fs::read_to_string(folder.path().join("a.members")).unwrap_or_default();
+    until("the member is recorded", || !roster().is_empty());
+    a.kill();
+    b.kill();
+    let restart = || {
+        let a = start();
+        Mirror::start(&a.socket, Some(r#"{"old":"v"}"#)).wait_for("stored");
+        assert_eq!(discovery(&a, "").0, 503);
+        assert_eq!(a.control.try_request("GET /v1/export", "").unwrap().0, 503);
+        a
+    };
+    let mut a = restart();
+    run(&a, "forget b");
+    until("the cluster is scaled down", || roster() == "[]");
+    a.stop();
+    restart();
+}
+
+#[test]
+fn a_store_that_has_never_met_a_peer_is_served_only_if_none_is_expected() {
+    let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let state = ["--state", folder.path().to_str().unwrap()];
+    let mut a = lone(&silent, &state);
+    run(&a, "put own v");
+    a.stop();
+
+    let mut a = lone(&silent, &state);
+    let old = Mirror::start(&a.socket, Some(r#"{"good":"v"}"#));
+    old.wait_for_warning("gossip mark-synced");
+    assert!(fs::read_to_string(&old.file).unwrap().contains("good"));
+    a.stop();
+
+    let single = ready("a", &state);
+    Mirror::start(&single.socket, Some(r#"{"old":"v"}"#)).wait_for("own");
 }
 
 #[test]
