@@ -73,6 +73,14 @@ groups:
           summary: "{{ $labels.instance }} withholds state because it may be cut off"
           description: "Its mirrors and pools are not updated. Check the network, or run gossip mark-synced if it is the only member."
 
+      - alert: GossipOutdatedMember
+        expr: gossip_condition{condition="outdated_member"} == 1
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes because a member is outdated"
+          description: "Upgrade the member that gossip doctor or the write's error names, or forget it if it is gone."
+
       - alert: GossipMapOverflow
         expr: gossip_condition{condition="map_overflow"} == 1
         for: 5m

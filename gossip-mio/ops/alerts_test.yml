@@ -453,6 +453,7 @@ tests:
       - { series: 'gossip_condition{job="g", instance="a", condition="store_stalled"}', values: "1x31 0x2" }
       - { series: 'gossip_condition{job="g", instance="a", condition="handlers"}', values: "1x31 0x2" }
       - { series: 'gossip_condition{job="g", instance="a", condition="cut_off"}', values: "1x31 0x2" }
+      - { series: 'gossip_condition{job="g", instance="a", condition="outdated_member"}', values: "1x31 0x2" }
       - { series: 'gossip_condition{job="g", instance="a", condition="map_overflow"}', values: "1x31 0x2" }
       - { series: 'gossip_condition{job="g", instance="a", condition="address"}', values: "1x31 0x2" }
       - { series: 'gossip_condition{job="g", instance="a", condition="address_lost"}', values: "1x31 0x2" }
@@ -514,3 +515,11 @@ tests:
               summary: "a withholds state because it may be cut off"
               description: "Its mirrors and pools are not updated. Check the network, or run gossip mark-synced if it is the only member."
       - { eval_time: 33m, alertname: GossipCutOff }
+      - eval_time: 2m
+        alertname: GossipOutdatedMember
+        exp_alerts:
+          - exp_labels: { job: g, instance: a, condition: outdated_member, severity: warning }
+            exp_annotations:
+              summary: "a refuses writes because a member is outdated"
+              description: "Upgrade the member that gossip doctor or the write's error names, or forget it if it is gone."
+      - { eval_time: 33m, alertname: GossipOutdatedMember }

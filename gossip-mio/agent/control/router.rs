@@ -134,10 +134,14 @@ impl From<CommandError> for Refusal {
         let sentence = match error {
             CommandError::UnknownMember(id) => return unknown_member(id),
             // The member's name may contain a colon, but the remedy has none.
-            CommandError::MissingCapability { .. } => match error.to_string().rsplit_once(": ") {
-                Some((problem, remedy)) => return Self::with_remedy(status, problem, remedy),
-                None => error.to_string(),
-            },
+            CommandError::MissingCapability { capability, .. } => {
+                let mut refusal = match error.to_string().rsplit_once(": ") {
+                    Some((problem, remedy)) => Self::with_remedy(status, problem, remedy),
+                    None => Self::new(status, error.to_string()),
+                };
+                refusal.missing_capability = Some(capability);
+                return refusal;
+            }
             CommandError::MemberAlive(_) => {
                 "this member is not down: if it has stopped, wait until gossip members shows it as down; if it is running, use gossip forget --expel".to_owned()
             }
@@ -172,7 +176,7 @@ fn unrouted(request: &Request) -> Refusal {
 impl Control {
     pub(crate) fn answer(&self, request: &mut Request) -> Answer {
         let routed = fields::check(request).and_then(|ignored| Ok((self.route(request)?, ignored)));
-        let (mut answer, names) = match routed {
+        let (mut answer, names) = match routed.inspect_err(|it| self.on_refusal(it)) {
             Ok((answer, ignored)) if ignored.is_empty() => return answer,
             Ok((answer, ignored)) => (answer, json_line(&ignored)),
             Err(refusal) => return refusal.into(),
@@ -193,6 +197,13 @@ impl Control {
             );
         }
         answer
+    }
+
+    /// Passes the cause of a refused request to the health conditions.
+    pub(crate) fn on_refusal(&self, refusal: &Refusal) {
+        if let Some(capability) = refusal.missing_capability {
+            self.diagnosis.on_missing_capability(capability);
+        }
     }
 
     /// Whether the agent is synced, if the request reads data that is incomplete until then.

@@ -11,6 +11,7 @@ use crate::base::parse;
 use crate::base::stream::{InputLine, LineReader};
 use crate::output::report::{Line, print_diagnostic};
 use crate::output::{log, map};
+use crate::services::diagnosis::Diagnosis;
 
 /// The help text that lists the commands.
 pub(crate) const STDIN_HELP: &str = "\
@@ -124,7 +125,7 @@ fn named(text: &str, usage: &str) -> Result<Key, LineError> {
 const MAX_LINE_BYTES: usize = 128 * 1024;
 
 /// Executes the commands on standard input until it is closed.
-pub(super) fn run_stdin_commands(handle: &Handle, events: &EventLog) {
+pub(super) fn run_stdin_commands(handle: &Handle, diagnosis: &Diagnosis, events: &EventLog) {
     let mut input = LineReader::new(io::stdin().lock(), MAX_LINE_BYTES);
     loop {
         let line = match input.read() {
@@ -153,8 +154,11 @@ pub(super) fn run_stdin_commands(handle: &Handle, events: &EventLog) {
         }
         let done = LineCommand::by(line).and_then(|asked| asked.act(handle, events));
         if let Err(error) = done {
-            let unresolved = error.downcast_ref::<CommandError>();
-            let remedy = match unresolved {
+            let cause = error.downcast_ref::<CommandError>();
+            if let Some(CommandError::MissingCapability { capability, .. }) = cause {
+                diagnosis.on_missing_capability(*capability);
+            }
+            let remedy = match cause {
                 Some(CommandError::Unresolved { siblings }) => format!(
                     "this key has {siblings} concurrent values: print them with get KEY, replace them with resolve KEY=VALUE"
                 ),

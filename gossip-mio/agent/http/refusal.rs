@@ -1,5 +1,7 @@
 //! Error responses.
 
+use gossip_mio::gossip_core::Capability;
+
 use crate::api::{ErrorBody, Timed};
 
 /// An error response.
@@ -8,6 +10,8 @@ pub(crate) struct Refusal {
     pub(crate) status: u16,
     error: String,
     remedy: Option<String>,
+    /// What a member lacks, if that is the cause.
+    pub(crate) missing_capability: Option<Capability>,
 }
 
 impl Refusal {
@@ -34,6 +38,7 @@ impl Refusal {
             status,
             error,
             remedy,
+            missing_capability: None,
         }
     }
 

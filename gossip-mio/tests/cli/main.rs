@@ -68,6 +68,8 @@ mod network;
 #[cfg(unix)]
 mod outcomes;
 #[cfg(unix)]
+mod outdated;
+#[cfg(unix)]
 mod page;
 #[cfg(unix)]
 mod pipes;

@@ -7,8 +7,9 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use gossip_mio::gossip_core::host::Storage;
-use gossip_mio::gossip_core::{Config, Name, Node, NodeId, Status};
+use gossip_mio::gossip_core::{Capability, Config, Name, Node, NodeId, Status};
 
+use super::refused_writes::{RefusedWrites, is_missing};
 use super::{Diagnosis, lock};
 use crate::output::map::MAX_MAP_LAG;
 use crate::output::table::span;
@@ -71,6 +72,12 @@ impl Condition {
         summary: "the member state exceeds 80% of max_member_state",
         remedy: "delete keys on that member, or restart it with a larger max_member_state",
     };
+    const OUTDATED_MEMBER: Self = Self {
+        name: "outdated_member",
+        check: "capabilities",
+        summary: "an outdated member blocks writes",
+        remedy: "upgrade the member that the write's error names, or run gossip forget if it is gone",
+    };
     const CLOCK: Self = Self {
         name: "clock",
         check: "clocks",
@@ -121,6 +128,7 @@ impl Condition {
         Self::MAP_OVERFLOW,
         Self::ATTRIBUTES_FULL,
         Self::MEMBER_STATE_FULL,
+        Self::OUTDATED_MEMBER,
         Self::CLOCK,
         Self::HANDLERS,
         Self::CUT_OFF,
@@ -199,6 +207,7 @@ pub(super) struct Observations {
     handlers: Weak<Handlers>,
     /// The latest batch at the time when a wait for the disk last timed out.
     late_batch: Option<(Weak<dyn Storage>, u64)>,
+    refused_writes: RefusedWrites,
     withheld: u64,
     withheld_at: Option<Instant>,
 }
@@ -226,6 +235,13 @@ impl Diagnosis {
         lock(&self.observations).late_batch = late;
     }
 
+    /// Records that a write was refused because a member lacks this capability.
+    pub(crate) fn on_missing_capability(&self, capability: Capability) {
+        lock(&self.observations)
+            .refused_writes
+            .record(Instant::now(), capability);
+    }
+
     /// The conditions that hold now.
     pub(crate) fn conditions(&self) -> Vec<Condition> {
         let faults = self.handle.faults();
@@ -236,6 +252,7 @@ impl Diagnosis {
                 Condition::STORE_STALLED,
                 !has_failed && self.is_store_late(),
             ),
+            (Condition::OUTDATED_MEMBER, self.has_blocked_writes()),
             (Condition::HANDLERS, !self.failing_rules().is_empty()),
             (Condition::CUT_OFF, self.cut_off.notice().is_some()),
             (Condition::ADDRESS, self.unreachable().is_some()),
@@ -268,6 +285,13 @@ impl Diagnosis {
     fn failing_rules(&self) -> Vec<FailingRule> {
         let handlers = lock(&self.observations).handlers.upgrade();
         handlers.map(|all| all.failing()).unwrap_or_default()
+    }
+
+    fn has_blocked_writes(&self) -> bool {
+        let is_missing = |capability| self.handle.read(|node| is_missing(node, capability));
+        lock(&self.observations)
+            .refused_writes
+            .is_current(Instant::now(), is_missing)
     }
 
     fn is_store_late(&self) -> bool {

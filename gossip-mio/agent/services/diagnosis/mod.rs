@@ -12,6 +12,7 @@ mod inbound;
 pub(crate) mod log;
 mod probe;
 pub(crate) mod recent;
+mod refused_writes;
 pub(crate) mod rejected;
 
 use std::net::SocketAddr;
