@@ -1,66 +1,61 @@
 //! Prints listings of any length in bounded memory.
 
-use std::io::{self, BufWriter, StdoutLock, Write};
+use std::env;
+use std::io::{self, BufRead, BufWriter, StdoutLock, Write};
 
-use crate::output::printable::escaped;
+use super::spool::Spool;
+use crate::output::printable::{escaped, width};
 use crate::output::table::{self, Cell};
 
-/// The size of the rows that are held back to align their columns.
-pub(super) const MAX_HELD_BYTES: usize = 4 << 20;
+/// The size of the rows that a listing holds in memory.
+const MAX_HELD_ROW_BYTES: usize = 1 << 20;
 
-/// A table that is printed in blocks if it exceeds [`MAX_HELD_BYTES`]. It then keeps its empty
-/// columns, because a later row may fill them, and a later block may widen a column.
-pub(super) struct LongTable<'a, P> {
-    titles: &'a [&'a str],
-    screen: usize,
-    print: P,
-    held: Vec<Vec<Cell>>,
-    held_bytes: usize,
-    /// `None` until the first block is printed.
-    widths: Option<Vec<usize>>,
+/// A table with the layout of [`table::lines`]. The last row can still fill or widen a column, so
+/// all rows are spooled before the first is printed.
+pub(super) struct LongTable<'a, const N: usize> {
+    titles: [&'a str; N],
+    /// The widest cell of each column, or `None` while it is empty.
+    widths: [Option<usize>; N],
+    /// One JSON array per line.
+    rows: Spool,
 }
 
-impl<'a, P: FnMut(&str) -> io::Result<()>> LongTable<'a, P> {
-    pub(super) const fn new(titles: &'a [&'a str], screen: usize, print: P) -> Self {
+impl<'a, const N: usize> LongTable<'a, N> {
+    pub(super) fn new(titles: [&'a str; N]) -> Self {
         Self {
             titles,
-            screen,
-            print,
-            held: Vec::new(),
-            held_bytes: 0,
-            widths: None,
+            // The first column is never omitted.
+            widths: std::array::from_fn(|at| (at == 0).then_some(0)),
+            rows: Spool::new(env::temp_dir(), MAX_HELD_ROW_BYTES),
         }
     }
 
-    pub(super) fn push(&mut self, row: Vec<Cell>) -> io::Result<()> {
-        let text_bytes: usize = row.iter().map(|cell| cell.text.len()).sum();
-        self.held_bytes += text_bytes + size_of_val(row.as_slice());
-        self.held.push(row);
-        if self.held_bytes > MAX_HELD_BYTES {
-            self.print_block()?;
+    pub(super) fn push(&mut self, row: &[String; N]) -> io::Result<()> {
+        for (widest, text) in self.widths.iter_mut().zip(row) {
+            *widest = (!text.is_empty()).then(|| width(text)).max(*widest);
         }
+        self.rows.push(&serde_json::to_vec(row.as_slice())?);
+        self.rows.push(b"\n");
         Ok(())
     }
 
-    pub(super) fn finish(mut self) -> io::Result<()> {
-        if self.widths.is_some() {
-            return self.print_block();
-        }
-        let lines = table::lines(self.titles, &self.held, self.screen);
-        lines.iter().try_for_each(|line| (self.print)(line))
-    }
-
-    fn print_block(&mut self) -> io::Result<()> {
-        let widths = self.widths.get_or_insert_with(|| {
-            self.held.insert(0, table::header(self.titles));
-            vec![0; self.titles.len()]
-        });
-        table::widen(widths, &self.held);
-        table::fit(widths, self.screen);
-        let columns: Vec<_> = widths.iter().copied().enumerate().collect();
-        self.held_bytes = 0;
-        for row in self.held.drain(..) {
-            table::row_lines(&row, &columns).try_for_each(|line| (self.print)(&line))?;
+    pub(super) fn print(
+        self,
+        screen: usize,
+        mut print: impl FnMut(&str) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let all = self.widths.into_iter().zip(self.titles).enumerate();
+        let (used, mut widths): (Vec<_>, Vec<_>) = all
+            .filter_map(|(at, (widest, title))| Some((at, widest?.max(width(title)))))
+            .unzip();
+        table::fit(&mut widths, screen);
+        let columns: Vec<_> = used.into_iter().zip(widths).collect();
+        let mut print_row =
+            |row: &[Cell]| table::row_lines(row, &columns).try_for_each(|line| print(&line));
+        print_row(&self.titles.map(Cell::from))?;
+        for line in self.rows.into_reader().lines() {
+            let row: Vec<String> = serde_json::from_str(&line?)?;
+            print_row(&Vec::from_iter(row.into_iter().map(Cell::from)))?;
         }
         Ok(())
     }
@@ -99,27 +94,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_table_holds_one_block_and_shows_a_column_that_fills_late() {
-        let mut lines = Vec::new();
-        let mut table = LongTable::new(&["KEY", "VALUE", "TTL"], 40, |line: &str| {
-            lines.push(line.to_owned());
-            Ok(())
-        });
-        let value = "v".repeat(MAX_HELD_BYTES / 4);
-        for _ in 0..4 {
-            table
-                .push(["k", &value, ""].map(Cell::from).into())
-                .unwrap();
+    fn a_spooled_table_has_the_layout_of_a_short_one() {
+        let titles = ["KEY", "VALUE", "SIZE", "TTL"];
+        let rows = [
+            ["k", "a \"value\" that is wider than the screen", "", ""],
+            ["日本語", "", "", ""],
+            ["the longest", "v", "", "9s"],
+        ];
+        for (count, screen) in [(0, 40), (2, 40), (3, 40), (3, usize::MAX)] {
+            let mut table = LongTable::new(titles);
+            table.rows = Spool::new(env::temp_dir(), 16);
+            let (mut cells, mut lines) = (Vec::new(), Vec::new());
+            for row in &rows[..count] {
+                table.push(&row.map(String::from)).unwrap();
+                cells.push(row.map(Cell::from).into());
+            }
+            let collect = |line: &str| {
+                lines.push(line.to_owned());
+                Ok(())
+            };
+            table.print(screen, collect).unwrap();
+            assert_eq!(lines, table::lines(&titles, &cells, screen));
         }
-        assert!(table.held.is_empty());
-        table
-            .push(["longer", "v", "9s"].map(Cell::from).into())
-            .unwrap();
-        table.finish().unwrap();
-        let words = |at: usize| lines[at].split_whitespace().collect::<Vec<_>>();
-        assert_eq!(lines.len(), 6);
-        assert_eq!(words(0), ["KEY", "VALUE", "TTL"]);
-        assert_eq!(words(5), ["longer", "v", "9s"]);
-        assert!(lines.iter().all(|line| line.chars().count() <= 40));
     }
 }

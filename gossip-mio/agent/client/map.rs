@@ -17,7 +17,7 @@ use crate::base::failure::Failure;
 use crate::client::options::ClientOptions;
 use crate::output::printable::{plain, plain_bytes, width};
 use crate::output::report::{print_diagnostic, print_stderr};
-use crate::output::table::{Cell, amount, head, span, tail};
+use crate::output::table::{amount, head, span, tail};
 
 /// The width of the columns of `ls` other than the key and the value.
 const METADATA_CHARS: usize = 28;
@@ -42,7 +42,8 @@ pub(crate) struct Get {
 
 /// List map keys with their values, writers and remaining TTLs
 ///
-/// Values over 1024 bytes are shortened and shown with their size. --json has them in full.
+/// Values over 1024 bytes are shortened and shown with their size. --json has them in full. A table
+/// over 1 MiB is buffered in a private temporary file, or in memory if that cannot be written.
 #[derive(Args, Debug)]
 pub(crate) struct Ls {
     /// Only keys with this prefix
@@ -109,12 +110,12 @@ impl Ls {
         let key_chars = (screen().saturating_sub(METADATA_CHARS) / 2).max(METADATA_CHARS / 2);
         let titles = ["KEY", "VALUE", "SIZE", "WRITER", "AGE", "TTL"];
         let mut report = self.client.report();
-        let mut table = LongTable::new(&titles, screen(), |line: &str| report.text(line));
+        let mut table = LongTable::new(titles);
         self.for_each_page("&preview", |page| {
             page.iter()
-                .try_for_each(|entry| table.push(row(entry, key_chars)))
+                .try_for_each(|entry| table.push(&row(entry, key_chars)))
         })?;
-        Ok(table.finish()?)
+        Ok(table.print(screen(), |line| report.text(line))?)
     }
 
     fn for_each_page(
@@ -222,7 +223,7 @@ fn value_text(entry: &MapEntry) -> String {
         .map_or_else(String::new, |value| plain_bytes(value.as_bytes()))
 }
 
-fn row(entry: &MapEntry, key_chars: usize) -> Vec<Cell> {
+fn row(entry: &MapEntry, key_chars: usize) -> [String; 6] {
     let mut value = value_text(entry);
     let size = match entry.truncated {
         true => {
@@ -234,8 +235,7 @@ fn row(entry: &MapEntry, key_chars: usize) -> Vec<Cell> {
     let key = without_middle(plain(&entry.key), key_chars);
     let writer = plain(entry.name.as_ref().map_or("", |name| name.as_str()));
     let age = age(entry.written_ms);
-    let cells = [key, value, size, writer, age, ttl(entry.ttl_s)];
-    cells.map(Cell::from).into()
+    [key, value, size, writer, age, ttl(entry.ttl_s)]
 }
 
 /// Shortens a long key to `columns`. It keeps both ends, because keys with a common prefix differ

@@ -7,7 +7,7 @@ use gossip_mio::gossip_core::{AtomicBatch, Command, Key, Status, Value};
 
 use super::events::{Limit, read_stream};
 use super::link::{Link, Received, encoded};
-use super::listing::{LongArray, LongTable, MAX_HELD_BYTES};
+use super::listing::{LongArray, LongTable};
 use super::map::{ttl, warn_if_unsynced};
 use super::options::ClientOptions;
 use super::print::{count, screen};
@@ -17,7 +17,10 @@ use crate::base::entry;
 use crate::base::failure::Failure;
 use crate::output::printable::{plain, plain_bytes};
 use crate::output::report::{print_diagnostic, print_stderr};
-use crate::output::table::{Cell, head};
+use crate::output::table::head;
+
+/// The size of the states that `state ls` holds in order to sort them.
+const MAX_HELD_BYTES: usize = 4 << 20;
 
 /// The width beyond which `ls` and `watch` shorten a value.
 const MAX_VALUE_CHARS: usize = 1024;
@@ -195,7 +198,7 @@ impl Ls {
         owners.sort_by_cached_key(|(name, _)| plain(name));
         let titles = ["MEMBER", "STATUS", "KEY", "VALUE", "TTL"];
         let mut report = self.client.report();
-        let mut table = LongTable::new(&titles, screen(), |line: &str| report.text(line));
+        let mut table = LongTable::new(titles);
         for (name, held) in owners {
             let states = match held {
                 Some(state) => vec![state],
@@ -203,10 +206,10 @@ impl Ls {
                 None => link.find_as(&self.target(Some(&name)))?.unwrap_or_default(),
             };
             for row in states.iter().flat_map(rows_of) {
-                table.push(row.map(Cell::from).into())?;
+                table.push(&row)?;
             }
         }
-        Ok(table.finish()?)
+        Ok(table.print(screen(), |line| report.text(line))?)
     }
 
     fn for_each_page(

@@ -26,6 +26,7 @@ mod query;
 mod reach;
 mod rotation;
 mod rtt;
+mod spool;
 pub(crate) mod status;
 mod summary;
 mod top;

@@ -101,12 +101,12 @@ pub(crate) fn lines(titles: &[&str], rows: &[Vec<Cell>], screen: usize) -> Vec<S
     all.flat_map(|row| row_lines(row, &columns)).collect()
 }
 
-pub(crate) fn header(titles: &[&str]) -> Vec<Cell> {
+fn header(titles: &[&str]) -> Vec<Cell> {
     titles.iter().map(|title| Cell::from(*title)).collect()
 }
 
 /// Raises the width of each column to that of its widest cell.
-pub(crate) fn widen<'a>(widths: &mut [usize], rows: impl IntoIterator<Item = &'a Vec<Cell>>) {
+fn widen<'a>(widths: &mut [usize], rows: impl IntoIterator<Item = &'a Vec<Cell>>) {
     for row in rows {
         for (width, cell) in widths.iter_mut().zip(row) {
             *width = cell.width().max(*width);
