@@ -3,6 +3,9 @@
 #   kubectl apply --server-side --force-conflicts -f kubernetes.yaml
 #   kubectl exec gossip-0 -- /gossip members
 #
+# As shipped, this is for a trial only. For production, add a Secret for --key-file, a volume for
+# --state, and a NetworkPolicy or --http-token-file.
+#
 # Give each cluster its own NAME, or two can merge when a pod address is reused. If yours already
 # runs without a name, leave NAME empty: pods with a new name start with an empty map.
 #

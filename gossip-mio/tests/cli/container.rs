@@ -40,6 +40,25 @@ fn the_manifest_limits_evictions_and_has_a_service_of_ready_pods() {
     assert!(objects("kind: Service").any(|it| !it.contains("publishNotReadyAddresses")));
 }
 
+#[test]
+fn each_example_has_what_the_doctor_requires_or_is_marked_as_a_trial() {
+    let path = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../docs/operations/containers.md"
+    );
+    let page = fs::read_to_string(path).unwrap();
+    let (docker, _) = page.split_once("## Kubernetes").unwrap();
+    let examples = Vec::from_iter(docker.split("\n**").skip(1).chain([MANIFEST]));
+    assert_eq!(examples.len(), 4);
+    for example in examples {
+        let counts = ["--key-file", "--state", "--seed"].map(|flag| example.matches(flag).count());
+        assert!(
+            counts == [1, 1, 3] || example.contains("for a trial only"),
+            "{example}"
+        );
+    }
+}
+
 /// A client-side apply confuses the UDP and TCP ports, which have the same number.
 #[test]
 fn the_manifest_is_applied_on_the_server_side() {
