@@ -32,6 +32,10 @@ pub(crate) struct ExportPlan {
 
 impl Control {
     /// Checks a request for an export. An incomplete map must not pass for a backup.
+    ///
+    /// The test for watches, `CutOff`, is too lenient here. It serves a stored map, and that of an
+    /// agent that has lost its peers, because a local mirror has nothing newer. The previous backup
+    /// may come from another member, and no later update corrects an export.
     pub(super) fn plan_export(&self, request: &Request) -> Result<ExportPlan, Refusal> {
         let allows_unsynced = request.flag("allow_unsynced")?;
         if !allows_unsynced && !self.handle.read(map::is_synced) {

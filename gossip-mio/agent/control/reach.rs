@@ -212,7 +212,7 @@ fn rtt_stats(rtts: &[Duration]) -> Option<RttStats> {
     })
 }
 
-/// Derives the broken paths from the members' reports. A member that nobody reaches is hung or
+/// Derives the broken paths from the members' reports. A member that no peer reaches is hung or
 /// gone, so its paths are not listed.
 fn cuts(reports: &HashMap<NodeId, Unreached>) -> Vec<Cut> {
     let is_reached = |id: NodeId| {
