@@ -25,7 +25,7 @@
 //! # Complexity
 //!
 //! Adding or removing a member costs O(log n) comparisons and one move within its datacenter's
-//! list, plus a few moves in the bridge ring if the bridges change. No operation scans all members
+//! list, plus a few moves in the bridge ring if the bridges change. No change scans all members
 //! or all datacenters.
 
 use alloc::vec::Vec;
@@ -109,6 +109,13 @@ impl Datacenters {
     /// The number of down members.
     pub(crate) const fn down_len(&self) -> usize {
         self.down
+    }
+
+    /// The number of datacenters that have a live member. O(datacenters).
+    #[cfg(feature = "map")]
+    pub(crate) fn reachable_len(&self) -> usize {
+        let is_reachable = |it: &&Datacenter| !it.ring.live().is_empty();
+        self.all.iter().filter(is_reachable).count()
     }
 
     /// The members that are down, in all datacenters.

@@ -101,7 +101,8 @@ impl SharedMap {
         effects: &mut Effects,
         votes: &Votes,
     ) {
-        self.imports.on_round(members.table.down_len());
+        let reachable = members.table.datacenters().reachable_len();
+        self.imports.on_round(reachable);
         let sources: SmallVec<[Origin; 4]> = self.receiving.sources.peers().collect();
         for source in sources {
             self.announce_import(env, members, effects, votes, source);

@@ -61,8 +61,8 @@ pub(crate) struct Imports {
     /// The last local member that fell behind this node, and when.
     slow_peer: Option<(NodeId, Instant)>,
     resigned_until: Instant,
-    /// The number of down members in the last round.
-    down: usize,
+    /// The number of datacenters that had a live member in the last round.
+    reachable: usize,
 }
 
 impl Imports {
@@ -76,10 +76,10 @@ impl Imports {
         }
     }
 
-    /// Ends a resignation when members return, because their backlog must cross only once. It may
+    /// Ends a resignation when a datacenter returns, because its backlog must cross only once. It may
     /// rest on no more than a brief local outage, and a slow uplink soon causes another.
-    pub(crate) fn on_round(&mut self, down: usize) {
-        if down < core::mem::replace(&mut self.down, down) {
+    pub(crate) fn on_round(&mut self, reachable: usize) {
+        if reachable > core::mem::replace(&mut self.reachable, reachable) {
             self.resigned_until = Instant::ORIGIN;
         }
     }
