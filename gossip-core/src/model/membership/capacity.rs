@@ -1,8 +1,8 @@
 //! The capacity of the table (rule N9a).
 //!
 //! Live and down members share `max_members` slots. Members that left or were removed have as many
-//! slots again, so they never keep out a live member. All nodes prune them together before those
-//! slots run out (see `protocol::removal`).
+//! slots again, and all nodes prune them together (see `protocol::removal`). If members depart
+//! faster than that, the excess takes live slots, because the table's size bounds its memory.
 
 use super::{MemberState, Table};
 use crate::api::config::Config;
