@@ -167,7 +167,7 @@ impl Repair {
         }
     }
 
-    /// Tells one peer how far the recently active streams have come, if that is due (rule B11).
+    /// Sends one peer the positions of the recently active streams, if that is due (rule B11).
     pub(super) fn advertise(
         &mut self,
         env: &Env,

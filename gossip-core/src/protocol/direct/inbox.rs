@@ -53,7 +53,7 @@ struct Session {
 }
 
 impl Inbox {
-    /// Tells a live member its session, which is new unless this generation already has one.
+    /// Sends a live member its session, which is new unless this generation already has one.
     ///
     /// The response goes to the advertised address, so a forged request reveals nothing. Knowing
     /// the session then authorises messages from any source address, as NAT requires.

@@ -204,7 +204,7 @@ impl SharedMap {
         }
     }
 
-    /// Tells one other node the latest versions received, after a pause in new batches, so that it
+    /// Sends one other node the latest versions received, after a pause in new batches, so that it
     /// can detect a lost push (rule M10e).
     pub(crate) fn on_advertise_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         self.pushing

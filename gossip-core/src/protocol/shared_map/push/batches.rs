@@ -304,7 +304,7 @@ impl Pushing {
         effects.timers.set(Timer::AdvertiseBatches, Some(at));
     }
 
-    /// Tells one other node the writer and last version of the latest batches, so that it can
+    /// Sends one other node the writer and last version of the latest batches, so that it can
     /// detect a lost push (rule M10e).
     pub(crate) fn advertise(
         &mut self,
