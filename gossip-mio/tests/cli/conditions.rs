@@ -9,6 +9,14 @@ use crate::map::run;
 use crate::schema;
 use crate::settings::Site;
 
+/// On 127.0.0.1, an agent can get a port to which the agents of another test still send, and the
+/// doctor reports one rejected datagram for ten minutes. Only Linux has more loopback addresses.
+const BIND: &str = if cfg!(target_os = "linux") {
+    "--bind=127.3.0.1:0"
+} else {
+    "--bind=127.0.0.1:0"
+};
+
 /// The text of a check of the doctor, if it fails.
 fn failure(agent: &Agent, check: &str) -> Option<String> {
     let all = agent.json(&["doctor"]);
@@ -49,8 +57,8 @@ pub(crate) fn expect_cleared(agent: &Agent, name: &str, check: &str) {
 
 /// Starts an agent with the default interval and the site's `f.toml`.
 fn start(site: &Site, name: &str, flags: &[&str]) -> Agent {
-    let flags = [&["--config=f.toml"], flags].concat();
-    Agent::spawn(site.command(&[], &[]), "1s", name, &flags)
+    let flags = [&[BIND, "--interval=1s", "--config=f.toml"], flags].concat();
+    Agent::run(site.command(&[], &[]), name, &flags)
 }
 
 #[test]
