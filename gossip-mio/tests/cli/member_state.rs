@@ -122,12 +122,13 @@ fn a_listing_that_is_too_large_to_hold_is_complete_and_sorted_by_name() {
     let b = ready("b", &["--seed", &a.address]);
     for agent in [&a, &b] {
         for file in ["1=-", "2=-"] {
-            succeeded(&agent.piped(&["state", "batch", "--file", file], &vec![b'v'; 1 << 20]));
+            let batch = ["state", "batch", "--timeout=40s", "--file", file];
+            succeeded(&agent.piped(&batch, &vec![b'v'; 1 << 20]));
         }
     }
     let wait = r#"{"peers":1,"timeout_s":60}"#;
     assert_eq!(post(&b, "/v1/wait_replicated", wait).0, 200);
-    let listed = run(&a, "state ls");
+    let listed = run(&a, "state ls --timeout=40s");
     let rows = listed.lines().skip(1).map(|line| {
         let words: Vec<_> = line.split_whitespace().collect();
         format!("{}{}", words[0], words[2])
