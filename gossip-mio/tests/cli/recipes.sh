@@ -7,13 +7,15 @@ user=61234
 setting() { sed -n "s/^$1=//p" unit; }
 
 ip link set lo up
-for directory in /run /var/lib; do mount -t tmpfs -o mode=755 none $directory; done
+mount -t tmpfs -o mode=755 none /run
 mkdir -p /run/bin /run/etc/gossip /run/etc/nginx
 cp -L /etc/passwd /etc/group /run/etc
 install -m 644 ./*.sh gossip.toml upstream /run/etc/gossip
 mount --bind /run/etc /etc
 touch /run/bin/gossip
 mount --bind "$0" /run/bin/gossip
+# Only now, because a build server may keep its checkout there.
+mount -t tmpfs -o mode=755 none /var/lib
 grep '^install -d' setup | sed "s/-o $(setting User) /-o $user /" | sh -e
 runtime=/run/$(setting RuntimeDirectory)
 install -d -o $user -m "$(setting RuntimeDirectoryMode)" "$runtime"

@@ -13,7 +13,6 @@ use crate::harness::until;
 use crate::http::{ask, readable};
 use crate::settings::{Outcome, Site, Unnamed};
 
-#[track_caller]
 /// The diagnostics of an agent that exits with a usage error, or `None` if it starts.
 fn refusal(mut command: Command) -> Option<String> {
     command.args([
