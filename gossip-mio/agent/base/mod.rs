@@ -2,6 +2,7 @@
 
 pub(crate) mod access;
 pub(crate) mod answer;
+pub(crate) mod arena;
 pub(crate) mod durable;
 pub(crate) mod entry;
 pub(crate) mod export_marks;

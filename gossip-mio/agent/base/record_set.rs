@@ -8,6 +8,7 @@ use gossip_mio::gossip_core::{Key, Policy, Value};
 use hashbrown::HashTable;
 use serde::{Deserialize, Serialize};
 
+use super::arena::Arena;
 use super::records::{BadLine, Expiry, IfCut, Record, RecordReader};
 
 /// The bytes of a stored write besides its key, value and variable-length integers.
@@ -15,6 +16,10 @@ const WRITE_FIXED_BYTES: usize = 13;
 
 /// More than the size of any encoded [`Header`].
 const MAX_HEADER_BYTES: usize = 64;
+
+/// The hash tables over which the keys are spread. A table is copied when it grows, so a single one
+/// would need twice its final size.
+const KEY_TABLES: usize = 16;
 
 /// The size and the limit of the map that receives an import, in bytes.
 #[derive(Clone, Copy)]
@@ -49,7 +54,7 @@ struct Header {
 #[derive(Default)]
 pub(crate) struct RecordSet {
     /// For each record: the key's length in two bytes, the key, a [`Header`] and the value.
-    packed: Vec<u8>,
+    packed: Arena,
     /// Each sibling line after the first line of its key, sorted.
     siblings: Vec<(Position, Position)>,
     /// A sign that the input is incomplete, which does not prevent the import.
@@ -70,7 +75,8 @@ impl RecordSet {
         // a partition, so no export is larger.
         let max_total = map.max.saturating_mul(4);
         let (mut set, mut live, mut total) = (Self::default(), 0, 0);
-        let (mut first_lines, hasher) = (HashTable::new(), RandomState::new());
+        let mut tables = [const { HashTable::new() }; KEY_TABLES];
+        let hasher = RandomState::new();
         let mut reader = RecordReader::new(input, if_cut);
         while let Some(record) = reader.read().map_err(ReadError::Invalid)? {
             let (line, key) = (record.line, record.key.as_str().as_bytes());
@@ -93,6 +99,10 @@ impl RecordSet {
             let position = set.push(&record).ok_or_else(no_memory)?;
             let key_at = |at: &Position| set.split_key(*at).map(|(key, _)| key);
             let hash = hasher.hash_one(Some(key));
+            // A table itself uses the highest and the lowest bits.
+            let [_, _, middle, ..] = hash.to_be_bytes();
+            #[expect(clippy::indexing_slicing, reason = "the remainder is below the length")]
+            let first_lines = &mut tables[usize::from(middle) % KEY_TABLES];
             let first = first_lines.find(hash, |at| key_at(at) == Some(key));
             match (first.copied(), record.is_sibling) {
                 (None, false) => {
@@ -139,29 +149,21 @@ impl RecordSet {
         let key = record.key.as_str().as_bytes();
         let key_bytes = u16::try_from(key.len()).ok()?.to_le_bytes();
         let parts = [key_bytes.as_slice(), key, header, record.value.as_bytes()];
-        let bytes: usize = parts.iter().map(|part| part.len()).sum();
-        let start = self.packed.len();
-        if self.packed.capacity() - start < bytes {
-            // Doubling would waste up to half of a limited address space.
-            self.packed.try_reserve_exact(bytes + start / 8).ok()?;
-        }
-        for part in parts {
-            self.packed.extend_from_slice(part);
-        }
+        let start = self.packed.push(&parts).ok()?;
         u32::try_from(start).ok().map(Position)
     }
 
-    /// The key of a record, and all bytes after it.
+    /// The key of a record, and the bytes after it.
     fn split_key(&self, at: Position) -> Option<(&[u8], &[u8])> {
-        let bytes = self.packed.get(usize::try_from(at.0).ok()?..)?;
+        let bytes = self.packed.get(usize::try_from(at.0).ok()?)?;
         let (length, rest) = bytes.split_first_chunk()?;
         rest.split_at_checked(u16::from_le_bytes(*length).into())
     }
 
     /// A record and the position of the next. `None` at the end.
     fn unpack(&self, at: Position) -> Option<(Record, Position)> {
-        let (key, rest) = self.split_key(at)?;
-        let (header, rest) = postcard::take_from_bytes::<Header>(rest).ok()?;
+        let (key, after_key) = self.split_key(at)?;
+        let (header, rest) = postcard::take_from_bytes::<Header>(after_key).ok()?;
         let (value, rest) = rest.split_at_checked(header.value_bytes)?;
         let record = Record {
             line: header.line,
@@ -172,12 +174,13 @@ impl RecordSet {
             expiry: header.expiry,
             is_sibling: header.is_sibling,
         };
-        let next = u32::try_from(self.packed.len() - rest.len()).ok()?;
+        let bytes = size_of::<u16>() + key.len() + after_key.len() - rest.len();
+        let next = at.0.checked_add(u32::try_from(bytes).ok()?)?;
         Some((record, Position(next)))
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.packed.is_empty()
+        self.packed.size() == 0
     }
 
     pub(crate) fn get(&self, at: Position) -> Option<Record> {
@@ -230,7 +233,7 @@ mod tests {
     fn short_keys_take_little_more_than_their_share_of_the_map() {
         let set = read(&lines(1000, ""), 0).unwrap();
         assert_eq!(set.iter().count(), 1000);
-        assert!(set.packed.capacity() <= MAX_MAP);
+        assert!(set.packed.size() <= MAX_MAP);
     }
 
     #[test]
