@@ -1,8 +1,8 @@
 //! Turns watches of member state into JSON lines.
 //!
-//! A snapshot is several times as large as its JSON, and glibc keeps freed memory in the arena of
-//! the thread that allocated it. One thread therefore takes and serialises the updates of all
-//! watches, and a connection holds only a reference into the backlog.
+//! A snapshot is several times as large as its JSON, so only one may exist at a time. One thread
+//! takes and serialises the updates of all watches, and a connection holds only a reference into
+//! the backlog.
 
 use std::pin::Pin;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender, SyncSender};

@@ -10,11 +10,10 @@ use super::quota::Claim;
 use super::refusal::{Refusal, wrong};
 use super::slots::Phase;
 
-/// A body beyond `LARGE_BODY_BYTES` gets a buffer of `MAPPED_BUFFER_BYTES`, whose unused pages cost
-/// nothing. glibc always returns a buffer of that size to the system, but keeps a smaller one in
-/// each thread's arena.
+/// A chunked body beyond `LARGE_BODY_BYTES` gets a buffer of `LARGE_BUFFER_BYTES` at once. Its unused
+/// pages cost nothing, while each doubling would leave a copy in the heap.
 const LARGE_BODY_BYTES: usize = 4 << 20;
-const MAPPED_BUFFER_BYTES: usize = 32 << 20;
+const LARGE_BUFFER_BYTES: usize = 32 << 20;
 
 /// What follows the data that is being read.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -76,9 +75,9 @@ impl<'a> Body<'a> {
     pub(crate) fn read_all(&mut self, memory: &mut Claim<'_>) -> Result<Vec<u8>, Refusal> {
         let mut all = Vec::new();
         while self.remaining > 0 || self.next != Next::End {
-            let capacity = match self.size {
-                ..=LARGE_BODY_BYTES => self.size,
-                size => size.max(MAPPED_BUFFER_BYTES),
+            let capacity = match self.next != Next::End && self.size > LARGE_BODY_BYTES {
+                true => self.size.max(LARGE_BUFFER_BYTES),
+                false => self.size,
             };
             let fits = self.size <= MAX_BODY_BYTES || memory.grow_to(self.size);
             if !fits || all.try_reserve(capacity - all.len()).is_err() {
