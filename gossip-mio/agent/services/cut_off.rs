@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use gossip_mio::gossip_core::{Member, Readiness, Status};
 use gossip_mio::{Config, Handle};
 
+use super::losses::Losses;
 use super::seeds::receives_at;
 use crate::output::map::is_synced;
 use crate::output::report::print_diagnostic;
@@ -29,7 +30,7 @@ pub(crate) enum Doubt {
     Settling,
     /// The agent expects other members, and has met none since it started.
     Unmet,
-    /// At least half of the members are down, or none has answered since some went down.
+    /// At least half of the members went down together, or none has answered since some went down.
     Lost,
 }
 
@@ -75,8 +76,8 @@ struct Facts {
     expects_peers: bool,
     /// Whether the node has the log of another member, which restarts the sync of a lone node.
     has_met_peer: bool,
-    /// Only determined at the start, because it takes a scan of all members.
-    has_joining_peer: bool,
+    /// The live members that have not been reported as up. They may have died before this run.
+    joining: u64,
     is_isolated: bool,
     live: u64,
     down: u64,
@@ -112,6 +113,7 @@ struct Judge {
     start_ends: Instant,
     /// Whether the store provided the cluster's keys, which are about as recent as a consumer's copy.
     has_stored_map: bool,
+    losses: Losses,
 }
 
 impl Judge {
@@ -122,6 +124,7 @@ impl Judge {
             contact_time,
             start_ends: now + contact_time.min(MAX_START_DELAY),
             has_stored_map: false,
+            losses: Losses::new(now, interval),
         }
     }
 
@@ -130,6 +133,11 @@ impl Judge {
     }
 
     fn handle_facts(&mut self, facts: &Facts) {
+        let up = facts.live.saturating_sub(facts.joining);
+        self.losses.handle_counts(facts.now, up, facts.down);
+        if self.phase == Phase::Confirmed {
+            self.losses.clear();
+        }
         let until = facts.now + self.contact_time;
         let has_found = facts.is_synced && facts.has_met_peer;
         let has_contact = facts.live > 1 && facts.unwitnessed_losses == 0;
@@ -143,7 +151,7 @@ impl Judge {
                     _ => self.phase,
                 }
             }
-            Phase::Confirmed if has_contact && facts.down < facts.live => Phase::Established,
+            Phase::Confirmed if has_contact => Phase::Established,
             Phase::Starting | Phase::Unmet | Phase::Confirmed => self.phase,
             _ if facts.unwitnessed_losses > 1 => Phase::Lost,
             Phase::Lost | Phase::Healing { .. } if facts.down == 0 => Phase::Established,
@@ -182,11 +190,13 @@ impl Judge {
                 Some(Doubt::Settling)
             }
             // Peers that have just been learned are not reported as up yet.
-            _ if listed == 0 && facts.has_joining_peer => Some(Doubt::Settling),
+            _ if listed == 0 && facts.joining > 0 && facts.now < self.start_ends => {
+                Some(Doubt::Settling)
+            }
             // The remaining members either answer, or go down next.
             _ if facts.live > 1 && facts.unwitnessed_losses > 0 => Some(Doubt::Settling),
             // Load balancers can be cut off together.
-            _ => (facts.down >= facts.live && listed == 0).then_some(Doubt::Lost),
+            _ => (self.losses.is_minority() && listed == 0).then_some(Doubt::Lost),
         }
     }
 }
@@ -270,7 +280,7 @@ impl CutOff {
         self.state().missing_members = members;
     }
 
-    /// Trusts the agent's view until it has a peer again, and most members are up.
+    /// Trusts the agent's view until it has a peer again.
     pub(crate) fn confirm(&self) {
         self.state().judge.phase = Phase::Confirmed;
         self.tick();
@@ -308,8 +318,9 @@ impl CutOff {
                 has_keys: metrics.map_keys > 0,
                 expects_peers: state.missing_members > 0,
                 has_met_peer: others().any(has_log),
-                has_joining_peer: Instant::now() < state.judge.start_ends
-                    && others().any(|one| one.status() == Status::Joining),
+                joining: others()
+                    .map(|one| u64::from(one.status() == Status::Joining))
+                    .sum(),
                 is_isolated: node.is_isolated(),
                 live: metrics.live,
                 down: metrics.down,
@@ -358,7 +369,7 @@ mod tests {
                 has_keys: stored_keys > 0,
                 expects_peers: true,
                 has_met_peer: false,
-                has_joining_peer: false,
+                joining: 0,
                 is_isolated: false,
                 live: 1,
                 down: 0,
@@ -436,6 +447,37 @@ mod tests {
         assert_eq!(Agent::among(3).sees(1, 2, 2), [None, None, Some(Lost)]);
         assert_eq!(Agent::among(2).sees(1, 1, 1), [None, None, Some(Lost)]);
         assert_eq!(Agent::among(3).sees(1, 2, 1), [None, None, Some(Lost)]);
+    }
+
+    #[test]
+    fn earlier_losses_do_not_withhold_an_empty_list() {
+        let mut scaled_in = Agent::among(6);
+        for down in 1..=4 {
+            assert_eq!(scaled_in.sees(6 - down, down, 0), SERVED);
+            scaled_in.after(|it| it.now += INTERVAL * 60);
+        }
+        let mut replaced = Agent::among(3);
+        for down in 1..=4 {
+            assert_eq!(replaced.sees(2, down, 0), SERVED);
+            assert_eq!(replaced.sees(3, down, 0), SERVED);
+        }
+        let mut newcomer = Agent::among(2);
+        newcomer.after(|it| (it.live, it.joining) = (7, 5));
+        let doubts = newcomer.after(|it| (it.live, it.joining, it.down) = (2, 0, 5));
+        assert_eq!(doubts, SERVED);
+    }
+
+    #[test]
+    fn a_minority_withholds_an_empty_list_until_members_return_or_are_forgotten() {
+        for (live, down) in [(4, 1), (2, 0)] {
+            let mut agent = Agent::among(5);
+            for down in 1..=3 {
+                agent.waits();
+                agent.sees(5 - down, down, 0);
+            }
+            assert_eq!(agent.after(|it| it.now += INTERVAL * 600)[2], Some(Lost));
+            assert_eq!(agent.sees(live, down, 0), SERVED);
+        }
     }
 
     #[test]
