@@ -7,25 +7,22 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
 use std::thread;
-use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
 use crate::agent::{Agent, LIMIT};
+use crate::harness::until;
 use crate::http::{ask, readable};
 use crate::schema::check;
 
-/// Polls until `read` returns the expected value.
+/// Polls until `read` returns the expected value. A failed test shows what it returned instead.
+#[track_caller]
 fn wait_for(expected: &Value, read: impl Fn() -> Value) {
-    let deadline = Instant::now() + LIMIT;
-    loop {
+    until(&expected.to_string(), || {
         let found = read();
-        if found == *expected {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{found:#} is not {expected:#}");
-        thread::sleep(Duration::from_millis(100));
-    }
+        println!("{found}");
+        found == *expected
+    });
 }
 
 fn list(value: &Value) -> impl Iterator<Item = &Value> {
