@@ -36,7 +36,18 @@ jobs:
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0 kernel.yama.ptrace_scope=0
       - run: bash .ci/run
         env:
-          CI_REQUIRES: chromium ipv6 mount namespaces ptrace strace thumbv7m-none-eabi x86_64-pc-windows-msvc
+          CI_REQUIRES: chromium ipv6 mount namespaces ptrace strace thumbv7m-none-eabi
+  # These share no build with the job above, so they run beside it.
+  configurations:
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: .ci/run --keep-going msrv windows minimal-core-tests
+        env:
+          CI_REQUIRES: x86_64-pc-windows-msvc
   platforms:
     strategy:
       fail-fast: false
