@@ -246,14 +246,14 @@ fn watch_state_directory(peers: &Arc<Peers>) -> Result<(), Failure> {
     let peers = Arc::clone(peers);
     detach("roster", move || {
         if let Some(roster) = peers.roster() {
-            roster.keep_saved();
+            roster.file.keep_saved();
         }
     })
 }
 
 fn close_roster(peers: &Peers) {
     if let Some(roster) = peers.roster() {
-        roster.close();
+        roster.file.close();
     }
 }
 

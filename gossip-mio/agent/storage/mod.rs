@@ -2,5 +2,6 @@
 
 pub(crate) mod keys;
 pub(crate) mod roster;
+pub(crate) mod saved_file;
 pub(crate) mod store;
 pub(crate) mod unused;

@@ -3,23 +3,17 @@
 //! After an outage of the whole cluster, no peer can report which members have not returned. An
 //! agent with a store therefore keeps the member list in a file beside it.
 
+use std::mem;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::path::PathBuf;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
-use std::{io, mem, thread};
 
 use gossip_mio::Handle;
 use gossip_mio::gossip_core::{Member, Name, NodeId, Status, UnixTime};
 use serde::{Deserialize, Serialize};
 
-use crate::base::{durable, text};
-
-/// The maximum size of the file, in bytes. It holds over 100,000 members with the longest names.
-const MAX_ROSTER_BYTES: usize = 64 << 20;
-
-/// The delay before a failed write is repeated.
-const SAVE_RETRY_DELAY: Duration = Duration::from_secs(1);
+use super::saved_file::SavedFile;
 
 /// A member as recorded in the file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,23 +41,18 @@ impl Entry {
 /// The recorded members, and which of them have not returned.
 #[derive(Debug)]
 pub(crate) struct Roster {
-    /// Locked during a write, and `None` once the roster is closed.
-    file: Mutex<Option<PathBuf>>,
+    pub(crate) file: SavedFile,
     had_peers: bool,
     begun: Instant,
     /// How long members that have not returned are reported as missing.
     timeout: Duration,
-    /// Never locked during file I/O, because the event loop and the probes need it.
     state: Mutex<State>,
-    changed: Condvar,
 }
 
 #[derive(Debug, Default)]
 struct State {
     /// The hash of the member table at the last update.
     hash: u128,
-    /// The contents of the file.
-    written: Vec<Entry>,
     /// What the file should contain: the present and the missing members.
     entries: Vec<Entry>,
     missing: Vec<Entry>,
@@ -72,19 +61,15 @@ struct State {
 impl Roster {
     /// Reads the file, if it exists. Every member in it is missing until it is seen again.
     pub(crate) fn open(file: PathBuf, timeout: Duration) -> Self {
-        // The agent can run without the roster, so an unreadable file counts as empty.
-        let text = text::read(&file, MAX_ROSTER_BYTES).unwrap_or_default();
-        let written: Vec<Entry> = serde_json::from_str(&text).unwrap_or_default();
+        let (file, entries): (_, Vec<Entry>) = SavedFile::open(file);
         let state = State {
-            missing: written.clone(),
-            entries: written.clone(),
-            written,
+            missing: entries.clone(),
+            entries,
             ..State::default()
         };
         Self {
             had_peers: file.exists(),
-            file: Mutex::new(Some(file)),
-            changed: Condvar::new(),
+            file,
             begun: Instant::now(),
             timeout,
             state: Mutex::new(state),
@@ -132,7 +117,7 @@ impl Roster {
         has_changed
     }
 
-    /// Updates the roster from the member table. [`Roster::keep_saved`] writes the result.
+    /// Updates the roster from the member table. [`SavedFile::keep_saved`] writes the result.
     pub(crate) fn check(&self, handle: &Handle) {
         let mut state = self.state();
         let is_late = !state.missing.is_empty() && self.begun.elapsed() > self.timeout;
@@ -148,48 +133,11 @@ impl Roster {
         });
         if let Some(others) = others {
             state.update(&others);
-            self.changed.notify_one();
-        }
-    }
-
-    /// Saves every change until the roster is closed. It needs a thread of its own.
-    pub(crate) fn keep_saved(&self) {
-        loop {
-            let is_saved = |state: &mut State| state.entries == state.written;
-            drop(self.changed.wait_while(self.state(), is_saved));
-            let saved = self.file().as_deref().map(|file| self.save(file));
-            match saved {
-                None => return,
-                Some(Ok(())) => {}
-                // The store reports a failing disk.
-                Some(Err(_)) => thread::sleep(SAVE_RETRY_DELAY),
+            // The file's existence records that a run has met a member.
+            if !state.entries.is_empty() || self.file.exists() {
+                self.file.set(serde_json::to_string(&state.entries).ok());
             }
         }
-    }
-
-    /// Saves the last change. Nothing writes the file afterwards, so it can be removed.
-    pub(crate) fn close(&self) {
-        let mut file = self.file();
-        if let Some(file) = file.take() {
-            let _ = self.save(&file);
-        }
-    }
-
-    fn file(&self) -> MutexGuard<'_, Option<PathBuf>> {
-        self.file.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Replaces the file if it is out of date.
-    fn save(&self, file: &Path) -> io::Result<()> {
-        let state = self.state();
-        if state.entries == state.written {
-            return Ok(());
-        }
-        let entries = state.entries.clone();
-        drop(state);
-        durable::replace(file, &serde_json::to_vec(&entries)?)?;
-        self.state().written = entries;
-        Ok(())
     }
 }
 
