@@ -70,8 +70,8 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} withholds state because it may be cut off"
-          description: "Its mirrors and pools are not updated. Check the network, or run gossip mark-synced if it is the only member."
+          summary: "{{ $labels.instance }} keeps old state because it may be cut off"
+          description: "Its mirrors are not updated, or a pool keeps members that are down. Check the network, or run gossip mark-synced if the other members are gone."
 
       - alert: GossipOutdatedMember
         expr: gossip_condition{condition="outdated_member"} == 1

@@ -512,8 +512,8 @@ tests:
         exp_alerts:
           - exp_labels: { job: g, instance: a, condition: cut_off, severity: critical }
             exp_annotations:
-              summary: "a withholds state because it may be cut off"
-              description: "Its mirrors and pools are not updated. Check the network, or run gossip mark-synced if it is the only member."
+              summary: "a keeps old state because it may be cut off"
+              description: "Its mirrors are not updated, or a pool keeps members that are down. Check the network, or run gossip mark-synced if the other members are gone."
       - { eval_time: 33m, alertname: GossipCutOff }
       - eval_time: 2m
         alertname: GossipOutdatedMember

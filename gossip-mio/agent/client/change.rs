@@ -80,8 +80,9 @@ pub(crate) struct Reload {
 /// status names that member. Use this command if the member will not return. It also makes an agent
 /// ready whose seeds do not answer. If the member does return, its keys are merged as usual.
 ///
-/// An agent that may be cut off withholds state from watches, rules and discovery. If it really is
-/// the only member, this command releases that state.
+/// An agent that may be cut off keeps old state in watches, rules and discovery. If the other
+/// members really are gone, this command releases the current state. With a store, that lasts
+/// across restarts until the agent meets a member.
 #[derive(Args, Debug)]
 pub(crate) struct MarkSynced {
     #[command(flatten)]

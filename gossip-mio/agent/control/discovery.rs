@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU16;
+use std::sync::Arc;
 
 use gossip_mio::gossip_core::{self, Key, MemberSnapshot, Status};
 
@@ -13,6 +14,7 @@ use crate::base::parse;
 use crate::http::message::Request;
 use crate::http::refusal::{Refusal, wrong};
 use crate::output::printable::{plain, plain_bytes};
+use crate::services::cut_off::Filter;
 
 /// The limits on the `where` parameters, which are matched against every member.
 const MAX_FILTERS: usize = 16;
@@ -25,14 +27,14 @@ const MAX_HOST_LABEL_BYTES: usize = 63;
 impl Control {
     /// One target group for each live member that the request selects.
     pub(super) fn discovery(&self, request: &Request) -> Result<Vec<TargetGroup>, Refusal> {
-        let selector = Selector::parse(request)?;
+        let selector = Arc::new(Selector::parse(request)?);
         // Members are copied in pages. Matching and formatting happen outside the node's lock.
-        let mut members = self.snapshots(|member| selector.selects(member));
+        let live = self.snapshots(|member| selector.selects(member));
+        let selecting = Arc::clone(&selector);
+        let filter: Arc<Filter> = Arc::new(move |member| selecting.filter.accepts(member));
         // Prometheus keeps its targets after an error, but would replace them with a partial list.
-        if let Some(doubt) = self.diagnosis.cut_off.withholds_members(members.len()) {
-            return Err(Refusal::with_remedy(503, doubt.reason(), doubt.remedy()));
-        }
-        members.sort_by(|a, b| a.name.cmp(&b.name));
+        let members = (self.diagnosis.cut_off.members(&filter, live))
+            .map_err(|doubt| Refusal::with_remedy(503, doubt.reason(), doubt.remedy()))?;
         Ok(members.iter().map(|one| selector.group(one)).collect())
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use gossip_mio::gossip_core::{Command, CommandError, Name, NodeId, Status, Targets};
+use gossip_mio::gossip_core::{Command, Name, NodeId, Status, Targets};
 use serde_json::{Value, json};
 
 use super::router::unknown_member;
@@ -77,11 +77,7 @@ impl Control {
     /// spread it again.
     pub(super) fn forget(&self, id: NodeId) -> Result<Timed<Forgotten>, Refusal> {
         let name = self.handle.read(|node| Some(node.member(id)?.name()));
-        let was_missing = self.peers.roster().is_some_and(|one| one.forget(id));
-        match self.handle.command(Command::Forget { id }) {
-            Err(CommandError::UnknownMember(_)) if was_missing => {}
-            forgotten => forgotten?,
-        }
+        self.peers.forget(id)?;
         let kept_by = self.forget_on_peers([id])?;
         Ok(Timed::now(Forgotten { name, kept_by }))
     }
@@ -91,18 +87,19 @@ impl Control {
         let roster = self.peers.roster();
         let missing = roster.iter().flat_map(|roster| roster.missing());
         let mut names: Vec<Name> = missing.map(|one| one.name).collect();
+        names.extend(self.diagnosis.cut_off.lost());
         self.handle.read(|node| {
-            // The roster lags behind the member table.
+            // The roster and the lists lag behind the member table.
             names.retain(|name| node.member(NodeId::of(name)).is_none());
             let down = node.members().filter(|one| one.status() == Status::Down);
             names.extend(down.map(|one| one.name()));
         });
         names.sort();
+        names.dedup();
         self.handle.command(Command::ForgetDown)?;
-        if let Some(roster) = roster {
-            for name in &names {
-                roster.forget(NodeId::of(name));
-            }
+        for name in &names {
+            // The table no longer has the member, unless it has just returned.
+            let _ = self.peers.forget(NodeId::of(name));
         }
         let kept_by = self.forget_on_peers(names.iter().map(NodeId::of))?;
         Ok(Timed::now(AllForgotten { names, kept_by }))

@@ -137,8 +137,8 @@ fn live(
     }
     let event_log = EventLog::start(settings.format(), &config.name).map_err(cannot_spawn)?;
     let diagnosis = Arc::new(Diagnosis::new(handle.clone(), &config));
-    if let Some(roster) = &roster {
-        diagnosis.cut_off.restore(roster);
+    if let (Some(roster), Some(file)) = (&roster, &store_file) {
+        (diagnosis.cut_off).restore(roster, store::contact_file(file), is_store_new);
     }
     let services = Services {
         peers: Arc::new(
@@ -185,7 +185,7 @@ fn live(
     .serve(listeners, limits)
     .map_err(cannot_spawn)?;
     watch_keys(handle.clone(), Arc::clone(&services.peers))?;
-    watch_state_directory(&services.peers)?;
+    watch_state_directory(&services)?;
     if options.stdin {
         let handle = handle.clone();
         let diagnosis = Arc::clone(&services.diagnosis);
@@ -197,10 +197,10 @@ fn live(
     systemd::spawn_notifier(handle.clone(), interval);
     let forget = {
         let control = Arc::clone(server.control());
-        let peers = Arc::clone(&services.peers);
+        let services = services.clone();
         move || match store_file {
             Some(file) if control.forgets() => {
-                close_roster(&peers);
+                close_saved_files(&services);
                 store::remove(&file)
             }
             Some(_) if control.is_asked_to_forget() => {
@@ -222,7 +222,7 @@ fn live(
             &format!("the last changes could not be stored: {reason}"),
         );
     }
-    close_roster(&services.peers);
+    close_saved_files(&services);
     forget()?;
     if let Some(HandOver::Incomplete(unconfirmed)) = handle.read(Node::hand_over) {
         let hint = match has_store {
@@ -235,7 +235,8 @@ fn live(
 }
 
 /// Starts the threads that access the state directory, apart from the store's.
-fn watch_state_directory(peers: &Arc<Peers>) -> Result<(), Failure> {
+fn watch_state_directory(services: &Services) -> Result<(), Failure> {
+    let peers = &services.peers;
     if !peers.unused_stores().is_empty() {
         let peers = Arc::clone(peers);
         watch("stores", move || peers.refresh_unused_stores())?;
@@ -248,12 +249,21 @@ fn watch_state_directory(peers: &Arc<Peers>) -> Result<(), Failure> {
         if let Some(roster) = peers.roster() {
             roster.file.keep_saved();
         }
+    })?;
+    let cut_off = Arc::clone(&services.diagnosis.cut_off);
+    detach("contact", move || {
+        if let Some(file) = cut_off.file() {
+            file.keep_saved();
+        }
     })
 }
 
-fn close_roster(peers: &Peers) {
-    if let Some(roster) = peers.roster() {
-        roster.file.close();
+fn close_saved_files(services: &Services) {
+    let cut_off = &services.diagnosis.cut_off;
+    cut_off.tick();
+    let roster = services.peers.roster().map(|roster| &roster.file);
+    for file in [roster, cut_off.file()].into_iter().flatten() {
+        file.close();
     }
 }
 

@@ -8,7 +8,6 @@ pub(crate) mod handlers;
 pub(crate) mod health;
 pub(crate) mod journal;
 pub(crate) mod key_changes;
-mod losses;
 pub(crate) mod peers;
 mod propagation;
 mod question;

@@ -197,6 +197,21 @@ impl Peers {
         self.unused_stores.refresh();
     }
 
+    /// Removes a member from the member table, the roster and the lists that have kept it.
+    pub(crate) fn forget(&self, id: NodeId) -> Result<(), CommandError> {
+        let removed = self.handle.command(Command::Forget { id });
+        if !matches!(removed, Ok(()) | Err(CommandError::UnknownMember(_))) {
+            return removed;
+        }
+        let was_missing = self.roster().is_some_and(|roster| roster.forget(id));
+        let was_lost = (self.diagnosis.as_ref()).is_some_and(|it| it.cut_off.forget(id));
+        if was_missing || was_lost {
+            Ok(())
+        } else {
+            removed
+        }
+    }
+
     /// The members of the previous run, if this agent has a store.
     pub(crate) const fn roster(&self) -> Option<&Roster> {
         self.roster.as_ref()
@@ -406,11 +421,10 @@ impl Peers {
             Question::Forget => {
                 let id = serde_json::from_slice(about.as_bytes());
                 let forgotten = id.is_ok_and(|id| {
-                    if let Some(roster) = self.roster() {
-                        roster.forget(id);
-                    }
-                    let forgotten = self.handle.command(Command::Forget { id });
-                    matches!(forgotten, Ok(()) | Err(CommandError::UnknownMember(_)))
+                    matches!(
+                        self.forget(id),
+                        Ok(()) | Err(CommandError::UnknownMember(_))
+                    )
                 });
                 json!({ "forgotten": forgotten })
             }

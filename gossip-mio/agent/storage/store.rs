@@ -26,6 +26,7 @@ const STORE_NAME_ESCAPES: &AsciiSet = &CONTROLS.add(b'/').add(b'\\').add(b'%');
 
 pub(super) const STORE_SUFFIX: &str = ".redb";
 const ROSTER_SUFFIX: &str = ".members";
+const CONTACT_SUFFIX: &str = ".contact";
 
 /// How many characters of an overlong name remain in its file name.
 const SHORTENED_NAME_CHARS: usize = 64;
@@ -52,11 +53,20 @@ pub(crate) fn file(directory: &Path, name: &Name) -> PathBuf {
 
 /// The path of the saved member list, which lies beside the store.
 pub(crate) fn roster_file(store: &Path) -> PathBuf {
+    beside(store, ROSTER_SUFFIX)
+}
+
+/// The path of the file that records a `mark-synced`, or the members that a minority has lost.
+pub(crate) fn contact_file(store: &Path) -> PathBuf {
+    beside(store, CONTACT_SUFFIX)
+}
+
+fn beside(store: &Path, suffix: &str) -> PathBuf {
     let file = store.file_name().and_then(|file| file.to_str());
     let stem = file.and_then(|file| Name::new(file.strip_suffix(STORE_SUFFIX)?).ok());
     match stem {
-        Some(stem) => store.with_file_name(file_name(stem.as_str(), &stem, ROSTER_SUFFIX)),
-        None => store.with_extension("members"),
+        Some(stem) => store.with_file_name(file_name(stem.as_str(), &stem, suffix)),
+        None => store.with_extension(suffix.trim_start_matches('.')),
     }
 }
 
@@ -96,12 +106,14 @@ pub(crate) fn open(directory: &Path, name: &Name) -> Result<Store, Failure> {
     opened.map_err(open_failure)
 }
 
-/// Removes a store that is not in use, and its roster.
+/// Removes a store that is not in use, and the files beside it.
 pub(crate) fn remove(file: &Path) -> Result<(), Failure> {
     Store::remove(file).map_err(open_failure)?;
-    let roster = roster_file(file);
-    durable::remove(&roster)
-        .map_err(|e| Failure::Runtime(format!("cannot remove {}: {e}", roster.display())))
+    for path in [roster_file(file), contact_file(file)] {
+        durable::remove(&path)
+            .map_err(|e| Failure::Runtime(format!("cannot remove {}: {e}", path.display())))?;
+    }
+    Ok(())
 }
 
 /// Converts a failure to start a node, and adds the remedy if its store is the cause.

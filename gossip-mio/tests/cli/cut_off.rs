@@ -93,17 +93,50 @@ fn a_store_that_has_never_met_a_peer_is_served_only_if_none_is_expected() {
 }
 
 #[test]
-fn the_survivor_of_two_serves_everything_but_an_empty_list() {
-    let a = ready("a", &[]);
-    let b = ready("b", &["--seed", &a.address]);
+fn a_confirmation_survives_restarts_until_the_agent_meets_a_member() {
+    let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let seed = silent.local_addr().unwrap().to_string();
+    let folder = tempfile::tempdir().unwrap();
+    let flags = ["--seed", &seed, "--state", folder.path().to_str().unwrap()];
+    let mut a = Agent::start("a", &flags);
+    run(&a, "mark-synced");
+    run(&a, "put own v");
+    a.kill();
+
+    let mut a = ready("a", &flags);
+    Mirror::start(&a.socket, Some(r#"{"old":"v"}"#)).wait_for("own");
+    assert!(lists(&a, 1) && !warns(&a));
+    let mut b = ready("b", &["--seed", &a.address]);
+    until("both are listed", || lists(&a, 2));
+    a.stop();
+    b.kill();
+
+    let a = lone(&silent, &flags[2..]);
+    until("the list is withheld", || {
+        discovery(&a, "").0 == 503 && warns(&a)
+    });
+}
+
+#[test]
+fn the_survivor_of_two_keeps_only_the_list_that_the_loss_emptied() {
+    let a = ready("a", &["--set", "role=web"]);
+    let b = ready("b", &["--seed", &a.address, "--set", "role=db"]);
+    let role = |name: &str| discovery(&b, &format!("&where=role={name}"));
+    let is_empty = |name: &str| role(name).1.trim() == "[]";
     until("both are listed", || lists(&b, 2));
     drop(a);
     until("the survivor is listed", || lists(&b, 1));
     run(&b, "put later v");
     Mirror::start(&b.socket, Some(r#"{"old":"v"}"#)).wait_for("later");
-    until("the list is withheld", || {
-        discovery(&b, "&where=role=web").0 == 503
-    });
+    run(&b, "unset role");
+    assert!(is_empty("db") && !warns(&b));
+    assert!(role("web").1.contains(r#""down""#) && warns(&b));
+
+    // The warning follows the list, although nothing requests it again.
+    run(&b, "set role=web");
+    assert!(!warns(&b));
+    run(&b, "unset role");
+    assert!(!is_empty("web") && warns(&b));
     run(&b, "forget --all-down");
-    assert_eq!(discovery(&b, "&where=role=web").0, 200);
+    assert!(!warns(&b) && is_empty("web"));
 }

@@ -93,7 +93,7 @@ impl Condition {
     const CUT_OFF: Self = Self {
         name: "cut_off",
         check: "cut off",
-        summary: "state is withheld from consumers for lack of peers",
+        summary: "mirrors, pools or discovery keep old state for lack of peers",
         remedy: "check the network and the other members, or run gossip mark-synced if they are gone",
     };
     pub(crate) const MAP_LAG: Self = Self {

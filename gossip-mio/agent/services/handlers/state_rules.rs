@@ -12,6 +12,7 @@ use gossip_mio::gossip_core::adapter::MemberFilter;
 use super::process::Stdout;
 use super::{Context, Handlers, Lane};
 use crate::output::printable::escaped;
+use crate::services::cut_off::{CutOff, Filter};
 use crate::settings::rule::{Rule, Trigger};
 
 /// The interval at which an idle rule checks for a reload, the sync or a due retry.
@@ -43,7 +44,7 @@ impl Handlers {
         &self,
         lane: &Lane,
         variables: &[(String, String)],
-        mut poll: impl FnMut(&Rule) -> Polled,
+        mut poll: impl FnMut(&Arc<Rule>) -> Polled,
     ) {
         // The program and the input of the last run.
         let (mut program, mut input) = (None, String::new());
@@ -88,7 +89,7 @@ impl Handlers {
 }
 
 /// Polls the entries under a prefix.
-fn entries(context: &Context, prefix: &str) -> impl FnMut(&Rule) -> Polled {
+fn entries(context: &Context, prefix: &str) -> impl FnMut(&Arc<Rule>) -> Polled {
     let watch = move || context.handle.map().watch_prefix(prefix).into_iter();
     let (mut updates, mut entries, mut has_synced) = (watch(), BTreeMap::new(), false);
     move |_| {
@@ -106,10 +107,35 @@ fn entries(context: &Context, prefix: &str) -> impl FnMut(&Rule) -> Polled {
     }
 }
 
-/// Polls the live members that a rule selects.
-fn members(context: &Context) -> impl FnMut(&Rule) -> Polled {
+/// The list of one version of a rule.
+struct Pool<'a> {
+    cut_off: &'a CutOff,
+    rule: Arc<Rule>,
+    filter: Arc<Filter>,
+}
+
+impl<'a> Pool<'a> {
+    fn new(cut_off: &'a CutOff, rule: &Arc<Rule>) -> Self {
+        let selecting = Arc::clone(rule);
+        Self {
+            cut_off,
+            rule: Arc::clone(rule),
+            filter: Arc::new(move |member| selecting.select(member).is_some()),
+        }
+    }
+}
+
+impl Drop for Pool<'_> {
+    fn drop(&mut self) {
+        self.cut_off.on_list_dropped(&self.filter);
+    }
+}
+
+/// Polls the members that a rule selects.
+fn members(context: &Context) -> impl FnMut(&Arc<Rule>) -> Polled {
     let watch = || context.handle.watch_members_where(MemberFilter::up());
     let (mut updates, mut members, mut was_withheld) = (watch(), Vec::new(), true);
+    let mut pool: Option<Pool<'_>> = None;
     move |rule| {
         thread::sleep(MEMBER_READ_PAUSE);
         match updates.next_timeout(POLL_INTERVAL) {
@@ -117,17 +143,19 @@ fn members(context: &Context) -> impl FnMut(&Rule) -> Polled {
             Err(NoEvent::Yet) => {}
             Err(NoEvent::Ended) => return Err(Disconnected),
         }
-        members.sort_by(|a, b| a.name.cmp(&b.name));
-        let list: Vec<_> = members.iter().filter_map(|it| rule.select(it)).collect();
-        if context.cut_off.withholds_members(list.len()).is_some() {
+        pool.take_if(|pool| !Arc::ptr_eq(&pool.rule, rule));
+        let Pool { filter, .. } = &*pool.get_or_insert_with(|| Pool::new(&context.cut_off, rule));
+        let live = members.iter().filter(|it| filter(it)).cloned().collect();
+        let Ok(listed) = context.cut_off.members(filter, live) else {
             was_withheld = true;
             return Err(Timeout);
-        }
+        };
         if mem::take(&mut was_withheld) {
             // This list may predate the end of the doubt. A new watch yields at once.
             updates = watch();
             return Err(Timeout);
         }
+        let list: Vec<_> = listed.iter().filter_map(|it| rule.select(it)).collect();
         Ok(serde_json::Value::from(list).to_string())
     }
 }

@@ -1,0 +1,336 @@
+//! A property test of member lists, on real nodes in the simulator.
+//!
+//! Node 0 is a load balancer. A history changes the cluster one step at a time. After each step, a
+//! model that knows only the steps says what the balancer's pools must contain.
+
+use std::collections::BTreeSet;
+use std::env;
+use std::time::{Duration, Instant};
+
+use conformance::testkit::Cluster;
+use gossip_mio::gossip_core::adapter::MemberFilter;
+use gossip_mio::gossip_core::{Command, MemberSnapshot};
+
+use super::judge::Judge;
+
+const ROLES: [&str; 2] = ["web", "db"];
+const SAMPLE_PERIOD: Duration = Duration::from_millis(250);
+/// Longer than detection and the gap between two losses together.
+const STEP_TIME: Duration = Duration::from_secs(40);
+const REMOVE_AFTER: Duration = Duration::from_secs(600);
+const STEPS: usize = 6;
+
+type Set = BTreeSet<usize>;
+
+#[derive(Clone, Debug)]
+enum Step {
+    Crash(Set),
+    /// Cuts these members off from the balancer and the others.
+    Cut(Set),
+    Heal,
+    Leave(usize),
+    /// Gives a member another role, or drains it.
+    SetRole(usize, Option<usize>),
+    Start(usize),
+    Forget(usize),
+    RestartBalancer,
+    MarkSynced,
+    PassRemoveAfter,
+}
+
+/// SplitMix64.
+struct Dice(u64);
+
+impl Dice {
+    fn below(&mut self, bound: usize) -> usize {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        usize::try_from((mixed ^ (mixed >> 31)) >> 33).unwrap() % bound
+    }
+
+    fn pick(&mut self, set: &Set) -> Option<usize> {
+        set.iter().copied().nth(self.below(set.len().max(1)))
+    }
+
+    fn role(&mut self) -> Option<usize> {
+        [Some(0), Some(0), Some(1), None]
+            .into_iter()
+            .nth(self.below(4))?
+    }
+}
+
+/// What the operator knows.
+#[derive(Debug, Default)]
+struct Model {
+    /// The members that run on the balancer's side, including itself.
+    near: Set,
+    /// The members that run behind the cut.
+    far: Set,
+    stopped: Set,
+    /// The members of each role.
+    roles: [Set; 2],
+    /// The losses since the balancer fell into a minority, each with the pools that it emptied.
+    losses: Vec<(Set, [Option<Set>; 2])>,
+    has_removed: bool,
+}
+
+impl Model {
+    fn lost(&self) -> Set {
+        self.losses.iter().flat_map(|it| it.0.clone()).collect()
+    }
+
+    fn lose(&mut self, members: &Set) {
+        self.near.retain(|it| !members.contains(it));
+        if members.len() >= self.near.len() || !self.losses.is_empty() {
+            let emptied = |role: &Set| role.is_disjoint(&self.near).then(|| role & members);
+            let pools = self.roles.each_ref().map(|it| emptied(it));
+            self.losses.push((members.clone(), pools));
+        }
+    }
+
+    fn drop_lost(&mut self, members: &Set) {
+        for (lost, _) in &mut self.losses {
+            lost.retain(|it| !members.contains(it));
+        }
+        if self.lost().len() < self.near.len() {
+            self.losses.clear();
+        }
+    }
+
+    fn arrive(&mut self, members: &Set) {
+        self.near.extend(members);
+        // A pool that one of its members has returned to is no longer emptied by that loss.
+        for (lost, pools) in &mut self.losses {
+            for (pool, role) in pools.iter_mut().zip(&self.roles) {
+                pool.take_if(|_| !(&*lost & members).is_disjoint(role));
+            }
+        }
+        self.drop_lost(members);
+    }
+
+    fn pools(&self) -> impl Iterator<Item = Set> {
+        self.roles.iter().enumerate().map(|(index, role)| {
+            let live = role & &self.near;
+            let latest = self.losses.iter().rfind(|it| !it.0.is_disjoint(role));
+            let kept = latest.and_then(|(lost, pools)| Some(pools.get(index)?.as_ref()? & lost));
+            kept.filter(|_| live.is_empty()).unwrap_or(live)
+        })
+    }
+
+    fn draw(&self, dice: &mut Dice) -> Option<Step> {
+        let peers = &self.near - &Set::from([0]);
+        let share = 1 + dice.below(4);
+        let group: Set = (peers.iter().copied())
+            .filter(|_| dice.below(4) < share)
+            .collect();
+        Some(match dice.below(14) {
+            0..=1 if !group.is_empty() => Step::Crash(group),
+            2..=4 if !group.is_empty() && self.far.is_empty() => Step::Cut(group),
+            5 if !self.far.is_empty() => Step::Heal,
+            6 => Step::Leave(dice.pick(&peers)?),
+            7..=8 => Step::SetRole(dice.pick(&self.near)?, dice.role()),
+            9 => Step::Start(dice.pick(&self.stopped)?),
+            10 => Step::Forget(dice.pick(&self.lost())?),
+            // Once the cluster has removed a member, it cannot say whether an operator did that.
+            11 if !self.has_removed => Step::RestartBalancer,
+            12 if dice.below(3) == 0 => Step::MarkSynced,
+            13 if !self.has_removed => Step::PassRemoveAfter,
+            _ => return None,
+        })
+    }
+}
+
+struct History {
+    cluster: Cluster,
+    model: Model,
+    judge: Judge,
+    started: Instant,
+    /// What the balancer's rules have received last.
+    pools: [Set; 2],
+    /// Whether each pool is reported as failing open.
+    alerts: [bool; 2],
+    steps: Vec<Step>,
+}
+
+impl History {
+    fn new(seed: u64, dice: &mut Dice) -> Self {
+        let members = 1 + dice.below(10);
+        let cluster = Cluster::of(members)
+            .seed(seed)
+            .seeds(0..members)
+            .config(|config| config.remove_after = REMOVE_AFTER)
+            .form();
+        let started = Instant::now();
+        let mut history = Self {
+            judge: Judge::new(started + cluster.now(), cluster.config().interval),
+            model: Model {
+                near: cluster.numbers().collect(),
+                ..Model::default()
+            },
+            cluster,
+            started,
+            pools: Default::default(),
+            alerts: [false; 2],
+            steps: Vec::new(),
+        };
+        for member in 0..members {
+            history.set_role(member, dice.role());
+        }
+        history.pass(STEP_TIME / 4, |_| ());
+        history
+    }
+
+    fn set_role(&mut self, member: usize, role: Option<usize>) {
+        self.cluster.unset(member, "role");
+        for (index, (members, name)) in self.model.roles.iter_mut().zip(ROLES).enumerate() {
+            members.remove(&member);
+            if role == Some(index) {
+                members.insert(member);
+                self.cluster.set(member, "role", name);
+            }
+        }
+    }
+
+    fn start(&mut self, member: usize) {
+        self.cluster.start(member);
+        let role = self.model.roles.iter().position(|it| it.contains(&member));
+        self.set_role(member, role);
+    }
+
+    fn pass(&mut self, time: Duration, mut check: impl FnMut(&Self)) {
+        let end = self.cluster.now() + time;
+        while self.cluster.now() < end {
+            self.cluster.pass(SAMPLE_PERIOD);
+            self.sample();
+            check(self);
+        }
+    }
+
+    fn sample(&mut self) {
+        let node = self.cluster.node(0);
+        let mut facts = self.judge.sample(self.started + self.cluster.now(), node);
+        facts.expects_peers = self.cluster.numbers().count() > 1;
+        self.judge.handle_facts(&facts);
+        for ((pool, alert), role) in self.pools.iter_mut().zip(&mut self.alerts).zip(ROLES) {
+            let up = MemberFilter::up().attribute("role", role);
+            let live = node.members().filter(|it| up.matches(it));
+            let live = live.map(|it| it.snapshot()).collect();
+            let filter = move |it: &MemberSnapshot| it.attribute_str("role") == Some(role);
+            if let Ok(list) = self.judge.members(&facts, &filter, live) {
+                *pool = (list.members.iter())
+                    .map(|it| self.cluster.number(it.id))
+                    .collect();
+                *alert = list.has_failed_open;
+            }
+        }
+    }
+
+    fn apply(&mut self, step: &Step) {
+        match step {
+            Step::Crash(members) => {
+                members.iter().for_each(|it| self.cluster.crash(*it));
+                self.model.stopped.extend(members);
+                self.model.lose(members);
+            }
+            Step::Cut(members) => {
+                self.cluster.cut_off(members.iter().copied());
+                self.model.far.clone_from(members);
+                self.model.lose(members);
+            }
+            Step::Heal => {
+                self.cluster.heal();
+                let far = std::mem::take(&mut self.model.far);
+                self.model.arrive(&far);
+            }
+            Step::Leave(member) => {
+                self.cluster.leave(*member);
+                self.pass(STEP_TIME / 4, |_| ());
+                self.cluster.crash(*member);
+                self.model.near.remove(member);
+                self.model.stopped.insert(*member);
+            }
+            Step::SetRole(member, role) => self.set_role(*member, *role),
+            Step::Start(member) => {
+                self.start(*member);
+                self.model.stopped.remove(member);
+                self.model.arrive(&Set::from([*member]));
+            }
+            Step::Forget(member) => {
+                let id = self.cluster.id(*member);
+                for agent in &self.model.near {
+                    // It may have been removed already.
+                    let _ = self.cluster.ask(*agent, Command::Forget { id });
+                }
+                self.judge.losses.forget(id);
+                self.model.drop_lost(&Set::from([*member]));
+            }
+            Step::RestartBalancer => {
+                let saved = serde_json::to_string(&self.judge.to_save().unwrap_or_default());
+                self.cluster.crash(0);
+                self.start(0);
+                let now = self.started + self.cluster.now();
+                self.judge = Judge::new(now, self.cluster.config().interval);
+                let saved = serde_json::from_str(&saved.unwrap()).unwrap();
+                self.judge.restore(saved, false);
+            }
+            Step::MarkSynced => {
+                self.cluster.command(0, Command::MarkSynced);
+                self.judge.confirm();
+                self.model.losses.clear();
+            }
+            Step::PassRemoveAfter => {
+                self.model.has_removed = true;
+                let before = self.pools.clone();
+                self.pass(REMOVE_AFTER, |it| {
+                    assert_eq!(it.pools, before, "{:?}", it.steps)
+                });
+            }
+        }
+    }
+
+    fn run(&mut self, step: Step) {
+        let before = self.pools.clone();
+        self.steps.push(step.clone());
+        self.apply(&step);
+        let expected: Vec<Set> = self.model.pools().collect();
+        let is_alone = self.model.near.len() == 1;
+        // Balancers that are cut off together see their pools shrink before they are restored.
+        let may_shrink = matches!(step, Step::Crash(_) | Step::Cut(_)) && !is_alone;
+        self.pass(STEP_TIME, |it| {
+            for ((pool, before), expected) in it.pools.iter().zip(&before).zip(&expected) {
+                let stays = may_shrink || (before & expected).is_subset(pool);
+                assert!(stays, "{before:?} shrank to {pool:?}: {:?}", it.steps);
+            }
+        });
+        assert_eq!(self.pools.as_slice(), expected, "{:?}", self.steps);
+        let is_down = |pool: &Set| !pool.is_empty() && pool.is_disjoint(&self.model.near);
+        let alerts = self.pools.each_ref().map(is_down);
+        assert_eq!(self.alerts, alerts, "{:?}", self.steps);
+    }
+}
+
+/// `LIST_SEEDS=FIRST..END` selects other histories.
+#[test]
+fn pools_follow_every_change_and_fail_open_only_if_a_loss_emptied_them() {
+    let range = env::var("LIST_SEEDS").unwrap_or_else(|_| "0..24".to_owned());
+    let (first, end) = range.split_once("..").unwrap();
+    let mut open_pools = 0;
+    for seed in first.parse().unwrap()..end.parse().unwrap() {
+        println!("seed {seed}");
+        let mut dice = Dice(seed);
+        let mut history = History::new(seed, &mut dice);
+        while history.steps.len() < STEPS {
+            let Some(step) = history.model.draw(&mut dice) else {
+                continue;
+            };
+            // A balancer that restarts alone withholds its lists, which other tests cover.
+            if matches!(step, Step::RestartBalancer) && history.model.near.len() == 1 {
+                continue;
+            }
+            history.run(step);
+            open_pools += history.alerts.iter().filter(|it| **it).count();
+        }
+    }
+    assert!(open_pools > 0, "no pool failed open");
+}
