@@ -42,6 +42,19 @@ fn the_manual_shows_the_shipped_drop_in() {
 }
 
 #[test]
+fn the_drop_in_lifts_the_restrictions_that_break_ordinary_programs() {
+    for (name, lifted) in [
+        ("ProcSubset=", "all"),
+        ("ProtectProc=", "default"),
+        ("MemoryDenyWriteExecute=", "no"),
+    ] {
+        let mut lines = UNIT.lines().chain(DROP_IN.lines());
+        let last = lines.rfind(|line| line.starts_with(name));
+        assert_eq!(last, Some(format!("{name}{lifted}").as_str()));
+    }
+}
+
+#[test]
 #[ignore = "requires root, namespaces, setpriv, nginx, jq"]
 fn the_recipes_write_files_and_reload_services_under_the_unit() {
     let folder = tempfile::tempdir().unwrap();

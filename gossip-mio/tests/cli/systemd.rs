@@ -66,7 +66,8 @@ fn the_unit_is_valid_with_and_without_its_optional_settings() {
     let full = unit.replace("\n#LoadCredential=", "\nLoadCredential=");
     let full = full.replace("\n#SupplementaryGroups=", "\nSupplementaryGroups=");
     assert!(full.contains("\nSupplementaryGroups=gossip-tls\n"));
-    for unit in [unit, full.replace("\n#Group=", "\nGroup=")] {
+    let full = full.replace("\n#Group=", "\nGroup=") + include_str!("../../ops/handlers.conf");
+    for unit in [unit, full] {
         fs::write(&path, unit).unwrap();
         analyze(&["verify", path.to_str().unwrap()]);
     }
