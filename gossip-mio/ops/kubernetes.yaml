@@ -4,7 +4,7 @@
 #   kubectl exec gossip-0 -- /gossip members
 #
 # As shipped, this is for a trial only. For production, add a Secret for --key-file, a volume for
-# --state, and a NetworkPolicy or --http-token-file.
+# --state, and a NetworkPolicy or --http-token-file. See docs/operations/containers.md.
 #
 # Give each cluster its own NAME, or two can merge when a pod address is reused. If yours already
 # runs without a name, leave NAME empty: pods with a new name start with an empty map.
@@ -103,6 +103,10 @@ spec:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
+        # Volumes and Secrets belong to root, so the agent needs this group to use them.
+        fsGroup: 65532
+        # Otherwise each start would add group access to the store, which the agent keeps private.
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
       containers:

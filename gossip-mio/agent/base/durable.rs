@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind, Write};
 use std::path::{self, Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use crate::platform::files;
+use crate::platform::{LostReader, files};
 
 /// The longest file name, in bytes, on common file systems.
 pub(crate) const MAX_FILE_NAME_BYTES: usize = 255;
@@ -28,34 +28,37 @@ pub(crate) fn replace(path: &Path, contents: &[u8]) -> io::Result<()> {
 }
 
 /// Like [`replace`], for a file that other users read. It fails with [`ErrorKind::Other`] instead
-/// of locking them out.
-pub(crate) fn replace_shared(path: &Path, contents: &[u8]) -> io::Result<()> {
+/// of locking one out. If that is only a possibility, it succeeds and returns that reader.
+pub(crate) fn replace_shared(path: &Path, contents: &[u8]) -> io::Result<Option<LostReader>> {
     replace_if(path, contents, |draft| {
-        match files::loses_readers(draft, path) {
-            true => Err(io::Error::other("its owner or group would lose access")),
-            false => Ok(()),
+        match files::lost_reader(path, draft) {
+            Some(lost) if lost.is_certain => {
+                Err(io::Error::other(format!("{} would lose access", lost.name)))
+            }
+            possible => Ok(possible),
         }
     })
 }
 
-fn replace_if(
+fn replace_if<T>(
     path: &Path,
     contents: &[u8],
-    check: impl FnOnce(&File) -> io::Result<()>,
-) -> io::Result<()> {
+    check: impl FnOnce(&Path) -> io::Result<T>,
+) -> io::Result<T> {
     let draft = draft_of(path);
     // A killed agent may have left one behind.
     let _ = fs::remove_file(&draft);
     let mut file = files::create_like(&draft, path)?;
-    let written = check(&file)
-        .and_then(|()| file.write_all(contents))
-        .and_then(|()| file.sync_all());
+    let written = check(&draft).and_then(|checked| {
+        file.write_all(contents)?;
+        file.sync_all()?;
+        Ok(checked)
+    });
     drop(file);
-    if let Err(error) = written.and_then(|()| fs::rename(&draft, path)) {
-        let _ = fs::remove_file(&draft);
-        return Err(error);
-    }
-    sync_parent(path)
+    let renamed = written.and_then(|checked| fs::rename(&draft, path).map(|()| checked));
+    let checked = renamed.inspect_err(|_| drop(fs::remove_file(&draft)))?;
+    sync_parent(path)?;
+    Ok(checked)
 }
 
 /// Durably creates a new file that only its owner can access.

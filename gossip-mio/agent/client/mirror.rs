@@ -30,6 +30,9 @@ const MAX_DRAIN_TIME: Duration = Duration::from_millis(100);
 /// The size of a file without keys: two braces and a line break.
 const EMPTY_FILE_BYTES: u64 = 3;
 
+const SHARING_REMEDY: &str =
+    "give the file to the mirror's user, with mode 0640 and a group that both users belong to";
+
 /// Keep a file equal to the map keys with a prefix
 ///
 /// The file is one JSON object of keys and values, and is replaced atomically with the newest
@@ -209,7 +212,7 @@ impl Mirror {
             _ if progress.published.as_ref() == Some(&json) && progress.failed_at.is_none() => {}
             None => self.client.report().text(&json)?,
             Some(path) => {
-                if let Err(error) = durable::replace_shared(path, format!("{json}\n").as_bytes()) {
+                if let Err(error) = write(path, &json) {
                     let sentence = explain(path, &error);
                     // A mirror that has never worked is set up wrongly.
                     if progress.published.is_none() && !is_full(&error) {
@@ -229,6 +232,17 @@ impl Mirror {
     }
 }
 
+fn write(path: &Path, json: &str) -> io::Result<()> {
+    if let Some(lost) = durable::replace_shared(path, format!("{json}\n").as_bytes())? {
+        let (path, reader) = (path.display(), lost.name);
+        let sentence = format!(
+            "{path} could not keep its owner or group, so {reader} may have lost access: if so, {SHARING_REMEDY}"
+        );
+        print_diagnostic("warning", &sentence);
+    }
+    Ok(())
+}
+
 fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -241,7 +255,7 @@ fn explain(path: &Path, error: &io::Error) -> String {
         _ if is_full(error) => "free space for a second copy of the file",
         ErrorKind::ResourceBusy => "if it is a mount point, mount its directory instead",
         ErrorKind::NotFound => "create its directory",
-        ErrorKind::Other => "give it a group that may read it, and run as a member of that group",
+        ErrorKind::Other => SHARING_REMEDY,
         _ => "check that its directory is writable",
     };
     format!("cannot write {}, {error}: {remedy}", path.display())

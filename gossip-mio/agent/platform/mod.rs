@@ -8,7 +8,7 @@ mod unix;
 #[cfg(windows)]
 mod windows;
 
-pub(crate) use types::{ControlStream, Others, Signal};
+pub(crate) use types::{ControlStream, LostReader, Others, Signal};
 #[cfg(unix)]
 pub(crate) use unix::{children, control, files, signals, system};
 #[cfg(windows)]

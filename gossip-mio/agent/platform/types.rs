@@ -26,3 +26,12 @@ pub(crate) enum Others {
     Read,
     Write,
 }
+
+/// A reader of a file that may be unable to read its replacement.
+#[derive(Debug)]
+#[cfg_attr(windows, allow(dead_code, reason = "the whole ACL is copied"))]
+pub(crate) struct LostReader {
+    /// Such as "user 1000".
+    pub(crate) name: String,
+    pub(crate) is_certain: bool,
+}

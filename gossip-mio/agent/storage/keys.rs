@@ -178,8 +178,9 @@ fn load(path: &Path) -> Result<Vec<SecretKey>, String> {
 fn contents(path: &Path) -> Result<Zeroizing<String>, String> {
     if others(path) == Others::Write && path.is_file() {
         return Err(format!(
-            "{0} is world-writable: run `chmod 600 {0}`, and replace its keys",
-            path.display()
+            "{} is world-writable: {}, and replace its keys",
+            path.display(),
+            access::remedy(path)
         ));
     }
     let text = text::read(path, text::SETTINGS_LIMIT);

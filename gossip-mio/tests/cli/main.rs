@@ -118,4 +118,6 @@ mod top;
 mod transfer;
 #[cfg(unix)]
 mod transports;
+#[cfg(target_os = "linux")]
+mod unprivileged;
 mod usage;

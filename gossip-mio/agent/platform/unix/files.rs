@@ -6,7 +6,10 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsE
 use std::path::Path;
 
 use rustix::fs::{Access, FlockOperation, access, flock};
+use rustix::process::{getegid, geteuid};
 
+use super::acl;
+pub(crate) use super::readers::lost_reader;
 use crate::platform::types::Others;
 
 /// Creates a new file that only its owner can access.
@@ -22,42 +25,10 @@ pub(crate) fn create_like(path: &Path, model: &Path) -> io::Result<File> {
         // Only root can give a file away, but any member of a group can select that group.
         let _ = fchown(&file, None, Some(old.gid()));
         let _ = fchown(&file, Some(old.uid()), None);
-        #[cfg(target_os = "linux")]
-        copy_acl(model, &file)?;
+        acl::copy(model, &file)?;
         file.set_permissions(Permissions::from_mode(old.mode() & 0o777))?;
     }
     Ok(file)
-}
-
-#[cfg(target_os = "linux")]
-fn copy_acl(from: &Path, to: &File) -> io::Result<()> {
-    use rustix::fs::{XattrFlags, fsetxattr, getxattr};
-    const ACL_ATTRIBUTE: &str = "system.posix_acl_access";
-    const MAX_ACL_BYTES: usize = 64 << 10;
-
-    let mut acl = vec![0_u8; MAX_ACL_BYTES];
-    // The file has no ACL, or its file system supports none.
-    let Ok(len) = getxattr(from, ACL_ATTRIBUTE, acl.as_mut_slice()) else {
-        return Ok(());
-    };
-    acl.truncate(len);
-    match fsetxattr(to, ACL_ATTRIBUTE, &acl, XattrFlags::empty()) {
-        // The ACL names a user that this container does not map.
-        Err(rustix::io::Errno::INVAL) => Ok(()),
-        result => Ok(result?),
-    }
-}
-
-/// Whether the owner or the group of `model`, other than root, could not read `file`.
-pub(crate) fn loses_readers(file: &File, model: &Path) -> bool {
-    let (Ok(new), Ok(old)) = (file.metadata(), model.metadata()) else {
-        return false;
-    };
-    match old.mode() & 0o044 {
-        0 => ![0, new.uid()].contains(&old.uid()),
-        0o040 => ![0, new.gid()].contains(&old.gid()),
-        _ => false,
-    }
 }
 
 /// Creates a directory that only its owner can access, unless it exists.
@@ -87,15 +58,40 @@ pub(crate) fn is_executable(path: &Path) -> bool {
     path.is_file() && access(path, Access::EXEC_OK).is_ok()
 }
 
-/// `Write` if the file is world-writable, `Read` if it is group- or world-readable.
+/// `Write` if the file is world-writable. `Read` if it is world-readable, or readable by a group
+/// through which the agent does not get it.
 pub(crate) fn others(path: &Path) -> Others {
     let mode = path.metadata().map_or(0, |file| file.permissions().mode());
+    let is_for_agent = || is_provided(path) || is_in_group_volume(path) || is_credential(path);
     match mode {
         _ if mode & 0o002 != 0 => Others::Write,
         _ if mode & 0o004 != 0 => Others::Read,
-        _ if mode & 0o040 != 0 && !is_credential(path) => Others::Read,
+        _ if mode & 0o040 != 0 && !is_for_agent() => Others::Read,
         _ => Others::Nothing,
     }
+}
+
+/// Whether `chmod 600` is no remedy for the file. It would lock the agent out of another user's
+/// file, and a Kubernetes Secret, which has the link `..data` beside it, is read-only.
+pub(crate) fn is_provided(path: &Path) -> bool {
+    let user = geteuid();
+    let is_foreign = path
+        .metadata()
+        .is_ok_and(|file| file.uid() != user.as_raw());
+    (is_foreign && !user.is_root()) || path.with_file_name("..data").is_symlink()
+}
+
+/// Whether the file is in a setgid directory that is shared with the agent's own group. `fsGroup`
+/// in Kubernetes makes a volume such a directory, and may add group access to its files at any start.
+fn is_in_group_volume(path: &Path) -> bool {
+    let (Ok(file), Ok(directory)) = (path.metadata(), path.with_file_name(".").metadata()) else {
+        return false;
+    };
+    let group = getegid().as_raw();
+    file.is_file()
+        && file.gid() == group
+        && directory.gid() == group
+        && directory.mode() & 0o2000 != 0
 }
 
 /// Whether systemd provides the file. It grants the service's user access with an ACL, whose mask

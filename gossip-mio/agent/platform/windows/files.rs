@@ -11,7 +11,7 @@ use windows_permissions::utilities::current_process_sid;
 use windows_permissions::wrappers::{GetSecurityInfo, SetSecurityInfo};
 use windows_permissions::{LocalBox, SecurityDescriptor};
 
-use crate::platform::types::Others;
+use crate::platform::types::{LostReader, Others};
 
 pub(crate) fn create_private(path: &Path) -> io::Result<File> {
     // In SDDL: grant full access to this user only.
@@ -27,9 +27,9 @@ pub(crate) fn create_like(path: &Path, model: &Path) -> io::Result<File> {
     }
 }
 
-/// Never, because [`create_like`] copies the whole ACL.
-pub(crate) const fn loses_readers(_file: &File, _model: &Path) -> bool {
-    false
+/// None, because [`create_like`] copies the whole ACL.
+pub(crate) const fn lost_reader(_old: &Path, _new: &Path) -> Option<LostReader> {
+    None
 }
 
 fn permissions(file: &File) -> io::Result<LocalBox<SecurityDescriptor>> {
@@ -102,6 +102,10 @@ pub(crate) fn is_executable(path: &Path) -> bool {
 
 pub(crate) fn others(_: &Path) -> Others {
     Others::Nothing
+}
+
+pub(crate) const fn is_provided(_: &Path) -> bool {
+    false
 }
 
 #[cfg(test)]
