@@ -8,17 +8,17 @@ permissions:
   contents: read
 jobs:
   fuzz:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 240
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: rustup toolchain install nightly --profile minimal
       - run: cargo install --locked cargo-fuzz
       - run: .ci/fuzz 900
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: failing-inputs
           path: fuzz/artifacts

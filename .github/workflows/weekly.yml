@@ -8,10 +8,10 @@ permissions:
   contents: read
 jobs:
   full:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
           fetch-depth: 0
@@ -25,51 +25,51 @@ jobs:
             ipv6 mount namespaces ptrace strace thumbv7m-none-eabi x86_64-pc-windows-msvc
             aarch64-apple-darwin wasm32-unknown-unknown x86_64-unknown-linux-musl
   swarm:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 60
     strategy:
       fail-fast: false
       matrix:
         flags: ["", --encrypt, --fleet, --fleet --encrypt, --steady --encrypt]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: cargo build --locked --profile checked -p gossip-conformance --features encryption --bin simulate
       # Each run sweeps a new range, and prints it. If a seed hangs, `timeout` makes the sweep name it.
       - run: timeout 40m target/checked/simulate swarm --sweep 30m ${{ matrix.flags }}
   mutations:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 300
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       # Each run draws another sample. The same seed replays it.
       - run: cargo run --locked -p gossip-conformance --bin faults -- --sample 40 --seed ${{ github.run_number }}
   api:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
           fetch-depth: 0
       - run: cargo install --locked cargo-semver-checks
       - run: .ci/compat api
   features:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: .ci/features --apart
   map:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: cargo build --locked --profile checked -p gossip-conformance --bin map

@@ -121,3 +121,4 @@ mod transports;
 #[cfg(target_os = "linux")]
 mod unprivileged;
 mod usage;
+mod workflows;
