@@ -18,7 +18,7 @@ use crate::base::failure::Failure;
 use crate::base::parse;
 use crate::client::options::AgentSelector;
 use crate::output::report::redaction::redacted;
-use crate::output::report::{Format, Report, wall};
+use crate::output::report::{Format, Report, print_stderr, wall};
 use crate::platform::{files, signals};
 
 /// The interval between metrics samples.
@@ -50,7 +50,7 @@ pub(crate) struct Debug {
     #[arg(long = "for", value_name = "TIME", default_value = "30s", value_parser = parse::duration)]
     length: Duration,
 
-    /// The output file, which must not exist [default: gossip-debug-NAME-TIME.tar]
+    /// The output file, which must not exist, or - for standard output [default: gossip-debug-NAME-TIME.tar]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
 
@@ -64,6 +64,11 @@ pub(crate) struct Debug {
 
 impl Debug {
     pub(super) fn run(&self) -> Result<(), Failure> {
+        let is_piped = self.out.as_deref().is_some_and(is_stdout);
+        if is_piped && io::stdout().is_terminal() {
+            let sentence = "the bundle is a tar archive, and standard output is a terminal: redirect it to a file, and run kubectl exec or docker exec without -t";
+            return Err(Failure::Usage(sentence.to_owned()));
+        }
         let link = self.selector.link()?;
         let (filter, contents): (Filter, _) = match self.include_values {
             true => (
@@ -90,7 +95,7 @@ impl Debug {
         let now = now.unwrap_or_default().as_secs();
         let usual = || PathBuf::from(format!("gossip-debug-{name}-{now}.tar"));
         let path = self.out.clone().unwrap_or_else(usual);
-        let file = create(&path)?;
+        let file = (!is_piped).then(|| create(&path)).transpose()?;
 
         let begun = Instant::now();
         let (metrics, last, ended) = self.watch(&link, &events, &is_over);
@@ -106,12 +111,17 @@ impl Debug {
             ("events.jsonl", events),
             ("metrics.jsonl", metrics),
         ]);
-        let shown = path.display();
-        write(file, &files, now)
-            .map_err(|e| Failure::Runtime(format!("cannot write {shown}: {e}")))?;
         let seconds = begun.elapsed().as_secs();
-        let message = format!("{shown}: {seconds} s and {count} events; {contents}");
-        Report::new(Format::Text).text(&message)?;
+        let summary = format!("{seconds} s and {count} events; {contents}");
+        if let Some(file) = file {
+            let shown = path.display();
+            let written = write(file, &files, now).and_then(|file| file.sync_all());
+            written.map_err(|e| Failure::Runtime(format!("cannot write {shown}: {e}")))?;
+            Report::new(Format::Text).text(&format!("{shown}: {summary}"))?;
+        } else {
+            write(io::stdout().lock(), &files, now)?.flush()?;
+            print_stderr(&[summary]);
+        }
         ended
     }
 
@@ -227,6 +237,10 @@ fn version(metrics: &[Sample]) -> Option<Value> {
     build.labels.get("version").cloned()
 }
 
+fn is_stdout(path: &Path) -> bool {
+    matches!(path.to_str(), Some("-" | "/dev/stdout" | "/dev/fd/1"))
+}
+
 /// Creates a new file that only its owner can read.
 fn create(path: &Path) -> Result<File, Failure> {
     let made = files::create_private(path);
@@ -235,11 +249,13 @@ fn create(path: &Path) -> Result<File, Failure> {
         ErrorKind::AlreadyExists => {
             Failure::Usage(format!("{shown} already exists: choose another --out"))
         }
-        _ => Failure::Runtime(format!("cannot create {shown}: {e}; choose another --out")),
+        _ => Failure::Runtime(format!(
+            "cannot create {shown}: {e}; choose another --out, or --out - for standard output"
+        )),
     })
 }
 
-fn write(to: File, files: &[(&str, String)], now: u64) -> io::Result<()> {
+fn write<W: Write>(to: W, files: &[(&str, String)], now: u64) -> io::Result<W> {
     let mut archive = tar::Builder::new(to);
     for (name, text) in files {
         let mut header = tar::Header::new_gnu();
@@ -249,5 +265,5 @@ fn write(to: File, files: &[(&str, String)], now: u64) -> io::Result<()> {
         let name = format!("gossip-debug/{name}");
         archive.append_data(&mut header, name, text.as_bytes())?;
     }
-    archive.into_inner()?.sync_all()
+    archive.into_inner()
 }

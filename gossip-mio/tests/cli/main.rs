@@ -14,6 +14,8 @@ mod backup;
 #[cfg(unix)]
 mod browser;
 #[cfg(unix)]
+mod bundle;
+#[cfg(unix)]
 mod cluster;
 #[cfg(unix)]
 mod commands;
