@@ -202,7 +202,12 @@ impl Connection {
 
     /// Ends the output, and discards what the client is still sending.
     pub(crate) fn linger(&mut self) {
-        let deadline = Instant::now() + LINGER_TIMEOUT;
+        self.linger_within(LINGER_TIMEOUT);
+    }
+
+    /// Like [`Self::linger`], but gives up after `timeout` if that is shorter.
+    pub(crate) fn linger_within(&mut self, timeout: Duration) {
+        let deadline = Instant::now() + timeout.min(LINGER_TIMEOUT);
         // The client may have disconnected.
         let _ = self.slot.socket().shutdown(Shutdown::Write);
         self.start = self.end;

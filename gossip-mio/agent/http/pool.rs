@@ -1,7 +1,7 @@
 //! Threads that are reused from one connection to the next.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::Duration;
 use std::{io, thread};
 
@@ -29,26 +29,39 @@ impl Pool {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn run(self: &Arc<Self>, job: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    /// Runs `job` on `input`. If no thread can start, returns the input with the error.
+    pub(crate) fn run<T: Send + 'static>(
+        self: &Arc<Self>,
+        input: T,
+        job: impl FnOnce(T) + Send + 'static,
+    ) -> Result<(), (T, io::Error)> {
         let mut state = self.lock();
         if state.jobs.len() < state.idle_threads {
-            state.jobs.push_back(Box::new(job));
+            state.jobs.push_back(Box::new(move || job(input)));
             drop(state);
             self.queued.notify_one();
             return Ok(());
         }
         drop(state);
         let pool = Arc::clone(self);
+        // A failed start drops the closure, so the input follows once the thread exists.
+        let (sender, receiver) = mpsc::sync_channel(1);
         let work = move || {
-            job();
+            if let Ok(input) = receiver.recv() {
+                job(input);
+            }
             while let Some(job) = pool.next_job() {
                 job();
             }
         };
-        thread::Builder::new()
-            .name("http".to_owned())
-            .spawn(work)
-            .map(drop)
+        match thread::Builder::new().name("http".to_owned()).spawn(work) {
+            Ok(_) => {
+                // The thread is waiting for it.
+                let _ = sender.send(input);
+                Ok(())
+            }
+            Err(error) => Err((input, error)),
+        }
     }
 
     fn next_job(&self) -> Option<Job> {
@@ -66,8 +79,6 @@ impl Pool {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::mpsc;
-
     use super::*;
 
     #[test]
@@ -76,11 +87,11 @@ mod tests {
         let start = || {
             let (sender, receiver) = mpsc::channel();
             let (release, released) = mpsc::channel::<()>();
-            let job = move || {
+            let job = move |()| {
                 sender.send(thread::current().id()).unwrap();
                 let _ = released.recv();
             };
-            pool.run(job).unwrap();
+            pool.run((), job).unwrap();
             (receiver.recv().unwrap(), release)
         };
         let (first, second) = (start(), start());

@@ -576,15 +576,19 @@ fn end_stream(connection: &Connection, delimiter: Delimiter) -> io::Result<Reply
     Ok(Reply::Streamed)
 }
 
-/// Responds to a connection that got no slot.
-pub(super) fn refuse(mut connection: Connection, sentence: &str) -> io::Result<()> {
+/// Responds to a connection that cannot be served. `timeout` bounds each wait for the client.
+pub(super) fn refuse(
+    mut connection: Connection,
+    sentence: &str,
+    timeout: Duration,
+) -> io::Result<()> {
     let head = connection
-        .read_head(Instant::now() + HTTP_TIMEOUT)
+        .read_head(Instant::now() + timeout)
         .ok()
         .flatten();
     let response = Refusal::new(503, sentence).into();
     send(&connection, head.as_ref(), &response, Persistence::Close)?;
-    connection.linger();
+    connection.linger_within(timeout);
     Ok(())
 }
 

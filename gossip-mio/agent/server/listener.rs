@@ -30,6 +30,14 @@ const BUSY: &str = "too many concurrent requests: retry later";
 
 const OUT_OF_DESCRIPTORS: &str = "the agent is out of file descriptors: raise its ulimit -n";
 
+const OUT_OF_THREADS: &str =
+    "the agent cannot start a thread for a client: raise its limit on tasks or memory";
+
+const THREAD_WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// How long the accepting thread waits for a client that it has to refuse itself.
+const INLINE_REFUSAL_TIMEOUT: Duration = Duration::from_millis(100);
+
 /// How long shutdown waits for clients to receive their remaining output.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -151,6 +159,7 @@ fn accept_forever(
     );
     // These descriptors are released to accept and refuse clients when there are no others.
     let mut reserve = io::pipe().ok();
+    let mut warned_at: Option<Instant> = None;
     loop {
         let socket = match accept() {
             Ok(socket) => socket,
@@ -168,13 +177,27 @@ fn accept_forever(
             Some(_) => slots.admit(socket).map_err(|socket| (socket, BUSY)),
             None => Err((socket, OUT_OF_DESCRIPTORS)),
         };
-        // The client may disconnect at any time, and sees the connection close if no thread starts.
-        let _ = match admitted {
-            Ok(slot) => pool.run(move || drop(service.serve(Connection::new(slot)))),
+        // The client may disconnect at any time, so the result of an exchange is dropped.
+        let started = match admitted {
+            Ok(slot) => pool.run(slot, move |slot| drop(service.serve(Connection::new(slot)))),
             // Refused connections can always be evicted, so this wait ends with a slot.
             Err((socket, reason)) => refused.admit(socket).map_or(Ok(()), |slot| {
-                pool.run(move || drop(exchange::refuse(Connection::new(slot), reason)))
+                pool.run(slot, move |slot| {
+                    drop(exchange::refuse(
+                        Connection::new(slot),
+                        reason,
+                        HTTP_TIMEOUT,
+                    ));
+                })
             }),
         };
+        if let Err((slot, error)) = started {
+            if warned_at.is_none_or(|at| at.elapsed() >= THREAD_WARNING_INTERVAL) {
+                warned_at = Some(Instant::now());
+                print_diagnostic("warning", &format!("{OUT_OF_THREADS} ({error})"));
+            }
+            let connection = Connection::new(slot);
+            let _ = exchange::refuse(connection, OUT_OF_THREADS, INLINE_REFUSAL_TIMEOUT);
+        }
     }
 }

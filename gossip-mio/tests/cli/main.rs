@@ -111,6 +111,8 @@ mod stdio;
 mod store;
 #[cfg(target_os = "linux")]
 mod systemd;
+#[cfg(target_os = "linux")]
+mod thread_limit;
 #[cfg(unix)]
 mod tls;
 mod tools;
