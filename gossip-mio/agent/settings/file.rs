@@ -146,7 +146,11 @@ fn syntax_error(text: &str, error: &toml::de::Error) -> String {
                     "expected true or false in lower case, or text in quotes".to_owned()
                 }
                 value => {
-                    let (key, value) = (key.escape_debug(), parse::shorten(value));
+                    let value = match holds_application_data(before) {
+                        true => "\"…\"".to_owned(),
+                        false => parse::shorten(value),
+                    };
+                    let key = key.escape_debug();
                     format!("text and values with a unit need quotes: write {key} = {value}")
                 }
             }
@@ -157,6 +161,15 @@ fn syntax_error(text: &str, error: &toml::de::Error) -> String {
         }
         _ => message,
     }
+}
+
+/// Whether the last line of `text` sets an attribute or a pattern for a value. Errors never quote
+/// those: they reach the log, and an invalid file cannot say whether that is redacted.
+fn holds_application_data(text: &str) -> bool {
+    let mut lines = text.rsplit('\n').map(str::trim_start);
+    let (last, header) = (lines.next(), lines.find(|line| line.starts_with('[')));
+    let mut places = last.into_iter().chain(header);
+    places.any(|line| line.contains("attributes") || line.contains("where"))
 }
 
 /// Describes an unknown key or an invalid value.
@@ -272,6 +285,14 @@ pub(super) fn sentence(message: &str) -> String {
         (
             "expected struct",
             "expected a section: write its name in brackets on its own line, with its settings below",
+        ),
+        (
+            "expected a map",
+            "expected a table: write it like { role = \"db\" }",
+        ),
+        (
+            "expected any value",
+            "the number is too large: put text in quotes",
         ),
         (
             "expected u16",

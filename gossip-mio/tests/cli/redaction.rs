@@ -2,7 +2,8 @@
 
 use crate::agent::Agent;
 use crate::cluster::unpacked;
-use crate::harness::eventually;
+use crate::control::stderr;
+use crate::harness::{eventually, until};
 use crate::map::run;
 use crate::settings::Site;
 
@@ -80,4 +81,47 @@ fn the_shipped_deployments_redact_the_log() {
     let a = site.agent(&[], &[("GOSSIP_LOG_REDACT", "true")]);
     run(&a, "put k=v");
     assert_eq!(a.wait_for("map_changed", |_| true)["new"], "[redacted]");
+}
+
+#[test]
+fn a_reload_error_quotes_no_value() {
+    let site = Site::new();
+    site.write("f.toml", "log.redact = true");
+    let a = site.agent(&["--config=f.toml"], &[]);
+    let rule = "[[on]]\nevent = 'map_changed'\nrun = ['true']";
+    for text in [
+        "[attributes]\ntoken = SECRET",
+        "[attributes]\n# [log]\na = 'b'\n  name = SECRET # c",
+        "attributes.token = SECRET",
+        "attributes = { token = SECRET }",
+        "attributes = 'token=SECRET'",
+        "attributes = ['token=SECRET']",
+        "[attributes]\ntoken = 'SECRET",
+        "[attributes]\ntoken = ['SECRET']",
+        "[attributes]\ntoken = { hex = 'SECRET' }",
+        "[attributes]\ntoken = { base64 = 'SECRET!' }",
+        "[attributes]\ntoken = 7357",
+        "[attributes]\ntoken = 7357.5",
+        "[attributes]\ntoken = 73570000000000000000000",
+        &format!("[attributes]\ntoken = '{}'", "SECRET".repeat(200)),
+        &format!("{rule}\nwhere.new = SECRET"),
+        &format!("{rule}\nwhere = 'SECRET'"),
+        &format!("{rule}\n[on.where]\nnew = SECRET"),
+    ] {
+        site.write("f.toml", text);
+        // Under systemd, the output of this command goes to the journal too.
+        let error = stderr(&a.cli(&["reload"]));
+        assert!(!error.is_empty(), "{text}");
+        assert!(
+            !error.contains("SECRET") && !error.contains(" `7357"),
+            "{error}"
+        );
+    }
+    site.write("f.toml", "[attributes]\n[protocol]\ninterval = 1s");
+    assert!(stderr(&a.cli(&["reload"])).contains("write interval = \"1s\""));
+
+    site.write("f.toml", "[attributes]\ntoken = SECRET");
+    a.signal("-HUP");
+    until("the warning", || a.records().contains("need quotes"));
+    assert!(!a.records().contains("SECRET"));
 }
