@@ -9,7 +9,7 @@ use super::link::{Link, encoded, next_as};
 use super::print::print;
 use crate::api::cluster::{self, Member, QueryAnswer, QueryDone, QueryEvent};
 use crate::base::failure::Failure;
-use crate::base::parse;
+use crate::base::{parse, query_timeout};
 use crate::client::options::ClientOptions;
 use crate::control::filter::matches_glob;
 use crate::http::message::HTTP_TIMEOUT;
@@ -27,7 +27,8 @@ const MAX_LISTED_TARGETS: usize = 3000;
 ///
 /// An agent answers with the output of its handler for that query. Without one, it answers with its
 /// attribute of that name, or with an empty answer. The query ends when every member that is up has
-/// answered, or after --timeout. A failed handler does not count as an answer.
+/// answered, or after --timeout, which is limited to 60 s. A failed handler does not count as an
+/// answer.
 #[derive(Args, Debug)]
 pub(crate) struct Query {
     /// The topic, such as role
@@ -109,16 +110,20 @@ impl Query {
         let targets = self.targets()?;
         let is_filtered = self.role.is_some() || !self.showing.is_empty();
         let payload = Bytes::new(self.text).map_err(|e| Failure::Usage(e.to_string()))?;
+        let timeout = self.client.selector.timeout;
+        if let Some(warning) = query_timeout::warning(timeout) {
+            print_diagnostic("warning", warning);
+        }
         let query = gossip_core::Command::Query {
             // The agent assigns the id.
             id: QueryId(0),
             targets,
             name: self.topic,
             payload,
-            timeout: self.client.selector.timeout,
+            timeout: timeout.min(query_timeout::MAX_QUERY_TIMEOUT),
         };
         // The final event may not arrive until the query times out.
-        let reply_timeout = self.client.selector.timeout.saturating_add(HTTP_TIMEOUT);
+        let reply_timeout = timeout.saturating_add(HTTP_TIMEOUT);
         let link = self.client.link()?.with_timeout(reply_timeout);
         let begun = Instant::now();
         let mut stream = link.follow(&query)?;

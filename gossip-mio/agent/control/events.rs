@@ -14,6 +14,11 @@ use crate::services::journal::EventFilter;
 /// The maximum number of unknown kinds that get a warning.
 const MAX_WARNINGS: usize = 8;
 
+/// A line that precedes the events of a stream. It repeats the `seq` after which they start.
+pub(super) fn notice(after: u64, event: &str, text: &str) -> Value {
+    json!({ "seq": after, "time": wall(SystemTime::now()), "event": event, "text": text })
+}
+
 impl Control {
     pub(super) fn events(&self, request: &Request) -> Result<EventFilter, Refusal> {
         let since = request.parameter("since").map(parse::duration);
@@ -51,14 +56,11 @@ impl Control {
             (None, None) => (self.journal.latest(), None),
         };
         // Clients may read `seq` from every line, and resume from it.
-        let notice = |event: &str, text: &str| -> Value {
-            json!({ "seq": after, "time": wall(SystemTime::now()), "event": event, "text": text })
-        };
         let unknown = kinds.iter().filter_map(|kind| parse::event(kind).err());
         let warnings = unknown
             .take(MAX_WARNINGS)
-            .map(|text| notice("warning", &text));
-        let gap = gap.map(|text| notice("lagged", text));
+            .map(|text| notice(after, "warning", &text));
+        let gap = gap.map(|text| notice(after, "lagged", text));
         Ok(EventFilter {
             notices: gap.into_iter().chain(warnings).collect(),
             after,

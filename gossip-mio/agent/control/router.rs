@@ -12,6 +12,7 @@ use gossip_mio::gossip_core::{
 };
 use serde::Serialize;
 
+use super::events::notice;
 use super::import::ImportMode;
 use super::map::ExportPlan;
 use super::map_watch::MapLines;
@@ -21,7 +22,7 @@ use crate::api::data::{DeletePrefix, Deletion};
 use crate::api::lifecycle::Reloaded;
 use crate::api::{Empty, Timed, writes};
 use crate::base::records::MAX_IMPORT_BYTES;
-use crate::base::{entry, parse};
+use crate::base::{entry, parse, query_timeout};
 use crate::http::message::{BodyLimit, MAX_BODY_BYTES, Request};
 use crate::http::refusal::{Refusal, wrong};
 use crate::http::response::json_line;
@@ -414,6 +415,8 @@ impl Control {
     fn query(&self, query: writes::Query) -> Result<EventFilter, Refusal> {
         let number = self.queries.fetch_add(1, Ordering::Relaxed) + 1;
         let timeout = query.timeout_s.map_or(DEFAULT_QUERY_TIMEOUT, |it| it.0);
+        let warning = query_timeout::warning(timeout);
+        let timeout = timeout.min(query_timeout::MAX_QUERY_TIMEOUT);
         let after = self.journal.latest();
         self.handle.command(Command::Query {
             id: QueryId(number),
@@ -425,6 +428,7 @@ impl Control {
         Ok(EventFilter {
             after,
             query: Some(number),
+            notices: Vec::from_iter(warning.map(|text| notice(after, "warning", text))),
             deadline: Instant::now().checked_add(timeout.saturating_add(QUERY_GRACE)),
             ..EventFilter::default()
         })

@@ -16,6 +16,7 @@ use wildmatch::WildMatch;
 use self::events::EventNames;
 pub(crate) use self::warnings::warnings;
 use crate::base::parse;
+use crate::base::query_timeout::MAX_QUERY_TIMEOUT;
 
 /// The time after which an event rule's program is killed, unless the rule sets `timeout`.
 const DEFAULT_EVENT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -26,9 +27,6 @@ const DEFAULT_QUERY_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The longest timeout of an event rule.
 const MAX_EVENT_TIMEOUT: Duration = Duration::from_secs(60 * 60);
-
-/// The longest timeout of a query rule. No requester waits longer.
-const MAX_QUERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A program, and the events or queries that trigger it.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -1,7 +1,8 @@
-//! The filters that select the targets of `gossip query`.
+//! The targets and the timeout of `gossip query`.
 
 use serde_json::Value;
 
+use crate::control::{raw, stderr};
 use crate::map::{assert_fails, ready, run};
 
 #[test]
@@ -41,4 +42,19 @@ fn a_target_passes_every_filter_and_globs_are_opt_in() {
     drop(d);
     a.wait_for("member_down", |line| line["name"] == "d");
     assert_eq!(answered("--glob --role db*"), "bc");
+}
+
+#[test]
+fn a_timeout_above_the_limit_is_accepted_with_a_warning() {
+    let a = ready("a", &[]);
+    for (seconds, warns) in [(60, false), (61, true)] {
+        let body = format!(r#"{{"topic":"q","timeout_s":{seconds}}}"#);
+        let head = format!("POST /v1/query HTTP/1.1\r\nContent-Length: {}", body.len());
+        let response = raw(&a, &format!("{head}\r\n\r\n{body}"));
+        assert!(response.contains("query_done"), "{response}");
+        assert_eq!(response.contains("at most 60 s"), warns, "{response}");
+        let output = a.cli(&["query", "q", &format!("--timeout={seconds}s")]);
+        assert!(output.status.success());
+        assert_eq!(stderr(&output).contains("at most 60 s"), warns);
+    }
 }
