@@ -1,5 +1,6 @@
 //! The `[[on]]` sections of the config file.
 
+mod address;
 mod events;
 mod members;
 mod warnings;
@@ -135,7 +136,7 @@ impl Rule {
                 Some((object, key)) => event.get(object).and_then(|object| object.get(key)),
                 None => event.get(field),
             };
-            value.is_some_and(|value| pattern.matches(&field_text(value)))
+            value.is_some_and(|value| pattern.matches_field(field, value))
         };
         let name = event.get("event").and_then(Value::as_str).unwrap_or("");
         self.takes(name)
@@ -311,6 +312,12 @@ pub(crate) struct Pattern(String);
 impl Pattern {
     fn matches(&self, text: &str) -> bool {
         WildMatch::new(&self.0).matches(text)
+    }
+
+    /// Whether a field of an event or a member matches.
+    fn matches_field(&self, field: &str, value: &Value) -> bool {
+        let text = field_text(value);
+        self.matches(&text) || (address::is_field(field) && address::selects(self, &text))
     }
 }
 

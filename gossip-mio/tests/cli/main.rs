@@ -95,6 +95,8 @@ mod redaction;
 #[cfg(unix)]
 mod rotation;
 #[cfg(unix)]
+mod rule_filters;
+#[cfg(unix)]
 mod schema;
 #[cfg(unix)]
 mod secrets;

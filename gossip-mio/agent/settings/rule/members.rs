@@ -6,7 +6,7 @@ use gossip_mio::gossip_core::MemberSnapshot;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{Rule, Trigger, field_text};
+use super::{Pattern, Rule, Trigger};
 
 /// The only value of `members`: those that are up or suspect.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -40,6 +40,12 @@ pub(super) fn check_field(field: &str) -> Result<(), String> {
     }
 }
 
+/// Whether an element of `with_attributes` names the key, with or without the prefix of `where`.
+fn lists(pattern: &Pattern, key: &str) -> bool {
+    pattern.matches(key)
+        || (pattern.0.starts_with("attributes.") && pattern.matches(&format!("attributes.{key}")))
+}
+
 impl Rule {
     /// A member as the program reads it, if it matches `where`. Nothing in it changes with time, a
     /// suspicion or a restart, because each difference costs a reload.
@@ -48,7 +54,7 @@ impl Rule {
             return None;
         };
         let attributes: BTreeMap<_, _> = (member.attributes.iter())
-            .filter(|(key, _)| keys.iter().any(|pattern| pattern.matches(key.as_str())))
+            .filter(|(key, _)| keys.iter().any(|pattern| lists(pattern, key.as_str())))
             .collect();
         let object = json!({
             "name": member.name,
@@ -61,7 +67,7 @@ impl Rule {
                 Some(key) => member.attribute(key).map(|value| json!(value)),
                 None => object.get(field).cloned(),
             };
-            value.is_some_and(|value| pattern.matches(&field_text(&value)))
+            value.is_some_and(|value| pattern.matches_field(field, &value))
         });
         is_selected.then_some(object)
     }

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::{Pattern, Rule, Trigger, field_text};
+use super::{Pattern, Rule, Trigger, address, field_text};
 use crate::base::parse::nearest;
 use crate::output::printable::plain;
 use crate::output::schema;
@@ -48,6 +48,12 @@ pub(crate) fn warnings(rules: &[Rule]) -> Vec<String> {
                 "[[on]] rule {number} ({trigger}) can never run: {problem}"
             ))
         }));
+        if let (Trigger::Members(_), Some(pattern)) = (&rule.trigger, rule.filter.get("address"))
+            && let Some(problem) = address::problem("address", pattern)
+        {
+            let sentence = format!("[[on]] rule {number} ({trigger}) selects no member: {problem}");
+            warnings.push(plain(&sentence));
+        }
     }
     warnings
 }
@@ -79,6 +85,9 @@ fn filter_problem(event: &str, field: &str, pattern: &Pattern) -> Option<String>
         };
         return Some(format!("the event has no field {field}; {remedy}"));
     };
+    if address::is_field(field) {
+        return address::problem(field, pattern);
+    }
     let expected = mismatch(schema, pattern)?;
     Some(format!(
         "{field} cannot match `{}`, because it is {expected}",
