@@ -8,6 +8,8 @@ use std::io::{self, Write};
 
 use serde::Serialize;
 
+use super::invisible::escaped;
+
 const FIRST_ENDING: &[u8] = b" \t  }";
 const LAST_ENDING: &[u8] = b" \t\t }";
 
@@ -23,6 +25,9 @@ impl ExportWriter {
     pub(crate) fn push(&mut self, out: &mut impl Write, record: &impl Serialize) -> io::Result<()> {
         self.release(out, if self.has_begun { b"}" } else { FIRST_ENDING })?;
         serde_json::to_writer(&mut self.held, record)?;
+        if !self.held.is_ascii() || self.held.contains(&0x7f) {
+            self.held = escaped(&String::from_utf8_lossy(&self.held)).into_bytes();
+        }
         let brace = self.held.pop();
         debug_assert_eq!(brace, Some(b'}'));
         Ok(())

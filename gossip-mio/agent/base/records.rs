@@ -11,12 +11,13 @@ use serde::{Deserialize, Serialize};
 
 use super::entry;
 use super::export_marks::Marks;
-use super::stream::Utf8Reader;
+use super::stream::{Utf8Reader, without_line_break};
 
 /// The maximum size of an import, in bytes.
 pub(crate) const MAX_IMPORT_BYTES: usize = 1 << 30;
 
-/// The maximum length of a line, in bytes. JSON escapes can make a value six times as long.
+/// The maximum length of a line in bytes, without its line break. JSON escapes can make a value six
+/// times as long.
 const MAX_RECORD_BYTES: usize = 8 << 20;
 
 /// The last line of an export that has failed. It makes an import of that export fail too.
@@ -239,12 +240,12 @@ impl<R: BufRead> RecordReader<R> {
     /// Reads a line into the buffer, and returns whether there was one.
     fn fill(&mut self) -> Result<bool, String> {
         self.buffer.clear();
-        let max = u64::try_from(MAX_RECORD_BYTES + 1).unwrap_or(u64::MAX);
+        let max = u64::try_from(MAX_RECORD_BYTES + "\r\n".len()).unwrap_or(u64::MAX);
         let mut input = self.input.by_ref().take(max);
         let length = input.read_until(b'\n', &mut self.buffer);
         let length = length.map_err(|e| format!("cannot read the input: {e}"))?;
         self.bytes += length;
-        if length > MAX_RECORD_BYTES {
+        if without_line_break(&self.buffer).len() > MAX_RECORD_BYTES {
             let problem = "the line is longer than 8 MiB: write one JSON object per line";
             return Err(other_format(&self.buffer).unwrap_or(problem).into());
         }

@@ -122,7 +122,7 @@ pub(crate) struct LineReader<R> {
 }
 
 impl<R: BufRead> LineReader<R> {
-    /// `limit` is the maximum length of a line in bytes, including its terminator.
+    /// `limit` is the maximum length of a line in bytes, without its line break.
     pub(crate) const fn new(input: R, limit: usize) -> Self {
         Self {
             input: Utf8Reader::new(input),
@@ -142,23 +142,28 @@ impl<R: BufRead> LineReader<R> {
                 return Err(io::Error::new(ErrorKind::InvalidData, sentence));
             }
         }
-        let (mut line, max) = (Vec::new(), u64::try_from(self.limit).unwrap_or(u64::MAX));
+        let max = u64::try_from(self.limit + "\r\n".len()).unwrap_or(u64::MAX);
+        let mut line = Vec::new();
         self.input.by_ref().take(max).read_until(b'\n', &mut line)?;
         if line.is_empty() {
             return Ok(None);
         }
-        if line.last() != Some(&b'\n') && line.len() >= self.limit {
-            self.is_within_line = true;
+        let content = without_line_break(&line);
+        if content.len() > self.limit {
+            self.is_within_line = !line.ends_with(b"\n");
             return Ok(Some(InputLine::TooLong));
         }
-        let Ok(text) = std::str::from_utf8(&line) else {
+        let Ok(text) = std::str::from_utf8(content) else {
             return Ok(Some(InputLine::NotUtf8));
         };
         let text = text.strip_prefix(text::BYTE_ORDER_MARK).unwrap_or(text);
-        let text = text.strip_suffix('\n').unwrap_or(text);
-        let text = text.strip_suffix('\r').unwrap_or(text);
         Ok(Some(InputLine::Text(text.to_owned())))
     }
+}
+
+pub(super) fn without_line_break(line: &[u8]) -> &[u8] {
+    let line = line.strip_suffix(b"\n").unwrap_or(line);
+    line.strip_suffix(b"\r").unwrap_or(line)
 }
 
 #[cfg(test)]

@@ -172,3 +172,16 @@ fn a_burst_of_conflicts_is_summarised_in_text_and_complete_in_json() {
     b.kill().unwrap();
     b.wait().unwrap();
 }
+
+#[test]
+fn the_limit_of_a_command_does_not_count_its_line_break() {
+    let mut a = Agent::start("a", &["--stdin"]);
+    for (key, excess, ending) in [("a", 0, ""), ("b", 1, ""), ("c", 0, "\r")] {
+        let value = "v".repeat((128 << 10) + excess - "put k=".len());
+        a.send_line(&format!("put {key}={value}{ending}"));
+    }
+    a.send_line("put last=v");
+    for key in ["a", "c", "last"] {
+        assert_eq!(a.wait_for("map_changed", |_| true)["key"], key);
+    }
+}

@@ -337,3 +337,23 @@ fn a_truncated_export_fails_and_cannot_be_imported() {
     assert_fails(&import(&a, export.stdout), 2, "export again");
     assert_eq!(run(&a, "export"), "");
 }
+
+#[test]
+fn an_export_escapes_the_characters_that_a_terminal_obeys() {
+    let a = ready("a", &[]);
+    let escaped = concat!(r#"{"key":"k\u202e","value":"é\u009b\u007f"}"#, "\n");
+    succeeded(&import(&a, escaped));
+    assert_eq!(run(&a, "export"), escaped);
+}
+
+#[test]
+fn the_limit_of_a_line_does_not_count_its_line_break() {
+    let a = ready("a", &[]);
+    let comment = |bytes: usize, ending| "#".repeat(bytes) + ending;
+    for ending in ["\n", "\r\n"] {
+        let input = comment(8 << 20, ending) + r#"{"key":"k","value":"v"}"#;
+        assert!(succeeded(&import(&a, input)).contains("imported"));
+        let output = import(&a, comment((8 << 20) + 1, ending));
+        assert_fails(&output, 2, "longer than 8 MiB");
+    }
+}
