@@ -50,7 +50,8 @@ pub(crate) struct Debug {
     #[arg(long = "for", value_name = "TIME", default_value = "30s", value_parser = parse::duration)]
     length: Duration,
 
-    /// The output file, which must not exist, or - for standard output [default: gossip-debug-NAME-TIME.tar]
+    /// The output file, which must not exist, or - for standard output
+    /// [default: gossip-debug-NAME-TIME.tar]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
 

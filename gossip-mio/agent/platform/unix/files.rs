@@ -82,7 +82,7 @@ pub(crate) fn is_provided(path: &Path) -> bool {
 }
 
 /// Whether the file is in a setgid directory that is shared with the agent's own group. `fsGroup`
-/// in Kubernetes makes a volume such a directory, and may add group access to its files at any start.
+/// in Kubernetes makes a volume such a directory, and may open its files to the group at any start.
 fn is_in_group_volume(path: &Path) -> bool {
     let (Ok(file), Ok(directory)) = (path.metadata(), path.with_file_name(".").metadata()) else {
         return false;
