@@ -6,4 +6,3 @@ pub(crate) mod demo;
 pub(crate) mod dissect;
 pub(crate) mod generate;
 pub(crate) mod keygen;
-mod story;

@@ -104,8 +104,13 @@ fn the_demo_completes_every_step_and_prints_a_summary() {
             )
         })
         .collect();
-    let names = ["meet", "schema", "listen", "kill", "restart", "leave"];
+    let names = [
+        "meet", "schema", "listen", "kill", "restart", "split", "heal", "delete", "return", "leave",
+    ];
     assert_eq!(steps, names.map(|name| (name, "ok")));
     assert_eq!(lines.last().unwrap()["ok"], true);
     assert!(lines.iter().any(|line| line["event"] == "phi"));
+    let has_conflict =
+        |key| (lines.iter()).any(|it| it["event"] == "map_conflict" && it["key"] == key);
+    assert!(has_conflict("X") && has_conflict("Y"), "{text}");
 }

@@ -1,6 +1,13 @@
 //! `gossip demo`: runs a scripted scenario on a cluster of real nodes on this host.
 
-use std::net::{Ipv4Addr, SocketAddr};
+mod network;
+mod partition;
+mod peer;
+mod step;
+mod story;
+
+use std::collections::HashSet;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{self, ExitCode};
 use std::sync::mpsc::{self, Receiver, Sender};
@@ -8,22 +15,24 @@ use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
 use clap::Args;
-use gossip_mio::gossip_core::{
-    Command, Event, Generation, Key, KeyError, Name, Node, NodeId, Status, Value,
-};
-use gossip_mio::{Config, Events, Handle, restore, spawn};
+use gossip_mio::gossip_core::{Command, Event, Generation, Key, Name, Node, NodeId, Status, Value};
+use gossip_mio::{Builder, Config, Events, Handle};
 
+use self::network::Network;
+use self::peer::{Peer, own};
+use self::step::{CRASHING_NODE, DemoStep, LEAVING_NODE, NEW_SCHEMA, OLD_SCHEMA, SCHEMA_ATTRIBUTE};
+use self::story::{Level, Story};
 use crate::base::failure::Failure;
 use crate::base::parse;
 use crate::output::report::{Output, Report, Tone};
 use crate::storage::store;
-use crate::tools::story::{Level, Story};
 
 /// Run a small cluster on this host and narrate its events
 ///
-/// Real nodes on free loopback ports join and agree on a schema version. Then one node crashes and
-/// restarts, and another leaves. The demo takes about 12 intervals. It exits with 0 if every step
-/// meets its time limit, and with 1 otherwise.
+/// Real nodes on free loopback ports join and agree on a schema version. One node crashes and
+/// restarts. The cluster splits, takes conflicting writes and merges them. One node misses a delete,
+/// and another leaves. The demo takes about 22 intervals. It exits with 0 if every step meets its
+/// time limit, and with 1 otherwise.
 #[derive(Args, Debug)]
 #[command(after_long_help = DEMO_JSON_HELP)]
 pub(crate) struct Options {
@@ -60,83 +69,9 @@ fn nodes(text: &str) -> Result<usize, String> {
 /// The interval at which the nodes' views are polled while no events arrive.
 const VIEW_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The attribute that the demo changes, and its old and new values.
-const SCHEMA_ATTRIBUTE: &str = "schema";
-const OLD_SCHEMA: &str = "v4";
-const NEW_SCHEMA: &str = "v5";
-
 /// The scheduling delay to tolerate on a busy host. With a 1 s interval, the default
 /// `acceptable_pause` already covers it.
 const TOLERATED_STALL: Duration = Duration::from_millis(500);
-
-/// The number of heartbeats to wait for, so that the failure detectors have interval samples.
-const WARM_UP_HEARTBEATS: u64 = 6;
-
-/// The node that is killed and restarted, and the node that leaves.
-const CRASHING_NODE: &str = "node-4";
-const LEAVING_NODE: &str = "node-3";
-
-/// A step of the demo.
-#[derive(Clone, Copy)]
-enum DemoStep {
-    Meet,
-    Schema,
-    Listen,
-    Kill,
-    Restart,
-    Leave,
-    Survive,
-}
-
-impl DemoStep {
-    /// All steps in order. The last one runs only with `--store`.
-    const ALL: [Self; 7] = [
-        Self::Meet,
-        Self::Schema,
-        Self::Listen,
-        Self::Kill,
-        Self::Restart,
-        Self::Leave,
-        Self::Survive,
-    ];
-
-    fn name(self) -> &'static str {
-        match self {
-            Self::Meet => "meet",
-            Self::Schema => "schema",
-            Self::Listen => "listen",
-            Self::Kill => "kill",
-            Self::Restart => "restart",
-            Self::Leave => "leave",
-            Self::Survive => "survive",
-        }
-    }
-
-    fn asked(self, nodes: usize) -> String {
-        match self {
-            Self::Meet => format!("{nodes} nodes join through three seeds"),
-            Self::Schema => {
-                format!("node-1 changes schema from {OLD_SCHEMA} to {NEW_SCHEMA}, all agree")
-            }
-            Self::Listen => {
-                format!("every node receives {WARM_UP_HEARTBEATS} heartbeats per neighbour")
-            }
-            Self::Kill => format!("{CRASHING_NODE} is killed, all others mark it down"),
-            Self::Restart => format!("{CRASHING_NODE} restarts with a new generation"),
-            Self::Leave => format!("{LEAVING_NODE} leaves, no node marks it down"),
-            Self::Survive => "all are killed and restart from disk, without seeds".to_owned(),
-        }
-    }
-
-    /// The step's time limit, in intervals.
-    fn limit(self) -> u32 {
-        match self {
-            Self::Schema | Self::Leave => 4,
-            Self::Meet | Self::Restart | Self::Survive => 6,
-            Self::Listen | Self::Kill => 9,
-        }
-    }
-}
 
 /// A message from a node's event thread.
 enum NodeMessage {
@@ -151,59 +86,15 @@ enum StepMonitor {
     Nothing,
     Phi(NodeId),
     NeverDown(NodeId),
-}
-
-/// A running node.
-struct Peer {
-    name: String,
-    id: NodeId,
-    handle: Handle,
-}
-
-impl Peer {
-    fn status_of(&self, id: NodeId) -> Option<Status> {
-        self.handle
-            .read(|node| node.member(id).map(|member| member.status()))
-    }
-
-    fn generation_of(&self, id: NodeId) -> Option<Generation> {
-        self.handle
-            .read(|node| node.member(id).map(|member| member.generation()))
-    }
-
-    /// Whether this node sees exactly `nodes` members up or suspect, including itself.
-    fn knows(&self, nodes: usize) -> bool {
-        self.handle.read(|node| {
-            let up = |status| matches!(status, Status::Up | Status::Suspect);
-            node.members().filter(|m| up(m.status())).count() == nodes
-        })
-    }
-
-    /// Whether this node has received `WARM_UP_HEARTBEATS` heartbeats from each neighbour.
-    fn has_heartbeat_samples(&self) -> bool {
-        self.handle.read(|node| {
-            let mut heard = node.members().filter_map(|member| member.heartbeat());
-            heard.all(|count| count >= WARM_UP_HEARTBEATS)
-        })
-    }
-
-    /// Whether this node has the new schema and sees that all others have it.
-    fn sees_agreement(&self, key: &Key) -> bool {
-        self.handle.read(|node| {
-            own(node, key) == Some(NEW_SCHEMA.as_bytes()) && node.agreement(key).is_reached()
-        })
-    }
-}
-
-/// The node's own value of an attribute.
-fn own<'a>(node: &'a Node, key: &Key) -> Option<&'a [u8]> {
-    node.member(node.id())?.attribute(key)
+    /// A partition changes the status of every member, so its events are not printed as text.
+    Partition,
 }
 
 struct Demo {
     nodes: usize,
     interval: Duration,
     schema: Key,
+    network: Network,
     peers: Vec<Peer>,
     /// The generation of the node that was killed.
     killed: Option<Generation>,
@@ -219,7 +110,8 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode, Failure> {
     let mut demo = Demo {
         nodes: options.nodes,
         interval: options.interval,
-        schema: Key::new(SCHEMA_ATTRIBUTE).map_err(|e| Failure::Usage(e.to_string()))?,
+        schema: key(SCHEMA_ATTRIBUTE)?,
+        network: Network::default(),
         peers: Vec::new(),
         killed: None,
         stores: options.store.then(TempDirectory::new).transpose()?,
@@ -252,6 +144,7 @@ impl Demo {
                 .max(Duration::from_secs(2));
             self.story.begin(act.name(), asked, limit)?;
             if go_on {
+                self.story.introduce(act.name(), act.lesson())?;
                 let took = self.perform(act, limit)?;
                 self.story.end(took)?;
                 go_on = took.is_some();
@@ -283,26 +176,13 @@ impl Demo {
                     peer.sees_agreement(&schema)
                 })
             }
-            DemoStep::Listen => {
-                let learning = "the failure detectors sample heartbeat intervals";
-                self.story.print_message(Tone::Plain, learning)?;
-                self.wait(
-                    begun,
-                    limit,
-                    StepMonitor::Nothing,
-                    Peer::has_heartbeat_samples,
-                )
-            }
-            DemoStep::Kill => {
-                let victim = self.take(CRASHING_NODE)?;
-                self.killed = Some(victim.handle.read(Node::generation));
-                victim.handle.shutdown();
-                let killed = format!("{CRASHING_NODE} is killed");
-                self.story.print_message(Tone::Bad, killed)?;
-                self.wait(begun, limit, StepMonitor::Phi(victim.id), |peer| {
-                    peer.status_of(victim.id) == Some(Status::Down)
-                })
-            }
+            DemoStep::Listen => self.wait(
+                begun,
+                limit,
+                StepMonitor::Nothing,
+                Peer::has_heartbeat_samples,
+            ),
+            DemoStep::Kill => self.kill(begun, limit),
             DemoStep::Restart => {
                 let old = self.killed;
                 let id = self.start(CRASHING_NODE.to_owned(), None)?;
@@ -313,6 +193,10 @@ impl Demo {
                         && peer.sees_agreement(&schema)
                 })
             }
+            DemoStep::Split => self.split(begun, limit),
+            DemoStep::Heal => self.merge(begun, limit),
+            DemoStep::Delete => self.miss_delete(begun, limit),
+            DemoStep::Return => self.return_with_old_value(begun, limit),
             DemoStep::Leave => {
                 let leaver = self.take(LEAVING_NODE)?;
                 self.story
@@ -326,17 +210,35 @@ impl Demo {
         }
     }
 
+    fn kill(&mut self, begun: Instant, limit: Duration) -> Result<Option<Duration>, Failure> {
+        let victim = self.take(CRASHING_NODE)?;
+        self.killed = Some(victim.handle.read(Node::generation));
+        let detector = self.peers.iter().find_map(|peer| {
+            let heartbeats = peer
+                .handle
+                .read(|node| node.member(victim.id)?.heartbeats());
+            Some((peer.name.clone(), heartbeats?))
+        });
+        victim.handle.shutdown();
+        let killed = format!("{CRASHING_NODE} is killed");
+        self.story.print_message(Tone::Bad, killed)?;
+        let took = self.wait(begun, limit, StepMonitor::Phi(victim.id), |peer| {
+            peer.status_of(victim.id) == Some(Status::Down)
+        })?;
+        if let (Some(_), Some((observer, heartbeats))) = (took, detector) {
+            let threshold = Config::new(&observer, victim.address).node.phi_convict;
+            self.story
+                .explain_verdict(&observer, heartbeats, threshold)?;
+        }
+        Ok(took)
+    }
+
     /// Writes to the shared map, kills all nodes and restarts them.
     fn survive(&mut self, limit: Duration) -> Result<Option<Duration>, Failure> {
-        let illegal = |e: KeyError| Failure::Usage(e.to_string());
-        let (kept, deleted) = (
-            Key::new("color").map_err(illegal)?,
-            Key::new("typo").map_err(illegal)?,
-        );
-        let value = || Value::new("blue").map_err(|e| Failure::Usage(e.to_string()));
+        let (kept, deleted) = (key("color")?, key("typo")?);
         if let Some(first) = self.peers.first() {
-            first.handle.put(kept.clone(), value()?)?;
-            first.handle.put(deleted.clone(), value()?)?;
+            first.handle.put(kept.clone(), value("blue")?)?;
+            first.handle.put(deleted.clone(), value("blue")?)?;
             first.handle.delete(deleted.clone())?;
             let message = "node-1 writes color = blue to the shared map and deletes typo";
             self.story.print_message(Tone::Strong, message)?;
@@ -352,11 +254,10 @@ impl Demo {
         }
         let mut started = Vec::new();
         for peer in killed {
-            let address = peer.handle.local_addr();
             peer.handle
                 .join()
                 .map_err(|e| Failure::Runtime(e.to_string()))?;
-            started.push((peer.name, address));
+            started.push((peer.name, peer.address));
         }
         let begun = Instant::now();
         for (name, address) in started {
@@ -371,8 +272,10 @@ impl Demo {
 
     /// Starts a node on a free port, or restarts it at `former` from its store and without seeds.
     fn start(&mut self, name: String, former: Option<SocketAddr>) -> Result<NodeId, Failure> {
-        let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-        let mut config = Config::new(&name, former.unwrap_or(any));
+        let (socket, address) = (self.network.attach(former))
+            .map_err(|e| Failure::Runtime(format!("cannot open a loopback port: {e}")))?;
+        let mut config = Config::new(&name, address);
+        config.advertise = Some(address);
         config.node.interval = self.interval;
         // Scheduling delays do not shrink with the interval.
         let hiccup = TOLERATED_STALL.as_secs_f64() / self.interval.as_secs_f64();
@@ -380,17 +283,18 @@ impl Demo {
         config.node.cluster = "gossip demo".to_owned();
         if former.is_none() {
             let seeds = self.peers.iter().take(3);
-            config.node.seeds = seeds.map(|peer| peer.handle.local_addr()).collect();
+            config.node.seeds = seeds.map(|peer| peer.address).collect();
         }
-        let (handle, events) = match &self.stores {
-            Some(directory) => restore(config, store::open(&directory.0, &legal(&name)?)?)?,
-            None => spawn(config)?,
-        };
+        let mut builder = Builder::new(config).socket(socket);
+        if let Some(directory) = &self.stores {
+            builder = builder.store(store::open(&directory.0, &legal(&name)?)?);
+        }
+        let (handle, events) = builder.spawn()?;
         if former.is_none() {
             set(&handle, &self.schema, OLD_SCHEMA)?;
         }
         let id = handle.read(Node::id);
-        self.story.started(id, &name, handle.local_addr())?;
+        self.story.started(id, &name, address)?;
         listen(
             name.clone(),
             self.schema.clone(),
@@ -398,7 +302,13 @@ impl Demo {
             events,
             self.outbox.clone(),
         );
-        self.peers.push(Peer { name, id, handle });
+        self.peers.push(Peer {
+            name,
+            id,
+            address,
+            handle,
+            marked_down: HashSet::new(),
+        });
         Ok(id)
     }
 
@@ -424,7 +334,7 @@ impl Demo {
             if done || took > limit {
                 // Events for the state just observed may still be in the channel.
                 while let Ok((observer, inbox)) = self.inbox.recv_timeout(VIEW_POLL_INTERVAL) {
-                    self.on_message(&observer, &inbox)?;
+                    self.on_message(&observer, &inbox, watch)?;
                 }
                 if let StepMonitor::Phi(id) = watch {
                     self.story.last_levels(id, &self.levels(id))?;
@@ -432,7 +342,7 @@ impl Demo {
                 return Ok(done.then_some(took));
             }
             if let Ok((observer, inbox)) = self.inbox.recv_timeout(VIEW_POLL_INTERVAL) {
-                self.on_message(&observer, &inbox)?;
+                self.on_message(&observer, &inbox, watch)?;
                 if let (
                     StepMonitor::NeverDown(watched),
                     NodeMessage::Event(Event::MemberDown { id, .. }),
@@ -451,9 +361,22 @@ impl Demo {
         }
     }
 
-    fn on_message(&mut self, observer: &str, inbox: &NodeMessage) -> Result<(), Failure> {
+    fn on_message(
+        &mut self,
+        observer: &str,
+        inbox: &NodeMessage,
+        watch: StepMonitor,
+    ) -> Result<(), Failure> {
         match inbox {
-            NodeMessage::Event(event) => self.story.event(observer, event)?,
+            NodeMessage::Event(event) => {
+                if let Some(peer) = self.peers.iter_mut().find(|peer| peer.name == observer) {
+                    peer.on_event(event);
+                }
+                match watch {
+                    StepMonitor::Partition => self.story.record(observer, event)?,
+                    _ => self.story.event(observer, event)?,
+                }
+            }
             NodeMessage::Adopted => self.story.adopted(observer, NEW_SCHEMA)?,
         }
         Ok(())
@@ -473,12 +396,17 @@ impl Demo {
     }
 }
 
-fn set(handle: &Handle, key: &Key, value: &str) -> Result<(), Failure> {
-    let (key, value) = (
-        key.clone(),
-        Value::new(value).map_err(|e| Failure::Usage(e.to_string()))?,
-    );
+fn set(handle: &Handle, key: &Key, text: &str) -> Result<(), Failure> {
+    let (key, value) = (key.clone(), value(text)?);
     Ok(handle.command(Command::Set { key, value })?)
+}
+
+fn key(text: &str) -> Result<Key, Failure> {
+    Key::new(text).map_err(|e| Failure::Usage(e.to_string()))
+}
+
+fn value(text: &str) -> Result<Value, Failure> {
+    Value::new(text).map_err(|e| Failure::Usage(e.to_string()))
 }
 
 fn legal(name: &str) -> Result<Name, Failure> {

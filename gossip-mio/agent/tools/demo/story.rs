@@ -5,7 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use gossip_mio::gossip_core::{Event, NodeId, Status, UpCause};
+use gossip_mio::gossip_core::{Event, Heartbeats, NodeId, Status, UpCause};
 use serde_json::{Map, Value, json};
 
 use crate::output::report::{Format, Line, Names, Report, Tone, rounded};
@@ -14,11 +14,11 @@ use crate::output::report::{Format, Line, Names, Report, Tone, rounded};
 const MAX_PRINTED_NODES: usize = 8;
 
 /// One node's view of another: its suspicion level (phi), its status and the votes to mark it down.
-pub(crate) struct Level {
-    pub(crate) observer: String,
-    pub(crate) phi: Option<f64>,
-    pub(crate) status: Option<Status>,
-    pub(crate) votes: usize,
+pub(super) struct Level {
+    pub(super) observer: String,
+    pub(super) phi: Option<f64>,
+    pub(super) status: Option<Status>,
+    pub(super) votes: usize,
 }
 
 /// The result of a step.
@@ -47,7 +47,7 @@ struct Step {
     outcome: Outcome,
 }
 
-pub(crate) struct Story {
+pub(super) struct Story {
     report: Report,
     nodes: usize,
     names: Names,
@@ -61,7 +61,7 @@ pub(crate) struct Story {
 }
 
 impl Story {
-    pub(crate) fn new(report: Report, nodes: usize, interval: Duration) -> Self {
+    pub(super) fn new(report: Report, nodes: usize, interval: Duration) -> Self {
         let pace = match report.is_live() {
             true => Duration::from_millis(100),
             false => interval / 2,
@@ -81,7 +81,7 @@ impl Story {
         self.report.format() == Format::Text
     }
 
-    pub(crate) fn print_message(
+    pub(super) fn print_message(
         &mut self,
         tone: Tone,
         sentence: impl AsRef<str>,
@@ -93,7 +93,7 @@ impl Story {
     }
 
     /// Adds a step, which counts as not run until `end` is called.
-    pub(crate) fn begin(
+    pub(super) fn begin(
         &mut self,
         name: &'static str,
         asked: String,
@@ -109,8 +109,51 @@ impl Story {
         Ok(())
     }
 
+    /// Prints what a step shows.
+    pub(super) fn introduce(&mut self, name: &str, lesson: &str) -> io::Result<()> {
+        if !self.is_text() {
+            return Ok(());
+        }
+        if self.steps.len() > 1 {
+            self.report.text("")?;
+        }
+        let heading = format!("{}. {name}: {lesson}", self.steps.len());
+        self.report.text(&Tone::Strong.paint(heading))
+    }
+
+    /// Explains why a node can be marked down before its phi has reached `threshold`.
+    pub(super) fn explain_verdict(
+        &mut self,
+        observer: &str,
+        heartbeats: Heartbeats,
+        threshold: f64,
+    ) -> io::Result<()> {
+        if !self.is_text() {
+            return Ok(());
+        }
+        let silence = heartbeats.convict_after.as_secs_f64();
+        for line in [
+            "A member is down once most of its observers have voted against it.".to_owned(),
+            format!("An observer votes at phi {threshold}, or when an upper bound on silence"),
+            "is reached. Phi rises slowly while there are few heartbeat samples,".to_owned(),
+            format!("so in a new cluster the verdict can come below phi {threshold}."),
+            format!("For {observer}, a vote was due after {silence:.1} s without a heartbeat."),
+        ] {
+            self.report.text(&format!("           {line}"))?;
+        }
+        Ok(())
+    }
+
+    /// Prints a sentence about one node, unless the cluster is too large to list it.
+    pub(super) fn view(&mut self, observer: &str, view: &str) -> io::Result<()> {
+        match self.speaks(observer) {
+            true => self.print_message(Tone::Plain, format!("{observer} {view}")),
+            false => Ok(()),
+        }
+    }
+
     /// Ends the current step. `None` means that it failed.
-    pub(crate) fn end(&mut self, took: Option<Duration>) -> io::Result<()> {
+    pub(super) fn end(&mut self, took: Option<Duration>) -> io::Result<()> {
         let Some(step) = self.steps.last_mut() else {
             return Ok(());
         };
@@ -127,7 +170,7 @@ impl Story {
         self.print_message(tone, sentence)
     }
 
-    pub(crate) fn started(
+    pub(super) fn started(
         &mut self,
         id: NodeId,
         name: &str,
@@ -142,20 +185,20 @@ impl Story {
         }
     }
 
-    pub(crate) fn adopted(&mut self, observer: &str, value: &str) -> io::Result<()> {
-        match self.speaks(observer) {
-            true => self.print_message(
-                Tone::Plain,
-                format!("{observer} sees {value} and adopts it"),
-            ),
-            false => Ok(()),
+    pub(super) fn adopted(&mut self, observer: &str, value: &str) -> io::Result<()> {
+        self.view(observer, &format!("sees {value} and adopts it"))
+    }
+
+    /// Prints an event as JSON only.
+    pub(super) fn record(&mut self, observer: &str, event: &Event) -> io::Result<()> {
+        match self.report.format() {
+            Format::Json => self.report.observed(observer, Line::of(event, &self.names)),
+            Format::Text => Ok(()),
         }
     }
 
-    pub(crate) fn event(&mut self, observer: &str, event: &Event) -> io::Result<()> {
-        if !self.is_text() {
-            return self.report.observed(observer, Line::of(event, &self.names));
-        }
+    pub(super) fn event(&mut self, observer: &str, event: &Event) -> io::Result<()> {
+        self.record(observer, event)?;
         match self.sentence(observer, event) {
             Some((tone, sentence)) if self.speaks(observer) => self.print_message(tone, sentence),
             _ => Ok(()),
@@ -226,11 +269,11 @@ impl Story {
     }
 
     /// Whether the next table of suspicion levels (phi) is due.
-    pub(crate) fn wants_levels(&self) -> bool {
+    pub(super) fn wants_levels(&self) -> bool {
         Instant::now() >= self.next_levels
     }
 
-    pub(crate) fn levels(&mut self, id: NodeId, levels: &[Level]) -> io::Result<()> {
+    pub(super) fn levels(&mut self, id: NodeId, levels: &[Level]) -> io::Result<()> {
         self.next_levels = Instant::now() + self.pace;
         let name = self.names.of(id);
         let shown = levels.iter().take(MAX_PRINTED_NODES);
@@ -260,14 +303,14 @@ impl Story {
     }
 
     /// Prints the final table of suspicion levels (phi), which stays on the screen.
-    pub(crate) fn last_levels(&mut self, id: NodeId, levels: &[Level]) -> io::Result<()> {
+    pub(super) fn last_levels(&mut self, id: NodeId, levels: &[Level]) -> io::Result<()> {
         self.levels(id, levels)?;
         self.report.settle();
         Ok(())
     }
 
     /// Prints the summary. Returns whether every step succeeded.
-    pub(crate) fn finish(mut self) -> io::Result<bool> {
+    pub(super) fn finish(mut self) -> io::Result<bool> {
         let ok = self
             .steps
             .iter()
