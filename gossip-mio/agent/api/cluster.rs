@@ -79,6 +79,9 @@ pub(crate) struct DoctorCheck {
 impl DoctorCheck {
     /// The released name of the check of the attributes' size, which scripts may select.
     pub(crate) const ATTRIBUTES: &str = "state";
+
+    /// The released name of the check of the `fanout` setting.
+    pub(crate) const FANOUT: &str = "fan-out";
 }
 
 /// An element of the response of `/v1/metrics`.

@@ -98,8 +98,13 @@ fn rows(agreement: &Agreement) -> Vec<Vec<Cell>> {
             Some(text) => Cell::in_tone(text, Tone::Doubt),
         };
         let names = one.names.iter().flatten().map(|name| plain(name.as_str()));
-        let names = names.collect::<Vec<_>>().join(", ");
-        vec![value, one.members.len().to_string().into(), names.into()]
+        let mut names: Vec<_> = names.collect();
+        names.sort();
+        vec![
+            value,
+            one.members.len().to_string().into(),
+            names.join(", ").into(),
+        ]
     };
     shown.into_iter().enumerate().map(row).collect()
 }
@@ -109,6 +114,16 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+
+    #[test]
+    fn members_are_listed_by_name() {
+        let shown = json!([{ "value": "1", "names": ["c", "a", "b"] }]);
+        let json = json!({ "key": "k", "agreed": true, "standing": "up", "shown": shown });
+        assert_eq!(
+            rows(&serde_json::from_value(json).unwrap())[0][2].text,
+            "a, b, c"
+        );
+    }
 
     #[test]
     fn agreement_requires_one_value_that_is_set() {

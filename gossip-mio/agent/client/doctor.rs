@@ -63,6 +63,7 @@ impl Doctor {
 fn line(one: &DoctorCheck) -> String {
     let what = match one.check.as_str() {
         DoctorCheck::ATTRIBUTES => "attributes",
+        DoctorCheck::FANOUT => "fanout",
         name => name,
     };
     let text = format!("{what:<12} {} (recommended: {})", one.value, one.advised);

@@ -8,7 +8,7 @@ use gossip_mio::gossip_core::{Heartbeats, Key, MemberSnapshot, Status, Value};
 use serde::Deserialize;
 
 use super::link::{Link, encoded};
-use super::print::{show, tone_of};
+use super::print::{count, show, tone_of};
 use super::rtt::format_estimate;
 use super::summary::{Summary, age, lasting, list, usage_tone};
 use crate::api::admin::{Reach, ReachRequest};
@@ -367,10 +367,13 @@ pub(super) fn summary(member: &cluster::Member, rtt: Option<&str>) -> Summary {
 
 fn heartbeats(statistics: Heartbeats) -> String {
     format!(
-        "mean {:.2} s, deviation {:.2} s, {} samples; silent for {:.2} s, suspect after {:.2} s, vote down after {:.2} s",
+        "mean {:.2} s, deviation {:.2} s, {}; silent for {:.2} s, suspect after {:.2} s, vote down after {:.2} s",
         statistics.mean.as_secs_f64(),
         statistics.deviation.as_secs_f64(),
-        statistics.samples,
+        count(
+            usize::try_from(statistics.samples).unwrap_or(usize::MAX),
+            "sample"
+        ),
         statistics.silence.as_secs_f64(),
         statistics.suspect_after.as_secs_f64(),
         statistics.convict_after.as_secs_f64(),

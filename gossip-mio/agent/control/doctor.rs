@@ -226,7 +226,7 @@ fn check_settings(settings: &Config) -> Vec<Finding> {
             "restart all agents with an --interval in that range",
         ),
         Finding::new(
-            "fan-out",
+            DoctorCheck::FANOUT,
             is_recommended("fanout"),
             settings.fanout.to_string(),
         )

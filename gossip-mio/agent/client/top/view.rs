@@ -17,7 +17,7 @@ use super::board::{Board, STATUS_ORDER};
 use super::columns::Columns;
 use crate::output::printable::{padded, plain};
 use crate::output::report::Tone;
-use crate::output::table::{Cell, amount, span};
+use crate::output::table::{Cell, amount, shortened, span};
 
 /// The minimum screen width at which the details pane is beside the member table.
 const WIDE_SCREEN_COLUMNS: u16 = 140;
@@ -259,19 +259,18 @@ impl Board {
                 plain(event.name.as_deref().unwrap_or_default()),
                 plain(&event.text),
             );
-            let line = match is_narrow {
-                true => vec![
-                    format!("{time} ").dim(),
-                    Span::styled(kind, tone),
-                    format!(" {name} {details}").into(),
-                ],
-                false => vec![
-                    format!("{time}Z  ").dim(),
-                    Span::styled(format!("{kind:<17}"), tone),
-                    format!("  {}  {details}", padded(&name, 12)).into(),
-                ],
+            let (time, kind, text) = match is_narrow {
+                true => (format!("{time} "), kind, format!(" {name} {details}")),
+                false => (
+                    format!("{time}Z  "),
+                    format!("{kind:<17}"),
+                    format!("  {}  {details}", padded(&name, 12)),
+                ),
             };
-            Line::from(line).render(row, buffer);
+            let mut line = Line::from(vec![time.dim(), Span::styled(kind, tone)]);
+            let columns = usize::from(row.width).saturating_sub(line.width());
+            line.push_span(shortened(&text, columns));
+            line.render(row, buffer);
         }
     }
 }
@@ -389,8 +388,8 @@ attributes  96 B
 attribute   role = db
 
 EVENTS
-03:04:02 member_down node-2 phi 9.0, 3 v
-03:04:03 member_down node-3 phi 9.0, 3 v
+03:04:02 member_down node-2 phi 9.0, 3 …
+03:04:03 member_down node-3 phi 9.0, 3 …
 q quit  Enter details  / find  f status
 ";
         assert_eq!(screen(&board, 40, 22), expected);

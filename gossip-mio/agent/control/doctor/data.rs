@@ -3,7 +3,7 @@
 use gossip_mio::gossip_core::{MemberSnapshot, Metrics, Status};
 
 use super::{Control, Finding, names};
-use crate::api::cluster::{DoctorCheck, Lag, StateOwner};
+use crate::api::cluster::{DoctorCheck, Lag, StateOwner, Usage};
 use crate::control::status::lag;
 use crate::output::map::MAX_MAP_LAG;
 use crate::services::health::Health;
@@ -146,12 +146,16 @@ pub(super) fn check_member_state(owners: &[StateOwner]) -> Finding {
 pub(super) fn map_capacity(metrics: &Metrics, limit: u32) -> Finding {
     let (bytes, overflows) = (metrics.map_bytes, metrics.map_overflow_peers > 0);
     let (losers, dead) = (metrics.map_loser_bytes, metrics.map_dead_bytes);
-    let mut value = format!("{bytes} of {limit} bytes");
+    let size = |bytes| Usage::new(bytes, None);
+    let mut value = Usage::new(bytes, Some(limit)).to_string();
     if losers > 0 {
-        value += &format!(", of which {losers} are values that lost a conflict");
+        value += &format!(
+            ", of which {} are values that lost a conflict",
+            size(losers)
+        );
     }
     if dead > 0 {
-        value += &format!(", plus {dead} in tombstones and expired values");
+        value += &format!(", plus {} in tombstones and expired values", size(dead));
     }
     if overflows {
         value += ", and keys of other members do not fit";
@@ -203,7 +207,7 @@ mod tests {
         metrics.map_dead_bytes = 7;
         assert_eq!(
             map_capacity(&metrics, 100).value,
-            "120 of 100 bytes, of which 90 are values that lost a conflict, plus 7 in tombstones and expired values"
+            "120 B of 100 B, of which 90 B are values that lost a conflict, plus 7 B in tombstones and expired values"
         );
     }
 
