@@ -1,5 +1,5 @@
-//! Runs the commands and programs of the README, the getting-started page, the simulation
-//! tutorial and the procedures for nodes and backups.
+//! Runs the commands and programs of the README, the getting-started page, the scenarios, the
+//! simulation tutorial and the procedures for nodes and backups.
 //!
 //! Each page becomes one shell script, with free ports and private control sockets. The paragraph
 //! after a block states the outcome of its last command: see [`expectation`].
@@ -21,10 +21,10 @@ use std::{env, fs};
 use libtest_mimic::{Arguments, Failed, Trial};
 
 /// The ports that the pages use.
-const PORTS: [&str; 5] = [":7946", ":7947", ":7948", ":7949", ":7950"];
+const PORTS: [&str; 6] = [":7946", ":7947", ":7948", ":7949", ":7950", ":7951"];
 
 /// The agent names that the pages use.
-const AGENTS: [&str; 4] = ["a", "b", "c", "d"];
+const AGENTS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
 const GETTING_STARTED: &str = "docs/getting-started.md";
 
@@ -44,13 +44,15 @@ enum Start {
     /// A checkout in an otherwise empty directory. The quick test ends where the page leaves it.
     Checkout,
     EmptyDirectory,
+    /// An empty directory, with the agent installed.
+    Installed,
     /// An empty directory, after starting the three nodes of the getting-started page.
     Cluster,
     /// A directory with a checkout in `gossip`. The page is run up to its commands for nightly Rust.
     BesideCheckout,
 }
 
-const PAGES: [Page; 5] = [
+const PAGES: [Page; 6] = [
     Page {
         path: "README.md",
         example: None,
@@ -61,7 +63,13 @@ const PAGES: [Page; 5] = [
         path: GETTING_STARTED,
         example: Some(include_str!("../../examples/service.rs")),
         start: Start::EmptyDirectory,
-        outcomes: 6,
+        outcomes: 9,
+    },
+    Page {
+        path: "docs/scenarios.md",
+        example: None,
+        start: Start::Installed,
+        outcomes: 10,
     },
     Page {
         path: "docs/operations/nodes.md",
@@ -97,8 +105,13 @@ fn main() -> Result<(), Box<dyn Error>> {
         if matches!(page.start, Start::BesideCheckout) {
             return vec![Trial::test(long, move || run(page, "linked")).with_ignored_flag(true)];
         }
+        let quick =
+            Trial::test(page.path, move || run(page, "quick")).with_ignored_flag(!cfg!(unix));
+        if matches!(page.start, Start::Installed) {
+            return vec![quick];
+        }
         let mut trials = vec![
-            Trial::test(page.path, move || run(page, "quick")).with_ignored_flag(!cfg!(unix)),
+            quick,
             Trial::test(long, move || run(page, "long")).with_ignored_flag(true),
         ];
         if matches!(page.start, Start::Checkout) {
@@ -129,7 +142,7 @@ fn run(page: Page, mode: &str) -> Result<(), Failed> {
     let enter = match page.start {
         Start::Checkout => "link_checkout\ncd gossip\n",
         Start::BesideCheckout => "link_checkout\n",
-        Start::Cluster => "link_agent bin\n",
+        Start::Cluster | Start::Installed => "link_agent bin\n",
         Start::EmptyDirectory => "",
     };
     // A file, unlike a pipe, does not make this process wait for the script's background jobs.
@@ -194,9 +207,17 @@ fn script(page: Page, text: &str) -> String {
 /// The function of `prelude.sh` that checks what a paragraph says, with its first argument.
 ///
 /// The expected output is the code span after "prints" or "fails with". A command that the reader
-/// ends with Ctrl-C runs until it has printed that text.
+/// ends with Ctrl-C runs until it has printed that text. The number after "exits with" is the
+/// expected exit code.
 fn expectation(paragraph: &str) -> Option<String> {
     let span_after = |words| Some(paragraph.split_once(words)?.1.split_once('`')?.0);
+    if let Some((_, rest)) = paragraph.split_once("exits with ") {
+        let code: String = rest.chars().take_while(char::is_ascii_digit).collect();
+        return Some(format!(
+            "exits {code} '{}' ",
+            span_after("prints `").unwrap()
+        ));
+    }
     let (function, text) = match span_after("fails with `") {
         Some(text) => ("fails", text),
         None if paragraph.contains("Ctrl-C") => ("runs_until", span_after("prints `")?),

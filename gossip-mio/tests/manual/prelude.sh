@@ -17,6 +17,15 @@ prints() {
   done
 }
 
+# exits CODE TEXT COMMAND...: like `prints`, for a command that ends with this exit code.
+exits() { prints "$2" with_code "$1" "${@:3}"; }
+
+with_code() {
+  local code=0
+  "${@:2}" 2>&1 || code=$?
+  ((code == $1))
+}
+
 # runs_until TEXT COMMAND...: kills the command once it has printed the text.
 runs_until() {
   local text=$1 output=$SCRATCH/output deadline
