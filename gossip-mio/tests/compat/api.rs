@@ -197,13 +197,14 @@ fn first_line(socket: &Path, request: &str) -> (u16, String) {
 
 /// Plays the `requests.txt` of `client` against agents that run `agent`.
 fn check_requests(client: &Subject, agent: &Path) {
-    for file in client.recordings("requests.txt") {
-        let schema = Schema::read(&file.with_file_name("schema.json"));
+    for listings in client.grouped_listings("requests.txt") {
+        let schema_of = |file: &Path| Schema::read(&file.with_file_name("schema.json"));
+        let releases = Vec::from_iter(listings.iter().map(|it| (lines(it), schema_of(it))));
         let mut cluster = Cluster::start(agent);
         let keys = cluster.a.control.post("/v1/keys", &json!({}));
         let fingerprint = keys["keys"][0]["fingerprint"].as_str().unwrap();
-        for line in lines(&file) {
-            let line = line
+        for listed in lines(&listings[0]) {
+            let line = listed
                 .replace("{address of b}", &cluster.b.address)
                 .replace("{id of c}", &cluster.crashed_id)
                 .replace("{first key}", fingerprint);
@@ -222,7 +223,11 @@ fn check_requests(client: &Subject, agent: &Path) {
                 );
                 is_expected.then_some(output)
             });
-            check_shape(&schema, shape, &output);
+            for (requests, schema) in &releases {
+                if requests.contains(&listed) {
+                    check_shape(schema, shape, &output);
+                }
+            }
         }
         // The last request makes the agent leave.
         cluster.a.wait_for_exit();
@@ -232,7 +237,9 @@ fn check_requests(client: &Subject, agent: &Path) {
                 event["t"].is_number() && event["time"].is_string(),
                 "{event}"
             );
-            schema.check_event(&event);
+            for (_, schema) in &releases {
+                schema.check_event(&event);
+            }
         }
     }
 }

@@ -143,10 +143,10 @@ fn check_commands(subject: &Subject) {
 }
 
 fn check_variables(subject: &Subject) {
-    for file in subject.recordings("variables.txt") {
+    for listings in subject.grouped_listings("variables.txt") {
         let silent_seed = UdpSocket::bind("127.0.0.1:0").unwrap();
         let seed = silent_seed.local_addr().unwrap().to_string();
-        let lines = lines(&file)
+        let lines = lines(&listings[0])
             .into_iter()
             .map(|line| line.replace("{seed}", &seed));
         let lines: Vec<_> = lines.collect();

@@ -76,6 +76,25 @@ impl Subject {
     pub(crate) fn recordings(&self, file: &str) -> Vec<PathBuf> {
         self.releases.iter().map(|dir| dir.join(file)).collect()
     }
+
+    /// Groups the listings with this file name, so that a test need only play the first of each
+    /// group. That one has all the lines of the others, in their order.
+    pub(crate) fn grouped_listings(&self, file: &str) -> Vec<Vec<PathBuf>> {
+        let mut groups: Vec<Vec<PathBuf>> = Vec::new();
+        for listing in self.recordings(file).into_iter().rev() {
+            match groups.iter_mut().find(|it| includes(&it[0], &listing)) {
+                Some(group) => group.push(listing),
+                None => groups.push(vec![listing]),
+            }
+        }
+        groups
+    }
+}
+
+/// Whether the lines of `part` are a subsequence of those of `whole`.
+fn includes(whole: &Path, part: &Path) -> bool {
+    let mut rest = lines(whole).into_iter();
+    lines(part).iter().all(|line| rest.any(|it| it == *line))
 }
 
 /// The lines of a listing, without comments and blank lines.
