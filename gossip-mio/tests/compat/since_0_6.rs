@@ -25,10 +25,14 @@ fn compressed_batches_cross_and_give_equal_hashes() {
         });
 
         // Repair is not compressed, so it would hide a batch that the reader cannot decode.
-        let (_, metrics) = reader.control.try_request("GET /metrics", "").unwrap();
-        for reason in ["malformed", "unknown", "unrecognised"] {
-            let line = format!("gossip_datagrams_dropped_total{{reason=\"{reason}\"}} 0");
-            assert!(metrics.lines().any(|it| it == line), "{reason}: {metrics}");
-        }
+        assert_no_drops(&reader, &["malformed", "unknown", "unrecognised"]);
     });
+}
+
+pub(crate) fn assert_no_drops(agent: &Agent, reasons: &[&str]) {
+    let (_, metrics) = agent.control.try_request("GET /metrics", "").unwrap();
+    for reason in reasons {
+        let line = format!("gossip_datagrams_dropped_total{{reason=\"{reason}\"}} 0");
+        assert!(metrics.lines().any(|it| it == line), "{reason}: {metrics}");
+    }
 }
