@@ -21,7 +21,7 @@ jobs:
       # The script succeeds without building if it cannot install the WebAssembly target.
       - run: conformance/playground/build && test -s docs/playground/module.js
       - run: mdbook build docs
-      - uses: actions/upload-pages-artifact@v3
+      - uses: actions/upload-pages-artifact@v5
         with:
           path: target/book
   publish:
@@ -36,4 +36,4 @@ jobs:
       url: ${{ steps.deployment.outputs.page_url }}
     steps:
       - id: deployment
-        uses: actions/deploy-pages@v4
+        uses: actions/deploy-pages@v5
