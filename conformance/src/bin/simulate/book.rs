@@ -11,8 +11,9 @@ use conformance::scenario::{
     Target,
 };
 use gossip_core::{Config, Dissemination, Mode};
+use plotters::chart::SeriesLabelPosition;
 
-use super::plot;
+use super::plot::{self, Layout};
 
 /// The dissemination modes, with their labels.
 const MODES: [(&str, Mode, Dissemination); 4] = [
@@ -34,6 +35,15 @@ const WRITES: u32 = 10;
 
 /// Bytes of a value in the sizing table.
 const VALUE: usize = 100;
+
+/// The events of `phi.csv`, each at its time and phi. Update them with the trace.
+const PHI_EVENTS: [((f64, f64), &str); 5] = [
+    ((15.0, 0.0), "paused"),
+    ((17.5, 5.1), "resumed"),
+    ((30.0, 0.0), "killed"),
+    ((33.3, 6.3), "suspected"),
+    ((33.9, 9.9), "voted down"),
+];
 
 const ROUNDS_HEADER: &str = "\
 # Rounds by dissemination mode
@@ -83,17 +93,33 @@ fn phi(folder: &Path) -> Written {
         .with("phi", points)
         .with("phi_suspect", level(config.phi_suspect))
         .with("phi_convict", level(config.phi_convict));
-    plot::draw(&folder.join("phi.svg"), &[vec![panel]])
+    let layout = Layout {
+        notes: &PHI_EVENTS,
+        legend: Some(SeriesLabelPosition::MiddleLeft),
+    };
+    plot::draw_with(&folder.join("phi.svg"), &[vec![panel]], &layout)
 }
 
 /// Plots and tabulates how a write spreads in each mode.
 fn spread(folder: &Path) -> Written {
     let mut table = String::from(ROUNDS_HEADER);
     let mut curves = Panel::default();
-    for nodes in [10, 100, 300] {
-        for (label, mode, dissemination) in MODES {
+    let mut by_size = Panel::new(
+        "Rounds until all nodes have a write",
+        "nodes",
+        "rounds, mean",
+    );
+    for (label, ..) in MODES {
+        by_size = by_size.with(label, Vec::new());
+    }
+    for nodes in [10_u16, 100, 300, 1000] {
+        for ((label, mode, dissemination), curve) in MODES.into_iter().zip(&mut by_size.curves) {
+            // A large cluster takes minutes to simulate if its exchanges go only one way.
+            if nodes > 300 && mode != Mode::PushPull {
+                continue;
+            }
             let setup = Setup {
-                nodes,
+                nodes: nodes.into(),
                 mode,
                 dissemination,
                 ..Setup::default()
@@ -106,6 +132,10 @@ fn spread(folder: &Path) -> Written {
                 text(&report, "rounds_max", 2),
                 text(&report, "payloads_per_node", 1)
             )?;
+            let mean = number(&report, "rounds_mean");
+            curve
+                .points
+                .extend(mean.map(|rounds| (f64::from(nodes), rounds)));
             if nodes == 300 {
                 curves.title = "300 nodes: share with the write";
                 (curves.x, curves.y) = ("rounds after the write", panel.y);
@@ -119,7 +149,16 @@ fn spread(folder: &Path) -> Written {
         }
     }
     fs::write(folder.join("rounds.md"), table)?;
-    plot::draw(&folder.join("spread.svg"), &[vec![curves]])
+    let layout = Layout {
+        legend: Some(SeriesLabelPosition::MiddleRight),
+        ..Layout::default()
+    };
+    plot::draw_with(&folder.join("rounds.svg"), &[vec![by_size]], &layout)?;
+    let layout = Layout {
+        legend: Some(SeriesLabelPosition::LowerRight),
+        ..Layout::default()
+    };
+    plot::draw_with(&folder.join("spread.svg"), &[vec![curves]], &layout)
 }
 
 /// Plots convergence time against packet loss for each mode.
