@@ -2,6 +2,7 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::net::IpAddr;
 
 /// Non-fatal failures of a node's socket, resolver and store. The node keeps running and retries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,4 +21,8 @@ pub struct Faults {
     /// they would have crossed another network.
     #[cfg_attr(feature = "serde", serde(default))]
     pub withheld: u64,
+    /// The address of a network that the host has lost, while the node cannot use another one.
+    /// Restore that network, or restart the node.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub lost_address: Option<IpAddr>,
 }

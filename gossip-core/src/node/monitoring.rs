@@ -65,6 +65,15 @@ impl Node {
         self.failure.is_isolated()
     }
 
+    /// Whether this node encrypts the datagrams that it sends.
+    #[must_use]
+    pub fn is_encrypting(&self) -> bool {
+        #[cfg(feature = "encryption")]
+        return self.framing.keyring.seals();
+        #[cfg(not(feature = "encryption"))]
+        false
+    }
+
     /// The number of members that this node has marked down since all members stopped answering it.
     /// Any answer resets it to zero.
     ///
