@@ -10,7 +10,7 @@ use crate::lookup::{OWN_HOST, with_own_host};
 use crate::mapping::is_link_local;
 
 /// Documentation addresses (RFC 5737, RFC 3849), which normally match only a default route.
-const ELSEWHERE: [IpAddr; 2] = [
+pub(crate) const ELSEWHERE: [IpAddr; 2] = [
     IpAddr::V4(Ipv4Addr::new(203, 0, 113, 1)),
     IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)),
 ];
@@ -93,23 +93,6 @@ pub(crate) fn choose(
     }
 }
 
-/// Chooses a replacement for a lost address. `peers` take the place of the seeds.
-pub(crate) fn choose_again(
-    local: SocketAddr,
-    candidates: Vec<Interface>,
-    peers: &[SocketAddr],
-    network: &impl Network,
-) -> Option<Interface> {
-    let choice = Choice::new(local, peers);
-    let chosen = choice.by_route(candidates.clone(), network).ok()?;
-    candidates.into_iter().find(|it| it.ip == chosen.ip())
-}
-
-/// Whether `ip` is the source address of a default route.
-pub(crate) fn has_default_route(ip: IpAddr, network: &impl Network) -> bool {
-    ELSEWHERE.iter().any(|to| network.source(*to) == Some(ip))
-}
-
 struct Choice {
     bound: IpAddr,
     seeds: Vec<IpAddr>,
@@ -135,14 +118,6 @@ impl Choice {
     fn detect(&self, network: &impl Network) -> Result<SocketAddr, AdvertiseError> {
         let mut all = network.interfaces().map_err(AdvertiseError::Interfaces)?;
         all.retain(|it| it.is_running && is_routable(it.ip) && self.can_receive_at(it.ip));
-        self.by_route(all, network)
-    }
-
-    fn by_route(
-        &self,
-        mut all: Vec<Interface>,
-        network: &impl Network,
-    ) -> Result<SocketAddr, AdvertiseError> {
         let sources = |to: &[IpAddr]| -> Vec<IpAddr> {
             to.iter().filter_map(|to| network.source(*to)).collect()
         };

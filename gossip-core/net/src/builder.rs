@@ -210,6 +210,7 @@ impl Builder {
                 &config,
                 placement.local,
                 advertised.ip(),
+                placement.arrivals.clone(),
                 tls.clone(),
                 &System,
             )

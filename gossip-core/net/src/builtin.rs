@@ -102,10 +102,19 @@ impl Sockets {
         reactor: &Arc<dyn Reactor>,
     ) -> Result<Box<dyn Transport>, SpawnError> {
         let config = &placement.config;
-        let udp = |socket| Udp::new(socket, config, &**reactor).map_err(SpawnError::System);
+        let udp = |socket| {
+            let mut udp = Udp::new(socket, config, &**reactor).map_err(SpawnError::System)?;
+            if let Some(arrivals) = &placement.arrivals {
+                udp.record_arrivals(arrivals.clone());
+            }
+            Ok::<_, SpawnError>(udp)
+        };
         let tcp = |listener| {
             let addresses = placement.addresses.clone();
-            Tcp::new(listener, config, addresses, tls, reactor).map_err(SpawnError::System)
+            let mut tcp =
+                Tcp::new(listener, config, addresses, tls, reactor).map_err(SpawnError::System)?;
+            tcp.arrivals.clone_from(&placement.arrivals);
+            Ok::<_, SpawnError>(tcp)
         };
         Ok(match self {
             Self::Udp(socket) => Box::new(udp(socket)?),

@@ -28,6 +28,11 @@ impl Interface {
         common_bits >= u32::from(self.prefix_len)
     }
 
+    /// Whether the subnet holds no other address.
+    pub(crate) const fn is_alone(&self) -> bool {
+        self.prefix_len == if self.ip.is_ipv4() { 32 } else { 128 }
+    }
+
     pub(crate) fn shares_subnet(&self, other: &Self) -> bool {
         self.contains(other.ip) && other.contains(self.ip)
     }

@@ -43,6 +43,7 @@
 
 mod address_watch;
 mod advertise;
+mod arrivals;
 mod auto;
 mod builder;
 mod builtin;

@@ -58,7 +58,7 @@ impl Network for SystemNetwork {
         faults: &mut Faults,
     ) -> Option<Instant> {
         if let Some(watch) = &mut self.address_watch {
-            watch.poll(now, node, &System);
+            faults.lost_address = watch.poll(now, node, &System);
         }
         self.resolver.poll(now, node, faults)
     }

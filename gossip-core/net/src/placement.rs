@@ -6,16 +6,18 @@ use std::net::SocketAddr;
 use gossip_core::adapter::{Config, SpawnError};
 use gossip_core::logging::{Logger, log};
 
+use crate::arrivals::Arrivals;
 use crate::mapping::AddressMap;
 use crate::resolver::{self, Resolver};
 use crate::{advertise, interfaces};
 
-/// A node's addresses and seeds. The fields are those of [`Bound`](crate::Bound).
+/// A node's addresses and seeds. [`Bound`](crate::Bound) describes most of the fields.
 pub(crate) struct Placement {
     pub(crate) local: SocketAddr,
     pub(crate) config: Config,
     pub(crate) addresses: AddressMap,
     pub(crate) resolver: Resolver,
+    pub(crate) arrivals: Option<Arrivals>,
 }
 
 /// Chooses the address to advertise for a transport at `local`, and normalises the seeds.
@@ -31,6 +33,7 @@ pub(crate) fn choose(
         return Err(SpawnError::Bind { address, source });
     }
 
+    let arrivals = Arrivals::if_needed(config, local);
     // The first scoped address selects the link, so the order of these calls matters.
     let addresses = AddressMap::new(local);
     let mut config = config.clone();
@@ -47,5 +50,6 @@ pub(crate) fn choose(
         config,
         addresses,
         resolver,
+        arrivals,
     })
 }

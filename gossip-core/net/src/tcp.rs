@@ -21,6 +21,7 @@ use gossip_core::adapter::{Config, TransportKind};
 use gossip_core::logging::{Logger, log, log_limited};
 use socket2::SockRef;
 
+use crate::arrivals::Arrivals;
 use crate::connection_pool::{Action, ConnectionId, Mode, Options, Pool, Route};
 use crate::mapping::AddressMap;
 use crate::reactor::{Listener, Reactor};
@@ -60,6 +61,7 @@ pub(crate) struct Tcp {
     accept_paused_until: Option<Instant>,
     local: SocketAddr,
     addresses: AddressMap,
+    pub(crate) arrivals: Option<Arrivals>,
     reactor: Arc<dyn Reactor>,
     tls: Option<Tls>,
     /// The pool's UDP probes, for `auto` to send.
@@ -105,6 +107,7 @@ impl Tcp {
             listener: reactor.listener(listener)?,
             accept_paused_until: None,
             addresses,
+            arrivals: None,
             reactor: Arc::clone(reactor),
             tls,
             probes: Datagrams::new(),
@@ -249,6 +252,11 @@ impl Tcp {
 
     fn on_accepted(&mut self, now: Instant, stream: TcpStream, remote: SocketAddr) {
         let remote = self.addresses.incoming(remote);
+        if let Some(arrivals) = &self.arrivals
+            && let Ok(local) = stream.local_addr()
+        {
+            arrivals.record(remote.ip(), local.ip());
+        }
         let id = self.pool.handle_accepted(now, remote);
         let tuned = socket::tune(&SockRef::from(&stream));
         if let Err(error) = tuned.and_then(|()| self.register(id, stream, remote, Phase::Open)) {

@@ -26,6 +26,7 @@ use self::monitor::UdpMonitor;
 use self::receive::Receiver;
 use self::send::Sender;
 use self::stall::Stall;
+use crate::arrivals::Arrivals;
 use crate::reactor::{DatagramSocket, Direction, Reactor};
 
 /// A UDP socket as a [`Transport`].
@@ -65,6 +66,12 @@ impl Udp {
             receiver,
             monitor: Arc::new(monitor),
         })
+    }
+
+    /// Records the destination addresses of datagrams, if they are received in batches.
+    pub(crate) fn record_arrivals(&mut self, arrivals: Arrivals) {
+        receive::request_destinations(&self.socket.socket(), self.local);
+        self.receiver.arrivals = Some(arrivals);
     }
 }
 

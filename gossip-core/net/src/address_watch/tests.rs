@@ -1,7 +1,10 @@
+mod histories;
+
 use gossip_core::UnixTime;
 
+use super::facts::Peer;
 use super::*;
-use crate::advertise::tests::Mock;
+use crate::advertise::{self, tests::Mock};
 
 const BOTH: &str = "wan=192.0.2.1 vpn=10.0.0.1";
 const PUBLIC: &str = "wan=192.0.2.1";
@@ -18,47 +21,83 @@ struct Fixture {
 
 impl Fixture {
     fn start(host: &'static str, advertise: Option<&str>, seeds: &[&str]) -> Self {
+        Self::start_on(&Mock(host), advertise, seeds)
+    }
+
+    fn start_on(host: &impl Network, advertise: Option<&str>, seeds: &[&str]) -> Self {
         let mut config = Config::new("a", "[::]:1".parse().unwrap());
         config.advertise_host = advertise.map(str::to_owned);
         config.node.seeds = seeds.iter().map(|it| (ip(it), 1).into()).collect();
-        let first = advertise::choose(&config, config.bind, &Mock(host)).unwrap();
-        let watch = AddressWatch::new(&config, config.bind, first.ip(), None, &Mock(host)).unwrap();
+        let first = advertise::choose(&config, config.bind, host).unwrap();
+        let watch = AddressWatch::new(&config, config.bind, first.ip(), None, None, host).unwrap();
         let now = Instant::ORIGIN;
         let mut fixture = Self { watch, config, now };
-        fixture.check(host, &[]);
+        fixture.check_on(host, &[]);
         fixture
     }
 
-    /// The address after a check. A member is `ADVERTISED` or `ADVERTISED from SOURCE`.
     fn check(&mut self, host: &'static str, members: &[&str]) -> String {
+        self.check_on(&Mock(host), members).to_string()
+    }
+
+    /// The address after a check. A member is `ADVERTISED [from SOURCE] [to ARRIVAL]`.
+    fn check_on(&mut self, host: &impl Network, members: &[&str]) -> IpAddr {
         self.now = self.now.saturating_add(CHECK_PERIOD);
-        let pairs = members
-            .iter()
-            .map(|it| it.split_once(" from ").unwrap_or((it, it)));
-        let peers = || Peers {
-            seeds: self.config.node.seeds.clone(),
-            members: pairs.clone().map(|(a, b)| (ip(a), ip(b))).collect(),
-            is_alone: members.is_empty(),
+        let member = |text: &&str| {
+            let words = Vec::from_iter(text.split(' '));
+            let after = |word| Some(ip(words[words.iter().position(|it| *it == word)? + 1]));
+            Peer {
+                advertised: ip(words[0]),
+                sends_from: after("from").unwrap_or(ip(words[0])),
+                arrival: after("to"),
+                is_up: true,
+            }
         };
-        self.watch.check(self.now, peers, &Mock(host));
-        self.watch.current.ip.to_string()
+        let peers = Peers {
+            seeds: self.config.node.seeds.iter().map(SocketAddr::ip).collect(),
+            members: members.iter().map(member).collect(),
+        };
+        self.watch.check(self.now, peers, host);
+        self.apply()
+    }
+
+    /// Stands in for the node, which takes the address in the next poll.
+    fn apply(&mut self) -> IpAddr {
+        self.watch.is_moving = false;
+        self.watch.advertised = self.watch.state.address().ip;
+        self.watch.advertised
     }
 
     fn may_send(&mut self, host: &'static str, to: &str) -> bool {
+        self.may_send_on(&Mock(host), to)
+    }
+
+    /// Whether a datagram leaves in this turn or the next.
+    fn may_send_on(&mut self, host: &impl Network, to: &str) -> bool {
         self.now = self.now.saturating_add(ROUTE_TTL);
-        self.watch.may_send(self.now, ip(to), &Mock(host))
+        let is_sent = self.watch.may_send(self.now, ip(to), host);
+        self.apply();
+        is_sent || self.watch.may_send(self.now, ip(to), host)
+    }
+
+    fn encrypt(&mut self, is_on: bool) {
+        self.watch.is_encrypted = is_on;
+    }
+
+    fn reports_loss(&mut self) -> bool {
+        self.watch.report(self.now).is_some()
     }
 }
 
 #[test]
-fn a_lost_address_is_replaced_only_within_its_network() {
+fn a_lost_address_is_replaced_only_by_one_that_leads_to_the_peers() {
     // The address if it was detected, and if the settings name the interface.
     for (host, detected, named) in [
         (PUBLIC, "10.0.0.1", "10.0.0.1"),
         ("docker0=172.17.0.1", "10.0.0.1", "10.0.0.1"),
         ("vpn=169.254.0.1 vpn=fd00::1", "10.0.0.1", "10.0.0.1"),
         ("wan=192.0.2.1 vpn=10.0.0.7", "10.0.0.7", "10.0.0.7"),
-        ("wan=192.0.2.1 vpn=10.0.5.7", "10.0.5.7", "10.0.5.7"),
+        ("wan=192.0.2.1 vpn=10.0.5.7", "10.0.0.1", "10.0.5.7"),
         ("wan=192.0.2.1 renamed=10.0.0.7", "10.0.0.7", "10.0.0.1"),
     ] {
         for (advertise, expected) in [
@@ -105,12 +144,14 @@ fn a_lost_guess_moves_to_another_network_only_without_members() {
 }
 
 #[test]
-fn the_first_member_on_another_host_fixes_the_network() {
+fn members_on_other_hosts_confirm_or_correct_the_guess() {
     let host = "lo=127.0.0.1 wan=192.0.2.1 wan=fd01::1 vpn=10.0.0.1 vpn=fd00::1 docker0=172.17.0.1";
     // The address after the first member, and after one on the VPN.
     for (member, first, second) in [
         ("10.0.0.2", "10.0.0.1", "10.0.0.1"),
         ("fd00::2", "fd00::1", "fd00::1"),
+        ("10.0.0.2 to 192.0.2.1", "192.0.2.1", "192.0.2.1"),
+        ("198.51.100.2 to 10.0.0.1", "10.0.0.1", "10.0.0.1"),
         ("192.0.2.2", "192.0.2.1", "192.0.2.1"),
         ("198.51.100.2", "192.0.2.1", "192.0.2.1"),
         ("fd01::2", "192.0.2.1", "192.0.2.1"),
@@ -122,7 +163,13 @@ fn the_first_member_on_another_host_fixes_the_network() {
         let mut node = Fixture::start(host, None, &[]);
         assert_eq!(node.check(host, &[member]), first, "{member}");
         assert_eq!(node.check(host, &[member, "10.0.0.3"]), second, "{member}");
-        assert_eq!(node.check(host, &["192.0.2.3"]), second, "{member}");
+        let outvoted = [member, "10.0.0.3", "10.0.0.4", "10.0.0.5", "192.0.2.3"];
+        let on_vpn = if first == "fd00::1" {
+            first
+        } else {
+            "10.0.0.1"
+        };
+        assert_eq!(node.check(host, &outvoted), on_vpn, "{member}");
     }
 }
 
@@ -178,6 +225,7 @@ fn an_address_that_the_application_has_set_takes_precedence() {
         let mut it = Fixture::start(BOTH, None, &["10.0.0.2"]);
         let wall = UnixTime::from_millis(1);
         let mut node = it.config.node(own.parse().unwrap(), [1; 32], wall).unwrap();
+        it.now = it.now.saturating_add(CHECK_PERIOD);
         it.watch.poll(it.now, &mut node, &Mock("vpn=10.0.0.7"));
         assert_eq!(
             node.member(node.id()).unwrap().address().to_string(),
@@ -185,4 +233,51 @@ fn an_address_that_the_application_has_set_takes_precedence() {
         );
         assert_eq!(it.may_send(PUBLIC, "10.0.0.2"), own == expected);
     }
+}
+
+#[test]
+fn members_on_one_host_move_together() {
+    let mut node = Fixture::start("lo=127.0.0.1 wan=192.0.2.1", None, &["127.0.0.1"]);
+    let mut old = "192.0.2.1";
+    for (host, new) in [
+        ("lo=127.0.0.1 wan=10.0.0.1", "10.0.0.1"),
+        ("lo=127.0.0.1 wan=10.0.1.1", "10.0.1.1"),
+        ("lo=127.0.0.1 wan=10.0.2.1", "10.0.2.1"),
+    ] {
+        assert!(!node.may_send(host, old));
+        assert_eq!(node.check(host, &[old]), new);
+        assert_eq!(node.check(host, &[old]), new);
+        assert!(node.may_send(host, new) && node.may_send(host, "127.0.0.1"));
+        assert_eq!(node.check(host, &[new]), new);
+        assert!(!node.reports_loss());
+        old = new;
+    }
+}
+
+#[test]
+fn a_node_that_returns_sends_nothing_under_its_interim_address() {
+    let mut node = Fixture::start(BOTH, None, &["10.0.0.2"]);
+    node.encrypt(true);
+    assert_eq!(node.check(PUBLIC, &[]), "192.0.2.1");
+    assert!(!node.watch.may_send(node.now, ip("10.0.0.2"), &Mock(BOTH)));
+    assert_eq!(node.apply(), ip("10.0.0.1"));
+}
+
+#[cfg(feature = "encryption")]
+#[test]
+fn only_a_node_that_encrypts_now_follows_a_default_route() {
+    use gossip_core::Encryption::{Accept, Prefer};
+    let mut it = Fixture::start(BOTH, None, &["10.0.0.2"]);
+    it.config.node.keys = vec![[7; 32].into()];
+    let (own, wall) = ("10.0.0.1:9".parse().unwrap(), UnixTime::from_millis(1));
+    let mut node = it.config.node(own, [1; 32], wall).unwrap();
+    for (encryption, lost) in [(Accept, Some(own.ip())), (Prefer, None)] {
+        it.now = it.now.saturating_add(CHECK_PERIOD);
+        let command = Command::SetEncryption { encryption };
+        node.handle_command(it.now, command).unwrap();
+        assert_eq!(it.watch.poll(it.now, &mut node, &Mock(PUBLIC)), lost);
+        assert_eq!(it.may_send(PUBLIC, "10.0.0.2"), lost.is_none());
+    }
+    let address = node.member(node.id()).unwrap().address();
+    assert_eq!(address.to_string(), "192.0.2.1:9");
 }

@@ -1,7 +1,7 @@
 //! Receiving, in batches where the platform has them.
 
 use std::io::{self, IoSliceMut};
-use std::net::UdpSocket;
+use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
@@ -9,6 +9,7 @@ use gossip_core::adapter::transport::Datagrams;
 use quinn_udp::{RecvMeta, UdpSocketState};
 use socket2::SockRef;
 
+use crate::arrivals::Arrivals;
 use crate::reactor::{DatagramSocket, Direction};
 
 /// A slot of this size holds any datagram and any coalesced run, so nothing is truncated.
@@ -25,6 +26,7 @@ pub(super) struct Receiver {
     /// `None` on the portable path.
     batching: Option<Arc<UdpSocketState>>,
     has_offload: bool,
+    pub(super) arrivals: Option<Arrivals>,
     /// Zeroed by the allocator, so a page costs memory only once a datagram has been written to it.
     buffer: Vec<u8>,
 }
@@ -38,6 +40,7 @@ impl Receiver {
         Self {
             batching,
             has_offload,
+            arrivals: None,
             buffer: vec![0; slots * SLOT_BYTES],
         }
     }
@@ -59,8 +62,10 @@ impl Receiver {
             return Poll::Ready(Ok(()));
         };
         let slots = self.buffer.len() / SLOT_BYTES;
-        let receive =
-            &mut |socket: SockRef<'_>| receive_batch(state, &socket, &mut self.buffer, datagrams);
+        let arrivals = self.arrivals.as_ref();
+        let receive = &mut |socket: SockRef<'_>| {
+            receive_batch(state, &socket, &mut self.buffer, datagrams, arrivals)
+        };
         if ready!(socket.poll_io(cx, Direction::Read, receive))? < slots {
             socket.mark_drained();
         } else if slots < MAX_SLOTS {
@@ -76,6 +81,7 @@ fn receive_batch(
     socket: &socket2::Socket,
     buffer: &mut [u8],
     datagrams: &mut Datagrams,
+    arrivals: Option<&Arrivals>,
 ) -> io::Result<usize> {
     let mut chunks = buffer.chunks_mut(SLOT_BYTES);
     let count = chunks.len();
@@ -85,6 +91,9 @@ fn receive_batch(
     let used = state.recv(socket.into(), slots, &mut metadata)?;
     for (slot, meta) in slots.iter().zip(&metadata).take(used) {
         let bytes = slot.get(..meta.len).unwrap_or_default();
+        if let (Some(arrivals), Some(to)) = (arrivals, meta.dst_ip) {
+            arrivals.record(meta.addr.ip(), to);
+        }
         if bytes.is_empty() {
             datagrams.push(meta.addr, bytes);
         }
@@ -106,3 +115,16 @@ fn set_gro(socket: &UdpSocket, is_on: bool) -> bool {
 fn set_gro(_: &UdpSocket, _: bool) -> bool {
     false
 }
+
+/// Asks for the destination address of each datagram. After a refusal, it stays unknown.
+#[cfg(target_os = "linux")]
+pub(super) fn request_destinations(socket: &socket2::Socket, local: SocketAddr) {
+    use nix::sys::socket::{setsockopt, sockopt};
+    let _ = match local {
+        SocketAddr::V4(_) => setsockopt(socket, sockopt::Ipv4PacketInfo, &true),
+        SocketAddr::V6(_) => setsockopt(socket, sockopt::Ipv6RecvPacketInfo, &true),
+    };
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(super) fn request_destinations(_: &socket2::Socket, _: SocketAddr) {}

@@ -1,0 +1,166 @@
+//! What a node knows about its host's networks and the routes to its peers.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+
+use gossip_core::{Node, Status};
+
+use crate::advertise::{ELSEWHERE, Network};
+use crate::arrivals::Arrivals;
+use crate::interfaces::Interface;
+
+/// The number of seeds, and of members' hosts, whose routes one decision looks up.
+const MAX_PEERS: usize = 16;
+
+/// The host of a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Peer {
+    pub(super) advertised: IpAddr,
+    pub(super) sends_from: IpAddr,
+    /// The local address that it contacted first.
+    pub(super) arrival: Option<IpAddr>,
+    pub(super) is_up: bool,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Peers {
+    pub(super) seeds: Vec<IpAddr>,
+    pub(super) members: Vec<Peer>,
+}
+
+impl Peers {
+    pub(super) fn of(node: &Node, arrivals: Option<&Arrivals>) -> Self {
+        let (mut up, mut others) = (Vec::new(), Vec::new());
+        for member in node.members().filter(|it| it.id() != node.id()) {
+            let address = member.address();
+            let sends_from = node.source_address(member.id()).unwrap_or(address).ip();
+            // Heartbeats go to the advertised address, so a wrong one makes live members suspect.
+            let is_up = matches!(member.status(), Status::Up | Status::Suspect);
+            let peer = Peer {
+                advertised: address.ip(),
+                sends_from,
+                arrival: arrivals.and_then(|it| it.of(sends_from)),
+                is_up,
+            };
+            let list = if is_up { &mut up } else { &mut others };
+            if member.status() != Status::Left && list.len() < MAX_PEERS && !list.contains(&peer) {
+                list.push(peer);
+            }
+            if up.len() == MAX_PEERS {
+                break;
+            }
+        }
+        let seeds = node.seeds().iter().take(MAX_PEERS);
+        Self {
+            seeds: seeds.map(SocketAddr::ip).collect(),
+            members: up.into_iter().chain(others).take(MAX_PEERS).collect(),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Route {
+    pub(super) to: IpAddr,
+    /// `None` if there is no route.
+    pub(super) source: Option<IpAddr>,
+}
+
+impl Route {
+    pub(super) fn to(to: IpAddr, network: &impl Network) -> Self {
+        let source = network.source(to);
+        Self { to, source }
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Member {
+    pub(super) route: Route,
+    pub(super) arrival: Option<IpAddr>,
+    /// Whether it is up, and sends from the network that it advertises. Otherwise it may have
+    /// guessed wrong itself.
+    pub(super) is_credible: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Facts {
+    /// The addresses at which the node can receive.
+    pub(super) interfaces: Vec<Interface>,
+    /// The source addresses of the default routes.
+    pub(super) defaults: Vec<IpAddr>,
+    /// These may include the node itself, whose entry is the address at which others look for it.
+    pub(super) seeds: Vec<Route>,
+    pub(super) members: Vec<Member>,
+    pub(super) witness: Option<Route>,
+    pub(super) is_encrypted: bool,
+    /// The addresses that the node's TLS certificate lacks.
+    pub(super) uncertified: Vec<IpAddr>,
+}
+
+impl Facts {
+    pub(super) fn of(
+        local: SocketAddr,
+        peers: &Peers,
+        witness: Option<IpAddr>,
+        network: &impl Network,
+    ) -> io::Result<Self> {
+        let route = |to| Route::to(to, network);
+        let member = |peer: &Peer| {
+            let route = route(peer.advertised);
+            let is_consistent = peer.sends_from == peer.advertised
+                || network.source(peer.sends_from) == route.source;
+            Member {
+                route,
+                arrival: peer.arrival,
+                is_credible: peer.is_up && is_consistent,
+            }
+        };
+        let mut facts = Self {
+            seeds: peers.seeds.iter().copied().map(route).collect(),
+            members: peers.members.iter().map(member).collect(),
+            witness: witness.map(route),
+            defaults: Vec::from_iter(ELSEWHERE.iter().filter_map(|to| network.source(*to))),
+            ..Self::default()
+        };
+        let mut all = network.interfaces()?;
+        // Linux marks an interface as running up to a second after its routes work.
+        let is_used = |ip| {
+            facts
+                .routes()
+                .any(|it| it.to != ip && it.source == Some(ip))
+        };
+        all.retain(|it| it.is_running || is_used(it.ip));
+        all.retain(|it| it.ip.is_ipv4() || local.ip().to_canonical().is_ipv6());
+        facts.interfaces = all;
+        Ok(facts)
+    }
+
+    /// The routes to all peers.
+    pub(super) fn routes(&self) -> impl Iterator<Item = Route> {
+        let members = self.members.iter().map(|it| it.route);
+        (self.witness.into_iter().chain(members)).chain(self.seeds.iter().copied())
+    }
+
+    pub(super) fn has_current_routes(&self, network: &impl Network) -> bool {
+        self.routes().all(|it| network.source(it.to) == it.source)
+    }
+
+    pub(super) fn interface(&self, ip: IpAddr) -> Option<&Interface> {
+        self.interfaces.iter().find(|it| it.ip == ip)
+    }
+
+    /// Whether a connected subnet or any route other than a default one leads to the destination.
+    /// A further route from the source address of a default route looks like that route.
+    pub(super) fn is_specific(&self, Route { to, source }: Route) -> bool {
+        let is_on_link =
+            |it: &Interface| it.contains(to) && source.is_none_or(|ip| it.contains(ip));
+        self.interfaces.iter().any(is_on_link) || source.is_some_and(|ip| !self.is_default(ip))
+    }
+
+    fn is_default(&self, source: IpAddr) -> bool {
+        let name = |ip| self.interface(ip).map(|it| &it.name);
+        // One IPv6 route takes the address of its interface that best suits each destination.
+        let shares_route =
+            |ip: IpAddr| ip.is_ipv6() && source.is_ipv6() && name(ip) == name(source);
+        (self.defaults.iter()).any(|ip| *ip == source || shares_route(*ip))
+    }
+}
