@@ -221,6 +221,11 @@ impl Control {
         });
         let ready = self.reload.as_ref().map(|reload| reload.ready());
         let mut checks = seen.checks(&self.config.name, ready.unwrap_or_default(), wanted);
+        if let Some(stall) = self.diagnosis.stalled_sync()
+            && let Some(check) = checks.iter_mut().find(|check| check.name == "map")
+        {
+            check.message = stall;
+        }
         if let Some(message) = map::describe_stall(&self.handle.read(map::missing_holders)) {
             checks.push(CheckResult {
                 name: "map_holders",
@@ -250,7 +255,7 @@ impl Control {
                 .diagnosis
                 .cause_of(condition)
                 .map(|cause| format!("{summary}, {cause}")),
-            _ => None,
+            _ => self.diagnosis.describe_address(condition),
         };
         detailed.unwrap_or_else(|| format!("{summary}, see gossip doctor"))
     }

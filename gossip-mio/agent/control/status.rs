@@ -111,6 +111,7 @@ impl Control {
         let mut warnings = self.settings_warnings();
         warnings.extend(self.mismatch_warning());
         warnings.extend(self.diagnosis.cut_off.notice().map(|it| it.to_string()));
+        warnings.extend(self.diagnosis.stalled_sync());
         // The other conditions have fields of their own.
         let unlisted = [
             Condition::STORE_STALLED,
@@ -120,6 +121,9 @@ impl Control {
         ];
         let present = self.diagnosis.conditions().into_iter();
         warnings.extend(present.filter(|one| unlisted.contains(one)).map(|one| {
+            if let Some(text) = self.diagnosis.describe_address(&one) {
+                return text;
+            }
             let cause = self.diagnosis.cause_of(&one);
             format!(
                 "{}: {}",

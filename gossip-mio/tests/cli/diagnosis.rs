@@ -8,6 +8,7 @@ use tempfile::TempDir;
 
 use crate::agent::Agent;
 use crate::control::{stderr, stdout};
+use crate::harness::until;
 use crate::schema::check;
 
 fn key_file(folder: &TempDir, byte: &str) -> String {
@@ -177,6 +178,19 @@ fn join_prints_the_outcome_and_wait_makes_it_the_exit_code() {
     // Having a peer is not enough: one of the given seeds must answer.
     let other = a.cli(&["join", "--wait", "--timeout", "100ms", &closed]);
     assert_eq!(other.status.code(), Some(4));
+}
+
+#[test]
+fn a_sync_that_stalls_on_the_address_of_the_only_seed_names_it() {
+    let (_socket, advertised) = open_port();
+    let seed = Agent::start("seed", &["--advertise", &advertised]);
+    let b = Agent::start("b", &["--seed", &seed.address]);
+    for (agent, command) in [(&b, "check"), (&b, "status"), (&seed, "check")] {
+        until("the address and the remedy are named", || {
+            let text = stdout(&agent.cli(&[command]));
+            text.contains(&advertised) && text.contains("correct --advertise")
+        });
+    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Agents on a wildcard address, on hosts with a VPN and a public interface.
 
-use crate::agent::{Agent, until};
+use crate::agent::{Agent, GOSSIP, until};
 use crate::network::{Host, Names};
 
 /// The addresses of one IP version. A host's number completes a prefix.
@@ -113,15 +113,61 @@ pub(crate) fn vpn_restart(family: Family, flags: &str) {
         until("the loss is reported", || {
             a.records().matches("restart the node").count() >= outages
         });
-        until("the status names the cause", || {
-            a.stdout("status").contains("datagrams are withheld")
-        });
+        for command in ["status", "check", "doctor"] {
+            until("the address and the remedy are named", || {
+                let text = String::from_utf8(a.client(command).stdout).unwrap();
+                let cause = format!("({}1)", site.family.vpn);
+                text.contains(&cause) && text.contains("restart the agent")
+            });
+        }
         site.host.run("ip link delete vpn0 2>/dev/null || true");
         site.start_vpn(link, number);
         site.await_contact(&a, &b, number);
         // The agent has to see the address in a check before it reports another loss.
         a.await_rounds(15);
     }
+}
+
+/// The host's first network goes for good. Plaintext follows a specific route, and an encrypted
+/// node follows the default route too.
+pub(crate) fn lasting_change(is_encrypted: bool) {
+    let site = Site::new(V4);
+    let (flags, route) = match is_encrypted {
+        true => ("--key-file /run/keys", "default"),
+        false => ("", "10.9.0.2"),
+    };
+    site.host.run(&format!("{GOSSIP} keygen /run/keys"));
+    site.host.run("ip route delete default");
+    site.start_vpn("vpn0", 1);
+    site.peer.run("ip address add 10.9.0.2/32 dev lo");
+    let b = site.start(&site.peer, "b", &format!("--advertise 10.9.0.2 {flags}"));
+    let a = site.start(&site.host, "a", &format!("--seed 10.9.0.2 {flags}"));
+    site.await_contact(&a, &b, 1);
+    (site.host).connect("wlan0", &["10.8.0.1/24"], &site.peer, &["10.8.0.2/24"]);
+    site.host.run("ip link delete vpn0");
+    site.host.run(&format!("ip route add {route} via 10.8.0.2"));
+    until("b has a's new address", || {
+        let member = b.json("member a");
+        member["address"] == "10.8.0.1:7946" && member["status"] == "up"
+    });
+    assert!(!a.stdout("status").contains("has lost"));
+    site.start_vpn("vpn0", 1);
+    (site.host).run(&format!("ip route delete {route} via 10.8.0.2"));
+    site.await_contact(&a, &b, 1);
+}
+
+/// The first member comes through the VPN, but its seed is the public address.
+pub(crate) fn first_member_through_a_tunnel(family: Family, flags: &str) {
+    let site = Site::new(family);
+    site.start_vpn("vpn0", 1);
+    (site.peer).run(&format!("ip route add default via {}1", site.family.vpn));
+    let a = site.start(&site.host, "a", flags);
+    let guess = a.json("member a")["address"].as_str().unwrap().to_owned();
+    let b = site.start(&site.peer, "b", &format!("--seed {guess} {flags}"));
+    b.await_ready();
+    a.await_status("b", "up");
+    a.await_rounds(5);
+    assert_eq!(a.json("member a")["address"], guess);
 }
 
 pub(crate) fn seedless_node(family: Family, flags: &str) {

@@ -21,9 +21,6 @@ const MAX_CLOCK_OFFSET: Duration = Duration::from_secs(10);
 /// Network delay can add this much to a measured clock offset.
 const CLOCK_OFFSET_ERROR: Duration = Duration::from_secs(2);
 
-/// For this many gossip intervals after a withheld datagram, the address counts as lost.
-const ADDRESS_LOST_INTERVALS: u32 = 15;
-
 /// A fault of a running agent. Its texts are public, so they name no address, peer or rule.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Condition {
@@ -111,8 +108,8 @@ impl Condition {
     pub(crate) const ADDRESS_LOST: Self = Self {
         name: "address_lost",
         check: "network",
-        summary: "datagrams are withheld because the host has lost the advertised address",
-        remedy: "restore the address, or restart the agent to advertise another one",
+        summary: "the host has lost the network that leads to the peers",
+        remedy: "restore that network, or restart the agent to use another one",
     };
     const SETTINGS: Self = Self {
         name: "settings",
@@ -208,16 +205,6 @@ pub(super) struct Observations {
     /// The latest batch at the time when a wait for the disk last timed out.
     late_batch: Option<(Weak<dyn Storage>, u64)>,
     refused_writes: RefusedWrites,
-    withheld: u64,
-    withheld_at: Option<Instant>,
-}
-
-impl Observations {
-    pub(super) fn on_withheld(&mut self, now: Instant, total: u64) {
-        if total > self.withheld {
-            (self.withheld, self.withheld_at) = (total, Some(now));
-        }
-    }
 }
 
 impl Diagnosis {
@@ -256,10 +243,7 @@ impl Diagnosis {
             (Condition::HANDLERS, !self.failing_rules().is_empty()),
             (Condition::CUT_OFF, self.cut_off.notice().is_some()),
             (Condition::ADDRESS, self.unreachable().is_some()),
-            (
-                Condition::ADDRESS_LOST,
-                self.is_withholding(faults.withheld),
-            ),
+            (Condition::ADDRESS_LOST, faults.lost_address.is_some()),
         ];
         let judged = self.handle.read(|node| self.limits.judge(node));
         let all = observed.into_iter().chain(judged);
@@ -275,11 +259,25 @@ impl Diagnosis {
         };
         match *condition {
             Condition::STORE => self.handle.faults().store,
+            Condition::ADDRESS => Some(self.unreachable()?.advertised.to_string()),
+            Condition::ADDRESS_LOST => Some(self.handle.faults().lost_address?.to_string()),
             Condition::HANDLERS => {
                 Some(Vec::from_iter(self.failing_rules().iter().map(describe)).join("; "))
             }
             _ => None,
         }
+    }
+
+    /// A condition of this agent's address, with that address and the remedy.
+    pub(crate) fn describe_address(&self, condition: &Condition) -> Option<String> {
+        if ![Condition::ADDRESS, Condition::ADDRESS_LOST].contains(condition) {
+            return None;
+        }
+        let (summary, remedy) = (condition.summary, condition.remedy);
+        Some(format!(
+            "{summary} ({}): {remedy}",
+            self.cause_of(condition)?
+        ))
     }
 
     fn failing_rules(&self) -> Vec<FailingRule> {
@@ -298,12 +296,6 @@ impl Diagnosis {
         let late = lock(&self.observations).late_batch.clone();
         late.and_then(|(store, batch)| Some((store.upgrade()?, batch)))
             .is_some_and(|(store, batch)| store.wait(batch, Duration::ZERO).is_none())
-    }
-
-    fn is_withholding(&self, total: u64) -> bool {
-        let mut seen = lock(&self.observations);
-        seen.on_withheld(Instant::now(), total);
-        (seen.withheld_at).is_some_and(|at| at.elapsed() < self.interval * ADDRESS_LOST_INTERVALS)
     }
 }
 

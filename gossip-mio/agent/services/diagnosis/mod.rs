@@ -14,6 +14,7 @@ mod probe;
 pub(crate) mod recent;
 mod refused_writes;
 pub(crate) mod rejected;
+mod stalled_sync;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -32,6 +33,7 @@ use inbound::{Inbound, Unreachable};
 use probe::{Port, Probes, Protocol};
 use recent::{Counters, History};
 use rejected::Rejected;
+use stalled_sync::StalledSync;
 
 /// For this many gossip intervals, a rejected datagram from a seed counts as the reason why the
 /// seed seems silent. After that, the problem may have been fixed.
@@ -100,6 +102,7 @@ pub(crate) struct Diagnosis {
     encrypts: bool,
     probes: Mutex<Probes>,
     inbound: Mutex<Inbound>,
+    stalled_sync: Mutex<StalledSync>,
     limits: Limits,
     observations: Mutex<Observations>,
     history: Mutex<History>,
@@ -118,6 +121,7 @@ impl Diagnosis {
             encrypts: !node.keys.is_empty() && node.encryption != Encryption::Accept,
             probes: Mutex::default(),
             inbound: Mutex::default(),
+            stalled_sync: Mutex::default(),
             limits: Limits::of(node),
             observations: Mutex::default(),
             history: Mutex::new(History::new(Instant::now())),
@@ -131,10 +135,10 @@ impl Diagnosis {
             .handle
             .read(|node| inbound::sample(node, self.interval));
         lock(&self.inbound).update(now, sample);
+        self.handle
+            .read(|node| lock(&self.stalled_sync).update(now, node));
         lock(&self.probes).expire(now);
         self.cut_off.tick();
-        let withheld = self.handle.faults().withheld;
-        lock(&self.observations).on_withheld(now, withheld);
         lock(&self.history).update(now, || Counters::of(&self.handle));
     }
 
@@ -256,6 +260,12 @@ impl Diagnosis {
     /// The recent senders of rejected datagrams, by reason.
     pub(crate) fn rejected(&self) -> Vec<Rejected> {
         self.handle.read(|node| Rejected::of(node, self.interval))
+    }
+
+    /// The cause and remedy of a sync that waits for a member with an unreachable address.
+    pub(crate) fn stalled_sync(&self) -> Option<String> {
+        self.handle
+            .read(|node| lock(&self.stalled_sync).describe(node, self.interval))
     }
 
     /// This node's advertised address, if peers do not seem to reach it.
