@@ -619,14 +619,14 @@ pub enum CommandError {
     /// Peers cannot send to this address.
     #[error("peers cannot send to {0}: use a specific IP address and a nonzero port")]
     Unreachable(SocketAddr),
-    /// The key and value do not fit in `max_datagram`, or a broadcast's topic and payload exceed
-    /// their fixed limit.
+    /// An attribute, message, query, answer or broadcast does not fit in `max_datagram`, or a
+    /// broadcast's topic and payload exceed their fixed limit.
     #[error(
-        "key and value total {size} bytes, but the limit is {limit}: shorten the value, or {}",
+        "the payload or attribute value is {size} bytes long with its topic or key, but the limit is {limit}: shorten it, or {}",
         entry_remedy(*limit)
     )]
     EntryTooLarge {
-        /// Bytes of key and value.
+        /// Bytes of topic and payload, or of key and value.
         size: usize,
         /// The maximum size, in bytes.
         limit: usize,
