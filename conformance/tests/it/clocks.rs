@@ -589,6 +589,41 @@ fn one_wrong_peer_is_named_and_stops_no_write() {
     }
 }
 
+/// Network delay moves the samples of a constant offset across half of `max_clock_skew`, and a
+/// drifting clock passes it for good. Neither shows which of two clocks is wrong.
+#[test]
+fn two_clocks_that_differ_without_a_step_both_report_their_offset() {
+    let constant = Vec::from_iter((0..60).map(|second| 29_950 + second / 6 % 2 * 100));
+    let drifting = Vec::from_iter((20_000..70_000).step_by(200));
+    for (offsets, sign) in [&constant, &drifting]
+        .map(|it| [(it, 1), (it, -1)])
+        .concat()
+    {
+        let mut cluster = Cluster::of(1).spare(1).form();
+        cluster.pass(20 * SECOND);
+        cluster.set_clock(1, sign * offsets[0]);
+        cluster.start(1);
+        cluster.pass(20 * SECOND);
+        for offset in offsets.iter().map(|it| sign * it) {
+            cluster.set_clock(1, offset);
+            cluster.pass(SECOND);
+            for (n, expected) in [(0, -offset), (1, offset)] {
+                let read = cluster.node(n).metrics().clock_ahead_ms;
+                assert!(read.abs_diff(expected) < 2000, "n{n}: {read}, {expected}");
+            }
+        }
+        assert!((0..2).all(|n| cluster.has_emitted(n, deviates)));
+        assert_eq!(cluster.count_events(|it| *it == Event::OwnClockAgrees), 0);
+
+        // A step does show it.
+        cluster.set_clock(1, 0);
+        cluster.pass(20 * SECOND);
+        cluster.set_clock(1, sign * HOUR);
+        cluster.pass(20 * SECOND);
+        assert_eq!(cluster.node(0).metrics().clock_ahead_ms, 0);
+    }
+}
+
 #[test]
 fn late_peers_stop_no_write_once_they_are_down() {
     let mut cluster = Cluster::of(3).form();

@@ -64,7 +64,7 @@ impl ClockSkew {
             self.newcomer =
                 (uptime(wall, generation) < uptime(own, env.incarnation_start)).then_some(peer);
             if by <= samples::tolerance(env.config.max_clock_skew) {
-                self.samples.confirm();
+                self.samples.confirm(peer);
             }
         }
         if voters::is_clockless(env, generation.stamp().time()) {
@@ -213,7 +213,10 @@ impl ClockSkew {
 
     /// How far the local wall clock is ahead of the peers that count against it (rule C2b).
     pub(crate) fn millis_ahead(&self, env: &Env, members: &Members) -> i64 {
-        if self.overruled_peer(env, members).is_some() {
+        // An agreement confirms both clocks alike. If they then drift apart, each node would
+        // overrule the other, and neither would report the offset.
+        let overruled = self.overruled_peer(env, members);
+        if overruled.is_some_and(|peer| !self.samples.is_steady(peer)) {
             return 0;
         }
         let peers = self.voters.count(env, members);

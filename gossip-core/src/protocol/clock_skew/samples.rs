@@ -40,6 +40,12 @@ impl Offset {
         let millis = millis(wall).saturating_sub(monotonic(at));
         Self { peer, at, millis }
     }
+
+    /// Whether this is a sample of the same clock as `earlier`, with no step in between.
+    fn continues(&self, earlier: &Self) -> bool {
+        let step = Duration::from_millis(self.millis.abs_diff(earlier.millis));
+        self.peer == earlier.peer && step <= MAX_NETWORK_DELAY
+    }
 }
 
 /// The clocks of a few peers. See the [module](self).
@@ -52,6 +58,8 @@ pub(super) struct PeerClocks {
     stepped: i64,
     /// Whether a peer has ever agreed with the local clock.
     was_confirmed: bool,
+    /// The peer of the latest sample, if its clock has not stepped since it last agreed.
+    steady: Option<NodeId>,
     /// Whether a deviation of the local clock has been reported.
     is_reported: bool,
 }
@@ -68,6 +76,10 @@ pub(super) enum OwnClock {
 impl PeerClocks {
     /// Records a sample of a peer's clock.
     pub(super) fn record(&mut self, now: Instant, peer: NodeId, wall: UnixTime) {
+        let sample = Offset::of(peer, now, wall);
+        if !self.offsets.last().is_some_and(|it| sample.continues(it)) {
+            self.steady = None;
+        }
         self.offsets.retain(|known| {
             known.peer != peer && now.saturating_since(known.at) < CLOCK_SAMPLE_TTL
         });
@@ -75,7 +87,7 @@ impl PeerClocks {
             // The oldest sample is first.
             self.offsets.remove(0);
         }
-        let inserted = self.offsets.push(Offset::of(peer, now, wall)).is_ok();
+        let inserted = self.offsets.push(sample).is_ok();
         debug_assert!(inserted, "there is room");
     }
 
@@ -97,8 +109,15 @@ impl PeerClocks {
     }
 
     /// Records that a peer's clock agrees with the local one.
-    pub(super) const fn confirm(&mut self) {
-        (self.stepped, self.was_confirmed) = (0, true);
+    pub(super) const fn confirm(&mut self, peer: NodeId) {
+        self.stepped = 0;
+        self.was_confirmed = true;
+        self.steady = Some(peer);
+    }
+
+    /// Whether a peer's clock has agreed with the local one, and has not stepped since.
+    pub(super) fn is_steady(&self, peer: NodeId) -> bool {
+        self.steady == Some(peer)
     }
 
     pub(super) const fn was_confirmed(&self) -> bool {
