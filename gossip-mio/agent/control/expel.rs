@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use gossip_mio::gossip_core::{Command, Name, NodeId, Status, Targets};
+use gossip_mio::gossip_core::{Command, CommandError, Name, NodeId, Status, Targets};
 use serde_json::{Value, json};
 
 use super::router::unknown_member;
@@ -77,7 +77,11 @@ impl Control {
     /// spread it again.
     pub(super) fn forget(&self, id: NodeId) -> Result<Timed<Forgotten>, Refusal> {
         let name = self.handle.read(|node| Some(node.member(id)?.name()));
-        self.peers.forget(id)?;
+        match self.peers.forget(id) {
+            // The pool of another agent may keep a member that all tables have removed.
+            Err(CommandError::UnknownMember(_)) if self.is_forgotten_by_peer(id) => {}
+            forgotten => forgotten?,
+        }
         let kept_by = self.forget_on_peers([id])?;
         Ok(Timed::now(Forgotten { name, kept_by }))
     }
@@ -103,6 +107,14 @@ impl Control {
         }
         let kept_by = self.forget_on_peers(names.iter().map(NodeId::of))?;
         Ok(Timed::now(AllForgotten { names, kept_by }))
+    }
+
+    /// Asks the other agents to forget a member that this one does not know. Returns whether any did.
+    fn is_forgotten_by_peer(&self, id: NodeId) -> bool {
+        let (about, timeout) = (json!(id), PEER_QUERY_TIMEOUT);
+        let replies = (self.peers).ask_about(Question::Forget, &about, Targets::All, timeout);
+        let mut replies = replies.iter().flatten();
+        replies.any(|reply| reply.body.get("was_known") == Some(&Value::Bool(true)))
     }
 
     /// Asks the other agents to forget members. Returns the names of those that may have kept any.

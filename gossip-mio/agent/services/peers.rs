@@ -420,13 +420,9 @@ impl Peers {
             }
             Question::Forget => {
                 let id = serde_json::from_slice(about.as_bytes());
-                let forgotten = id.is_ok_and(|id| {
-                    matches!(
-                        self.forget(id),
-                        Ok(()) | Err(CommandError::UnknownMember(_))
-                    )
-                });
-                json!({ "forgotten": forgotten })
+                let outcome = id.map(|id| self.forget(id));
+                let forgotten = matches!(outcome, Ok(Ok(()) | Err(CommandError::UnknownMember(_))));
+                json!({ "forgotten": forgotten, "was_known": matches!(outcome, Ok(Ok(()))) })
             }
             Question::Since => {
                 let ids: Vec<NodeId> = serde_json::from_slice(about.as_bytes()).unwrap_or_default();

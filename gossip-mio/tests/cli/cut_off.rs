@@ -118,6 +118,31 @@ fn a_confirmation_survives_restarts_until_the_agent_meets_a_member() {
 }
 
 #[test]
+fn a_list_outlasts_remove_after_until_any_agent_forgets_its_members() {
+    let folder = tempfile::tempdir().unwrap();
+    let config = folder.path().join("a.toml");
+    fs::write(&config, "[protocol]\nremove_after = '10s'").unwrap();
+    let a = ready("a", &["--config", config.to_str().unwrap()]);
+    let backends = ["b", "c"].map(|it| ready(it, &["--seed", &a.address, "--set", "role=web"]));
+    until("all are listed", || lists(&a, 3));
+    drop(backends);
+    until("the backends are removed", || {
+        a.control.get("/v1/members").as_array().unwrap().len() == 1
+    });
+    let kept = || {
+        discovery(&a, "&where=role=web")
+            .1
+            .matches("targets")
+            .count()
+    };
+    assert_eq!(kept(), 2);
+
+    let newcomer = ready("d", &["--seed", &a.address]);
+    run(&newcomer, "forget b");
+    assert!(kept() < 2 && !newcomer.cli(&["forget", "unknown"]).status.success());
+}
+
+#[test]
 fn the_survivor_of_two_keeps_only_the_list_that_the_loss_emptied() {
     let a = ready("a", &["--set", "role=web"]);
     let b = ready("b", &["--seed", &a.address, "--set", "role=db"]);

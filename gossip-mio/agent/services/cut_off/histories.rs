@@ -73,6 +73,8 @@ struct Model {
     /// The losses since the balancer fell into a minority, each with the pools that it emptied.
     losses: Vec<(Set, [Option<Set>; 2])>,
     has_removed: bool,
+    /// The lost members that the member table has dropped.
+    removed: Set,
 }
 
 impl Model {
@@ -82,9 +84,10 @@ impl Model {
 
     fn lose(&mut self, members: &Set) {
         self.near.retain(|it| !members.contains(it));
-        if members.len() >= self.near.len() || !self.losses.is_empty() {
+        let still_down = &self.lost() - &self.removed;
+        if members.len() + still_down.len() >= self.near.len() {
             let emptied = |role: &Set| role.is_disjoint(&self.near).then(|| role & members);
-            let pools = self.roles.each_ref().map(|it| emptied(it));
+            let pools = self.roles.each_ref().map(emptied);
             self.losses.push((members.clone(), pools));
         }
     }
@@ -100,10 +103,11 @@ impl Model {
 
     fn arrive(&mut self, members: &Set) {
         self.near.extend(members);
-        // A pool that one of its members has returned to is no longer emptied by that loss.
-        for (lost, pools) in &mut self.losses {
+        self.removed.retain(|it| !members.contains(it));
+        // A pool that a member has joined or returned to is no longer emptied by a loss.
+        for (_, pools) in &mut self.losses {
             for (pool, role) in pools.iter_mut().zip(&self.roles) {
-                pool.take_if(|_| !(&*lost & members).is_disjoint(role));
+                pool.take_if(|_| !members.is_disjoint(role));
             }
         }
         self.drop_lost(members);
@@ -210,7 +214,7 @@ impl History {
     fn sample(&mut self) {
         let node = self.cluster.node(0);
         let mut facts = self.judge.sample(self.started + self.cluster.now(), node);
-        facts.expects_peers = self.cluster.numbers().count() > 1;
+        facts.expects_peers = self.judge.is_searching() && self.cluster.numbers().count() > 1;
         self.judge.handle_facts(&facts);
         for ((pool, alert), role) in self.pools.iter_mut().zip(&mut self.alerts).zip(ROLES) {
             let up = MemberFilter::up().attribute("role", role);
@@ -281,6 +285,7 @@ impl History {
             }
             Step::PassRemoveAfter => {
                 self.model.has_removed = true;
+                self.model.removed = self.model.lost();
                 let before = self.pools.clone();
                 self.pass(REMOVE_AFTER, |it| {
                     assert_eq!(it.pools, before, "{:?}", it.steps)

@@ -134,9 +134,9 @@ impl Judge {
     /// `None` if the next run needs nothing from this one.
     pub(super) fn to_save(&self) -> Option<Saved> {
         let losses = self.losses.to_save();
-        (self.is_confirmed || !losses.is_empty()).then(|| Saved {
+        (self.is_confirmed || !losses.is_empty()).then_some(Saved {
             is_confirmed: self.is_confirmed,
-            losses: losses.to_vec(),
+            losses,
         })
     }
 
@@ -191,7 +191,8 @@ impl Judge {
             return true;
         }
         self.phase = self.next_phase(facts);
-        if self.phase == Phase::Established {
+        // A peer that has restarted too does not know the lost members, but the roster does.
+        if self.phase == Phase::Established && !facts.expects_peers {
             self.losses.on_table_learned();
         }
         false

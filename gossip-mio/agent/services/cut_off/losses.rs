@@ -9,7 +9,9 @@
 //! - Only a verdict is ever ignored. Leaves, attribute changes and `forget` always apply.
 //! - A list fails open only while the agent is in a minority, and only if a loss emptied it. It
 //!   then has the matching members of that loss, also after `remove_after`.
-//! - A list does not shrink to a few members on the way into isolation, or on the way back.
+//! - A list that has gained another member does not fail open again for the same loss.
+//! - A list does not shrink while no member answers, or while the lost members return. If another
+//!   member answers, each verdict applies at once, so the list shrinks before it fails open.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -28,6 +30,9 @@ const RETURN_INTERVALS: u32 = 3;
 /// The number of losses that an agent in a minority remembers: the first and the latest ones.
 const MAX_LOSSES: usize = 16;
 
+/// The number of members that a loss records as survivors after it has ended.
+const MAX_NEWCOMERS: usize = 256;
+
 /// Selects the members of a list, whatever their status.
 pub(crate) type Filter = dyn Fn(&MemberSnapshot) -> bool + Send + Sync;
 
@@ -36,9 +41,11 @@ pub(crate) type Filter = dyn Fn(&MemberSnapshot) -> bool + Send + Sync;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Loss {
     lost: BTreeMap<NodeId, Lost>,
-    /// The members that outlasted it, as they were then. It did not empty a list that had one of
-    /// them, even if that member has left or changed since.
+    /// The members that outlasted it or came up later, as they were then. It is not the reason
+    /// that a list with one of them is empty, even if that member has left or changed since.
     survivors: Vec<MemberSnapshot>,
+    /// Whether it has left the agent in a minority.
+    is_minority: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -96,9 +103,8 @@ pub(super) struct Losses {
     /// The most members that were up at once since just before the latest loss.
     peak: usize,
     last_verdict: Option<Instant>,
-    /// Oldest first. Outside a minority, there is at most the one in progress.
+    /// Those that have left the agent in a minority, oldest first, and the one in progress.
     losses: Vec<Loss>,
-    is_minority: bool,
     /// Whether members went down while none answered, and the others are still to be judged.
     is_undecided: bool,
 }
@@ -114,7 +120,6 @@ impl Losses {
             peak: 0,
             last_verdict: None,
             losses: Vec::new(),
-            is_minority: false,
             is_undecided: false,
         }
     }
@@ -124,10 +129,19 @@ impl Losses {
         let up = node.members().filter(is_up).map(|it| it.id()).collect();
         let before = mem::replace(&mut self.up, up);
         let is_in_progress = self.last_verdict.is_some_and(|at| now <= at + self.max_gap);
-        if !is_in_progress && !self.is_minority {
-            self.losses.clear();
+        if !is_in_progress {
+            self.losses.retain(|loss| loss.is_minority);
         }
         self.refresh(now, node);
+        let arrived = self
+            .up
+            .iter()
+            .filter(|id| before.binary_search(id).is_err());
+        for member in arrived.filter_map(|id| node.member(*id)) {
+            for loss in &mut self.losses {
+                loss.on_arrival(&member, self.up.len());
+            }
+        }
         let failed = before.iter().filter_map(|id| node.member(*id));
         let failed: Vec<_> = failed.filter(has_failed).collect();
         if !failed.is_empty() {
@@ -142,7 +156,10 @@ impl Losses {
     }
 
     fn refresh(&mut self, now: Instant, node: &Node) {
-        for Loss { lost, survivors } in &mut self.losses {
+        for Loss {
+            lost, survivors, ..
+        } in &mut self.losses
+        {
             // The table also drops a member after `remove_after`, which says nothing new about it.
             lost.retain(|id, it| node.member(*id).is_none_or(|seen| it.refresh(now, &seen)));
             lost.retain(|_, it| match it.state {
@@ -184,8 +201,12 @@ impl Losses {
         }
         // Members that newcomers have replaced are not on the other side of a partition.
         let unreplaced = self.peak.saturating_sub(self.up.len());
-        self.is_minority |= latest.lost.len().min(unreplaced) >= self.up.len();
-        if self.is_minority {
+        // Members that the table has removed no longer make a later loss a minority.
+        let earlier = earlier.iter().flat_map(|loss| loss.lost.keys());
+        let still_down = earlier.filter(|id| node.member(**id).is_some_and(|it| !is_up(&it)));
+        let absent = latest.lost.len().min(unreplaced) + still_down.count();
+        latest.is_minority |= absent >= self.up.len();
+        if latest.is_minority {
             let survivors = node.members().filter(is_up);
             latest.survivors = survivors.map(|it| it.snapshot()).collect();
         }
@@ -196,8 +217,10 @@ impl Losses {
         let returning = (self.lost()).filter(|it| matches!(it.state, State::Returned(_)));
         let present = self.up.len().saturating_sub(returning.count());
         if self.lost().count() < present.max(1) {
-            self.is_minority = false;
             self.losses.drain(..self.losses.len().saturating_sub(1));
+            if let Some(latest) = self.losses.last_mut() {
+                latest.is_minority = false;
+            }
         }
     }
 
@@ -212,7 +235,7 @@ impl Losses {
         let loss = self.losses.iter().rfind(has_match)?;
         let is_emptied = !loss.survivors.iter().any(filter);
         let is_refilled = live.iter().any(|id| !loss.lost.contains_key(id));
-        (self.is_minority && is_emptied && !is_refilled).then_some(loss)
+        (loss.is_minority && is_emptied && !is_refilled).then_some(loss)
     }
 
     /// The loss whose verdicts wait, because the remaining members either answer or go down next.
@@ -235,17 +258,16 @@ impl Losses {
     /// Accepts all verdicts so far.
     pub(super) fn clear(&mut self) {
         self.losses.clear();
-        self.is_minority = false;
     }
 
     /// What a later run needs, because it does not see these members go down.
-    pub(super) fn to_save(&self) -> &[Loss] {
-        if self.is_minority { &self.losses } else { &[] }
+    pub(super) fn to_save(&self) -> Vec<Loss> {
+        let losses = self.losses.iter().filter(|loss| loss.is_minority);
+        losses.cloned().collect()
     }
 
     pub(super) fn restore(&mut self, mut losses: Vec<Loss>) {
         losses.truncate(MAX_LOSSES);
-        self.is_minority = !losses.is_empty();
         self.losses = losses;
     }
 
@@ -259,6 +281,13 @@ impl Losses {
 }
 
 impl Loss {
+    fn on_arrival(&mut self, member: &Member<'_>, up: usize) {
+        let has_capacity = self.survivors.len() < up + MAX_NEWCOMERS;
+        if self.is_minority && has_capacity && !self.lost.contains_key(&member.id()) {
+            self.survivors.push(member.snapshot());
+        }
+    }
+
     pub(super) fn members(&self) -> impl Iterator<Item = &MemberSnapshot> {
         self.lost.values().map(|it| &it.member)
     }
