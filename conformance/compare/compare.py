@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Compares the working tree with a release, on ordinary situations that are drawn from seeds.
 
-Exits with 1 if a kind of situation has become worse. See docs/internals/testing.md.
+Exits with 1 if a kind of situation has become worse, or if too few situations of a family are
+within their bound. See docs/internals/comparing.md.
 """
 
 import argparse
@@ -22,6 +23,8 @@ HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 WORK = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "compare"
 TREE = "tree"
+FAMILIES = ["link", "fleet", "replicas"]
+MIN_PERCENT_IN_BOUND = 95
 # A figure is worse if it has grown both by this factor and by this amount.
 TOLERANCES = {
     "staleness": (1.5, 1.0),
@@ -80,6 +83,10 @@ def is_worse(metric: str, old: Report, new: Report) -> bool:
     return bool(after > max(before * factor, before + amount))
 
 
+def is_in_bound(report: Report) -> bool:
+    return bool((report["outcome"]["share_of_bound"] or 0) <= 1)
+
+
 def summary(metric: str, reports: list[Report]) -> str:
     values = [it["outcome"][metric] for it in reports if it["outcome"][metric] is not None]
     if metric == "false_verdicts":
@@ -90,10 +97,7 @@ def summary(metric: str, reports: list[Report]) -> str:
 def print_kind(kind: str, pairs: list[Pair]) -> list[str]:
     """Prints a row of the table. Returns what has become worse."""
     sides = [old for old, _ in pairs], [new for _, new in pairs]
-    fresh = [
-        sum((it["outcome"]["staleness"] or 0) <= it["situation"]["bound"] for it in side)
-        for side in sides
-    ]
+    fresh = [sum(map(is_in_bound, side)) for side in sides]
     row, found = f"{kind:28}{len(pairs):5}{f'{fresh[0]} > {fresh[1]}':>12}", []
     for metric in TOLERANCES:
         worse = sum(is_worse(metric, old, new) for old, new in pairs)
@@ -107,6 +111,16 @@ def print_kind(kind: str, pairs: list[Pair]) -> list[str]:
     return found
 
 
+def print_family(family: str, pairs: list[Pair]) -> list[str]:
+    """Prints the share of a family that is in bound. Returns a finding if it is too low."""
+    before = 100 * sum(is_in_bound(old) for old, _ in pairs) / len(pairs)
+    after = 100 * sum(is_in_bound(new) for _, new in pairs) / len(pairs)
+    print(f"{family}: {before:.1f} % > {after:.1f} % in bound")
+    if after < MIN_PERCENT_IN_BOUND:
+        return [f"{family}: fewer than {MIN_PERCENT_IN_BOUND} % in bound"]
+    return []
+
+
 def main() -> int:
     # Earlier releases lack part of the API that the program uses.
     versions = list(releases())
@@ -117,11 +131,11 @@ def main() -> int:
     add("--candidate", choices=[TREE, *versions], default=TREE, help="default: the working tree")
     add("--seed", type=int, default=int(time.time()), help="the first seed; default: the time")
     add("--seeds", type=int, default=200, help="the number of seeds; default: 200")
-    add("--family", choices=["link", "fleet"], help="default: both")
+    add("--family", choices=FAMILIES, help="default: all")
     options = parser.parse_args()
     if not (0 <= options.seed < 2**63 and 1 <= options.seeds <= 100_000):
         parser.error("use a --seed from 0 to 2^63 - 1, and --seeds from 1 to 100000")
-    families = [options.family] if options.family else ["link", "fleet"]
+    families = [options.family] if options.family else FAMILIES
     names = [f"{it} {options.seed + at}" for it in families for at in range(options.seeds)]
     print(f"{options.release} > {options.candidate}: --seed {options.seed} --seeds {options.seeds}")
     pairs = list(zip(measure(options.release, names), measure(options.candidate, names)))
@@ -131,14 +145,22 @@ def main() -> int:
             if is_worse(metric, old, new):
                 change = f"{summary(metric, [old])} > {summary(metric, [new])}"
                 print(f"{new['name']}: {metric} {change} ({'; '.join(reversed(new['kinds']))})")
+        if not is_in_bound(new):
+            share = new["outcome"]["share_of_bound"]
+            print(
+                f"{new['name']}: {share:.1f} times its bound ({'; '.join(reversed(new['kinds']))})"
+            )
     print("\nMedians, or the sum of false verdicts; then the runs that are +better and -worse")
     print(f"{'':28} runs    in bound" + "".join(f"{it:>14}{'':9}" for it in TOLERANCES).rstrip())
     worse = []
     for family in families:
         runs = [pair for pair in pairs if pair[0]["name"].startswith(family)]
+        print()
+        worse += print_family(family, runs)
         for kind in sorted({kind for old, _ in runs for kind in old["kinds"]}):
-            worse += print_kind(kind, [pair for pair in runs if kind in pair[0]["kinds"]])
-    print("\n  ".join(["\nWorse:", *worse]) if worse else "\nNo kind of situation is worse.")
+            found = print_kind(kind, [pair for pair in runs if kind in pair[0]["kinds"]])
+            worse += [f"{family}, {it}" for it in found]
+    print("\n  ".join(["\nFailed:", *worse]) if worse else "\nNo kind of situation is worse.")
     return 1 if worse else 0
 
 

@@ -1,8 +1,10 @@
-//! One direction of the bottleneck: a drop-tail queue, which a TCP connection may share.
+//! One direction of a link: a drop-tail queue, which a TCP connection may share.
+
+use std::ops::Range;
 
 use fastrand::Rng;
 
-use crate::situation::{LOAD_FROM, Situation};
+use crate::situation::LOAD_FROM;
 
 const TCP_SEGMENT: usize = 1500;
 
@@ -13,17 +15,28 @@ struct Tcp {
     recovery_end: Option<f64>,
 }
 
-pub struct Link<'a> {
-    situation: &'a Situation,
+#[derive(Clone, Default)]
+pub struct Shape {
+    pub rate: f64,
+    pub rtt: f64,
+    pub queue: f64,
+    pub loss: f64,
+    pub outage: Range<f64>,
+    /// Until then, the link only delays packets.
+    pub slow_from: f64,
+}
+
+pub struct Link {
+    shape: Shape,
     rng: Rng,
     busy_until: f64,
     tcp: Option<Tcp>,
 }
 
-impl<'a> Link<'a> {
-    pub fn new(situation: &'a Situation, rng: Rng) -> Self {
+impl Link {
+    pub fn new(shape: Shape, rng: Rng) -> Self {
         Self {
-            situation,
+            shape,
             rng,
             busy_until: 0.0,
             tcp: None,
@@ -38,13 +51,18 @@ impl<'a> Link<'a> {
         });
     }
 
+    /// The time that a packet would wait in the queue.
+    pub fn backlog(&self, now: f64) -> f64 {
+        (self.busy_until - now).max(0.0)
+    }
+
     /// Returns when a packet arrives, unless it is lost.
     pub fn send(&mut self, now: f64, size: usize) -> Option<f64> {
         while let Some(mut tcp) = self.tcp.take_if(|it| it.next_send <= now) {
             let at = tcp.next_send;
             let is_lost = self.enqueue(at, TCP_SEGMENT).is_none();
-            let rtt = self.situation.rtt + (self.busy_until - at).max(0.0);
-            if self.situation.outage.contains(&at) {
+            let rtt = self.shape.rtt + self.backlog(at);
+            if self.shape.outage.contains(&at) {
                 (tcp.window, tcp.recovery_end) = (2.0, None);
             } else if tcp.recovery_end.is_none_or(|end| end < at) {
                 if is_lost {
@@ -60,7 +78,10 @@ impl<'a> Link<'a> {
     }
 
     fn enqueue(&mut self, now: f64, size: usize) -> Option<f64> {
-        let it = self.situation;
+        let it = &self.shape;
+        if now < it.slow_from {
+            return Some(now + it.rtt / 2.0);
+        }
         let sent = self.busy_until.max(now) + size as f64 / it.rate;
         if it.outage.contains(&now) || sent - now > it.queue {
             return None;

@@ -1,32 +1,36 @@
 //! Runs a situation, and measures what a user would see.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 
 use fastrand::Rng;
-use gossip_core::{
-    AtomicBatch, Command, Config, Dissection, Event, Identity, Instant, Key, Name, Node, SecretKey,
-    UnixTime, Value,
-};
+use gossip_core::{Command, Dissection, Event, Instant, Key, Node, Value};
 use serde::Serialize;
 
-use crate::link::Link;
-use crate::situation::{Download, Failure, LOAD_FROM, Layout, Situation, Stress, WRITE_OVERHEAD};
+use crate::Result;
+use crate::network::{LAN_LATENCY, Network};
+use crate::nodes::{address, create, far_names};
+use crate::situation::{Failure, LOAD_FROM, Situation, Stress};
+use crate::workload::Workload;
 
-type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
-
-const LAN_LATENCY: f64 = 0.0003;
 const UDP_HEADERS: usize = 28;
 /// Not a divisor of the gossip interval, so that samples cover all of it.
 const SAMPLE_PERIOD: f64 = 0.37;
+/// The time between the leave of a node and its restart.
+const DOWNTIME: f64 = 2.0;
 /// The time after an outage in which a down verdict still counts as its result.
 const OUTAGE_AFTERMATH: f64 = 10.0;
 
 #[derive(Debug, Serialize)]
 pub struct Outcome {
     /// The p95 of the age of the oldest write that a replica shows neither itself nor replaced.
+    /// If a node that starts late takes longer to sync, it is that time.
     staleness: Option<f64>,
-    /// The bytes that reach the far side per byte written.
+    /// The same, as a multiple of each node's bound. The situation is in bound up to 1.
+    share_of_bound: Option<f64>,
+    staleness_by_node: Vec<Option<f64>>,
+    /// The time until the node was synced, or else until it stopped, for each of the starts.
+    sync_times: Vec<f64>,
+    /// The bytes that reach the far side, or else the average slow member, per byte written.
     copies: Option<f64>,
     /// The time until all healthy nodes have marked the victim down, or else until the run ends.
     detection: Option<f64>,
@@ -40,33 +44,55 @@ enum Input {
         to: usize,
         bytes: Vec<u8>,
     },
-    Write(usize),
+    /// A datagram reaches the link with this position on its path.
+    Hop {
+        hop: usize,
+        from: usize,
+        to: usize,
+        bytes: Vec<u8>,
+    },
+    Write {
+        stream: usize,
+        write: usize,
+    },
+    Leave(usize),
+    /// The position in the situation's starts.
+    Start(usize),
     Sample,
+    /// Traces the staleness before it is judged.
+    Preview,
     GrowAttributes(usize),
 }
 
 struct Process {
     node: Node,
+    name: String,
+    is_running: bool,
+    /// The start after which it has not synced yet.
+    syncing: Option<usize>,
+    ages: Vec<f64>,
     /// Where it is in its cycle of pauses, from 0 to 1.
     phase: f64,
     wakes_at: u64,
-    first_missing_write: usize,
+    /// For each stream.
+    first_missing_writes: Vec<usize>,
     detected_at: Option<f64>,
 }
 
 pub struct Run<'a> {
-    /// Whether to print the events, the samples and the datagrams that cross the bottleneck.
+    /// Whether to print the events, the samples and the datagrams on slow links.
     pub is_traced: bool,
     it: &'a Situation,
     rng: Rng,
     processes: Vec<Process>,
-    /// Towards the near side, and towards the far side.
-    links: [Link<'a>; 2],
+    network: Network<'a>,
+    workload: Workload<'a>,
     /// By time in nanoseconds, then in the order of scheduling.
     inputs: BTreeMap<(u64, u64), Input>,
     scheduled: u64,
     ages: Vec<f64>,
-    crossed: usize,
+    shares_of_bound: Vec<f64>,
+    sync_times: Vec<f64>,
     false_verdicts: usize,
 }
 
@@ -78,73 +104,72 @@ fn seconds(nanos: u64) -> f64 {
     nanos as f64 / 1e9
 }
 
-fn address(node: usize) -> SocketAddr {
-    SocketAddr::from(([10, 0, 0, node as u8 + 1], node as u16 + 1))
-}
-
-fn start(it: &Situation, at: usize, rng: &mut Rng) -> Result<Process> {
-    let (site, first) = if at < it.near {
-        ("near", 0)
-    } else {
-        ("far", it.near)
-    };
-    let mut config = Config::lan();
-    config.seeds = vec![address(0), address(it.near.min(it.nodes - 1))];
-    if matches!(it.layout, Layout::FarSite | Layout::Gateways) {
-        config.datacenter = Some(Name::new(site)?);
-    }
-    if it.layout == Layout::Gateways {
-        config.bridge = at < first + 2;
-        if !config.bridge {
-            config.seeds = vec![address(first), address(first + 1)];
-        }
-    }
-    if it.is_encrypted {
-        config.keys = vec![SecretKey::new([7; 32])];
-    }
-    if it.stress == Some(Stress::LargeAttributes) && it.stressed.contains(&at) {
-        config.max_state *= 2;
-    }
-    let identity = Identity::new(&format!("n{at}-{}", rng.u16(..)), address(at))?;
-    let (seed, wall) = (
-        [(); 32].map(|()| rng.u8(..)),
-        UnixTime::from_millis(1_800_000_000_000),
-    );
-    Ok(Process {
-        node: Node::new(config, identity, seed, Instant::from_nanos(0), wall)?,
-        phase: rng.f64(),
-        wakes_at: 0,
-        first_missing_write: 0,
-        detected_at: None,
-    })
+fn p95(samples: &mut [f64]) -> Option<f64> {
+    samples.sort_by(f64::total_cmp);
+    samples.get(samples.len() * 95 / 100).copied()
 }
 
 impl<'a> Run<'a> {
     pub fn new(it: &'a Situation, mut rng: Rng) -> Result<Self> {
-        let mut links = [(); 2].map(|()| Link::new(it, rng.fork()));
-        if let Some(download) = it.download {
-            links[usize::from(download == Download::WithWrites)].start_download();
+        let network = Network::new(it, &mut rng);
+        let workload = Workload::new(it);
+        let far_names = far_names(it, &mut rng)?;
+        let mut processes = Vec::new();
+        for at in 0..it.nodes {
+            let name = match at.checked_sub(it.near).and_then(|far| far_names.get(far)) {
+                Some(name) => name.clone(),
+                None => format!("n{at}-{}", rng.u16(..)),
+            };
+            let is_running = it.starts.iter().all(|it| it.node != at || it.is_restart);
+            processes.push(Process {
+                node: create(it, at, &name, 0, &mut rng)?,
+                name,
+                is_running,
+                syncing: None,
+                ages: Vec::new(),
+                phase: rng.f64(),
+                wakes_at: if is_running { 0 } else { u64::MAX },
+                first_missing_writes: vec![0; workload.streams()],
+                detected_at: None,
+            });
         }
         Ok(Self {
             is_traced: false,
             it,
-            processes: (0..it.nodes)
-                .map(|at| start(it, at, &mut rng))
-                .collect::<Result<_>>()?,
             rng,
-            links,
+            processes,
+            network,
+            workload,
             inputs: BTreeMap::new(),
             scheduled: 0,
             ages: Vec::new(),
-            crossed: 0,
+            shares_of_bound: Vec::new(),
+            sync_times: it
+                .starts
+                .iter()
+                .map(|start| it.judged.end - start.at)
+                .collect(),
             false_verdicts: 0,
         })
     }
 
     pub fn finish(mut self) -> Result<Outcome> {
-        if self.it.writers > 0 {
-            self.schedule(nanos(LOAD_FROM), Input::Write(0));
+        for stream in 0..self.workload.streams() {
+            self.schedule_write(stream, 0);
+        }
+        if self.workload.streams() > 0 {
+            if self.is_traced {
+                for second in LOAD_FROM as u64..self.it.judged.start as u64 {
+                    self.schedule(nanos(second as f64), Input::Preview);
+                }
+            }
             self.schedule(nanos(self.it.judged.start), Input::Sample);
+        }
+        for (index, start) in self.it.starts.iter().enumerate() {
+            if start.is_restart {
+                self.schedule(nanos(start.at - DOWNTIME), Input::Leave(start.node));
+            }
+            self.schedule(nanos(start.at), Input::Start(index));
         }
         if self.it.stress == Some(Stress::LargeAttributes) {
             for node in self.it.stressed.clone() {
@@ -165,12 +190,22 @@ impl<'a> Run<'a> {
             };
             now = input.key().0;
             match input.remove() {
+                Input::Datagram { to, .. } if !self.processes[to].is_running => {}
                 Input::Datagram { from, to, bytes } => {
                     let node = &mut self.processes[to].node;
                     node.handle_datagram(Instant::from_nanos(now), address(from), &bytes);
                     self.drain(now, to);
                 }
-                Input::Write(write) => self.write(now, write)?,
+                Input::Hop {
+                    hop,
+                    from,
+                    to,
+                    bytes,
+                } => self.forward(seconds(now), hop, from, to, bytes),
+                Input::Write { stream, write } => self.write(now, stream, write)?,
+                Input::Leave(node) => self.leave(now, node)?,
+                Input::Start(start) => self.start(now, start)?,
+                Input::Preview => drop(self.measure(seconds(now))),
                 Input::GrowAttributes(node) => self.grow_attributes(now, node)?,
                 Input::Sample => self.sample(seconds(now)),
             }
@@ -207,29 +242,52 @@ impl<'a> Run<'a> {
         at + nanos(stopped).saturating_sub(offset)
     }
 
-    /// Returns when a datagram arrives, unless it is lost.
-    fn route(&mut self, now: f64, from: usize, to: usize, size: usize) -> Option<f64> {
+    /// Whether stress or a failure at either end loses a datagram.
+    fn is_lost(&mut self, now: f64, from: usize, to: usize) -> bool {
         let loss = [from, to]
             .into_iter()
             .find_map(|node| match self.stress(now, node) {
                 Some(Stress::Loss(loss)) => Some(loss),
                 _ => None,
             });
-        if self.failure(now, from) == Some(Failure::CannotSend)
+        self.failure(now, from) == Some(Failure::CannotSend)
             || self.failure(now, to) == Some(Failure::CannotReceive)
             || loss.is_some_and(|loss| self.rng.f64() < loss)
-        {
-            return None;
+    }
+
+    /// Sends a datagram over the link with position `hop` on its path.
+    fn forward(&mut self, now: f64, hop: usize, from: usize, to: usize, bytes: Vec<u8>) {
+        let link = self.network.path(from, to).nth(hop);
+        let mut arrival = Some(now + LAN_LATENCY);
+        if let Some(link) = link {
+            arrival = self.network.send(now, link, bytes.len() + UDP_HEADERS);
+            if self.is_traced {
+                let text = Dissection::of(&bytes).map(|it| it.to_string().replace('\n', " "));
+                let (len, text) = (bytes.len(), text.unwrap_or_default());
+                let link = self.network.describe(now, link);
+                eprintln!("{now:.3} n{from}>n{to} {len} {arrival:.3?} [{link}] {text}");
+            }
         }
-        let is_outward = from < self.it.near;
-        if is_outward == (to < self.it.near) {
-            return Some(now + LAN_LATENCY);
+        let Some(arrival) = arrival.map(nanos) else {
+            return;
+        };
+        let hop = hop + 1;
+        if hop < self.network.path(from, to).count() {
+            self.schedule(
+                arrival,
+                Input::Hop {
+                    hop,
+                    from,
+                    to,
+                    bytes,
+                },
+            );
+        } else {
+            self.schedule(
+                self.runs_at(arrival, to),
+                Input::Datagram { from, to, bytes },
+            );
         }
-        let arrival = self.links[usize::from(is_outward)].send(now, size)?;
-        if is_outward && now >= LOAD_FROM {
-            self.crossed += size;
-        }
-        Some(arrival)
     }
 
     /// Takes the datagrams, the events and the next deadline of a node.
@@ -243,17 +301,15 @@ impl<'a> Run<'a> {
                 usize::from(datagram.to.port() - 1),
                 datagram.payload.to_vec(),
             );
-            let arrival = self.route(now, from, to, bytes.len() + UDP_HEADERS);
-            if self.is_traced && (from < self.it.near) != (to < self.it.near) {
-                let text = Dissection::of(&bytes).map(|it| it.to_string().replace('\n', " "));
-                let (len, text) = (bytes.len(), text.unwrap_or_default());
-                eprintln!("{now:.3} n{from}>n{to} {len} {arrival:.3?} {text}");
+            if !self.is_lost(now, from, to) {
+                self.forward(now, 0, from, to, bytes);
             }
-            if let Some(arrival) = arrival {
-                self.schedule(
-                    self.runs_at(nanos(arrival), to),
-                    Input::Datagram { from, to, bytes },
-                );
+        }
+        let process = &mut self.processes[from];
+        if let Some(start) = process.syncing.take_if(|_| process.node.is_map_synced()) {
+            self.sync_times[start] = now - self.it.starts[start].at;
+            if self.is_traced {
+                eprintln!("{now:.3} n{from} is synced");
             }
         }
         while let Some(event) = self.processes[from].node.poll_event() {
@@ -288,6 +344,9 @@ impl<'a> Run<'a> {
             .failure(now, observer)
             .or(self.failure(now, subject))
             .is_some()
+            || [observer, subject]
+                .iter()
+                .any(|node| !self.processes[*node].is_running)
             || !outage.is_empty() && (outage.start..outage.end + OUTAGE_AFTERMATH).contains(&now);
         self.false_verdicts += usize::from(is_down && !is_excused);
     }
@@ -304,77 +363,130 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    fn key(&self, write: usize) -> String {
-        format!("key/{:08}", write % self.it.keys.unwrap_or(usize::MAX))
+    /// Lets a node announce its departure. It then hears nothing until it starts again.
+    fn leave(&mut self, now: u64, node: usize) -> Result<()> {
+        let process = &mut self.processes[node];
+        if let Some(start) = process.syncing.take() {
+            self.sync_times[start] = seconds(now) - self.it.starts[start].at;
+        }
+        process.is_running = false;
+        process
+            .node
+            .handle_command(Instant::from_nanos(now), Command::Leave)?;
+        self.drain(now, node);
+        Ok(())
     }
 
-    fn time_of(&self, write: usize) -> f64 {
-        LOAD_FROM + write as f64 / self.it.writes_per_second
+    fn start(&mut self, now: u64, start: usize) -> Result<()> {
+        let node = self.it.starts[start].node;
+        if self.is_traced {
+            eprintln!("{:.3} n{node} starts", seconds(now));
+        }
+        let process = &mut self.processes[node];
+        process.node = create(self.it, node, &process.name, now, &mut self.rng)?;
+        process.is_running = true;
+        process.syncing = Some(start);
+        process.first_missing_writes.fill(0);
+        self.drain(now, node);
+        Ok(())
     }
 
-    /// Writes a value that starts with its number, and does not compress.
-    fn write(&mut self, now: u64, write: usize) -> Result<()> {
-        let mut value = vec![0; self.it.value];
-        self.rng.fill(&mut value);
-        value[..size_of::<usize>()].copy_from_slice(&write.to_le_bytes());
-        let (key, value) = (Key::new(&self.key(write))?, Value::new(value)?);
-        let command = match self.it.is_member_state {
-            true => Command::update_state(AtomicBatch::new().put(key, value)),
-            false => Command::put(key, value),
-        };
+    fn schedule_write(&mut self, stream: usize, write: usize) {
+        if let Some(at) = self.workload.time_of(stream, write) {
+            self.schedule(nanos(at), Input::Write { stream, write });
+        }
+    }
+
+    fn write(&mut self, now: u64, stream: usize, write: usize) -> Result<()> {
+        let command = self.workload.command(stream, write, &mut self.rng)?;
         let writer = write % self.it.writers;
         self.processes[writer]
             .node
             .handle_command(Instant::from_nanos(now), command)?;
         self.drain(now, writer);
-        self.schedule(nanos(self.time_of(write + 1)), Input::Write(write + 1));
+        self.schedule_write(stream, write + 1);
         Ok(())
-    }
-
-    /// The number of the write that a node shows for the key of `write`.
-    fn read(&self, node: usize, write: usize) -> Option<usize> {
-        let (node, key) = (&self.processes[node].node, self.key(write));
-        let writer = self.processes[write % self.it.writers].node.id();
-        let reading = match self.it.is_member_state {
-            true => node.member(writer)?.state(&key),
-            false => node.get(&Key::new(&key).ok()?),
-        };
-        Some(usize::from_le_bytes(*reading?.value.first_chunk()?))
     }
 
     fn is_healthy(&self, node: usize) -> bool {
         self.failure(f64::INFINITY, node).is_none() && !self.it.stressed.contains(&node)
     }
 
-    fn sample(&mut self, now: f64) {
-        let mut ages = Vec::new();
-        for node in 0..self.it.nodes {
-            let mut missing = self.processes[node].first_missing_write;
-            while self.read(node, missing) >= Some(missing) {
+    /// The age of the oldest write that a node shows neither itself nor replaced.
+    fn age(&mut self, now: f64, node: usize) -> f64 {
+        let mut age = 0.0;
+        for stream in 0..self.workload.streams() {
+            let mut missing = self.processes[node].first_missing_writes[stream];
+            let read = |write: usize| {
+                let writer = self.processes[write % self.it.writers].node.id();
+                self.workload
+                    .read(&self.processes[node].node, writer, stream, write)
+            };
+            while read(missing) >= Some(missing) {
                 missing += 1;
             }
-            self.processes[node].first_missing_write = missing;
-            if self.failure(now, node).is_none() {
-                ages.push((now - self.time_of(missing)).max(0.0));
+            self.processes[node].first_missing_writes[stream] = missing;
+            age = f64::max(
+                age,
+                now - self.workload.time_of(stream, missing).unwrap_or(now),
+            );
+        }
+        age
+    }
+
+    /// The age of each node that is judged.
+    fn measure(&mut self, now: f64) -> Vec<(usize, f64)> {
+        let mut ages = Vec::new();
+        for node in 0..self.it.nodes {
+            let process = &self.processes[node];
+            if process.is_running && process.syncing.is_none() && self.failure(now, node).is_none()
+            {
+                ages.push((node, self.age(now, node)));
             }
         }
         if self.is_traced {
-            eprintln!("{now:.3} staleness {ages:.1?}");
+            let ages: Vec<_> = ages
+                .iter()
+                .map(|(node, age)| format!("n{node}={age:.1}"))
+                .collect();
+            eprintln!("{now:.3} staleness {}", ages.join(" "));
         }
-        self.ages.push(ages.into_iter().fold(0.0, f64::max));
+        ages
+    }
+
+    fn sample(&mut self, now: f64) {
+        let (mut max_age, mut max_share) = (0.0, 0.0);
+        for (node, age) in self.measure(now) {
+            self.processes[node].ages.push(age);
+            max_age = age.max(max_age);
+            max_share = (age / self.it.bound_of(node)).max(max_share);
+        }
+        self.ages.push(max_age);
+        self.shares_of_bound.push(max_share);
         self.schedule(nanos(now + SAMPLE_PERIOD), Input::Sample);
     }
 
     fn outcome(mut self) -> Outcome {
         let (it, end) = (self.it, self.it.judged.end);
-        self.ages.sort_by(f64::total_cmp);
-        let written = (end - LOAD_FROM) * it.writes_per_second * (it.value + WRITE_OVERHEAD) as f64;
         let healthy = (0..it.nodes).filter(|node| self.is_healthy(*node));
         let detected = healthy.map(|node| self.processes[node].detected_at.unwrap_or(end));
+        let detection = it.failure.map(|(.., at)| detected.fold(at, f64::max) - at);
+        let syncs = || self.sync_times.iter().copied();
+        let sync_shares = syncs()
+            .zip(&it.starts)
+            .map(|(time, start)| time / start.bound);
+        let written = self.workload.bytes();
         Outcome {
-            staleness: self.ages.get(self.ages.len() * 95 / 100).copied(),
-            copies: (it.writers > 0).then(|| self.crossed as f64 / written),
-            detection: it.failure.map(|(.., at)| detected.fold(at, f64::max) - at),
+            staleness: p95(&mut self.ages).map(|age| syncs().fold(age, f64::max)),
+            share_of_bound: p95(&mut self.shares_of_bound).map(|it| sync_shares.fold(it, f64::max)),
+            staleness_by_node: self
+                .processes
+                .iter_mut()
+                .map(|it| p95(&mut it.ages))
+                .collect(),
+            sync_times: self.sync_times,
+            copies: (written > 0.0).then(|| self.network.crossed() / written),
+            detection,
             false_verdicts: self.false_verdicts,
         }
     }

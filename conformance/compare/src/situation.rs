@@ -1,9 +1,8 @@
-//! Draws ordinary situations. Times are in seconds, sizes in bytes and rates in bytes per second.
+//! Describes a situation. Times are in seconds, sizes in bytes and rates in bytes per second.
 
 use std::ops::Range;
 
-use fastrand::Rng;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// When the cluster has formed, and the writes and the stress begin.
 pub const LOAD_FROM: f64 = 15.0;
@@ -11,7 +10,7 @@ pub const LOAD_FROM: f64 = 15.0;
 pub const WRITE_OVERHEAD: usize = 40;
 
 /// How the nodes are placed around the bottleneck.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Deserialize, Serialize)]
 pub enum Layout {
     #[default]
     OneNetwork,
@@ -22,14 +21,14 @@ pub enum Layout {
 }
 
 /// The direction of a TCP connection that fills the bottleneck's queue.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Deserialize, Serialize)]
 pub enum Download {
     WithWrites,
     AgainstWrites,
 }
 
 /// How the victim fails.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Deserialize, Serialize)]
 pub enum Failure {
     Crash,
     CannotReceive,
@@ -37,7 +36,7 @@ pub enum Failure {
 }
 
 /// What the stressed nodes suffer until the end.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Deserialize, Serialize)]
 pub enum Stress {
     /// The process stops for the first time, runs for the second, and so on.
     Pauses(f64, f64),
@@ -47,8 +46,65 @@ pub enum Stress {
     LargeAttributes,
 }
 
+/// A member whose own link is slow from [`LOAD_FROM`] on. A direction without a rate is fast.
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct SlowMember {
+    pub node: usize,
+    pub downlink: Option<f64>,
+    pub uplink: Option<f64>,
+    pub queue: f64,
+    /// Whether a TCP connection fills the downlink's queue.
+    pub has_download: bool,
+    /// Replaces the situation's bound for this member.
+    pub bound: Option<f64>,
+}
+
+/// Steady writes to a set of keys that no other stream touches.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct Stream {
+    pub per_second: f64,
+    /// The number of keys in each write, which is atomic.
+    pub batch: usize,
+    pub value: usize,
+    /// The number of writes after which the keys repeat. `None` if every key is new.
+    pub keys: Option<usize>,
+    pub ttl: Option<f64>,
+    /// The number of writes before [`LOAD_FROM`], while all links are still fast.
+    #[serde(default)]
+    pub preloaded: usize,
+}
+
+impl Stream {
+    pub fn bytes_per_write(&self) -> f64 {
+        (self.batch * (self.value + WRITE_OVERHEAD)) as f64
+    }
+
+    pub fn rate(&self) -> f64 {
+        self.per_second * self.bytes_per_write()
+    }
+
+    pub fn preloaded_bytes(&self) -> f64 {
+        self.preloaded as f64 * self.bytes_per_write()
+    }
+}
+
+/// A node that starts with an empty map while the others run.
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct Start {
+    pub node: usize,
+    pub at: f64,
+    /// Whether the node has run before, and leaves shortly before `at`.
+    pub is_restart: bool,
+    /// The time until it is synced that a user would accept.
+    pub bound: f64,
+}
+
 /// Nodes `0..near` are on the writers' side of the bottleneck, and `near..nodes` on the other.
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct Situation {
     pub layout: Layout,
     pub near: usize,
@@ -77,165 +133,83 @@ pub struct Situation {
     pub judged: Range<f64>,
     /// The staleness that a user would accept.
     pub bound: f64,
-}
-
-fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
-    choices[rng.usize(..choices.len())]
+    /// Whether the near side consists of two sites.
+    pub has_third_site: bool,
+    /// Whether the far nodes have ascending ids, so that the first one is their importer.
+    pub is_ordered: bool,
+    /// Replaces the default seeds, which are the first node on each side.
+    pub seeds: Option<Vec<usize>>,
+    pub max_map: Option<u32>,
+    /// The downlink of each far node that is not a slow member. Without it, local transfers are
+    /// almost instant.
+    pub far_lan_rate: Option<f64>,
+    /// Writes in addition to those of `writes_per_second`.
+    pub streams: Vec<Stream>,
+    pub slow: Vec<SlowMember>,
+    pub starts: Vec<Start>,
 }
 
 impl Situation {
-    /// Steady writes to replicas behind a bottleneck.
-    pub fn across_link(rng: &mut Rng) -> Self {
-        let mut it = loop {
-            if let Some(it) = Self::loaded_link(rng) {
-                break it;
-            }
-        };
-        let node = rng.usize(it.writers..it.nodes);
-        let is_only_replica = it.layout == Layout::FarNode && node == it.near;
-        match rng.u8(..6) {
-            0 => (it.stress, it.stressed) = (Some(Stress::Pauses(2.0, 30.0)), node..node + 1),
-            1 | 2 if !is_only_replica => {
-                it.failure = Some((Failure::Crash, node, 90.0 + 60.0 * rng.f64()));
-            }
-            _ => {}
-        }
-        it
+    pub fn all_streams(&self) -> Vec<Stream> {
+        let first = (self.writes_per_second > 0.0).then_some(Stream {
+            per_second: self.writes_per_second,
+            batch: 1,
+            value: self.value,
+            keys: self.keys,
+            ttl: None,
+            preloaded: 0,
+        });
+        first.into_iter().chain(self.streams.clone()).collect()
     }
 
-    /// `None` if the writes would be too few to judge, too many to simulate, or never fit the link.
-    fn loaded_link(rng: &mut Rng) -> Option<Self> {
-        use Layout::{FarNode, FarSite, Gateways};
-        let layout = pick(
-            rng,
-            &[FarNode, FarNode, FarNode, FarSite, FarSite, Gateways],
-        );
-        let near = pick(rng, &[1, 1, 3, 5]);
-        let far = if layout == FarNode {
-            1
+    pub fn bound_of(&self, node: usize) -> f64 {
+        let member = self.slow.iter().find(|it| it.node == node);
+        member.and_then(|it| it.bound).unwrap_or(self.bound)
+    }
+
+    /// Rejects a hand-written situation that cannot run.
+    pub fn check(&self) -> Result<(), &'static str> {
+        let streams = self.all_streams();
+        let mut named = (self.slow.iter().map(|it| it.node))
+            .chain(self.starts.iter().map(|it| it.node))
+            .chain(self.seeds.iter().flatten().copied())
+            .chain(self.failure.map(|(_, victim, _)| victim));
+        let mut rates = (self
+            .slow
+            .iter()
+            .flat_map(|it| [it.downlink, it.uplink])
+            .flatten())
+        .chain((self.near < self.nodes).then_some(self.rate))
+        .chain(self.far_lan_rate);
+        let is_valid = |it: &Stream| {
+            it.value >= size_of::<usize>()
+                && it.batch > 0
+                && it.keys != Some(0)
+                && (0.0..=1e4).contains(&it.per_second)
+                && it.ttl.is_none_or(|ttl| (1.0..1e6).contains(&ttl))
+        };
+        if !(1..=250).contains(&self.nodes) || !(1..=self.nodes).contains(&self.near) {
+            Err("set nodes to 1 to 250, and near to 1 to nodes")
+        } else if self.stressed.end > self.nodes || named.any(|node| node >= self.nodes) {
+            Err("use only node numbers below nodes")
+        } else if rates.any(|rate| rate <= 0.0) {
+            Err("give each link a positive rate")
+        } else if !(LOAD_FROM..=3600.0).contains(&self.judged.end) {
+            Err("set judged.end to 15 to 3600")
+        } else if !(streams.is_empty() || (1..=self.nodes).contains(&self.writers)) {
+            Err("set writers to 1 to nodes")
+        } else if self
+            .starts
+            .iter()
+            .any(|it| it.node < self.writers || it.at < LOAD_FROM)
+        {
+            Err("start only nodes that do not write, and from 15 s on")
+        } else if !streams.iter().all(is_valid) {
+            Err(
+                "use values of 8 bytes or more, 1 key or more, at most 10000 writes a second, and TTLs of 1 s or more",
+            )
         } else {
-            pick(rng, &[3, 5])
-        };
-        let rate = pick(rng, &[256e3, 1e6, 4e6]) / 8.0;
-        let rtt = pick(rng, &[0.002, 0.04, 0.04, 0.04, 0.15, 0.6, 1.2, 1.5]);
-        let loss: f64 = pick(rng, &[0.0, 0.0, 0.001, 0.01]);
-        let queue = f64::max(pick(rng, &[0.05, 0.2, 0.5, 1.5]), 6000.0 / rate);
-        let downloads = [Download::WithWrites, Download::AgainstWrites];
-        let download = Some(pick(rng, &downloads)).filter(|_| rng.u8(..3) == 0);
-        let loaded_rtt = rtt + download.map_or(0.0, |_| queue);
-        let share = if download == Some(Download::WithWrites) {
-            rate / 2.0
-        } else {
-            rate
-        };
-        // Random loss limits a TCP connection by the formula of Mathis et al.
-        let capacity = f64::min(share, 1.22 * 1400.0 / (loaded_rtt * loss.sqrt()));
-
-        let value = pick(rng, &[100, 900, 900, 8000]);
-        let load = pick(rng, &[0.05, 0.15, 0.3, 0.3, 1.5, 2.5]);
-        let capacity_in_writes = capacity / (value + WRITE_OVERHEAD) as f64;
-        let writes_per_second = load * capacity_in_writes;
-        let writers = pick(rng, &[1, near]);
-        // The time in which the overwritten keys cross the link once.
-        let crossing = pick(rng, &[None, Some(2.0), Some(10.0)]);
-        let keys = crossing.map(|it| (it * capacity_in_writes).ceil() as usize);
-        let transfers = if load > 1.0 { 5.0 * crossing? } else { 0.0 };
-        (0.2..=120.0).contains(&writes_per_second).then(|| Self {
-            layout,
-            near,
-            nodes: near + far,
-            is_encrypted: rng.bool(),
-            rate,
-            rtt,
-            queue,
-            loss,
-            outage: 35.0..pick(rng, &[35.0, 50.0]),
-            download,
-            writers,
-            is_member_state: keys.is_some() && rng.u8(..3) == 0,
-            value,
-            load,
-            writes_per_second,
-            keys: keys.map(|it| it.next_multiple_of(writers)),
-            judged: 140.0..200.0,
-            bound: 5.0 + 8.0 * loaded_rtt + transfers,
-            ..Self::default()
-        })
-    }
-
-    /// One node fails while others on its network are under stress.
-    pub fn in_fleet(rng: &mut Rng) -> Self {
-        use Failure::{CannotReceive, CannotSend, Crash};
-        let nodes = pick(rng, &[3, 4, 5, 7, 10, 10, 16, 30]);
-        let stresses = [
-            None,
-            Some(Stress::Pauses(2.0, 1.5)),
-            Some(Stress::Pauses(1.0 + 2.0 * rng.f64(), 0.5 + 2.0 * rng.f64())),
-            Some(Stress::Pauses(0.9, 0.1)),
-            Some(Stress::Loss(pick(rng, &[0.02, 0.1]))),
-            Some(Stress::Loss(pick(rng, &[0.3, 0.5, 0.8]))),
-            Some(Stress::LargeAttributes),
-        ];
-        let stress = pick(rng, &stresses);
-        // Node 0 is the victim, and node 1 is never stressed.
-        let stressed = pick(rng, &[1, nodes / 2, nodes - 2, nodes - 2]);
-        let failure = pick(rng, &[Crash, Crash, Crash, CannotReceive, CannotSend]);
-        Self {
-            near: nodes,
-            nodes,
-            is_encrypted: rng.bool(),
-            stress,
-            stressed: stress.map_or(0..0, |_| nodes - stressed..nodes),
-            failure: Some((failure, 0, 100.0 + 10.0 * rng.f64())),
-            judged: 170.0..170.0,
-            ..Self::default()
+            Ok(())
         }
-    }
-
-    /// The rows of the report that count this situation.
-    pub fn kinds(&self) -> Vec<&'static str> {
-        if self.layout == Layout::OneNetwork {
-            let stress = match self.stress {
-                None => "healthy observers",
-                Some(Stress::Pauses(..1.0, _)) => "throttled observers",
-                Some(Stress::Pauses(..)) => "pausing observers",
-                Some(Stress::Loss(_)) => "lossy observers",
-                Some(Stress::LargeAttributes) => "unequal max_state",
-            };
-            let failure = self.failure.map(|(failure, ..)| match failure {
-                Failure::Crash => "victim crashes",
-                Failure::CannotReceive => "victim cannot receive",
-                Failure::CannotSend => "victim cannot send",
-            });
-            return failure.into_iter().chain([stress]).collect();
-        }
-        let main = match (self.layout == Layout::FarNode, self.load > 1.0) {
-            (true, false) => "far node, light writes",
-            (true, true) => "far node, overload",
-            (false, false) => "far site, light writes",
-            (false, true) => "far site, overload",
-        };
-        let others = [
-            (self.layout == Layout::Gateways, "with gateways"),
-            (
-                self.download == Some(Download::WithWrites),
-                "with a download, same way",
-            ),
-            (
-                self.download == Some(Download::AgainstWrites),
-                "with a download, other way",
-            ),
-            (self.rtt > 1.0, "with an RTT above 1 s"),
-            (self.loss > 0.0, "with random loss"),
-            (self.value > 1400, "with large values"),
-            (self.is_member_state, "with member state"),
-            (self.is_encrypted, "with encryption"),
-            (self.stress.is_some(), "with a pausing process"),
-            (self.failure.is_some(), "with a crash"),
-        ];
-        let others = others
-            .into_iter()
-            .filter_map(|(applies, kind)| applies.then_some(kind));
-        others.chain([main]).collect()
     }
 }

@@ -1,0 +1,97 @@
+//! Sorts situations into the rows of the report.
+
+use crate::situation::{Download, Failure, Layout, Situation, Stream, Stress};
+
+/// The memory that a sender of 0.7.0 has for the snapshots of all its transfers.
+const SNAPSHOT_BUDGET: f64 = (16 << 20) as f64;
+
+impl Situation {
+    /// The rows of the report that count this situation.
+    pub fn kinds(&self) -> Vec<&'static str> {
+        if !self.streams.is_empty() {
+            return self.kinds_of_replicas();
+        }
+        if self.layout == Layout::OneNetwork {
+            let stress = match self.stress {
+                None => "healthy observers",
+                Some(Stress::Pauses(..1.0, _)) => "throttled observers",
+                Some(Stress::Pauses(..)) => "pausing observers",
+                Some(Stress::Loss(_)) => "lossy observers",
+                Some(Stress::LargeAttributes) => "unequal max_state",
+            };
+            let failure = self.failure.map(|(failure, ..)| match failure {
+                Failure::Crash => "victim crashes",
+                Failure::CannotReceive => "victim cannot receive",
+                Failure::CannotSend => "victim cannot send",
+            });
+            return failure.into_iter().chain([stress]).collect();
+        }
+        let main = match (self.layout == Layout::FarNode, self.load > 1.0) {
+            (true, false) => "far node, light writes",
+            (true, true) => "far node, overload",
+            (false, false) => "far site, light writes",
+            (false, true) => "far site, overload",
+        };
+        let others = [
+            (self.layout == Layout::Gateways, "with gateways"),
+            (
+                self.download == Some(Download::WithWrites),
+                "with a download, same way",
+            ),
+            (
+                self.download == Some(Download::AgainstWrites),
+                "with a download, other way",
+            ),
+            (self.rtt > 1.0, "with an RTT above 1 s"),
+            (self.loss > 0.0, "with random loss"),
+            (self.value > 1400, "with large values"),
+            (self.is_member_state, "with member state"),
+            (self.is_encrypted, "with encryption"),
+            (self.stress.is_some(), "with a pausing process"),
+            (self.failure.is_some(), "with a crash"),
+        ];
+        let others = others
+            .into_iter()
+            .filter_map(|(applies, kind)| applies.then_some(kind));
+        others.chain([main]).collect()
+    }
+
+    fn kinds_of_replicas(&self) -> Vec<&'static str> {
+        let slow = self.slow.iter().filter(|it| it.downlink.is_some()).count();
+        let uplink = self.slow.iter().find(|it| it.downlink.is_none());
+        let flowing = || self.streams.iter().filter(|it| it.per_second > 0.0);
+        let has_overwrites = flowing().any(|it| it.keys.is_some());
+        let has_new_keys = flowing().any(|it| it.keys.is_none());
+        let table: f64 = self.streams.iter().map(Stream::preloaded_bytes).sum();
+        let far = self.nodes - self.near;
+        let kinds = [
+            (self.is_encrypted, "with encryption"),
+            (self.max_map.is_some(), "with a full map"),
+            (self.streams.iter().any(|it| it.ttl.is_some()), "with TTLs"),
+            (far == 1, "with a site of one"),
+            (far == 2, "with a site of two"),
+            (
+                table * slow as f64 > SNAPSHOT_BUDGET,
+                "with snapshots over 16 MiB",
+            ),
+            (self.starts.iter().any(|it| it.is_restart), "restarts"),
+            (self.starts.iter().any(|it| !it.is_restart), "newcomer"),
+            (has_overwrites && has_new_keys, "mixed writes"),
+            (has_overwrites && !has_new_keys, "rewritten table"),
+            (slow == 1, "one slow member"),
+            (slow > 1, "several slow members"),
+            (
+                uplink.is_some_and(|it| it.node == self.near),
+                "slow uplink, importer",
+            ),
+            (
+                uplink.is_some_and(|it| it.node != self.near),
+                "slow uplink, other member",
+            ),
+        ];
+        let kinds = kinds.into_iter();
+        kinds
+            .filter_map(|(applies, kind)| applies.then_some(kind))
+            .collect()
+    }
+}
