@@ -8,6 +8,7 @@ use gossip_core::adapter::{AdvertiseError, AdvertisedHost, Config};
 use crate::interfaces::{self, Interface};
 use crate::lookup::{OWN_HOST, with_own_host};
 use crate::mapping::is_link_local;
+use crate::routes;
 
 /// Documentation addresses (RFC 5737, RFC 3849), which normally match only a default route.
 pub(crate) const ELSEWHERE: [IpAddr; 2] = [
@@ -22,6 +23,8 @@ pub(crate) trait Network {
     fn resolve(&self, host: &str) -> io::Result<Vec<SocketAddr>>;
     /// The source address of the route to `to`, if there is a route.
     fn source(&self, to: IpAddr) -> Option<IpAddr>;
+    /// Whether only a default route leads to `to`. `None` if the system does not say.
+    fn is_default_route(&self, to: IpAddr) -> Option<bool>;
 }
 
 pub(crate) struct System;
@@ -44,6 +47,11 @@ impl Network for System {
         let socket = UdpSocket::bind((any, 0)).ok()?;
         socket.connect((to, 9)).ok()?;
         Some(socket.local_addr().ok()?.ip())
+    }
+
+    fn is_default_route(&self, to: IpAddr) -> Option<bool> {
+        let [v4, v6] = ELSEWHERE;
+        routes::is_default(to, if to.is_ipv4() { v4 } else { v6 })
     }
 }
 
@@ -242,6 +250,11 @@ pub(crate) mod tests {
     }
 
     impl Network for Mock {
+        fn is_default_route(&self, to: IpAddr) -> Option<bool> {
+            let all = self.interfaces().unwrap();
+            Some(!all.iter().any(|it| it.is_running && it.contains(to)))
+        }
+
         fn source(&self, to: IpAddr) -> Option<IpAddr> {
             let all = self.interfaces().unwrap();
             let own = all.iter().find(|it| it.ip == to);

@@ -58,6 +58,7 @@ mod network;
 mod placement;
 pub mod reactor;
 mod resolver;
+mod routes;
 mod socket;
 #[cfg(feature = "srv")]
 mod srv;

@@ -6,18 +6,21 @@
 //! 1. While home is there, the node advertises an address in it.
 //! 2. While it is gone, plaintext takes no default route of another network. A default route also
 //!    matches peers that are not behind it, so it would show their data to a new gateway.
+//!    A gateway is not new if a member is up in its subnet, and no peer had a specific route.
 //! 3. While it is gone, a detected address follows the routes to the peers, if 2 permits them.
 //! 4. If the address is gone too, or 2 holds back a member, the node reports the loss.
 //! 5. A detected address is a guess until peers show where home is. Without seeds, home is the
-//!    address that most members use, and the guess wins a tie.
+//!    earliest advertised address at which a member reaches the node, so that later members cannot
+//!    take it away.
 
 use std::net::IpAddr;
 
-use super::facts::{Facts, Route};
+use super::facts::{Facts, MAX_PEERS, Route};
 use crate::advertise::{is_guest_bridge, is_routable};
 use crate::interfaces::Interface;
 
-/// The number of its own addresses that a node remembers, to recognise members on its host.
+/// The number of its own addresses that a node remembers, to return to them and to recognise
+/// members on its host.
 const MAX_HELD: usize = 8;
 
 /// What determines the advertised address.
@@ -136,7 +139,20 @@ impl State {
     }
 
     pub(super) fn permits(&self, route: Route, facts: &Facts) -> bool {
-        facts.is_specific(route) || self.is_from_home(route, facts)
+        facts.is_specific(route)
+            || self.is_from_home(route, facts)
+            || route.source == Some(self.address.ip) && self.is_among_members(facts)
+    }
+
+    /// Whether the advertised address is in another of the cluster's subnets. That does not excuse
+    /// the loss of a specific route, which may have been a VPN.
+    fn is_among_members(&self, facts: &Facts) -> bool {
+        let mut members = facts.members.iter();
+        self.witness.is_some_and(|it| !it.is_specific)
+            && members.any(|it| {
+                let is_near = self.address.contains(it.route.to);
+                it.is_credible && !it.is_suspect && is_near && !self.is_local(it.route.to, facts)
+            })
     }
 
     /// A new lease and a re-created interface keep the subnet. The same interface in another
@@ -190,7 +206,7 @@ impl State {
         let routes = routes.filter(|it| self.is_from_home(*it, facts));
         let witnesses = routes.map(|it| Witness {
             peer: it.to,
-            is_specific: facts.is_specific(it),
+            is_specific: facts.seems_specific(it),
         });
         witnesses.min_by_key(|it| !it.is_specific)
     }
@@ -233,7 +249,7 @@ impl State {
     }
 
     fn route_vote<'a>(&self, route: Route, facts: &'a Facts) -> Option<Vote<'a>> {
-        self.vote(route.source?, facts.is_specific(route), facts)
+        self.vote(route.source?, facts.seems_specific(route), facts)
     }
 
     /// Invariant 5. `None` if the peers leave that open.
@@ -249,7 +265,20 @@ impl State {
             Some(by_arrival.unwrap_or(by_route))
         }));
         let votes = if members.is_empty() { &seeds } else { &members };
-        let winner = match seeds.iter().find(|it| it.is_proven && is_current(it)) {
+        // In a large cluster, the members that use the current address may be outside the sample.
+        let is_partial = !self.is_guess && facts.members.len() >= MAX_PEERS;
+        let current = facts.interface(self.address.ip).filter(|_| is_partial);
+        let unseen = current.map(|own| Vote {
+            own,
+            is_proven: true,
+        });
+        let reached = |ip: &IpAddr| {
+            let mut all = members.iter().chain(&unseen);
+            all.find(|it| it.is_proven && it.own.ip == *ip)
+        };
+        let earliest = reached(&self.guess).or(self.held.iter().rev().find_map(reached));
+        let by_seed = seeds.iter().find(|it| it.is_proven && is_current(it));
+        let winner = match by_seed.or(earliest) {
             Some(confirmed) => *confirmed,
             None => count(votes, |it| it.own.ip == self.guess)?,
         };
@@ -265,7 +294,8 @@ impl State {
     /// Invariant 3: the address to advertise while home is gone.
     fn refuge<'a>(&self, facts: &'a Facts) -> Option<&'a Interface> {
         let routes = self.remote_routes(facts);
-        let mut votes = Vec::from_iter(routes.filter_map(|it| self.route_vote(it, facts)));
+        let vote = |it: Route| self.vote(it.source?, facts.is_specific(it), facts);
+        let mut votes = Vec::from_iter(routes.filter_map(vote));
         votes.retain(|it| self.can_replace(it.own));
         let winner = count(&votes, |it| it.is_proven);
         let is_local = |peer| self.is_local(peer, facts);

@@ -10,7 +10,7 @@ use crate::arrivals::Arrivals;
 use crate::interfaces::Interface;
 
 /// The number of seeds, and of members' hosts, whose routes one decision looks up.
-const MAX_PEERS: usize = 16;
+pub(super) const MAX_PEERS: usize = 16;
 
 /// The host of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,7 +19,9 @@ pub(super) struct Peer {
     pub(super) sends_from: IpAddr,
     /// The local address that it contacted first.
     pub(super) arrival: Option<IpAddr>,
+    /// Whether it is up or suspect.
     pub(super) is_up: bool,
+    pub(super) is_suspect: bool,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -41,6 +43,7 @@ impl Peers {
                 sends_from,
                 arrival: arrivals.and_then(|it| it.of(sends_from)),
                 is_up,
+                is_suspect: member.status() == Status::Suspect,
             };
             let list = if is_up { &mut up } else { &mut others };
             if member.status() != Status::Left && list.len() < MAX_PEERS && !list.contains(&peer) {
@@ -63,12 +66,19 @@ pub(super) struct Route {
     pub(super) to: IpAddr,
     /// `None` if there is no route.
     pub(super) source: Option<IpAddr>,
+    /// `None` if there is no route, or the system does not say.
+    pub(super) is_default: Option<bool>,
 }
 
 impl Route {
     pub(super) fn to(to: IpAddr, network: &impl Network) -> Self {
         let source = network.source(to);
-        Self { to, source }
+        let is_default = source.and_then(|_| network.is_default_route(to));
+        Self {
+            to,
+            source,
+            is_default,
+        }
     }
 }
 
@@ -79,6 +89,7 @@ pub(super) struct Member {
     /// Whether it is up, and sends from the network that it advertises. Otherwise it may have
     /// guessed wrong itself.
     pub(super) is_credible: bool,
+    pub(super) is_suspect: bool,
 }
 
 #[derive(Debug, Default)]
@@ -112,6 +123,7 @@ impl Facts {
                 route,
                 arrival: peer.arrival,
                 is_credible: peer.is_up && is_consistent,
+                is_suspect: peer.is_suspect,
             }
         };
         let mut facts = Self {
@@ -121,6 +133,10 @@ impl Facts {
             defaults: Vec::from_iter(ELSEWHERE.iter().filter_map(|to| network.source(*to))),
             ..Self::default()
         };
+        // A multipath route has several sources, and a host may have no route to `ELSEWHERE`.
+        let by_default = facts.routes().filter(|it| it.is_default == Some(true));
+        let sources = Vec::from_iter(by_default.filter_map(|it| it.source));
+        facts.defaults.extend(sources);
         let mut all = network.interfaces()?;
         // Linux marks an interface as running up to a second after its routes work.
         let is_used = |ip| {
@@ -149,11 +165,21 @@ impl Facts {
     }
 
     /// Whether a connected subnet or any route other than a default one leads to the destination.
-    /// A further route from the source address of a default route looks like that route.
-    pub(super) fn is_specific(&self, Route { to, source }: Route) -> bool {
-        let is_on_link =
-            |it: &Interface| it.contains(to) && source.is_none_or(|ip| it.contains(ip));
-        self.interfaces.iter().any(is_on_link) || source.is_some_and(|ip| !self.is_default(ip))
+    /// A further route from the source address of a default route does not count, because any
+    /// network can push one through DHCP.
+    pub(super) fn is_specific(&self, route: Route) -> bool {
+        self.is_on_link(route) || route.is_default == Some(false) && self.seems_specific(route)
+    }
+
+    /// Like [`Self::is_specific`], but the source address decides if the system does not say. That
+    /// can be wrong, so it must never release plaintext.
+    pub(super) fn seems_specific(&self, route: Route) -> bool {
+        self.is_on_link(route) || route.source.is_some_and(|ip| !self.is_default(ip))
+    }
+
+    fn is_on_link(&self, Route { to, source, .. }: Route) -> bool {
+        let mut all = self.interfaces.iter();
+        all.any(|it| it.contains(to) && source.is_none_or(|ip| it.contains(ip)))
     }
 
     fn is_default(&self, source: IpAddr) -> bool {

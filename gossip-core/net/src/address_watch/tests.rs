@@ -40,7 +40,7 @@ impl Fixture {
         self.check_on(&Mock(host), members).to_string()
     }
 
-    /// The address after a check. A member is `ADVERTISED [from SOURCE] [to ARRIVAL]`.
+    /// The address after a check. A member is `ADVERTISED [from SOURCE] [to ARRIVAL] [suspect]`.
     fn check_on(&mut self, host: &impl Network, members: &[&str]) -> IpAddr {
         self.now = self.now.saturating_add(CHECK_PERIOD);
         let member = |text: &&str| {
@@ -51,6 +51,7 @@ impl Fixture {
                 sends_from: after("from").unwrap_or(ip(words[0])),
                 arrival: after("to"),
                 is_up: true,
+                is_suspect: words.contains(&"suspect"),
             }
         };
         let peers = Peers {
@@ -164,12 +165,34 @@ fn members_on_other_hosts_confirm_or_correct_the_guess() {
         assert_eq!(node.check(host, &[member]), first, "{member}");
         assert_eq!(node.check(host, &[member, "10.0.0.3"]), second, "{member}");
         let outvoted = [member, "10.0.0.3", "10.0.0.4", "10.0.0.5", "192.0.2.3"];
-        let on_vpn = if first == "fd00::1" {
-            first
-        } else {
-            "10.0.0.1"
-        };
-        assert_eq!(node.check(host, &outvoted), on_vpn, "{member}");
+        assert_eq!(node.check(host, &outvoted), "192.0.2.1", "{member}");
+    }
+}
+
+#[test]
+fn a_seedless_node_does_not_move_on_a_partial_view_of_its_members() {
+    let mut node = Fixture::start(BOTH, None, &[]);
+    node.check(BOTH, &["192.0.2.2"]);
+    let sample = ["10.0.0.2"; facts::MAX_PEERS];
+    assert_eq!(node.check(BOTH, &sample), "192.0.2.1");
+}
+
+#[test]
+fn a_docked_host_uses_the_gateway_of_a_subnet_in_which_a_member_is_up() {
+    const DOCKED: &str = "wan=10.0.1.1";
+    const FAR: &str = "198.51.100.2";
+    for (first, far, neighbour, is_sent) in [
+        (PUBLIC, FAR, "10.0.1.2", true),
+        (PUBLIC, FAR, "10.0.1.2 suspect", false),
+        (PUBLIC, FAR, "10.0.1.1", false),
+        // No gateway has seen the traffic of a VPN.
+        (BOTH, "10.0.0.2", "10.0.1.2", false),
+    ] {
+        let mut node = Fixture::start(first, None, &[far]);
+        node.check(first, &[far]);
+        node.check(DOCKED, &[far, neighbour]);
+        assert_eq!(node.may_send(DOCKED, far), is_sent, "{far}, {neighbour}");
+        assert_eq!(node.reports_loss(), !is_sent, "{far}, {neighbour}");
     }
 }
 

@@ -59,9 +59,24 @@ impl Random {
     }
 }
 
+/// How the host routes destinations other than the peer.
+#[derive(Clone, Copy, Debug)]
+enum Defaults {
+    Plain,
+    /// They take another path of a multipath route than the peer does.
+    Multipath,
+    /// The documentation addresses have a blackhole route.
+    Filtered,
+}
+
 /// Of two equal routes, the earlier link wins.
 #[derive(Debug)]
-struct Host(Vec<Link>);
+struct Host {
+    links: Vec<Link>,
+    defaults: Defaults,
+    /// Whether the system says which routes are default routes.
+    names_kinds: bool,
+}
 
 impl Host {
     /// Four links, all of which are down.
@@ -79,11 +94,17 @@ impl Host {
                 has_route: false,
             }
         };
-        Self((0..4).map(link).collect())
+        let links = (0..4).map(link).collect();
+        let defaults = [Defaults::Plain, Defaults::Multipath, Defaults::Filtered];
+        Self {
+            links,
+            defaults: defaults[random.below(3)],
+            names_kinds: true,
+        }
     }
 
     fn routed(&self) -> impl Iterator<Item = &Link> {
-        let all = self.0.iter();
+        let all = self.links.iter();
         all.filter(|it| it.has_address && it.has_route && it.path != Path::None)
     }
 
@@ -95,7 +116,7 @@ impl Host {
 
 impl Network for Host {
     fn interfaces(&self) -> io::Result<Vec<Interface>> {
-        let all = self.0.iter().filter(|it| it.has_address);
+        let all = self.links.iter().filter(|it| it.has_address);
         let all = all.map(|it| Interface {
             name: it.name.to_owned(),
             ip: ip(it.address),
@@ -111,26 +132,41 @@ impl Network for Host {
     }
 
     fn source(&self, to: IpAddr) -> Option<IpAddr> {
-        let own = (self.0.iter()).find(|it| it.has_address && ip(it.address) == to);
-        let exit = match to == ip(PEER) {
-            true => self.exit(),
-            false => (self.routed()).find(|it| it.path == Path::Default && to.is_ipv4()),
+        let own = (self.links.iter()).find(|it| it.has_address && ip(it.address) == to);
+        let mut defaults = (self.routed()).filter(|it| it.path == Path::Default && to.is_ipv4());
+        let exit = match self.defaults {
+            _ if to == ip(PEER) => self.exit(),
+            Defaults::Plain => defaults.next(),
+            Defaults::Multipath => defaults.last(),
+            Defaults::Filtered => None,
         };
         own.or(exit).map(|it| ip(it.address))
+    }
+
+    fn is_default_route(&self, to: IpAddr) -> Option<bool> {
+        let is_specific = match to == ip(PEER) {
+            true => self.exit()?.path != Path::Default,
+            false => self.source(to) == Some(to),
+        };
+        self.names_kinds.then_some(!is_specific)
     }
 }
 
 fn run_history(seed: u64) {
     let mut random = Random(seed);
     let mut host = Host::draw(&mut random);
-    let home = host.0.iter_mut().find(|it| it.path != Path::None).unwrap();
+    let home = host
+        .links
+        .iter_mut()
+        .find(|it| it.path != Path::None)
+        .unwrap();
     (home.has_address, home.has_route) = (true, true);
     let (home, is_encrypted) = (*home, random.below(2) == 0);
     let mut node = Fixture::start_on(&host, None, &[PEER]);
     node.encrypt(is_encrypted);
     node.check_on(&host, &[PEER]);
     for step in 0..STEPS {
-        let link = &mut host.0[random.below(4)];
+        let link = &mut host.links[random.below(4)];
         match random.below(3) {
             0 => (link.has_address, link.has_route) = (!link.has_address, !link.has_address),
             _ if link.has_address => link.has_route ^= true,
@@ -141,7 +177,7 @@ fn run_history(seed: u64) {
         let context = || format!("seed {seed}, step {step}, from {}: {host:#?}", home.address);
 
         let exit = host.exit();
-        let at_home = Vec::from_iter((host.0.iter()).filter(|it| it.network == home.network));
+        let at_home = Vec::from_iter((host.links.iter()).filter(|it| it.network == home.network));
         // If peers are behind the default route, the operator may prefer another gateway for it.
         let trusts_gateways = home.path == Path::Default && at_home.iter().any(|it| it.has_address);
         let is_safe = |it: &Link| is_encrypted || it.path != Path::Default || trusts_gateways;
@@ -154,7 +190,7 @@ fn run_history(seed: u64) {
         }
 
         let advertised = node.check_on(&host, &[PEER]);
-        let link = host.0.iter().find(|it| ip(it.address) == advertised);
+        let link = host.links.iter().find(|it| ip(it.address) == advertised);
         let link = link.unwrap();
         let Some(exit) = exit.filter(|it| is_safe(it)) else {
             let is_withheld = exit.is_some();
@@ -187,24 +223,45 @@ fn a_node_stays_reachable_unless_that_exposes_plaintext() {
 }
 
 #[test]
-fn a_seedless_node_advertises_the_address_that_most_members_use() {
+fn a_seedless_node_keeps_an_address_at_which_members_reach_it() {
     const HOST: &str = "wan=192.0.2.1 vpn=10.0.0.1 lab=10.0.1.1";
     const OWN: [&str; 3] = ["192.0.2.1", "10.0.0.1", "10.0.1.1"];
     for seed in 0..HISTORIES / 5 {
         let mut random = Random(seed);
         let mut node = Fixture::start(HOST, None, &[]);
-        let (usual, mut members) = (OWN[random.below(3)], Vec::new());
-        for number in 2..8 {
+        let (mut used, mut members) = (vec![OWN[0].to_owned()], Vec::new());
+        for number in 2..10 {
             let network = ["192.0.2", "10.0.0", "10.0.1", "198.51.100"][random.below(4)];
-            let to = [usual, usual, OWN[random.below(3)]][random.below(3)];
-            members.push(format!("{network}.{number} to {to}"));
-            if members.len() > 1 && random.below(4) == 0 {
+            members.push(format!("{network}.{number} to {}", OWN[random.below(3)]));
+            if members.len() > 1 && random.below(3) == 0 {
                 members.remove(0);
             }
             let advertised = node.check(HOST, &Vec::from_iter(members.iter().map(String::as_str)));
-            let users = |own: &str| members.iter().filter(|it| it.ends_with(own)).count();
-            let most = OWN.map(users).into_iter().max();
-            assert_eq!(Some(users(&advertised)), most, "seed {seed}: {members:?}");
+            used.push(advertised.clone());
+            // Later members never take an address away from earlier ones, even across a restart.
+            let is_reached = |own: &&String| members.iter().any(|it| it.ends_with(*own));
+            let earliest = used.iter().find(is_reached);
+            assert_eq!(Some(&advertised), earliest, "seed {seed}: {members:?}");
         }
+    }
+}
+
+#[test]
+fn a_route_of_unknown_kind_takes_no_plaintext() {
+    for defaults in [Defaults::Plain, Defaults::Filtered] {
+        let mut host = Host::draw(&mut Random(0));
+        host.defaults = defaults;
+        host.names_kinds = false;
+        let [home, other, ..] = &mut host.links[..] else {
+            panic!()
+        };
+        (home.address, home.prefix_len, home.path) = ("10.9.0.3", 24, Path::Subnet);
+        (other.address, other.path) = ("10.8.0.3", Path::Default);
+        (home.has_address, home.has_route) = (true, true);
+        (other.has_address, other.has_route) = (true, true);
+        let mut node = Fixture::start_on(&host, None, &[PEER]);
+        host.links[0].has_address = false;
+        assert_eq!(node.check_on(&host, &[PEER]), ip("10.9.0.3"));
+        assert!(!node.may_send_on(&host, PEER), "{defaults:?}");
     }
 }
