@@ -200,7 +200,8 @@ fn print_json(swarm: &Swarm, run: &Run) {
         (Some((trial, outcome)), None) => json(swarm, &trial.plan, outcome),
         (Some((trial, outcome)), Some((procedure, result))) => json(swarm, &trial.plan, outcome)
             .with("procedure", procedure.kind().to_string())
-            .with("procedure_violations", result.findings.len()),
+            .with("procedure_violations", result.findings.len())
+            .with("procedure_trace", result.trace.to_string()),
         (None, Some((procedure, outcome))) => procedures::json(swarm, procedure, outcome),
         (None, None) => return,
     };

@@ -422,6 +422,7 @@ Results per seed, with --json:
   trace       hashes of all datagrams and of all events
   procedure   the kind of procedure
   standstill_s  with --steady, the longest time for which a replica read nothing new
+  procedure_trace  the same hashes for the procedure; with --procedures, see `trace`
   procedure_violations  violations in the procedure; with --procedures, see `violations`";
 
 pub(crate) const BOOK: &str = "\
