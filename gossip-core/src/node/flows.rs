@@ -7,7 +7,7 @@ use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
 use crate::base::time::Instant;
 use crate::context::{MapOutgoing, Outgoing, Receiver};
-use crate::protocol::flow::{Lane, Payload, Priority, Stream, has_flows};
+use crate::protocol::flow::{FlowDelta, Lane, Payload, Priority, has_flows};
 use crate::protocol::path_mtu::Lengths;
 use crate::protocol::shared_map::Share;
 use crate::protocol::trust::{Action, Source};
@@ -75,13 +75,13 @@ impl Node {
         let to = (peer, message.receiver());
         let space = without_header(space)?;
         if let Outgoing::Map(MapOutgoing::Chunks { session, .. }) = message {
-            let mut stream = Stream::new(now, session.1);
-            let first = (self.shared_map).write_stream(&self.env, peer, &mut stream, space);
-            if stream.is_encoded {
+            let mut delta = FlowDelta::new(now, session.1);
+            let first = (self.shared_map).write_flow_chunk(&self.env, peer, &mut delta, space);
+            if delta.is_encoded {
                 return first.map(|chunk| chunk.body.len());
             }
             let flow = self.flows.open(now, &self.env, &mut self.effects, to)?;
-            flow.stream = Some(stream);
+            flow.delta = Some(delta);
             first.into_iter().for_each(|chunk| flow.push(chunk));
             return None;
         }
@@ -195,15 +195,15 @@ impl Node {
                 }
             }
         }
-        let mut stream = self.flows.get(peer)?.stream?;
-        let chunk = (self.shared_map).write_stream(&self.env, peer, &mut stream, space);
+        let mut delta = self.flows.get(peer)?.delta?;
+        let chunk = (self.shared_map).write_flow_chunk(&self.env, peer, &mut delta, space);
         let chunk = chunk.map(|chunk| Payload {
             weight: self.weight(chunk.body.len(), fill),
             ..chunk
         });
         let flow = self.flows.get_mut(peer)?;
         chunk.into_iter().for_each(|chunk| flow.push(chunk));
-        flow.stream = Some(stream);
+        flow.delta = Some(delta);
         flow.release();
         Some(())
     }
@@ -216,12 +216,12 @@ impl Node {
         let Some(flow) = self.flows.get_mut(peer) else {
             return self.flows.after_ack(env.now, peer);
         };
-        let stream = flow.stream;
+        let delta = flow.delta;
         let has_loss = flow.on_ack(env.now, ack);
-        if let Some(Stream { began, .. }) = flow.stream {
+        if let Some(FlowDelta { began, .. }) = flow.delta {
             self.shared_map.on_forwarding(env, members, peer.id, began);
             let timeout = flow.probe_timeout().saturating_mul(2);
-            let share = (self.shared_map).on_stream_ack(env, members, peer, has_loss, timeout);
+            let share = (self.shared_map).on_delta_ack(env, members, peer, has_loss, timeout);
             let is_independent = |preferred| self.flows.is_independent(peer, preferred);
             let (limit, priority) = match share {
                 Share::Whole => (u32::MAX, Priority::Urgent),
@@ -235,8 +235,8 @@ impl Node {
             if let Some(flow) = self.flows.get_mut(peer) {
                 flow.limit_window(limit, priority);
             }
-        } else if let Some(stream) = stream {
-            self.shared_map.on_stream_delivered(env, peer, stream);
+        } else if let Some(delta) = delta {
+            self.shared_map.on_delta_delivered(env, peer, delta);
         }
         self.flows.after_ack(env.now, peer);
         self.flows.set_timer(env.now, env, effects);

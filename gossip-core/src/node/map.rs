@@ -81,7 +81,7 @@ impl Node {
             address: source.address,
             datacenter: table.datacenter_of(source.sender.id),
             awaits_vector: self.outbox.holds_vector_for(source.address),
-            streaming: (self.flows.get(source.sender)).and_then(|flow| flow.stream),
+            flow_delta: (self.flows.get(source.sender)).and_then(|flow| flow.delta),
         };
         let incoming = Incoming {
             peer,
@@ -96,15 +96,15 @@ impl Node {
                 let to = Receiver::Peer(source.address, source.sender);
                 self.acknowledge(source, to, datagram);
             }
-            FlowAction::KeepStream => {
+            FlowAction::KeepDelta => {
                 if let Some(flow) = self.flows.get_mut(source.sender) {
                     let from = Receiver::Peer(source.address, source.sender);
                     flow.on_repeated_request(self.env.now, from);
                 }
             }
-            FlowAction::StopStream => {
+            FlowAction::StopDelta => {
                 if let Some(flow) = self.flows.get_mut(source.sender) {
-                    flow.stop_stream();
+                    flow.stop_delta();
                 }
             }
             FlowAction::Nothing => {}

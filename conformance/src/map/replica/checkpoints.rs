@@ -73,7 +73,7 @@ impl Replica {
     ) {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         // The initial sync accepts no steps.
-        self.map.set_synced();
+        self.map.set_basis();
         self.map.limit_gaps(rng.random_range(0..3));
         self.earlier.policy = Some(Box::new(StepPolicy {
             spacing: rng.random_range(1..40),

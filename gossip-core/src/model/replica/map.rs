@@ -113,11 +113,11 @@ impl Map {
         }
     }
 
-    /// Whether this replica has received the complete map from a synced replica, or was declared
-    /// synced as the first one.
+    /// Whether this replica has received the complete map from a replica with a basis, or was
+    /// declared the first one (rule M12a). The initial sync may still wait for other members.
     #[must_use]
-    pub const fn is_synced(&self) -> bool {
-        self.sync.is_synced()
+    pub const fn has_basis(&self) -> bool {
+        self.sync.has_basis()
     }
 
     /// Whether this replica answers an [`Ask::Delta`](super::Ask::Delta) even with an empty delta.
@@ -131,13 +131,13 @@ impl Map {
     }
 
     /// Stops marking deltas as synced, because a peer may have more.
-    pub(crate) const fn revoke_synced(&mut self) {
-        self.sync.set_synced(false);
+    pub(crate) const fn revoke_basis(&mut self) {
+        self.sync.set_basis(false);
     }
 
-    /// Declares this replica synced, because no known peer could have more.
-    pub const fn set_synced(&mut self) {
-        self.sync.set_synced(true);
+    /// Declares that this replica has a basis, because no known peer could have more.
+    pub const fn set_basis(&mut self) {
+        self.sync.set_basis(true);
     }
 
     /// Sets the maximum number of entries in a causal context that also lists indirectly replaced

@@ -25,5 +25,5 @@ mod table;
 
 pub(crate) use delay::Priority;
 pub(crate) use receiver::Acknowledgements;
-pub(crate) use sender::{Lane, MAX_UNACKED_DATAGRAMS, Payload, Stream};
+pub(crate) use sender::{FlowDelta, Lane, MAX_UNACKED_DATAGRAMS, Payload};
 pub(crate) use table::{Flows, MAX_FLOWS, has_flows};

@@ -61,7 +61,7 @@ pub(crate) struct Payload {
 
 /// The delta that a flow carries.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Stream {
+pub(crate) struct FlowDelta {
     pub(crate) session: u32,
     pub(crate) began: Instant,
     /// The size of the chunks so far.
@@ -76,7 +76,7 @@ pub(crate) struct Stream {
     pub(crate) is_encoded: bool,
 }
 
-impl Stream {
+impl FlowDelta {
     pub(crate) const fn new(now: Instant, session: u32) -> Self {
         Self {
             session,
@@ -123,7 +123,7 @@ pub(crate) struct Flow {
     pub(crate) peer: Origin,
     pub(crate) to: Receiver,
     /// The delta, until all of it is acknowledged.
-    pub(crate) stream: Option<Stream>,
+    pub(crate) delta: Option<FlowDelta>,
     /// The parts of repair responses that are not encoded yet, at most one per lane.
     pub(crate) repairs: VecDeque<(Lane, Outgoing)>,
     /// A limit on the window, beyond congestion control.
@@ -175,7 +175,7 @@ impl Flow {
         Self {
             peer,
             to,
-            stream: None,
+            delta: None,
             repairs: VecDeque::new(),
             max_window: MAX_WINDOW,
             unsent: VecDeque::new(),
@@ -202,7 +202,7 @@ impl Flow {
 
     /// Whether there is nothing to encode, send or retransmit.
     pub(super) fn is_idle(&self) -> bool {
-        self.stream.is_none()
+        self.delta.is_none()
             && self.repairs.is_empty()
             && self.unsent.is_empty()
             && self.sent.is_empty()
@@ -270,7 +270,7 @@ impl Flow {
     /// Whether a response of this kind is being delivered.
     pub(crate) fn is_busy(&self, lane: Lane) -> bool {
         match lane {
-            Lane::Delta => self.stream.is_some(),
+            Lane::Delta => self.delta.is_some(),
             _ => self.has_unsent(lane) || self.unacked().any(|payload| payload.lane == lane),
         }
     }
@@ -278,7 +278,7 @@ impl Flow {
     /// Whether more of a response is waiting for its first transmission.
     fn has_unsent(&self, lane: Lane) -> bool {
         match lane {
-            Lane::Delta => self.stream.is_some_and(|stream| !stream.is_encoded),
+            Lane::Delta => self.delta.is_some_and(|delta| !delta.is_encoded),
             _ => self.repairs.iter().any(|(other, _)| *other == lane),
         }
     }
@@ -290,12 +290,12 @@ impl Flow {
 
     /// Whether `other` carries a delta through a bottleneck that this flow does not share.
     pub(super) fn bypasses(&self, other: &Self) -> bool {
-        other.stream.is_some() && self.congestion.bypasses_queue_of(&other.congestion)
+        other.delta.is_some() && self.congestion.bypasses_queue_of(&other.congestion)
     }
 
     /// Drops the delta and its datagrams.
-    pub(crate) fn stop_stream(&mut self) {
-        self.stream = None;
+    pub(crate) fn stop_delta(&mut self) {
+        self.delta = None;
         self.unsent.retain(|payload| payload.lane != Lane::Delta);
         self.sent.retain(|sent| sent.payload.lane != Lane::Delta);
         self.sent_bytes = self.sent.iter().map(|sent| sent.payload.body.len()).sum();
@@ -439,8 +439,8 @@ impl Flow {
             let Some((number, at)) = sent.covered_by(ack) else {
                 continue;
             };
-            if let Some(stream) = &mut self.stream {
-                stream.has_ack |= sent.payload.lane == Lane::Delta;
+            if let Some(delta) = &mut self.delta {
+                delta.has_ack |= sent.payload.lane == Lane::Delta;
             }
             let counter = match core::mem::replace(&mut sent.fate, Fate::Acked) {
                 Fate::Lost => &mut self.lost,
@@ -477,8 +477,8 @@ impl Flow {
                 );
         (self.heard_at, self.timeouts, self.probes) = (now, 0, 0);
         self.congestion.on_acked(now, acked, in_flight);
-        if let Some(stream) = &mut self.stream {
-            stream.rtt = self.congestion.base_rtt();
+        if let Some(delta) = &mut self.delta {
+            delta.rtt = self.congestion.base_rtt();
         }
         self.release();
         let has_loss = self.detect_loss(now);
@@ -519,9 +519,9 @@ impl Flow {
             let bytes = self.sent.pop_front().map_or(0, |it| it.payload.body.len());
             self.sent_bytes = self.sent_bytes.saturating_sub(bytes);
         }
-        let is_encoded = self.stream.is_some_and(|stream| stream.is_encoded);
+        let is_encoded = self.delta.is_some_and(|delta| delta.is_encoded);
         if is_encoded && self.unacked().all(|it| it.lane != Lane::Delta) {
-            self.stream = None;
+            self.delta = None;
         }
         if self.is_idle() {
             (self.sent, self.unsent) = (VecDeque::new(), VecDeque::new());

@@ -51,12 +51,12 @@ impl Flows {
     pub(crate) fn streams(&self) -> u32 {
         self.list
             .iter()
-            .map(|flow| u32::from(flow.stream.is_some()))
+            .map(|flow| u32::from(flow.delta.is_some()))
             .sum()
     }
 
-    pub(crate) fn is_streaming_to(&self, peer: NodeId) -> bool {
-        (self.list.iter()).any(|flow| flow.peer.id == peer && flow.stream.is_some())
+    pub(crate) fn has_delta_for(&self, peer: NodeId) -> bool {
+        (self.list.iter()).any(|flow| flow.peer.id == peer && flow.delta.is_some())
     }
 
     /// Whether a push of `len` bytes may be sent to a member now, where a full datagram has `fill`.

@@ -9,20 +9,20 @@ use crate::base::time::Instant;
 use crate::context::Env;
 use crate::model::replica::{RECENT_BATCH_ROUNDS, Wanted};
 
-/// The maximum number of witnesses that a round keeps, and that it adds.
-const MAX_LAG_WITNESSES: usize = 64;
+/// The maximum number of gaps that a round keeps, and that it adds.
+const MAX_GAPS: usize = 64;
 
-/// The number of rounds for which a witness is kept while its version is not reported missing and
+/// The number of rounds for which a gap is kept while its version is not reported missing and
 /// no transfer may bring it. Its only holder may have failed, or it may never have existed.
 const MAX_UNCONFIRMED_ROUNDS: u8 = 5;
 
 /// A version that this node lacks.
 #[derive(Debug)]
-struct Witness {
+struct Gap {
     origin: Origin,
     version: u64,
     since: Instant,
-    /// Whether its log had no other witness at that time.
+    /// Whether its log had no other gap at that time.
     was_first_of_log: bool,
     unconfirmed_rounds: u8,
 }
@@ -32,17 +32,16 @@ struct Witness {
 pub(super) struct Lag {
     /// Oldest first. With only one, the lag of a node that stays behind would restart from zero
     /// whenever that one is reached.
-    witnesses: Vec<Witness>,
+    gaps: Vec<Gap>,
     pub(super) current: Duration,
 }
 
 impl Lag {
     /// The writers of the missing versions that peers no longer keep as batches.
     pub(super) fn beyond_repair(&self, env: &Env) -> impl Iterator<Item = Origin> {
-        let is_old = |it: &&Witness| {
-            env.now.saturating_since(it.since) >= env.intervals(RECENT_BATCH_ROUNDS)
-        };
-        self.witnesses.iter().take_while(is_old).map(|it| it.origin)
+        let is_old =
+            |it: &&Gap| env.now.saturating_since(it.since) >= env.intervals(RECENT_BATCH_ROUNDS);
+        self.gaps.iter().take_while(is_old).map(|it| it.origin)
     }
 
     /// `missing` is sorted by origin and version. `transfer` is the start of the oldest delta in
@@ -55,47 +54,43 @@ impl Lag {
         known: impl Fn(Origin) -> u64,
         is_live: impl Fn(Origin) -> bool,
     ) {
-        self.witnesses.retain_mut(|witness| {
-            let confirms = |it: &Wanted| it.origin == witness.origin && it.upto >= witness.version;
+        self.gaps.retain_mut(|gap| {
+            let confirms = |it: &Wanted| it.origin == gap.origin && it.upto >= gap.version;
             // In a busy cluster some transfer always runs, but none brings what died with a writer.
-            let may_arrive = transfer.is_some() && is_live(witness.origin);
-            witness.unconfirmed_rounds = match may_arrive || missing.iter().any(confirms) {
+            let may_arrive = transfer.is_some() && is_live(gap.origin);
+            gap.unconfirmed_rounds = match may_arrive || missing.iter().any(confirms) {
                 true => 0,
-                false => witness.unconfirmed_rounds.saturating_add(1),
+                false => gap.unconfirmed_rounds.saturating_add(1),
             };
-            known(witness.origin) < witness.version
-                && witness.unconfirmed_rounds <= MAX_UNCONFIRMED_ROUNDS
+            known(gap.origin) < gap.version && gap.unconfirmed_rounds <= MAX_UNCONFIRMED_ROUNDS
         });
-        let capacity = self.witnesses.len().saturating_add(MAX_LAG_WITNESSES);
+        let capacity = self.gaps.len().saturating_add(MAX_GAPS);
         let logs = missing.chunk_by(|one, other| one.origin == other.origin);
         for latest in logs.filter_map(<[Wanted]>::last) {
-            let covers = |it: &Witness| it.origin == latest.origin && it.version >= latest.upto;
-            if self.witnesses.len() < capacity && !self.witnesses.iter().any(covers) {
-                self.witnesses.push(Witness {
+            let covers = |it: &Gap| it.origin == latest.origin && it.version >= latest.upto;
+            if self.gaps.len() < capacity && !self.gaps.iter().any(covers) {
+                self.gaps.push(Gap {
                     origin: latest.origin,
                     version: latest.upto,
                     since: now,
-                    was_first_of_log: self.witnesses.iter().all(|it| it.origin != latest.origin),
+                    was_first_of_log: self.gaps.iter().all(|it| it.origin != latest.origin),
                     unconfirmed_rounds: 0,
                 });
             }
         }
         self.thin_out();
-        let oldest = self.witnesses.first().map(|witness| witness.since);
+        let oldest = self.gaps.first().map(|gap| gap.since);
         let since = oldest.into_iter().chain(transfer).min();
         self.current = since.map_or(Duration::ZERO, |since| now.saturating_since(since));
     }
 
-    /// Drops the excess witnesses that are closest in time to their predecessor. If the newest were
+    /// Drops the excess gaps that are closest in time to their predecessor. If the newest were
     /// dropped instead, the lag would restart from zero once the others are reached.
     fn thin_out(&mut self) {
-        while self.witnesses.len() > MAX_LAG_WITNESSES {
-            let pairs = self
-                .witnesses
-                .iter()
-                .zip(self.witnesses.iter().enumerate().skip(1));
+        while self.gaps.len() > MAX_GAPS {
+            let pairs = self.gaps.iter().zip(self.gaps.iter().enumerate().skip(1));
             let closest = pairs.min_by_key(|(previous, (at, it))| {
-                // A log that has stalled may have no other witness.
+                // A log that has stalled may have no other gap.
                 (
                     it.since.saturating_since(previous.since),
                     it.was_first_of_log,
@@ -103,7 +98,7 @@ impl Lag {
                 )
             });
             let Some((_, (at, _))) = closest else { return };
-            self.witnesses.remove(at);
+            self.gaps.remove(at);
         }
     }
 }
@@ -210,6 +205,6 @@ mod tests {
             let missing: Vec<_> = (0..10).map(|n| wanted(n, 0, second + 1)).collect();
             assert_eq!(round(&mut lag, second, &missing, 0), second);
         }
-        assert_eq!(lag.witnesses.len(), MAX_LAG_WITNESSES);
+        assert_eq!(lag.gaps.len(), MAX_GAPS);
     }
 }

@@ -20,11 +20,11 @@ use super::reclaim::collection::Reclaim;
 use super::reclaim::folding::Folding;
 use super::reclaim::orphans::Orphans;
 use super::reclaim::upkeep::Upkeep;
-use super::stepping::{Stepping, settle_allocator};
 use super::suspicion::Suspicion;
 use super::transfer::imports::Imports;
 use super::transfer::receiving::Receiving;
 use super::transfer::sending::Sending;
+use super::work_schedule::{WorkSchedule, settle_allocator};
 use crate::api::config::Config;
 #[cfg(feature = "store")]
 use crate::api::store::{RestoreError, StoreBatch};
@@ -69,7 +69,7 @@ pub(crate) struct SharedMap {
     pub(super) asked_to_confirm: Option<Instant>,
     pub(super) suspicion: Suspicion,
     pub(super) lag: Lag,
-    stepping: Stepping,
+    work_schedule: WorkSchedule,
     /// Scratch space for encoding a batch.
     buffer: Vec<u8>,
 }
@@ -101,7 +101,7 @@ impl SharedMap {
             asked_to_confirm: None,
             suspicion: Suspicion::default(),
             lag: Lag::default(),
-            stepping: Stepping::default(),
+            work_schedule: WorkSchedule::default(),
             buffer: Vec::new(),
         }
     }
@@ -277,7 +277,7 @@ impl SharedMap {
     }
 }
 
-/// Long operations, which run in steps.
+/// Long operations, which run in slices.
 impl SharedMap {
     fn has_work(&self) -> bool {
         self.map.has_work()
@@ -289,14 +289,14 @@ impl SharedMap {
 
     /// When to call [`work`](Self::work) next. `now` is the time of the last input.
     pub(crate) fn work_due(&self, now: Instant) -> Option<Instant> {
-        self.has_work().then(|| self.stepping.deadline(now))
+        self.has_work().then(|| self.work_schedule.deadline(now))
     }
 
-    /// Fixes the deadline of the next step at the end of an input, so that later inputs do not
+    /// Fixes the deadline of the next slice at the end of an input, so that later inputs do not
     /// postpone it.
     pub(crate) fn schedule_work(&mut self, now: Instant) {
         if self.has_work() {
-            self.stepping.schedule(now);
+            self.work_schedule.schedule(now);
         }
     }
 
@@ -308,13 +308,13 @@ impl SharedMap {
         }
     }
 
-    /// Does the next step, if one is due.
+    /// Does the next slice of work, if one is due.
     pub(crate) fn work(&mut self, env: &Env, effects: &mut Effects) {
         if !self.has_work() {
-            self.stepping = Stepping::default();
+            self.work_schedule = WorkSchedule::default();
             return;
         }
-        if !self.stepping.is_due(env.now) {
+        if !self.work_schedule.is_due(env.now) {
             return;
         }
         if self.receiving.has_work() {
@@ -324,10 +324,10 @@ impl SharedMap {
         } else if self.reclaim.has_work() {
             // This precedes building live sets, which mass collection would keep invalidating.
             self.sending.sessions.follow_deaths(&self.map);
-            self.reclaim.step(env, effects, &mut self.map);
+            self.reclaim.work(env, effects, &mut self.map);
         } else if self.folding.has_work() {
             self.sending.sessions.follow_deaths(&self.map);
-            self.folding.step(&mut self.map);
+            self.folding.work(&mut self.map);
         } else {
             self.sending.sessions.work(&self.map);
         }
@@ -345,7 +345,7 @@ impl SharedMap {
         if was_busy && !self.map.is_busy() {
             self.repair.batches.release_all(&mut self.map);
             self.spread_soon(env, effects);
-            self.reclaim.step(env, effects, &mut self.map);
+            self.reclaim.work(env, effects, &mut self.map);
         }
     }
 

@@ -12,7 +12,7 @@
 //! - `commands` and `member_state` execute the application's commands;
 //! - `forks` and `suspicion` keep the branches of a reverted node's log apart;
 //! - `lag` measures how far this node is behind;
-//! - `stepping` schedules the steps of long operations, such as merging a large delta;
+//! - `work_schedule` schedules the steps of long operations, such as merging a large delta;
 //! - `limits` derives the size limits from the configuration.
 //!
 //! The protocol:
@@ -38,9 +38,9 @@ mod machine;
 mod member_state;
 mod push;
 mod reclaim;
-mod stepping;
 mod suspicion;
 mod transfer;
+mod work_schedule;
 
 pub(crate) use commands::NewValue;
 pub(crate) use confirm::hand_over::Share;

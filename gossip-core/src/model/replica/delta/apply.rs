@@ -376,7 +376,7 @@ impl Map {
             }
         }
         if merge.end == ChunkEnd::Synced {
-            self.set_synced();
+            self.set_basis();
         }
         ChunkOutcome::Applied {
             latest: merge.latest,

@@ -41,7 +41,7 @@ impl SenderState {
         Self {
             as_of: map.apply_order.latest(),
             prune_stamp: map.pruned_origins.prune_stamp(),
-            end: match map.is_synced() {
+            end: match map.has_basis() {
                 true => ChunkEnd::Synced,
                 false => ChunkEnd::Complete,
             },

@@ -74,7 +74,7 @@ impl Source {
 
 fn synced(id: u64) -> Map {
     let mut map = map(id);
-    map.set_synced();
+    map.set_basis();
     map
 }
 

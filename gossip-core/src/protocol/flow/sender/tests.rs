@@ -11,9 +11,9 @@ fn flow(datagrams: u8) -> Flow {
     let to = (SENDER, Receiver::Member(SENDER.id));
     let congestion = Congestion::new(at(0), 10, Duration::from_secs(1));
     let mut flow = Flow::new(at(0), to, u32::MAX - 1, congestion);
-    flow.stream = Some(Stream {
+    flow.delta = Some(FlowDelta {
         is_encoded: true,
-        ..Stream::new(at(0), 1)
+        ..FlowDelta::new(at(0), 1)
     });
     (0..datagrams).for_each(|body| flow.push(payload(body)));
     flow

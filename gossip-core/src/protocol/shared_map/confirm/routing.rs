@@ -57,7 +57,7 @@ impl SharedMap {
         let peers = match self.hand_over.is_pending(env, members, &self.map) {
             true => {
                 let mut peers = self.hand_over.peers_to_ask(env, members, effects);
-                peers.retain(|peer| !flows.is_streaming_to(*peer));
+                peers.retain(|peer| !flows.has_delta_for(*peer));
                 if peers.is_empty() && self.map.state_bytes() > 0 {
                     // The deltas may hold only member state, which is not worth waiting for.
                     peers = self.hand_over.silent_peers(env, members, effects);

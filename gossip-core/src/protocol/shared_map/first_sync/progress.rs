@@ -121,7 +121,7 @@ impl FirstSync {
 
     fn restart(&mut self, map: &mut Map) {
         if self.is_synced() {
-            map.revoke_synced();
+            map.revoke_basis();
         }
         map.set_syncing(true);
         (self.phase, self.reviewed) = (Phase::Syncing, None);
@@ -236,7 +236,7 @@ impl FirstSync {
         if self.phase != Phase::Syncing {
             return;
         }
-        if self.reviewed.map(|it| it.has_basis) != Some(map.is_synced()) {
+        if self.reviewed.map(|it| it.has_basis) != Some(map.has_basis()) {
             (self.idle_rounds, self.should_request) = (0, true);
         }
         let facts = self.facts(env, members, map);
@@ -267,7 +267,7 @@ impl FirstSync {
     }
 
     fn facts(&self, env: &Env, members: &Members, map: &Map) -> Facts {
-        let has_basis = map.is_synced();
+        let has_basis = map.has_basis();
         let silent_rounds = match has_basis {
             true => SILENT_ROUNDS_WITH_BASIS,
             false => SILENT_ROUNDS,
@@ -330,7 +330,7 @@ impl FirstSync {
     }
 
     fn finish(&mut self, members: &Members, effects: &mut Effects, map: &mut Map) {
-        let gives_up = !map.is_synced() && self.witnesses.lacked(map).next().is_some();
+        let gives_up = !map.has_basis() && self.witnesses.lacked(map).next().is_some();
         if gives_up {
             log!(
                 warn,
@@ -342,12 +342,12 @@ impl FirstSync {
         let known = members.table.iter().filter(|record| may_hold_map(record));
         self.phase = Phase::Synced(match known.map(age).min() {
             _ if self.is_forced || gives_up => Restart::Never,
-            Some((oldest, _)) if map.is_synced() || members.table.live_len() > 1 => {
+            Some((oldest, _)) if map.has_basis() || members.table.live_len() > 1 => {
                 Restart::OlderThan(oldest)
             }
             _ => Restart::Any,
         });
-        map.set_synced();
+        map.set_basis();
         map.set_syncing(false);
         (self.idle_rounds, self.stalled_at) = (0, None);
         self.witnesses.clear();
@@ -477,7 +477,7 @@ mod tests {
     fn only_deltas_of_members_that_are_not_covered_postpone_the_timeout() {
         for (sender, is_synced) in [(1, true), (2, false)] {
             let mut node = Syncing::among([1, 2]);
-            node.map.set_synced();
+            node.map.set_basis();
             node.sync.on_delta(origin(NodeId::from_u64(1)));
             for _ in 0..=SILENT_ROUNDS_WITH_BASIS {
                 node.sync.on_transfer(origin(NodeId::from_u64(sender)));
@@ -536,7 +536,7 @@ mod tests {
     #[test]
     fn a_node_that_has_the_map_still_needs_deltas_from_a_sample_of_members() {
         let mut node = Syncing::among(1..=20);
-        node.map.set_synced();
+        node.map.set_basis();
         let sample = node.round();
         assert_eq!(sample.len(), SAMPLE_PEERS);
         for id in sample {

@@ -63,7 +63,7 @@ impl SharedMap {
         // The cluster rejects writes from the future, so a node that has its map cannot wait for
         // them.
         if let Some(peer) = self.receiving.take_skewed()
-            && self.map.is_synced()
+            && self.map.has_basis()
         {
             self.first_sync.on_covered(peer);
         }

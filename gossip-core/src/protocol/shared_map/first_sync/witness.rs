@@ -97,7 +97,7 @@ impl Witnesses {
         };
         let entry = match (self.published, awaited) {
             _ if map.is_busy() => return,
-            (Some((dot, Some(_))), _) if !map.is_synced() && map.lacks(dot) => return,
+            (Some((dot, Some(_))), _) if !map.has_basis() && map.lacks(dot) => return,
             (_, Some(Witness { holder, dot })) => Some((dot, Some(holder))),
             (Some(((log, version), None)), _) if has_keys && map.frontier(log) >= version => return,
             (None, _) if !has_keys || !is_publisher() => return,

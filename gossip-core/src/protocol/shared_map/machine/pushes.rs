@@ -300,7 +300,7 @@ impl SharedMap {
         };
         let mut source =
             (self.repair).on_due(env, members, effects, &self.map, is_expected, &route);
-        if self.map.is_synced() && !self.map.is_busy() && self.receiving.is_idle() {
+        if self.map.has_basis() && !self.map.is_busy() && self.receiving.is_idle() {
             source = source.or_else(|| self.repair.next_delta_source(env, members));
         }
         if let Some(member) = source {
@@ -312,7 +312,7 @@ impl SharedMap {
 /// Whether repair must leave a log to the initial sync. The start of a log may hold a witness,
 /// which would then no longer show that the rest is missing (rule M12f).
 fn begins_by_delta(map: &Map, log: Origin) -> bool {
-    !map.is_synced() && map.frontier(log) == 0
+    !map.has_basis() && map.frontier(log) == 0
 }
 
 /// Advances the clock past a batch's stamps. Future stamps are reported instead.

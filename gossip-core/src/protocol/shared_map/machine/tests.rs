@@ -131,7 +131,7 @@ impl Side {
             awaits_vector: false,
             is_outdated: false,
             accepts_steps: true,
-            streaming: None,
+            flow_delta: None,
         }
     }
 
@@ -295,7 +295,7 @@ fn the_syn_mode_decides_who_sends() {
 #[test]
 fn a_gap_before_a_batch_is_repaired() {
     let (mut a, mut b) = pair(|_| ());
-    b.map.map.set_synced();
+    b.map.map.set_basis();
     a.put("first", "1");
     a.flush();
     assert!(!a.messages().is_empty(), "and they are lost");
@@ -319,7 +319,7 @@ fn a_gap_before_a_batch_is_repaired() {
 #[test]
 fn failed_repair_falls_back_to_a_delta() {
     let (mut a, mut b) = pair(|_| ());
-    b.map.map.set_synced();
+    b.map.map.set_basis();
     a.put("first", "1");
     a.flush();
     assert!(!a.messages().is_empty(), "and they are lost");

@@ -243,7 +243,7 @@ impl Repair {
             if is_expected(first) {
                 // All origins wait for the initial sync, and for long. Later, each waits for its own
                 // delta and keeps its own backoff.
-                if self.recheck_at <= now || map.is_synced() {
+                if self.recheck_at <= now || map.has_basis() {
                     let pause = part(env.config.interval, MAX_RECHECKS_PER_INTERVAL);
                     let retry_at = self.timing.next(env, pending.tries);
                     self.recheck_at = retry_at.max(now.saturating_add(pause));

@@ -80,7 +80,7 @@ impl SharedMap {
         }
         self.offers.forward(env, members, effects, votes, &self.map);
         // Without a basis, the response would be a second copy of the whole map.
-        let awaits_basis = self.map.serves_initial_sync() && !self.map.is_synced();
+        let awaits_basis = self.map.serves_initial_sync() && !self.map.has_basis();
         if awaits_basis && self.receiving.is_busy()
             || !self.receiving.admits(env, Purpose::Requested)
         {

@@ -1,6 +1,7 @@
 //! Scheduling of expiry and tombstone collection.
 //!
-//! Each call handles a bounded number of writes. Further [steps](crate::protocol::shared_map::stepping) do the rest.
+//! Each call handles a bounded number of writes. Further
+//! [slices](crate::protocol::shared_map::work_schedule) do the rest.
 
 use core::time::Duration;
 
@@ -148,7 +149,7 @@ impl Reclaim {
             self.outlived = map.outlived_time(env.config.gc_grace, writers);
         }
         self.draw_superseding(env, members, effects, map);
-        self.step(env, effects, map);
+        self.work(env, effects, map);
         self.needs_clocks = map.expired_bytes() > 0 && map.bytes() > max_map(env);
     }
 
@@ -177,13 +178,13 @@ impl Reclaim {
         }
     }
 
-    /// Whether the last step has left work.
+    /// Whether the last slice has left work.
     pub(crate) const fn has_work(&self) -> bool {
         self.has_work
     }
 
-    /// Does one step of the work that is due.
-    pub(crate) fn step(&mut self, env: &Env, effects: &mut Effects, map: &mut Map) {
+    /// Does one slice of the work that is due.
+    pub(crate) fn work(&mut self, env: &Env, effects: &mut Effects, map: &mut Map) {
         let uptime = self.uptime(env);
         self.has_work = false;
         if map.logs() == 0 || map.is_busy() {

@@ -112,7 +112,7 @@ impl Folding {
         self.pass.is_some()
     }
 
-    pub(crate) fn step(&mut self, map: &mut Map) {
+    pub(crate) fn work(&mut self, map: &mut Map) {
         self.pass.take_if(|pass| !map.fold_counters(pass));
     }
 }

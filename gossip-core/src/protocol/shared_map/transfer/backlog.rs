@@ -11,7 +11,7 @@ use crate::base::origin::Origin;
 use crate::base::time::Instant;
 use crate::context::Env;
 use crate::model::replica::{DeltaSender, Map};
-use crate::protocol::flow::{MAX_FLOWS, Stream};
+use crate::protocol::flow::{FlowDelta, MAX_FLOWS};
 
 /// The size of a peer's first step, which is about one initial window.
 const MIN_STEP_BYTES: usize = 16 * 1024;
@@ -49,14 +49,14 @@ impl Backlog {
     }
 
     /// Sizes a peer's next step by the speed of the delta that it has just received.
-    pub(crate) fn on_delivered(&mut self, now: Instant, peer: Origin, stream: Stream) {
+    pub(crate) fn on_delivered(&mut self, now: Instant, peer: Origin, delta: FlowDelta) {
         let before = self.steps.take_first(|(other, ..)| *other == peer);
-        let before = before.filter(|_| stream.is_step).map_or(0, |(_, it, _)| it);
+        let before = before.filter(|_| delta.is_step).map_or(0, |(_, it, _)| it);
         // A short delta may have passed in the burst allowance of a much slower link.
-        let max = stream.bytes.max(before).saturating_mul(4);
-        let took = now.saturating_since(stream.began).as_micros().max(1);
-        let bytes = u128::try_from(stream.bytes).unwrap_or(u128::MAX);
-        let time = STEP_TIME.max(stream.rtt.saturating_mul(STEP_RTTS));
+        let max = delta.bytes.max(before).saturating_mul(4);
+        let took = now.saturating_since(delta.began).as_micros().max(1);
+        let bytes = u128::try_from(delta.bytes).unwrap_or(u128::MAX);
+        let time = STEP_TIME.max(delta.rtt.saturating_mul(STEP_RTTS));
         let carried = bytes.saturating_mul(time.as_micros()).div_euclid(took);
         let next = usize::try_from(carried).map_or(max, |it| it.min(max));
         self.steps.push((

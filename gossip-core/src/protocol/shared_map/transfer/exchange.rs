@@ -5,10 +5,10 @@ use core::time::Duration;
 use smallvec::SmallVec;
 
 use super::fetch::{Delivery, Receipt};
+use super::flow_deltas::is_cancellation;
 use super::receiving::MAX_PULL_FRONTIERS;
 use super::sending::{FlowAction, Peer, summary_of, write_hash};
 use super::sources::Purpose;
-use super::streaming::is_cancellation;
 use crate::api::config::Mode;
 use crate::base::codec;
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing};
@@ -142,18 +142,18 @@ impl SharedMap {
             return FlowAction::Nothing;
         };
         // The flow retransmits, so it ignores repeated requests (rule J4).
-        let action = match peer.streaming {
-            Some(stream) if is_cancellation(&pull) && stream.session == pull.session => {
+        let action = match peer.flow_delta {
+            Some(delta) if is_cancellation(&pull) && delta.session == pull.session => {
                 self.sending.sessions.release(peer.origin);
-                return FlowAction::StopStream;
+                return FlowAction::StopDelta;
             }
             _ if is_cancellation(&pull) => return FlowAction::Nothing,
-            Some(_) if pull.session != 0 => return FlowAction::KeepStream,
+            Some(_) if pull.session != 0 => return FlowAction::KeepDelta,
             // The request for the next delta may overtake the last acknowledgement.
-            Some(stream) if pull.ask != Ask::Nothing && stream.is_encoded && stream.has_ack => {
-                self.on_stream_delivered(env, peer.origin, stream);
-                peer.streaming = None;
-                FlowAction::StopStream
+            Some(delta) if pull.ask != Ask::Nothing && delta.is_encoded && delta.has_ack => {
+                self.on_delta_delivered(env, peer.origin, delta);
+                peer.flow_delta = None;
+                FlowAction::StopDelta
             }
             _ => FlowAction::Nothing,
         };
@@ -246,7 +246,7 @@ impl SharedMap {
         let may_request = may_request && !self.receiving.avoids(env, peer.origin);
         let may_request = may_request && !self.offers.awaits_other_than(env.now, peer.origin.id);
         let may_request = may_request && !self.awaits_import(env, peer.datacenter);
-        let pull = self.defer_to_stream(peer, *pull);
+        let pull = self.defer_to_flow(peer, *pull);
         let pull = &self.sending.admit(env.now, pull);
         let sessions = &mut self.sending.sessions;
         let reply = sessions.on_pull(&self.map, peer.origin, pull, advertised.iter().copied());
@@ -278,7 +278,7 @@ impl SharedMap {
             };
             self.send_missing(env, effects, peer, number, pull, window);
         }
-        let purpose = match self.map.is_synced() {
+        let purpose = match self.map.has_basis() {
             true => Purpose::AntiEntropy,
             false => Purpose::InitialSync,
         };

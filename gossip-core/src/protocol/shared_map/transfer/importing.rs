@@ -20,7 +20,7 @@ impl SharedMap {
     /// Whether this node requests nothing from a datacenter, because the importer does.
     pub(in super::super) fn awaits_import(&self, env: &Env, from: DatacenterId) -> bool {
         // The end of an initial sync needs a short delta from remote bridges too (rule M12d).
-        self.imports.awaits(env, from) && (self.is_synced() || !self.map.is_synced())
+        self.imports.awaits(env, from) && (self.is_synced() || !self.map.has_basis())
     }
 
     /// Sends a notice if this node is the importer, and `source` is in another datacenter.
@@ -47,7 +47,7 @@ impl SharedMap {
             let notice = ImportNotice {
                 source: source.id,
                 bytes: u64::try_from(bytes).unwrap_or(u64::MAX),
-                lag_ms: self.map.is_synced().then(|| millis(self.lag())),
+                lag_ms: self.map.has_basis().then(|| millis(self.lag())),
             };
             send_notice(env, members, effects, votes, Segment::ALL, notice);
         }
@@ -126,7 +126,7 @@ impl SharedMap {
         // An importer that is far behind would deliver this node's missing writes last. Only
         // bridges can compare, because other members do not learn what they lack.
         let max_lag = millis(self.lag().saturating_mul(2).saturating_add(tolerance));
-        let is_level = notice.lag_ms.is_some() == self.map.is_synced()
+        let is_level = notice.lag_ms.is_some() == self.map.has_basis()
             && (rank.is_none() || notice.lag_ms <= Some(max_lag));
         let is_remote =
             members.table.get(notice.source).is_some() && !is_local(env, members, notice.source);
@@ -134,7 +134,7 @@ impl SharedMap {
             return;
         }
         // While the importer keeps this node up to date, a trial has nothing to gain.
-        let turn = rank.filter(|_| self.lag() > tolerance || !self.map.is_synced());
+        let turn = rank.filter(|_| self.lag() > tolerance || !self.map.has_basis());
         let turn = turn.map(|rank| TrialTurn {
             index: rank.saturating_sub(1),
             bridges: bridges().skip(1).count(),

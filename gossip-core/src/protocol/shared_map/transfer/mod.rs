@@ -5,7 +5,7 @@
 //! 1. `exchange` compares digests, and requests a delta. `requesting` makes the requests that no
 //!    digest prompts. Both first ask `sources` whether another delta is worthwhile.
 //! 2. On the source, `sending` answers the request, and `backlog` chooses where the delta ends.
-//! 3. `streaming` hands its chunks to a flow, which paces and retransmits them.
+//! 3. `flow_deltas` hands its chunks to a flow, which paces and retransmits them.
 //! 4. On the receiver, `receiving` collects the chunks in a `fetch`, and merges the complete delta.
 //!
 //! `imports` and `importing` let one member fetch from another datacenter for all.
@@ -14,6 +14,7 @@
 pub(super) mod backlog;
 pub(super) mod exchange;
 pub(super) mod fetch;
+pub(super) mod flow_deltas;
 mod importing;
 pub(super) mod imports;
 pub(super) mod overflow;
@@ -21,4 +22,3 @@ pub(super) mod receiving;
 pub(super) mod requesting;
 pub(super) mod sending;
 pub(super) mod sources;
-pub(super) mod streaming;

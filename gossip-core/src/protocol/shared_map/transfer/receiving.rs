@@ -59,7 +59,7 @@ pub(crate) struct Receiving {
     /// The deltas that were abandoned for ignored requests since one was last applied.
     abandoned: u32,
     pub(crate) overflow: Overflow,
-    /// The sender of the last delta that took several steps to merge, and the writer of its latest
+    /// The sender of the last delta that took several slices to merge, and the writer of its latest
     /// large write.
     merging: Option<(Origin, Option<Origin>)>,
     /// Whether the last complete delta was a step.
@@ -501,7 +501,7 @@ impl Receiving {
         false
     }
 
-    /// Runs the next step of the map's long operations, such as merging a received delta.
+    /// Runs the next slice of the map's long operations, such as merging a received delta.
     pub(crate) fn merge(&mut self, env: &Env, effects: &mut Effects, map: &mut Map) {
         let before = map.merged();
         match (map.work(), self.merging) {

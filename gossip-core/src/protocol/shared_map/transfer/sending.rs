@@ -11,7 +11,7 @@ use crate::base::time::{Instant, nanos, part};
 use crate::context::{Effects, MapOutgoing, Outgoing, Receiver};
 use crate::model::membership::datacenter::DatacenterId;
 use crate::model::replica::{Ask, ChunkEnd, DeltaSender, Map, Pull, ReplicaSummary, VectorItem};
-use crate::protocol::flow::Stream;
+use crate::protocol::flow::FlowDelta;
 use crate::wire::datagram::Encoder;
 use crate::wire::message::{Item, MapSummary};
 
@@ -34,7 +34,7 @@ pub(crate) struct Peer {
     /// Whether it accepts a delta that ends at a checkpoint (rule M6e).
     pub(crate) accepts_steps: bool,
     /// The delta that a flow is delivering to it.
-    pub(crate) streaming: Option<Stream>,
+    pub(crate) flow_delta: Option<FlowDelta>,
 }
 
 impl Peer {
@@ -51,9 +51,9 @@ pub(crate) enum FlowAction {
     /// The datagram need not be retransmitted.
     Acknowledge,
     /// The sender has made a request while its delta is on the way.
-    KeepStream,
+    KeepDelta,
     /// The delta that the sender is being sent is of no use to it.
-    StopStream,
+    StopDelta,
 }
 
 /// Advertises the map's digest and serves deltas to peers, with flow control.

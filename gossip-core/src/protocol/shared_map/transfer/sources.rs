@@ -405,7 +405,7 @@ impl Sources {
             let mut larger = self.active().filter(|it| it.total_bytes() > bytes);
             larger.any(|larger| {
                 let writers: Vec<Origin> = larger.needed_writers(map).collect();
-                !map.is_synced()
+                !map.has_basis()
                     || larger.is_mostly_live_set() && fetch.receiver.live_set_bytes() > 0
                     || fetch.needed_writers(map).any(|it| writers.contains(&it))
                         && (fetch.large_writer).is_none_or(|it| writers.contains(&it))

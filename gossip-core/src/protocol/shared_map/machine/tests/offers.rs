@@ -51,7 +51,7 @@ fn an_offered_write_is_requested_again_if_the_first_chunk_is_lost() {
 #[test]
 fn offered_versions_are_not_requested_as_batches_until_the_source_has_failed() {
     let (mut a, mut b) = offered();
-    b.map.map.set_synced();
+    b.map.map.set_basis();
     a.put("small", "follows");
     a.flush();
     send(&mut a, &mut b);

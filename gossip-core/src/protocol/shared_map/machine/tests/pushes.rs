@@ -62,7 +62,7 @@ fn an_early_batch_is_forwarded_once() {
 #[test]
 fn the_latest_batches_are_advertised_when_idle() {
     let (mut a, mut b) = pair(|_| ());
-    b.map.map.set_synced();
+    b.map.map.set_basis();
     a.put("first", "1");
     a.put("second", "2");
     a.flush();
@@ -121,7 +121,7 @@ fn simultaneous_batches_share_datagrams() {
 fn a_repaired_batch_is_forwarded_while_fresh() {
     for is_new in [true, false] {
         let (mut a, mut b) = pair(|config| config.push_fanout = 2);
-        b.map.map.set_synced();
+        b.map.map.set_basis();
         for other in 3..40 {
             b.context.learn(other);
         }
@@ -161,7 +161,7 @@ fn a_repaired_batch_is_forwarded_while_fresh() {
 #[test]
 fn loss_on_the_first_tree_enables_all_trees() {
     let (mut a, mut b) = pair(|_| ());
-    b.map.map.set_synced();
+    b.map.map.set_basis();
     let trees = |side: &mut Side, key: &str| {
         side.put(key, "value");
         side.flush();
@@ -200,7 +200,7 @@ fn loss_on_the_first_tree_enables_all_trees() {
 #[test]
 fn a_repair_response_in_progress_defers_new_requests() {
     let (mut a, mut b) = pair(|_| ());
-    b.map.map.set_synced();
+    b.map.map.set_basis();
     for n in 0..40 {
         a.put(&n.to_string(), &"v".repeat(300));
         a.wait(1);

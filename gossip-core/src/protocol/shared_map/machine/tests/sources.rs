@@ -28,7 +28,7 @@ fn a_node_without_a_basis_takes_batches_from_a_member_that_may_send_no_deltas() 
     a.receive_summary(&b, ModeTag::Pull);
     deliver(&mut a, &mut b);
     assert_eq!(b.context.effects.metrics.map_deltas_applied, 0);
-    assert!(!b.map.map.is_synced() && b.get("k").is_some());
+    assert!(!b.map.map.has_basis() && b.get("k").is_some());
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Scheduling of the steps of the map's long operations.
+//! Scheduling of the map's long operations, which run in slices of bounded work (rule M5b).
 
 use alloc::vec::Vec;
 use core::hint::black_box;
@@ -6,27 +6,27 @@ use core::time::Duration;
 
 use crate::base::time::Instant;
 
-/// The pause between two steps, during which the runtime's lock on the node is free for the
+/// The pause between two slices, during which the runtime's lock on the node is free for the
 /// application.
-const STEP_PAUSE: Duration = Duration::from_millis(1);
+const WORK_PAUSE: Duration = Duration::from_millis(1);
 
-/// The schedule of steps.
+/// The schedule of slices.
 ///
-/// The node reads no clock, so it does not know when a step has ended. It asks to be called again
-/// immediately, and measures the pause from that call. Otherwise a step that takes longer than
-/// `STEP_PAUSE` would be followed by the next without a pause.
+/// The node reads no clock, so it does not know when a slice has ended. It asks to be called again
+/// immediately, and measures the pause from that call. Otherwise a slice that takes longer than
+/// `WORK_PAUSE` would be followed by the next without a pause.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) enum Stepping {
-    /// The last step has just run, or none has.
+pub(super) enum WorkSchedule {
+    /// The last slice has just run, or none has.
     #[default]
     Idle,
     /// The pause starts with the next call, which is due at this time.
     Ready(Instant),
-    /// The next step is due at this time.
+    /// The next slice is due at this time.
     Resting(Instant),
 }
 
-impl Stepping {
+impl WorkSchedule {
     /// When to call [`is_due`](Self::is_due) next, if there is work. `now` is the time of the last
     /// input.
     pub(super) fn deadline(self, now: Instant) -> Instant {
@@ -43,10 +43,10 @@ impl Stepping {
         }
     }
 
-    /// Whether a step runs now.
+    /// Whether a slice runs now.
     pub(super) fn is_due(&mut self, now: Instant) -> bool {
         match *self {
-            Self::Idle | Self::Ready(_) => *self = Self::Resting(now.saturating_add(STEP_PAUSE)),
+            Self::Idle | Self::Ready(_) => *self = Self::Resting(now.saturating_add(WORK_PAUSE)),
             Self::Resting(until) if until <= now => *self = Self::Idle,
             Self::Resting(_) => {}
         }
@@ -54,7 +54,7 @@ impl Stepping {
     }
 }
 
-/// Makes the allocator finish the work that a step has deferred to it.
+/// Makes the allocator finish the work that a slice has deferred to it.
 ///
 /// glibc coalesces small freed blocks only at the next large allocation, all at once. After a
 /// million values have expired, that would stall some later call for a tenth of a second.

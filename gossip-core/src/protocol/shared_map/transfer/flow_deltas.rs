@@ -10,7 +10,7 @@ use crate::base::time::part;
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing};
 use crate::model::member_log::attribute::CAPABILITIES;
 use crate::model::replica::{Ask, ChunkEnd, EARLY_BATCH_ROUNDS, Pull, Run, Wanted};
-use crate::protocol::flow::{Lane, Payload, Stream};
+use crate::protocol::flow::{FlowDelta, Lane, Payload};
 use crate::protocol::shared_map::confirm::hand_over::Share;
 use crate::protocol::shared_map::machine::{SharedMap, is_fresh};
 use crate::protocol::shared_map::push::offers::is_local;
@@ -30,34 +30,34 @@ pub(crate) fn is_cancellation(pull: &Pull) -> bool {
 }
 
 impl SharedMap {
-    /// Encodes the next chunk of a stream. `None` if the stream has to wait or has ended, which it
+    /// Encodes the next chunk of a delta. `None` if the delta has to wait or has ended, which it
     /// also does if its session is gone.
-    pub(crate) fn write_stream(
+    pub(crate) fn write_flow_chunk(
         &mut self,
         env: &Env,
         peer: Origin,
-        stream: &mut Stream,
+        delta: &mut FlowDelta,
         mut space: Space<'_>,
     ) -> Option<Payload> {
-        if stream.is_encoded {
+        if delta.is_encoded {
             return None;
         }
-        let (session, sessions) = ((peer, stream.session), &mut self.sending.sessions);
+        let (session, sessions) = ((peer, delta.session), &mut self.sending.sessions);
         sessions.protect(session);
         let (start, buffer) = Encoder::split(space.reborrow(), env.sender(), Message::MapChunk)?;
         let written = sessions.write_chunk(&self.map, session, false, buffer);
-        stream.is_encoded = match written {
+        delta.is_encoded = match written {
             Some((_, end)) => end.is_complete(),
             None => !sessions.must_wait(&self.map, session),
         };
         // A single chunk gets no flow. A longer delta may have to resume until it is delivered.
-        if stream.is_encoded && stream.bytes == 0 {
+        if delta.is_encoded && delta.bytes == 0 {
             sessions.release(peer);
         }
         let (len, end) = written?;
         self.on_chunk_sent(env, session, end);
-        (stream.bytes, stream.is_step) = (stream.bytes.saturating_add(len), end == ChunkEnd::Step);
-        if stream.is_step || env.now.saturating_since(stream.began) > env.config.interval {
+        (delta.bytes, delta.is_step) = (delta.bytes.saturating_add(len), end == ChunkEnd::Step);
+        if delta.is_step || env.now.saturating_since(delta.began) > env.config.interval {
             self.sending.backlog.on_lag(env);
         }
         Some(Payload {
@@ -81,9 +81,9 @@ impl SharedMap {
         }
     }
 
-    /// Handles an acknowledgement from the receiver of a stream, whose next one is due within
+    /// Handles an acknowledgement from the receiver of a delta, whose next one is due within
     /// `timeout`. Returns its share of the link.
-    pub(crate) fn on_stream_ack(
+    pub(crate) fn on_delta_ack(
         &mut self,
         env: &Env,
         members: &Members,
@@ -99,16 +99,15 @@ impl SharedMap {
             .on_window_request(env, members, peer, timeout)
     }
 
-    /// Handles the acknowledgement of the last missing chunk of a stream.
-    pub(crate) fn on_stream_delivered(&mut self, env: &Env, peer: Origin, stream: Stream) {
-        if !stream.is_step && env.now.saturating_since(stream.began) < part(env.config.interval, 4)
-        {
+    /// Handles the acknowledgement of the last missing chunk of a delta.
+    pub(crate) fn on_delta_delivered(&mut self, env: &Env, peer: Origin, delta: FlowDelta) {
+        if !delta.is_step && env.now.saturating_since(delta.began) < part(env.config.interval, 4) {
             self.pauses.lift(peer.id);
             self.breaker.is_open = false;
         }
-        self.sending.backlog.on_delivered(env.now, peer, stream);
+        self.sending.backlog.on_delivered(env.now, peer, delta);
         self.sending.sessions.release(peer);
-        self.sending.sessions.on_delivered((peer, stream.session));
+        self.sending.sessions.on_delivered((peer, delta.session));
     }
 
     /// The peer for whose sake a hand-over limits the other deltas (rule M25a).
@@ -268,8 +267,8 @@ impl SharedMap {
     }
 
     /// Keeps a request for a new delta from disturbing the one that its sender is receiving.
-    pub(in super::super) fn defer_to_stream(&mut self, peer: Peer, pull: Pull) -> Pull {
-        let Some(Stream { session, .. }) = peer.streaming else {
+    pub(in super::super) fn defer_to_flow(&mut self, peer: Peer, pull: Pull) -> Pull {
+        let Some(FlowDelta { session, .. }) = peer.flow_delta else {
             return pull;
         };
         (self.sending.sessions).protect((peer.origin, session));
