@@ -268,12 +268,8 @@ impl SharedMap {
             let window = match window {
                 Window::Single => 1,
                 Window::Adaptive(share) => {
-                    let shared = self.sending.window(env.now, peer.origin, reply.resumed);
-                    match share {
-                        Share::Normal => shared,
-                        Share::Whole => self.sending.unshared_window(peer.origin).unwrap_or(shared),
-                        Share::AtMost(chunks) => shared.min(chunks),
-                    }
+                    self.sending
+                        .window(env.now, peer.origin, reply.resumed, share)
                 }
             };
             self.send_missing(env, effects, peer, number, pull, window);

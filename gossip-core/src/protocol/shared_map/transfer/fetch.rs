@@ -1,31 +1,16 @@
-//! One delta that is being received: its chunks, its speed and its retransmission timer.
+//! One delta that is being received: its chunks, its speed and its state.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use crate::base::backoff::Backoff;
+use super::window_recovery::WindowRecovery;
 use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
-use crate::base::rtt::moving_average;
-use crate::base::time::{Instant, part};
+use crate::base::time::Instant;
 use crate::model::replica::{ChunkEnd, ChunkHead, DeltaReceiver, Map, VectorScope};
-use crate::protocol::dissemination::timing::REPAIR_GRACE;
 use crate::protocol::flow::MAX_UNACKED_DATAGRAMS;
 
-/// The backoff of the retransmission timeout.
-const CHUNK_BACKOFF: Backoff = Backoff {
-    attempts_per_doubling: 1,
-    max_doublings: 4,
-};
-
-/// The minimum retransmission timeout, as a multiple of the average gap between chunks. On a slow
-/// link this exceeds the RTT.
-const CHUNK_GAP_FACTOR: u32 = 4;
-
-/// The number of retransmission requests in a large transfer after which they repeat the version
-/// vector.
-const MAX_BARE_RETRANSMISSIONS: u32 = 2;
 /// About the size of a delta's first window.
 pub(super) const FIRST_WINDOW_BYTES: usize = 16 * 1024;
 
@@ -97,6 +82,25 @@ pub(crate) struct Trial {
     pub(crate) rival_bytes: usize,
 }
 
+/// How a delta is doing. Each round sets this, and any progress resets it (rule M8).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum FetchState {
+    #[default]
+    Running,
+    /// It has stopped growing, and is requested again in each round.
+    Stalled,
+    /// It is stalled, and no longer holds up other deltas. Its chunks stay, because the sender may
+    /// return.
+    Suspended,
+}
+
+/// Counts the rounds in which the sender of a stalled delta was heard, but sent no new chunk.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct IgnoredRequests {
+    pub(crate) count: u32,
+    pub(crate) is_heard_in_round: bool,
+}
+
 /// A delta that is being received.
 #[derive(Debug, Default)]
 pub(crate) struct Fetch {
@@ -106,14 +110,8 @@ pub(crate) struct Fetch {
     pub(crate) began: Instant,
     /// When it last grew.
     pub(crate) progress: Instant,
-    /// Whether it has been requested again since then.
-    pub(crate) is_stalled: bool,
-    /// Whether it has stalled for so long that it no longer holds up other deltas.
-    pub(crate) is_suspended: bool,
-    /// The number of rounds without any new chunk in which its sender was heard.
-    pub(crate) ignored_requests: u32,
-    /// Whether its sender was heard in this round.
-    pub(crate) is_heard: bool,
+    pub(crate) state: FetchState,
+    pub(crate) ignored: IgnoredRequests,
     /// The writer of its latest large write.
     pub(crate) large_writer: Option<Origin>,
     pub(crate) trial: Trial,
@@ -123,16 +121,10 @@ pub(crate) struct Fetch {
     pub(crate) since: Instant,
     /// Its size at the start of the last two rounds, earlier first.
     marks: [usize; 2],
-    /// When a chunk last arrived or was requested again.
-    heard_at: Instant,
-    /// The number of retransmission requests since it last grew.
-    retransmissions: u32,
-    /// Whether the last chunk of a window has arrived out of order, with no request sent since.
-    pub(crate) is_window_over: bool,
+    /// Used only while the delta arrives in requested windows.
+    pub(super) recovery: WindowRecovery,
     /// Whether a flow has been asked to continue from the cursor since the delta last grew.
     is_redirected: bool,
-    /// The smoothed gap between two chunks.
-    spacing: Duration,
     /// The chunks that have overtaken others, and their size.
     ahead: BTreeMap<ChunkKey, (ChunkHead, Vec<u8>)>,
     ahead_bytes: usize,
@@ -144,7 +136,7 @@ impl Fetch {
             began: now,
             since: now,
             progress: now,
-            heard_at: now,
+            recovery: WindowRecovery::new(now),
             trial: Trial {
                 began: now,
                 ..Trial::default()
@@ -159,13 +151,18 @@ impl Fetch {
     }
 
     pub(crate) fn is_active(&self) -> bool {
-        self.peer().is_some() && !self.is_suspended
+        self.peer().is_some() && self.state != FetchState::Suspended
+    }
+
+    /// Whether it is stalled or suspended.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.state != FetchState::Running
     }
 
     /// Whether it yields to another delta that its sender has begun in a flow, which would otherwise
     /// be cancelled after a whole window.
     pub(crate) fn is_tentative(&self) -> bool {
-        self.is_stalled && self.delivery == Delivery::Window && self.bytes() < FIRST_WINDOW_BYTES
+        self.is_stalled() && self.delivery == Delivery::Window && self.bytes() < FIRST_WINDOW_BYTES
     }
 
     /// Drops the buffered chunks of a delta that has ended.
@@ -244,7 +241,9 @@ impl Fetch {
 
     /// Buffers a chunk that has overtaken others. Returns `false` if there is no room.
     pub(crate) fn keep_ahead(&mut self, head: ChunkHead, chunk: &[u8]) -> bool {
-        self.is_window_over |= head.end != ChunkEnd::More;
+        if head.end != ChunkEnd::More {
+            self.recovery.on_window_end();
+        }
         let limit = match self.delivery {
             Delivery::Window => MAX_REORDERED_CHUNKS,
             Delivery::Flow => MAX_UNACKED_DATAGRAMS,
@@ -293,9 +292,11 @@ impl Fetch {
 
     /// Records that the delta has grown.
     pub(crate) fn on_progress(&mut self, now: Instant) {
-        self.on_chunk(now);
-        (self.progress, self.retransmissions, self.ignored_requests) = (now, 0, 0);
-        (self.is_stalled, self.is_suspended, self.is_redirected) = (false, false, false);
+        self.recovery.on_progress(now);
+        self.progress = now;
+        self.state = FetchState::Running;
+        self.ignored.count = 0;
+        self.is_redirected = false;
     }
 
     /// Returns whether a flow's chunk is the first to show that the flow misses the cursor.
@@ -303,42 +304,18 @@ impl Fetch {
         self.receiver.is_bypassed_by(head) && !core::mem::replace(&mut self.is_redirected, true)
     }
 
-    /// Records when a chunk arrived, in order or not. This postpones retransmission: while chunks
-    /// keep arriving, the missing ones may too.
-    pub(crate) fn on_chunk(&mut self, now: Instant) {
-        if self.retransmissions == 0 {
-            let since = now.saturating_since(self.heard_at);
-            self.spacing = moving_average(self.spacing, since);
-        }
-        self.heard_at = now;
-    }
-
-    /// When to request a missing chunk again, with exponential backoff. `None` if the delta is not
-    /// active, or its sender retransmits.
+    /// When to request a missing chunk again. `None` if the delta is not active, or its sender
+    /// retransmits.
     pub(crate) fn retransmit_at(&self, rtt: Duration, timeout: Duration) -> Option<Instant> {
-        let timeout = match (self.delivery, self.is_window_over) {
-            (Delivery::Flow, _) => return None,
-            // After the end of a window, only reordered chunks can still arrive (RFC 8985, 6.2).
-            (Delivery::Window, true) => REPAIR_GRACE.max(part(rtt, 4)),
-            (Delivery::Window, false) => timeout,
-        };
-        let timeout = timeout.max(self.spacing.saturating_mul(CHUNK_GAP_FACTOR));
-        let pause = CHUNK_BACKOFF.delay(timeout, self.retransmissions);
-        self.is_active()
-            .then(|| self.heard_at.saturating_add(pause))
+        let is_requested = self.delivery == Delivery::Window && self.is_active();
+        is_requested.then(|| self.recovery.retransmit_at(rtt, timeout))
     }
 
     /// Records a retransmission request. Returns the vector to repeat if the sender of a large write
-    /// may have dropped the session. It does so first with a session that has needed only one window.
+    /// may have dropped the session.
     pub(crate) fn on_retransmission(&mut self, now: Instant) -> Option<VectorScope> {
-        let scope = match self.retransmissions > MAX_BARE_RETRANSMISSIONS {
-            true => VectorScope::Whole,
-            false => VectorScope::Active,
-        };
-        let may_be_forgotten = self.large_writer.is_some()
-            && (self.retransmissions >= MAX_BARE_RETRANSMISSIONS
-                || self.receiver.bytes() < FIRST_WINDOW_BYTES);
-        (self.retransmissions, self.heard_at) = (self.retransmissions.saturating_add(1), now);
-        may_be_forgotten.then_some(scope)
+        let is_in_first_window = self.receiver.bytes() < FIRST_WINDOW_BYTES;
+        let scope = self.recovery.on_retransmission(now, is_in_first_window);
+        self.large_writer.and(scope)
     }
 }

@@ -8,10 +8,12 @@
 //! 3. `flow_deltas` hands its chunks to a flow, which paces and retransmits them.
 //! 4. On the receiver, `receiving` collects the chunks in a `fetch`, and merges the complete delta.
 //!
+//! For peers without flows, `chunk_windows` and `window_recovery` replace the flow.
 //! `imports` and `importing` let one member fetch from another datacenter for all.
 //! `overflow` reports the peers whose writes do not fit into this node's map.
 
 pub(super) mod backlog;
+mod chunk_windows;
 pub(super) mod exchange;
 pub(super) mod fetch;
 pub(super) mod flow_deltas;
@@ -22,3 +24,4 @@ pub(super) mod receiving;
 pub(super) mod requesting;
 pub(super) mod sending;
 pub(super) mod sources;
+mod window_recovery;

@@ -231,8 +231,8 @@ impl Receiving {
         let fetch = self.sources.get_mut(peer);
         // A chunk may answer any copy of a repeated request, or none in a flow (Karn's algorithm).
         let is_ambiguous = fetch.is_some_and(|fetch| {
-            fetch.is_window_over = false;
-            fetch.is_stalled || fetch.delivery == Delivery::Flow
+            fetch.recovery.on_request();
+            fetch.is_stalled() || fetch.delivery == Delivery::Flow
         });
         self.requested
             .take_if(|(to, _)| *to == peer && is_ambiguous);
@@ -250,7 +250,7 @@ impl Receiving {
     ) -> bool {
         match self.sources.get(peer) {
             _ if self.avoids(env, peer) => false,
-            Some(fetch) => fetch.is_stalled || advertised.is_empty(),
+            Some(fetch) => fetch.is_stalled() || advertised.is_empty(),
             None => self.sources.try_reserve(env, peer, purpose),
         }
     }
@@ -323,7 +323,7 @@ impl Receiving {
         let mut receipt = Receipt::Accepted;
         if head.receiver == env.sender() && fetch.receiver.is_ahead(peer.origin, &head) {
             self.sample_rtt(env.now, peer.origin);
-            fetch.on_chunk(env.now);
+            fetch.recovery.on_chunk(env.now);
             fetch.delivery = delivery;
             if !fetch.keep_ahead(head, chunk) {
                 receipt = Receipt::Deferred;

@@ -5,13 +5,15 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::backlog::Backlog;
+use super::chunk_windows::ChunkWindows;
 use crate::base::bounded::Bounded;
 use crate::base::origin::Origin;
-use crate::base::time::{Instant, nanos, part};
+use crate::base::time::Instant;
 use crate::context::{Effects, MapOutgoing, Outgoing, Receiver};
 use crate::model::membership::datacenter::DatacenterId;
 use crate::model::replica::{Ask, ChunkEnd, DeltaSender, Map, Pull, ReplicaSummary, VectorItem};
 use crate::protocol::flow::FlowDelta;
+use crate::protocol::shared_map::confirm::hand_over::Share;
 use crate::wire::datagram::Encoder;
 use crate::wire::message::{Item, MapSummary};
 
@@ -20,6 +22,9 @@ const MAX_SYN_FRONTIERS: usize = 8;
 
 /// The number of rounds for which a log with new versions counts as recently changed.
 const RECENT_ROUNDS: usize = 4;
+
+/// The maximum number of peers that are served at once, outside of flows.
+const MAX_SERVED_PEERS: usize = 8;
 
 /// The sender of a datagram.
 #[derive(Clone, Copy, Debug)]
@@ -63,13 +68,12 @@ pub(crate) struct Sending {
     pub(crate) backlog: Backlog,
     /// The latest position in the apply order at the start of each recent round, newest first.
     rounds: [u64; RECENT_ROUNDS],
-    /// Each peer's flow control window, least recently used first.
-    windows: Bounded<(Origin, ChunkWindow), MAX_CHUNK_WINDOWS>,
+    windows: ChunkWindows,
     /// The responses that wait for a merge to end or for a list of live versions to be built, at
     /// most one per peer.
-    postponed: Bounded<Postponed, MAX_CHUNK_WINDOWS>,
+    postponed: Bounded<Postponed, MAX_SERVED_PEERS>,
     /// The peers that are fetching a large write, each with the time of its last window.
-    large_transfers: Bounded<(Origin, Instant), MAX_CHUNK_WINDOWS>,
+    large_transfers: Bounded<(Origin, Instant), MAX_SERVED_PEERS>,
     /// Until when a delta may be in progress.
     pub(crate) transfers_until: Instant,
 }
@@ -82,89 +86,14 @@ pub(crate) struct Postponed {
     pub(crate) left: u32,
 }
 
-/// The number of chunks sent in response to one request of a peer that has no flow (rule M6c).
-///
-/// It grows by a quarter if the previous window arrived in full and the next request is quick:
-/// within [`QUICK_REQUEST_TIME`], or 1.5 times the fastest so far. It therefore holds little more
-/// than the link carries in that time, and does not delay other traffic. It shrinks by a quarter if
-/// chunks were lost and the request is late. Loss with a quick request is taken to be random.
-#[derive(Clone, Copy, Debug)]
-struct ChunkWindow {
-    datagrams: u32,
-    sent_at: Instant,
-    /// The shortest time between sending a window that arrived in full and the next request.
-    min_rtt: Option<Duration>,
-}
-
-/// The initial window. 16 datagrams of 1400 bytes are 22 kB, which is small for a socket buffer but
-/// substantial for one RTT.
-const INITIAL_WINDOW_CHUNKS: u32 = 16;
-/// The minimum window.
-const MIN_WINDOW_CHUNKS: u32 = 4;
-/// The maximum window, which still fits Linux's default socket buffer.
-const MAX_WINDOW_CHUNKS: u32 = 64;
-
-/// A request that arrives within this time always counts as quick.
-const QUICK_REQUEST_TIME: Duration = Duration::from_millis(100);
-
-/// The maximum number of windows tracked, which is the number of peers served at once.
-const MAX_CHUNK_WINDOWS: usize = 8;
-
 /// A transfer that is further into one write than this is a large transfer. No write that fits
 /// a push is as long.
 pub(crate) const LARGE_TRANSFER_OFFSET: u32 = 2048;
 /// The number of large transfers at which new requests are refused. It is below the number of
 /// sessions, so that transfers do not evict each other.
 const MAX_LARGE_TRANSFERS: usize = 6;
-/// The bounds of the window that all large transfers share. It limits the queue that they build on
-/// the link: 128 chunks take 13 ms at 100 Mbit/s.
-const MIN_SHARED_WINDOW_CHUNKS: u32 = 48;
-const MAX_SHARED_WINDOW_CHUNKS: u32 = 128;
-/// The RTT per chunk of the shared window, so that a short path gets a short queue.
-const SHARED_WINDOW_RTT_PER_CHUNK: Duration = Duration::from_micros(100);
 /// The time without a request after which a large transfer no longer counts.
 const LARGE_TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
-
-impl ChunkWindow {
-    /// The window that large transfers on a path like this one share (rule M6f).
-    fn shared(self) -> u32 {
-        let rtt = self.min_rtt.map_or(u64::MAX, nanos);
-        let chunks = rtt.checked_div(nanos(SHARED_WINDOW_RTT_PER_CHUNK));
-        let chunks = chunks.and_then(|chunks| u32::try_from(chunks).ok());
-        (chunks.unwrap_or(u32::MAX)).clamp(MIN_SHARED_WINDOW_CHUNKS, MAX_SHARED_WINDOW_CHUNKS)
-    }
-
-    /// The next window. `has_all` is whether this one arrived in full.
-    fn next(self, now: Instant, has_all: bool) -> Self {
-        let quarter = self.datagrams.div_euclid(4).max(1);
-        let took = now.saturating_since(self.sent_at);
-        let min_rtt = match (self.min_rtt, has_all) {
-            (Some(min_rtt), true) => Some(min_rtt.min(took)),
-            (None, true) => Some(took),
-            (min_rtt, false) => min_rtt,
-        };
-        let quick = min_rtt.map_or(QUICK_REQUEST_TIME, |min_rtt| {
-            QUICK_REQUEST_TIME.max(min_rtt.saturating_add(part(min_rtt, 2)))
-        });
-        let is_quick = took <= quick;
-        let datagrams = match (has_all, is_quick) {
-            (true, true) => self
-                .datagrams
-                .saturating_add(quarter)
-                .min(MAX_WINDOW_CHUNKS),
-            (false, false) => self
-                .datagrams
-                .saturating_sub(quarter)
-                .max(MIN_WINDOW_CHUNKS),
-            _ => self.datagrams,
-        };
-        Self {
-            datagrams,
-            sent_at: now,
-            min_rtt,
-        }
-    }
-}
 
 /// Adds the map's hash to a SYN, unless the map is empty. Returns whether it did.
 pub(crate) fn write_hash(map: &Map, encoder: &mut Encoder<'_>) -> bool {
@@ -264,30 +193,20 @@ impl Sending {
         }
     }
 
-    /// Updates and returns a peer's window size. `resumed` is set if the peer is continuing a
-    /// delta, and says whether the previous window arrived in full.
-    pub(crate) fn window(&mut self, now: Instant, peer: Origin, resumed: Option<bool>) -> u32 {
-        let before = self.windows.take_first(|(known, _)| *known == peer);
-        let before = before.map(|(_, window)| window);
-        let first = ChunkWindow {
-            datagrams: INITIAL_WINDOW_CHUNKS,
-            sent_at: now,
-            min_rtt: None,
-        };
-        let window = match (before, resumed) {
-            (Some(before), Some(has_all)) => before.next(now, has_all),
-            _ => first,
-        };
-        self.windows.push((peer, window));
-        let transfers = u32::try_from(self.large_transfers.len()).unwrap_or(u32::MAX);
-        let share = window.shared().checked_div(transfers);
-        window.datagrams.min(share.unwrap_or(u32::MAX))
-    }
-
-    /// A peer's window size if it does not have to share the link with large transfers.
-    pub(crate) fn unshared_window(&self, peer: Origin) -> Option<u32> {
-        let found = self.windows.iter().find(|(known, _)| *known == peer);
-        found.map(|(_, window)| window.datagrams)
+    /// The number of chunks that answer a request if no flow takes the delta over.
+    pub(crate) fn window(
+        &mut self,
+        now: Instant,
+        peer: Origin,
+        resumed: Option<bool>,
+        share: Share,
+    ) -> u32 {
+        let shared = (self.windows).next(now, peer, resumed, self.large_transfers.len());
+        match share {
+            Share::Normal => shared,
+            Share::Whole => self.windows.unshared(peer).unwrap_or(shared),
+            Share::AtMost(chunks) => shared.min(chunks),
+        }
     }
 }
 
@@ -297,41 +216,4 @@ pub(crate) fn summary_of(advertised: Option<MapSummary>) -> ReplicaSummary {
         hash: u128::from_le_bytes(advertised.hash),
         prune_stamp: advertised.prune_stamp,
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn at(millis: u64) -> Instant {
-        Instant::ORIGIN.saturating_add(Duration::from_millis(millis))
-    }
-
-    #[test]
-    fn the_window_grows_without_loss_and_shrinks_under_congestion() {
-        let mut sending = Sending::default();
-        let peer = Origin {
-            id: crate::base::identity::NodeId::from_u64(1),
-            generation: crate::base::identity::Generation::ZERO,
-        };
-        let mut window = sending.window(at(0), peer, None);
-        assert_eq!(window, INITIAL_WINDOW_CHUNKS);
-        for round in 1..20 {
-            let next = sending.window(at(10 * round), peer, Some(true));
-            assert!(next > window || next == MAX_WINDOW_CHUNKS);
-            window = next;
-        }
-        assert_eq!(window, MAX_WINDOW_CHUNKS);
-        let slow = sending.window(at(500), peer, Some(true));
-        assert_eq!(slow, window, "a slow link is full already");
-        let lossy = sending.window(at(510), peer, Some(false));
-        assert_eq!(lossy, window, "random loss does not change the window");
-        for round in 0..20 {
-            let next = sending.window(at(700 + 200 * round), peer, Some(false));
-            assert!(next < window || next == MIN_WINDOW_CHUNKS);
-            window = next;
-        }
-        assert_eq!(window, MIN_WINDOW_CHUNKS);
-        assert_eq!(sending.window(at(5000), peer, None), INITIAL_WINDOW_CHUNKS);
-    }
 }

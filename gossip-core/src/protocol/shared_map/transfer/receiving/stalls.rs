@@ -10,7 +10,7 @@ use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, Receiver, Tim
 use crate::model::membership::{MemberState, Record};
 use crate::model::replica::{Map, VectorScope};
 use crate::protocol::shared_map::first_sync::peers::is_live;
-use crate::protocol::shared_map::transfer::fetch::{Delivery, Fetch};
+use crate::protocol::shared_map::transfer::fetch::{Delivery, Fetch, FetchState};
 use crate::protocol::shared_map::transfer::sources::{MIN_IGNORED_REQUESTS, Purpose};
 
 /// The intervals without progress after which a delta no longer holds up others, and after which
@@ -68,7 +68,7 @@ impl Receiving {
     /// Records that a peer is running and reachable.
     pub(crate) fn on_heard(&mut self, peer: Origin) {
         if let Some(fetch) = self.sources.get_mut(peer) {
-            fetch.is_heard = true;
+            fetch.ignored.is_heard_in_round = true;
         }
     }
 
@@ -104,19 +104,25 @@ impl Receiving {
         let mut stalled = Vec::new();
         for fetch in self.sources.iter_mut() {
             let waited = env.now.saturating_since(fetch.progress);
-            let is_heard = core::mem::take(&mut fetch.is_heard);
-            fetch.is_stalled = waited
-                >= match fetch.delivery {
-                    Delivery::Window => part(env.config.interval, 2),
-                    Delivery::Flow => env.link_intervals(1).max(patience),
-                };
+            let is_heard = core::mem::take(&mut fetch.ignored.is_heard_in_round);
             let is_live = fetch.peer().is_some_and(|it| is_live(&members.table, it));
-            fetch.is_stalled |= !is_live && waited >= part(env.config.interval, 2);
+            // A flow pauses by itself for an RTT or a probe timeout, unless its sender is down.
+            let stall_after = match fetch.delivery {
+                Delivery::Flow if is_live => env.link_intervals(1).max(patience),
+                Delivery::Flow | Delivery::Window => part(env.config.interval, 2),
+            };
             let is_idle = !fetch.is_advancing();
-            fetch.is_suspended = waited >= suspend_after && is_idle || fetch.is_stalled && !is_live;
-            if fetch.is_stalled {
-                fetch.ignored_requests = match is_idle {
-                    true => fetch.ignored_requests.saturating_add(is_heard.into()),
+            let is_silent = is_idle && waited >= suspend_after;
+            fetch.state = if waited < stall_after {
+                FetchState::Running
+            } else if is_silent || !is_live {
+                FetchState::Suspended
+            } else {
+                FetchState::Stalled
+            };
+            if fetch.is_stalled() {
+                fetch.ignored.count = match is_idle {
+                    true => fetch.ignored.count.saturating_add(is_heard.into()),
                     // Chunks behind a gap show that the sender still serves the delta.
                     false => 0,
                 };
@@ -127,7 +133,7 @@ impl Receiving {
         // backoff, each new delta would be abandoned at the same pause.
         let min_retries = MIN_IGNORED_REQUESTS.saturating_mul(2_u32.saturating_pow(self.abandoned));
         let max_retries = max_retries.unwrap_or(u32::MAX).max(min_retries);
-        let is_ignored = |fetch: &Fetch| fetch.is_stalled && fetch.ignored_requests > max_retries;
+        let is_ignored = |fetch: &Fetch| fetch.is_stalled() && fetch.ignored.count > max_retries;
         if (self.sources.iter()).any(|it| it.delivery == Delivery::Flow && is_ignored(it)) {
             self.abandoned = self.abandoned.saturating_add(1);
         }
@@ -138,12 +144,11 @@ impl Receiving {
                         && record.log().generation() <= peer.generation
                 })
             };
-            fetch.is_stalled
-                && (!fetch.peer().is_some_and(may_return)
-                    || is_ignored(fetch)
-                    || env.now.saturating_since(fetch.progress)
-                        > env.intervals(MAX_STALLED_INTERVALS)
-                    || fetch.is_redundant(map))
+            // Only its sender can resume a delta, and it may never do so.
+            let is_orphaned = !fetch.peer().is_some_and(may_return) || is_ignored(fetch);
+            let waited = env.now.saturating_since(fetch.progress);
+            let is_overdue = waited > env.intervals(MAX_STALLED_INTERVALS);
+            fetch.is_stalled() && (is_orphaned || is_overdue || fetch.is_redundant(map))
         });
         stalled.retain(|peer| self.sources.get(*peer).is_some());
         for peer in stalled {
