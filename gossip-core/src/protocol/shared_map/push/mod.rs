@@ -9,7 +9,8 @@
 //!
 //! A write that cannot be pushed is announced by `offers`, and `spreading` has its receivers fetch
 //! it. `pauses` stops pushes to a member that cannot use them, and `breaker` stops those that
-//! overload this node's own link. [`transfer`](super::transfer) delivers whatever pushes miss.
+//! overload this node's own link; `throttling` applies both.
+//! [`transfer`](super::transfer) delivers whatever pushes miss.
 
 pub(super) mod batches;
 pub(super) mod breaker;
@@ -21,3 +22,4 @@ pub(super) mod offers;
 pub(super) mod pauses;
 pub(super) mod repair;
 pub(super) mod spreading;
+mod throttling;
