@@ -188,6 +188,10 @@ impl SharedMap {
 
     /// Runs one round: resumes a stalled delta, expires values and collects garbage. `max_retries`
     /// is as in [`Receiving::on_round`].
+    ///
+    /// Three orders matter. Sessions read the recorded deaths before collection adds more than the
+    /// map remembers. Changes are emitted after expiry has caused them. Pauses are renewed from the
+    /// lag of this round.
     pub(crate) fn maintain(
         &mut self,
         env: &Env,

@@ -12,19 +12,33 @@
 //! - `commands` and `member_state` execute the application's commands;
 //! - `forks` and `suspicion` keep the branches of a reverted node's log apart;
 //! - `lag` measures how far this node is behind;
-//! - `work_schedule` schedules the steps of long operations, such as merging a large delta;
+//! - `work_schedule` schedules the slices of long operations, such as merging a large delta;
 //! - `limits` derives the size limits from the configuration.
 //!
-//! The protocol:
-//! - A SYN carries the map's digest (hash and prune stamp) and its recently advanced frontiers,
-//!   unless the map is empty.
-//! - A node that sees a difference sends what the peer lacks and requests what it lacks itself. A
-//!   peer that missed only recent writes gets batches; any other gets a delta.
-//! - If the advertised frontiers do not account for the peer's hash, the node sends its version
-//!   vector. A long one is first abridged to its active logs.
-//! - A delta travels in a flow, or in requested windows if a peer has no flows. While one is slow,
-//!   other peers are tried too.
-//! - New writes travel down a push tree. Lost ones are requested by version range.
+//! # How a write reaches a peer
+//!
+//! A *batch* is a range of one writer's log. Peers keep batches for five rounds, and apply them at
+//! once. A *delta* is everything that a peer lacks, and is applied only when it is complete.
+//!
+//! | Way | It is taken if | Module |
+//! |---|---|---|
+//! | Pushed batch | The write fits a datagram. This is the ordinary case | `push::batches` |
+//! | Collected batch | Many members write, so their batches share datagrams | `push::collecting` |
+//! | Requested batch | The peer sees a gap, because a push was lost | `push::repair` |
+//! | Batch for a digest | A SYN shows that the peer lacks only recent writes | `transfer::exchange` |
+//! | Offered delta | The write is too large to push, or the push queue overflowed | `push::offers` |
+//! | Delta for a digest | A SYN shows that the peer lacks older writes | `transfer::exchange` |
+//! | Step | That backlog is long, and writes continue | `transfer::backlog` |
+//! | Imported delta | The write is in another datacenter, and one bridge fetches it for all | `transfer::imports` |
+//! | Initial sync | The peer has just joined | `first_sync` |
+//!
+//! The writer chooses between pushing and offering by the size of the write. The peer chooses
+//! between the others: it requests batches while their versions are recent, and otherwise one delta
+//! at a time. Digests alone would deliver every write, so all other ways only save time or traffic.
+//!
+//! A digest is the hash of a version vector, with the frontiers that advanced recently. If those do
+//! not explain the hash, the peers exchange their vectors. A delta travels in a flow, or in
+//! requested windows if a peer has no flows.
 
 mod commands;
 mod confirm;

@@ -158,7 +158,9 @@ impl Map {
     /// drop the local writes that have the same versions.
     fn abort_if_forked(&mut self, merge: &mut Merge) -> Option<ChunkOutcome> {
         let is_forked = merge.is_contested && self.frontier(self.own) > 0;
-        self.tail(self.own).filter(|_| is_forked)?;
+        if !is_forked || self.tail(self.own).is_none() {
+            return None;
+        }
         self.unconfirm_if_forged(self.own, merge.live_set.known(self.own));
         self.abort(merge);
         Some(ChunkOutcome::Applied {
@@ -370,6 +372,7 @@ impl Map {
         }
         if self.pruned_origins.owes_marker() && log_state == OwnLog::Sound {
             if self.is_outdated() {
+                // Peers would reject a marker in this log, so it waits for the next generation.
                 log_state = OwnLog::Pruned;
             } else {
                 self.write_prune_marker();

@@ -285,14 +285,21 @@ impl SharedMap {
 
     /// Handles the repair timer.
     pub(crate) fn on_repair_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
-        let is_syncing = self.receiving.is_busy() && !self.first_sync.is_synced();
+        let is_syncing = self.receiving.is_busy() && !self.is_synced();
+        let is_fetching = self.receiving.sources.peers().next().is_some();
+        // Repair leaves these versions to a delta, which requested batches would duplicate.
         let is_expected = |wanted: Wanted| {
+            let writer = wanted.origin;
+            // The initial sync brings every log.
             is_syncing
-                || begins_by_delta(&self.map, wanted.origin)
-                || self.receiving.sources.peers().next().is_some()
-                    && self.lag.beyond_repair(env).any(|it| it == wanted.origin)
+                // Batches could bring a witness without the keys that follow it.
+                || begins_by_delta(&self.map, writer)
+                // Peers no longer keep the first missing batch, so later ones could not be applied.
+                || is_fetching && self.lag.beyond_repair(env).any(|it| it == writer)
+                // An offered write is in no batch.
                 || self.offers.expects(wanted)
-                || self.receiving.carries(&self.map, wanted.origin)
+                // The delta in progress already has more than one response would bring.
+                || self.receiving.carries(&self.map, writer)
         };
         let route = RepairRoute {
             imports: &self.imports,

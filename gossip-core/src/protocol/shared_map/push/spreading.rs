@@ -88,16 +88,12 @@ impl SharedMap {
         }
         let timeout = self.receiving.timeout(self.repair.timing.timeout());
         let is_underway = |source, writer| {
+            let mut across_link = self.receiving.sources.across_link_to(env, members, source);
+            let datacenter = members.table.datacenter_of(source);
             self.receiving.is_fetching(&self.map, source, writer)
-                || self
-                    .receiving
-                    .sources
-                    .across_link_to(env, members, source)
-                    .count()
-                    > 0
-                || self
-                    .imports
-                    .awaits(env, members.table.datacenter_of(source))
+                // In these cases, the request would draw a second copy between the datacenters.
+                || across_link.next().is_some()
+                || self.imports.awaits(env, datacenter)
         };
         if let Some(request) =
             (self.offers).poll_request(env, members, effects, timeout, is_underway)

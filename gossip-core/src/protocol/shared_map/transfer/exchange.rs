@@ -225,6 +225,18 @@ impl SharedMap {
         VectorScope::Active
     }
 
+    /// Whether a delta from this peer would be of use now.
+    fn wants_delta_from(&self, env: &Env, peer: Peer) -> bool {
+        // A merge accepts no chunks.
+        !self.map.is_busy()
+            // Its last delta did not fit the map, and the next would be the same.
+            && !self.receiving.avoids(env, peer.origin)
+            // The answer to an offer is on its way, and would carry the same writes.
+            && !self.offers.awaits_other_than(env.now, peer.origin.id)
+            // A second copy would cross the link between the datacenters.
+            && !self.awaits_import(env, peer.datacenter)
+    }
+
     /// Responds to a request or a digest. Returns the peer's version vector, if that is known.
     fn answer_pull(
         &mut self,
@@ -242,10 +254,7 @@ impl SharedMap {
             self.repair
                 .record_advertised(env, effects, &self.map, *advertised, peer.origin.id);
         }
-        let may_request = may_request && !self.map.is_busy();
-        let may_request = may_request && !self.receiving.avoids(env, peer.origin);
-        let may_request = may_request && !self.offers.awaits_other_than(env.now, peer.origin.id);
-        let may_request = may_request && !self.awaits_import(env, peer.datacenter);
+        let may_request = may_request && self.wants_delta_from(env, peer);
         let pull = self.defer_to_flow(peer, *pull);
         let pull = &self.sending.admit(env.now, pull);
         let sessions = &mut self.sending.sessions;

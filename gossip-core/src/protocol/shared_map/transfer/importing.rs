@@ -19,8 +19,9 @@ use crate::wire::message::ImportNotice;
 impl SharedMap {
     /// Whether this node requests nothing from a datacenter, because the importer does.
     pub(in super::super) fn awaits_import(&self, env: &Env, from: DatacenterId) -> bool {
-        // The end of an initial sync needs a short delta from remote bridges too (rule M12d).
-        self.imports.awaits(env, from) && (self.is_synced() || !self.map.has_basis())
+        // Ending an initial sync takes a short delta from remote bridges too (rule M12d).
+        let is_finishing_sync = self.map.has_basis() && !self.is_synced();
+        self.imports.awaits(env, from) && !is_finishing_sync
     }
 
     /// Sends a notice if this node is the importer, and `source` is in another datacenter.

@@ -4,6 +4,7 @@ mod stalls;
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
+use core::ops::ControlFlow;
 use core::time::Duration;
 
 use super::fetch::{Arrival, Delivery, Fetch, MAX_REORDERED_CHUNKS, Receipt};
@@ -316,8 +317,8 @@ impl Receiving {
         let mut fetch = match self.sources.take(peer.origin, head.session) {
             Some(fetch) => fetch,
             None => match self.begin(env, members, (peer.origin, delivery), head, chunk) {
-                Ok(fetch) => fetch,
-                Err(receipt) => return receipt,
+                ControlFlow::Continue(fetch) => fetch,
+                ControlFlow::Break(receipt) => return receipt,
             },
         };
         let mut receipt = Receipt::Accepted;
@@ -356,7 +357,8 @@ impl Receiving {
         receipt
     }
 
-    /// Decides whether a chunk that belongs to no delta in progress starts one.
+    /// Decides whether a chunk that belongs to no delta in progress starts one. Otherwise the
+    /// chunk needs no further handling, and this returns what has become of it.
     fn begin(
         &mut self,
         env: &Env,
@@ -364,42 +366,46 @@ impl Receiving {
         (peer, delivery): (Origin, Delivery),
         head: ChunkHead,
         chunk: &[u8],
-    ) -> Result<Fetch, Receipt> {
+    ) -> ControlFlow<Receipt, Fetch> {
+        // A delta of one chunk takes no buffer, so no limit on sources applies.
         if head.after.is_beginning() && head.end.is_complete() {
-            return Ok(self.sources.continue_sequel(env.now, peer));
+            return ControlFlow::Continue(self.sources.continue_sequel(env.now, peer));
         }
         if let Some(ended) = self.sources.end_of(peer, &head) {
+            // The acknowledgement was lost. Without another, the sender would keep retransmitting.
             if ended.completed_as_of.is_some_and(|last| head.as_of <= last) {
-                return Err(Receipt::Accepted);
+                return ControlFlow::Break(Receipt::Accepted);
             }
+            // Acknowledging a dropped delta would keep it running, and block the next one.
             if delivery == Delivery::Flow && ended.completed_as_of.is_none() {
                 let timeout = self.timeout(part(env.config.interval, 4));
                 ended.admit(env.now, &head, timeout)?;
             }
         }
+        // Behind a long queue, the one chunk that answers a SYN would block its sender's flow.
         if delivery == Delivery::Flow && head.receiver == env.sender() {
             (self.sources).discard(env, |it| it.peer() == Some(peer) && it.is_tentative());
         }
-        // A single chunk that asks for a request answers a SYN.
+        // Neither a delta that nothing requested nor a second one across a link may join others.
         let answers_syn = head.end == ChunkEnd::Pause && head.after.is_beginning();
         let shares_link = self.sources.across_link_to(env, members, peer.id).count() > 0;
         let purpose = match answers_syn || shares_link {
             true => Purpose::AntiEntropy,
             false => Purpose::Requested,
         };
-        if head.receiver != env.sender()
-            || self.avoids(env, peer)
-            || !self.sources.admits_from(env, peer, purpose)
-        {
+        // A delta is valid only for the generation for which it was built (rule M5).
+        let is_stale = head.receiver != env.sender();
+        if is_stale || self.avoids(env, peer) || !self.sources.admits_from(env, peer, purpose) {
             if delivery == Delivery::Flow {
                 self.sources.record_end(env, peer, head.session, None);
             }
-            return Err(Receipt::Unwanted);
+            return ControlFlow::Break(Receipt::Unwanted);
         }
+        // Dropping a chunk that has overtaken the first would turn reordering into loss.
         if !head.after.is_beginning() {
             self.sample_rtt(env.now, peer);
             if self.early.len() >= MAX_REORDERED_CHUNKS {
-                return Err(Receipt::Deferred);
+                return ControlFlow::Break(Receipt::Deferred);
             }
             self.early.push(EarlyChunk {
                 peer,
@@ -408,7 +414,7 @@ impl Receiving {
                 delivery,
                 arrived: env.now,
             });
-            return Err(Receipt::Accepted);
+            return ControlFlow::Break(Receipt::Accepted);
         }
         self.sources.forget_end(peer, head.session);
         let mut fetch = self.sources.begin(env, peer);
@@ -416,7 +422,7 @@ impl Receiving {
         for early in self.early.extract_if(.., is_of_delta) {
             fetch.keep_ahead(early.head, &early.bytes);
         }
-        Ok(fetch)
+        ControlFlow::Continue(fetch)
     }
 
     /// Adds a chunk to a delta if it continues it. Returns whether the next must be requested.
@@ -525,11 +531,12 @@ impl Receiving {
     ) {
         self.overflow.on_applied(peer.id);
         self.abandoned = 0;
-        (self.counter_requested_at, self.applied_at) = (None, env.now);
+        self.counter_requested_at = None;
+        self.applied_at = env.now;
         self.requested.take_if(|(to, _)| *to == peer);
         // A delta that contests the own log may have been abandoned. A step does not cover its
         // sender, which matters if the initial sync starts again (rule M12e).
-        self.applied = Some(peer).filter(|_| own != OwnLog::Contested && !self.is_step);
+        self.applied = (own != OwnLog::Contested && !self.is_step).then_some(peer);
         self.arrival = Some(Arrival::new(map, peer.id, large_writer));
         self.sources.on_applied(env, map, peer);
         count(&mut effects.metrics.map_deltas_applied);

@@ -3,8 +3,17 @@
 //! A second source helps if the first is slow or lacks a write. If this node's own link is the
 //! bottleneck, it only duplicates the transfer. The two cases look alike in advance, so the node
 //! tries a source briefly, keeps it if it is faster or brings other writes, and otherwise backs off.
+//!
+//! Three methods decide whether a delta may begin, and each builds on the one before:
+//!
+//! | Method | Question |
+//! |---|---|
+//! | `admits` | Is there capacity for a delta from any further peer? |
+//! | `admits_from` | Is there for this peer? One that the node `expects` needs no capacity |
+//! | `try_reserve` | May the node send this peer a request? An initial sync asks only one at a time |
 
 use alloc::vec::Vec;
+use core::ops::ControlFlow;
 use core::time::Duration;
 
 use super::fetch::{Delivery, FIRST_WINDOW_BYTES, Fetch, Receipt, Trial};
@@ -69,11 +78,11 @@ impl Ended {
         now: Instant,
         head: &ChunkHead,
         timeout: Duration,
-    ) -> Result<(), Receipt> {
+    ) -> ControlFlow<Receipt> {
         match self.asked_again_at {
-            Some(_) if head.after.is_beginning() => Ok(()),
-            Some(at) if now.saturating_since(at) < timeout => Err(Receipt::Deferred),
-            _ => Err(Receipt::Unwanted),
+            Some(_) if head.after.is_beginning() => ControlFlow::Continue(()),
+            Some(at) if now.saturating_since(at) < timeout => ControlFlow::Break(Receipt::Deferred),
+            _ => ControlFlow::Break(Receipt::Unwanted),
         }
     }
 }
@@ -261,8 +270,9 @@ impl Sources {
     pub(crate) fn continue_sequel(&mut self, now: Instant, peer: Origin) -> Fetch {
         let mut fetch = Fetch::new(now);
         if let Some(it) = self.sequel.take_if(|it| it.peer == peer) {
-            (fetch.earlier_bytes, fetch.since, fetch.trial) =
-                (it.earlier_bytes, it.since, it.trial);
+            fetch.earlier_bytes = it.earlier_bytes;
+            fetch.since = it.since;
+            fetch.trial = it.trial;
         }
         fetch
     }
@@ -324,9 +334,9 @@ impl Sources {
             let bytes: usize = self.iter().map(|fetch| fetch.receiver.bytes()).sum();
             let is_over = count > MAX_FETCHES || count > 1 && bytes > max_bytes;
             let smallest = (self.iter()).min_by_key(|it| (it.is_active(), it.receiver.bytes()));
-            match smallest.and_then(Fetch::peer).filter(|_| is_over) {
-                Some(peer) => self.discard(env, |fetch| fetch.peer() == Some(peer)),
-                None => return self.remove_freed(),
+            match smallest.and_then(Fetch::peer) {
+                Some(peer) if is_over => self.discard(env, |fetch| fetch.peer() == Some(peer)),
+                _ => return self.remove_freed(),
             }
         }
     }
@@ -405,10 +415,12 @@ impl Sources {
             let mut larger = self.active().filter(|it| it.total_bytes() > bytes);
             larger.any(|larger| {
                 let writers: Vec<Origin> = larger.needed_writers(map).collect();
-                !map.has_basis()
-                    || larger.is_mostly_live_set() && fetch.receiver.live_set_bytes() > 0
-                    || fetch.needed_writers(map).any(|it| writers.contains(&it))
-                        && (fetch.large_writer).is_none_or(|it| writers.contains(&it))
+                let repeats_live_set =
+                    larger.is_mostly_live_set() && fetch.receiver.live_set_bytes() > 0;
+                let shares_writer = fetch.needed_writers(map).any(|it| writers.contains(&it));
+                // Dropping it would delay a large write that only this source is delivering.
+                let has_own_write = fetch.large_writer.is_some_and(|it| !writers.contains(&it));
+                !map.has_basis() || repeats_live_set || shares_writer && !has_own_write
             })
         })
     }
