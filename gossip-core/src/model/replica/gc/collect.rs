@@ -9,11 +9,12 @@
 //! The deletes of an atomic batch are collected together, and superseded together. A concurrent
 //! batch that arrives later then loses on all of their keys or on none.
 
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use smallvec::SmallVec;
 
-use super::tombstones::{Deletes, Tombstone};
+use super::tombstones::Deletes;
 use crate::base::key_value::Policy;
 use crate::base::origin::Origin;
 use crate::base::time::millis;
@@ -46,26 +47,27 @@ impl Map {
         let Some(due) = self.wall.as_millis().checked_sub(millis(grace)) else {
             return false;
         };
-        self.retire_oldest(due, usize::MAX) > 0 && self.garbage.tombstones().has_due(due)
+        let batches = (self.garbage.tombstones()).due_batches(due, self.writes_per_step());
+        self.retire_all(batches) > 0 && self.garbage.tombstones().has_due(due)
     }
 
-    /// Collects the oldest tombstones of shared keys beyond `max`. Returns whether work is left.
+    /// Collects the tombstones of shared keys beyond `max`. Returns whether work is left.
     pub(crate) fn collect_excess(&mut self, max: usize) -> bool {
         let excess = self.garbage.tombstones().len().saturating_sub(max);
-        excess > 0
-            && self.retire_oldest(u64::MAX, excess) > 0
-            && self.garbage.tombstones().len() > max
+        if excess == 0 {
+            return false;
+        }
+        let count = excess.min(self.writes_per_step());
+        let batches = self.garbage.tombstones().excess_batches(count);
+        self.retire_all(batches) > 0 && self.garbage.tombstones().len() > max
     }
 
-    /// Retires about `count` tombstones that date from `due` or earlier, and at most one step's
-    /// worth. Returns how many it has handled.
-    fn retire_oldest(&mut self, due: u64, count: usize) -> usize {
-        let count = count.min(self.writes_per_step());
-        let batches = self.garbage.tombstones().oldest_batches(due, count);
+    /// Returns how many tombstones it has handled.
+    fn retire_all(&mut self, batches: Vec<Deletes>) -> usize {
         batches.into_iter().map(|batch| self.retire(batch)).sum()
     }
 
-    /// Collects the oldest tombstones early, until the map has at most `bytes`, or its tombstones
+    /// Collects tombstones early, until the map has at most `bytes`, or its tombstones
     /// at most `kept` bytes. Returns how many it has handled, including those for which it first
     /// had to delete a concurrent value.
     pub fn relieve(&mut self, bytes: usize, kept: usize) -> usize {
@@ -73,7 +75,7 @@ impl Map {
         for batch in self
             .garbage
             .tombstones()
-            .oldest_batches(u64::MAX, self.writes_per_step())
+            .excess_batches(self.writes_per_step())
         {
             if self.bytes() <= bytes || self.dead_bytes() <= kept {
                 break;
@@ -217,12 +219,9 @@ impl Map {
         if self.hiders_among(&[slot]).is_empty() {
             return 1;
         }
-        let slots = match (self.writes.get(slot)).and_then(|held| Tombstone::of(slot, held)) {
-            Some(entry) => self
-                .garbage
-                .tombstones()
-                .slots(self.garbage.tombstones().batch_of(entry))
-                .collect(),
+        let tombstones = self.garbage.tombstones();
+        let slots = match (self.writes.get(slot)).and_then(|held| tombstones.batch_of(slot, held)) {
+            Some(batch) => tombstones.slots(batch).collect(),
             None => Slots::from_slice(&[slot]),
         };
         self.supersede_together(&self.hiders_among(&slots));

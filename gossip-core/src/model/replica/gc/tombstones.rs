@@ -7,9 +7,28 @@ use core::ops::RangeInclusive;
 use crate::api::batch::MAX_BATCH_OPERATIONS;
 use crate::model::replica::storage::slab::{Held, WriteSlot};
 
+/// Early collection keeps one expiry per this many deletes. A map that is full of old deletes would
+/// otherwise collect each expiry at once, and send a live set to every peer that is behind.
+const DELETES_PER_KEPT_EXPIRY: usize = 15;
+
+/// Why a write has no value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    /// The application has deleted its key.
+    Delete,
+    /// Its TTL has passed, or it covers a value that has lost a conflict (rule M16).
+    Expiry,
+}
+
+impl Kind {
+    fn of(held: &Held) -> Self {
+        held.write().lifetime.map_or(Self::Delete, |_| Self::Expiry)
+    }
+}
+
 /// The entry of a delete or an erased value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Tombstone {
+struct Tombstone {
     /// The Unix millisecond at which the grace period starts.
     since: u64,
     /// A hash of the log and the stamp, which makes the deletes of an atomic batch adjacent. A
@@ -20,7 +39,7 @@ pub(crate) struct Tombstone {
 
 impl Tombstone {
     /// The entry of the write in a slot, unless it has a value.
-    pub(crate) fn of(slot: WriteSlot, held: &Held) -> Option<Self> {
+    fn of(slot: WriteSlot, held: &Held) -> Option<Self> {
         let write = held.write();
         let since = write.dies_at().filter(|_| write.value.is_none())?;
         let [a, b, c, d, ..] = write.stamp.to_bits().to_le_bytes();
@@ -35,71 +54,112 @@ impl Tombstone {
 }
 
 /// The tombstones of one atomic batch, or a single one.
-pub(crate) struct Deletes(RangeInclusive<Tombstone>);
+pub(crate) struct Deletes(Kind, RangeInclusive<Tombstone>);
 
 /// The held writes without a value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Tombstones(BTreeSet<Tombstone>);
+pub(crate) struct Tombstones {
+    deletes: BTreeSet<Tombstone>,
+    expiries: BTreeSet<Tombstone>,
+}
 
 impl Tombstones {
+    const fn index(&self, kind: Kind) -> &BTreeSet<Tombstone> {
+        match kind {
+            Kind::Delete => &self.deletes,
+            Kind::Expiry => &self.expiries,
+        }
+    }
+
+    fn index_of(&mut self, held: &Held) -> &mut BTreeSet<Tombstone> {
+        match Kind::of(held) {
+            Kind::Delete => &mut self.deletes,
+            Kind::Expiry => &mut self.expiries,
+        }
+    }
+
     pub(super) fn len(&self) -> usize {
-        self.0.len()
+        self.deletes.len().saturating_add(self.expiries.len())
     }
 
     /// Lists the write in a slot, unless it has a value.
     pub(crate) fn insert(&mut self, slot: WriteSlot, held: &Held) {
-        self.0.extend(Tombstone::of(slot, held));
+        if let Some(entry) = Tombstone::of(slot, held) {
+            self.index_of(held).insert(entry);
+        }
     }
 
     /// Removes the entry of a write that is dropped, if it has one.
     pub(crate) fn remove(&mut self, slot: WriteSlot, held: &Held) {
-        let was_listed = Tombstone::of(slot, held).is_none_or(|entry| self.0.remove(&entry));
+        let entry = Tombstone::of(slot, held);
+        let was_listed = entry.is_none_or(|entry| self.index_of(held).remove(&entry));
         debug_assert!(was_listed, "every tombstone is listed");
     }
 
     /// Whether a tombstone dates from `due` (Unix milliseconds) or earlier.
     pub(super) fn has_due(&self, due: u64) -> bool {
-        self.0.first().is_some_and(|oldest| oldest.since <= due)
+        self.due(due).next().is_some()
     }
 
-    /// The slots of the tombstones that date from `due` or earlier, oldest first.
+    /// The slots of the tombstones that date from `due` or earlier.
     pub(crate) fn due(&self, due: u64) -> impl Iterator<Item = WriteSlot> {
-        self.0
-            .iter()
-            .take_while(move |it| it.since <= due)
-            .map(|it| it.slot)
+        let entries = self.oldest(Kind::Expiry, due);
+        (entries.chain(self.oldest(Kind::Delete, due))).map(|it| it.slot)
     }
 
-    /// The oldest batches that date from `due` or earlier, and start within the first `max`
-    /// tombstones.
-    pub(super) fn oldest_batches(&self, due: u64, max: usize) -> Vec<Deletes> {
-        let oldest = self.0.iter().take(max);
-        let oldest: Vec<_> = oldest.take_while(|it| it.since <= due).copied().collect();
-        let mut batches = Vec::new();
-        for entries in oldest.chunk_by(Tombstone::is_same_batch) {
-            match entries.first().and_then(|first| self.whole_batch(*first)) {
-                Some(batch) => batches.push(batch),
-                None => batches.extend(entries.iter().map(|entry| Deletes(*entry..=*entry))),
+    fn oldest(&self, kind: Kind, due: u64) -> impl Iterator<Item = Tombstone> {
+        let entries = self.index(kind).iter().copied();
+        entries.take_while(move |it| it.since <= due)
+    }
+
+    /// The batches that start within the first `max` tombstones from `due` or earlier.
+    pub(super) fn due_batches(&self, due: u64, max: usize) -> Vec<Deletes> {
+        self.batches(due, max, max)
+    }
+
+    /// The batches that start within the `max` tombstones that are the first to go if memory is
+    /// short (rule M14a). Expiries go before deletes, because the application has relied on a
+    /// delete to win over earlier writes.
+    pub(super) fn excess_batches(&self, max: usize) -> Vec<Deletes> {
+        let kept = self.deletes.len().div_euclid(DELETES_PER_KEPT_EXPIRY);
+        self.batches(u64::MAX, self.expiries.len().saturating_sub(kept), max)
+    }
+
+    /// Takes up to `max_expiries` expiries and then deletes, each oldest first, up to `max` in all.
+    fn batches(&self, due: u64, max_expiries: usize, max: usize) -> Vec<Deletes> {
+        let (mut batches, mut left) = (Vec::new(), max);
+        for (kind, limit) in [(Kind::Expiry, max_expiries), (Kind::Delete, max)] {
+            let oldest: Vec<_> = self.oldest(kind, due).take(limit.min(left)).collect();
+            left = left.saturating_sub(oldest.len());
+            for entries in oldest.chunk_by(Tombstone::is_same_batch) {
+                match entries.first().and_then(|it| self.whole_batch(kind, *it)) {
+                    Some(batch) => batches.push(batch),
+                    None => batches.extend(entries.iter().map(|it| Deletes(kind, *it..=*it))),
+                }
             }
         }
         batches
     }
 
-    /// The tombstones that were written in one atomic batch with `entry`.
-    pub(super) fn batch_of(&self, entry: Tombstone) -> Deletes {
-        self.whole_batch(entry).unwrap_or(Deletes(entry..=entry))
+    /// The tombstones that were written in one atomic batch with the write in `slot`. `None` if
+    /// that has a value.
+    pub(super) fn batch_of(&self, slot: WriteSlot, held: &Held) -> Option<Deletes> {
+        let (kind, entry) = (Kind::of(held), Tombstone::of(slot, held)?);
+        let batch = self.whole_batch(kind, entry);
+        Some(batch.unwrap_or(Deletes(kind, entry..=entry)))
     }
 
     /// `None` if more tombstones share the stamp than a batch can have. They are then handled one
     /// by one, so that a peer cannot make a step arbitrarily long.
-    fn whole_batch(&self, entry: Tombstone) -> Option<Deletes> {
+    fn whole_batch(&self, kind: Kind, entry: Tombstone) -> Option<Deletes> {
         let [first, last] = [0, WriteSlot::MAX].map(|slot| Tombstone { slot, ..entry });
-        let excess = self.0.range(first..=last).nth(MAX_BATCH_OPERATIONS);
-        excess.is_none().then_some(Deletes(first..=last))
+        let mut batch = self.index(kind).range(first..=last);
+        let excess = batch.nth(MAX_BATCH_OPERATIONS);
+        excess.is_none().then_some(Deletes(kind, first..=last))
     }
 
     /// The slots of those tombstones of a batch that are still held.
-    pub(crate) fn slots(&self, batch: Deletes) -> impl Iterator<Item = WriteSlot> {
-        self.0.range(batch.0).map(|entry| entry.slot)
+    pub(crate) fn slots(&self, Deletes(kind, range): Deletes) -> impl Iterator<Item = WriteSlot> {
+        self.index(kind).range(range).map(|entry| entry.slot)
     }
 }

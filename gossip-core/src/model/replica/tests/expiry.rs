@@ -99,3 +99,50 @@ fn superseding_a_tombstone_from_the_future_spares_a_write_that_has_seen_it() {
         assert_eq!(get(replica, "k").as_deref(), Some("new"));
     }
 }
+
+/// Visits every order of two deletes and four expiries, with every limit that has room for the
+/// deletes. A cut-off replica has written the deleted keys earlier.
+#[test]
+fn expiries_do_not_displace_deletes_from_a_map_that_has_room() {
+    for order in (0..64_u32).filter(|it| it.count_ones() == 2) {
+        for (limit, is_full) in (2..6).flat_map(|limit| [(limit, false), (limit, true)]) {
+            let (mut a, mut away) = (map(1), map(2));
+            for n in 0..6 {
+                let (time, name) = (100 + 10 * n, n.to_string());
+                if order >> n & 1 == 1 {
+                    put(&mut away, 50, &name, "earlier");
+                    delete(&mut a, time, &name);
+                } else {
+                    put_with_ttl(&mut a, time, &name, 1);
+                }
+            }
+            tick(&mut a, 10_000);
+            sweep(&mut a, 0);
+            sweep(&mut a, 10);
+            while a.writes() > limit {
+                match is_full {
+                    true => assert_eq!(a.relieve(a.bytes() - 1, 0), 1),
+                    false => assert!(!a.collect_excess(limit)),
+                }
+            }
+            a.check();
+            sync_both(&mut a, &mut away);
+            let shown = [&a, &away].map(|it| it.prefix(b"").count());
+            assert_eq!(shown, [0, 0], "order {order:06b}, limit {limit}");
+        }
+    }
+}
+
+#[test]
+fn a_map_that_is_full_of_deletes_keeps_its_latest_expiries() {
+    let mut a = map(1);
+    (0..64).for_each(|n| delete(&mut a, 100 + n, &format!("deleted {n}")));
+    (0..10).for_each(|n| put_with_ttl(&mut a, 200 + n, &format!("expired {n}"), 1));
+    tick(&mut a, 10_000);
+    sweep(&mut a, 0);
+    sweep(&mut a, 10);
+    a.collect_excess(64);
+    let kept = ["deleted 3", "deleted 4", "expired 5", "expired 6"];
+    let kept = kept.map(|it| a.is_deleted(it.as_bytes()));
+    assert_eq!(kept, [false, true, false, true]);
+}
