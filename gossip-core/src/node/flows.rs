@@ -218,7 +218,8 @@ impl Node {
         };
         let delta = flow.delta;
         let has_loss = flow.on_ack(env.now, ack);
-        if let Some(FlowDelta { began, .. }) = flow.delta {
+        if let Some(FlowDelta { began, session, .. }) = flow.delta {
+            (self.shared_map).release_acked((peer, session), flow.unacked_bytes());
             self.shared_map.on_forwarding(env, members, peer.id, began);
             let timeout = flow.probe_timeout().saturating_mul(2);
             let share = (self.shared_map).on_delta_ack(env, members, peer, has_loss, timeout);

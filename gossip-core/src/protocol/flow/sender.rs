@@ -267,6 +267,12 @@ impl Flow {
         sent.map(|sent| &sent.payload).chain(&self.unsent)
     }
 
+    /// The size of all datagrams from the oldest unacknowledged one on.
+    pub(crate) fn unacked_bytes(&self) -> usize {
+        let unsent = self.unsent.iter().map(|payload| payload.body.len());
+        unsent.fold(self.sent_bytes, usize::saturating_add)
+    }
+
     /// Whether a response of this kind is being delivered.
     pub(crate) fn is_busy(&self, lane: Lane) -> bool {
         match lane {

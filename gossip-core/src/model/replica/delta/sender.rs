@@ -14,6 +14,7 @@
 //!   combine parts of different live sets.
 
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 
 use super::chunk::ChunkEnd;
 use super::live_set_builder::LiveSetBuilder;
@@ -448,19 +449,61 @@ impl DeltaSender {
     pub fn checkpoint(&mut self, map: &mut Map, spacing: usize, max_bytes: usize) {
         // The other half of the journal is for the changes until the next call.
         let limit = MAX_JOURNAL_BYTES.div_euclid(2);
-        let (mut horizon, mut available) = (0, limit);
-        for session in self.sessions.iter_mut().rev() {
+        for session in &mut self.sessions {
             session.follow_journal(map);
-            session.snapshot.take_if(|it| it.copied_bytes > available);
-            if let Some(snapshot) = &mut session.snapshot {
-                available = available.saturating_sub(snapshot.copied_bytes);
-                (horizon, snapshot.subscription) = (snapshot.state.as_of.max(horizon), None);
-            }
+        }
+        self.limit_snapshots(map, limit);
+        let mut horizon = 0;
+        for snapshot in self
+            .sessions
+            .iter_mut()
+            .filter_map(|it| it.snapshot.as_mut())
+        {
+            horizon = snapshot.state.as_of.max(horizon);
+            snapshot.subscription = None;
         }
         if max_bytes > 0 && !map.is_busy() {
             map.journal.checkpoint(map.apply_order.latest(), spacing);
         }
         map.journal.trim(max_bytes.min(limit), horizon);
+    }
+
+    /// Drops snapshots until they keep at most `limit` bytes, besides that of the peer that is
+    /// furthest behind. That delta always ends, and its peer is then the least behind. Peers
+    /// therefore take turns, instead of evicting each other's snapshots without end.
+    fn limit_snapshots(&mut self, map: &Map, limit: usize) {
+        if self
+            .sessions
+            .iter()
+            .map(Session::copied_bytes)
+            .sum::<usize>()
+            <= limit
+        {
+            return;
+        }
+        let mut holders: Vec<_> = (self.sessions.iter_mut())
+            .filter(|it| it.copied_bytes() > 0)
+            .collect();
+        // A peer that has stopped fetching must not hold up the others.
+        holders.sort_by_cached_key(|it| {
+            let is_idle = it.idle_rounds > MAX_SNAPSHOT_IDLE_ROUNDS;
+            (is_idle, Reverse(it.missing_versions(map)))
+        });
+        let mut available = limit;
+        for session in holders.into_iter().skip(1) {
+            match available.checked_sub(session.copied_bytes()) {
+                Some(left) => available = left,
+                None => session.snapshot = None,
+            }
+        }
+    }
+
+    /// Records that the peer has all of a session's chunks but the last `unacked_bytes`.
+    pub(crate) fn on_acked(&mut self, (peer, number): (Origin, u32), unacked_bytes: usize) {
+        let session = self.sessions.iter_mut().rfind(|it| it.serves(peer, number));
+        if let Some(snapshot) = session.and_then(|it| it.snapshot.as_mut()) {
+            snapshot.on_acked(unacked_bytes);
+        }
     }
 
     /// How many bytes of its current write a session has sent.

@@ -93,6 +93,18 @@ impl Session {
         self.is_step() || self.snapshot.is_some() && self.snapshot_after == 0
     }
 
+    /// The size of the replaced writes that its snapshot keeps.
+    pub(super) fn copied_bytes(&self) -> usize {
+        self.snapshot.as_ref().map_or(0, |it| it.copied_bytes)
+    }
+
+    /// The number of versions that the peer lacked when it made its request, or has missed since.
+    pub(super) fn missing_versions(&self, map: &Map) -> u64 {
+        let logs = map.ahead_of(&self.vector);
+        let missing = logs.map(|(log, known)| log.frontier.saturating_sub(known));
+        missing.fold(0, u64::saturating_add)
+    }
+
     /// Keeps the snapshot intact, or drops it if that is no longer possible. The stream then
     /// continues from the current state.
     pub(super) fn follow_journal(&mut self, map: &Map) {
@@ -278,6 +290,9 @@ impl Session {
     pub(super) fn seek(&mut self, cursor: Cursor) {
         let live_set = self.cursor.live_set;
         self.snapshot.take_if(|snapshot| !snapshot.covers(cursor));
+        if let Some(snapshot) = &mut self.snapshot {
+            snapshot.on_seek();
+        }
         self.cursor = cursor;
         if cursor.live_set != live_set {
             self.cursor.live_set = live_set;
@@ -325,6 +340,9 @@ impl Session {
         writer.parts.rewrite(&head(cursor, end));
         let len = writer.parts.len();
         self.cursor = cursor;
+        if let Some(snapshot) = &mut self.snapshot {
+            snapshot.on_sent(cursor.position, len);
+        }
         Some((len, end))
     }
 

@@ -5,9 +5,9 @@
 //! delaying them in the network, so it is as safe.
 //!
 //! A snapshot is copy-on-write. It reads the map's apply order, and copies from the journal only the
-//! entries that have left it.
+//! entries that have left it. It releases those that the receiver has acknowledged.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Weak;
 use core::ops::Bound;
 
@@ -25,6 +25,9 @@ use crate::model::replica::storage::journal::Former;
 use crate::model::replica::storage::logs::Frontier;
 use crate::model::replica::storage::write_bytes::WriteBytes;
 use crate::model::replica::write::is_large;
+
+/// The granularity at which a snapshot releases acknowledged entries.
+const RELEASE_BYTES: usize = 64 * 1024;
 
 /// The state of the sender that a chunk reflects.
 #[derive(Clone, Copy, Debug)]
@@ -109,6 +112,10 @@ impl<'a> StreamEntry<&'a WriteBytes> {
 pub(crate) struct DeltaSnapshot {
     /// The position before the first entry.
     pub(super) start: u64,
+    /// The position up to which the receiver has the entries, which are no longer kept.
+    released: u64,
+    /// The unacknowledged parts of the stream, oldest first: where each ends, and its size.
+    unacked: VecDeque<(u64, usize)>,
     pub(crate) state: SenderState,
     /// The entries that have changed since, by position. They take precedence over the map.
     saved: BTreeMap<u64, StreamEntry<WriteBytes>>,
@@ -125,6 +132,8 @@ impl DeltaSnapshot {
     pub(crate) fn take(map: &Map, start: u64) -> Self {
         Self {
             start,
+            released: 0,
+            unacked: VecDeque::new(),
             state: SenderState::of(map),
             saved: BTreeMap::new(),
             copied_bytes: 0,
@@ -149,13 +158,50 @@ impl DeltaSnapshot {
     /// a later state, after which the receiver rejects those of this snapshot (rule M9).
     pub(crate) fn covers(&self, cursor: Cursor) -> bool {
         // The peer knows all entries before the start of a step.
-        (self.is_step() || self.start <= cursor.position) && cursor.position <= self.state.as_of
+        (self.is_step() || self.start <= cursor.position)
+            && (self.released..=self.state.as_of).contains(&cursor.position)
+    }
+
+    /// Records a chunk that ends at `position`.
+    pub(super) fn on_sent(&mut self, position: u64, bytes: usize) {
+        match self.unacked.back_mut() {
+            Some(part) if part.1 < RELEASE_BYTES => {
+                *part = (position, part.1.saturating_add(bytes))
+            }
+            _ => self.unacked.push_back((position, bytes)),
+        }
+    }
+
+    /// Forgets what was sent, because the stream continues from the receiver's cursor.
+    pub(super) fn on_seek(&mut self) {
+        self.unacked.clear();
+    }
+
+    /// Releases the entries of all chunks but the last `unacked_bytes`.
+    pub(super) fn on_acked(&mut self, unacked_bytes: usize) {
+        let mut sent: usize = self.unacked.iter().map(|(_, bytes)| bytes).sum();
+        while let Some(&(position, bytes)) = self.unacked.front()
+            && bytes >= RELEASE_BYTES
+            && sent.saturating_sub(bytes) >= unacked_bytes
+        {
+            self.unacked.pop_front();
+            sent = sent.saturating_sub(bytes);
+            self.released = position;
+        }
+        while let Some(entry) = self.saved.first_entry()
+            && *entry.key() <= self.released
+        {
+            if let StreamEntry::Write(_, bytes) = entry.remove() {
+                debug_assert!(copied_size(&bytes) <= self.copied_bytes, "it was counted");
+                self.copied_bytes = self.copied_bytes.saturating_sub(copied_size(&bytes));
+            }
+        }
     }
 
     /// Saves the entries that have changed since the last call. `None` if the journal no longer has
     /// them, which makes the snapshot unusable.
     pub(super) fn follow(&mut self, map: &Map, vector: &VersionVector) -> Option<()> {
-        let (start, as_of) = (self.start, self.state.as_of);
+        let (start, as_of) = (self.start.max(self.released), self.state.as_of);
         let mut changes = map.journal.after(self.recorded)?.peekable();
         // This runs after every input, for each session.
         if changes.peek().is_none() {
@@ -196,10 +242,7 @@ impl DeltaSnapshot {
     }
 
     fn save(&mut self, position: u64, origin: Origin, bytes: &WriteBytes) {
-        if !is_large(bytes.len()) {
-            let size = bytes.len().saturating_add(overhead::of_write(None));
-            self.copied_bytes = self.copied_bytes.saturating_add(size);
-        }
+        self.copied_bytes = self.copied_bytes.saturating_add(copied_size(bytes));
         self.saved
             .insert(position, StreamEntry::Write(origin, bytes.clone()));
     }
@@ -218,6 +261,14 @@ impl DeltaSnapshot {
                 Some(frontier) => Some(*frontier),
                 None => (log.position <= self.state.as_of).then(|| log.to_frontier()),
             })
+    }
+}
+
+/// The memory that a saved write takes. A large one is shared with the journal and other snapshots.
+fn copied_size(bytes: &WriteBytes) -> usize {
+    match is_large(bytes.len()) {
+        true => 0,
+        false => bytes.len().saturating_add(overhead::of_write(None)),
     }
 }
 

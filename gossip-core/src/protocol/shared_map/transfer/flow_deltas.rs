@@ -91,6 +91,11 @@ impl SharedMap {
             .on_window_request(env, members, peer, timeout)
     }
 
+    /// Frees what a session has kept for all of its chunks but the last `unacked_bytes`.
+    pub(crate) fn release_acked(&mut self, session: (Origin, u32), unacked_bytes: usize) {
+        self.sending.sessions.on_acked(session, unacked_bytes);
+    }
+
     /// Handles the acknowledgement of the last missing chunk of a delta.
     pub(crate) fn on_delta_delivered(&mut self, env: &Env, peer: Origin, delta: FlowDelta) {
         if !delta.is_step && env.now.saturating_since(delta.began) < part(env.config.interval, 4) {
