@@ -109,6 +109,7 @@ pub use delta::codec::EncodedItems;
 pub use delta::pull::{Ask, Pull, VectorItem, read_pull, write_pull};
 pub use delta::receiver::{ApplyLimits, ChunkOutcome, DeltaReceiver};
 pub use delta::sender::{DeltaSender, PullReply};
+pub(crate) use delta::step::StepLimit;
 pub use delta::version_vector::ReplicaSummary;
 #[cfg(feature = "map")]
 pub(crate) use delta::version_vector::VersionVector;

@@ -14,6 +14,6 @@ pub(super) mod receiver;
 pub(super) mod sender;
 mod session;
 mod snapshot;
-mod step;
+pub(super) mod step;
 pub(super) mod sync_state;
 pub(super) mod version_vector;

@@ -20,6 +20,7 @@ use super::chunk::ChunkEnd;
 use super::live_set_builder::LiveSetBuilder;
 use super::pull::{Ask, Pull, VectorItem};
 use super::session::{DeathEvidence, Session};
+use super::step::StepLimit;
 use super::version_vector::VersionVector;
 use crate::base::bounded::Bounded;
 use crate::base::origin::Origin;
@@ -165,7 +166,7 @@ impl DeltaSender {
                 0 => 0,
                 _ => map.apply_order.latest(),
             },
-            step_bytes: None,
+            step_limit: None,
             is_resumed: pull.session != 0,
             is_streamed: false,
             partial_frontiers: 0,
@@ -309,7 +310,7 @@ impl DeltaSender {
         session
             .snapshot
             .take_if(|it| it.is_step() && pull.ask == Ask::Delta);
-        session.step_bytes = None;
+        session.step_limit = None;
         let serves = session.should_serve(map, pull.ask);
         let reply = PullReply {
             serve: serves.then_some(session.number),
@@ -431,14 +432,21 @@ impl DeltaSender {
     }
 
     /// Lets the delta that a session begins next end at a checkpoint, after about `max_bytes`.
-    pub fn allow_step(&mut self, (peer, number): (Origin, u32), max_bytes: usize) {
+    #[cfg(any(test, feature = "unstable"))]
+    pub fn allow_step(&mut self, session: (Origin, u32), max_bytes: usize) {
+        let load = 0.0;
+        self.limit_delta(session, StepLimit { max_bytes, load });
+    }
+
+    /// Lets the delta that a session begins next end at a checkpoint.
+    pub(crate) fn limit_delta(&mut self, (peer, number): (Origin, u32), limit: StepLimit) {
         // A peer that opens sessions faster than live sets are built needs one that they inherit.
         let is_waiting = |it: &Session| it.has_unsent_live_set || it.live_set.is_building();
         if (self.sessions.iter()).any(|it| it.peer == peer && is_waiting(it)) {
             return;
         }
         if let Some(session) = self.sessions.iter_mut().rfind(|it| it.serves(peer, number)) {
-            session.step_bytes = Some(max_bytes);
+            session.step_limit = Some(limit);
         }
     }
 
@@ -504,6 +512,12 @@ impl DeltaSender {
         if let Some(snapshot) = session.and_then(|it| it.snapshot.as_mut()) {
             snapshot.on_acked(unacked_bytes);
         }
+    }
+
+    /// The position in the apply order that a session's latest chunk reflects.
+    pub(crate) fn as_of(&self, (peer, number): (Origin, u32)) -> Option<u64> {
+        let session = self.sessions.iter().rfind(|it| it.serves(peer, number));
+        session.map(|session| session.as_of)
     }
 
     /// How many bytes of its current write a session has sent.

@@ -8,6 +8,7 @@ use super::live_set::push_died;
 use super::live_set_builder::LiveSetBuilder;
 use super::pull::{Ask, VectorItem};
 use super::snapshot::{DeltaSnapshot, SenderState, StreamEntry, entries};
+use super::step::StepLimit;
 use super::version_vector::VersionVector;
 use crate::base::identity::Generation;
 use crate::base::origin::Origin;
@@ -41,7 +42,7 @@ pub(super) struct Session {
     /// The state that the latest chunk reflects. The peer accepts no earlier one (rule M9).
     pub(super) as_of: u64,
     /// The size to which the next chunk limits the delta, if it is the first.
-    pub(super) step_bytes: Option<usize>,
+    pub(super) step_limit: Option<StepLimit>,
     /// Whether the peer has named this session in a request, and so has staged some of its chunks.
     pub(super) is_resumed: bool,
     /// Whether chunks have been sent without further requests.
@@ -113,26 +114,21 @@ impl Session {
         });
     }
 
-    /// Ends a delta that would exceed `step_bytes` at a checkpoint. Returns the live set of that
+    /// Ends a delta that would exceed `step_limit` at a checkpoint. Returns the live set of that
     /// checkpoint if the peer needs it.
     pub(super) fn plan_step(&mut self, map: &Map) -> Option<LiveSetBuilder> {
         // A limited delta that has lost its snapshot needs a new end too.
         let is_new =
             (self.cursor.is_beginning() || self.snapshot_after == 0) && self.snapshot.is_none();
-        let mut max_bytes = self.step_bytes.take().filter(|_| is_new)?;
+        let mut limit = self.step_limit.take().filter(|_| is_new)?;
         self.snapshot_after = 0;
         if map.needs_live_set(&self.vector) {
             // Every step repeats the live set, which takes up to two bytes per write.
-            max_bytes = max_bytes.max(map.writes().saturating_mul(2));
+            limit.max_bytes = limit.max_bytes.max(map.writes().saturating_mul(2));
         }
-        let is_large = map.bytes() > max_bytes;
-        let step = is_large.then(|| {
-            map.next_step(
-                &self.vector,
-                self.as_of.max(self.cursor.position),
-                max_bytes,
-            )
-        })??;
+        let is_large = map.bytes() > limit.max_bytes;
+        let step = is_large
+            .then(|| map.next_step(&self.vector, self.as_of.max(self.cursor.position), limit))??;
         let snapshot = self
             .snapshot
             .insert(DeltaSnapshot::of_step(map, &self.vector, &step)?);

@@ -10,6 +10,32 @@ use crate::model::replica::budget::DEFAULT_STEP_BUDGET;
 use crate::model::replica::map::Map;
 use crate::model::replica::storage::journal::{Checkpoint, Former};
 
+/// How many times sooner the current state must let a peer catch up, to be worth a long transfer
+/// during which it shows nothing new.
+const MIN_SPEEDUP: f64 = 2.5;
+
+/// What a peer's link has carried, which limits its next delta.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StepLimit {
+    pub(crate) max_bytes: usize,
+    /// How far the sender has advanced per unit that the peer has. Above 1, the peer's lag grows.
+    /// It is 0 until it has been measured.
+    pub(crate) load: f64,
+}
+
+impl StepLimit {
+    /// Whether a peer should skip to the current state, if this share of its next step is still
+    /// live. The rest are replaced values, which only steps replay.
+    ///
+    /// Steps catch up in a time proportional to `1 / (1 - load)`, and never at a load of 1. The
+    /// current state scales both the backlog and the load by the live share. If even that load
+    /// exceeds the link, only steps show any progress.
+    fn should_skip(self, live_share: f64) -> bool {
+        let spare_with_steps = (1.0 - self.load).max(0.0);
+        1.0 - live_share * self.load > MIN_SPEEDUP * live_share * spare_with_steps
+    }
+}
+
 /// The part of the apply order that a delta covers.
 pub(super) struct Step {
     /// The peer knows all entries up to this position.
@@ -29,15 +55,15 @@ impl Map {
         starts.min().unwrap_or_else(|| self.apply_order.latest())
     }
 
-    /// The longest step of at most `max_bytes` that ends after the position `after`, or else the
-    /// shortest. `None` if the current state is at most twice as far, if most of the step has been
-    /// replaced since, or if there is no checkpoint.
+    /// The longest step of at most `step.max_bytes` that ends after the position `after`, or else the
+    /// shortest. `None` if the current state is at most twice as far, if it is the
+    /// [better end](StepLimit::should_skip), or if there is no checkpoint.
     /// O(checkpoints + the journal since the peer fell behind).
     pub(super) fn next_step(
         &self,
         peer: &VersionVector,
         after: u64,
-        max_bytes: usize,
+        step: StepLimit,
     ) -> Option<Step> {
         let checkpoints = self.journal.checkpoints();
         let index_at = |position| checkpoints.partition_point(|it| it.position < position);
@@ -97,7 +123,7 @@ impl Map {
             }
         }
 
-        let (mut size, mut limit, mut end) = (0_usize, max_bytes, None);
+        let (mut size, mut limit, mut end) = (0_usize, step.max_bytes, None);
         for (at, (entering, leaving)) in changes.into_iter().enumerate() {
             size = size.saturating_add(entering).saturating_sub(leaving);
             let is_usable = |it: &&Checkpoint| after < it.position && it.position <= scanned;
@@ -108,12 +134,34 @@ impl Map {
         }
         let is_near = scanned >= self.apply_order.latest() && size <= limit.saturating_mul(2);
         let (end, at, step_bytes) = end.filter(|_| !is_near)?;
-        // A peer that replays replaced values falls behind without bound if they are written faster
-        // than its link carries them. The current state costs each key only once.
         let replaced = replaced
             .iter()
             .filter(|(checkpoints, _)| checkpoints.contains(&at));
         let replaced: usize = replaced.map(|(_, bytes)| bytes).sum();
-        (replaced.saturating_mul(5) <= step_bytes.saturating_mul(3)).then_some(Step { start, end })
+        let [replaced, all] = [replaced, step_bytes.max(1)]
+            .map(|bytes| f64::from(u32::try_from(bytes).unwrap_or(u32::MAX)));
+        (!step.should_skip(1.0 - replaced / all)).then_some(Step { start, end })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn steps_are_skipped_if_only_that_bounds_the_lag_or_it_saves_most_of_the_time() {
+        for (load, live_share, skips) in [
+            (0.0, 0.3, true),
+            (0.0, 0.5, false),
+            (0.9, 1.0, false),
+            (1.05, 0.9, true),
+            (1.6, 0.44, true),
+            (3.0, 0.44, false),
+            (1.5, 1.0, false),
+            (100.0, 0.0, true),
+        ] {
+            let limit = StepLimit { max_bytes: 0, load };
+            assert_eq!(limit.should_skip(live_share), skips, "{load}, {live_share}");
+        }
     }
 }

@@ -10,7 +10,7 @@ use crate::base::bounded::Bounded;
 use crate::base::origin::Origin;
 use crate::base::time::Instant;
 use crate::context::Env;
-use crate::model::replica::{DeltaSender, Map};
+use crate::model::replica::{DeltaSender, Map, StepLimit};
 use crate::protocol::flow::{FlowDelta, MAX_FLOWS};
 
 /// The size of a peer's first step, which is about one initial window.
@@ -22,11 +22,33 @@ const STEP_RTTS: u32 = 8;
 /// The intervals without a sign of lag after which no peer is taken to be behind.
 const LAG_TIMEOUT: u32 = 30;
 
+/// The weight of earlier deltas in a peer's load. Bursts of writes span several steps.
+const LOAD_DECAY: f64 = 0.75;
+
+/// What the deltas to one peer have shown.
+#[derive(Clone, Copy, Debug)]
+struct Follower {
+    peer: Origin,
+    step_bytes: usize,
+    /// Until when its next delta continues them. The link may change later.
+    until: Instant,
+    /// The positions of this node and of the peer in the apply order, after the last delta.
+    positions: [u64; 2],
+    /// How far each has advanced during the recent deltas.
+    advances: [f64; 2],
+}
+
+impl Follower {
+    fn load(&self) -> f64 {
+        let [own, peer] = self.advances;
+        own / peer.max(1.0)
+    }
+}
+
 /// See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
-    /// The size of each peer's next step, and until when it may begin. The link may change later.
-    steps: Bounded<(Origin, usize, Instant), MAX_FLOWS>,
+    followers: Bounded<Follower, MAX_FLOWS>,
     /// The map's latest position, and until when writes count as continuing.
     latest: (u64, Instant),
     lagging_until: Instant,
@@ -40,18 +62,38 @@ impl Backlog {
 
     /// The size of the next delta to a peer. `None` once writes have paused: the current state then
     /// takes fewer bytes than the steps that lead to it.
-    pub(crate) fn step_bytes(&self, now: Instant, peer: Origin) -> Option<usize> {
-        let known = self
-            .steps
-            .iter()
-            .find(|(other, _, until)| *other == peer && now < *until);
-        (now < self.latest.1).then(|| known.map_or(MIN_STEP_BYTES, |(_, bytes, _)| *bytes))
+    pub(crate) fn step_limit(&self, now: Instant, peer: Origin) -> Option<StepLimit> {
+        let known = (self.followers.iter()).find(|it| it.peer == peer && now < it.until);
+        (now < self.latest.1).then(|| StepLimit {
+            max_bytes: known.map_or(MIN_STEP_BYTES, |it| it.step_bytes),
+            load: known.map_or(0.0, Follower::load),
+        })
     }
 
-    /// Sizes a peer's next step by the speed of the delta that it has just received.
-    pub(crate) fn on_delivered(&mut self, now: Instant, peer: Origin, delta: FlowDelta) {
-        let before = self.steps.take_first(|(other, ..)| *other == peer);
-        let before = before.filter(|_| delta.is_step).map_or(0, |(_, it, _)| it);
+    /// Sizes a peer's next step by the speed of the delta that it has just received, which ends at
+    /// the position `as_of`. Returns whether the peer's lag grows.
+    pub(crate) fn on_delivered(
+        &mut self,
+        now: Instant,
+        peer: Origin,
+        delta: FlowDelta,
+        as_of: u64,
+    ) -> bool {
+        let known = self.followers.take_first(|it| it.peer == peer);
+        let positions = [self.latest.0, as_of];
+        let mut advances = [0.0; 2];
+        if let Some(known) = known.filter(|it| delta.began < it.until) {
+            let changes = positions.into_iter().zip(known.positions);
+            for ((sum, earlier), (to, from)) in advances.iter_mut().zip(known.advances).zip(changes)
+            {
+                let advance = u32::try_from(to.saturating_sub(from)).unwrap_or(u32::MAX);
+                *sum = earlier * LOAD_DECAY + f64::from(advance);
+            }
+        }
+        let before = match known {
+            Some(known) if delta.is_step => known.step_bytes,
+            _ => 0,
+        };
         // A short delta may have passed in the burst allowance of a much slower link.
         let max = delta.bytes.max(before).saturating_mul(4);
         let took = now.saturating_since(delta.began).as_micros().max(1);
@@ -59,11 +101,15 @@ impl Backlog {
         let time = STEP_TIME.max(delta.rtt.saturating_mul(STEP_RTTS));
         let carried = bytes.saturating_mul(time.as_micros()).div_euclid(took);
         let next = usize::try_from(carried).map_or(max, |it| it.min(max));
-        self.steps.push((
+        let follower = Follower {
             peer,
-            next.max(MIN_STEP_BYTES),
-            now.saturating_add(STEP_TIME),
-        ));
+            step_bytes: next.max(MIN_STEP_BYTES),
+            until: now.saturating_add(STEP_TIME),
+            positions,
+            advances,
+        };
+        self.followers.push(follower);
+        follower.load() > 1.0
     }
 
     /// Takes and drops checkpoints. Call this at the end of each input.
@@ -83,7 +129,7 @@ impl Backlog {
             0
         };
         if max_bytes == 0 {
-            self.steps = Bounded::default();
+            self.followers = Bounded::default();
         }
         sessions.checkpoint(map, MIN_STEP_BYTES.div_euclid(2), max_bytes);
     }

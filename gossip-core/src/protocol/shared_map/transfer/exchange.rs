@@ -268,11 +268,11 @@ impl SharedMap {
             if peer.accepts_steps
                 && pull.ask == Ask::News
                 && !self.hand_over.has_begun()
-                && let Some(bytes) = self.sending.backlog.step_bytes(env.now, peer.origin)
+                && let Some(limit) = self.sending.backlog.step_limit(env.now, peer.origin)
             {
                 self.sending
                     .sessions
-                    .allow_step((peer.origin, number), bytes);
+                    .limit_delta((peer.origin, number), limit);
             }
             let window = match window {
                 Window::Single => 1,

@@ -102,7 +102,9 @@ impl SharedMap {
             self.pauses.lift(peer.id);
             self.breaker.is_open = false;
         }
-        self.sending.backlog.on_delivered(env.now, peer, delta);
+        let as_of = self.sending.sessions.as_of((peer, delta.session));
+        let as_of = as_of.unwrap_or_else(|| self.map.latest_position());
+        (self.sending.backlog).on_delivered(env.now, peer, delta, as_of);
         self.sending.sessions.release(peer);
         self.sending.sessions.on_delivered((peer, delta.session));
     }
