@@ -237,7 +237,8 @@ impl Node {
                 flow.limit_window(limit, priority);
             }
         } else if let Some(delta) = delta {
-            self.shared_map.on_delta_delivered(env, peer, delta);
+            self.shared_map
+                .on_delta_delivered(env, members, peer, delta);
         }
         self.flows.after_ack(env.now, peer);
         self.flows.set_timer(env.now, env, effects);

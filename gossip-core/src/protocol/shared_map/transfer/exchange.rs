@@ -151,7 +151,7 @@ impl SharedMap {
             Some(_) if pull.session != 0 => return FlowAction::KeepDelta,
             // The request for the next delta may overtake the last acknowledgement.
             Some(delta) if pull.ask != Ask::Nothing && delta.is_encoded && delta.has_ack => {
-                self.on_delta_delivered(env, peer.origin, delta);
+                self.on_delta_delivered(env, members, peer.origin, delta);
                 peer.flow_delta = None;
                 FlowAction::StopDelta
             }

@@ -97,14 +97,22 @@ impl SharedMap {
     }
 
     /// Handles the acknowledgement of the last missing chunk of a delta.
-    pub(crate) fn on_delta_delivered(&mut self, env: &Env, peer: Origin, delta: FlowDelta) {
+    pub(crate) fn on_delta_delivered(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        peer: Origin,
+        delta: FlowDelta,
+    ) {
         if !delta.is_step && env.now.saturating_since(delta.began) < part(env.config.interval, 4) {
             self.pauses.lift(peer.id);
             self.breaker.is_open = false;
         }
         let as_of = self.sending.sessions.as_of((peer, delta.session));
         let as_of = as_of.unwrap_or_else(|| self.map.latest_position());
-        (self.sending.backlog).on_delivered(env.now, peer, delta, as_of);
+        if (self.sending.backlog).on_delivered(env.now, peer, delta, as_of) {
+            self.on_growing_lag(env, members, peer.id, delta.began);
+        }
         self.sending.sessions.release(peer);
         self.sending.sessions.on_delivered((peer, delta.session));
     }

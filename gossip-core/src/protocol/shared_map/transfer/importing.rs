@@ -7,6 +7,7 @@ use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, millis};
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, Receiver};
+use crate::model::membership::Audience;
 use crate::model::membership::datacenter::DatacenterId;
 use crate::model::membership::segment::Segment;
 use crate::protocol::dissemination::trees::{offer_delegations, ranked_bridges};
@@ -62,12 +63,34 @@ impl SharedMap {
         to: NodeId,
         began: Instant,
     ) {
-        let is_slow = env.now.saturating_since(began) > env.link_intervals(NOTICE_INTERVALS);
-        // An importer that lags itself is passed by the trials, which need its notices.
-        let is_current = self.lag() <= env.link_intervals(NOTICE_INTERVALS);
-        if is_slow && is_current && is_local(env, members, to) {
+        if self.forwards_slowly(env, members, to, began) {
             self.imports.on_slow_peer(env, to);
         }
+    }
+
+    /// Handles a delta after which its receiver is further behind than before.
+    pub(super) fn on_growing_lag(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        to: NodeId,
+        began: Instant,
+    ) {
+        // No second member can show whose link is slow, so the other member gets to try.
+        if is_site_of_two(env, members) && self.forwards_slowly(env, members, to, began) {
+            self.imports.resign(env);
+        }
+    }
+
+    /// Whether a delta to a local member is slow although this node is current.
+    fn forwards_slowly(&self, env: &Env, members: &Members, to: NodeId, began: Instant) -> bool {
+        let is_slow = env.now.saturating_since(began) > env.link_intervals(NOTICE_INTERVALS);
+        // An importer that lags itself is passed by the trials, which need its notices.
+        is_slow && self.is_current(env) && is_local(env, members, to)
+    }
+
+    fn is_current(&self, env: &Env) -> bool {
+        self.lag() <= env.link_intervals(NOTICE_INTERVALS)
     }
 
     /// As an importer that has resigned, has a remote sender turn to the next bridge.
@@ -104,6 +127,10 @@ impl SharedMap {
     ) {
         let reachable = members.table.datacenters().reachable_len();
         self.imports.on_round(reachable);
+        // With two slow members as evidence, a lag here points to the same slow uplink.
+        if is_site_of_two(env, members) && !self.is_current(env) {
+            self.imports.on_own_lag(env);
+        }
         let sources: SmallVec<[Origin; 4]> = self.receiving.sources.peers().collect();
         for source in sources {
             self.announce_import(env, members, effects, votes, source);
@@ -158,6 +185,10 @@ impl SharedMap {
             self.request_delta(env, members, effects, notice.source);
         }
     }
+}
+
+fn is_site_of_two(env: &Env, members: &Members) -> bool {
+    members.table.overlay(Audience::Map).local(env.own_id).len() == 2
 }
 
 fn send_notice(

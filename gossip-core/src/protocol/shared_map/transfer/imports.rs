@@ -4,6 +4,7 @@
 //! While the importer receives them, it sends notices, and the other members ask only each other.
 //! Without notices, every member fetches for itself, so a failed importer loses nothing.
 
+use crate::base::backoff::Backoff;
 use crate::base::bounded::Bounded;
 use crate::base::identity::NodeId;
 use crate::base::time::{Instant, nanos, part};
@@ -20,6 +21,11 @@ const IMPORT_TRIAL_INTERVALS: u32 = 16;
 
 /// The intervals after which an importer that has resigned tries again.
 const RESIGNED_INTERVALS: u32 = 300;
+/// The pause after a resignation that has not helped, starting from one period of trials.
+const RESIGNATION_BACKOFF: Backoff = Backoff {
+    attempts_per_doubling: 1,
+    max_doublings: 5,
+};
 
 /// A datacenter from which the importer is receiving.
 #[derive(Clone, Copy, Debug)]
@@ -61,6 +67,9 @@ pub(crate) struct Imports {
     /// The last local member that fell behind this node, and when.
     slow_peer: Option<(NodeId, Instant)>,
     resigned_until: Instant,
+    /// The number of resignations that were withdrawn, and when the next may be.
+    withdrawals: u32,
+    next_resignation: Instant,
     /// The number of datacenters that had a live member in the last round.
     reachable: usize,
 }
@@ -72,7 +81,26 @@ impl Imports {
             && other != peer
             && env.now.saturating_since(at) <= env.link_intervals(NOTICE_INTERVALS)
         {
+            self.resign(env);
+        }
+    }
+
+    /// Leaves the imports to the next bridge, unless that has just failed.
+    pub(crate) fn resign(&mut self, env: &Env) {
+        if self.next_resignation <= env.now {
             self.resigned_until = env.in_intervals(RESIGNED_INTERVALS);
+        }
+    }
+
+    /// Withdraws a resignation under which this node falls behind. The slow link is then that of
+    /// its successor.
+    pub(crate) fn on_own_lag(&mut self, env: &Env) {
+        if self.has_resigned(env.now) {
+            let period = env.link_intervals(IMPORT_TRIAL_INTERVALS);
+            let pause = RESIGNATION_BACKOFF.delay(period, self.withdrawals);
+            self.resigned_until = Instant::ORIGIN;
+            self.withdrawals = self.withdrawals.saturating_add(1);
+            self.next_resignation = env.now.saturating_add(pause);
         }
     }
 
