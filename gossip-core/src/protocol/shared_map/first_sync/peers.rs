@@ -85,6 +85,6 @@ pub(crate) fn pick_any(env: &Env, members: &Members, effects: &mut Effects) -> [
     [&local, &local, &remote].map(|ids| pick(effects, ids))
 }
 
-fn pick<T: Copy>(effects: &mut Effects, items: &[T]) -> Option<T> {
+pub(super) fn pick<T: Copy>(effects: &mut Effects, items: &[T]) -> Option<T> {
     items.get(below(&mut effects.rng, items.len())).copied()
 }

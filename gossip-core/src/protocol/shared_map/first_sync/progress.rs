@@ -4,16 +4,19 @@
 use alloc::vec::Vec;
 
 use super::evidence::{Dot, Evidence};
-use super::peers::{age, candidates, has_map, is_live, may_hold_map, older, pick_any, pick_older};
+use super::peers::{
+    age, candidates, has_map, is_live, may_hold_map, older, pick, pick_any, pick_older,
+};
 use super::rule::{Dependency, Facts, Ids, Reason, Wait, decide, distinct};
-use super::witness::{Witness, Witnesses};
+use super::witness::{Witness, Witnesses, local_holders};
 use crate::api::event::Event;
 use crate::base::identity::NodeId;
 use crate::base::logging::log;
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, UnixTime};
 use crate::context::{Effects, Env, Members};
-use crate::model::membership::{Audience, MemberState, Record};
+use crate::model::membership::datacenter::DatacenterId;
+use crate::model::membership::{Audience, MemberState, Record, Table};
 use crate::model::replica::Map;
 use crate::protocol::local::readiness::MapSync;
 
@@ -60,6 +63,10 @@ pub(crate) struct FirstSync {
     witnesses: Witnesses,
     /// The rounds since the sync last made progress, or ended.
     idle_rounds: u8,
+    /// The rounds since the sync began.
+    rounds: u8,
+    /// This node's datacenter, while it asks no other for the map.
+    preferred: Option<DatacenterId>,
     /// The facts of the last review, or `None` before the first.
     reviewed: Option<Facts>,
     /// The decision of the last review.
@@ -100,6 +107,11 @@ impl FirstSync {
         &self.missing
     }
 
+    /// Whether the node asks its own datacenter for the map before this one.
+    pub(crate) fn postpones(&self, datacenter: DatacenterId) -> bool {
+        self.preferred.is_some_and(|own| own != datacenter)
+    }
+
     /// Whether facts about the peers' maps can still matter.
     pub(crate) const fn needs_evidence(&self) -> bool {
         !self.is_synced() || self.has_synced_alone()
@@ -125,6 +137,7 @@ impl FirstSync {
         }
         map.set_syncing(true);
         (self.phase, self.reviewed) = (Phase::Syncing, None);
+        self.rounds = 0;
     }
 
     /// Ends the sync whatever is missing.
@@ -212,7 +225,10 @@ impl FirstSync {
         let counts = is_idle || matches!(self.wait, None | Some(Wait::Absent(_)));
         self.idle_rounds = self.idle_rounds.saturating_add(counts.into());
         match self.phase {
-            Phase::Syncing => (self.is_stale, self.should_request) = (true, true),
+            Phase::Syncing => {
+                (self.is_stale, self.should_request) = (true, true);
+                self.rounds = self.rounds.saturating_add(1);
+            }
             // A down member can return without a change to its log.
             Phase::Synced(Restart::Any) if members.table.live_len() > 1 => self.restart(map),
             Phase::Synced(Restart::OlderThan(_)) if self.idle_rounds > SILENT_ROUNDS => {
@@ -225,6 +241,21 @@ impl FirstSync {
 
 /// The decision.
 impl FirstSync {
+    /// Gives the members of this datacenter the first rounds to begin a transfer, if one has keys
+    /// that this node lacks. Returns whether that applies now.
+    pub(crate) fn prefer_own_datacenter(&mut self, env: &Env, table: &Table, map: &Map) -> bool {
+        let is_preferred = !map.has_basis()
+            && self.rounds < STALL_ROUNDS
+            && table.datacenters().reachable_len() > 1
+            && local_holders(env, table, map).next().is_some();
+        if is_preferred && self.preferred.is_none() {
+            self.should_request = true;
+            self.retry = None;
+        }
+        self.preferred = is_preferred.then(|| table.datacenter_of(env.own_id));
+        is_preferred
+    }
+
     /// Ends the sync if nothing is missing.
     pub(crate) fn review(
         &mut self,
@@ -368,6 +399,7 @@ impl FirstSync {
         env: &Env,
         members: &Members,
         effects: &mut Effects,
+        map: &Map,
     ) -> Ids {
         match &self.wait {
             _ if !core::mem::take(&mut self.should_request) => Ids::new(),
@@ -385,7 +417,13 @@ impl FirstSync {
             // Any member that becomes ready ends these waits, also by `MarkSynced`.
             Some(Wait::Basis | Wait::Absent(_)) => {
                 let older = self.retry.take().or_else(|| {
-                    self.retry = pick_older(env, members, effects);
+                    self.retry = match self.preferred {
+                        Some(_) => {
+                            let holders: Vec<_> = local_holders(env, &members.table, map).collect();
+                            pick(effects, &holders)
+                        }
+                        None => pick_older(env, members, effects),
+                    };
                     self.retry
                 });
                 let any =
@@ -446,7 +484,12 @@ mod tests {
             let Self { context, map, sync } = self;
             sync.on_round(&context.members, map, true);
             sync.review(&context.env, &context.members, &mut context.effects, map);
-            sync.poll_sources(&context.env, &context.members, &mut context.effects)
+            sync.poll_sources(
+                &context.env,
+                &context.members,
+                &mut context.effects,
+                &self.map,
+            )
         }
     }
 

@@ -67,13 +67,21 @@ impl SharedMap {
         {
             self.first_sync.on_covered(peer);
         }
+        if (self.first_sync).prefer_own_datacenter(env, &members.table, &self.map) {
+            // A remote seed may have answered before this node knew its neighbours.
+            let is_remote = |id| !members.table.share_datacenter(env.own_id, id);
+            (self.receiving.sources).yield_to_local(env, usize::MAX, is_remote);
+        }
         (self.first_sync).review(env, members, effects, &mut self.map);
         (self.first_sync).publish_witness(env, members, effects, &self.map);
         if !self.is_synced()
             && !self.map.is_busy()
             && self.receiving.admits(env, Purpose::AntiEntropy)
         {
-            for member in self.first_sync.poll_sources(env, members, effects) {
+            for member in self
+                .first_sync
+                .poll_sources(env, members, effects, &self.map)
+            {
                 self.request_delta(env, members, effects, member);
             }
         } else {

@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 use super::evidence::Dot;
 use super::peers::is_live;
 use crate::base::codec;
+use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
 use crate::context::{Effects, Env, Members};
 use crate::model::member_log::attribute::{Declared, MAP_WITNESS};
@@ -33,6 +34,19 @@ impl Witness {
         let holder = codec::take(rest).map_or(Origin { id, generation }, |(holder, _)| holder);
         Some(Self { holder, dot })
     }
+}
+
+/// The members of this datacenter that hold shared keys which this node lacks.
+pub(super) fn local_holders<'a>(
+    env: &Env,
+    table: &'a Table,
+    map: &'a Map,
+) -> impl Iterator<Item = NodeId> + use<'a> {
+    let publishers = table.overlay(Audience::Map).local(env.own_id).iter();
+    publishers.take(MAX_WITNESSES).copied().filter(|id| {
+        let witness = table.get(*id).and_then(Witness::published_by);
+        witness.is_some_and(|it| it.holder.id == *id && map.lacks(it.dot))
+    })
 }
 
 /// The witnesses of writes that this node lacks, and the one that it publishes.

@@ -94,6 +94,7 @@ impl SharedMap {
                 // In these cases, the request would draw a second copy between the datacenters.
                 || across_link.next().is_some()
                 || self.imports.awaits(env, datacenter)
+                || self.first_sync.postpones(datacenter)
         };
         if let Some(request) =
             (self.offers).poll_request(env, members, effects, timeout, is_underway)

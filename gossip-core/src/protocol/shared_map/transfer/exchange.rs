@@ -72,7 +72,7 @@ impl SharedMap {
         encoder: &mut Encoder<'_>,
     ) {
         if !self.receiving.admits(env, Purpose::AntiEntropy)
-            || to.is_some_and(|it| self.awaits_import(env, it))
+            || to.is_some_and(|it| self.avoids_datacenter(env, it))
         {
             encoder.item(&Item::MapBusy(&[]));
         }
@@ -234,7 +234,7 @@ impl SharedMap {
             // The answer to an offer is on its way, and would carry the same writes.
             && !self.offers.awaits_other_than(env.now, peer.origin.id)
             // A second copy would cross the link between the datacenters.
-            && !self.awaits_import(env, peer.datacenter)
+            && !self.avoids_datacenter(env, peer.datacenter)
     }
 
     /// Responds to a request or a digest. Returns the peer's version vector, if that is known.

@@ -18,11 +18,12 @@ use crate::protocol::shared_map::push::pauses::LONG_PAUSE_INTERVALS;
 use crate::wire::message::ImportNotice;
 
 impl SharedMap {
-    /// Whether this node requests nothing from a datacenter, because the importer does.
-    pub(in super::super) fn awaits_import(&self, env: &Env, from: DatacenterId) -> bool {
+    /// Whether this node requests nothing from a datacenter, because the importer does, or
+    /// because a local member has the map.
+    pub(in super::super) fn avoids_datacenter(&self, env: &Env, from: DatacenterId) -> bool {
         // Ending an initial sync takes a short delta from remote bridges too (rule M12d).
         let is_finishing_sync = self.map.has_basis() && !self.is_synced();
-        self.imports.awaits(env, from) && !is_finishing_sync
+        self.imports.awaits(env, from) && !is_finishing_sync || self.first_sync.postpones(from)
     }
 
     /// Sends a notice if this node is the importer, and `source` is in another datacenter.
@@ -169,10 +170,10 @@ impl SharedMap {
         });
         let from = members.table.datacenter_of(notice.source);
         self.imports.on_notice(env, from, turn);
-        if self.awaits_import(env, from) {
+        if self.avoids_datacenter(env, from) {
             let bytes = usize::try_from(notice.bytes).unwrap_or(usize::MAX);
             let is_there = |id: NodeId| members.table.datacenter_of(id) == from;
-            self.receiving.sources.yield_to_import(env, bytes, is_there);
+            self.receiving.sources.yield_to_local(env, bytes, is_there);
             return;
         }
         // As a challenger, the source is admitted beside a slow delta from the importer.

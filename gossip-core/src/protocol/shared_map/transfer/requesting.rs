@@ -19,7 +19,7 @@ impl SharedMap {
         member: NodeId,
     ) {
         if !self.map.is_busy()
-            && !self.awaits_import(env, members.table.datacenter_of(member))
+            && !self.avoids_datacenter(env, members.table.datacenter_of(member))
             && let Some((to, Some(sender))) = members.locate(Receiver::Member(member))
         {
             let frontiers = match self.receiving.sources.expects(env.now, sender) {

@@ -358,9 +358,9 @@ impl Sources {
         self.remove_freed();
     }
 
-    /// Stops fetching from the datacenter of which the importer has received `bytes`. As in a trial,
-    /// a delta that is much further continues.
-    pub(crate) fn yield_to_import(
+    /// Stops fetching from a datacenter of which a local member has received `bytes`. As in a
+    /// trial, a delta that is much further continues.
+    pub(crate) fn yield_to_local(
         &mut self,
         env: &Env,
         bytes: usize,
