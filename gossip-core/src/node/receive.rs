@@ -169,6 +169,8 @@ impl Node {
         }
         if let Some(counter) = datagram.beat() {
             self.failure.on_heartbeat(env, effects, sender, counter);
+            #[cfg(feature = "map")]
+            self.shared_map.on_heartbeat(env, sender.id, counter);
         }
     }
 

@@ -5,7 +5,8 @@
 //! heartbeats, so it learns of their loss before its monitors reach a verdict.
 //!
 //! A long path or another program's traffic delays pongs too. That delay persists while pushes are
-//! withheld, so the node measures it then, and allows for it in later checks.
+//! withheld, so the node measures it then, and allows for it in later checks. It also allows for
+//! the [inbound delay](super::inbound_delay), which a download can raise within one check.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -17,6 +18,7 @@ use crate::context::{Effects, Env, Members, Outgoing, Timer};
 use crate::model::membership::Audience;
 use crate::protocol::dissemination::timing::any_other;
 
+use super::inbound_delay::InboundDelay;
 use super::pauses::LONG_PAUSE_INTERVALS;
 
 /// The bytes of pushes within an interval that start a check.
@@ -30,6 +32,7 @@ struct LinkCheck {
     token: u32,
     pings: u32,
     began: Instant,
+    pinged_at: Instant,
     /// Whether pushes were withheld when it began.
     is_unloaded: bool,
 }
@@ -44,7 +47,7 @@ pub(crate) struct PushBreaker {
     overdue: Option<LinkCheck>,
     /// The part of the RTT that pushes do not cause.
     base_rtt: Duration,
-
+    inbound: InboundDelay,
     next_check: Instant,
     /// Whether pushes are withheld. Only a pong ends this, because the queue of a
     /// stream transport can take any time to drain.
@@ -64,9 +67,18 @@ impl PushBreaker {
         }
     }
 
+    pub(crate) fn on_heartbeat(&mut self, env: &Env, peer: NodeId, counter: u64) {
+        self.inbound.on_heartbeat(env, peer, counter);
+    }
+
+    pub(crate) fn forget_inbound_delay(&mut self) {
+        self.inbound = InboundDelay::default();
+    }
+
     pub(crate) fn on_pong(&mut self, env: &Env, effects: &mut Effects, token: u32) {
         if let Some(check) = self.check.take_if(|it| it.token == token) {
-            self.base_rtt = self.base_rtt.min(env.now.saturating_since(check.began));
+            // The inbound delay forgets a queue that stays, so the base RTT takes it over.
+            self.base_rtt = self.allowance().min(env.now.saturating_since(check.began));
             // This spaces the checks of a healthy link.
             self.next_check = check.began.saturating_add(part(env.link_intervals(1), 4));
             (self.is_open, self.overdue) = (false, None);
@@ -84,8 +96,28 @@ impl PushBreaker {
         }
     }
 
+    /// The delay of a pong that pushes do not explain.
+    fn allowance(&self) -> Duration {
+        self.base_rtt.max(self.inbound.latest())
+    }
+
+    /// When a check whose pings have all been sent has failed.
+    fn deadline(&self, env: &Env, check: LinkCheck) -> Instant {
+        let gap = part(env.link_intervals(1), 32);
+        check
+            .pinged_at
+            .saturating_add(gap.saturating_add(self.allowance()))
+    }
+
     /// Sends the next ping, or opens the breaker after the last one.
     pub(crate) fn on_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        if let Some(check) = self.check.filter(|it| it.pings == PINGS) {
+            // The inbound delay may have grown since the last ping.
+            let deadline = self.deadline(env, check);
+            if env.now < deadline {
+                return effects.timers.set(Timer::PushCheck, Some(deadline));
+            }
+        }
         let check = self.check.take();
         // Every other retry leaves the datacenter, in case the few local peers have crashed.
         let remote = check.filter(|it| !it.pings.is_multiple_of(2));
@@ -99,6 +131,7 @@ impl PushBreaker {
                 token: effects.ping_with_token(to),
                 pings: 0,
                 began: env.now,
+                pinged_at: env.now,
                 is_unloaded: self.is_open,
             },
             Some(
@@ -121,10 +154,10 @@ impl PushBreaker {
             }
         };
         check.pings = check.pings.saturating_add(1);
+        check.pinged_at = env.now;
         let wait = match check.pings {
             // A healthy path answers the first ping before the second is due.
             1 => part(env.link_intervals(1), 4),
-            PINGS => part(env.link_intervals(1), 32).saturating_add(self.base_rtt),
             _ => part(env.link_intervals(1), 32),
         };
         self.check = Some(check);
@@ -160,6 +193,7 @@ mod tests {
                 (it.members.table).change_log(healthy, |log| log.write(0, key, Some(value)));
                 let mut breaker = PushBreaker::default();
                 for _ in 0..=PINGS {
+                    it.env.now = it.env.in_intervals(1);
                     breaker.on_due(&it.env, &it.members, &mut it.effects);
                     let sent = it.effects.drain_messages().next();
                     if let Some(Outgoing::Ping { to, token }) = sent

@@ -18,6 +18,7 @@ pub(super) mod budget;
 pub(super) mod collecting;
 #[cfg(feature = "compression")]
 pub(super) mod compressing;
+mod inbound_delay;
 pub(super) mod offers;
 pub(super) mod pauses;
 pub(super) mod repair;

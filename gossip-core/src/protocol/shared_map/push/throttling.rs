@@ -112,6 +112,14 @@ impl SharedMap {
         self.breaker.on_pushed(env, effects, len);
     }
 
+    pub(crate) fn on_heartbeat(&mut self, env: &Env, peer: NodeId, counter: u64) {
+        // If writes to this node go missing, the queue is probably full of the cluster's pushes.
+        match self.repair.has_pending() {
+            true => self.breaker.forget_inbound_delay(),
+            false => self.breaker.on_heartbeat(env, peer, counter),
+        }
+    }
+
     pub(crate) fn on_pong(&mut self, env: &Env, effects: &mut Effects, token: u32) {
         self.breaker.on_pong(env, effects, token);
     }
