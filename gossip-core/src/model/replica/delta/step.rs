@@ -31,8 +31,10 @@ impl StepLimit {
     /// current state scales both the backlog and the load by the live share. If even that load
     /// exceeds the link, only steps show any progress.
     fn should_skip(self, live_share: f64) -> bool {
-        let spare_with_steps = (1.0 - self.load).max(0.0);
-        1.0 - live_share * self.load > MIN_SPEEDUP * live_share * spare_with_steps
+        // Whatever the load, a step that is mostly replaced is not worth its bytes.
+        let load = self.load.min(MIN_SPEEDUP);
+        let spare_with_steps = (1.0 - load).max(0.0);
+        1.0 - live_share * load > MIN_SPEEDUP * live_share * spare_with_steps
     }
 }
 
@@ -158,7 +160,7 @@ mod tests {
             (1.6, 0.44, true),
             (3.0, 0.44, false),
             (1.5, 1.0, false),
-            (100.0, 0.0, true),
+            (100.0, 0.3, true),
         ] {
             let limit = StepLimit { max_bytes: 0, load };
             assert_eq!(limit.should_skip(live_share), skips, "{load}, {live_share}");
