@@ -38,6 +38,7 @@ mod first_sync;
 mod fleet;
 mod floods;
 mod folding;
+mod freshness;
 mod identity;
 mod imports;
 mod invariants;

@@ -243,7 +243,7 @@ pub struct Config {
     pub max_tombstones: u32,
     /// The maximum size of the shared map in bytes: keys, values, and 20 to 60 bytes per write.
     /// Tombstones use the remaining space, and at least a sixteenth of the limit. At most one is
-    /// kept per 160 bytes of the limit, or 16,384 if that is more. The oldest are collected first.
+    /// kept per 160 bytes of the limit, or 16,384 if that is more. Expiries go before deletes.
     /// Must match on all nodes. Range 4 KiB to 4 GiB. Default 64 MiB, about 100,000 keys of 500
     /// bytes.
     pub max_map: u32,

@@ -1,0 +1,135 @@
+//! Replicas stay fresh beside other slow members and mixed loads, and fetch the map from the
+//! nearest source.
+
+use std::time::Duration;
+
+use conformance::sim::network::{Bandwidth, Delay, Effect, Scope};
+use conformance::testkit::{Cluster, MILLI, SECOND, host, hosts};
+
+/// Writes the current time on the first node.
+fn mark_time(cluster: &mut Cluster) {
+    cluster.put(0, "time", cluster.now().as_millis().to_string());
+}
+
+/// The age of the time that a node reads.
+fn age(cluster: &Cluster, reader: usize) -> Duration {
+    let millis = cluster.read(reader, "time").pop();
+    cluster.now() - Duration::from_millis(millis.map_or(0, |it| it.parse().unwrap()))
+}
+
+#[test]
+#[ignore = "long"]
+fn slow_replicas_of_a_rewritten_table_all_advance() {
+    // In the second case, one snapshot alone exceeds the memory that all share.
+    for (replicas, keys, link) in [(4, 3_000, 500_000), (2, 11_000, 2_000_000)] {
+        let mut cluster = Cluster::of(replicas + 1).form();
+        for replica in 1..=replicas {
+            cluster.set_bandwidth(replica, Bandwidth::symmetric(link).with_queue(100 * MILLI));
+        }
+        let transfer = keys * 1950 * SECOND / u32::try_from(link).unwrap();
+        for tick in 0..900 {
+            for key in (0..keys / 80).map(|it| (tick * (keys / 80) + it) % keys) {
+                cluster.put(0, &format!("k{key}"), [1; 1900]);
+            }
+            mark_time(&mut cluster);
+            cluster.pass(100 * MILLI);
+            for replica in (1..=replicas).filter(|_| tick > 600) {
+                let age = age(&cluster, replica);
+                assert!(age < 5 * transfer, "{keys} keys: {age:?} at {replica}");
+            }
+        }
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn the_lag_is_bounded_whenever_the_new_keys_fit_the_link() {
+    // New keys take about 60 % of the link, and overwrites exceed the rest.
+    for overwrites in [2, 3] {
+        let link = Bandwidth::symmetric(32_000).with_queue(200 * MILLI);
+        let mut cluster = Cluster::of(2).bandwidth([1], link).form();
+        for tick in 0..3000 {
+            (0..2).for_each(|it| cluster.put(0, &format!("new/{tick}/{it}"), [1; 900]));
+            for record in (0..overwrites).map(|it| (tick * overwrites + it) % 100) {
+                cluster.put(0, &format!("record/{record}"), [1; 900]);
+            }
+            mark_time(&mut cluster);
+            cluster.pass(100 * MILLI);
+            let age = age(&cluster, 1);
+            assert!(age < 45 * SECOND, "{overwrites}: {age:?} at tick {tick}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn the_healthy_member_of_a_site_of_two_keeps_up() {
+    for (rank, link) in [
+        (0, Bandwidth::asymmetric(24_000, 10_000_000)),
+        (1, Bandwidth::asymmetric(24_000, 10_000_000)),
+        (1, Bandwidth::asymmetric(10_000_000, 24_000)),
+    ] {
+        for size in [900, 8000] {
+            let options = Cluster::of(3).datacenters(&[1, 2]);
+            let mut cluster = options.delay(Delay::constant(5 * MILLI)).form();
+            let mut site: Vec<_> = cluster.ring().into_iter().filter(|it| *it != 0).collect();
+            cluster.set_bandwidth(site.remove(rank), link);
+            let mut ages = Vec::new();
+            for write in 0..120 * 48_000 / size {
+                cluster.put(0, &format!("k{write}"), vec![1; size.try_into().unwrap()]);
+                mark_time(&mut cluster);
+                cluster.pass(size * SECOND / 48_000);
+                ages.push(age(&cluster, site[0]));
+            }
+            let mut ages = ages.split_off(ages.len() / 4);
+            ages.sort();
+            let [median, max] = [ages[ages.len() / 2], ages[ages.len() - 1]];
+            assert!(
+                median < SECOND && max < 10 * SECOND,
+                "rank {rank}, {link:?}, {size} bytes: {median:?}, {max:?}"
+            );
+        }
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn a_restarted_bridge_fetches_the_map_from_its_own_site() {
+    // Even numbers are in one site, and odd numbers in the other.
+    let mut cluster = Cluster::of(6).datacenters(&[3, 3]).seeds([0, 2]).form();
+    (0..100).for_each(|it| cluster.put(0, &format!("k{it}"), [1; 10_000]));
+    cluster.pass(10 * SECOND);
+    let sent = |it: &Cluster| -> u64 {
+        let traffic = [0, 2, 4]
+            .iter()
+            .map(|&number| it.world.host(host(number)).traffic());
+        traffic.map(|it| it.bytes_out).sum()
+    };
+    let before = sent(&cluster);
+    for member in [1, 3, 5, 1, 3, 5] {
+        cluster.restart(member);
+        cluster.until(10 * SECOND, |it| it.node(member).is_map_synced());
+        cluster.pass(2 * SECOND);
+    }
+    let crossed = sent(&cluster) - before;
+    assert!(crossed < 500_000, "{crossed} bytes");
+}
+
+#[test]
+#[ignore = "long"]
+fn a_download_that_fills_the_writers_downlink_delays_no_push() {
+    let mut cluster = Cluster::of(3).form();
+    for tick in 0..600 {
+        // The queue grows to 1.5 s within 3 s.
+        if (100..160).contains(&tick) {
+            cluster.disturb(
+                Scope::To(hosts([0])),
+                Effect::Delay(Delay::constant(25 * MILLI)),
+            );
+        }
+        cluster.put(0, &format!("k{tick}"), [1; 700]);
+        mark_time(&mut cluster);
+        cluster.pass(50 * MILLI);
+        assert!(age(&cluster, 2) < 200 * MILLI, "at tick {tick}");
+    }
+}
