@@ -196,8 +196,11 @@ fn play() -> Outcome<Arc<Mutex<Store>>> {
     }));
     let leader = Scheduler::start("a", &[], &store)?;
     let seeds = [leader.local_addr().to_string()];
-    let _second = Scheduler::start("b", &seeds, &store)?;
+    // The only seed is about to crash, so the others must first know each other and have the map.
+    let second = Scheduler::start("b", &seeds, &store)?;
+    second.wait_ready(Duration::from_secs(60))?;
     let third = Scheduler::start("c", &seeds, &store)?;
+    third.wait_ready(Duration::from_secs(60))?;
 
     run_jobs(&third, 0..40, &results)?;
     println!("40 jobs are done, under lease {}", lock(&store).number);
