@@ -133,3 +133,26 @@ fn a_download_that_fills_the_writers_downlink_delays_no_push() {
         assert!(age(&cluster, 2) < 200 * MILLI, "at tick {tick}");
     }
 }
+
+#[test]
+#[ignore = "long"]
+fn large_values_cross_a_long_path_about_once() {
+    for delay in [150, 300, 600] {
+        let mut cluster = Cluster::of(4).delay(Delay::constant(MILLI / 4)).form();
+        let delay = Delay::constant(delay * MILLI);
+        cluster.disturb(Scope::Across(hosts([3])), Effect::Delay(delay));
+        let received = |it: &Cluster| it.world.host(host(3)).traffic().bytes_in;
+        let mut before = 0;
+        for write in 0..180 {
+            if write == 30 {
+                before = received(&cluster);
+            }
+            cluster.put(0, &format!("k{write}"), [1; 3000]);
+            mark_time(&mut cluster);
+            cluster.pass(SECOND / 3);
+        }
+        let percent = 100 * (received(&cluster) - before) / (150 * 3000);
+        assert!(percent <= 200, "{delay:?}: {percent} %");
+        assert!(age(&cluster, 3) < 5 * SECOND);
+    }
+}

@@ -11,6 +11,7 @@ use crate::base::backoff::Backoff;
 use crate::base::bounded::Bounded;
 use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
+use crate::base::rtt::RttEstimator;
 use crate::base::time::{Instant, part};
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, Timer};
 use crate::model::membership::Audience;
@@ -35,6 +36,8 @@ const OFFER_INTERVALS: u32 = 16;
 const MAX_OFFER_REQUESTS: u32 = 12;
 /// The number of requests without progress after which other members are asked too.
 const SOURCE_REQUESTS: u32 = 3;
+/// The maximum number of members whose responses are timed at once.
+const MAX_TIMED_REQUESTS: usize = 4;
 const OFFER_BACKOFF: Backoff = Backoff {
     attempts_per_doubling: 3,
     max_doublings: 4,
@@ -48,6 +51,12 @@ const IDLE_OFFER_DELAY: Duration = Duration::from_millis(50);
 pub(crate) struct Offers {
     offers: Bounded<Offer, MAX_OFFERED_ORIGINS>,
     request: Option<Request>,
+    /// When each member was first asked for the versions that are still lacking. A chunk may answer
+    /// that copy, so a retry must not restart the time.
+    first_requests: Bounded<(NodeId, Instant), MAX_TIMED_REQUESTS>,
+    /// The time from a first request to its first chunk. With a shorter timeout, the node would turn
+    /// to other members before the source can respond, and each would send a copy.
+    rtt: RttEstimator,
     /// When the next idle offer is due.
     idle_at: Option<Instant>,
 }
@@ -137,7 +146,17 @@ impl Offers {
         self.offers
             .retain(|offer| env.now < offer.expires_at || is_waiting(offer));
         if self.is_empty() {
-            *self = Self::default();
+            *self = Self {
+                rtt: self.rtt,
+                ..Self::default()
+            };
+        }
+    }
+
+    /// Takes an RTT sample if this member has been asked for an offer.
+    pub(crate) fn on_chunk(&mut self, now: Instant, from: NodeId) {
+        if let Some((_, at)) = self.first_requests.take_first(|(to, _)| *to == from) {
+            self.rtt.update_with_upper_bound(now.saturating_since(at));
         }
     }
 
@@ -205,6 +224,7 @@ impl Offers {
                 (offer.held, offer.tries, offer.retry_at) = (held, 0, env.now);
                 offer.source = offer.latest_source;
                 self.request.take_if(|it| it.origin == offer.origin);
+                self.first_requests.clear();
                 self.idle_at = Some(env.now.saturating_add(IDLE_OFFER_DELAY));
             }
             if env.is_eager() {
@@ -244,6 +264,7 @@ impl Offers {
         is_underway: impl Fn(NodeId, Origin) -> bool,
     ) -> Option<DueRequest> {
         let needs_request = |it: &Offer| it.needs_request() && !is_underway(it.source, it.origin);
+        let timeout = timeout.max(self.rtt.smoothed().saturating_mul(2));
         self.request.take_if(|request| request.until <= env.now);
         let is_due = |offer: &&mut Offer| offer.retry_at <= env.now && needs_request(offer);
         let due = self.offers.iter_mut().find(is_due);
@@ -260,6 +281,9 @@ impl Offers {
             offer.tries = offer.tries.saturating_add(1);
             let until = env.now.saturating_add(timeout);
             self.request = Some(Request { origin, to, until });
+            if self.first_requests.iter().all(|(it, _)| *it != to) {
+                self.first_requests.push((to, env.now));
+            }
             DueRequest { to, is_retry }
         });
         let lacking = self.offers.iter().filter(|offer| needs_request(offer));

@@ -361,6 +361,9 @@ impl SharedMap {
     ) -> FlowAction {
         let chunk = items.bytes();
         self.observe_chunk(members, peer.origin, chunk);
+        if delivery == Delivery::Flow {
+            self.offers.on_chunk(env.now, peer.origin.id);
+        }
         if self.map.is_busy() {
             return FlowAction::Nothing;
         }
