@@ -156,3 +156,26 @@ fn large_values_cross_a_long_path_about_once() {
         assert!(age(&cluster, 3) < 5 * SECOND);
     }
 }
+
+#[test]
+#[ignore = "long"]
+fn a_slow_newcomer_becomes_ready_under_steady_overwrites() {
+    // A digest does not list all logs of the larger cluster.
+    for (members, writers, seed) in [(6, 1, 0), (6, 1, 1), (6, 3, 2), (24, 20, 3)] {
+        let options = Cluster::of(members + 1).datacenters(&[1, members]);
+        let mut cluster = options.seed(seed).delay(Delay::constant(MILLI / 4)).form();
+        let link = Bandwidth::asymmetric(10_000_000, 64_000).with_queue(150 * MILLI);
+        cluster.set_bandwidth(members, link);
+        let is_synced = (0..1800).any(|tick| {
+            for key in (0..3).map(|it| (tick * 3 + it) % 200) {
+                cluster.put(key % writers, &format!("k{key}"), [1; 900]);
+            }
+            cluster.pass(34 * MILLI);
+            if tick == 100 {
+                cluster.restart(members);
+            }
+            tick > 100 && cluster.node(members).is_map_synced()
+        });
+        assert!(is_synced, "{members} members, seed {seed}");
+    }
+}

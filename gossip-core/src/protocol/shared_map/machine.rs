@@ -237,7 +237,7 @@ impl SharedMap {
             effects.flush_soon(env);
         }
         self.emit_changes(effects);
-        self.count_sync_round(members);
+        self.on_sync_round(env, members, effects);
         self.measure_lag(env.now, members);
         self.renew_pauses(env, members, effects);
     }

@@ -382,12 +382,22 @@ impl Map {
 
     /// Whether a peer with this vector has something that this replica lacks.
     pub(super) fn is_behind_peer(&self, peer: &VersionVector) -> bool {
-        let is_news = |it: &Difference| {
-            let is_forgotten_by_peer = it.peer == 0 && it.origin.generation <= peer.prune_stamp;
-            is_forgotten_by_peer || self.lacks((it.origin, it.peer))
-        };
-        peer.prune_stamp > self.pruned_origins.prune_stamp()
-            || self.differences(peer).iter().any(is_news)
+        self.lacked_frontiers(peer).is_none_or(|it| !it.is_empty())
+    }
+
+    /// The frontiers of a peer that this replica has yet to reach. `None` if reaching them is not
+    /// enough, because the peer has forgotten logs that this replica still accepts.
+    pub(crate) fn lacked_frontiers(&self, peer: &VersionVector) -> Option<Vec<(Origin, u64)>> {
+        let differences = self.differences(peer);
+        let is_forgotten =
+            |it: &Difference| it.peer == 0 && it.origin.generation <= peer.prune_stamp;
+        if peer.prune_stamp > self.pruned_origins.prune_stamp()
+            || differences.iter().any(is_forgotten)
+        {
+            return None;
+        }
+        let frontiers = differences.iter().map(|it| (it.origin, it.peer));
+        Some(frontiers.filter(|it| self.lacks(*it)).collect())
     }
 
     /// Whether a peer with this vector needs the list of live versions: it may have missed

@@ -1,7 +1,8 @@
 //! What a node has learned about its peers' maps during the initial sync (rule M12d).
 //!
 //! A peer is *covered* once this node has held everything that the peer had at some moment since
-//! this node started. A *holder* is a peer that is not covered and has shown a different map.
+//! this node started, whichever member delivered it. A *holder* is a peer that is not covered and
+//! has shown a different map.
 
 use alloc::vec::Vec;
 
@@ -44,6 +45,9 @@ impl Holder {
 pub(crate) struct Evidence {
     covered: Bounded<Origin, MAX_COVERED_PEERS>,
     holders: Vec<Holder>,
+    /// The frontiers that cover a peer, from the first version vector that it sent. Later ones would
+    /// move the target.
+    targets: Bounded<(Origin, Vec<Dot>), MAX_COVERED_PEERS>,
     /// The number of holders that have been covered since.
     resolved: usize,
 }
@@ -70,6 +74,7 @@ impl Evidence {
         if self.covered.contains(&peer) {
             return false;
         }
+        self.targets.retain(|(it, _)| *it != peer);
         let before = self.holders.len();
         self.holders.retain(|holder| holder.peer != peer);
         self.resolved = (self.resolved).saturating_add(before.saturating_sub(self.holders.len()));
@@ -77,8 +82,24 @@ impl Evidence {
         true
     }
 
-    /// Covers the holders whose latest digest equals that of `map`.
-    pub(crate) fn cover_equal(&mut self, map: &Map) {
+    /// Whether the frontiers that cover a peer are known.
+    pub(crate) fn has_target(&self, peer: Origin) -> bool {
+        self.targets.iter().any(|(it, _)| *it == peer)
+    }
+
+    /// Records the frontiers of `peer` that this node lacks.
+    pub(crate) fn record_target(&mut self, peer: Origin, lacked: Vec<Dot>) {
+        debug_assert!(!self.has_target(peer), "the target stays");
+        self.targets.push((peer, lacked));
+    }
+
+    /// Covers the peers whose targets `map` has reached, and the holders whose latest digest equals
+    /// that of `map`.
+    pub(crate) fn cover_reached(&mut self, map: &Map) {
+        let is_reached = |(_, dots): &(Origin, Vec<Dot>)| !dots.iter().any(|it| map.lacks(*it));
+        while let Some((peer, _)) = self.targets.take_first(is_reached) {
+            self.cover(peer);
+        }
         let is_equal = |it: &&Holder| it.hash == Some(map.summary().hash) && !it.is_ahead_of(map);
         while let Some(holder) = self.holders.iter().find(is_equal) {
             let is_new = self.cover(holder.peer);
@@ -89,6 +110,7 @@ impl Evidence {
     /// Requires all peers to be covered again.
     pub(crate) fn forget_covered(&mut self) {
         self.covered.clear();
+        self.targets.clear();
     }
 
     /// Records that `peer` has a different map, with this hash or this write that this node lacks.

@@ -17,7 +17,7 @@ use crate::base::time::{Instant, UnixTime};
 use crate::context::{Effects, Env, Members};
 use crate::model::membership::datacenter::DatacenterId;
 use crate::model::membership::{Audience, MemberState, Record, Table};
-use crate::model::replica::Map;
+use crate::model::replica::{Map, VersionVector};
 use crate::protocol::local::readiness::MapSync;
 
 /// The number of live members whose maps a node must have received.
@@ -107,6 +107,14 @@ impl FirstSync {
         &self.missing
     }
 
+    /// The members whose latest writes are all that the sync still waits for.
+    fn awaited_with_basis(&self, map: &Map) -> &[NodeId] {
+        match &self.wait {
+            Some(Wait::Peers(ids)) if map.has_basis() => ids,
+            _ => &[],
+        }
+    }
+
     /// Whether the node asks its own datacenter for the map before this one.
     pub(crate) fn postpones(&self, datacenter: DatacenterId) -> bool {
         self.preferred.is_some_and(|own| own != datacenter)
@@ -173,6 +181,16 @@ impl FirstSync {
         lacked: Option<Dot>,
     ) {
         (self.evidence).record_holder(&members.table, peer, hash, lacked);
+    }
+
+    /// Records the version vector of a peer.
+    pub(crate) fn on_vector(&mut self, map: &Map, peer: Origin, vector: &VersionVector) {
+        if self.awaited_with_basis(map).contains(&peer.id)
+            && !self.evidence.has_target(peer)
+            && let Some(lacked) = map.lacked_frontiers(vector)
+        {
+            self.evidence.record_target(peer, lacked);
+        }
     }
 
     /// Records that a peer has begun to send a write of a shared key.
@@ -275,7 +293,7 @@ impl FirstSync {
         if !core::mem::take(&mut self.is_stale) && !has_changed {
             return;
         }
-        self.evidence.cover_equal(map);
+        self.evidence.cover_reached(map);
         self.wait = decide(facts, &self.dependencies(env, members, map));
         // The list of witnesses is bounded, so check all logs before originating a basis.
         if !facts.has_basis && (self.wait.is_none() || has_changed) {
@@ -431,6 +449,19 @@ impl FirstSync {
                 distinct(older.into_iter().chain(any.into_iter().flatten().flatten()))
             }
         }
+    }
+
+    /// The awaited members whose version vectors are unknown.
+    pub(crate) fn peers_without_target(&self, env: &Env, table: &Table, map: &Map) -> Ids {
+        let overlay = table.overlay(Audience::Map);
+        let has_target = |id| {
+            let generation = table.get(id).map(|it| it.log().generation());
+            generation.is_some_and(|generation| self.evidence.has_target(Origin { id, generation }))
+        };
+        let awaited = self.awaited_with_basis(map).iter().copied();
+        awaited
+            .filter(|id| overlay.reaches(env.own_id, *id) && !has_target(*id))
+            .collect()
     }
 
     /// Keeps the witness in this node's log up to date.

@@ -3,7 +3,7 @@
 use super::witness::Witness;
 use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
-use crate::context::{Effects, Env, Members};
+use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, Receiver};
 use crate::model::replica::{ChunkHead, DeltaPiece, VectorItem, Write};
 use crate::protocol::local::readiness::MapSync;
 use crate::protocol::shared_map::machine::SharedMap;
@@ -89,8 +89,21 @@ impl SharedMap {
         }
     }
 
-    /// Counts a round of the initial sync.
-    pub(in super::super) fn count_sync_round(&mut self, members: &Members) {
+    /// Runs a round of the initial sync.
+    pub(in super::super) fn on_sync_round(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+    ) {
+        // If writes fill this node's link, the awaited members never get a turn to send a delta.
+        // Their version vectors show when the deltas of others have covered them (rule M12b).
+        if self.receiving.is_busy() {
+            for peer in (self.first_sync).peers_without_target(env, &members.table, &self.map) {
+                let to = Receiver::Member(peer);
+                effects.send(Outgoing::Map(MapOutgoing::VectorRequest { to }));
+            }
+        }
         let is_idle =
             !self.receiving.is_busy() && !self.map.is_busy() && self.overflow_peers() == 0;
         (self.first_sync).on_round(members, &mut self.map, is_idle);

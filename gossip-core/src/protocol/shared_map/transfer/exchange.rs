@@ -259,6 +259,9 @@ impl SharedMap {
         let pull = &self.sending.admit(env.now, pull);
         let sessions = &mut self.sending.sessions;
         let reply = sessions.on_pull(&self.map, peer.origin, pull, advertised.iter().copied());
+        if let Some(vector) = &reply.vector {
+            self.first_sync.on_vector(&self.map, peer.origin, vector);
+        }
         if reply.resumed == Some(false) && !self.offers.is_empty() {
             // A peer that fetches an offer requests no batches, so lost chunks are its only signal.
             self.push_budget.on_congestion(env.now);
