@@ -64,7 +64,8 @@ impl SharedMap {
         to: NodeId,
         began: Instant,
     ) {
-        if self.forwards_slowly(env, members, to, began) {
+        // An importer that lags itself is passed by the trials, which need its notices.
+        if forwards_slowly(env, members, to, began) && self.is_current(env) {
             self.imports.on_slow_peer(env, to);
         }
     }
@@ -78,16 +79,9 @@ impl SharedMap {
         began: Instant,
     ) {
         // No second member can show whose link is slow, so the other member gets to try.
-        if is_site_of_two(env, members) && self.forwards_slowly(env, members, to, began) {
-            self.imports.resign(env);
+        if is_site_of_two(env, members) && forwards_slowly(env, members, to, began) {
+            self.imports.resign(env, self.lag());
         }
-    }
-
-    /// Whether a delta to a local member is slow although this node is current.
-    fn forwards_slowly(&self, env: &Env, members: &Members, to: NodeId, began: Instant) -> bool {
-        let is_slow = env.now.saturating_since(began) > env.link_intervals(NOTICE_INTERVALS);
-        // An importer that lags itself is passed by the trials, which need its notices.
-        is_slow && self.is_current(env) && is_local(env, members, to)
     }
 
     fn is_current(&self, env: &Env) -> bool {
@@ -129,8 +123,8 @@ impl SharedMap {
         let reachable = members.table.datacenters().reachable_len();
         self.imports.on_round(reachable);
         // With two slow members as evidence, a lag here points to the same slow uplink.
-        if is_site_of_two(env, members) && !self.is_current(env) {
-            self.imports.on_own_lag(env);
+        if is_site_of_two(env, members) {
+            self.imports.on_own_lag(env, self.lag());
         }
         let sources: SmallVec<[Origin; 4]> = self.receiving.sources.peers().collect();
         for source in sources {
@@ -186,6 +180,12 @@ impl SharedMap {
             self.request_delta(env, members, effects, notice.source);
         }
     }
+}
+
+/// Whether a delta that began at `began` goes to a local member, and is slow.
+fn forwards_slowly(env: &Env, members: &Members, to: NodeId, began: Instant) -> bool {
+    let is_slow = env.now.saturating_since(began) > env.link_intervals(NOTICE_INTERVALS);
+    is_slow && is_local(env, members, to)
 }
 
 fn is_site_of_two(env: &Env, members: &Members) -> bool {

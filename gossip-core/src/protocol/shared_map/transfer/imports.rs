@@ -4,6 +4,8 @@
 //! While the importer receives them, it sends notices, and the other members ask only each other.
 //! Without notices, every member fetches for itself, so a failed importer loses nothing.
 
+use core::time::Duration;
+
 use crate::base::backoff::Backoff;
 use crate::base::bounded::Bounded;
 use crate::base::identity::NodeId;
@@ -67,6 +69,8 @@ pub(crate) struct Imports {
     /// The last local member that fell behind this node, and when.
     slow_peer: Option<(NodeId, Instant)>,
     resigned_until: Instant,
+    /// This node's own lag when it resigned. A full uplink also delays its acknowledgements.
+    lag_at_resignation: Duration,
     /// The number of resignations that were withdrawn, and when the next may be.
     withdrawals: u32,
     next_resignation: Instant,
@@ -81,21 +85,26 @@ impl Imports {
             && other != peer
             && env.now.saturating_since(at) <= env.link_intervals(NOTICE_INTERVALS)
         {
-            self.resign(env);
+            self.resign(env, Duration::ZERO);
         }
     }
 
     /// Leaves the imports to the next bridge, unless that has just failed.
-    pub(crate) fn resign(&mut self, env: &Env) {
+    pub(crate) fn resign(&mut self, env: &Env, lag: Duration) {
         if self.next_resignation <= env.now {
+            if !self.has_resigned(env.now) {
+                self.lag_at_resignation = lag;
+            }
             self.resigned_until = env.in_intervals(RESIGNED_INTERVALS);
         }
     }
 
-    /// Withdraws a resignation under which this node falls behind. The slow link is then that of
-    /// its successor.
-    pub(crate) fn on_own_lag(&mut self, env: &Env) {
-        if self.has_resigned(env.now) {
+    /// Withdraws a resignation under which this node falls further behind. The slow link is then
+    /// that of its successor.
+    pub(crate) fn on_own_lag(&mut self, env: &Env, lag: Duration) {
+        self.lag_at_resignation = self.lag_at_resignation.min(lag);
+        let growth = lag.saturating_sub(self.lag_at_resignation);
+        if self.has_resigned(env.now) && growth > env.link_intervals(NOTICE_INTERVALS) {
             let period = env.link_intervals(IMPORT_TRIAL_INTERVALS);
             let pause = RESIGNATION_BACKOFF.delay(period, self.withdrawals);
             self.resigned_until = Instant::ORIGIN;
