@@ -4,12 +4,10 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
+use smallvec::SmallVec;
+
 use crate::api::batch::MAX_BATCH_OPERATIONS;
 use crate::model::replica::storage::slab::{Held, WriteSlot};
-
-/// Early collection keeps one expiry per this many deletes. A map that is full of old deletes would
-/// otherwise collect each expiry at once, and send a live set to every peer that is behind.
-const DELETES_PER_KEPT_EXPIRY: usize = 15;
 
 /// Why a write has no value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,31 +112,47 @@ impl Tombstones {
 
     /// The batches that start within the first `max` tombstones from `due` or earlier.
     pub(super) fn due_batches(&self, due: u64, max: usize) -> Vec<Deletes> {
-        self.batches(due, max, max)
-    }
-
-    /// The batches that start within the `max` tombstones that are the first to go if memory is
-    /// short (rule M14a). Expiries go before deletes, because the application has relied on a
-    /// delete to win over earlier writes.
-    pub(super) fn excess_batches(&self, max: usize) -> Vec<Deletes> {
-        let kept = self.deletes.len().div_euclid(DELETES_PER_KEPT_EXPIRY);
-        self.batches(u64::MAX, self.expiries.len().saturating_sub(kept), max)
-    }
-
-    /// Takes up to `max_expiries` expiries and then deletes, each oldest first, up to `max` in all.
-    fn batches(&self, due: u64, max_expiries: usize, max: usize) -> Vec<Deletes> {
         let (mut batches, mut left) = (Vec::new(), max);
-        for (kind, limit) in [(Kind::Expiry, max_expiries), (Kind::Delete, max)] {
-            let oldest: Vec<_> = self.oldest(kind, due).take(limit.min(left)).collect();
+        for kind in [Kind::Expiry, Kind::Delete] {
+            let oldest: Vec<_> = self.oldest(kind, due).take(left).collect();
             left = left.saturating_sub(oldest.len());
             for entries in oldest.chunk_by(Tombstone::is_same_batch) {
-                match entries.first().and_then(|it| self.whole_batch(kind, *it)) {
-                    Some(batch) => batches.push(batch),
-                    None => batches.extend(entries.iter().map(|it| Deletes(kind, *it..=*it))),
-                }
+                self.add_batch(&mut batches, kind, entries);
             }
         }
         batches
+    }
+
+    /// The batches that start within the `max` tombstones that are the first to go if memory is
+    /// short (rule M14a). The oldest go first, but deletes only while they outnumber expiries. A
+    /// stream of expiries would otherwise displace every delete.
+    pub(super) fn excess_batches(&self, max: usize) -> Vec<Deletes> {
+        let mut deletes = self.deletes.iter().copied().peekable();
+        let mut expiries = self.expiries.iter().copied().peekable();
+        let (mut batches, mut left) = (Vec::new(), max);
+        while left > 0 {
+            let is_delete_older = deletes.peek() < expiries.peek() || expiries.len() == 0;
+            let (kind, index) = match is_delete_older && deletes.len() > expiries.len() {
+                true => (Kind::Delete, &mut deletes),
+                false => (Kind::Expiry, &mut expiries),
+            };
+            let Some(first) = index.peek().copied() else {
+                break;
+            };
+            let batch = core::iter::from_fn(|| index.next_if(|it| it.is_same_batch(&first)));
+            let entries: SmallVec<[Tombstone; 4]> = batch.take(left).collect();
+            left = left.saturating_sub(entries.len());
+            self.add_batch(&mut batches, kind, &entries);
+        }
+        batches
+    }
+
+    /// Adds the batch to which `entries` belong.
+    fn add_batch(&self, batches: &mut Vec<Deletes>, kind: Kind, entries: &[Tombstone]) {
+        match entries.first().and_then(|it| self.whole_batch(kind, *it)) {
+            Some(batch) => batches.push(batch),
+            None => batches.extend(entries.iter().map(|it| Deletes(kind, *it..=*it))),
+        }
     }
 
     /// The tombstones that were written in one atomic batch with the write in `slot`. `None` if

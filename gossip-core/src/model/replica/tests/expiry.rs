@@ -100,12 +100,12 @@ fn superseding_a_tombstone_from_the_future_spares_a_write_that_has_seen_it() {
     }
 }
 
-/// Visits every order of two deletes and four expiries, with every limit that has room for the
-/// deletes. A cut-off replica has written the deleted keys earlier.
+/// Visits every order of two deletes and four expiries, with every limit of which the deletes take
+/// at most half. A cut-off replica has written the deleted keys earlier.
 #[test]
 fn expiries_do_not_displace_deletes_from_a_map_that_has_room() {
     for order in (0..64_u32).filter(|it| it.count_ones() == 2) {
-        for (limit, is_full) in (2..6).flat_map(|limit| [(limit, false), (limit, true)]) {
+        for (limit, is_full) in (4..6).flat_map(|limit| [(limit, false), (limit, true)]) {
             let (mut a, mut away) = (map(1), map(2));
             for n in 0..6 {
                 let (time, name) = (100 + 10 * n, n.to_string());
@@ -133,16 +133,28 @@ fn expiries_do_not_displace_deletes_from_a_map_that_has_room() {
     }
 }
 
+/// Visits every order of up to eight tombstones, with every limit, beside a model that keeps the
+/// latest ones.
 #[test]
-fn a_map_that_is_full_of_deletes_keeps_its_latest_expiries() {
-    let mut a = map(1);
-    (0..64).for_each(|n| delete(&mut a, 100 + n, &format!("deleted {n}")));
-    (0..10).for_each(|n| put_with_ttl(&mut a, 200 + n, &format!("expired {n}"), 1));
-    tick(&mut a, 10_000);
-    sweep(&mut a, 0);
-    sweep(&mut a, 10);
-    a.collect_excess(64);
-    let kept = ["deleted 3", "deleted 4", "expired 5", "expired 6"];
-    let kept = kept.map(|it| a.is_deleted(it.as_bytes()));
-    assert_eq!(kept, [false, true, false, true]);
+fn no_delete_goes_sooner_than_by_age_and_no_expiry_among_the_latest_half() {
+    for (order, limit) in (0..256_u32).flat_map(|it| (1..8).map(move |limit| (it, limit))) {
+        let (mut a, is_delete) = (map(1), |n: u8| order >> n & 1 == 1);
+        for n in 0..8 {
+            let (time, name) = (100 + 10 * u64::from(n), n.to_string());
+            match is_delete(n) {
+                true => delete(&mut a, time, &name),
+                false => put_with_ttl(&mut a, time, &name, 1),
+            }
+        }
+        tick(&mut a, 10_000);
+        sweep(&mut a, 0);
+        sweep(&mut a, 10);
+        assert!(!a.collect_excess(limit));
+        assert_eq!(a.writes(), limit);
+        for (newer, n) in (0..8).rev().enumerate() {
+            let protected = if is_delete(n) { limit } else { limit / 2 };
+            let is_kept = a.is_deleted(n.to_string().as_bytes());
+            assert!(is_kept || newer >= protected, "{order:08b}, {limit}: {n}");
+        }
+    }
 }
