@@ -10,11 +10,18 @@ use std::error::Error;
 use std::hash::BuildHasher;
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, UdpSocket};
+use std::process::ExitCode;
 use std::time::{Duration, Instant as Clock, SystemTime};
 
 use gossip_core::{Command, Config, Identity, Instant, Node};
 
-fn main() -> Result<(), Box<dyn Error>> {
+fn main() -> ExitCode {
+    // Returning the error would print its `Debug` form, which lacks the remedy.
+    let outcome = run().inspect_err(|error| eprintln!("error: {error}"));
+    outcome.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+}
+
+fn run() -> Result<(), Box<dyn Error>> {
     let mut arguments = std::env::args().skip(1);
     let usage = "usage: std_udp NAME BIND [SEED…]";
     let name = arguments.next().ok_or(usage)?;

@@ -3,6 +3,7 @@
 
 use std::error::Error;
 use std::net::SocketAddr;
+use std::process::ExitCode;
 use std::time::{Duration, Instant as Clock, SystemTime};
 
 use gossip_core::{Command, Config, Event, Identity, Instant, Node, Standing};
@@ -94,7 +95,15 @@ async fn send(socket: &UdpSocket, parked: Option<&(SocketAddr, Vec<u8>)>) {
 }
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
+async fn main() -> ExitCode {
+    // Returning the error would print its `Debug` form, which lacks the remedy.
+    let outcome = serve()
+        .await
+        .inspect_err(|error| eprintln!("error: {error}"));
+    outcome.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+}
+
+async fn serve() -> Result<(), Box<dyn Error + Send + Sync>> {
     let mut arguments = std::env::args().skip(1);
     let usage = "usage: tokio_udp NAME BIND [SEED…]";
     let (name, address) = arguments.next().zip(arguments.next()).ok_or(usage)?;
