@@ -26,6 +26,9 @@ impl EventLoop {
     /// timer, such as `tokio::time::sleep`.
     ///
     /// It yields after each turn. Its last poll blocks while a store closes.
+    ///
+    /// Other threads wake its task: those that look up seed names, and any that use a handle. The
+    /// runtime must allow that, which monoio does only with its `sync` feature.
     pub async fn run<F: Future>(mut self, sleep: impl FnMut(Duration) -> F) {
         let outcome = self.run_turns(sleep, |_, _| Poll::Ready(())).await;
         self.finish(outcome);
@@ -54,8 +57,9 @@ impl EventLoop {
         turns.await
     }
 
-    /// Receives, runs the timers and sends, each for a bounded time. The context's waker is woken
-    /// when a handle or the transport has work for the next turn. An early turn is harmless.
+    /// Receives, runs the timers and sends, each for a bounded time. The context's waker is woken,
+    /// from any thread, when a handle, a seed lookup or the transport has work for the next turn.
+    /// An early turn is harmless.
     ///
     /// # Errors
     /// The transport is lost. Pass the error to [`finish`](Self::finish).

@@ -16,6 +16,9 @@
 //! If other tasks block the runtime for several gossip intervals, peers mark the node down.
 //! `gossip-mio` avoids that by running the node on its own thread. The node follows the system's
 //! clock. Under `#[tokio::test(start_paused = true)]`, give it a [`TokioClock`].
+//!
+//! `use gossip_net::*` imports this module too, which makes the name `tokio` ambiguous. Import items
+//! by name, or add `use ::tokio;` beside the glob.
 
 mod clock;
 mod reactor;
