@@ -44,6 +44,10 @@ impl<T: Transport> Transport for Metered<T> {
         self.inner.poll_receive(cx, batch)
     }
 
+    fn max_datagram(&self) -> Option<usize> {
+        self.inner.max_datagram()
+    }
+
     fn deadline(&self) -> Option<Instant> {
         self.inner.deadline()
     }

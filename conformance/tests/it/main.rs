@@ -25,6 +25,7 @@ mod coordinates;
 mod corpora;
 mod counters;
 mod datacenters;
+mod declared_limit;
 mod devices;
 mod documents;
 #[cfg(feature = "service")]

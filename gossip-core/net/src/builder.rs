@@ -199,6 +199,7 @@ impl Builder {
                 let transport = transport
                     .into_inner()
                     .unwrap_or_else(PoisonError::into_inner);
+                limit_datagrams(&mut config, transport.max_datagram())?;
                 open_custom(&config, transport)?
             }
         };
@@ -268,6 +269,26 @@ fn open_builtin(
         tls.set_advertised(advertised.ip())?;
     }
     Ok((sockets.open(&placement, tls, reactor)?, placement))
+}
+
+/// Lowers the node's datagram sizes to the limit that its transport declares.
+fn limit_datagrams(config: &mut Config, limit: Option<usize>) -> Result<(), SpawnError> {
+    /// The minimum of `max_datagram`.
+    const MIN_DATAGRAM_BYTES: usize = 512;
+    let Some(limit) = limit else {
+        return Ok(());
+    };
+    if limit < MIN_DATAGRAM_BYTES {
+        return Err(SpawnError::Transport(format!(
+            "the custom transport carries datagrams of at most {limit} bytes, but the protocol \
+             needs {MIN_DATAGRAM_BYTES}: split and reassemble datagrams in the transport"
+        )));
+    }
+    let node = &mut config.node;
+    node.max_datagram =
+        u16::try_from(limit).map_or(node.max_datagram, |it| it.min(node.max_datagram));
+    node.large_datagrams &= limit >= gossip_core::Node::LARGE_DATAGRAM;
+    Ok(())
 }
 
 fn open_custom(

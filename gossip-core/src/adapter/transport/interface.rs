@@ -14,7 +14,9 @@ use super::stats::Monitor;
 ///
 /// A transport may lose, duplicate and reorder datagrams, but it must keep their boundaries and
 /// report a source address that replies can be sent to. If the local address is IPv6, IPv4
-/// destinations are IPv4-mapped.
+/// destinations are IPv4-mapped. It must carry datagrams of
+/// [`Config::max_datagram`](crate::Config::max_datagram) bytes, 1,400 by default, or declare a lower
+/// [limit](Self::max_datagram).
 ///
 /// The node's event loop calls these methods without holding the node's lock. They must not block.
 /// A method that returns `Pending` arranges for the context's waker to be woken, from any thread,
@@ -71,6 +73,19 @@ pub trait Transport: Send {
     /// in every turn.
     fn has_segmentation_offload(&self) -> bool {
         false
+    }
+
+    /// The largest datagram that the transport carries to and from every peer, in bytes, or `None`
+    /// if it has no known limit. The node asks once, at start, and fails if it is below 512.
+    ///
+    /// The node lowers [`Config::max_datagram`](crate::Config::max_datagram) to this size, so it
+    /// sends nothing larger and needs no path MTU search. That setting must match on all nodes.
+    /// Return the same value everywhere, and set it on nodes that use another transport: a peer
+    /// with a higher one has to search the path, and both emit
+    /// [`SettingsDiffer`](crate::Event::SettingsDiffer).
+    #[doc(alias = "mtu")]
+    fn max_datagram(&self) -> Option<usize> {
+        None
     }
 
     /// Whether the transport sends and receives datagrams of up to
