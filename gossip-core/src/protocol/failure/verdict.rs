@@ -7,6 +7,9 @@
 //!   they are new after a mass failure, or they cannot be probed and have an unrefuted vote;
 //! - this node, if it has evidence of its own.
 //!
+//! A member with another admission list may just ignore an observer. That observer's vote counts
+//! only once this node finds the member silent too.
+//!
 //! The absence of a vote is only a presumption that the observer hears the member. If it did, it
 //! would carry votes to the member and refutations back. Once a vote has long been unrefuted, no
 //! observer vouches against this node's own evidence, whatever has kept it from voting.
@@ -33,6 +36,7 @@ use super::votes::{HeldVote, Votes};
 use crate::base::compact;
 use crate::base::identity::NodeId;
 use crate::base::time::{Instant, UnixTime};
+use crate::model::member_log::attribute::MEMBERSHIP_SETTINGS;
 use crate::model::membership::observers::{down_since, observers};
 use crate::model::membership::ring::{Liveness, Neighbours};
 use crate::model::membership::{MemberState, Record, Table};
@@ -340,6 +344,10 @@ impl Evidence<'_> {
             .count();
         tally.lacks_evidence = record.state() == MemberState::Live
             && (is_unrefuted || unreadable.saturating_mul(2) >= observers.len());
+        // Whether this node can still check a doubtful vote itself.
+        let needs_probe = record.state() == MemberState::Live
+            && !self.finds_silent(subject)
+            && self.table.reaches(self.own, subject);
         for observer in observers.iter().copied() {
             let position = contested.binary_search(&observer).ok();
             if observer == self.own || self.is_out(observer, position.is_some()) {
@@ -347,6 +355,10 @@ impl Evidence<'_> {
             }
             let vote = held.iter().find(|vote| vote.observer == observer);
             let votes_against = vote.is_some_and(|vote| vote.is_valid(record.log(), self.now));
+            if votes_against && needs_probe && self.may_ignore(record, observer) {
+                tally.lacks_evidence = true;
+                continue;
+            }
             // A probe alone is too short to outlast a pause of the member.
             let is_long_silent = silent_since.is_some_and(|it| it <= self.heard_after);
             let cannot_vouch = || {
@@ -411,6 +423,25 @@ impl Evidence<'_> {
                 .votes
                 .has_valid_against(Some(member), self.settled_before)
                 || has_own_vote())
+            && !self.may_ignore_all_voters(member)
+    }
+
+    /// Whether a member may not admit a node, because their membership settings differ (rule F49a).
+    /// It then neither answers that node nor learns of its votes.
+    fn may_ignore(&self, member: &Record, id: NodeId) -> bool {
+        let other = self.table.get(id);
+        let theirs = other.and_then(|it| it.log().get(MEMBERSHIP_SETTINGS));
+        let digests = member.log().get(MEMBERSHIP_SETTINGS).zip(theirs);
+        digests.is_some_and(|(one, other)| one != other)
+    }
+
+    /// Whether a member's admission list can explain both that this node has never heard it, and
+    /// that it refutes none of the votes against it.
+    fn may_ignore_all_voters(&self, member: &Record) -> bool {
+        let mut votes = self.valid_votes(member.id());
+        member.heard().is_none()
+            && self.may_ignore(member, self.own)
+            && votes.all(|vote| self.may_ignore(member, vote.observer))
     }
 
     fn is_oversized(&self, id: NodeId) -> bool {
