@@ -83,9 +83,9 @@ pub use gossip_core::adapter::{
 pub use gossip_core::member_state::{StateChange, StateOwner, StateSnapshot, StateUpdate};
 pub use gossip_core::placement::Ring;
 pub use gossip_core::{
-    AtomicBatch, BatchOperation, Command, CommandError, Event, HandOver, Key, KeyError, Member,
-    MemberSnapshot, Metrics, Name, Node, NodeId, Policy, Readiness, Severity, Status, Targets,
-    Unconfirmed, Value, ValueError,
+    Admission, AtomicBatch, BatchOperation, Command, CommandError, Event, HandOver, Key, KeyError,
+    Member, MemberSnapshot, Metrics, Name, Node, NodeId, Policy, Readiness, Severity, Status,
+    Targets, Unconfirmed, Value, ValueError,
 };
 #[cfg(feature = "json")]
 pub use gossip_core::{JsonError, adapter::JsonWatch};

@@ -9,6 +9,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use crate::api::batch::{AtomicBatch, MAX_BATCH_BYTES, MAX_BATCH_OPERATIONS};
+use crate::api::config::Admission;
 use crate::api::message::{MAX_PENDING_MESSAGES, MessageId};
 use crate::base::capability::{Capability, MemberName};
 use crate::base::identity::NodeId;
@@ -331,6 +332,16 @@ pub enum Command {
     },
     /// Applies [`Forget`](Self::Forget) to every member that is down. It succeeds if there is none.
     ForgetDown,
+    /// Replaces [`Config::admit`](crate::Config::admit), with the effect of a restart with the new
+    /// list. Construct it with [`Command::set_admission`], and send it to every node.
+    ///
+    /// Each member that the list excludes is reported as down and removed at once. The removal does
+    /// not spread: a peer keeps the member until its own list excludes it.
+    #[non_exhaustive]
+    SetAdmission {
+        /// The new list.
+        admit: Admission,
+    },
 }
 
 impl From<AtomicBatch> for Command {
@@ -350,6 +361,12 @@ impl Command {
     #[must_use]
     pub const fn update_state(operations: AtomicBatch) -> Self {
         Self::UpdateState { operations }
+    }
+
+    /// A [`Command::SetAdmission`].
+    #[must_use]
+    pub const fn set_admission(admit: Admission) -> Self {
+        Self::SetAdmission { admit }
     }
 
     /// A [`Command::Send`].

@@ -189,6 +189,10 @@ impl Node {
                 self.set_seeds(seeds);
                 Ok(())
             }
+            Command::SetAdmission { admit } => {
+                self.set_admission(admit);
+                Ok(())
+            }
             #[cfg(feature = "encryption")]
             Command::AddKey { key } => self.add_key(key),
             #[cfg(feature = "encryption")]

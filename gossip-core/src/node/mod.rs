@@ -92,6 +92,7 @@ mod rejections;
 // These add no public method to `Node`.
 #[cfg(feature = "encryption")]
 mod addressees;
+mod admission;
 #[cfg(feature = "broadcast-channel")]
 mod broadcasts;
 #[cfg(feature = "map")]

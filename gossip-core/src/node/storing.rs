@@ -74,7 +74,7 @@ impl Node {
         attributes.retain(|(key, _)| !stored.configured.contains(key));
         let should_contact = |(id, at): &(NodeId, SocketAddr)| {
             let is_own = *id == identity.id() || *at == identity.address();
-            !is_own && config.admit.admits_id(*id) && config.admit.admits_address(*at)
+            !is_own && config.admit.admits(*id, *at)
         };
         let known = stored.addresses.iter().map(|(id, at)| (*id, *at));
         let mut known: Vec<(NodeId, SocketAddr)> = known.filter(should_contact).collect();

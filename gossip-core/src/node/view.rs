@@ -336,6 +336,12 @@ impl Node {
         &self.env.config.seeds
     }
 
+    /// The current admission list.
+    #[must_use]
+    pub const fn admission(&self) -> &crate::Admission {
+        &self.env.config.admit
+    }
+
     /// The current gossip interval.
     #[cfg(feature = "std")]
     pub(crate) fn interval(&self) -> core::time::Duration {

@@ -6,6 +6,7 @@
 
 use core::net::SocketAddr;
 
+use crate::api::config::Admission;
 use crate::base::bounded::Bounded;
 use crate::base::identity::NodeId;
 
@@ -27,6 +28,11 @@ impl RemovedAddresses {
     /// Stops contacting a member.
     pub(crate) fn forget(&mut self, id: NodeId) {
         self.0.retain(|(known, _)| *known != id);
+    }
+
+    /// Stops contacting the members that a list excludes.
+    pub(crate) fn retain_admitted(&mut self, admit: &Admission) {
+        self.0.retain(|(id, address)| admit.admits(*id, *address));
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (NodeId, SocketAddr)> {

@@ -310,6 +310,7 @@ fn commands() -> Vec<Command> {
         Command::Resolve { key, value: None },
         Command::MarkSynced,
         Command::ForgetDown,
+        Command::set_admission(crate::Admission::everybody()),
         Command::update_state(crate::AtomicBatch::new().delete(Key::new("k").unwrap())),
         Command::Leave,
         Command::Forget { id: id() },

@@ -64,10 +64,10 @@ pub(crate) struct Broadcast {
 
 /// Reload the agent's config file
 ///
-/// Seeds, attributes, keys, the contents of the TLS files, event handlers, log level, redaction and
-/// readiness conditions are reloaded. If any other setting has changed, the whole reload is
-/// rejected and the agent needs a restart. Attributes changed with gossip set are kept unless their
-/// entry in the file has changed.
+/// Seeds, the admission list, attributes, keys, the contents of the TLS files, event handlers, log
+/// level, redaction and readiness conditions are reloaded. If any other setting has changed, the
+/// whole reload is rejected and the agent needs a restart. Attributes changed with gossip set are
+/// kept unless their entry in the file has changed.
 #[derive(Args, Debug)]
 pub(crate) struct Reload {
     #[command(flatten)]

@@ -525,7 +525,10 @@ impl Peers {
             version: Some(env!("CARGO_PKG_VERSION").to_owned()),
             transport: self.handle.transport_stats().kind.map(|it| it.to_string()),
             coordinates: Some(self.has_coordinates),
-            settings: Some(self.shared_settings.clone()),
+            settings: Some(super::shared_settings::current(
+                self.shared_settings.clone(),
+                &self.handle
+            )),
             // The roster is kept in the state directory.
             stores: Some(self.roster.is_some()),
             max_member_state: self.max_member_state,

@@ -163,7 +163,8 @@ impl Reload {
         for warning in &warnings.all {
             print_diagnostic("warning", warning);
         }
-        new.check()?;
+        let admit = new.check()?.node.admit;
+        new.check_admission_kept(&used)?;
         let mut changed = used.differing(&new);
         // A reload can replace the key file, but cannot turn encryption on or off.
         let stays_encrypted = self.keys.is_some() && new.key_file().is_some();
@@ -203,6 +204,9 @@ impl Reload {
             let has_new_keys = keys.move_to(path, &self.handle).map_err(Failure::Runtime)?;
             changed.extend(has_new_keys.then(|| "keys".to_owned()));
         }
+        if changed.iter().any(|field| field.starts_with("admit.")) {
+            self.handle.set_admission(admit).map_err(Failure::from)?;
+        }
         changed.extend(has_new_token.then(|| "token".to_owned()));
         self.handlers.replace(&new.on);
         self.handlers.watch_map(&self.handle);
@@ -221,7 +225,10 @@ const KEY_FILE: &str = "encryption.key_file";
 pub(crate) fn is_reloadable(field: &str) -> bool {
     let section = field.split('.').next();
     matches!(field, KEY_FILE | "log.level" | "log.redact")
-        || matches!(section, Some("seeds" | "attributes" | "ready" | "on"))
+        || matches!(
+            section,
+            Some("seeds" | "admit" | "attributes" | "ready" | "on")
+        )
 }
 
 /// The attribute changes between two versions of the file. Other attributes are unaffected.

@@ -1,7 +1,8 @@
 //! The settings that must match on all nodes. The protocol carries only their digest, so agents
 //! exchange the values to name a difference.
 
-use gossip_mio::gossip_core::{Config, Name, NodeId};
+use gossip_mio::Handle;
+use gossip_mio::gossip_core::{Admission, Config, Name, NodeId};
 use humantime::format_duration;
 use serde_json::{Value, json};
 
@@ -19,18 +20,25 @@ pub(crate) fn of(config: &Config) -> Value {
         "max_datagram": config.max_datagram,
         // It has to match only below its default.
         "safe_datagram": config.safe_datagram.min(Config::lan().safe_datagram),
-        "admit": admission_digest(config),
+        "admit": admission_digest(&config.admit),
     })
+}
+
+/// Updates the values from [`of`] with the one that a reload can change.
+pub(crate) fn current(mut values: Value, handle: &Handle) -> Value {
+    if let Some(admit) = values.get_mut("admit") {
+        *admit = handle
+            .read(|node| admission_digest(node.admission()))
+            .into();
+    }
+    values
 }
 
 /// Stands in for the admission list, which may not fit an answer. It chains the hash behind node
 /// ids, which is the same in every build.
-fn admission_digest(config: &Config) -> Option<String> {
-    let names = config
-        .admit
-        .names()
-        .map(|name| NodeId::of(name).to_string());
-    let ranges = config.admit.ranges().iter().map(ToString::to_string);
+fn admission_digest(admit: &Admission) -> Option<String> {
+    let names = admit.names().map(|name| NodeId::of(name).to_string());
+    let ranges = admit.ranges().iter().map(ToString::to_string);
     names.chain(ranges).try_fold(String::new(), |digest, item| {
         Some(NodeId::of(&Name::new(&format!("{digest}{item}")).ok()?).to_string())
     })

@@ -200,6 +200,7 @@ impl Flags {
         let mut settings = self.over(&sources)?;
         let warning = protection::empty_source_warning(&sources, &settings);
         settings.notes.extend(warning);
+        settings.empty_source = sources.empty.first().cloned();
         if settings.name.is_none() {
             settings.name = Some(host::name()?);
             settings.is_named_after_host = true;

@@ -96,6 +96,9 @@ pub(crate) struct Settings {
     notes: Vec<String>,
     #[serde(skip)]
     is_named_after_host: bool,
+    /// A config file or directory without settings, which may have failed to mount.
+    #[serde(skip)]
+    empty_source: Option<PathBuf>,
 }
 
 /// The nodes that are admitted to the cluster.
@@ -228,6 +231,7 @@ impl Default for Settings {
             on: Vec::new(),
             notes: Vec::new(),
             is_named_after_host: false,
+            empty_source: None,
         }
     }
 }

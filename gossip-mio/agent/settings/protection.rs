@@ -61,6 +61,21 @@ pub(super) fn empty_source_warning(sources: &Sources, settings: &Settings) -> Op
     ))
 }
 
+impl Settings {
+    /// Fails if the admission list of `used` is gone, and may have been lost with an empty source,
+    /// such as a file that is being rewritten.
+    pub(crate) fn check_admission_kept(&self, used: &Self) -> Result<(), Failure> {
+        let had_list = Protection::Admission.risk(used).is_none();
+        match (&self.empty_source, Protection::Admission.risk(self)) {
+            (Some(path), Some(risk)) if had_list => Err(Failure::Usage(format!(
+                "nothing was reloaded because {} has no settings, and {risk}: restore it, or write names = [] under [admit] in it",
+                path.display()
+            ))),
+            _ => Ok(()),
+        }
+    }
+}
+
 impl Protection {
     /// What a variable asks for. Case, underscores and a final `FILE` are ignored, so that
     /// `GOSSIP_KEYFILE` and `GOSSIP_TLS_CA_FILE` count too.

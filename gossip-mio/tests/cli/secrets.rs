@@ -171,8 +171,43 @@ fn a_path_that_is_not_utf8_does_not_hide_changes_from_a_reload() {
     let mut command = site.command(&[], &[("GOSSIP_CONFIG", "f.toml")]);
     command.env("GOSSIP_STATE", OsStr::from_bytes(b"caf\xe9"));
     let agent = Agent::spawn(command, "1s", "a", &[]);
+    site.write("f.toml", "datacenter = 'eu'");
+    Outcome::from(agent.cli(&["reload"])).is(1, "cannot change datacenter");
+}
+
+#[test]
+fn a_reload_changes_the_admission_list_unless_the_new_one_is_invalid() {
+    let site = Site::new();
     site.write("f.toml", "[admit]\nnames = ['a']");
-    Outcome::from(agent.cli(&["reload"])).is(1, "cannot change admit.names");
+    let a = site.agent(&[], &[("GOSSIP_CONFIG", "f.toml")]);
+    let reload = |text: &str| {
+        site.write("f.toml", text);
+        Outcome::from(a.cli(&["reload"]))
+    };
+    let both = ["--seed", &a.address, "--admit-name=a", "--admit-name=b"];
+    let _b = Agent::spawn(site.command(&[], &[]), "1s", "b", &both);
+    a.wait_for("datagrams_refused", |_| true);
+
+    reload("[admit]\nnames = ['a', 'b']").is(0, "");
+    a.wait_for("member_up", |line| line["name"] == "b");
+
+    reload("[admit]\nnames = ['a']\nranges = ['10.0.0.0/33']").is(1, "prefix length");
+    reload("").is(1, "any node could join");
+    let is_b_listed = || {
+        Outcome::from(a.cli(&["members", "--json"]))
+            .stdout
+            .contains("\"b\"")
+    };
+    assert!(is_b_listed());
+
+    reload("[admit]\nnames = ['a']").is(0, "");
+    let down = a.wait_for("member_down", |line| line["name"] == "b");
+    assert_eq!(down["reason"], "excluded");
+    a.wait_for("member_removed", |line| line["name"] == "b");
+    assert!(!is_b_listed());
+
+    reload("[admit]\nnames = []").is(0, "");
+    until("b is admitted again", is_b_listed);
 }
 
 fn accepts(address: SocketAddr, token: &str) -> bool {

@@ -103,6 +103,11 @@ impl Admission {
         self.ranges.is_empty()
     }
 
+    /// Whether the node with this id is admitted at this address.
+    pub(crate) fn admits(&self, id: NodeId, address: SocketAddr) -> bool {
+        self.admits_id(id) && self.admits_address(address)
+    }
+
     /// Whether the node with this id is admitted. O(log names).
     pub(crate) fn admits_id(&self, id: NodeId) -> bool {
         self.names.is_empty() || self.find(id).is_ok()

@@ -324,6 +324,7 @@ impl Display for DownReason {
         f.pad(match self {
             Self::Votes => "voted down by its observers",
             Self::Silence => "unreachable",
+            Self::Excluded => "no longer admitted",
         })
     }
 }

@@ -94,6 +94,16 @@ macro_rules! membership_methods {
             reached.unwrap_or_else(|| wait.timed_out())
         }
 
+        /// Replaces the admission list, with the effect of a restart with the new list. Call it on
+        /// every node. See [`Command::SetAdmission`](gossip_core::Command::SetAdmission).
+        ///
+        /// # Errors
+        /// As [`Handle::command`].
+        #[doc(alias = "admit", alias = "allowlist")]
+        pub fn set_admission(&self, admit: $crate::Admission) -> Result<(), $crate::CommandError> {
+            self.command($crate::Command::set_admission(admit))
+        }
+
         /// The keys that belong to one member and end with it. This node writes its own, as in
         /// `member_state().put("shard/7", "1042")`, and reads or watches those of all members.
         #[must_use]

@@ -109,6 +109,11 @@ impl AntiEntropy {
         self.staging.discard(id);
     }
 
+    /// Drops the partly received deltas of all members.
+    pub(crate) fn discard_all(&mut self) {
+        self.staging.discard_all();
+    }
+
     /// Returns how much of a member's partly received delta has arrived without gaps, so that a
     /// peer can send the rest.
     pub(super) fn resume(&self, members: &Members, origin: NodeId) -> Option<StagedPrefix> {

@@ -232,6 +232,11 @@ impl Staging {
     pub(crate) fn discard(&mut self, origin: NodeId) {
         self.partials.retain(|partial| partial.origin != origin);
     }
+
+    /// Drops all partly received deltas.
+    pub(crate) fn discard_all(&mut self) {
+        self.partials.clear();
+    }
 }
 
 /// Whether the entries above `after` can be applied to the local log, `held`. The sender has

@@ -363,6 +363,19 @@ impl Failure {
         true
     }
 
+    /// Reports a member as down that is about to be removed because the admission list excludes it.
+    pub(crate) fn report_excluded(
+        &self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+        id: NodeId,
+    ) {
+        let (generations, reason) = (&self.reported_generations, DownReason::Excluded);
+        let suspicion = self.suspicion(env, members, id);
+        emit_down(members, effects, generations, id, suspicion, reason);
+    }
+
     /// Marks a down member up again.
     fn revive(&mut self, env: &Env, members: &mut Members, effects: &mut Effects, id: NodeId) {
         if !members.table.is_down(id) {

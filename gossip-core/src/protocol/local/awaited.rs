@@ -58,6 +58,17 @@ impl Local {
         at.is_some()
     }
 
+    /// Stops awaiting the members that the admission list excludes.
+    pub(crate) fn retain_admitted_awaited(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+    ) {
+        self.awaited.members.retain(|(id, _)| env.admits(*id));
+        self.awaited.publish(env, members, effects);
+    }
+
     /// Records the members of a store that does not say which are outdated, and its last stamp.
     pub(crate) fn set_unclassified(&mut self, ids: Vec<NodeId>, stopped: Stamp) {
         self.awaited.unclassified = Some((ids, stopped));

@@ -55,6 +55,31 @@ pub(crate) fn first_membership_entry(config: &Config) -> Option<[u8; 4]> {
 }
 
 impl Local {
+    /// Publishes the digest of a new admission list, and reports the members that differ from it.
+    pub(crate) fn on_admission_changed(
+        &self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+    ) {
+        // A leaving node pushes only its latest entry, which must remain its status.
+        if !matches!(self.standing, Standing::Joining | Standing::Up) {
+            return;
+        }
+        let digest = SettingsDigest::of_membership(&env.config).to_bytes();
+        effects.publish(env, members, MEMBERSHIP_SETTINGS, Some(&digest));
+        for record in members.table.iter() {
+            if members.table.is_living(record.id())
+                && let Some(Mismatch { theirs, ours }) =
+                    membership_mismatch(env, members, record.log())
+            {
+                let id = record.id();
+                count(&mut effects.metrics.settings_differed);
+                effects.emit(Event::SettingsDiffer { id, theirs, ours });
+            }
+        }
+    }
+
     /// Compares the settings of a member whose log has changed from `old`.
     pub(crate) fn compare_settings(
         &self,

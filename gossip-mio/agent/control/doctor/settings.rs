@@ -19,7 +19,7 @@ impl Control {
     }
 
     pub(super) fn check_same_settings(&self, replies: &[Reply]) -> Finding {
-        let ours = shared_settings::of(&self.config.node);
+        let ours = shared_settings::current(shared_settings::of(&self.config.node), &self.handle);
         let describe = |(id, name): &(NodeId, Name)| {
             // Embedded nodes and older agents report no settings.
             let reply = replies.iter().find(|reply| reply.from == *id);

@@ -77,14 +77,18 @@ impl Line {
                     DownReason::Silence => {
                         "unreachable, and no observer can vouch for it"
                     }
+                    DownReason::Excluded => "the admission list now excludes it",
                     // This node's own evidence counts before it has become a vote.
                     _ if *votes == 1 => "most nodes that check it find it silent",
                     _ => "voted down by its observers",
                 };
                 let suffix = if *votes == 1 { " so far" } else { "s" };
                 let phi_text = phi.map_or_else(String::new, |phi| format!("phi {phi:.1}, "));
-                line("member_down", "down", Tone::Bad)
-                    .with_details(format!("{phi_text}{votes} vote{suffix}: {why}"))
+                let details = match reason {
+                    DownReason::Excluded => why.to_owned(),
+                    _ => format!("{phi_text}{votes} vote{suffix}: {why}"),
+                };
+                line("member_down", "down", Tone::Bad).with_details(details)
             }
             Event::MemberLeft { .. } => line("member_left", "left", Tone::Plain)
                 .with_details("graceful leave"),

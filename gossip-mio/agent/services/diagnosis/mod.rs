@@ -20,7 +20,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-use gossip_mio::gossip_core::{Admission, Encryption, Member, Name, Node, Readiness, Status};
+use gossip_mio::gossip_core::{Encryption, Member, Name, Node, Readiness, Status};
 use gossip_mio::{Config, Handle, TransportKind};
 use serde_json::{Map, Value};
 
@@ -97,7 +97,6 @@ pub(crate) struct Diagnosis {
     handle: Handle,
     interval: Duration,
     transport: TransportKind,
-    admit: Admission,
     cluster: String,
     encrypts: bool,
     probes: Mutex<Probes>,
@@ -116,7 +115,6 @@ impl Diagnosis {
             handle,
             interval: node.interval,
             transport: config.transport,
-            admit: node.admit.clone(),
             cluster: node.cluster.clone(),
             encrypts: !node.keys.is_empty() && node.encryption != Encryption::Accept,
             probes: Mutex::default(),
@@ -242,7 +240,7 @@ impl Diagnosis {
         let rejected = rejected.filter(|one| one.age < self.interval * REJECTION_INTERVALS);
         let rejected = rejected.min_by_key(|one| one.age);
         let cause = Cause::of_addresses(local, seed)
-            .or((!self.admit.admits_address(seed)).then_some(Cause::Excluded))
+            .or((!node.admission().admits_address(seed)).then_some(Cause::Excluded))
             .or(rejected.map(|one| Cause::Rejected(one.reason)));
         let Some(cause) = cause else {
             let metrics = node.metrics();
