@@ -20,7 +20,7 @@ use crate::api::writes::{BATCH_TOO_LARGE, OperationKind, batch_too_large};
 use crate::base::entry::{EXPECTED_VALUE, VALUE_TOO_LARGE, looks_like_ttl};
 use crate::http::message::Request;
 use crate::http::refusal::{Refusal, wrong};
-use crate::http::routes::ROUTES;
+use crate::http::routes::{self, ROUTES};
 
 /// The maximum number of reported fields, and the maximum length of each name.
 const MAX_REPORTED_FIELDS: usize = 16;
@@ -31,18 +31,6 @@ const MAX_ERROR_CHARS: usize = 300;
 
 /// The length of the largest value in hexadecimal.
 const MAX_STRING_BYTES: usize = 2 * MAX_MAP_VALUE;
-
-/// The routes that store a value, which a client could expect to expire.
-const STORING_ROUTES: [&str; 8] = [
-    "put",
-    "batch",
-    "update_state",
-    "add",
-    "resolve",
-    "set",
-    "set_many",
-    "import",
-];
 
 /// The fields that a put has in addition to its key.
 const PUT_FIELDS: [&str; 4] = ["value", "policy", "lifetime_s", "ttl_s"];
@@ -133,7 +121,7 @@ pub(super) fn check(request: &mut Request) -> Result<BTreeSet<String>, Refusal> 
         return Ok(BTreeSet::new());
     };
     let mut survey = Survey {
-        is_storing: STORING_ROUTES.contains(&route.as_str()),
+        is_storing: routes::posted(request).is_some_and(|route| route.is_storing),
         ..Survey::default()
     };
     let mut parameters = request.parameters.iter().map(|(name, _)| name);

@@ -26,7 +26,7 @@ use crate::base::{entry, parse, query_timeout};
 use crate::http::message::{BodyLimit, MAX_BODY_BYTES, Request};
 use crate::http::refusal::{Refusal, wrong};
 use crate::http::response::json_line;
-use crate::http::routes;
+use crate::http::routes::{self, Body};
 use crate::output::map;
 use crate::output::report::print_diagnostic;
 use crate::services::journal::EventFilter;
@@ -48,26 +48,19 @@ const MAX_BATCH_BODY_BYTES: usize = 32 << 20;
 
 /// The body limit of a request on the control socket.
 pub(crate) fn body_limit(request: &Request) -> BodyLimit {
-    let route = request.path.get(1).filter(|_| request.method == "POST");
-    BodyLimit::Buffered(match route.map(String::as_str) {
-        Some("import") => return BodyLimit::Streamed(MAX_IMPORT_BYTES),
-        Some("put" | "resolve") => MAX_PUT_BODY_BYTES,
-        Some("batch" | "update_state") => MAX_BATCH_BODY_BYTES,
-        Some("raw") => MAX_MAP_VALUE,
-        _ => MAX_BODY_BYTES,
+    let body = routes::posted(request).map_or(Body::Small, |route| route.body);
+    BodyLimit::Buffered(match body {
+        Body::Small => MAX_BODY_BYTES,
+        Body::Value => MAX_PUT_BODY_BYTES,
+        Body::Raw => MAX_MAP_VALUE,
+        Body::Batch => MAX_BATCH_BODY_BYTES,
+        Body::Import => return BodyLimit::Streamed(MAX_IMPORT_BYTES),
     })
 }
 
-/// Whether a request may wait for the disk. An import and a leave also do, but only one import runs
-/// at a time, and a leave must not be refused.
+/// Whether a request may wait for the disk.
 pub(crate) fn waits_for_disk(request: &Request) -> bool {
-    let route = request.path.get(1).filter(|_| request.method == "POST");
-    route.is_some_and(|route| match route.as_str() {
-        "put" | "raw" | "add" | "batch" | "resolve" | "delete" | "delete_prefix" => true,
-        "set" | "unset" | "set_many" | "reload" | "cluster_keys" => true,
-        "keys" => request.path.len() > 2,
-        _ => false,
-    })
+    routes::posted(request).is_some_and(|route| route.waits_for_disk)
 }
 
 /// The response to a request.

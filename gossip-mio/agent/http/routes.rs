@@ -1,4 +1,6 @@
-//! The list of HTTP routes, for the help, the reference and the `Allow` header.
+//! The list of HTTP routes, for the help, the reference, the `Allow` header and request limits.
+
+use super::message::Request;
 
 /// One route of the API.
 pub(crate) struct Route {
@@ -12,6 +14,24 @@ pub(crate) struct Route {
     #[cfg_attr(not(test), expect(dead_code, reason = "only the reference shows it"))]
     pub(crate) response: Option<&'static str>,
     pub(crate) summary: &'static str,
+    pub(crate) body: Body,
+    /// Whether it stores a value, which a client could expect to expire.
+    pub(crate) is_storing: bool,
+    /// Whether it may wait for the disk. An import and a leave also do, but only one import runs at
+    /// a time, and a leave must not be refused.
+    pub(crate) waits_for_disk: bool,
+}
+
+/// What a request body holds, which decides its size limit.
+#[derive(Clone, Copy)]
+pub(crate) enum Body {
+    Small,
+    /// One map value in JSON.
+    Value,
+    /// The exact bytes of one map value.
+    Raw,
+    Batch,
+    Import,
 }
 
 const fn get(path: &'static str, input: &'static [&'static str], summary: &'static str) -> Route {
@@ -21,6 +41,9 @@ const fn get(path: &'static str, input: &'static [&'static str], summary: &'stat
         input,
         response: None,
         summary,
+        body: Body::Small,
+        is_storing: false,
+        waits_for_disk: false,
     }
 }
 
@@ -39,6 +62,24 @@ impl Route {
         }
     }
 
+    const fn taking(self, body: Body) -> Self {
+        Self { body, ..self }
+    }
+
+    const fn storing(self) -> Self {
+        Self {
+            is_storing: true,
+            ..self
+        }
+    }
+
+    const fn waiting_for_disk(self) -> Self {
+        Self {
+            waits_for_disk: true,
+            ..self
+        }
+    }
+
     fn matches(&self, path: &[String]) -> bool {
         let mut segments = path.iter();
         for part in self.path.split('/').skip(1) {
@@ -52,6 +93,15 @@ impl Route {
         }
         segments.next().is_none()
     }
+}
+
+/// The route of a `POST` request.
+pub(crate) fn posted(request: &Request) -> Option<&'static Route> {
+    if request.method != "POST" {
+        return None;
+    }
+    let mut posts = ROUTES.iter().filter(|route| route.method == "POST");
+    posts.find(|route| route.matches(&request.path))
 }
 
 /// Whether a path, given without its leading slash, ends in a key.
@@ -105,20 +155,20 @@ pub(crate) const ROUTES: &[Route] = &[
     get("/metrics", &[], "The metrics in the Prometheus text format"),
     get("/livez", &["[verbose]"], "200 while the event loop is running, else 503").returning("probe"),
     get("/readyz", &["[max_down]", "[unsettled]", "[verbose]"], "200 once joined and synced, else 503").returning("probe"),
-    post("/v1/put", &["key", "value", "[policy]", "[lifetime_s]"], "Write a map key"),
-    post("/v1/raw/KEY", &[], "Write the body as a map value; takes ?ttl and ?policy"),
-    post("/v1/add", &["key", "by"], "Add to a counter"),
-    post("/v1/batch", &["operations"], "Write and delete several map keys atomically"),
-    post("/v1/import", &[], "Write the JSON Lines in the body; takes ?progress and ?allow_incomplete").returning("import"),
-    post("/v1/import/check", &[], "Check an import without writing; takes ?allow_incomplete").returning("import"),
-    post("/v1/resolve", &["key", "value"], "Replace all siblings; a null value deletes them"),
-    post("/v1/delete", &["key"], "Delete a map key"),
-    post("/v1/delete_prefix", &["prefix", "[all]"], "Delete the map keys with a prefix").returning("deletion"),
+    post("/v1/put", &["key", "value", "[policy]", "[lifetime_s]"], "Write a map key").taking(Body::Value).storing().waiting_for_disk(),
+    post("/v1/raw/KEY", &[], "Write the body as a map value; takes ?ttl and ?policy").taking(Body::Raw).waiting_for_disk(),
+    post("/v1/add", &["key", "by"], "Add to a counter").storing().waiting_for_disk(),
+    post("/v1/batch", &["operations"], "Write and delete several map keys atomically").taking(Body::Batch).storing().waiting_for_disk(),
+    post("/v1/import", &[], "Write the JSON Lines in the body; takes ?progress and ?allow_incomplete").returning("import").taking(Body::Import).storing(),
+    post("/v1/import/check", &[], "Check an import without writing; takes ?allow_incomplete").returning("import").taking(Body::Import),
+    post("/v1/resolve", &["key", "value"], "Replace all siblings; a null value deletes them").taking(Body::Value).storing().waiting_for_disk(),
+    post("/v1/delete", &["key"], "Delete a map key").waiting_for_disk(),
+    post("/v1/delete_prefix", &["prefix", "[all]"], "Delete the map keys with a prefix").returning("deletion").waiting_for_disk(),
     post("/v1/wait_replicated", &["peers", "[timeout_s]"], "200 once that many members hold the agent's writes, else 503 after timeout_s (5, at most 60)").returning("replication"),
-    post("/v1/update_state", &["operations"], "Change the agent's member state atomically"),
-    post("/v1/set", &["key", "value"], "Set an attribute"),
-    post("/v1/unset", &["key"], "Delete an attribute"),
-    post("/v1/set_many", &["changes"], "Change several attributes atomically"),
+    post("/v1/update_state", &["operations"], "Change the agent's member state atomically").taking(Body::Batch).storing(),
+    post("/v1/set", &["key", "value"], "Set an attribute").storing().waiting_for_disk(),
+    post("/v1/unset", &["key"], "Delete an attribute").waiting_for_disk(),
+    post("/v1/set_many", &["changes"], "Change several attributes atomically").storing().waiting_for_disk(),
     post("/v1/broadcast", &["topic", "payload"], "Send a message to all members"),
     post("/v1/query", &["topic", "[payload]", "[targets]", "[timeout_s]"], "Query members and stream the answers").returning("event"),
     post("/v1/seeds", &["seeds"], "Add seeds; repeat the request to follow their outcome").returning("seeds"),
@@ -127,12 +177,12 @@ pub(crate) const ROUTES: &[Route] = &[
     post("/v1/forget_down", &[], "Remove all down and missing members from all agents"),
     post("/v1/expel", &["name"], "Make a member leave, then remove it"),
     post("/v1/mark_synced", &[], "Become ready without the map data that the agent waits for"),
-    post("/v1/reload", &[], "Reload the config file"),
+    post("/v1/reload", &[], "Reload the config file").waiting_for_disk(),
     post("/v1/keys", &[], "List the encryption keys of all members").returning("keys"),
-    post("/v1/keys/add", &["key"], "Install a key, in hexadecimal or base64"),
-    post("/v1/keys/use", &["fingerprint"], "Encrypt with an installed key"),
-    post("/v1/keys/remove", &["fingerprint"], "Remove a key"),
-    post("/v1/cluster_keys", &["change", "[key]", "[fingerprint]", "[ignore_down]"], "Add, use, remove or retain a key on all members").returning("key_change"),
+    post("/v1/keys/add", &["key"], "Install a key, in hexadecimal or base64").waiting_for_disk(),
+    post("/v1/keys/use", &["fingerprint"], "Encrypt with an installed key").waiting_for_disk(),
+    post("/v1/keys/remove", &["fingerprint"], "Remove a key").waiting_for_disk(),
+    post("/v1/cluster_keys", &["change", "[key]", "[fingerprint]", "[ignore_down]"], "Add, use, remove or retain a key on all members").returning("key_change").waiting_for_disk(),
     post("/v1/reach", &["[count]", "[members]"], "Test connectivity between members").returning("reach"),
     post("/v1/doctor", &[], "Check the cluster against recommendations").returning("doctor"),
 ];
