@@ -8,8 +8,8 @@
 use std::process::ExitCode;
 use std::time::Instant;
 
-use clap::Parser;
-use conformance::map::{Budget, Missing, Score, explore, trace};
+use clap::{Parser, ValueEnum};
+use conformance::map::{self, Budget, Missing, Score, explore, trace};
 use serde_json::json;
 
 /// Run random schedules over replicas of the shared map and count the failures.
@@ -18,16 +18,13 @@ struct Cli {
     /// Number of schedules.
     #[arg(long, default_value_t = 100_000)]
     schedules: u64,
-    /// Seed of the first schedule. Higher seeds add behaviour: repair from 1099511627776 (2^40),
-    /// early tombstone collection from 2199023255552 (2^41), stores from 4398046511104 (2^42), TTLs
-    /// and wrong clocks from 8796093022208 (2^43), merges in small steps from
-    /// 17592186044416 (2^44), atomic batches, large values and long keys from 35184372088832
-    /// (2^45), freeing losers from 70368744177664 (2^46), member state from 140737488355328
-    /// (2^47), and frequent merges at the sender of a delta from 281474976710656 (2^48). Schedules
-    /// from 1125899906842624 (2^50) fold counters, and those from 2251799813685248 (2^51) also revert
-    /// replicas to snapshots. Add 4503599627370496 (2^52) to any seed to end deltas at checkpoints.
+    /// Seed of the first schedule. Its high bits select the kind, so a printed seed needs no --kind.
     #[arg(long, default_value_t = 1)]
     seed: u64,
+    /// Kinds of schedule, whose bits are added to the seed. Each of repair to relay includes the
+    /// kinds before it. Checkpoints combine with any other, as in `reverts,checkpoints`.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    kind: Vec<Kind>,
     /// Disable one rule, to show that schedules fail without it: lists, all-origins, contexts,
     /// atomic, causal, gaps, names, graves, deaths, batches or lives.
     #[arg(long, value_parser = rule)]
@@ -44,6 +41,54 @@ struct Cli {
     json: bool,
 }
 
+/// The behaviour that a range of seeds adds.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Kind {
+    /// Repair of lost writes (2^40)
+    Repair,
+    /// Early tombstone collection (2^41)
+    EarlyGc,
+    /// Stores (2^42)
+    Store,
+    /// TTLs and wrong clocks (2^43)
+    Expiry,
+    /// Merges in small steps (2^44)
+    Steps,
+    /// Atomic batches, large values and long keys (2^45)
+    Batches,
+    /// Freeing of losing values (2^46)
+    Reclaim,
+    /// Member state (2^47)
+    MemberState,
+    /// Frequent merges at the sender of a delta (2^48)
+    Relay,
+    /// Folded counters (2^50)
+    Folds,
+    /// Folded counters, and replicas that revert to snapshots (2^51)
+    Reverts,
+    /// Deltas that end at checkpoints (2^52)
+    Checkpoints,
+}
+
+impl Kind {
+    const fn bit(self) -> u64 {
+        match self {
+            Self::Repair => map::REPAIR,
+            Self::EarlyGc => map::EARLY_GC,
+            Self::Store => map::STORE,
+            Self::Expiry => map::EXPIRY,
+            Self::Steps => map::STEPS,
+            Self::Batches => map::BATCHES,
+            Self::Reclaim => map::RECLAIM,
+            Self::MemberState => map::MEMBER_STATE,
+            Self::Relay => map::RELAY,
+            Self::Folds => map::FOLDS,
+            Self::Reverts => map::REVERTS,
+            Self::Checkpoints => map::CHECKPOINTS,
+        }
+    }
+}
+
 fn rule(name: &str) -> Result<Missing, String> {
     let known = Missing::ALL.map(Missing::name).join(", ");
     Missing::ALL
@@ -54,7 +99,8 @@ fn rule(name: &str) -> Result<Missing, String> {
 
 fn main() -> ExitCode {
     conformance::pipe::exit_when_broken();
-    let cli = Cli::parse();
+    let mut cli = Cli::parse();
+    cli.seed |= cli.kind.iter().fold(0, |bits, kind| bits | kind.bit());
     let missing = cli.without.unwrap_or(Missing::Nothing);
     let started = Instant::now();
     if let Some([writes, deletes, collections, crashes, burials]) = cli.explore.as_deref() {
