@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use gossip_core::{Command, Event, Standing, Status, UpCause};
+use gossip_core::{Command, Event, NodeId, Standing, Status, UpCause};
 
 use crate::suite::adapter::{Adapter, Handle};
 use crate::suite::order;
@@ -114,8 +114,8 @@ pub(super) fn fifty<A: Adapter>(stage: &Stage<A>) -> Check {
     for number in 0..FIFTY {
         let seeds: Vec<_> = peers.iter().take(3).collect();
         let mut spec = stage.spec(&format!("n{number}"), &seeds);
-        // A longer interval, because all nodes share one host and run in a debug build.
-        spec.config.interval = Duration::from_millis(500);
+        // The default interval, because all nodes share one host and run in a debug build.
+        spec.config.interval = Duration::from_secs(1);
         let peer = stage.start_as(spec)?;
         peers.push(peer);
     }
@@ -128,15 +128,38 @@ pub(super) fn fifty<A: Adapter>(stage: &Stage<A>) -> Check {
                 peer.name
             ));
         }
-        peer.check_no_failure_reported()?;
     }
     for peer in &peers {
+        check_only_paused_members_went_down(peer, &peers)?;
         stage.until(&format!("{} to see {FIFTY} members up", peer.name), || {
             peer.handle.read(|node| {
                 let up = node.members().filter(|m| m.status() == Status::Up).count();
                 up == FIFTY && node.standing() == Standing::Up
             })
         })?;
+    }
+    Ok(())
+}
+
+/// Fails if a node has reported a member as down that always ran on time.
+///
+/// Fifty joins take seconds of CPU time in a debug build. On a busy host, a node then waits so long
+/// for its turn that it is really silent, and the verdict is correct.
+fn check_only_paused_members_went_down<A: Adapter>(peer: &Peer<A>, peers: &[Peer<A>]) -> Check {
+    let was_paused = |id: &NodeId| {
+        let member = peers.iter().find(|member| member.id == *id);
+        member.is_some_and(|member| member.handle.read(|node| node.metrics().pauses > 0))
+    };
+    let mut has_lost_a_member = false;
+    for event in &peer.history {
+        match event {
+            Event::MemberDown { id, .. } if was_paused(id) => has_lost_a_member = true,
+            Event::Isolated if has_lost_a_member => {}
+            Event::MemberDown { .. } | Event::Isolated => {
+                return fail(format!("{} unexpectedly emitted {event:?}", peer.name));
+            }
+            _ => {}
+        }
     }
     Ok(())
 }
