@@ -1,7 +1,7 @@
 //! The async API without a runtime and with a blocked one, and the tests that both adapters share.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
-#[path = "../../conformance/adapters/mod.rs"]
+#[path = "../../../conformance/adapters/mod.rs"]
 mod shared;
 
 use std::fmt::Debug;
@@ -15,7 +15,7 @@ use futures_lite::{FutureExt, StreamExt};
 use gossip_mio::gossip_core::{
     self, Command, CommandError, Event, Key, MAX_WATCHED, Node, NodeId, Status, Value,
 };
-use gossip_mio::nonblocking::{self as adapter, Config, Events, Handle, NoAgreement, spawn};
+use gossip_mio::nonblocking::{Config, Events, Handle, NoAgreement, spawn};
 
 /// Only a failing test reaches this timeout.
 const LIMIT: Duration = Duration::from_secs(30);

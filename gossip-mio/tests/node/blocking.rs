@@ -1,7 +1,6 @@
 //! The blocking handle and its events. `nonblocking.rs` runs the tests that both adapters share.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
-#[path = "node/streams.rs"]
 mod streams;
 
 use std::net::UdpSocket;

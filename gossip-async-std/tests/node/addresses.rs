@@ -1,5 +1,4 @@
 //! Address detection, dual stack and link-local addresses, each in a network of its own.
-#![cfg(target_os = "linux")]
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 use std::time::Duration;
@@ -48,15 +47,19 @@ fn join(bind: &str, advertise: Option<&str>, seed: &str) -> String {
 #[test]
 #[ignore = "requires namespaces"]
 fn a_dual_stack_node_detects_its_ipv4_address() {
-    in_namespace("a_dual_stack_node_detects_its_ipv4_address", SETUP, || {
-        assert_eq!(join("[::]:7946", None, "192.0.2.1"), "192.0.2.1:7946");
-    });
+    in_namespace(
+        "addresses::a_dual_stack_node_detects_its_ipv4_address",
+        SETUP,
+        || {
+            assert_eq!(join("[::]:7946", None, "192.0.2.1"), "192.0.2.1:7946");
+        },
+    );
 }
 
 #[test]
 #[ignore = "requires namespaces"]
 fn link_local_addresses_work() {
-    in_namespace("link_local_addresses_work", SETUP, || {
+    in_namespace("addresses::link_local_addresses_work", SETUP, || {
         let seed = join("[fe80::1%eth0]:7946", Some("eth1"), "fe80::1");
         assert_eq!(seed, "[fe80::1]:7946");
     });
