@@ -13,14 +13,14 @@
     reason = "a benchmark that cannot run has no result"
 )]
 
+mod timing;
+
 use core::hint::black_box;
 
 use cap::Cap;
 use std::time::Duration;
 
 use cpu_time::ProcessTime;
-use criterion::measurement::{Measurement, ValueFormatter, WallTime};
-use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use gossip_core::replica::{
     ApplyLimits, ChunkEnd, ChunkOutcome, DeltaReceiver, DeltaSender, Map, Origin, Put, read_chunk,
 };
@@ -132,39 +132,22 @@ fn put_all(node: &mut Node, keys: &[Key], value: &Value) {
     }
 }
 
-/// The CPU time of this process, as a criterion measurement.
-struct CpuTime;
-
-impl Measurement for CpuTime {
-    type Intermediate = ProcessTime;
-    type Value = Duration;
-
-    fn start(&self) -> ProcessTime {
-        ProcessTime::now()
-    }
-
-    fn end(&self, start: ProcessTime) -> Duration {
-        start.elapsed()
-    }
-
-    fn add(&self, one: &Duration, other: &Duration) -> Duration {
-        *one + *other
-    }
-
-    fn zero(&self) -> Duration {
-        Duration::ZERO
-    }
-
-    fn to_f64(&self, value: &Duration) -> f64 {
-        WallTime.to_f64(value)
-    }
-
-    fn formatter(&self) -> &dyn ValueFormatter {
-        WallTime.formatter()
-    }
+/// Reports the CPU time per key of a `pass` over all keys. Dropping its result is not timed.
+fn report<T>(name: &str, shape: &str, mut pass: impl FnMut() -> T) {
+    timing::report(&format!("map/{name}/{shape}"), KEYS, |iterations| {
+        let mut took = Duration::ZERO;
+        for _ in 0..iterations {
+            let began = ProcessTime::now();
+            let result = black_box(pass());
+            took += began.elapsed();
+            drop(result);
+        }
+        took
+    });
 }
 
-fn rates(criterion: &mut Criterion<CpuTime>) {
+fn main() {
+    conformance::pipe::exit_when_broken();
     for (prefix, key, value) in SHAPES {
         let keys = keys(prefix);
         let bytes = vec![b'v'; value];
@@ -177,39 +160,21 @@ fn rates(criterion: &mut Criterion<CpuTime>) {
             key - 1
         );
 
-        let mut group = criterion.benchmark_group("map");
-        group.throughput(Throughput::Elements(KEYS)).sample_size(10);
         let shape = format!("{}+{value}", key - 1);
         let text = Value::new(bytes.as_slice()).unwrap();
         let mut at_node = node(&keys, &text);
-        group.bench_function(BenchmarkId::new("put into a node", &shape), |bencher| {
-            bencher.iter(|| put_all(&mut at_node, &keys, &text));
+        report("put into a node", &shape, || {
+            put_all(&mut at_node, &keys, &text)
         });
-        group.bench_function(BenchmarkId::new("first put", &shape), |bencher| {
-            bencher.iter_with_large_drop(|| filled(&keys, &bytes, 1));
+        report("first put", &shape, || filled(&keys, &bytes, 1));
+        report("get", &shape, || {
+            for key in &keys {
+                black_box(map.get(key.as_str().as_bytes()));
+            }
         });
-        group.bench_function(BenchmarkId::new("get", &shape), |bencher| {
-            bencher.iter(|| {
-                for key in &keys {
-                    black_box(map.get(key.as_str().as_bytes()));
-                }
-            });
-        });
-        group.bench_function(BenchmarkId::new("serve", &shape), |bencher| {
-            bencher.iter_with_large_drop(|| chunks(&map));
-        });
+        report("serve", &shape, || chunks(&map));
         let chunks = chunks(&map);
         assert_eq!(merged(&chunks).summary(), map.summary());
-        group.bench_function(BenchmarkId::new("merge", &shape), |bencher| {
-            bencher.iter_batched(|| (), |()| merged(&chunks), BatchSize::PerIteration);
-        });
-        group.finish();
+        report("merge", &shape, || merged(&chunks));
     }
 }
-
-criterion_group!(
-    name = benches;
-    config = Criterion::default().with_measurement(CpuTime);
-    targets = rates
-);
-criterion_main!(conformance::pipe::exit_when_broken, benches);

@@ -6,9 +6,10 @@
 #![allow(
     clippy::unwrap_used,
     clippy::indexing_slicing,
-    missing_docs,
-    reason = "a benchmark may panic, and has no public API"
+    reason = "a benchmark may panic"
 )]
+
+mod timing;
 
 use core::hint::black_box;
 use core::net::SocketAddr;
@@ -16,7 +17,6 @@ use core::time::Duration;
 use std::time::Instant as Wall;
 
 use conformance::forge::{self, Body, Known, framed, message};
-use criterion::{Criterion, criterion_group, criterion_main};
 use gossip_core::{Config, Identity, Instant, Node, NodeId, UnixTime};
 
 const WALL: UnixTime = UnixTime::from_millis(1_767_225_600_000);
@@ -203,7 +203,16 @@ fn origin(member: u64) -> u64 {
     (member + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
-fn heartbeat(c: &mut Criterion) {
+/// Calls `operation` repeatedly, and returns the total time.
+fn repeat<T>(iterations: u64, mut operation: impl FnMut() -> T) -> Duration {
+    let began = Wall::now();
+    for _ in 0..iterations {
+        black_box(operation());
+    }
+    began.elapsed()
+}
+
+fn heartbeat() {
     let mut pair = Pair::new();
     let observed: Vec<u64> = (0..MEMBERS - 2)
         .map(origin)
@@ -212,74 +221,78 @@ fn heartbeat(c: &mut Criterion) {
     assert!(observed.len() >= 7);
     let mut counter = 0;
     let mut buffer = [0; 1400];
-    c.bench_function("a heartbeat of a neighbour", |b| {
-        b.iter_custom(|iterations| {
-            let mut took = Duration::ZERO;
-            let mut left = iterations;
-            while left > 0 {
-                // One interval. Only the handling of heartbeats is timed, not the timers.
-                counter += 1;
-                let heartbeats: Vec<_> = (observed.iter().take(usize::try_from(left).unwrap_or(8)))
-                    .map(|id| framed(&pair.real, &Body::from(*id, STAMP).heartbeat(counter).0))
-                    .collect();
-                pair.now = pair.now.saturating_add(SECOND);
-                let node = &mut pair.nodes[0];
-                node.handle_timeout(pair.now);
-                while node.poll_transmit(pair.now, &mut buffer).is_some() {}
-                while node.poll_event().is_some() {}
-                let began = Wall::now();
-                for heartbeat in &heartbeats {
-                    node.handle_datagram(pair.now, address(9), black_box(heartbeat));
-                }
-                took += began.elapsed();
-                left -= u64::try_from(heartbeats.len()).unwrap();
+    timing::report("a heartbeat of a neighbour", 1, |iterations| {
+        let mut took = Duration::ZERO;
+        let mut left = iterations;
+        while left > 0 {
+            // One interval. Only the handling of heartbeats is timed, not the timers.
+            counter += 1;
+            let heartbeats: Vec<_> = (observed.iter().take(usize::try_from(left).unwrap_or(8)))
+                .map(|id| framed(&pair.real, &Body::from(*id, STAMP).heartbeat(counter).0))
+                .collect();
+            pair.now = pair.now.saturating_add(SECOND);
+            let node = &mut pair.nodes[0];
+            node.handle_timeout(pair.now);
+            while node.poll_transmit(pair.now, &mut buffer).is_some() {}
+            while node.poll_event().is_some() {}
+            let began = Wall::now();
+            for heartbeat in &heartbeats {
+                node.handle_datagram(pair.now, address(9), black_box(heartbeat));
             }
-            took
-        });
+            took += began.elapsed();
+            left -= u64::try_from(heartbeats.len()).unwrap();
+        }
+        took
     });
     let neighbour = NodeId::from_u64(observed[0]);
-    c.bench_function("phi of a neighbour", |b| {
-        b.iter(|| pair.nodes[0].phi(black_box(neighbour)));
+    timing::report("phi of a neighbour", 1, |iterations| {
+        repeat(iterations, || pair.nodes[0].phi(black_box(neighbour)))
     });
 }
 
-fn exchange(c: &mut Criterion) {
+fn exchange() {
     let mut pair = Pair::new();
     let syn = pair.idle_syn();
     let at = address(0x8001);
-    c.bench_function("a SYN that agrees", |b| {
+    timing::report("a SYN that agrees", 1, |iterations| {
         let agreements = pair.nodes[0].metrics().exchanges_in_agreement;
-        b.iter(|| pair.nodes[0].handle_datagram(pair.now, at, black_box(&syn)));
+        let took = repeat(iterations, || {
+            pair.nodes[0].handle_datagram(pair.now, at, black_box(&syn))
+        });
         assert!(pair.nodes[0].metrics().exchanges_in_agreement > agreements);
+        took
     });
-    c.bench_function("a full datagram that brings nothing new", |b| {
+    timing::report("a full datagram that brings nothing new", 1, |iterations| {
         pair.frontier -= 1;
         let old = pair.updates(0..40, 1);
         pair.frontier += 1;
-        b.iter(|| pair.nodes[0].handle_datagram(pair.now, at, black_box(&old[0])));
+        repeat(iterations, || {
+            pair.nodes[0].handle_datagram(pair.now, at, black_box(&old[0]))
+        })
     });
     let mut exchanges = 0_u64;
-    c.bench_function("an exchange that finds ten differences", |b| {
-        b.iter_custom(|iterations| {
-            let mut took = Duration::ZERO;
-            for _ in 0..iterations {
-                exchanges += 1;
-                if exchanges.is_multiple_of(EXCHANGES_PER_PAIR) {
-                    pair = Pair::new();
-                    pair.idle_syn();
-                }
-                pair.teach(0..10, &[1]);
-                let syn = pair.syn();
-                let began = Wall::now();
-                pair.nodes[0].handle_datagram(pair.now, at, &syn);
-                pair.carry();
-                took += began.elapsed();
-                assert_eq!(pair.nodes[0].table_hash(), pair.nodes[1].table_hash());
+    timing::report("an exchange that finds ten differences", 1, |iterations| {
+        let mut took = Duration::ZERO;
+        for _ in 0..iterations {
+            exchanges += 1;
+            if exchanges.is_multiple_of(EXCHANGES_PER_PAIR) {
+                pair = Pair::new();
+                pair.idle_syn();
             }
-            took
-        });
+            pair.teach(0..10, &[1]);
+            let syn = pair.syn();
+            let began = Wall::now();
+            pair.nodes[0].handle_datagram(pair.now, at, &syn);
+            pair.carry();
+            took += began.elapsed();
+            assert_eq!(pair.nodes[0].table_hash(), pair.nodes[1].table_hash());
+        }
+        took
     });
 }
 
-criterion_group!(benches, heartbeat, exchange);
-criterion_main!(conformance::pipe::exit_when_broken, benches);
+fn main() {
+    conformance::pipe::exit_when_broken();
+    heartbeat();
+    exchange();
+}

@@ -109,9 +109,9 @@ cargo() {
     *": test --workspace --all-features") ;;
     # The quick test covers it.
     "linked: run "*" -- demo") link_agent "$CARGO_TARGET_DIR/debug" ;;
-    "quick: run -p gossip-mio --features cli -- "*)
+    "quick: run --all-features --bin gossip -- "*)
       link_agent "$CARGO_TARGET_DIR/debug"
-      launch "$BUILT_AGENT" "${@:7}"
+      launch "$BUILT_AGENT" "${@:6}"
       ;;
     # With the `dev` profile, CI can supply the dependencies that it has already compiled.
     "long: install "*) launch nice -n 19 cargo "$@" --debug ;;
