@@ -43,6 +43,8 @@ pub struct Host {
     pub(crate) sleeps: bool,
     /// The delay with which the process handles each input.
     pub(crate) lag: Duration,
+    /// The time between two turns of its event loop. Zero if it turns for every input.
+    pub(crate) turn_period: Duration,
     pub(crate) timer: Timer,
     pub(crate) traffic: Traffic,
     /// Its location. Traffic between locations is counted separately.
@@ -222,6 +224,7 @@ impl Host {
             sleeps: false,
             wall: WallClock::default(),
             lag: Duration::ZERO,
+            turn_period: Duration::ZERO,
             timer: Timer::UNSET,
             traffic: Traffic::default(),
             site: 0,
@@ -349,7 +352,20 @@ impl Host {
 
     /// When it will handle an input that arrives now.
     pub(crate) fn reacts(&self, now: Time) -> Time {
-        Time::from_nanos(now.as_nanos().saturating_add(nanos(self.lag)))
+        let at = now.as_nanos().saturating_add(nanos(self.lag));
+        let turn = at.checked_next_multiple_of(nanos(self.turn_period));
+        Time::from_nanos(turn.unwrap_or(at))
+    }
+
+    /// When it will run a timer. A turn handles its datagrams first.
+    pub(crate) fn fires(&self, deadline: Time) -> Time {
+        let order = u64::from(!self.turn_period.is_zero());
+        Time::from_nanos(self.reacts(deadline).as_nanos().saturating_add(order))
+    }
+
+    /// Whether inputs wait for the process.
+    pub(crate) const fn is_late(&self) -> bool {
+        !self.lag.is_zero() || !self.turn_period.is_zero()
     }
 }
 

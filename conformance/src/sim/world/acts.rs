@@ -175,6 +175,14 @@ impl World {
         }
     }
 
+    /// Makes a host handle datagrams and timers only once per `period`, like a loop with a fixed
+    /// rate. Commands still take effect at once. Zero restores a prompt loop.
+    pub fn set_turn_period(&mut self, id: HostId, period: core::time::Duration) {
+        if let Some(host) = self.host_mut(id) {
+            host.turn_period = period;
+        }
+    }
+
     fn pause(&mut self, id: HostId) -> Option<HostId> {
         let node_id = self.host(id).node_id();
         self.queries.excuse(node_id);
@@ -335,7 +343,7 @@ impl World {
         };
         let is_message = matches!(command, Command::Send { .. } | Command::SendAcked { .. });
         let message = is_message.then(|| command.clone());
-        let is_late = !host.lag.is_zero();
+        let is_late = !host.lag.is_zero() || !host.turn_period.is_zero();
         let map_keys = match &command {
             Command::Put { key, .. } | Command::Delete { key } | Command::Resolve { key, .. } => {
                 vec![key]

@@ -29,7 +29,7 @@ impl World {
         if !host.runs() {
             return None;
         }
-        if host.reacts(host.timer.deadline) > now {
+        if host.fires(host.timer.deadline) > now {
             // The node has postponed its deadline since this entry was queued.
             self.arm(id);
             return None;
@@ -75,8 +75,9 @@ impl World {
                 return None;
             }
         }
+        let is_late = host.is_late();
         match &mut host.process {
-            Process::Running(_) if parcel.leg != Leg::Inside && !host.lag.is_zero() => {
+            Process::Running(_) if parcel.leg != Leg::Inside && is_late => {
                 parcel.leg = Leg::Inside;
                 let at = host.reacts(now);
                 let number = self.parcels.insert(parcel);
@@ -210,7 +211,7 @@ impl World {
         if host.timer.deadline == Time::NEVER {
             return;
         }
-        let at = host.reacts(host.timer.wakes(now)).max(now);
+        let at = host.fires(host.timer.wakes(now)).max(now);
         if at < host.timer.queued {
             host.timer.queued = at;
             self.queue.push(at, Due::Timer(id.number()));
