@@ -13,6 +13,11 @@ use crate::adapter::transport::{Datagrams, Transport};
 /// The datagrams and errors handled per turn, so that a flood delays neither timers nor handles.
 pub(super) const MAX_RECEIVES_PER_TURN: usize = 64;
 
+/// A turn handles that many again for each such time that other tasks have kept the loop waiting.
+const WAIT_PER_RECEIVE_BUDGET: Duration = Duration::from_millis(1);
+/// The limit on that factor. A turn can then take the largest window of a flow.
+const MAX_RECEIVE_BUDGETS: u128 = 17;
+
 /// The datagrams of a burst after which the replies so far are sent. It is half the window of a
 /// flow on a LAN, so that the sender encodes one half while this node handles the other.
 pub(super) const RECEIVES_PER_REPLY: usize = 20;
@@ -53,6 +58,11 @@ pub struct Pump {
     receive_errors: u32,
     /// Receive errors about peers since the last datagram or pause.
     icmp_errors: u32,
+    /// When the last turn ended, if it left datagrams in the transport.
+    yielded_at: Option<Instant>,
+    /// How long the loop waited after the latest such turn. It excludes the turns themselves, so
+    /// that a flood cannot lengthen them.
+    executor_delay: Duration,
     /// Set once the node has left.
     flush_deadline: Option<Instant>,
 }
@@ -76,6 +86,8 @@ impl Pump {
             scratch: Datagrams::new(),
             receive_errors: 0,
             icmp_errors: 0,
+            yielded_at: None,
+            executor_delay: Duration::ZERO,
             flush_deadline: None,
         }
     }
@@ -98,6 +110,9 @@ impl Pump {
         match self.driver.end_turn() {
             Next::Wait(timeout) => {
                 let work = self.driver.poll_work(cx.waker()).is_ready();
+                if receive == Some(Duration::ZERO) {
+                    self.yielded_at = Some(self.driver.host.clock().now());
+                }
                 Ok(self.wait([timeout, receive, send, work.then_some(Duration::ZERO)]))
             }
             Next::Exit if self.driver.is_running() => {
@@ -122,8 +137,18 @@ impl Pump {
         self.driver.finish(outcome);
     }
 
+    /// The number of datagrams that this turn may handle. A busy executor must not limit the rate.
+    fn receive_budget(&mut self) -> usize {
+        if let Some(at) = self.yielded_at.take() {
+            self.executor_delay = self.driver.host.clock().now().saturating_duration_since(at);
+        }
+        let waits = (self.executor_delay.as_nanos()).div_euclid(WAIT_PER_RECEIVE_BUDGET.as_nanos());
+        let budgets = waits.saturating_add(1).min(MAX_RECEIVE_BUDGETS);
+        MAX_RECEIVES_PER_TURN.saturating_mul(usize::try_from(budgets).unwrap_or(1))
+    }
+
     fn receive(&mut self, cx: &mut Context<'_>) -> io::Result<Retry> {
-        let mut budget = MAX_RECEIVES_PER_TURN;
+        let mut budget = self.receive_budget();
         while budget > 0 {
             if self.inbound.is_empty() {
                 match self.transport.poll_receive(cx, &mut self.inbound) {
