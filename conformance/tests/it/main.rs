@@ -45,6 +45,7 @@ mod imports;
 mod invariants;
 mod joining;
 mod large_spread;
+mod late_loops;
 mod leaving;
 mod links;
 mod liveness;

@@ -12,6 +12,7 @@ pub(crate) mod growth;
 pub(crate) mod hlc;
 pub(crate) mod identity;
 pub(crate) mod key_value;
+pub(crate) mod lateness;
 pub mod logging;
 pub(crate) mod memory_budget;
 #[cfg(feature = "serde")]

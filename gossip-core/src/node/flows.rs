@@ -137,7 +137,7 @@ impl Node {
             let mut space = Space { buffer: body, fill };
             self.encode_for_flow(now, peer, without_header(space.reborrow())?, extra);
             let flow = self.flows.get_mut(peer)?;
-            let Some((head, payload)) = flow.poll_send(now) else {
+            let Some((head, payload)) = flow.poll_send(now, self.env.lateness.get()) else {
                 continue;
             };
             let (sender, message) = payload.split_at_checked(SENDER_BYTES)?;

@@ -27,6 +27,7 @@ use crate::base::capability::Capability;
 use crate::base::hlc::{HybridClock, WallClock};
 use crate::base::identity::{Generation, Identity};
 use crate::base::key_value::{Key, Value};
+use crate::base::lateness::Lateness;
 use crate::base::logging::{Logger, log, log_limited};
 use crate::base::rng::duration_below;
 use crate::base::time::{Instant, UnixTime};
@@ -111,7 +112,8 @@ use crate::wire::framing::Framing;
 ///    second. If the host may sleep, do so before every step 8, or an open query can be delivered
 ///    twice. A node that is leaving may refuse it, which is harmless.
 /// 8. **Run the timers** with [`handle_timeout`](Self::handle_timeout), also under a flood of
-///    datagrams. Early, late and extra calls are harmless.
+///    datagrams. Early and extra calls are harmless. A late turn costs about as much as the same
+///    network delay, so a loop with a fixed rate works from ten turns a second upwards.
 /// 9. **To stop,** pass [`Leave`](crate::Command::Leave), and keep the loop running until
 ///    `poll_timeout` returns `None`. It also does so after an
 ///    [`IdentityConflict`](crate::Event::IdentityConflict).
@@ -274,6 +276,7 @@ impl Node {
             incarnation_start: generation,
             address: identity.address(),
             now,
+            lateness: Lateness::default(),
             clock,
         };
         let (mut members, mut effects) = (Members::new(table), Effects::new(rng, hlc));
@@ -407,8 +410,8 @@ impl Node {
         self.apply_effects();
     }
 
-    /// Runs all timers that are due. Early, late and spurious calls are harmless. Afterwards,
-    /// [`Node::poll_timeout`] is later than `now`.
+    /// Runs all timers that are due. Early and spurious calls are harmless, and a late one makes up
+    /// for the time that it has missed. Afterwards, [`Node::poll_timeout`] is later than `now`.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.advance(now);
         self.effects.logger.flush(self.env.now);
@@ -524,15 +527,17 @@ impl Node {
         &mut self.effects.logger
     }
 
-    /// Advances time monotonically and detects process pauses (rule F48).
+    /// Advances time monotonically and detects late calls and process pauses (rule F48).
     ///
     /// A deadline missed by more than an interval means that the host was suspended or overloaded,
     /// and that time must not count as the neighbours' silence.
     pub(super) fn advance(&mut self, now: Instant) {
         let (env, members, effects) = (&mut self.env, &mut self.members, &mut self.effects);
+        let elapsed = now.saturating_since(env.now);
         env.now = env.now.max(now);
         let next = effects.timers.next();
         let gap = next.map_or(Duration::ZERO, |due| env.now.saturating_since(due));
+        env.lateness.on_call(elapsed, gap);
         if gap > env.config.interval {
             count(&mut effects.metrics.pauses);
             log_limited!(warn, effects.logger, env.now, "clock", "the process was paused",

@@ -4,7 +4,6 @@ mod log_changes;
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use core::time::Duration;
 
 use smallvec::SmallVec;
 
@@ -15,7 +14,7 @@ use super::output::item;
 use super::repair::{Repair, respond};
 use super::sending::Sending;
 use super::stream::Stream;
-use super::streams::{Streams, delivery_quota, live_sender};
+use super::streams::{DELIVERY_PAUSE, Streams, delivery_quota, live_sender};
 use crate::api::command::CommandError;
 use crate::base::capability::Capability;
 use crate::base::codec;
@@ -35,9 +34,6 @@ use crate::protocol::local::broadcast::{Broadcast, Broadcasts};
 use crate::protocol::local::departure::Holding;
 use crate::wire::broadcast::{BroadcastHead, Numbered, Parts, StreamEnd, read_content};
 use crate::wire::message::PushHead;
-
-/// The pause after an input has used up its quota of events, in which the application reads them.
-const DELIVERY_PAUSE: Duration = Duration::from_millis(2);
 
 /// What the failure detector knows about the network.
 #[derive(Clone, Copy, Debug)]

@@ -96,7 +96,8 @@ impl Sending {
             id: env.own_id,
             generation: stream.incarnation_start,
         };
-        let mut left = bytes_per_second(env).div_euclid(BROADCAST_PUSH_DIVISOR);
+        let per_push = bytes_per_second(env).div_euclid(BROADCAST_PUSH_DIVISOR);
+        let mut left = env.lateness.scale(per_push, BROADCAST_PUSH_PERIOD);
         let mut items = Vec::new();
         for (number, held) in stream.after(self.pushed) {
             if left == 0 {
@@ -108,8 +109,8 @@ impl Sending {
             self.pushed = number;
         }
         let previous = self.last_push.replace(env.now);
-        let is_in_series =
-            previous.is_some_and(|at| env.now.saturating_since(at) < BROADCAST_SERIES_GAP);
+        let max_gap = BROADCAST_SERIES_GAP.saturating_add(env.lateness.get());
+        let is_in_series = previous.is_some_and(|at| env.now.saturating_since(at) < max_gap);
         Some(DuePush {
             items,
             is_in_series,

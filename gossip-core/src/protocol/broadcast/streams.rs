@@ -8,6 +8,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
+use core::time::Duration;
 
 use super::stream::{Delivery, Stream};
 use crate::api::event::Event;
@@ -57,11 +58,14 @@ pub(super) fn buffer_bytes(env: &Env) -> usize {
     usize::try_from(env.config.broadcast_buffer).unwrap_or(usize::MAX)
 }
 
+/// The pause after an input has used up its quota of events, in which the application reads them.
+pub(super) const DELIVERY_PAUSE: Duration = Duration::from_millis(2);
+
 /// The number of events that one input may deliver. Closing a gap can release thousands, which
 /// would overflow the event queue.
 pub(super) fn delivery_quota(env: &Env) -> usize {
     let share = usize::from(env.config.event_queue).div_euclid(4);
-    share.min(MAX_DELIVERIES_PER_INPUT)
+    share.min(env.lateness.scale(MAX_DELIVERIES_PER_INPUT, DELIVERY_PAUSE))
 }
 
 /// The keys of all streams of a member.

@@ -252,7 +252,8 @@ impl Sender {
         if self.refills_at <= now {
             // Leave room in the outbox for heartbeats.
             let share = usize::from(env.config.outbox).div_ceil(2);
-            self.budget = MAX_MESSAGE_BURST.min(share);
+            let burst = env.lateness.scale(MAX_MESSAGE_BURST, MESSAGE_BURST_PERIOD);
+            self.budget = burst.min(share);
             self.refills_at = now.saturating_add(MESSAGE_BURST_PERIOD);
         }
         while self.budget > 0

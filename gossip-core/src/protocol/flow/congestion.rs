@@ -120,7 +120,7 @@ impl Congestion {
     }
 
     /// Spreads the window over somewhat less than an RTT (RFC 9002, 7.7).
-    pub(super) fn on_sent(&mut self, now: Instant, datagrams: u32) {
+    pub(super) fn on_sent(&mut self, now: Instant, datagrams: u32, lateness: Duration) {
         let rtt = self
             .delay
             .as_ref()
@@ -134,8 +134,9 @@ impl Congestion {
         let gap = rtt
             .div_f64(gain * self.cubic.window())
             .saturating_mul(datagrams);
-        // Any further burst would overflow a queue of a few datagrams.
-        let earliest = now.saturating_sub(TIMER_GRANULARITY);
+        // Any further burst would overflow a queue of a few datagrams. A late loop can only send in
+        // bursts, which loss then limits through the window.
+        let earliest = now.saturating_sub(TIMER_GRANULARITY.max(lateness));
         self.next_send = self.next_send.max(earliest).saturating_add(gap);
         // A full flow leaves part of the rate, so that small writes still overtake it.
         self.charge(now, f64::from(datagrams) / PACING_GAIN);

@@ -8,6 +8,7 @@
 
 use core::time::Duration;
 
+use super::ack_bursts::AckBursts;
 use super::cubic::MIN_WINDOW;
 use crate::base::rtt::{RttEstimator, moving_average};
 use crate::base::time::{Instant, part};
@@ -55,6 +56,7 @@ pub(super) struct Delay {
     /// The mean difference between consecutive samples (RFC 3550, 6.4.1). A queue changes too slowly
     /// to add much to it.
     jitter: Duration,
+    bursts: AckBursts,
     /// The lowest RTT since the last drain began.
     pub(super) base: Duration,
     draining_until: Instant,
@@ -76,6 +78,7 @@ impl Delay {
             rtt: RttEstimator::from_sample(longest),
             latest: [shortest; DELAY_FILTER_SAMPLES],
             jitter: Duration::ZERO,
+            bursts: AckBursts::new(now, shortest),
             base: shortest,
             draining_until: now,
             excessive_since: None,
@@ -95,6 +98,7 @@ impl Delay {
             self.tolerance = Duration::ZERO;
         }
         self.base = self.base.min(shortest);
+        self.bursts.sample(now, shortest);
         self.jitter = moving_average(self.jitter, shortest.abs_diff(self.latest_rtt()));
         self.latest.rotate_right(1);
         let [latest, ..] = &mut self.latest;
@@ -199,10 +203,12 @@ impl Delay {
         }
     }
 
-    /// Jitter raises the target, because the base RTT is at the low end of its range.
+    /// Jitter and a late receiver raise the target, because the base RTT is at the low end of the
+    /// range that they cause.
     fn target(&self) -> Duration {
         let target = part(self.base, 2).clamp(self.min_target(), MAX_TARGET_DELAY);
-        let noise = self.rtt.deviation().max(self.jitter_range());
+        let jitter = self.rtt.deviation().max(self.jitter_range());
+        let noise = jitter.max(self.bursts.hold_time());
         target
             .saturating_add(noise.min(MAX_TARGET_DELAY))
             .saturating_add(self.tolerance)

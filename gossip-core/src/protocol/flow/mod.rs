@@ -11,11 +11,13 @@
 //! |---|---|
 //! | `cubic` | the congestion controller |
 //! | `delay` | queueing delay, which can lower the window |
+//! | `ack_bursts` | the part of the delay that a late receiver causes |
 //! | `congestion` | the resulting window, pacing and timeouts |
 //! | `sender` | one flow: retained datagrams, loss detection and probes |
 //! | `table` | all flows of a node, and their limits |
 //! | `receiver` | acknowledgements |
 
+mod ack_bursts;
 mod congestion;
 mod cubic;
 mod delay;

@@ -368,7 +368,11 @@ impl Flow {
     /// Numbers the next datagram: a lost one, or else a new one. A probe repeats one that is in
     /// flight only if there is neither, because a stream transport would queue both copies. Call
     /// this only if the flow [is open](Self::is_open).
-    pub(crate) fn poll_send(&mut self, now: Instant) -> Option<(FlowHead, &[u8])> {
+    pub(crate) fn poll_send(
+        &mut self,
+        now: Instant,
+        lateness: Duration,
+    ) -> Option<(FlowHead, &[u8])> {
         let (is_probe, is_early) = (self.probes > 0, core::mem::take(&mut self.is_probe_early));
         let at = if self.lost > 0 {
             let (at, sent) =
@@ -410,7 +414,7 @@ impl Flow {
         self.next_probe = (self.next_probe.max(now.saturating_sub(MAX_PROBE_SPACING)))
             .saturating_add(PROBE_SPACING_PER_DATAGRAM.saturating_mul(weight))
             .min(self.max_next_probe);
-        self.congestion.on_sent(now, weight);
+        self.congestion.on_sent(now, weight, lateness);
         let head = self.next_head(now, lane, is_probe);
         let sent = self.sent.get_mut(at)?;
         (sent.number, sent.at, sent.fate) = (head.number, now, Fate::InFlight);

@@ -229,11 +229,11 @@ impl Requester {
             query.awaited == 0 || query.until <= now
         });
         let now = env.now;
-        let mut left = if self.pauses_until <= now {
-            MAX_REQUESTS_PER_PAUSE
-        } else {
-            0
-        };
+        // Leave room in the outbox for heartbeats.
+        let share = usize::from(env.config.outbox).div_ceil(2);
+        let burst = (env.lateness).scale(MAX_REQUESTS_PER_PAUSE, QUERY_BATCH_PAUSE);
+        let burst = burst.min(share.max(MAX_REQUESTS_PER_PAUSE));
+        let mut left = if self.pauses_until <= now { burst } else { 0 };
         let mut next: Option<Instant> = None;
         for query in &mut self.open {
             let (epoch, secret) = (query.epoch, query.secret);
@@ -257,7 +257,7 @@ impl Requester {
                 next = Some(next.map_or(due, |next| next.min(due)));
             }
         }
-        if left < MAX_REQUESTS_PER_PAUSE && self.pauses_until <= now {
+        if left < burst && self.pauses_until <= now {
             self.pauses_until = now.saturating_add(QUERY_BATCH_PAUSE);
         }
         let next = next.map(|next| next.max(self.pauses_until));

@@ -312,15 +312,20 @@ impl SharedMap {
         }
     }
 
-    /// Does the next slice of work, if one is due.
+    /// Runs the slices of work that are due.
     pub(crate) fn work(&mut self, env: &Env, effects: &mut Effects) {
         if !self.has_work() {
             self.work_schedule = WorkSchedule::default();
             return;
         }
-        if !self.work_schedule.is_due(env.now) {
-            return;
+        for _ in 0..self.work_schedule.take_due(env.now) {
+            if self.has_work() {
+                self.run_slice(env, effects);
+            }
         }
+    }
+
+    fn run_slice(&mut self, env: &Env, effects: &mut Effects) {
         if self.receiving.has_work() {
             self.receiving.work();
         } else if self.map.has_work() {

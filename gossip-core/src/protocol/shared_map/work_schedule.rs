@@ -4,11 +4,17 @@ use alloc::vec::Vec;
 use core::hint::black_box;
 use core::time::Duration;
 
-use crate::base::time::Instant;
+use crate::base::time::{Instant, nanos};
 
 /// The pause between two slices, during which the runtime's lock on the node is free for the
 /// application.
 const WORK_PAUSE: Duration = Duration::from_millis(1);
+
+/// A call runs one more slice for each such time by which it is late. That is several times what a
+/// slice takes, so the slices add only a fraction to the delay that the loop already has.
+const LATENESS_PER_SLICE: Duration = Duration::from_millis(8);
+/// The maximum number of such slices, which a loop with ten turns a second reaches.
+const MAX_EXTRA_SLICES: u64 = 12;
 
 /// The schedule of slices.
 ///
@@ -27,7 +33,7 @@ pub(super) enum WorkSchedule {
 }
 
 impl WorkSchedule {
-    /// When to call [`is_due`](Self::is_due) next, if there is work. `now` is the time of the last
+    /// When to call [`take_due`](Self::take_due) next, if there is work. `now` is the time of the last
     /// input.
     pub(super) fn deadline(self, now: Instant) -> Instant {
         match self {
@@ -43,14 +49,20 @@ impl WorkSchedule {
         }
     }
 
-    /// Whether a slice runs now.
-    pub(super) fn is_due(&mut self, now: Instant) -> bool {
+    /// The number of slices that run now. Lateness is measured from the end of the pause, so that
+    /// slow slices cannot cause more of them.
+    pub(super) fn take_due(&mut self, now: Instant) -> u64 {
         match *self {
             Self::Idle | Self::Ready(_) => *self = Self::Resting(now.saturating_add(WORK_PAUSE)),
-            Self::Resting(until) if until <= now => *self = Self::Idle,
+            Self::Resting(until) if until <= now => {
+                *self = Self::Idle;
+                let extra =
+                    nanos(now.saturating_since(until)).div_euclid(nanos(LATENESS_PER_SLICE));
+                return extra.min(MAX_EXTRA_SLICES).saturating_add(1);
+            }
             Self::Resting(_) => {}
         }
-        matches!(self, Self::Idle)
+        0
     }
 }
 

@@ -67,6 +67,7 @@ impl SharedMap {
     fn take_unpushed(&mut self, env: &Env, effects: &mut Effects) -> Vec<SharedBatch> {
         let (target_bytes, max_bytes) = (env.max_batch_bytes(), env.max_entry_bytes());
         let mut batches = Vec::new();
+        self.push_budget.lateness = env.lateness.get();
         for _ in 0..self.push_budget.available(env.now) {
             let Some(batch) = self
                 .map

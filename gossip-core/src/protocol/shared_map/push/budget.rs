@@ -40,6 +40,8 @@ pub(crate) struct PushBudget {
     spacing: Duration,
     /// When the batches pushed so far are paid for.
     paid_at: Instant,
+    /// The time that the event loop has missed, for which unused budget accumulates too.
+    pub(crate) lateness: Duration,
     cautious_until: Instant,
     reductions: Throttle,
     loss_period: Throttle,
@@ -56,6 +58,7 @@ impl Default for PushBudget {
         Self {
             spacing: part(PUSH_PERIOD, MIN_BATCHES_PER_PERIOD),
             paid_at: Instant::ORIGIN,
+            lateness: Duration::ZERO,
             cautious_until: Instant::ORIGIN,
             reductions: Throttle::default(),
             loss_period: Throttle::default(),
@@ -69,8 +72,12 @@ impl Default for PushBudget {
 impl PushBudget {
     /// The number of batches that may be pushed now.
     pub(crate) fn available(&self, now: Instant) -> usize {
-        let unused = PUSH_PERIOD.saturating_sub(self.paid_at.saturating_since(now));
-        self.batches_in(unused)
+        let end = now.saturating_add(PUSH_PERIOD);
+        self.batches_in(end.saturating_since(self.unused_from(now)))
+    }
+
+    fn unused_from(&self, now: Instant) -> Instant {
+        self.paid_at.max(now.saturating_sub(self.lateness))
     }
 
     /// The number of writes that may wait to be pushed. It is proportional to the rate, so that the
@@ -95,7 +102,7 @@ impl PushBudget {
 
     /// Charges a pushed batch.
     pub(crate) fn on_pushed(&mut self, now: Instant, batch: &Run<'_>) {
-        self.paid_at = self.paid_at.max(now).saturating_add(self.spacing);
+        self.paid_at = self.unused_from(now).saturating_add(self.spacing);
         if batch.after < self.pushed {
             // The node has opened a new log.
             (self.pushed, self.recent, self.settled) = (0, 0, 0);
