@@ -23,7 +23,7 @@ HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 WORK = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "compare"
 TREE = "tree"
-FAMILIES = ["link", "fleet", "replicas"]
+FAMILIES = ["link", "fleet", "replicas", "loops"]
 MIN_PERCENT_IN_BOUND = 95
 # A figure is worse if it has grown both by this factor and by this amount.
 TOLERANCES = {

@@ -1,4 +1,4 @@
-//! Draws the situations of the families `link` and `fleet`.
+//! Draws the situations of the families `link`, `fleet` and `loops`.
 
 use fastrand::Rng;
 
@@ -86,6 +86,19 @@ impl Situation {
             bound: 5.0 + 8.0 * loaded_rtt + transfers,
             ..Self::default()
         })
+    }
+
+    /// A situation of `link` or `fleet`, in which each node has its own turn rate.
+    pub fn in_late_loops(rng: &mut Rng) -> Self {
+        let mut it = match rng.u8(..4) {
+            0 => Self::in_fleet(rng),
+            _ => Self::across_link(rng),
+        };
+        let periods = [0.0, 0.0, 1.0 / 60.0, 0.05, 0.1];
+        it.turn_periods = (0..it.nodes).map(|_| pick(rng, &periods)).collect();
+        // The bound counts eight RTTs, and a delay of one period each way adds two to each.
+        it.bound += 16.0 * it.turn_periods.iter().copied().fold(0.0, f64::max);
+        it
     }
 
     /// One node fails while others on its network are under stress.

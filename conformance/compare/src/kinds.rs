@@ -44,6 +44,11 @@ impl Situation {
             ),
             (self.rtt > 1.0, "with an RTT above 1 s"),
             (self.loss > 0.0, "with random loss"),
+            (self.turn_periods.first() > Some(&0.0), "with a late writer"),
+            (
+                self.turn_periods.get(self.near) > Some(&0.0),
+                "with a late replica",
+            ),
             (self.value > 1400, "with large values"),
             (self.is_member_state, "with member state"),
             (self.is_encrypted, "with encryption"),

@@ -18,7 +18,7 @@ use situation::Situation;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
-const USAGE: &str = "usage: gossip-compare link|fleet|replicas SEED [--trace|--draw]
+const USAGE: &str = "usage: gossip-compare link|fleet|replicas|loops SEED [--trace|--draw]
        gossip-compare --file PATH [SEED] [--trace|--draw]";
 
 fn main() -> ExitCode {
@@ -48,6 +48,7 @@ fn report() -> Result<serde_json::Value> {
         ["--file", path, ..] => read(path).map_err(|error| format!("{path}: {error}"))?,
         ["link", _] => Situation::across_link(&mut rng),
         ["fleet", _] => Situation::in_fleet(&mut rng),
+        ["loops", _] => Situation::in_late_loops(&mut rng),
         ["replicas", _] => replicas::draw(&mut rng),
         _ => return Err(USAGE.into()),
     };

@@ -55,6 +55,11 @@ enum Input {
         stream: usize,
         write: usize,
     },
+    /// A write that has waited for the next turn of its node.
+    LateWrite {
+        stream: usize,
+        write: usize,
+    },
     Leave(usize),
     /// The position in the situation's starts.
     Start(usize),
@@ -202,7 +207,14 @@ impl<'a> Run<'a> {
                     to,
                     bytes,
                 } => self.forward(seconds(now), hop, from, to, bytes),
-                Input::Write { stream, write } => self.write(now, stream, write)?,
+                Input::Write { stream, write } => {
+                    match self.next_turn(now, write % self.it.writers) {
+                        turn if turn == now => self.write(now, stream, write)?,
+                        turn => self.schedule(turn, Input::LateWrite { stream, write }),
+                    }
+                    self.schedule_write(stream, write + 1);
+                }
+                Input::LateWrite { stream, write } => self.write(now, stream, write)?,
                 Input::Leave(node) => self.leave(now, node)?,
                 Input::Start(start) => self.start(now, start)?,
                 Input::Preview => drop(self.measure(seconds(now))),
@@ -229,8 +241,23 @@ impl<'a> Run<'a> {
         (node == victim && at <= now).then_some(failure)
     }
 
+    /// The period of a node's loop in nanoseconds, unless it is prompt.
+    fn turn_period(&self, node: usize) -> Option<u64> {
+        let period = self.it.turn_periods.get(node).copied().map(nanos);
+        period.filter(|it| *it > 0)
+    }
+
+    /// The first turn of a node's loop from `at` on. Loops of one rate are not in phase.
+    fn next_turn(&self, at: u64, node: usize) -> u64 {
+        self.turn_period(node).map_or(at, |period| {
+            let phase = (self.processes[node].phase * period as f64) as u64;
+            (at + phase).next_multiple_of(period) - phase
+        })
+    }
+
     /// The first time from `at` on at which a process runs.
     fn runs_at(&self, at: u64, node: usize) -> u64 {
+        let at = self.next_turn(at, node);
         if self.failure(seconds(at), node) == Some(Failure::Crash) {
             return u64::MAX;
         }
@@ -316,8 +343,9 @@ impl<'a> Run<'a> {
             self.on_event(now, from, &event);
         }
         let due = self.processes[from].node.poll_timeout();
-        self.processes[from].wakes_at =
-            due.map_or(u64::MAX, |due| self.runs_at(due.as_nanos().max(at), from));
+        let due = due.map_or(u64::MAX, |due| self.runs_at(due.as_nanos().max(at), from));
+        // A turn handles its datagrams before its timers.
+        self.processes[from].wakes_at = due.saturating_add(self.turn_period(from).is_some().into());
     }
 
     fn on_event(&mut self, now: f64, observer: usize, event: &Event) {
@@ -404,7 +432,6 @@ impl<'a> Run<'a> {
             .node
             .handle_command(Instant::from_nanos(now), command)?;
         self.drain(now, writer);
-        self.schedule_write(stream, write + 1);
         Ok(())
     }
 

@@ -147,6 +147,8 @@ pub struct Situation {
     pub streams: Vec<Stream>,
     pub slow: Vec<SlowMember>,
     pub starts: Vec<Start>,
+    /// The time between two turns of each node's loop. Without one, or with 0, it is prompt.
+    pub turn_periods: Vec<f64>,
 }
 
 impl Situation {
@@ -194,6 +196,8 @@ impl Situation {
             Err("use only node numbers below nodes")
         } else if rates.any(|rate| rate <= 0.0) {
             Err("give each link a positive rate")
+        } else if !self.turn_periods.iter().all(|it| (0.0..=10.0).contains(it)) {
+            Err("use turn periods of 0 to 10 s")
         } else if !(LOAD_FROM..=3600.0).contains(&self.judged.end) {
             Err("set judged.end to 15 to 3600")
         } else if !(streams.is_empty() || (1..=self.nodes).contains(&self.writers)) {
