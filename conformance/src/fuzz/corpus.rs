@@ -200,7 +200,7 @@ mod tests {
 
     #[test]
     fn the_checked_in_corpora_are_in_canonical_form() {
-        for target in ["datagrams", "decode", "merge", "phi", "script"] {
+        for target in ["datagrams", "decode", "merge", "node", "phi", "script"] {
             let text = fs::read_to_string(file(target)).expect("the corpus file is readable");
             let inputs = parse(&text).expect("the corpus is well-formed");
             assert!(format(inputs) == text, "pack {target} again");

@@ -1,6 +1,8 @@
 //! The logic of the fuzz targets, as plain functions. Each target is a one-line wrapper, and a
 //! test replays its corpus through the same code.
 
+// `node_target.rs` is not a module. It is a complete target, for users to copy.
+
 pub(crate) mod bytes;
 pub mod corpus;
 mod merge;
