@@ -160,7 +160,7 @@ fn invalid_settings_are_refused_with_their_line_and_a_remedy() {
     assert_eq!(right.status.code(), Some(0));
     let warning = String::from_utf8(right.stderr).unwrap();
     assert!(
-        warning.contains("seeds is 1; the recommended range is 3 to 5"),
+        warning.contains("the number of seeds is 1; the recommended range is 3 to 5"),
         "{warning}"
     );
 }

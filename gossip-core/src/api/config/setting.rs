@@ -83,6 +83,9 @@ pub struct ConfigWarning {
 
 impl Display for ConfigWarning {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        if self.field == "seeds" {
+            f.write_str("the number of ")?;
+        }
         write!(
             f,
             "{} is {}; the recommended range is {}",
