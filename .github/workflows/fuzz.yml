@@ -14,8 +14,6 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - run: rustup toolchain install nightly --profile minimal
-      - run: cargo install --locked cargo-fuzz
       - run: .ci/fuzz 900
       - if: failure()
         uses: actions/upload-artifact@v7

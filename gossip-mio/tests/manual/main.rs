@@ -48,7 +48,7 @@ enum Start {
     Installed,
     /// An empty directory, after starting the three nodes of the getting-started page.
     Cluster,
-    /// A directory with a checkout in `gossip`. The page is run up to its commands for nightly Rust.
+    /// A directory with a checkout in `gossip`. The page is run up to its commands for cargo-fuzz.
     BesideCheckout,
 }
 
