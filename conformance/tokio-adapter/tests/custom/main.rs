@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 mod adapter;
+mod late;
 mod late_seeds;
 mod paused;
 mod peer_ids;
