@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use conformance::testkit::Cluster;
 use gossip_mio::gossip_core::adapter::MemberFilter;
-use gossip_mio::gossip_core::{Command, MemberSnapshot};
+use gossip_mio::gossip_core::{Admission, Command, MemberSnapshot};
 
 use super::judge::Judge;
 
@@ -313,6 +313,28 @@ impl History {
         let alerts = self.pools.each_ref().map(is_down);
         assert_eq!(self.alerts, alerts, "{:?}", self.steps);
     }
+}
+
+#[test]
+fn a_pool_that_has_failed_open_drops_a_member_that_is_no_longer_admitted() {
+    let mut histories = (0..).map(|seed| History::new(seed, &mut Dice(seed)));
+    let mut history = histories.find(|it| it.model.near.len() >= 3).unwrap();
+    let backends: Set = history.cluster.numbers().skip(1).collect();
+    history.run(Step::SetRole(0, None));
+    for member in &backends {
+        history.run(Step::SetRole(*member, Some(0)));
+    }
+    history.run(Step::Crash(backends.clone()));
+    assert_eq!(history.pools[0], backends);
+
+    let (mut admit, excluded) = (Admission::everybody(), history.cluster.id(1));
+    let members = history.cluster.node(0).members();
+    for member in members.filter(|it| it.id() != excluded) {
+        admit.allow_name(&member.name());
+    }
+    history.cluster.command(0, Command::set_admission(admit));
+    history.pass(SAMPLE_PERIOD, |_| ());
+    assert_eq!(history.pools[0], &backends - &Set::from([1]));
 }
 
 /// `LIST_SEEDS=FIRST..END` selects other histories.

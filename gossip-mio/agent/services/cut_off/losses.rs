@@ -160,6 +160,10 @@ impl Losses {
             lost, survivors, ..
         } in &mut self.losses
         {
+            let admit = node.admission();
+            lost.retain(|_, Lost { member, .. }| {
+                admit.admits_name(&member.name) && admit.admits_address(member.address)
+            });
             // The table also drops a member after `remove_after`, which says nothing new about it.
             lost.retain(|id, it| node.member(*id).is_none_or(|seen| it.refresh(now, &seen)));
             lost.retain(|_, it| match it.state {
