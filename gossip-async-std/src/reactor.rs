@@ -17,7 +17,7 @@ pub(crate) struct AsyncIo;
 impl Reactor for AsyncIo {
     fn udp(&self, socket: UdpSocket) -> io::Result<Box<dyn DatagramSocket>> {
         let mut socket = Registered::new(Async::new_nonblocking(socket)?);
-        socket.is_writable = true;
+        socket.is_always_tried = true;
         Ok(Box::new(socket))
     }
 
@@ -41,6 +41,10 @@ struct Registered<S> {
     socket: Async<S>,
     is_readable: bool,
     is_writable: bool,
+    /// Whether each poll tries its operation without waiting for readiness. `async-io` discards an
+    /// event from the reactor tick in which the waker was registered. If a busy executor delays
+    /// every poll into the next tick, it wakes the task but never reports readiness.
+    is_always_tried: bool,
 }
 
 impl<S> Registered<S> {
@@ -49,6 +53,7 @@ impl<S> Registered<S> {
             socket,
             is_readable: false,
             is_writable: false,
+            is_always_tried: false,
         }
     }
 
@@ -62,6 +67,7 @@ impl<S> Registered<S> {
             Direction::Read => &mut self.is_readable,
             Direction::Write => &mut self.is_writable,
         };
+        *is_ready |= self.is_always_tried;
         loop {
             if !*is_ready {
                 ready!(match direction {

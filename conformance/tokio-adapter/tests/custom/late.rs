@@ -21,8 +21,9 @@ const TURN: Duration = Duration::from_millis(50);
 const VALUES: u8 = 20;
 const VALUE_BYTES: usize = 100_000;
 
-/// The hand-over is about 1,700 datagrams, so a node that sends a few per turn needs far more.
-const MAX_TURNS: u32 = 200;
+/// A hand-over takes about 50 turns, and more if a socket overflows. At one or two datagrams per
+/// turn, it would take about a thousand.
+const MAX_TURNS: u32 = 400;
 
 fn config(name: &str) -> Config {
     let mut config = Config::new(name, "127.0.0.1:0".parse().unwrap());
@@ -109,8 +110,7 @@ fn a_node_on_a_busy_async_std_executor_hands_over_its_data() {
         return;
     }
     let turns = Arc::new(AtomicU32::new(0));
-    // Beside a task that blocks and then calls `yield_now`, the node does not even join.
-    let yield_now = || async_std::task::sleep(Duration::from_millis(1));
+    let yield_now = async_std::task::yield_now;
     async_std::task::spawn(block_executor(Arc::clone(&turns), yield_now));
     let (peer, config) = peer();
     let (node, _) = block_on(gossip_async_std::spawn(config)).unwrap();
