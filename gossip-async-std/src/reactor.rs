@@ -16,68 +16,38 @@ pub(crate) struct AsyncIo;
 
 impl Reactor for AsyncIo {
     fn udp(&self, socket: UdpSocket) -> io::Result<Box<dyn DatagramSocket>> {
-        let mut socket = Registered::new(Async::new_nonblocking(socket)?);
-        socket.is_always_tried = true;
-        Ok(Box::new(socket))
+        Ok(Box::new(Registered(Async::new_nonblocking(socket)?)))
     }
 
     fn listener(&self, listener: TcpListener) -> io::Result<Box<dyn Listener>> {
-        Ok(Box::new(Registered::new(Async::new_nonblocking(listener)?)))
+        Ok(Box::new(Registered(Async::new_nonblocking(listener)?)))
     }
 
     fn stream(&self, stream: TcpStream) -> io::Result<Box<dyn Stream>> {
-        let mut stream = Registered::new(Async::new_nonblocking(stream)?);
-        // An accepted stream is read before the next poll, or a connection flood could displace it.
-        stream.is_readable = true;
-        // Its answer, such as a TLS alert, must not wait for a poll either.
-        stream.is_writable = stream.socket.get_ref().peer_addr().is_ok();
-        Ok(Box::new(stream))
+        Ok(Box::new(Registered(Async::new_nonblocking(stream)?)))
     }
 }
 
-/// A socket that remembers its readiness until an operation returns `WouldBlock`.
+/// A socket that tries each operation before it waits for readiness.
+///
+/// `async-io` discards an event from the reactor tick in which the waker was registered. If a busy
+/// executor delays every poll into the next tick, it wakes the task but never reports readiness.
 #[derive(Debug)]
-struct Registered<S> {
-    socket: Async<S>,
-    is_readable: bool,
-    is_writable: bool,
-    /// Whether each poll tries its operation without waiting for readiness. `async-io` discards an
-    /// event from the reactor tick in which the waker was registered. If a busy executor delays
-    /// every poll into the next tick, it wakes the task but never reports readiness.
-    is_always_tried: bool,
-}
+struct Registered<S>(Async<S>);
 
 impl<S> Registered<S> {
-    const fn new(socket: Async<S>) -> Self {
-        Self {
-            socket,
-            is_readable: false,
-            is_writable: false,
-            is_always_tried: false,
-        }
-    }
-
     fn poll<T>(
-        &mut self,
+        &self,
         cx: &mut Context<'_>,
         direction: Direction,
         mut operation: impl FnMut(&S) -> io::Result<T>,
     ) -> Poll<io::Result<T>> {
-        let is_ready = match direction {
-            Direction::Read => &mut self.is_readable,
-            Direction::Write => &mut self.is_writable,
-        };
-        *is_ready |= self.is_always_tried;
         loop {
-            if !*is_ready {
-                ready!(match direction {
-                    Direction::Read => self.socket.poll_readable(cx),
-                    Direction::Write => self.socket.poll_writable(cx),
-                })?;
-                *is_ready = true;
-            }
-            match operation(self.socket.get_ref()) {
-                Err(error) if error.kind() == ErrorKind::WouldBlock => *is_ready = false,
+            match operation(self.0.get_ref()) {
+                Err(error) if error.kind() == ErrorKind::WouldBlock => ready!(match direction {
+                    Direction::Read => self.0.poll_readable(cx),
+                    Direction::Write => self.0.poll_writable(cx),
+                })?,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 result => return Poll::Ready(result),
             }
@@ -103,12 +73,8 @@ impl DatagramSocket for Registered<UdpSocket> {
         self.poll(cx, Direction::Read, |socket| socket.recv_from(buffer))
     }
 
-    fn mark_drained(&mut self) {
-        self.is_readable = false;
-    }
-
     fn socket(&self) -> SockRef<'_> {
-        self.socket.get_ref().into()
+        self.0.get_ref().into()
     }
 }
 
@@ -134,6 +100,6 @@ impl Stream for Registered<TcpStream> {
     }
 
     fn socket(&self) -> SockRef<'_> {
-        self.socket.get_ref().into()
+        self.0.get_ref().into()
     }
 }

@@ -1,4 +1,4 @@
-//! A node that gets only 20 turns a second still hands over its data, over real UDP.
+//! A node that gets only 20 turns a second still hands over its data, over real sockets.
 //!
 //! The tests count turns. A busy machine makes a turn longer, but hardly adds any.
 
@@ -13,7 +13,7 @@ use futures_lite::future::block_on;
 use gossip_mio::gossip_core::{
     self, Command, Compression, HandOver, Identity, Instant, Key, Node, Readiness, Value,
 };
-use gossip_net::{Config, Handle, MemberFilter};
+use gossip_net::{Config, Handle, MemberFilter, TransportKind};
 
 const TURN: Duration = Duration::from_millis(50);
 
@@ -25,8 +25,9 @@ const VALUE_BYTES: usize = 100_000;
 /// turn, it would take about a thousand.
 const MAX_TURNS: u32 = 400;
 
-fn config(name: &str) -> Config {
+fn config(name: &str, transport: TransportKind) -> Config {
     let mut config = Config::new(name, "127.0.0.1:0".parse().unwrap());
+    config.transport = transport;
     // Nodes of other tests may still be sending to a reused port.
     config.node.cluster = format!("{:?} of {}", thread::current().id(), process::id());
     config.node.compression = Compression::Off;
@@ -44,9 +45,9 @@ fn puts() -> impl Iterator<Item = Command> {
 }
 
 /// Starts a prompt peer on its own thread. Returns it with the configuration of the late node.
-fn peer() -> (gossip_mio::Handle, Config) {
-    let (peer, _) = gossip_mio::spawn(config("peer")).unwrap();
-    let mut config = config("late");
+fn peer(transport: TransportKind) -> (gossip_mio::Handle, Config) {
+    let (peer, _) = gossip_mio::spawn(config("peer", transport)).unwrap();
+    let mut config = config("late", transport);
     config.node.seeds = vec![peer.local_addr()];
     (peer, config)
 }
@@ -89,7 +90,7 @@ fn a_node_on_a_busy_tokio_executor_hands_over_its_data() {
     let runtime = builder.worker_threads(1).enable_all().build().unwrap();
     let turns = Arc::new(AtomicU32::new(0));
     runtime.spawn(block_executor(Arc::clone(&turns), tokio::task::yield_now));
-    let (peer, config) = peer();
+    let (peer, config) = peer(TransportKind::Udp);
     let (node, _) = runtime.block_on(gossip_net::tokio::spawn(config)).unwrap();
     write_and_leave(&node, &peer, &turns);
 }
@@ -112,9 +113,11 @@ fn a_node_on_a_busy_async_std_executor_hands_over_its_data() {
     let turns = Arc::new(AtomicU32::new(0));
     let yield_now = async_std::task::yield_now;
     async_std::task::spawn(block_executor(Arc::clone(&turns), yield_now));
-    let (peer, config) = peer();
-    let (node, _) = block_on(gossip_async_std::spawn(config)).unwrap();
-    write_and_leave(&node.into(), &peer, &turns);
+    for transport in [TransportKind::Udp, TransportKind::Tcp] {
+        let (peer, config) = peer(transport);
+        let (node, _) = block_on(gossip_async_std::spawn(config)).unwrap();
+        write_and_leave(&node.into(), &peer, &turns);
+    }
 }
 
 /// A bare node in a loop with a fixed rate, as in a game server.
@@ -168,7 +171,7 @@ impl FixedRate {
 
 #[test]
 fn a_bare_node_in_a_loop_with_a_fixed_rate_hands_over_its_data() {
-    let (peer, config) = peer();
+    let (peer, config) = peer(TransportKind::Udp);
     let mut late = FixedRate::new(config.node);
     late.run_until(|node| node.readiness() == Readiness::Ready);
     for command in puts().chain([Command::Leave]) {
