@@ -9,6 +9,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use crate::api::batch::{AtomicBatch, MAX_BATCH_BYTES, MAX_BATCH_OPERATIONS};
+#[cfg(feature = "std")]
 use crate::api::config::Admission;
 use crate::api::message::{MAX_PENDING_MESSAGES, MessageId};
 use crate::base::capability::{Capability, MemberName};
@@ -332,11 +333,10 @@ pub enum Command {
     },
     /// Applies [`Forget`](Self::Forget) to every member that is down. It succeeds if there is none.
     ForgetDown,
-    /// Replaces [`Config::admit`](crate::Config::admit), with the effect of a restart with the new
-    /// list. Construct it with [`Command::set_admission`], and send it to every node.
-    ///
-    /// Each member that the list excludes is reported as down and removed at once. The removal does
-    /// not spread: a peer keeps the member until its own list excludes it.
+    /// Calls [`Node::set_admission`](crate::Node::set_admission). Construct it with
+    /// [`Command::set_admission`].
+    // Firmware pays for every command in flash, so it calls the method if it needs it.
+    #[cfg(feature = "std")]
     #[non_exhaustive]
     SetAdmission {
         /// The new list.
@@ -364,6 +364,7 @@ impl Command {
     }
 
     /// A [`Command::SetAdmission`].
+    #[cfg(feature = "std")]
     #[must_use]
     pub const fn set_admission(admit: Admission) -> Self {
         Self::SetAdmission { admit }

@@ -152,7 +152,7 @@ pub struct Config {
     /// Must match on all nodes. If a node excludes a member that its peers admit, they offer that
     /// member again in every round, and the two nodes see each other as down or unknown. Map writes
     /// relayed by an admitted member are accepted regardless of their origin.
-    /// [`Command::SetAdmission`](crate::Command::SetAdmission) changes it on a running node.
+    /// [`Node::set_admission`](crate::Node::set_admission) changes it on a running node.
     ///
     /// Without encryption, names and source addresses can be spoofed. The list then stops only
     /// misconfigured nodes and hosts that cannot spoof a member's address.

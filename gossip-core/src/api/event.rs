@@ -659,7 +659,7 @@ pub enum DownReason {
     /// It does not answer this node, and no reachable member can vouch for it: it has no observers,
     /// or they are down or silent, as in a partition.
     Silence,
-    /// [`Command::SetAdmission`](crate::Command::SetAdmission) has excluded it. It is removed next.
+    /// [`Node::set_admission`](crate::Node::set_admission) has excluded it. It is removed next.
     Excluded,
 }
 

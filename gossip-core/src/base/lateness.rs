@@ -5,7 +5,7 @@
 
 use core::time::Duration;
 
-use crate::base::time::{nanos, part};
+use crate::base::time::part;
 
 /// The cap on the estimate, which is twice the period of the slowest supported loop.
 const MAX_LATENESS: Duration = Duration::from_millis(200);
@@ -30,13 +30,24 @@ impl Lateness {
         self.0 = decayed.max(sample.min(MAX_LATENESS));
     }
 
+    #[cfg(any(feature = "map", feature = "broadcast-channel"))]
     pub(crate) const fn get(self) -> Duration {
         self.0
     }
 
     /// The budget of one turn, for a limit of `budget` per `period`.
+    #[cfg(any(
+        test,
+        feature = "queries",
+        feature = "messages",
+        feature = "broadcast-channel"
+    ))]
     pub(crate) fn scale(self, budget: usize, period: Duration) -> usize {
-        let missed = nanos(self.0).checked_div(nanos(period)).unwrap_or(0);
+        let missed = self
+            .0
+            .as_nanos()
+            .checked_div(period.as_nanos())
+            .unwrap_or(0);
         budget.saturating_mul(usize::try_from(missed).unwrap_or(0).saturating_add(1))
     }
 }

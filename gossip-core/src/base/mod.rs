@@ -12,6 +12,12 @@ pub(crate) mod growth;
 pub(crate) mod hlc;
 pub(crate) mod identity;
 pub(crate) mod key_value;
+#[cfg(any(
+    feature = "map",
+    feature = "queries",
+    feature = "messages",
+    feature = "broadcast-channel"
+))]
 pub(crate) mod lateness;
 pub mod logging;
 pub(crate) mod memory_budget;

@@ -6,7 +6,6 @@ use core::time::Duration;
 use crate::api::config::{Config, Dissemination};
 use crate::base::hlc::WallClock;
 use crate::base::identity::{Generation, NodeId};
-use crate::base::lateness::Lateness;
 use crate::base::origin::Origin;
 use crate::base::time::Instant;
 use crate::model::membership::{MemberState, Record};
@@ -39,7 +38,13 @@ pub(crate) struct Env {
     pub(crate) address: SocketAddr,
     /// The latest time of any input. It never runs backwards.
     pub(crate) now: Instant,
-    pub(crate) lateness: Lateness,
+    #[cfg(any(
+        feature = "map",
+        feature = "queries",
+        feature = "messages",
+        feature = "broadcast-channel"
+    ))]
+    pub(crate) lateness: crate::base::lateness::Lateness,
     pub(crate) clock: WallClock,
 }
 

@@ -3,16 +3,37 @@
 use alloc::vec::Vec;
 
 use super::machine::Node;
+use crate::api::command::CommandError;
 use crate::api::config::Admission;
 use crate::base::identity::NodeId;
+use crate::base::time::Instant;
 use crate::model::membership::{MemberState, Record};
 
 impl Node {
+    /// Replaces [`Config::admit`](crate::Config::admit), with the effect of a restart with the new
+    /// list. Call it on every node.
+    ///
+    /// Each member that the list excludes is reported as down and removed at once. The removal does
+    /// not spread: a peer keeps the member until its own list excludes it.
+    ///
+    /// # Errors
+    /// [`CommandError::Left`] if the node is leaving or has left.
+    pub fn set_admission(&mut self, now: Instant, admit: Admission) -> Result<(), CommandError> {
+        if !self.local.accepts_commands() {
+            return Err(CommandError::Left);
+        }
+        self.advance(now);
+        self.replace_admission(admit);
+        self.settle();
+        self.apply_effects();
+        Ok(())
+    }
+
     /// Puts the node into the state that a start with this list would have led to.
     ///
     /// Newly admitted members need nothing but a contact, because peers offer their logs in every
     /// exchange.
-    pub(super) fn set_admission(&mut self, admit: Admission) {
+    pub(super) fn replace_admission(&mut self, admit: Admission) {
         if admit == self.env.config.admit {
             return;
         }

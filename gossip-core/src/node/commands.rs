@@ -189,8 +189,9 @@ impl Node {
                 self.set_seeds(seeds);
                 Ok(())
             }
+            #[cfg(feature = "std")]
             Command::SetAdmission { admit } => {
-                self.set_admission(admit);
+                self.replace_admission(admit);
                 Ok(())
             }
             #[cfg(feature = "encryption")]

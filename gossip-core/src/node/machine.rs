@@ -27,7 +27,6 @@ use crate::base::capability::Capability;
 use crate::base::hlc::{HybridClock, WallClock};
 use crate::base::identity::{Generation, Identity};
 use crate::base::key_value::{Key, Value};
-use crate::base::lateness::Lateness;
 use crate::base::logging::{Logger, log, log_limited};
 use crate::base::rng::duration_below;
 use crate::base::time::{Instant, UnixTime};
@@ -276,7 +275,13 @@ impl Node {
             incarnation_start: generation,
             address: identity.address(),
             now,
-            lateness: Lateness::default(),
+            #[cfg(any(
+                feature = "map",
+                feature = "queries",
+                feature = "messages",
+                feature = "broadcast-channel"
+            ))]
+            lateness: Default::default(),
             clock,
         };
         let (mut members, mut effects) = (Members::new(table), Effects::new(rng, hlc));
@@ -533,11 +538,17 @@ impl Node {
     /// and that time must not count as the neighbours' silence.
     pub(super) fn advance(&mut self, now: Instant) {
         let (env, members, effects) = (&mut self.env, &mut self.members, &mut self.effects);
-        let elapsed = now.saturating_since(env.now);
-        env.now = env.now.max(now);
+        let now = env.now.max(now);
         let next = effects.timers.next();
-        let gap = next.map_or(Duration::ZERO, |due| env.now.saturating_since(due));
-        env.lateness.on_call(elapsed, gap);
+        let gap = next.map_or(Duration::ZERO, |due| now.saturating_since(due));
+        #[cfg(any(
+            feature = "map",
+            feature = "queries",
+            feature = "messages",
+            feature = "broadcast-channel"
+        ))]
+        env.lateness.on_call(now.saturating_since(env.now), gap);
+        env.now = now;
         if gap > env.config.interval {
             count(&mut effects.metrics.pauses);
             log_limited!(warn, effects.logger, env.now, "clock", "the process was paused",

@@ -86,13 +86,14 @@ mod capabilities;
 
 mod challenge;
 
+mod admission;
+
 #[cfg(feature = "std")]
 mod rejections;
 
 // These add no public method to `Node`.
 #[cfg(feature = "encryption")]
 mod addressees;
-mod admission;
 #[cfg(feature = "broadcast-channel")]
 mod broadcasts;
 #[cfg(feature = "map")]

@@ -9,7 +9,6 @@ use siphasher::sip::SipHasher13;
 use crate::api::config::Config;
 use crate::base::hlc::{HybridClock, Stamp, WallClock};
 use crate::base::identity::{Generation, NodeId};
-use crate::base::lateness::Lateness;
 use crate::base::time::{Instant, UnixTime};
 use crate::context::{Effects, Env, Members};
 use crate::model::member_log::attribute::{ADDRESS, Declared, STATUS, encode_address};
@@ -63,7 +62,13 @@ pub(crate) fn context(change: impl FnOnce(&mut Config)) -> Context {
             incarnation_start: generation,
             address: address(1),
             now: Instant::ORIGIN,
-            lateness: Lateness::default(),
+            #[cfg(any(
+                feature = "map",
+                feature = "queries",
+                feature = "messages",
+                feature = "broadcast-channel"
+            ))]
+            lateness: Default::default(),
             clock,
         },
         members: Members::new(table),

@@ -95,7 +95,7 @@ macro_rules! membership_methods {
         }
 
         /// Replaces the admission list, with the effect of a restart with the new list. Call it on
-        /// every node. See [`Command::SetAdmission`](gossip_core::Command::SetAdmission).
+        /// every node. See [`Node::set_admission`](gossip_core::Node::set_admission).
         ///
         /// # Errors
         /// As [`Handle::command`].
