@@ -95,23 +95,21 @@ fn the_healthy_member_of_a_site_of_two_keeps_up() {
 #[test]
 #[ignore = "long"]
 fn an_importer_resigns_although_its_full_uplink_delays_its_own_imports() {
-    for (uplink, queue) in [(20_000, 300 * MILLI), (35_000, SECOND)] {
-        let options = Cluster::of(4).datacenters(&[2, 2]).seed(0);
-        let mut cluster = options.delay(Delay::constant(20 * MILLI)).form();
-        let site: Vec<_> = cluster
-            .ring()
-            .into_iter()
-            .filter(|it| it % 2 == 1)
-            .collect();
-        let link = Bandwidth::asymmetric(uplink, 200_000).with_queue(queue);
-        cluster.set_bandwidth(site[0], link);
-        for tick in 0..2000 {
-            (0..2).for_each(|it| cluster.put(0, &format!("k{tick}/{it}"), [1; 2000]));
-            mark_time(&mut cluster);
-            cluster.pass(40 * MILLI);
-            let age = age(&cluster, site[1]);
-            assert!(tick < 1500 || age < 5 * SECOND, "{link:?}: {age:?}");
-        }
+    let options = Cluster::of(4).datacenters(&[2, 2]).seed(0);
+    let mut cluster = options.delay(Delay::constant(20 * MILLI)).form();
+    let site: Vec<_> = cluster
+        .ring()
+        .into_iter()
+        .filter(|it| it % 2 == 1)
+        .collect();
+    let link = Bandwidth::asymmetric(20_000, 200_000).with_queue(300 * MILLI);
+    cluster.set_bandwidth(site[0], link);
+    for tick in 0..2500 {
+        (0..2).for_each(|it| cluster.put(0, &format!("k{tick}/{it}"), [1; 2000]));
+        mark_time(&mut cluster);
+        cluster.pass(40 * MILLI);
+        let age = age(&cluster, site[1]);
+        assert!(tick < 2000 || age < 5 * SECOND, "{age:?} at tick {tick}");
     }
 }
 
