@@ -26,7 +26,7 @@ pub(super) use vectorised::{decrypt, encrypt};
 )]
 mod portable {
     use chacha20poly1305::XChaCha20Poly1305;
-    use chacha20poly1305::aead::{AeadInPlace, KeyInit};
+    use chacha20poly1305::aead::{AeadInOut, KeyInit};
 
     use super::{Nonce, Tag};
     use crate::api::config::secret::SecretKey;
@@ -39,7 +39,7 @@ mod portable {
         text: &mut [u8],
     ) -> Option<Tag> {
         let cipher = XChaCha20Poly1305::new(key.bytes().into());
-        let tag = cipher.encrypt_in_place_detached(nonce.into(), header, text);
+        let tag = cipher.encrypt_inout_detached(nonce.into(), header, text.into());
         tag.ok().map(Into::into)
     }
 
@@ -52,7 +52,7 @@ mod portable {
         tag: &Tag,
     ) -> bool {
         let cipher = XChaCha20Poly1305::new(key.bytes().into());
-        let result = cipher.decrypt_in_place_detached(nonce.into(), header, text, tag.into());
+        let result = cipher.decrypt_inout_detached(nonce.into(), header, text.into(), tag.into());
         result.is_ok()
     }
 }
@@ -62,7 +62,7 @@ mod portable {
     any(target_arch = "x86_64", target_arch = "aarch64")
 ))]
 mod vectorised {
-    use chacha20::cipher::consts::U10;
+    use chacha20::{R20, hchacha};
     use ring::aead::{self, Aad, CHACHA20_POLY1305, LessSafeKey, UnboundKey};
 
     use super::{Nonce, Tag};
@@ -72,8 +72,7 @@ mod vectorised {
     /// but that key protects only one datagram.
     fn derive(key: &SecretKey, nonce: &Nonce) -> Option<(LessSafeKey, aead::Nonce)> {
         let [prefix @ .., a, b, c, d, e, f, g, h] = *nonce;
-        // Ten double rounds: HChaCha20.
-        let subkey = chacha20::hchacha::<U10>(key.bytes().into(), &prefix.into());
+        let subkey = hchacha::<R20>(key.bytes().into(), &prefix.into());
         let subkey = UnboundKey::new(&CHACHA20_POLY1305, &subkey).ok()?;
         let nonce = aead::Nonce::assume_unique_for_key([0, 0, 0, 0, a, b, c, d, e, f, g, h]);
         Some((LessSafeKey::new(subkey), nonce))

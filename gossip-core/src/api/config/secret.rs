@@ -3,7 +3,7 @@
 use core::fmt;
 use core::str::FromStr;
 
-use chacha20poly1305::aead::{AeadInPlace, KeyInit};
+use chacha20poly1305::aead::{AeadInOut, KeyInit};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroize;
@@ -41,7 +41,7 @@ impl SecretKey {
         let cipher = XChaCha20Poly1305::new(self.bytes().into());
         // A datagram's nonce has 128 random bits, so it never equals this one.
         let nonce = XNonce::from([0xff; 24]);
-        let tag = cipher.encrypt_in_place_detached(&nonce, b"fingerprint", &mut []);
+        let tag = cipher.encrypt_inout_detached(&nonce, b"fingerprint", (&mut [][..]).into());
         // Encryption fails only for oversized input.
         let [a, b, c, d, ..]: [u8; 16] = tag.unwrap_or_default().into();
         u32::from_be_bytes([a, b, c, d])
