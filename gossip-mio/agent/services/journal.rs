@@ -362,7 +362,10 @@ mod tests {
         let schema = include_str!("../../ops/schema.json");
         let mut schema: Value = serde_json::from_str(schema).unwrap();
         schema["$ref"] = "#/$defs/event".into();
-        let schema = jsonschema::validator_for(&schema).unwrap();
+        let mut compiler = boon::Compiler::new();
+        compiler.add_resource("urn:gossip:schema", schema).unwrap();
+        let mut schemas = boon::Schemas::new();
+        let root = compiler.compile("urn:gossip:schema", &mut schemas).unwrap();
         let events = listing.lines().filter_map(|l| serde_json::from_str(l).ok());
         let events = events.map(|event: Event| Line::of(&event, &Names::default()));
         let own = [
@@ -376,7 +379,7 @@ mod tests {
         let mut count = 0;
         for line in events.chain(own) {
             let entry = journal.note(&line);
-            let checked = schema.validate(&entry.object);
+            let checked = schemas.validate(&entry.object, root);
             assert!(checked.is_ok(), "{checked:?}");
             count += 1;
         }

@@ -11,12 +11,13 @@ use crate::http::{ask, readable};
 pub(crate) fn check(definition: &str, answer: &Value) {
     let mut schema: Value = serde_json::from_str(include_str!("../../ops/schema.json")).unwrap();
     schema["$ref"] = format!("#/$defs/{definition}").into();
-    let validator = jsonschema::validator_for(&schema).unwrap();
-    let errors = validator.iter_errors(answer);
-    let errors: Vec<_> = errors
-        .map(|error| format!("{}: {error}", error.instance_path()))
-        .collect();
-    assert!(errors.is_empty(), "{definition}: {errors:#?}\n{answer:#}");
+    let mut compiler = boon::Compiler::new();
+    compiler.add_resource("urn:gossip:schema", schema).unwrap();
+    let mut schemas = boon::Schemas::new();
+    let root = compiler.compile("urn:gossip:schema", &mut schemas).unwrap();
+    if let Err(error) = schemas.validate(answer, root) {
+        panic!("{definition}: {error}\n{answer:#}");
+    }
     assert!(answer.as_array().is_none_or(|list| !list.is_empty()));
 }
 

@@ -104,14 +104,16 @@ impl Schema {
 
     #[track_caller]
     fn validate(&self, mut schema: Value, instance: &Value) {
+        schema["$schema"] = self.0["$schema"].clone();
         schema["$defs"] = self.0["$defs"].clone();
         allow_additions(&mut schema);
-        let validator = jsonschema::validator_for(&schema).unwrap();
-        let errors = validator.iter_errors(instance);
-        let errors: Vec<_> = errors
-            .map(|error| format!("{}: {error}", error.instance_path()))
-            .collect();
-        assert!(errors.is_empty(), "{errors:#?} in {instance:#}");
+        let mut compiler = boon::Compiler::new();
+        compiler.add_resource("urn:gossip:schema", schema).unwrap();
+        let mut schemas = boon::Schemas::new();
+        let root = compiler.compile("urn:gossip:schema", &mut schemas).unwrap();
+        if let Err(error) = schemas.validate(instance, root) {
+            panic!("{error}\nin {instance:#}");
+        }
     }
 }
 
