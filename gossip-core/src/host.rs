@@ -236,7 +236,7 @@ impl Host {
     #[must_use]
     pub fn last_turn(&self) -> Duration {
         let state = self.lock();
-        state.now().saturating_since(state.last_turn)
+        state.now() - state.last_turn
     }
 
     /// How late the event loop has been for its deadlines.

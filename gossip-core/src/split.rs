@@ -137,7 +137,7 @@ impl Split {
             _ => now,
         };
         self.last = Some((view, since));
-        if now.saturating_since(since) < self.stable_after {
+        if now - since < self.stable_after {
             Advice::Wait
         } else if self.strategy.keeps(&reachable, &down) {
             Advice::GoOn

@@ -57,14 +57,14 @@ impl Convergence {
             // An exchange in the same turn may have preceded the change, so it does not count.
             self.changed.get_or_insert(now);
         } else if has_agreed && let Some(changed) = self.changed.take() {
-            self.times.note(now.saturating_since(changed));
+            self.times.note(now - changed);
         }
     }
 
     /// The time since an exchange last found equal tables, or zero if there is no live peer.
     #[must_use]
     pub fn unsettled(&self, now: Instant) -> Duration {
-        let settled = self.settled.map(|at| now.saturating_since(at));
+        let settled = self.settled.map(|at| now - at);
         settled.unwrap_or_default()
     }
 }

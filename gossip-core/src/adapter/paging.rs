@@ -99,7 +99,7 @@ mod tests {
             }
             node.handle_command(now, put).unwrap();
         }
-        let now = now.saturating_add(Duration::from_secs(2));
+        let now = now + Duration::from_secs(2);
         node.handle_timeout(now);
         let page = |after, limit| {
             let mut locks = 0;

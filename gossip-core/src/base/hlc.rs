@@ -109,7 +109,7 @@ impl WallClock {
 
     /// The current wall-clock time.
     pub(crate) fn wall(&self, now: Instant) -> UnixTime {
-        self.base.saturating_add(now.saturating_since(self.base_at))
+        self.base.saturating_add(now - self.base_at)
     }
 
     /// The greatest stamp that is accepted from a peer.

@@ -91,7 +91,7 @@ impl Logger {
     /// Closes the windows that have ended, and logs how many records each has suppressed.
     pub fn flush(&mut self, now: Instant) {
         self.windows.retain(|window| {
-            let is_open = now.saturating_since(window.start) < LOG_WINDOW;
+            let is_open = now - window.start < LOG_WINDOW;
             let suppressed = window.records.saturating_sub(MAX_RECORDS_PER_WINDOW);
             if !is_open && suppressed > 0 {
                 (window.summary)(self.node.as_deref(), window.kind.1, suppressed);

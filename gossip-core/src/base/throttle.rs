@@ -15,9 +15,7 @@ impl Throttle {
     /// Returns whether an event may be emitted now, and if so starts a new period. The period is an
     /// argument because it depends on settings that can be reloaded.
     pub(crate) fn admit(&mut self, now: Instant, period: Duration) -> bool {
-        let is_due = self
-            .last
-            .is_none_or(|last| now.saturating_since(last) >= period);
+        let is_due = self.last.is_none_or(|last| now - last >= period);
         if is_due {
             self.last = Some(now);
         }

@@ -6,12 +6,24 @@
 //!
 //! On bare metal the arithmetic is not inlined: its hundreds of uses would take several kB of flash.
 
+use core::ops::{Add, AddAssign, Sub, SubAssign};
 use core::time::Duration;
 
 /// A monotonic time, in nanoseconds since an arbitrary origin.
 ///
 /// The origin must stay the same for the lifetime of a [`Node`](crate::Node). The range is 584
-/// years.
+/// years. The operators `+` and `-` saturate and never panic:
+///
+/// ```
+/// use core::time::Duration;
+/// use gossip_core::Instant;
+///
+/// let later = Instant::ORIGIN + Duration::from_secs(2);
+/// assert_eq!(later - Instant::ORIGIN, Duration::from_secs(2));
+/// assert_eq!(Instant::ORIGIN - later, Duration::ZERO);
+/// assert_eq!(later - Duration::MAX, Instant::ORIGIN);
+/// assert_eq!(later + Duration::MAX, Instant::from_nanos(u64::MAX));
+/// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instant(u64);
 
@@ -56,6 +68,47 @@ impl Instant {
     #[cfg_attr(target_os = "none", inline(never))]
     pub fn saturating_sub(self, by: Duration) -> Self {
         Self(self.0.saturating_sub(nanos(by)))
+    }
+}
+
+impl Add<Duration> for Instant {
+    type Output = Self;
+
+    #[inline]
+    fn add(self, by: Duration) -> Self {
+        self.saturating_add(by)
+    }
+}
+
+impl AddAssign<Duration> for Instant {
+    #[inline]
+    fn add_assign(&mut self, by: Duration) {
+        *self = self.saturating_add(by);
+    }
+}
+
+impl Sub<Duration> for Instant {
+    type Output = Self;
+
+    #[inline]
+    fn sub(self, by: Duration) -> Self {
+        self.saturating_sub(by)
+    }
+}
+
+impl SubAssign<Duration> for Instant {
+    #[inline]
+    fn sub_assign(&mut self, by: Duration) {
+        *self = self.saturating_sub(by);
+    }
+}
+
+impl Sub for Instant {
+    type Output = Duration;
+
+    #[inline]
+    fn sub(self, earlier: Self) -> Duration {
+        self.saturating_since(earlier)
     }
 }
 

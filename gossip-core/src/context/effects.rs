@@ -132,14 +132,14 @@ impl Effects {
 
     /// Schedules a push of this node's writes within [`WRITE_BATCH_DELAY`].
     pub(crate) fn flush_soon(&mut self, env: &Env) {
-        let at = env.now.saturating_add(WRITE_BATCH_DELAY);
+        let at = env.now + WRITE_BATCH_DELAY;
         self.timers.advance(Timer::Flush, at);
     }
 
     /// The end of the next interval, with jitter so that nodes do not synchronise.
     pub(crate) fn next_interval(&mut self, env: &Env) -> Instant {
         let interval = jitter(&mut self.rng, env.config.interval, 100);
-        env.now.saturating_add(interval)
+        env.now + interval
     }
 
     /// Shrinks the lists after a large input, keeping enough capacity that a typical input does not

@@ -90,24 +90,24 @@ impl Env {
     /// The time `n` intervals from now.
     #[cfg_attr(target_os = "none", inline(never))]
     pub(crate) fn in_intervals(&self, n: u32) -> Instant {
-        self.now.saturating_add(self.intervals(n))
+        self.now + self.intervals(n)
     }
 
     /// The time `n` intervals ago.
     pub(crate) fn intervals_ago(&self, n: u32) -> Instant {
-        self.now.saturating_sub(self.intervals(n))
+        self.now - self.intervals(n)
     }
 
     /// The first moment after now.
     pub(crate) fn next_instant(&self) -> Instant {
-        self.now.saturating_add(Duration::from_nanos(1))
+        self.now + Duration::from_nanos(1)
     }
 
     /// Whether a member has recovered from being down within the last gossip interval.
     pub(crate) fn has_just_come_up(&self, member: &Record) -> bool {
         member.flaps() > 0
             && member.state() == MemberState::Live
-            && self.now.saturating_since(member.since()) < self.config.interval
+            && self.now - member.since() < self.config.interval
     }
 
     /// The largest datagram, in bytes.

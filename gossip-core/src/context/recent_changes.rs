@@ -39,7 +39,7 @@ impl RecentChanges {
         now: Instant,
         within: Duration,
     ) -> impl Iterator<Item = NodeId> + '_ {
-        let fresh = move |(_, at): &&(NodeId, Instant)| now.saturating_since(*at) <= within;
+        let fresh = move |(_, at): &&(NodeId, Instant)| now - *at <= within;
         self.0.iter().rev().take_while(fresh).map(|(id, _)| *id)
     }
 }

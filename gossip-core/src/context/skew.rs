@@ -20,7 +20,7 @@ impl SkewReports {
     ///
     /// Within `quiet`, each member is reported once, and at most [`MAX_SKEW_REPORTS`] members are.
     pub(super) fn take_due(&mut self, now: Instant, id: NodeId, quiet: Duration) -> bool {
-        self.0.retain(|(_, at)| now.saturating_since(*at) < quiet);
+        self.0.retain(|(_, at)| now - *at < quiet);
         if self.0.iter().any(|(of, _)| *of == id) {
             return false;
         }

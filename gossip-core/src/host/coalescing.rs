@@ -35,7 +35,7 @@ impl Coalescer {
         self.has_new_write = true;
         self.next_turn.is_some_and(|turn| {
             let is_in_time = self.is_sustained || timer.is_some_and(|timer| turn <= timer);
-            is_in_time && turn <= now.saturating_add(COALESCING_PERIOD)
+            is_in_time && turn <= now + COALESCING_PERIOD
         })
     }
 
@@ -50,7 +50,7 @@ impl Coalescer {
 
     /// Plans the next turn, at `deadline` or earlier.
     pub(super) fn plan(&mut self, now: Instant, deadline: Option<Instant>) -> Option<Instant> {
-        let period_end = now.saturating_add(COALESCING_PERIOD);
+        let period_end = now + COALESCING_PERIOD;
         if self.period_end.is_none_or(|end| end <= now) {
             self.is_sustained = core::mem::take(&mut self.writes) >= MIN_SUSTAINED_WRITES;
             self.period_end = Some(period_end);

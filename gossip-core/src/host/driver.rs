@@ -86,7 +86,7 @@ impl Driver {
         // A `read` may have run the timers in the meantime, but the loop was still late.
         let deadline = self.deadline.take().into_iter().chain(timer).min();
         if let Some(deadline) = deadline.filter(|deadline| *deadline <= now) {
-            state.lag.note(now.saturating_since(deadline));
+            state.lag.note(now - deadline);
         }
         if timer.is_some_and(|timer| timer <= now) {
             state.update_wall_clock(now);
@@ -167,7 +167,7 @@ impl Driver {
         let store_deadline = state.store.as_ref().and_then(|store| {
             let delay = store.follow(&mut state.node);
             state.faults.store = store.failure();
-            Some(now.saturating_add(delay?))
+            Some(now + delay?)
         });
         state.wake_consumers();
         state.wake_replication_waits();
@@ -186,7 +186,7 @@ impl Driver {
             .coalescer
             .plan(now, deadlines.into_iter().flatten().min());
         let now = state.now();
-        Next::Wait(self.deadline.map(|deadline| deadline.saturating_since(now)))
+        Next::Wait(self.deadline.map(|deadline| deadline - now))
     }
 
     /// Returns `Ready` if a handle has given the event loop work since `begin_turn`. Otherwise

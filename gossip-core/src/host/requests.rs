@@ -170,7 +170,7 @@ impl Host {
         timeout: Duration,
     ) -> Result<Value, RequestError> {
         let timeout = timeout.min(MAX_QUERY_TIMEOUT);
-        let deadline = self.now().saturating_add(timeout);
+        let deadline = self.now() + timeout;
         let own_payload = (to == self.read_map(Node::id)).then(|| payload.clone());
         // A query to the node itself ends at once, but it applies the same limits.
         let mut answers = self.query(Targets::Members(vec![to]), topic, payload, timeout)?;

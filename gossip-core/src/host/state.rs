@@ -200,9 +200,7 @@ impl State {
 
     /// Converts a time of the node to one of its clock.
     pub(super) fn clock_time(&self, time: Instant) -> Option<std::time::Instant> {
-        self.clock
-            .origin
-            .checked_add(time.saturating_since(Instant::ORIGIN))
+        self.clock.origin.checked_add(time - Instant::ORIGIN)
     }
 
     pub(super) const fn is_running(&self) -> bool {

@@ -25,7 +25,7 @@ impl TimeSlice {
     pub(super) fn admit(&mut self, now: Instant) -> bool {
         self.items = self.items.saturating_add(1);
         let began = *self.began.get_or_insert(now);
-        self.items <= MAX_ITEMS_PER_SLICE && now.saturating_since(began) < MAX_SLICE
+        self.items <= MAX_ITEMS_PER_SLICE && now - began < MAX_SLICE
     }
 
     pub(super) fn end(&mut self) {

@@ -219,7 +219,7 @@ impl Host {
         timeout: Duration,
         future: impl Future<Output = T>,
     ) -> Option<T> {
-        let deadline = self.lock().now().saturating_add(timeout);
+        let deadline = self.lock().now() + timeout;
         let timer = Waiter::new(self, Interest::Deadline(deadline));
         let (mut future, mut is_armed) = (pin!(future), false);
         poll_fn(|cx| {

@@ -89,7 +89,7 @@ impl Node {
             // The writes to confirm must not wait at a collector (rule M10l).
             self.effects.flush_soon(&self.env);
         }
-        let at = self.env.now.saturating_add(FIRST_REQUEST_DELAY);
+        let at = self.env.now + FIRST_REQUEST_DELAY;
         self.effects.timers.advance(Timer::Confirm, at);
     }
 
@@ -111,13 +111,13 @@ impl Node {
         let delay = RETRY_BACKOFF.delay(RETRY_DELAY, self.confirm_attempts);
         let delay = delay.min(part(env.config.interval, 4));
         self.confirm_attempts = self.confirm_attempts.saturating_add(1);
-        (effects.timers).set(Timer::Confirm, Some(env.now.saturating_add(delay)));
+        (effects.timers).set(Timer::Confirm, Some(env.now + delay));
     }
 
     /// Sends the next requests as soon as a response that makes progress has ended.
     #[cfg(feature = "broadcast-channel")]
     pub(super) fn continue_confirming(&mut self) {
-        let at = self.env.now.saturating_add(RETRY_DELAY);
+        let at = self.env.now + RETRY_DELAY;
         self.effects.timers.set(Timer::Confirm, Some(at));
     }
 }

@@ -33,9 +33,10 @@ impl Node {
     /// reported, at most once per `MISMATCH_REPORT_INTERVALS` intervals.
     pub(super) fn emit_encryption_mismatch(&mut self, address: SocketAddr) {
         let (now, quiet) = (self.env.now, self.env.intervals(MISMATCH_REPORT_INTERVALS));
-        let is_due = self.keys.mismatch.is_none_or(|(reported, at)| {
-            reported.ip() != address.ip() && now.saturating_since(at) >= quiet
-        });
+        let is_due = self
+            .keys
+            .mismatch
+            .is_none_or(|(reported, at)| reported.ip() != address.ip() && now - at >= quiet);
         if is_due {
             self.keys.mismatch = Some((address, now));
             self.effects.emit(Event::EncryptionMismatch { address });

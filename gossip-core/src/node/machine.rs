@@ -346,7 +346,7 @@ impl Node {
         let (env, members, effects) = (&mut node.env, &mut node.members, &mut node.effects);
         attributes::restore(env, members, effects, stored);
         let phase = duration_below(&mut effects.rng, env.config.interval);
-        let first = now.saturating_add(phase);
+        let first = now + phase;
         effects.timers.set(Timer::Heartbeat, Some(first));
         #[cfg(feature = "encryption")]
         node.keys.add_generation(env.sender());
@@ -540,14 +540,14 @@ impl Node {
         let (env, members, effects) = (&mut self.env, &mut self.members, &mut self.effects);
         let now = env.now.max(now);
         let next = effects.timers.next();
-        let gap = next.map_or(Duration::ZERO, |due| now.saturating_since(due));
+        let gap = next.map_or(Duration::ZERO, |due| now - due);
         #[cfg(any(
             feature = "map",
             feature = "queries",
             feature = "messages",
             feature = "broadcast-channel"
         ))]
-        env.lateness.on_call(now.saturating_since(env.now), gap);
+        env.lateness.on_call(now - env.now, gap);
         env.now = now;
         if gap > env.config.interval {
             count(&mut effects.metrics.pauses);

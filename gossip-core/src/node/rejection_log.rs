@@ -77,7 +77,7 @@ impl Rejections {
             reason: entry.reason,
             address: entry.address,
             datagrams: entry.datagrams,
-            age: now.saturating_since(entry.last),
+            age: now - entry.last,
         })
     }
 

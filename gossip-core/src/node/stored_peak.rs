@@ -77,7 +77,7 @@ impl StoredPeak {
         let decline = self.decline.get_or_insert_default();
         let has_grown = members > decline.members;
         decline.members = decline.members.max(members);
-        let uptime = now.saturating_since(*decline.since.get_or_insert(now));
+        let uptime = now - *decline.since.get_or_insert(now);
         if decline.inherited_age.saturating_add(uptime) >= hold.min(MAX_HOLD) {
             (self.members, self.decline) = (decline.members, None);
             self.update(now, members, hold);
@@ -103,7 +103,7 @@ mod tests {
         let sizes = (sizes.iter()).flat_map(|(size, time)| core::iter::repeat_n(*size, *time));
         let mut writes = 0;
         for (second, size) in (0..).zip(sizes) {
-            let now = Instant::ORIGIN.saturating_add(Duration::from_secs(second));
+            let now = Instant::ORIGIN + Duration::from_secs(second);
             if peak.update(now, size, HOLD) {
                 record.clear();
                 peak.encode(record);

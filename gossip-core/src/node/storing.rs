@@ -254,7 +254,7 @@ impl Node {
                 true => ADDRESS_SCAN_INTERVALS,
                 false => u32::from(table.is_large()),
             };
-            if now.saturating_since(at) < self.env.intervals(wait) {
+            if now - at < self.env.intervals(wait) {
                 return false;
             }
         }

@@ -214,7 +214,7 @@ impl PathMtu {
         }
         let mut candidate = self.take_candidate(now, to);
         candidate.longest = candidate.longest.max(len);
-        let since = now.saturating_since(candidate.counted);
+        let since = now - candidate.counted;
         if candidate.intervals == 0 || since > interval.saturating_mul(MAX_PATH_GAP_INTERVALS) {
             (candidate.since, candidate.intervals, candidate.counted) = (now, 1, now);
         } else if since >= interval {
@@ -265,8 +265,7 @@ impl PathMtu {
         if let Some(search) = self.search.take_if(|search| search.is_over(required_pings)) {
             found = self.conclude(now, interval, &search, required_pings);
             if found.is_none() {
-                self.next =
-                    now.saturating_add(interval.saturating_mul(PATH_SEARCH_SPACING_INTERVALS));
+                self.next = now + interval.saturating_mul(PATH_SEARCH_SPACING_INTERVALS);
             }
         }
         if self.has_frequent && self.search.is_none() && self.next <= now {
@@ -286,7 +285,7 @@ impl PathMtu {
     ) -> Option<Search> {
         let is_due = |candidate: &&PathCandidate| {
             let is_in_doubt = candidate.longest > MIN_PATH_BYTES || candidate.raise_at <= now;
-            let lasts = now.saturating_since(candidate.since);
+            let lasts = now - candidate.since;
             let is_lasting = lasts >= interval.saturating_mul(MIN_PATH_SPAN_INTERVALS);
             is_lasting && is_in_doubt
         };
@@ -326,7 +325,7 @@ impl PathMtu {
         let limit = search.limit(before, required_pings);
         let mut raise_at = self.take_candidate(now, address).raise_at;
         if search.may_rise || limit != before {
-            raise_at = now.saturating_add(interval.saturating_mul(LOW_MTU_RECHECK_INTERVALS));
+            raise_at = now + interval.saturating_mul(LOW_MTU_RECHECK_INTERVALS);
         }
         self.candidates.push(PathCandidate {
             raise_at,
@@ -420,7 +419,7 @@ mod tests {
     };
 
     fn at(interval: u32) -> Instant {
-        Instant::ORIGIN.saturating_add(INTERVAL.saturating_mul(interval))
+        Instant::ORIGIN + INTERVAL.saturating_mul(interval)
     }
 
     /// Sends a datagram of `len` bytes per interval over a path with the MTU `carries`, on which

@@ -195,7 +195,7 @@ pub(crate) fn may_return(env: &Env, members: &Members, effects: &mut Effects, id
     let Some(record) = unheard else {
         return true;
     };
-    let gone_for = nanos(env.now.saturating_since(record.since()));
+    let gone_for = nanos(env.now - record.since());
     let times = gone_for.div_euclid(nanos(env.intervals(UNHEARD_BACKOFF_INTERVALS)).max(1));
     let times = usize::try_from(times).unwrap_or(usize::MAX);
     chance(&mut effects.rng, 1, times.max(1))
@@ -230,7 +230,7 @@ pub(crate) fn prune_up_to(env: &Env, members: &mut Members, prune_time: u64) {
 pub(crate) fn has_left_for_long(env: &Env, record: &Record) -> bool {
     record.state() == MemberState::Left
         && record.id() != env.own_id
-        && env.now.saturating_since(record.since()) >= env.config.remove_after
+        && env.now - record.since() >= env.config.remove_after
 }
 
 /// Whether a member departed before this process could meet it, so that only the logs can show how
@@ -240,7 +240,7 @@ pub(crate) fn has_departed_unseen(env: &Env, record: &Record) -> bool {
         && record.id() != env.own_id
         && record.heard().is_none()
         && record.reported() == Reported::Never
-        && env.now.saturating_since(record.since()) >= env.intervals(MIN_KNOWN_INTERVALS)
+        && env.now - record.since() >= env.intervals(MIN_KNOWN_INTERVALS)
 }
 
 /// When a member left, by its own clock.
@@ -324,7 +324,7 @@ fn second(clock: &WallClock, now: Instant) -> u64 {
 /// The result is capped at the time when this node learned of it. A later time is forged or comes
 /// from a skewed clock.
 fn gone(clock: &WallClock, now: Instant, record: &Record) -> u64 {
-    let ago = now.saturating_since(record.since()).as_secs();
+    let ago = (now - record.since()).as_secs();
     let learned = second(clock, now).saturating_sub(ago);
     let left_entry = record.log().entries().find(is_left_status);
     let left =
@@ -498,10 +498,7 @@ mod tests {
                     .table
                     .set_state(id, at(0), MemberState::Left);
             }
-            context.env.now = context
-                .env
-                .now
-                .saturating_add(context.env.config.remove_after);
+            context.env.now += context.env.config.remove_after;
             for _ in 0..=MAX_ROUNDS_PER_PASS {
                 for _ in 0..Removal::records_this_round(&context.members) {
                     removal.advance(&context.members);

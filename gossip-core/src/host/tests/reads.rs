@@ -196,7 +196,7 @@ fn calls_that_change_nothing_keep_the_leases() {
 fn a_read_sees_the_current_time_and_leaves_the_timers_to_the_event_loop() {
     let (host, _driver) = bootstrapped(CLOCK);
     let due = host.read(Node::poll_timeout).unwrap();
-    ELAPSED.set(ELAPSED.get() + due.saturating_since(host.now()));
+    ELAPSED.set(ELAPSED.get() + (due - host.now()));
     assert_eq!(host.read(Node::poll_timeout), Some(due));
     assert_eq!(host.read(Node::time), due);
 }

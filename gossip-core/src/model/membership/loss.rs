@@ -110,7 +110,7 @@ impl Loss {
     }
 
     pub(crate) fn includes(&self, record: &Record) -> bool {
-        is_lost(record, self.has_met_any) && self.at.saturating_since(record.since()) <= self.span
+        is_lost(record, self.has_met_any) && self.at - record.since() <= self.span
     }
 }
 

@@ -352,7 +352,7 @@ impl Record {
 
     /// Excludes a process pause of `gap` from the time spent in the current state.
     pub(super) fn discount_pause(&mut self, _: Key<TableFields>, now: Instant, gap: Duration) {
-        self.since = self.since.saturating_add(gap).min(now);
+        self.since = (self.since + gap).min(now);
     }
 
     /// Caches the member's datacenter, and whether it is configured to gossip with other

@@ -235,7 +235,7 @@ fn ten_old_differences_among_ten_thousand_origins_are_narrowed_down() {
 fn latest_change_is_sent_in_the_first_response() {
     let (mut a, mut b) = (idle("a", 1), idle("b", 2));
     introduce(&mut a, &mut b);
-    let storm = LONG.saturating_sub(Duration::from_secs(20));
+    let storm = LONG - Duration::from_secs(20);
     for id in (1..).take(MAX_RECENT_CHANGES) {
         teach(&mut a, storm, NodeId::from_u64(id << 32), 1);
         teach(&mut b, storm, NodeId::from_u64(id << 32), 1);
@@ -309,7 +309,7 @@ fn filter_is_answered_even_if_nothing_is_missing() {
     let mut now = LONG;
     for (datagram, answers) in [(syn(&[]), 0), (syn(&filter), 1)] {
         // The jump to `LONG` counts as a pause, after which SYNs are thinned out.
-        now = now.saturating_add(a.env.config.interval / 2);
+        now += a.env.config.interval / 2;
         a.handle_datagram(now, from, &datagram);
         assert_eq!(sent(&mut a, now).len(), answers);
     }

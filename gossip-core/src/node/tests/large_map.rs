@@ -55,7 +55,7 @@ impl Pair {
             config.gc_grace = Duration::from_secs(60);
         });
         let identity = Identity::new(name, address(port + 1)).unwrap();
-        let wall = WALL.saturating_add(self.now.saturating_since(Instant::ORIGIN));
+        let wall = WALL.saturating_add(self.now - Instant::ORIGIN);
         let records: [(&[u8], &[u8]); 0] = [];
         let seed = [name.as_bytes()[0]; 32];
         let mut node = Node::restore(config, identity, seed, self.now, wall, records).unwrap();
@@ -103,7 +103,7 @@ impl Pair {
 
     /// Runs for `seconds`, and polls the stores only at the end, when their batches are largest.
     fn run_for(&mut self, seconds: u64) {
-        let end = self.now.saturating_add(Duration::from_secs(seconds));
+        let end = self.now + Duration::from_secs(seconds);
         while self.now < end {
             self.turn();
         }

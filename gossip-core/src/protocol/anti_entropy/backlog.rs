@@ -36,7 +36,7 @@ impl Backlog {
         self.admitted.retain(|(_, next)| env.now < *next);
         let is_first = self.admitted.iter().all(|(sender, _)| *sender != from);
         if is_first {
-            let next = env.now.saturating_add(part(env.config.interval, 2));
+            let next = env.now + part(env.config.interval, 2);
             self.admitted.push((from, next));
         }
         is_first

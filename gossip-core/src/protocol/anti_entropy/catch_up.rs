@@ -160,7 +160,7 @@ impl CatchUp {
     fn on_answer(&mut self, now: Instant, part: &PendingRegion) {
         self.silent = 0;
         if let Some((_, since)) = part.requested {
-            self.rtt.update(now.saturating_since(since));
+            self.rtt.update(now - since);
         }
     }
 
@@ -195,14 +195,14 @@ impl CatchUp {
             // No peer is left to ask. Catching up is rare, so free the list.
             self.parts = Vec::new();
         }
-        let due = first.map(|since| since.saturating_add(self.timeout()));
+        let due = first.map(|since| since + self.timeout());
         effects.timers.set(Timer::CatchUp, due);
     }
 
     /// Abandons the exchanges that have timed out, and backs off.
     fn expire_requests(&mut self, now: Instant) {
         let timeout = self.timeout();
-        let is_late = |(_, since): &mut (_, Instant)| since.saturating_add(timeout) <= now;
+        let is_late = |(_, since): &mut (_, Instant)| *since + timeout <= now;
         let parts = self.parts.iter_mut();
         let late = parts
             .filter_map(|part| part.requested.take_if(is_late))

@@ -210,7 +210,7 @@ impl AntiEntropy {
             Learned::All => JoinProgress::Complete,
             // Catch-up already requests the rest from other peers.
             Learned::AllSoon if self.is_behind() => JoinProgress::Unchanged,
-            Learned::AllSoon => JoinProgress::RetryAt(env.now.saturating_add(MAX_REORDER_DELAY)),
+            Learned::AllSoon => JoinProgress::RetryAt(env.now + MAX_REORDER_DELAY),
             Learned::Part if step.has_new_data() => JoinProgress::Advanced,
             Learned::Part => JoinProgress::Unchanged,
         }

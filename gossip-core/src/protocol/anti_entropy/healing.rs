@@ -66,7 +66,7 @@ impl Healing {
     fn wait(&mut self, env: &Env, effects: &mut Effects, awaited: Awaited) {
         self.awaited = Some(awaited);
         let wait = part(env.config.interval, HEALING_WAIT_DIVISOR);
-        let until = env.now.saturating_add(wait);
+        let until = env.now + wait;
         effects.timers.set(Timer::Healing, Some(until));
     }
 }

@@ -89,7 +89,7 @@ impl Relocations {
             id,
             to,
             state: RelocationState::Pinging(1),
-            until: now.saturating_add(RELOCATION_PING_SPACING),
+            until: now + RELOCATION_PING_SPACING,
         };
         if self.0.len() < MAX_RELOCATIONS {
             self.0.push(requested);
@@ -113,7 +113,7 @@ impl Relocations {
     /// Handles the timer: pings old addresses again, or concludes that the members have moved.
     pub(crate) fn on_due(&mut self, env: &Env, effects: &mut Effects) {
         let now = env.now;
-        let next = now.saturating_add(RELOCATION_PING_SPACING);
+        let next = now + RELOCATION_PING_SPACING;
         let mut is_open = false;
         for known in &mut self.0 {
             let RelocationState::Pinging(pings) = known.state else {

@@ -89,8 +89,8 @@ impl AntiEntropy {
         } else {
             return next;
         };
-        let whole = next.saturating_since(env.now);
-        env.now.saturating_add(part(whole, parts))
+        let whole = next - env.now;
+        env.now + part(whole, parts)
     }
 
     /// The divisor of the interval for a node that is looking for its first peer: 8, 4, 2, then 1.

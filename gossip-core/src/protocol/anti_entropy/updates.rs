@@ -104,7 +104,7 @@ impl AntiEntropy {
     /// Whether, in the last two intervals, a peer's table differed by more than the logs that it
     /// mentioned.
     pub(super) fn differs(&self, env: &Env, now: Instant) -> bool {
-        self.differed >= Some(now.saturating_sub(env.intervals(2)))
+        self.differed >= Some(now - env.intervals(2))
     }
 
     /// Returns how long SYNs list a member's log as recently changed, given the current loss rate

@@ -153,7 +153,7 @@ impl Channel {
         if self.streams.get(origin).is_none() {
             self.streams.open(env, origin, 0);
         }
-        let expires = env.now.saturating_add(env.config.broadcast_ttl);
+        let expires = env.now + env.config.broadcast_ttl;
         let append = |stream: &mut Stream| stream.append(id.number, content, expires);
         self.streams.change(origin, append);
         self.streams.enforce_budget(env, effects);
@@ -290,7 +290,7 @@ impl Channel {
                     content,
                 } if origin.id != env.own_id && self.streams.get(origin).is_some() => {
                     self.streams.change(origin, |stream| {
-                        if stream.insert(number, content, env.now.saturating_add(left)) {
+                        if stream.insert(number, content, env.now + left) {
                             stream.on_activity(env.now);
                         }
                         // An earlier process may have sent it in its log.
@@ -353,7 +353,7 @@ impl Channel {
         else {
             return false;
         };
-        let predates_start = end.idle > env.now.saturating_since(self.started);
+        let predates_start = end.idle > env.now - self.started;
         let is_unknown = self.streams.get(origin).is_none();
         if is_unknown {
             let is_earlier = origin.generation < marker_in(env, sender.log()).incarnation_start;
@@ -459,7 +459,7 @@ impl Channel {
     /// Restores the memory bound and sets the timer. `quota` is what the input has left of it.
     fn finish_input(&mut self, env: &Env, effects: &mut Effects, quota: usize) {
         if quota == 0 {
-            let at = env.now.saturating_add(DELIVERY_PAUSE);
+            let at = env.now + DELIVERY_PAUSE;
             self.next_delivery.get_or_insert(at);
         }
         self.streams.enforce_budget(env, effects);

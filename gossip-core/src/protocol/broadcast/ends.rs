@@ -40,7 +40,7 @@ pub(super) fn advertise_ends(
     let mut due = Vec::new();
     for (origin, stream) in streams.iter_mut() {
         let window = env.intervals(END_ADVERTISEMENT_ROUNDS);
-        let recent_until = stream.last_expires().saturating_add(window);
+        let recent_until = stream.last_expires() + window;
         if ended_absence.is_some_and(|since| since <= recent_until) {
             stream.advertisements_due = END_ADVERTISEMENT_ROUNDS;
         }

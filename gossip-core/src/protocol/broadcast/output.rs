@@ -113,7 +113,7 @@ fn parts_of(now: Instant, item: &BroadcastItem) -> (Origin, u64, u64, Option<Bro
             expires,
             ref content,
         } => {
-            let left = ttl_millis(expires.saturating_since(now));
+            let left = ttl_millis(expires - now);
             let event = BroadcastPart::Event { left, content };
             (origin, number.saturating_sub(1), number, Some(event))
         }

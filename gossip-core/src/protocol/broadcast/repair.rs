@@ -64,7 +64,7 @@ pub(super) struct Repair {
 impl Repair {
     /// Schedules a request for a sender's missing broadcasts, which `source` has revealed.
     pub(super) fn schedule_request(&mut self, env: &Env, sender: Origin, source: NodeId) {
-        let first = env.now.saturating_add(REPAIR_GRACE);
+        let first = env.now + REPAIR_GRACE;
         self.pending.insert(sender, (), source, first);
     }
 
@@ -99,7 +99,7 @@ impl Repair {
         self.recent.retain(|(id, _)| *id != sender);
         self.recent.truncate(MAX_ADVERTISED_STREAMS - 1);
         self.recent.push_front((sender, 0));
-        let at = env.now.saturating_add(ADVERTISEMENT_PERIOD);
+        let at = env.now + ADVERTISEMENT_PERIOD;
         self.next_advertisement.get_or_insert(at);
     }
 
@@ -205,7 +205,7 @@ impl Repair {
         }
         self.recent.retain(|(_, sent)| *sent < times);
         if !self.recent.is_empty() {
-            self.next_advertisement = Some(env.now.saturating_add(ADVERTISEMENT_PERIOD));
+            self.next_advertisement = Some(env.now + ADVERTISEMENT_PERIOD);
         }
         if let Some(to) = to.map(Receiver::Member) {
             transmit(effects, to, BroadcastHead::Advertisement, items.into());

@@ -66,8 +66,8 @@ impl Sending {
         let time = Duration::from_secs(1).saturating_mul(whole(cost(content)));
         let time = time.checked_div(whole(limit)).unwrap_or(Duration::MAX);
         let start = self.spent_until.map_or(env.now, |at| at.max(env.now));
-        let end = start.saturating_add(time);
-        let retry_after = end.saturating_since(env.now.saturating_add(BROADCAST_BURST));
+        let end = start + time;
+        let retry_after = end - (env.now + BROADCAST_BURST);
         if !retry_after.is_zero() {
             return Err(CommandError::BroadcastRateExceeded { limit, retry_after });
         }
@@ -78,8 +78,8 @@ impl Sending {
     /// Schedules the push of a new broadcast.
     pub(super) fn schedule_push(&mut self, env: &Env, number: u64) {
         if self.next_push.is_none() {
-            let soon = env.now.saturating_add(BROADCAST_BATCH_DELAY);
-            let paced = (self.last_push).map(|at| at.saturating_add(BROADCAST_PUSH_PERIOD));
+            let soon = env.now + BROADCAST_BATCH_DELAY;
+            let paced = (self.last_push).map(|at| at + BROADCAST_PUSH_PERIOD);
             self.next_push = Some(paced.map_or(soon, |paced| paced.max(soon)));
             self.pushed = number.saturating_sub(1);
         }
@@ -101,7 +101,7 @@ impl Sending {
         let mut items = Vec::new();
         for (number, held) in stream.after(self.pushed) {
             if left == 0 {
-                self.next_push = Some(env.now.saturating_add(BROADCAST_PUSH_PERIOD));
+                self.next_push = Some(env.now + BROADCAST_PUSH_PERIOD);
                 break;
             }
             left = left.saturating_sub(cost(&held.content));
@@ -110,7 +110,7 @@ impl Sending {
         }
         let previous = self.last_push.replace(env.now);
         let max_gap = BROADCAST_SERIES_GAP.saturating_add(env.lateness.get());
-        let is_in_series = previous.is_some_and(|at| env.now.saturating_since(at) < max_gap);
+        let is_in_series = previous.is_some_and(|at| env.now - at < max_gap);
         Some(DuePush {
             items,
             is_in_series,

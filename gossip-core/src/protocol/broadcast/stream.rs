@@ -158,7 +158,7 @@ impl Stream {
         let is_new = (self.confirmed, self.floor) != (marker.last, marker.dropped);
         if self.confirmed != marker.last {
             let ttl = Duration::from_millis(marker.ttl_millis.into());
-            self.confirmed_expires = now.saturating_add(ttl);
+            self.confirmed_expires = now + ttl;
             self.last_expires = self.last_expires.max(self.confirmed_expires);
             self.on_activity(now);
         }
@@ -188,8 +188,8 @@ impl Stream {
         StreamEnd {
             expired: self.floor.max(self.expired).min(last),
             last,
-            left: self.last_expires.saturating_since(now),
-            idle: idle.saturating_add(now.saturating_since(at)),
+            left: self.last_expires - now,
+            idle: idle.saturating_add(now - at),
         }
     }
 
@@ -201,7 +201,7 @@ impl Stream {
             self.idle = (end.idle, now);
         }
         if end.last > self.confirmed {
-            (self.confirmed, self.confirmed_expires) = (end.last, now.saturating_add(end.left));
+            (self.confirmed, self.confirmed_expires) = (end.last, now + end.left);
             self.last_expires = self.last_expires.max(self.confirmed_expires);
         }
         self.floor = self.floor.max(end.expired);
@@ -340,7 +340,7 @@ impl Stream {
 
     /// Gives up the gaps that have expired, in place of a sender that is gone.
     pub(super) fn give_up_expired(&mut self, now: Instant, interval: Duration) {
-        let is_over = |expires: Instant| expires.saturating_add(interval) <= now;
+        let is_over = |expires: Instant| expires + interval <= now;
         // Broadcasts expire in order, so the gaps before an expired one have expired too.
         let waiting = self.after(self.position);
         let expired = waiting.take_while(|(_, held)| is_over(held.expires)).last();
@@ -360,7 +360,7 @@ impl Stream {
         live_since: Instant,
     ) {
         let patience = interval.saturating_mul(FORGERY_INTERVALS);
-        let is_over = |at: Instant| at.max(live_since).saturating_add(patience) <= now;
+        let is_over = |at: Instant| at.max(live_since) + patience <= now;
         if self.position > self.confirmed && is_over(self.horizon) {
             self.rewound_from = self.rewound_from.max(self.position);
             self.position = self.confirmed;

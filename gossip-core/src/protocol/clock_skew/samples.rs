@@ -80,9 +80,8 @@ impl PeerClocks {
         if !self.offsets.last().is_some_and(|it| sample.continues(it)) {
             self.steady = None;
         }
-        self.offsets.retain(|known| {
-            known.peer != peer && now.saturating_since(known.at) < CLOCK_SAMPLE_TTL
-        });
+        self.offsets
+            .retain(|known| known.peer != peer && now - known.at < CLOCK_SAMPLE_TTL);
         if self.offsets.is_full() {
             // The oldest sample is first.
             self.offsets.remove(0);
@@ -134,12 +133,12 @@ impl PeerClocks {
         grace: Duration,
         is_live: impl Fn(NodeId) -> bool,
     ) -> Self {
-        let is_old = |it: &Offset| now.saturating_since(it.at) >= grace;
+        let is_old = |it: &Offset| now - it.at >= grace;
         let is_forward = each_ahead(self.before.as_slice(), now, wall).any(|by| by > 0);
         let jump = self.before.filter(|it| is_forward && is_old(it));
         let mut current = self.clone();
         current.offsets.retain(|it| {
-            now.saturating_since(it.at) < CLOCK_SAMPLE_TTL
+            now - it.at < CLOCK_SAMPLE_TTL
                 && jump.is_none_or(|jump| it.at > jump.at)
                 && (!is_old(it) || is_live(it.peer))
         });
@@ -261,7 +260,7 @@ fn each_ahead(
     time: UnixTime,
 ) -> impl Iterator<Item = i64> + Clone + '_ {
     let own = millis(time).saturating_sub(monotonic(now));
-    let is_fresh = move |known: &&Offset| now.saturating_since(known.at) < CLOCK_SAMPLE_TTL;
+    let is_fresh = move |known: &&Offset| now - known.at < CLOCK_SAMPLE_TTL;
     let fresh = clocks.iter().filter(is_fresh);
     fresh.map(move |known| own.saturating_sub(known.millis))
 }
@@ -323,7 +322,7 @@ mod tests {
             [-9000, 0].map(wall),
             "a small adjustment is not a clock step"
         );
-        let later = Instant::ORIGIN.saturating_add(CLOCK_SAMPLE_TTL);
+        let later = Instant::ORIGIN + CLOCK_SAMPLE_TTL;
         assert_eq!(range(&clocks, later), [-9000; 2].map(wall));
         clocks.record(Instant::ORIGIN, NodeId::from_u64(2), wall(-8000));
         let known = range(&clocks, Instant::ORIGIN);
@@ -403,7 +402,7 @@ mod tests {
 
     #[test]
     fn samples_expire_and_are_bounded() {
-        let later = Instant::ORIGIN.saturating_add(CLOCK_SAMPLE_TTL);
+        let later = Instant::ORIGIN + CLOCK_SAMPLE_TTL;
         let mut clocks = clocks(&[0; 20]);
         assert_eq!(clocks.offsets.len(), MAX_CLOCK_SAMPLES);
         clocks.record(Instant::ORIGIN, NodeId::from_u64(20), wall(7));

@@ -192,14 +192,14 @@ impl Coordinates {
         }
         let gap = env.intervals(live.div_ceil(MAX_FITS_PER_INTERVAL).max(MIN_FIT_INTERVALS));
         let delay = gap.saturating_add(duration_below(rng, gap.saturating_mul(2)));
-        let previous = self.next_fit.replace(env.now.saturating_add(delay));
+        let previous = self.next_fit.replace(env.now + delay);
         previous.is_some()
     }
 
     /// Refills the publication budget, and returns whether any is left (rule R6).
     fn has_budget(&mut self, env: &Env, live: u32) -> bool {
         let period = env.intervals(live.saturating_mul(PUBLICATION_INTERVALS_PER_MEMBER));
-        let is_earned = |at| env.now.saturating_since(at) >= period;
+        let is_earned = |at| env.now - at >= period;
         if self.spent == 0 || self.refilled.is_none_or(is_earned) {
             self.spent = self.spent.saturating_sub(1);
             self.refilled = Some(env.now);

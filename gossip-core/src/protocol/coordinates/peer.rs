@@ -81,7 +81,7 @@ impl Peer {
 
     /// Expires the unanswered ping. Returns whether the peer is still worth measuring.
     pub(super) fn expire(&mut self, now: Instant) -> bool {
-        let is_over = |(_, sent): &mut (u32, Instant)| now.saturating_since(*sent) > SAMPLE_TIMEOUT;
+        let is_over = |(_, sent): &mut (u32, Instant)| now - *sent > SAMPLE_TIMEOUT;
         if self.pending.take_if(is_over).is_some() {
             self.lost = self.lost.saturating_add(1);
         }
@@ -109,7 +109,7 @@ impl Peer {
         self.expire(env.now);
         let (_, sent) = self.pending.take_if(|(pending, _)| *pending == token)?;
         self.lost = 0;
-        let pushed = self.round_trips.push(env.now.saturating_since(sent));
+        let pushed = self.round_trips.push(env.now - sent);
         debug_assert!(pushed.is_ok(), "a full sample is finished");
         let sample = *self.round_trips.iter().min()?;
         if !self.round_trips.is_full() && !self.expects(sample) {
@@ -126,7 +126,7 @@ impl Peer {
         // A surprising sample is repeated in the next round, so that a route change shows quickly.
         self.next_ping = match self.expects(sample) {
             true => env.in_intervals(RESAMPLE_INTERVALS),
-            false => env.now.saturating_add(part(env.config.interval, 2)),
+            false => env.now + part(env.config.interval, 2),
         };
         Some(match had_setup {
             true => Sampling::FinishedAfterSetup,

@@ -64,7 +64,7 @@ impl Pair {
 
     fn respond(&mut self, token: u32, after: Duration) {
         let cx = &mut self.cx;
-        cx.env.now = cx.env.now.saturating_add(after);
+        cx.env.now += after;
         (self.coordinates).on_response(&cx.env, &mut cx.effects, self.peer, token);
     }
 

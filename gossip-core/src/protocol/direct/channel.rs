@@ -95,7 +95,7 @@ impl Retry {
         Self {
             retransmissions,
             sent_at: now,
-            due: now.saturating_add(MESSAGE_BACKOFF.delay(initial, retransmissions)),
+            due: now + MESSAGE_BACKOFF.delay(initial, retransmissions),
         }
     }
 
@@ -106,7 +106,7 @@ impl Retry {
     /// Measures the RTT, unless a retransmission makes it ambiguous (Karn and Partridge 1987).
     fn on_response(self, now: Instant, rtt: &mut RttEstimator) {
         if self.retransmissions == 0 {
-            rtt.update(now.saturating_since(self.sent_at));
+            rtt.update(now - self.sent_at);
         }
     }
 }
@@ -155,7 +155,7 @@ impl Channel {
     }
 
     fn has_lease(&self, now: Instant) -> bool {
-        matches!(self.link, Link::Open { heard_at, .. } if now.saturating_since(heard_at) < SESSION_LEASE)
+        matches!(self.link, Link::Open { heard_at, .. } if now - heard_at < SESSION_LEASE)
     }
 
     /// Whether the window admits another message.

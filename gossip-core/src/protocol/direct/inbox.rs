@@ -184,8 +184,7 @@ impl Inbox {
     /// Forgets the sessions that are idle or whose members are no longer in the table.
     pub(super) fn expire_sessions(&mut self, env: &Env, members: &Members) {
         self.sessions.retain(|id, session| {
-            env.now.saturating_since(session.used_at) < SESSION_IDLE_TIMEOUT
-                && members.table.get(*id).is_some()
+            env.now - session.used_at < SESSION_IDLE_TIMEOUT && members.table.get(*id).is_some()
         });
         self.unpolled.shrink_to_fit();
     }

@@ -164,7 +164,7 @@ impl Sender {
         let serial = self.next_serial;
         self.next_serial = serial.saturating_add(1);
         let timeout = ack.map_or(BEST_EFFORT_TIMEOUT, |(_, it)| it.min(MAX_MESSAGE_TIMEOUT));
-        let deadline = env.now.saturating_add(timeout);
+        let deadline = env.now + timeout;
         self.shares.add(to, &topic);
         let pending = Pending {
             to,
@@ -254,7 +254,7 @@ impl Sender {
             let share = usize::from(env.config.outbox).div_ceil(2);
             let burst = env.lateness.scale(MAX_MESSAGE_BURST, MESSAGE_BURST_PERIOD);
             self.budget = burst.min(share);
-            self.refills_at = now.saturating_add(MESSAGE_BURST_PERIOD);
+            self.refills_at = now + MESSAGE_BURST_PERIOD;
         }
         while self.budget > 0
             && let Some(&(_, to)) = self.schedule.by_time.first().filter(|(at, _)| *at <= now)

@@ -87,7 +87,7 @@ impl Stalls {
         if serials.is_empty() {
             return;
         }
-        let due = now.saturating_add(STALL_BACKOFF.delay(INITIAL_STALL_DELAY, attempts));
+        let due = now + STALL_BACKOFF.delay(INITIAL_STALL_DELAY, attempts);
         let stall = Stall {
             serials,
             attempts,

@@ -85,14 +85,13 @@ impl<N> Relay<N> {
         segment: Segment,
         updates: impl IntoIterator<Item = N>,
     ) -> usize {
-        let is_frequent =
-            (self.last).is_some_and(|last| now.saturating_since(last) < COALESCE_IDLE_TIME);
+        let is_frequent = (self.last).is_some_and(|last| now - last < COALESCE_IDLE_TIME);
         let hold = if is_frequent {
             COALESCE_DELAY
         } else {
             Duration::ZERO
         };
-        self.due.get_or_insert(now.saturating_add(hold));
+        self.due.get_or_insert(now + hold);
         let is_same = |batch: &&mut RelayBatch<N>| (batch.tree, batch.segment) == (tree, segment);
         if let Some(batch) = self.waiting.iter_mut().find(is_same) {
             batch.updates.extend(updates);

@@ -57,7 +57,7 @@ impl PushRepair {
         if self.missing.len() >= MAX_MISSING_LOGS {
             return;
         }
-        let next = env.now.saturating_add(REPAIR_GRACE);
+        let next = env.now + REPAIR_GRACE;
         self.missing.insert(origin, known, source, next);
         effects.timers.advance(Timer::Missing, next);
     }

@@ -132,10 +132,7 @@ impl<K: Copy, V> Retry<K, V> {
     /// Delays the next attempt while a flow delivers the rest of a response (rule J4).
     #[cfg(feature = "map")]
     pub(crate) fn await_rest(&mut self, env: &Env) {
-        self.postpone(
-            env.now
-                .saturating_add(env.config.interval.checked_div(2).unwrap_or_default()),
-        );
+        self.postpone(env.now + env.config.interval.checked_div(2).unwrap_or_default());
     }
 
     /// Sets the time of the next attempt.

@@ -91,7 +91,7 @@ impl RepairTiming {
         let Some((_, at)) = self.last.take_if(|(to, _)| *to == from) else {
             return;
         };
-        let rtt = env.now.saturating_since(at);
+        let rtt = env.now - at;
         if rtt < env.config.interval {
             self.rtt.update(rtt);
             self.rtt.raise_to(MIN_REPAIR_RTT);
@@ -123,13 +123,13 @@ impl RepairTiming {
         let pause = self.rtt.smoothed().saturating_mul(2);
         let pause = REPAIR_BACKOFF.delay(pause, tries);
         let pause = pause.min(env.intervals(MAX_REPAIR_BACKOFF_INTERVALS));
-        env.now.saturating_add(pause)
+        env.now + pause
     }
 }
 
 /// The earliest time of the next requests, so that a burst of losses is repaired together.
 pub(crate) fn earliest(now: Instant) -> Instant {
-    now.saturating_add(MIN_REPAIR_RTT)
+    now + MIN_REPAIR_RTT
 }
 
 /// Selects a random other live member of an audience in the local datacenter.
@@ -204,7 +204,7 @@ mod tests {
         let timing = RepairTiming::default();
         let pause = |tries| {
             let next = timing.next(&context.env, tries);
-            next.saturating_since(context.env.now)
+            next - context.env.now
         };
         for (tries, rtts) in [(0, 2), (7, 2), (8, 4), (23, 8), (24, 16)] {
             assert_eq!(pause(tries), INITIAL_REPAIR_RTT * rtts, "{tries}");

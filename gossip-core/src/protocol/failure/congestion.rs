@@ -60,7 +60,7 @@ impl Congestion {
     pub(super) fn ping(&mut self, env: &Env, effects: &mut Effects, to: NodeId) {
         let (token, sent) = (effects.ping_with_token(to), env.now);
         let spacing = part(env.config.interval, TIMED_PINGS_PER_INTERVAL);
-        let is_spaced = |last: &TimedPing| sent.saturating_since(last.sent) >= spacing;
+        let is_spaced = |last: &TimedPing| sent - last.sent >= spacing;
         if self.pings.last().is_none_or(is_spaced) {
             self.pings.push(TimedPing { to, token, sent });
         }
@@ -72,7 +72,7 @@ impl Congestion {
             return;
         };
         let received = env.now;
-        let rtt = received.saturating_since(self.pings.remove(at).sent);
+        let rtt = received - self.pings.remove(at).sent;
         if rtt <= env.intervals(LATE_PONG_INTERVALS).max(MIN_PROBE_TIMEOUT) {
             // Earlier pings can only show delays that have ended.
             self.pings.drain(..at);

@@ -20,7 +20,7 @@ impl Group for FlapFields {
 /// Resets the count of recent recoveries of a member that is about to go down, if it has been up
 /// for more than `STEADY_INTERVALS`.
 pub(super) fn on_down(env: &Env, record: &mut Record) {
-    if env.now.saturating_since(record.since()) > env.intervals(STEADY_INTERVALS) {
+    if env.now - record.since() > env.intervals(STEADY_INTERVALS) {
         record.forget_recent_flaps(FlapKey(()));
     }
 }
@@ -47,8 +47,6 @@ pub(super) fn damping(env: &Env, members: &Members, id: NodeId) -> Damping {
         .get(id)
         .map_or(Damping::default(), |record| Damping {
             doublings: u32::from(record.recent_flaps().saturating_sub(1)),
-            until: record
-                .since()
-                .saturating_add(env.intervals(STEADY_INTERVALS)),
+            until: record.since() + env.intervals(STEADY_INTERVALS),
         })
 }

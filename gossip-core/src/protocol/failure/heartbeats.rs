@@ -78,7 +78,7 @@ impl Failure {
                     true => env.intervals(MAX_HEARING_INTERVALS),
                     false => observation.hearing_time(loss, env.config.interval),
                 };
-                observation.sends(env.now, env.now.saturating_sub(time))
+                observation.sends(env.now, env.now - time)
             };
             self.on_liveness_change(members, effects, sender.id, change);
             // Fast path for neighbours: skip the table lookup unless a member is down, probed or
@@ -352,7 +352,7 @@ impl Failure {
         let is_down = members.table.is_down(id);
         let due = observation.take_step(env.now, pings, is_down);
         if let Some(rtt) = self.congestion.rtt() {
-            observation.postpone_burst(env.now.saturating_add(rtt));
+            observation.postpone_burst(env.now + rtt);
         }
         match due {
             Due::Nothing => {}

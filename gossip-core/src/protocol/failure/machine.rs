@@ -196,7 +196,7 @@ impl Failure {
         }
         // Longer than the gap between heartbeats, and shorter than any detection.
         let gap = env.intervals(3).checked_div(2).unwrap_or_default();
-        let overdue = self.answered_at.map(|at| at.saturating_add(gap));
+        let overdue = self.answered_at.map(|at| at + gap);
         let is_lost = |it: &&Record| it.state() == MemberState::Down && Some(it.since()) > overdue;
         members.table.iter().filter(is_lost).count()
     }

@@ -289,7 +289,7 @@ impl Observation {
         self.loss.heartbeat(expected);
         if let Some(last_beat) = last_beat.filter(|_| now >= self.samples_from) {
             let spanned = u32::try_from(expected).unwrap_or(u32::MAX);
-            let interval = now.saturating_since(last_beat).checked_div(spanned);
+            let interval = (now - last_beat).checked_div(spanned);
             // Cap the sample at the suspicion threshold, so that a brief outage has a limited
             // effect on the statistics.
             self.window
@@ -369,7 +369,7 @@ impl Observation {
     /// statistics.
     pub(super) fn skip_sample(&mut self, now: Instant, interval: Duration) {
         self.last_beat = None;
-        self.samples_from = now.saturating_add(part(interval, 2));
+        self.samples_from = now + part(interval, 2);
     }
 
     /// Discounts a process pause of `gap` from the member's silence.
@@ -377,8 +377,8 @@ impl Observation {
     /// Messages sent during the pause may still be queued, so the member gets more time. It does
     /// only once per silence, or a process that keeps pausing would never vote (rule F48).
     pub(super) fn discount_pause(&mut self, now: Instant, gap: Duration, interval: Duration) {
-        self.last_hearing = self.last_hearing.saturating_add(gap).min(now);
-        self.silent_from = self.silent_from.saturating_add(gap).min(now);
+        self.last_hearing = (self.last_hearing + gap).min(now);
+        self.silent_from = (self.silent_from + gap).min(now);
         let is_first = !core::mem::replace(&mut self.silence.has_paused, true);
         match self.state {
             ObservationState::Alive if is_first => {
@@ -386,7 +386,7 @@ impl Observation {
                     .thresholds
                     .suspect
                     .saturating_sub(interval.saturating_mul(2));
-                self.silent_from = self.silent_from.max(now.saturating_sub(max));
+                self.silent_from = self.silent_from.max(now - max);
             }
             // The response to its ping may have been dropped during the pause, so it gets another.
             ObservationState::Overdue => self.state = ObservationState::Alive,
@@ -405,7 +405,7 @@ impl Observation {
     /// peers assume that it still hears the member (rule F15). Does nothing if heartbeats arrive on
     /// time. The ping for an overdue heartbeat counts as the first of the burst.
     pub(super) fn expedite(&mut self, now: Instant) {
-        let answered = now.saturating_add(BURST_TIMEOUT);
+        let answered = now + BURST_TIMEOUT;
         let (pinged, next) = match self.state {
             ObservationState::Alive if self.heard.is_none() => (0, now),
             ObservationState::Overdue => (1, now),
@@ -514,7 +514,7 @@ impl Observation {
 
     /// The phi of the current silence.
     pub(super) fn phi(&self, detector: &Detector, now: Instant) -> f64 {
-        let silence = now.saturating_since(self.silent_from);
+        let silence = now - self.silent_from;
         detector.phi(&self.window, silence.saturating_sub(self.loss_tolerance))
     }
 
@@ -527,7 +527,7 @@ impl Observation {
     ///   permanently.
     pub(super) fn missing(&self, now: Instant, interval: Duration) -> u64 {
         let last_beat = self.last_beat.filter(|_| !self.is_silent());
-        let silence = last_beat.map_or(Duration::ZERO, |beat| now.saturating_since(beat));
+        let silence = last_beat.map_or(Duration::ZERO, |beat| now - beat);
         let overdue = silence.saturating_sub(part(interval, 4));
         let missing = nanos(overdue).checked_div(nanos(interval));
         missing
@@ -561,7 +561,7 @@ impl Observation {
             ObservationState::Overdue if now >= self.crosses(self.thresholds.suspect) => {
                 self.state = ObservationState::Suspect {
                     pinged: 1,
-                    next: now.saturating_add(spacing),
+                    next: now + spacing,
                 };
                 Due::Suspected
             }
@@ -573,7 +573,7 @@ impl Observation {
                     let from = if is_down && !is_last { next } else { now };
                     self.state = ObservationState::Suspect {
                         pinged,
-                        next: from.saturating_add(wait),
+                        next: from + wait,
                     };
                     return Due::Ping;
                 }
@@ -595,12 +595,12 @@ impl Observation {
     /// Returns the member's heartbeat statistics and current silence.
     pub(super) fn heartbeats(&self, detector: &Detector, now: Instant) -> Heartbeats {
         let (mean, deviation) = detector.mean_and_deviation(&self.window);
-        let after = |threshold| self.crosses(threshold).saturating_since(self.silent_from);
+        let after = |threshold| self.crosses(threshold) - self.silent_from;
         Heartbeats {
             mean,
             deviation,
             samples: self.window.moments().count(),
-            silence: now.saturating_since(self.silent_from),
+            silence: now - self.silent_from,
             suspect_after: after(self.thresholds.suspect),
             convict_after: after(self.thresholds.convict),
         }
@@ -609,7 +609,7 @@ impl Observation {
     /// When the next heartbeat is overdue. Loss tolerance and flap damping delay only the
     /// suspicion, not this first ping.
     fn overdue_at(&self) -> Instant {
-        self.silent_from.saturating_add(self.thresholds.overdue)
+        self.silent_from + self.thresholds.overdue
     }
 
     /// When the current silence reaches a threshold, including loss tolerance and flap damping.
@@ -623,8 +623,7 @@ impl Observation {
             .checked_shl(doublings.min(MAX_FLAP_DOUBLINGS))
             .unwrap_or(1);
         let silence = threshold.saturating_add(self.loss_tolerance);
-        self.silent_from
-            .saturating_add(silence.saturating_mul(factor))
+        self.silent_from + silence.saturating_mul(factor)
     }
 }
 

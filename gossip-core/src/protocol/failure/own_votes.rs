@@ -105,7 +105,7 @@ impl Failure {
     /// - The subject is down or has restarted, and this node no longer observes it because other
     ///   members have come up between them. The new observers need time to find it silent.
     fn is_retained(&self, env: &Env, members: &Members, vote: &PublishedVote) -> bool {
-        let lately = |since| env.now.saturating_since(since) < env.intervals(SETTLING_INTERVALS);
+        let lately = |since| env.now - since < env.intervals(SETTLING_INTERVALS);
         match self.observation(vote.subject) {
             Some(observation) => {
                 observation.generation > vote.generation && lately(observation.observed_from())
@@ -190,7 +190,7 @@ impl Failure {
             false => env.config.interval,
         };
         let pause = self.congestion.rtt().unwrap_or(pause);
-        let at = env.now.saturating_add(pause);
+        let at = env.now + pause;
         let at = self.waits_until.map_or(at, |until| until.min(at));
         self.waits_until = Some(at);
         effects.timers.set(Timer::OwnVotes, Some(at));
@@ -278,8 +278,7 @@ fn vote_against(env: &Env, subject: &Record) -> PublishedVote {
 /// that learn of that member later.
 fn is_long_down(env: &Env, members: &Members, vote: &PublishedVote) -> bool {
     members.table.get(vote.subject).is_some_and(|record| {
-        record.state() == MemberState::Down
-            && env.now.saturating_since(record.since()) >= env.config.interval
+        record.state() == MemberState::Down && env.now - record.since() >= env.config.interval
     })
 }
 
@@ -316,7 +315,7 @@ fn counts_from<'a>(
 /// F40).
 fn is_overdue(env: &Env, members: &Members, id: NodeId) -> bool {
     let record = members.table.get(id);
-    record.is_none_or(|record| env.now.saturating_since(record.since()) >= env.config.remove_after)
+    record.is_none_or(|record| env.now - record.since() >= env.config.remove_after)
 }
 
 /// The byte budget of this node's vote list, which is one entry and must fit in a datagram.
@@ -378,7 +377,7 @@ mod tests {
             &mut context.effects,
             List::from_slice(&votes[..2]),
         );
-        context.env.now = first.saturating_add(context.env.config.interval / 2);
+        context.env.now = first + context.env.config.interval / 2;
         failure.publish(
             &context.env,
             &mut context.members,
@@ -386,7 +385,7 @@ mod tests {
             List::from_slice(&votes[..3]),
         );
         assert_eq!(lists(&context), before + 1, "others may follow");
-        context.env.now = first.saturating_add(context.env.config.interval);
+        context.env.now = first + context.env.config.interval;
         assert!(
             context
                 .effects

@@ -273,7 +273,7 @@ impl Probes {
                 return false;
             }
             match probe {
-                Probe::Silent { pings, since } if now.saturating_since(*since) >= max_age => {
+                Probe::Silent { pings, since } if now - *since >= max_age => {
                     if *pings == INFERRED_PINGS || settled(*id) {
                         return false;
                     }
@@ -445,7 +445,7 @@ fn ping_spacing(timeout: Duration) -> Duration {
 
 /// Whether `pause` has elapsed since the last ping. True before the first.
 fn has_waited(now: Instant, pings: u32, last: Instant, pause: Duration) -> bool {
-    pings == 0 || now.saturating_since(last) >= pause
+    pings == 0 || now - last >= pause
 }
 
 #[cfg(test)]

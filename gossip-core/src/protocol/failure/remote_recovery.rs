@@ -74,7 +74,7 @@ impl Failure {
         }
         for id in unvoted {
             let since = before.get(&id).copied().unwrap_or(env.now);
-            if env.now.saturating_since(since) < env.intervals(SETTLING_INTERVALS) {
+            if env.now - since < env.intervals(SETTLING_INTERVALS) {
                 self.awaiting_votes.insert(id, since);
             } else {
                 self.probes.refuted(id);

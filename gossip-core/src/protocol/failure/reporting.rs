@@ -137,7 +137,7 @@ impl Failure {
                     is_truncated: is_cut,
                     has_pending: waits || !to_probe.is_empty(),
                 };
-                self.up_reports.on_scan(scan, now.saturating_add(pause));
+                self.up_reports.on_scan(scan, now + pause);
             }
         }
         for id in to_probe {
@@ -225,7 +225,7 @@ mod tests {
                 failure.ready_to_report(env, members, clocks, effects, None),
                 []
             );
-            let pause = failure.up_reports.next_scan().saturating_since(env.now);
+            let pause = failure.up_reports.next_scan() - env.now;
             assert_eq!(pause, Duration::from_millis(pause_ms));
         }
     }

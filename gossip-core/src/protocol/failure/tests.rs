@@ -216,7 +216,7 @@ fn a_withdrawn_vote_does_not_revive_a_subject_that_is_due_for_removal() {
         .members
         .table
         .set_state(id(5), at(1), MemberState::Down);
-    context.env.now = at(1).saturating_add(context.env.config.remove_after);
+    context.env.now = at(1) + context.env.config.remove_after;
     hear_votes(&mut failure, &mut context, 7, &[], LogChange::Continued);
     assert!(failure.revivable.is_empty());
 }
@@ -522,7 +522,7 @@ fn uncleared_suspicion_still_ends_with_an_event() {
         }
         failure.refresh_neighbours(&context.env, &context.members, &mut context.effects);
         while context.env.now < at(60_000) && failure.observations.iter().any(|o| !o.is_suspect()) {
-            let next = context.env.now.saturating_add(Duration::from_millis(10));
+            let next = context.env.now + Duration::from_millis(10);
             observe_until(&mut failure, &mut context, next);
         }
         let emitted = events(&mut context);

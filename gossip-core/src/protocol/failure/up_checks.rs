@@ -139,7 +139,7 @@ impl UpReports {
         if is_heard {
             return ReportAction::Report;
         }
-        let waited = env.now.saturating_since(record.since());
+        let waited = env.now - record.since();
         let may_wait = waited < env.intervals(DOUBT_INTERVALS).max(MIN_DOUBT_TIME);
         if record.is_doubted() || has_evidence_against() {
             return match may_wait {
@@ -151,7 +151,7 @@ impl UpReports {
         // Votes about the member take time to arrive, and only while this node hears others.
         let known_since = record.since().max(self.trusted_from);
         let listens_since = known_since.max(self.hears_since);
-        let learns_until = listens_since.saturating_add(env.intervals(SYNC_WAIT_INTERVALS));
+        let learns_until = listens_since + env.intervals(SYNC_WAIT_INTERVALS);
         let is_late = self.heard_at >= Some(learns_until);
         // Only local members vote against local members. If all have died, there are no votes.
         let is_alone = self.is_alone(env, members)

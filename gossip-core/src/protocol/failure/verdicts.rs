@@ -175,7 +175,7 @@ impl Failure {
     /// Sends the next pings to members in doubt.
     pub(crate) fn on_probe_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         // A congested node awaits the responses to its last turn. The next round resumes probing.
-        let waited = env.now.saturating_since(self.last_probe_turn);
+        let waited = env.now - self.last_probe_turn;
         if self.congestion.rtt().is_some_and(|rtt| waited < rtt) {
             return;
         }
@@ -191,7 +191,7 @@ impl Failure {
         }
         effects.stale.verdicts |= turn.found_silent;
         if self.probes.is_probing() {
-            let next = env.now.saturating_add(PROBE_TURN_PERIOD);
+            let next = env.now + PROBE_TURN_PERIOD;
             effects.timers.set(Timer::Probe, Some(next));
         }
     }
@@ -251,7 +251,7 @@ impl Failure {
         let draws = verdicts.len().div_ceil(CONTESTED_PER_EVALUATION).max(1);
         let pause = part(env.config.interval, MAX_EVALUATIONS_PER_INTERVAL);
         let pause = pause.saturating_mul(u32::try_from(draws).unwrap_or(u32::MAX));
-        self.next_verdicts = env.now.saturating_add(pause);
+        self.next_verdicts = env.now + pause;
         None
     }
 
@@ -423,7 +423,7 @@ impl Failure {
     /// certain enough.
     pub(crate) fn is_removable(&self, env: &Env, members: &Members, down: &Record) -> bool {
         debug_assert_eq!(down.state(), MemberState::Down);
-        env.now.saturating_since(down.since()) >= self.removal_delay(env, members, down)
+        env.now - down.since() >= self.removal_delay(env, members, down)
             && self.evidence(env, members).may_be_removed(down.id())
     }
 

@@ -39,7 +39,7 @@ impl AckBursts {
         let (began, first_rtt) = self.first;
         let [current, previous] = self.ranges;
         let fall = first_rtt.saturating_sub(rtt);
-        let min_fall = now.saturating_since(began).saturating_mul(MIN_FALL_RATE);
+        let min_fall = (now - began).saturating_mul(MIN_FALL_RATE);
         if fall.saturating_add(BATCH_SLACK) >= min_fall {
             self.samples = self.samples.saturating_add(1);
             if self.samples >= MIN_BURST_SAMPLES {

@@ -136,8 +136,8 @@ impl Congestion {
             .saturating_mul(datagrams);
         // Any further burst would overflow a queue of a few datagrams. A late loop can only send in
         // bursts, which loss then limits through the window.
-        let earliest = now.saturating_sub(TIMER_GRANULARITY.max(lateness));
-        self.next_send = self.next_send.max(earliest).saturating_add(gap);
+        let earliest = now - TIMER_GRANULARITY.max(lateness);
+        self.next_send = self.next_send.max(earliest) + gap;
         // A full flow leaves part of the rate, so that small writes still overtake it.
         self.charge(now, f64::from(datagrams) / PACING_GAIN);
     }
@@ -145,7 +145,7 @@ impl Congestion {
     /// Counts a number of full datagrams against the rate that pushes share with the flow while the
     /// path is congested (rule J9).
     pub(super) fn charge(&mut self, now: Instant, datagrams: f64) {
-        let is_recent = |at| now.saturating_since(at) < CONGESTED_TIME;
+        let is_recent = |at| now - at < CONGESTED_TIME;
         if let Some(delay) = &self.delay
             && self.cubic.recovery_start().is_some_and(is_recent)
         {
@@ -154,17 +154,17 @@ impl Congestion {
                 .current_rtt()
                 .mul_f64(windows)
                 .min(MAX_DATAGRAM_COST.mul_f64(datagrams));
-            self.paid_at = self.paid_at.max(now).saturating_add(cost);
+            self.paid_at = self.paid_at.max(now) + cost;
         }
     }
 
     pub(super) fn admits_push(&self, now: Instant) -> bool {
-        self.paid_at.saturating_since(now) <= PUSH_BURST.max(self.base_rtt())
+        self.paid_at - now <= PUSH_BURST.max(self.base_rtt())
     }
 
     /// Handles an acknowledgement. `in_flight` is the number of datagrams in flight before it.
     pub(super) fn on_acked(&mut self, now: Instant, acked: Acked, in_flight: u32) {
-        let [shortest, longest] = [acked.newest, acked.oldest].map(|at| now.saturating_since(at));
+        let [shortest, longest] = [acked.newest, acked.oldest].map(|at| now - at);
         let delay = self
             .delay
             .get_or_insert_with(|| Delay::new(now, shortest, longest));

@@ -102,7 +102,7 @@ impl Cubic {
             acked_at: now,
         });
         // During a longer gap the window was not in use, so that time does not count (5.8).
-        epoch.t += now.saturating_since(epoch.acked_at).min(rtt).as_secs_f64();
+        epoch.t += (now - epoch.acked_at).min(rtt).as_secs_f64();
         epoch.acked_at = now;
         let alpha = if epoch.w_est < self.prior { ALPHA } else { 1.0 };
         epoch.w_est += alpha * count / window;

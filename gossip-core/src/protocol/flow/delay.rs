@@ -91,9 +91,8 @@ impl Delay {
 
     pub(super) fn sample(&mut self, now: Instant, shortest: Duration, longest: Duration) {
         self.rtt.update(longest);
-        if now.saturating_since(self.draining_until) > BASE_RTT_PERIOD {
-            self.draining_until =
-                now.saturating_add(self.rtt.smoothed().saturating_mul(DRAIN_RTTS));
+        if now - self.draining_until > BASE_RTT_PERIOD {
+            self.draining_until = now + self.rtt.smoothed().saturating_mul(DRAIN_RTTS);
             self.base = Duration::MAX;
             self.tolerance = Duration::ZERO;
         }
@@ -165,7 +164,7 @@ impl Delay {
         let has_slowed = self.current_rtt().div_f64(2.0 * window) > self.min_spacing;
         let competes = has_slowed
             && window <= (2 * MIN_WINDOW).into()
-            && now.saturating_since(self.acceptable_at) > patience
+            && now - self.acceptable_at > patience
             && tolerance > self.tolerance;
         if competes {
             self.tolerance = tolerance;

@@ -218,15 +218,13 @@ impl Flow {
         let patience = env
             .link_intervals(1)
             .saturating_add(self.congestion.probe_timeout());
-        let silence = env.now.saturating_since(self.heard_at);
-        let lateness = self.probe_at().map(|at| env.now.saturating_since(at));
+        let silence = env.now - self.heard_at;
+        let lateness = self.probe_at().map(|at| env.now - at);
         let mut timeout = patience.saturating_mul(FLOW_TIMEOUT);
         // If the RTT exceeds the timeout, no flow would ever measure it. Each would add its first window
         // to the queue that causes the delay.
         let extended = timeout.saturating_mul(FLOW_TIMEOUT);
-        if !self.has_rtt()
-            && late_ack_at.is_some_and(|at| self.heard_at.saturating_since(at) < extended)
-        {
+        if !self.has_rtt() && late_ack_at.is_some_and(|at| self.heard_at - at < extended) {
             timeout = extended;
         }
         silence > timeout || lateness > Some(env.config.interval.max(MAX_PROBE_SPACING))
@@ -247,9 +245,9 @@ impl Flow {
         if self.in_flight > 0 && self.next_early_probe <= now {
             (self.probes, self.is_probe_early) = (self.probes.max(1), true);
             // Reports that follow sooner are about datagrams that were already on the way.
-            let silence = now.saturating_since(self.heard_at);
+            let silence = now - self.heard_at;
             let spacing = (MAX_PROBE_SPACING.max(silence)).max(part(self.probe_timeout(), 2));
-            self.next_early_probe = now.saturating_add(spacing);
+            self.next_early_probe = now + spacing;
         }
     }
 
@@ -411,9 +409,9 @@ impl Flow {
         self.probes = self.probes.saturating_sub(1);
         self.sent_at = now;
         // Unused time counts for a while, since lost datagrams come in bursts.
-        self.next_probe = (self.next_probe.max(now.saturating_sub(MAX_PROBE_SPACING)))
-            .saturating_add(PROBE_SPACING_PER_DATAGRAM.saturating_mul(weight))
-            .min(self.max_next_probe);
+        let from = self.next_probe.max(now - MAX_PROBE_SPACING);
+        let spacing = PROBE_SPACING_PER_DATAGRAM.saturating_mul(weight);
+        self.next_probe = (from + spacing).min(self.max_next_probe);
         self.congestion.on_sent(now, weight, lateness);
         let head = self.next_head(now, lane, is_probe);
         let sent = self.sent.get_mut(at)?;
@@ -475,10 +473,7 @@ impl Flow {
             // Earlier acknowledgements were lost. Counting that wait would lengthen the next timeout.
             acked.oldest = acked.newest;
         }
-        let outage = self
-            .unanswered
-            .take()
-            .map(|(first, last)| last.saturating_since(first));
+        let outage = self.unanswered.take().map(|(first, last)| last - first);
         let is_persistent = self.congestion.has_rtt()
             && outage
                 > Some(
@@ -547,7 +542,7 @@ impl Flow {
             sent.fate == Fate::InFlight && self.acked.is_some_and(|it| precedes(sent.number, it))
         };
         for sent in self.sent.iter_mut().filter(is_overtaken) {
-            let due = sent.at.saturating_add(delay);
+            let due = sent.at + delay;
             if due > now {
                 self.loss_at = Some(self.loss_at.map_or(due, |other| other.min(due)));
                 continue;
@@ -567,7 +562,7 @@ impl Flow {
             .saturating_mul(2_u32.saturating_pow(self.timeouts));
         let since = self.sent_at.max(self.heard_at);
         (self.in_flight > 0 && self.probes == 0 && self.loss_at.is_none())
-            .then(|| since.saturating_add(delay).max(self.next_probe))
+            .then(|| (since + delay).max(self.next_probe))
     }
 
     /// Handles the loss and probe timers.
@@ -578,7 +573,7 @@ impl Flow {
         if self.probe_at().is_some_and(|at| at <= env.now) {
             self.timeouts = self.timeouts.saturating_add(1);
             self.probes = if self.congestion.has_rtt() { 2 } else { 1 };
-            self.max_next_probe = env.now.saturating_add(MAX_PROBE_SPACING);
+            self.max_next_probe = env.now + MAX_PROBE_SPACING;
             let first = self.unanswered.map_or(self.sent_at, |(first, _)| first);
             self.unanswered = Some((first, self.sent_at));
         }

@@ -35,7 +35,7 @@ impl Local {
         outdated.truncate(MAX_OUTDATED_MEMBERS);
         self.awaited = Awaited {
             members: outdated,
-            deadline: Some(env.now.saturating_add(env.config.remove_after)),
+            deadline: Some(env.now + env.config.remove_after),
             unclassified: None,
         };
         self.awaited.publish(env, members, effects);

@@ -107,7 +107,7 @@ impl Broadcasts {
         let value = encode_within_limit(&body)?;
         let number = self.last.saturating_add(1);
         attributes::set(env, members, effects, &broadcast::key(number), Some(&value))?;
-        self.expire.push_back((env.now.saturating_add(ttl), number));
+        self.expire.push_back((env.now + ttl, number));
         self.unconfirmed = Some(members.known(env.own_id));
         Ok(self.take_number(env))
     }
@@ -197,7 +197,7 @@ impl Broadcasts {
         }
         let mut rewritten = Vec::new();
         for ((body, broadcast), (at, _)) in own().zip(&self.expire) {
-            let until = now.saturating_add(at.saturating_since(env.now)).as_millis();
+            let until = now.saturating_add(*at - env.now).as_millis();
             rewritten.push((broadcast.number, Body { until, ..body }.encode()));
         }
         // A later expiry time may take one more byte.

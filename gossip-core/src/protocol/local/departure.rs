@@ -75,7 +75,7 @@ impl Departure {
     /// Whether the node still waits for answers and direct messages. They get half of the timeout,
     /// because they may depend on an application that never responds.
     pub(crate) fn waits_for_applications(&self, env: &Env) -> bool {
-        env.now.saturating_since(self.began) < part(env.config.leave_timeout, 2)
+        env.now - self.began < part(env.config.leave_timeout, 2)
     }
 
     /// Decides whether draining goes on (rule N5c). It outlasts the work by one step, in which the
@@ -99,7 +99,7 @@ impl Departure {
         let loss = Loss::latest(able, recent).map(|loss| LossFacts {
             age: match loss.at {
                 at if at > self.began => LossAge::DuringLeave,
-                at if self.began.saturating_since(at) < recent => LossAge::Recent,
+                at if self.began - at < recent => LossAge::Recent,
                 _ => LossAge::Old,
             },
             census: loss.census,
@@ -116,7 +116,7 @@ impl Departure {
             seeks_cluster: others().next().is_none()
                 && !self.knows_cluster
                 && (holding.is_new || env.now < self.joins_until),
-            may_lack_members: env.now.saturating_since(self.began) < env.config.interval
+            may_lack_members: env.now - self.began < env.config.interval
                 && others().any(leaves_too),
             loss,
         };
@@ -135,7 +135,7 @@ impl Departure {
             broadcasts: broadcasts.is_owed(),
             answers: self.has_unsent_answers,
         };
-        let has_time = env.now.saturating_since(self.began) < env.config.leave_timeout;
+        let has_time = env.now - self.began < env.config.leave_timeout;
         let is_awaited = |progress| matches!(progress, Progress::Awaited(_));
         if has_time && (is_awaited(map) || is_awaited(broadcasts)) {
             None

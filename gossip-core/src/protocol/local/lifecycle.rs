@@ -356,7 +356,7 @@ impl Local {
         members: &Members,
         effects: &mut Effects,
     ) {
-        let is_due = |(at, _)| env.now.saturating_since(at) >= env.config.interval;
+        let is_due = |(at, _)| env.now - at >= env.config.interval;
         if self.reported_down.is_none_or(is_due) {
             self.reported_down = Some((env.now, members.known(env.own_id)));
             effects.emit(Event::ReportedDown);
@@ -379,7 +379,7 @@ impl Local {
 /// node still responds.
 pub(crate) fn schedule_leave_step(env: &Env, effects: &mut Effects) {
     let step: Duration = part(env.config.interval, 4);
-    let at = env.now.saturating_add(step);
+    let at = env.now + step;
     effects.timers.set(Timer::Leave, Some(at));
 }
 

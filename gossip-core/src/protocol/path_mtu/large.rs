@@ -48,7 +48,7 @@ impl Path {
     /// Whether a probe that was sent within the last `ttls` times its TTL has been answered.
     fn is_confirmed(&self, now: Instant, ttls: u32) -> bool {
         let max_age = LARGE_PROBE_TTL.saturating_mul(ttls);
-        (self.confirmed).is_some_and(|at| now.saturating_since(at) < max_age)
+        (self.confirmed).is_some_and(|at| now - at < max_age)
     }
 }
 
@@ -81,7 +81,7 @@ impl LargePaths {
     ) -> Option<PathProbe> {
         let path = self.track(now, to)?;
         if path.period_end <= now {
-            (path.period_end, path.bytes) = (now.saturating_add(LARGE_PROBE_PERIOD), 0);
+            (path.period_end, path.bytes) = (now + LARGE_PROBE_PERIOD, 0);
         }
         let was_busy = path.bytes >= BUSY_PATH_BYTES;
         path.bytes = path.bytes.saturating_add(len);
@@ -102,7 +102,7 @@ impl LargePaths {
         if let Some(at) = self.0.iter().position(|path| path.to == to) {
             return self.0.get_mut(at);
         }
-        let is_recent = |(_, sent_at)| now.saturating_since(sent_at) < LARGE_PROBE_PERIOD;
+        let is_recent = |(_, sent_at)| now - sent_at < LARGE_PROBE_PERIOD;
         (self.0).retain(|path| {
             now < path.period_end || path.probe.is_some_and(is_recent) || path.is_confirmed(now, 2)
         });
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn an_outstanding_probe_outlives_its_period_beside_other_paths() {
-        let at = |millis| Instant::default().saturating_add(Duration::from_millis(millis));
+        let at = |millis| Instant::default() + Duration::from_millis(millis);
         let [busy, other] = [1_u16, 2].map(|port| {
             let (id, generation) = (NodeId::from_u64(port.into()), Generation::default());
             (([127, 0, 0, 1], port).into(), Origin { id, generation })

@@ -43,8 +43,7 @@ impl Deferred {
             return;
         };
         self.remove(source.sender, incoming.ticket);
-        let until =
-            now.saturating_add(Duration::from_millis(incoming.left.into()).min(MAX_QUERY_TIMEOUT));
+        let until = now + Duration::from_millis(incoming.left.into()).min(MAX_QUERY_TIMEOUT);
         self.0.push(DeferredRequest {
             source,
             ticket: incoming.ticket,
@@ -78,7 +77,7 @@ impl Deferred {
 impl DeferredRequest {
     /// The request as if it arrived now.
     pub(crate) fn incoming(&self, now: Instant) -> QueryRequest<'_> {
-        let left = self.until.saturating_since(now).as_millis();
+        let left = (self.until - now).as_millis();
         QueryRequest {
             ticket: self.ticket,
             left: u16::try_from(left).unwrap_or(u16::MAX),

@@ -181,7 +181,7 @@ impl Requester {
             epoch,
             name,
             payload,
-            until: env.now.saturating_add(timeout),
+            until: env.now + timeout,
             wall_until: env.clock.wall(env.now).saturating_add(timeout),
             targets,
             awaited,
@@ -193,7 +193,7 @@ impl Requester {
     /// The current epoch (rule Q4a). It starts from the wall clock, so that a restart does not
     /// repeat recent epochs, and ignores later steps of that clock for the same reason.
     fn epoch(&mut self, env: &Env) -> u8 {
-        let elapsed = env.now.saturating_since(Instant::ORIGIN).as_secs();
+        let elapsed = (env.now - Instant::ORIGIN).as_secs();
         let wall = env.clock.wall(env.now).as_millis() / 1000;
         let offset = self.epoch_offset.get_or_insert(wall.wrapping_sub(elapsed));
         let [epoch, ..] = offset.wrapping_add(elapsed).to_le_bytes();
@@ -241,11 +241,11 @@ impl Requester {
                 let TargetState::Awaited { times, at } = &mut target.state else {
                     continue;
                 };
-                let mut due = at.saturating_add(timeout_after(&self.rtt, *times));
+                let mut due = *at + timeout_after(&self.rtt, *times);
                 if due <= now && left > 0 {
                     left = left.saturating_sub(1);
                     (*times, *at) = (times.saturating_add(1), now);
-                    due = now.saturating_add(timeout_after(&self.rtt, *times));
+                    due = now + timeout_after(&self.rtt, *times);
                     let (to, ticket) = (target.id, ticket(index, epoch, secret));
                     let attempt = *times;
                     effects.send(Outgoing::Query(QueryOutgoing::Ask {
@@ -258,7 +258,7 @@ impl Requester {
             }
         }
         if left < burst && self.pauses_until <= now {
-            self.pauses_until = now.saturating_add(QUERY_BATCH_PAUSE);
+            self.pauses_until = now + QUERY_BATCH_PAUSE;
         }
         let next = next.map(|next| next.max(self.pauses_until));
         let ends = self.open.iter().map(|query| query.until);
@@ -308,7 +308,7 @@ impl Requester {
                 query.awaited = query.awaited.saturating_sub(1);
                 // The RTT of a retransmitted request is ambiguous (Karn and Partridge 1987).
                 if times == 1 {
-                    self.rtt.update(env.now.saturating_since(at));
+                    self.rtt.update(env.now - at);
                 }
             }
         }
@@ -420,7 +420,7 @@ impl Requester {
         let Ticket([_, _, secret @ ..]) = ticket;
         let query = self.open.iter().find(|query| query.secret == secret)?;
         let index = query.index_of(ticket);
-        let left = query.until.saturating_since(now).as_millis();
+        let left = (query.until - now).as_millis();
         let left = u16::try_from(left).ok().filter(|left| *left > 0)?;
         let TargetState::Awaited { times, .. } = query.targets.get(index)?.state else {
             return None;

@@ -239,9 +239,9 @@ impl Responder {
                 .as_str()
                 .len()
                 .saturating_add(incoming.payload.len()),
-            until: env.now.saturating_add(left),
+            until: env.now + left,
             #[cfg(feature = "std")]
-            expires_at: env.now.saturating_add(left),
+            expires_at: env.now + left,
             answer: AnswerState::Awaited,
             is_held: false,
         });
@@ -330,7 +330,7 @@ impl Responder {
     /// Whether a request is unanswered, or its answer is so recent that a requester that has missed
     /// it may still ask again.
     pub(crate) fn is_answering(&self, env: &Env) -> bool {
-        let is_recent = |at| env.now.saturating_since(at) < part(env.config.interval, 4);
+        let is_recent = |at| env.now - at < part(env.config.interval, 4);
         let mut open = self.requests.iter().filter(|it| env.now < it.until);
         self.has_own_requests
             || open.any(|request| match request.answer {
@@ -383,7 +383,7 @@ impl Responder {
     pub(crate) fn forget(&mut self, env: &Env) {
         let (now, lingers) = (env.now, env.intervals(REQUEST_LINGER_INTERVALS));
         self.requests
-            .retain(|request| now < request.until.saturating_add(lingers));
+            .retain(|request| now < request.until + lingers);
         for request in &mut self.requests {
             if request.until <= now {
                 request.answer = AnswerState::Dropped;

@@ -36,7 +36,7 @@ fn epoch_of(Ticket([_, epoch, ..]): Ticket) -> Option<u8> {
 /// The deadline of a request after a process pause of `gap`, for which duplicates may have waited in
 /// the socket. They arrive now, and a longer extension could last until the epoch repeats.
 pub(super) fn after_pause(now: Instant, until: Instant, gap: Duration) -> Instant {
-    until.saturating_add(gap).min(until.max(now))
+    (until + gap).min(until.max(now))
 }
 
 /// The retired requests. See the [module](self).
@@ -85,10 +85,8 @@ impl Retired {
 
     /// Forgets the records whose deadline passed `linger` ago, and merges if many remain.
     pub(super) fn on_round(&mut self, now: Instant, linger: Duration) {
-        self.tickets
-            .retain(|_, it| now < it.until.saturating_add(linger));
-        self.epochs
-            .retain(|_, until| now < until.saturating_add(linger));
+        self.tickets.retain(|_, it| now < it.until + linger);
+        self.epochs.retain(|_, until| now < *until + linger);
         let retention = MAX_QUERY_TIMEOUT.saturating_add(linger);
         if self.len() >= MERGE_THRESHOLD && retention <= MAX_EPOCH_RETENTION {
             self.merge_older_half(now);
@@ -97,7 +95,7 @@ impl Retired {
 
     fn merge_older_half(&mut self, now: Instant) {
         let ages = (self.tickets.iter())
-            .filter_map(|((_, ticket), it)| epoch_of(*ticket).map(|_| now.saturating_since(it.at)));
+            .filter_map(|((_, ticket), it)| epoch_of(*ticket).map(|_| now - it.at));
         let min_age = part(ages.max().unwrap_or_default(), 2).max(MIN_MERGE_AGE);
         let mut sizes = BTreeMap::<_, usize>::new();
         for (from, ticket) in self.tickets.keys() {
@@ -107,7 +105,7 @@ impl Retired {
         let is_tight = self.len() >= MERGE_THRESHOLD.midpoint(MAX_RECORDS);
         self.tickets.retain(|(from, ticket), it| {
             let is_large = sizes.get(&(*from, epoch_of(*ticket))) >= Some(&MIN_MERGED_TICKETS);
-            let is_old = now.saturating_since(it.at) >= min_age;
+            let is_old = now - it.at >= min_age;
             let Some(epoch) = epoch_of(*ticket).filter(|_| is_old && (is_large || is_tight)) else {
                 return true;
             };
@@ -144,7 +142,7 @@ mod tests {
                 } else {
                     5 * LINGER
                 };
-                retired.insert(now, from, new, now.saturating_add(timeout));
+                retired.insert(now, from, new, now + timeout);
             }
             for earlier in second.saturating_sub(69)..=second {
                 assert!(retired.deadline(from, ticket(earlier, 7)).is_some());

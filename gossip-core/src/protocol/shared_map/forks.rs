@@ -81,9 +81,8 @@ impl SharedMap {
     /// Records the arrival of any datagram.
     pub(crate) fn on_datagram(&mut self, env: &Env) {
         let suspicion = &mut self.suspicion;
-        let is_older = |at: Option<Instant>, age| {
-            CHECKS_LOGS && at.is_some_and(|at| env.now.saturating_since(at) >= age)
-        };
+        let is_older =
+            |at: Option<Instant>, age| CHECKS_LOGS && at.is_some_and(|at| env.now - at >= age);
         let (wrote_at, heard_at) = (
             suspicion.wrote_at.take(),
             suspicion.heard_at.replace(env.now),

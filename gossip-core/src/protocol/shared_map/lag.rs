@@ -39,8 +39,7 @@ pub(super) struct Lag {
 impl Lag {
     /// The writers of the missing versions that peers no longer keep as batches.
     pub(super) fn beyond_repair(&self, env: &Env) -> impl Iterator<Item = Origin> {
-        let is_old =
-            |it: &&Gap| env.now.saturating_since(it.since) >= env.intervals(RECENT_BATCH_ROUNDS);
+        let is_old = |it: &&Gap| env.now - it.since >= env.intervals(RECENT_BATCH_ROUNDS);
         self.gaps.iter().take_while(is_old).map(|it| it.origin)
     }
 
@@ -81,7 +80,7 @@ impl Lag {
         self.thin_out();
         let oldest = self.gaps.first().map(|gap| gap.since);
         let since = oldest.into_iter().chain(transfer).min();
-        self.current = since.map_or(Duration::ZERO, |since| now.saturating_since(since));
+        self.current = since.map_or(Duration::ZERO, |since| now - since);
     }
 
     /// Drops the excess gaps that are closest in time to their predecessor. If the newest were
@@ -91,11 +90,7 @@ impl Lag {
             let pairs = self.gaps.iter().zip(self.gaps.iter().enumerate().skip(1));
             let closest = pairs.min_by_key(|(previous, (at, it))| {
                 // A log that has stalled may have no other gap.
-                (
-                    it.since.saturating_since(previous.since),
-                    it.was_first_of_log,
-                    Reverse(*at),
-                )
+                (it.since - previous.since, it.was_first_of_log, Reverse(*at))
             });
             let Some((_, (at, _))) = closest else { return };
             self.gaps.remove(at);

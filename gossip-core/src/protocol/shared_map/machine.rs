@@ -143,7 +143,7 @@ impl SharedMap {
     /// Whether a peer may be waiting for this node to hold its writes. They can arrive after its
     /// request, which it repeats several times per interval.
     pub(crate) fn is_confirming(&self, env: &Env) -> bool {
-        let is_recent = |at| env.now.saturating_since(at) < env.config.interval;
+        let is_recent = |at| env.now - at < env.config.interval;
         self.asked_to_confirm.is_some_and(is_recent)
     }
 
@@ -276,7 +276,7 @@ impl SharedMap {
         progress.map(move |(sender, bytes, began)| Transfer {
             from: sender.id,
             bytes,
-            elapsed: now.saturating_since(began),
+            elapsed: now - began,
         })
     }
 }

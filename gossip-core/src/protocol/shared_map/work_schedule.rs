@@ -37,7 +37,7 @@ impl WorkSchedule {
     /// input.
     pub(super) fn deadline(self, now: Instant) -> Instant {
         match self {
-            Self::Idle => now.saturating_add(Duration::from_nanos(1)),
+            Self::Idle => now + Duration::from_nanos(1),
             Self::Ready(at) | Self::Resting(at) => at,
         }
     }
@@ -53,11 +53,10 @@ impl WorkSchedule {
     /// slow slices cannot cause more of them.
     pub(super) fn take_due(&mut self, now: Instant) -> u64 {
         match *self {
-            Self::Idle | Self::Ready(_) => *self = Self::Resting(now.saturating_add(WORK_PAUSE)),
+            Self::Idle | Self::Ready(_) => *self = Self::Resting(now + WORK_PAUSE),
             Self::Resting(until) if until <= now => {
                 *self = Self::Idle;
-                let extra =
-                    nanos(now.saturating_since(until)).div_euclid(nanos(LATENESS_PER_SLICE));
+                let extra = nanos(now - until).div_euclid(nanos(LATENESS_PER_SLICE));
                 return extra.min(MAX_EXTRA_SLICES).saturating_add(1);
             }
             Self::Resting(_) => {}

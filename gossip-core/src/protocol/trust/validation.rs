@@ -273,7 +273,7 @@ mod tests {
     #[test]
     fn a_stranger_proves_its_address_by_an_echo_within_two_periods() {
         let validation = validation();
-        let later = |periods| Instant::ORIGIN.saturating_add(TOKEN_PERIOD.saturating_mul(periods));
+        let later = |periods| Instant::ORIGIN + TOKEN_PERIOD.saturating_mul(periods);
         let token = validation.token(Instant::ORIGIN, address(7));
         for (now, echo, is_proof) in [
             (Instant::ORIGIN, token, true),

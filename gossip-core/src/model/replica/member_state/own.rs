@@ -46,7 +46,7 @@ impl Entry {
     fn remaining_ttl(&self, now: Instant, wall: UnixTime) -> Option<u64> {
         let (deadline, expires_at) = self.expiry?;
         let by_wall = expires_at.as_millis().saturating_sub(wall.as_millis());
-        Some(millis(deadline.saturating_since(now)).min(by_wall))
+        Some(millis(deadline - now).min(by_wall))
     }
 }
 
@@ -191,8 +191,7 @@ impl OwnState {
             value, lifetime, ..
         } = operation
         {
-            let expiry =
-                lifetime.map(|ttl| (now.saturating_add(ttl), stamp.time().saturating_add(ttl)));
+            let expiry = lifetime.map(|ttl| (now + ttl, stamp.time().saturating_add(ttl)));
             self.bytes = self.bytes.saturating_add(entry_bytes(key, value));
             self.deadlines
                 .extend(expiry.map(|(deadline, _)| (deadline, key.clone())));

@@ -115,7 +115,7 @@ impl Channel {
         id: NodeId,
         events: Vec<Event>,
     ) {
-        let expires = env.now.saturating_add(env.config.broadcast_ttl);
+        let expires = env.now + env.config.broadcast_ttl;
         let current = self.streams.of_member(id).map(|it| it.incarnation_start);
         for event in events {
             match event {

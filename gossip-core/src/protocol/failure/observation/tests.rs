@@ -66,20 +66,20 @@ fn a_silent_neighbour_is_suspected_probed_and_found_silent() {
             Due::Silent
         ]
     );
-    let silence = log.last().unwrap().1.saturating_since(at(69.0));
+    let silence = log.last().unwrap().1 - at(69.0);
     assert!(silence < Duration::from_millis(3600), "{silence:?}");
 }
 
 #[test]
 fn a_jump_of_the_heartbeat_counter_is_not_counted_as_loss() {
     let mut observation = after(70);
-    let silence = suspicion(&observation).saturating_since(at(69.0));
+    let silence = suspicion(&observation) - at(69.0);
     assert_eq!(beat(&mut observation, 69.5, u64::MAX).1, Beat::Jumped);
     assert_eq!(beat(&mut observation, 70.0, 71).1, Beat::Jumped);
     assert_eq!(beat(&mut observation, 71.0, 72).1, Beat::Counted(1));
     assert_eq!(observation.missing(at(72.0), Duration::from_secs(1)), 0);
     assert_eq!(
-        suspicion(&observation).saturating_since(at(71.0)),
+        suspicion(&observation) - at(71.0),
         silence,
         "it is not an interval sample"
     );
@@ -112,7 +112,7 @@ fn late_pings_are_sent_together_only_to_a_down_member() {
         observation.take_step(suspected, 5, is_down);
         let due = observation.take_step(suspected, 5, is_down);
         assert_eq!(due, Due::Suspected);
-        let late = suspected.saturating_add(3 * SECOND);
+        let late = suspected + 3 * SECOND;
         let steps: [Due; 6] = core::array::from_fn(|_| observation.take_step(late, 5, is_down));
         assert_eq!(steps.iter().filter(|due| **due == Due::Ping).count(), pings);
         assert_eq!(steps[5], Due::Nothing, "answers may come");
@@ -152,7 +152,7 @@ fn the_outage_of_a_recovered_member_is_not_sampled() {
         (LivenessChange::Revived, Beat::Counted(1))
     );
     beat(&mut observation, 501.0, 72);
-    let detected = suspicion(&observation).saturating_since(at(501.0));
+    let detected = suspicion(&observation) - at(501.0);
     assert!(detected < 3 * SECOND, "{detected:?}");
 }
 
@@ -160,10 +160,7 @@ fn the_outage_of_a_recovered_member_is_not_sampled() {
 #[test]
 fn heartbeats_that_are_missing_in_an_outage_do_not_count_as_lost() {
     let mut observation = after(70);
-    let silence = |o: &Observation| {
-        o.crosses(o.thresholds.convict)
-            .saturating_since(o.silent_from)
-    };
+    let silence = |o: &Observation| o.crosses(o.thresholds.convict) - o.silent_from;
     let before = silence(&observation);
     run(&mut observation);
     assert!(observation.is_silent());
@@ -237,21 +234,18 @@ fn loss_is_tolerated_and_does_not_count_as_jitter() {
         beat(&mut lossy, f64::from(n), u64::from(n) + 1);
     }
     assert_eq!(lossy.thresholds.convict, regular.thresholds.convict);
-    let silence = |o: &Observation| {
-        o.crosses(o.thresholds.convict)
-            .saturating_since(o.silent_from)
-    };
+    let silence = |o: &Observation| o.crosses(o.thresholds.convict) - o.silent_from;
     let more = silence(&lossy).saturating_sub(silence(&regular));
     // At 33 % loss, a run of four has a probability of about 1 %: 4.2 s, less the pause.
     assert!((2.6..2.9).contains(&more.as_secs_f64()), "{more:?}");
-    let phi = |o: &Observation| o.phi(&detector(), o.silent_from.saturating_add(silence(o)));
+    let phi = |o: &Observation| o.phi(&detector(), o.silent_from + silence(o));
     assert!((phi(&lossy) - phi(&regular)).abs() < 1e-6);
 }
 
 #[test]
 fn flapping_doubles_timeouts_temporarily() {
     let mut observation = after(70);
-    let silence = |o: &Observation| suspicion(o).saturating_since(o.silent_from);
+    let silence = |o: &Observation| suspicion(o) - o.silent_from;
     let plain = silence(&observation);
     let until = at(100.0);
     let damping = Damping {
@@ -278,7 +272,7 @@ fn failure_is_suspected_within_sixteen_intervals_on_any_link() {
             now += if n % 2 == 0 { 1.0 } else { 60.0 };
             beat(&mut observation, now, n * (lost + 1));
         }
-        let silence = suspicion(&observation).saturating_since(at(now));
+        let silence = suspicion(&observation) - at(now);
         assert!(
             silence > 12 * SECOND && silence < 16 * SECOND,
             "{silence:?}"

@@ -337,7 +337,7 @@ fn pings_sent_before_healing_do_not_count() {
     let mut probes = Probes::default();
     probes.set(member, Probe::Pinging { pings: 5, last });
     probes.start_again(member, last);
-    let later = last.saturating_add(Duration::from_secs(1));
+    let later = last + Duration::from_secs(1);
     let turn = probes.turn(later, own, Some(5), PROBE_TURN_PERIOD, |_| {
         Inference::Independent
     });
@@ -378,9 +378,9 @@ fn the_pings_of_a_probe_span_more_than_its_timeout() {
             if !turn.ping.is_empty() {
                 last_ping = now;
             }
-            now = now.saturating_add(PROBE_TURN_PERIOD);
+            now += PROBE_TURN_PERIOD;
         }
-        let span = last_ping.saturating_since(Instant::ORIGIN);
+        let span = last_ping - Instant::ORIGIN;
         assert!(span > timeout, "{span:?} with a timeout of {timeout:?}");
     }
 }

@@ -299,10 +299,10 @@ fn in_a_small_cluster_every_member_is_a_witness() {
 #[test]
 fn delayed_vote_does_not_count_early() {
     let mut scene = Scene::new(40).votes(16..20, 20);
-    scene.vote_from(21, 20, NOW.saturating_add(SECOND));
+    scene.vote_from(21, 20, NOW + SECOND);
     assert_eq!(scene.verdict(20), Some(Verdict::Doubtful));
     let mut later = scene.evidence();
-    later.now = NOW.saturating_add(SECOND);
+    later.now = NOW + SECOND;
     assert_eq!(later.verdicts(), [(id(20), Verdict::Down)]);
 }
 

@@ -223,7 +223,7 @@ impl MapHandOver {
             _ if is_staying => {
                 self.preferred = Some(Preferred {
                     peer,
-                    overdue_at: (env.now).saturating_add(timeout.max(part(env.config.interval, 4))),
+                    overdue_at: env.now + timeout.max(part(env.config.interval, 4)),
                     overtaken: 0,
                 });
                 Share::Whole

@@ -326,7 +326,7 @@ impl FirstSync {
             awaits_table: !members.is_learned && members.table.live_len() > 1,
             has_timed_out: self.idle_rounds >= silent_rounds,
             is_overdue: (self.stalled_at.zip(env.config.sync_timeout))
-                .is_some_and(|(at, timeout)| env.now.saturating_since(at) >= timeout),
+                .is_some_and(|(at, timeout)| env.now - at >= timeout),
         }
     }
 

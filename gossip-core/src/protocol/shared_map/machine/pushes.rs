@@ -53,7 +53,7 @@ impl SharedMap {
         self.offer_skipped(env);
         self.spread(env, members, effects, votes);
         if self.map.has_unpushed() {
-            let next = env.now.saturating_add(PUSH_PERIOD);
+            let next = env.now + PUSH_PERIOD;
             effects.timers.advance(Timer::Flush, next);
         }
     }

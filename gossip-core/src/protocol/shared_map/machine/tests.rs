@@ -216,11 +216,7 @@ impl Side {
 
     /// Advances the clock.
     fn wait(&mut self, millis: u64) {
-        self.context.env.now = self
-            .context
-            .env
-            .now
-            .saturating_add(Duration::from_millis(millis));
+        self.context.env.now += Duration::from_millis(millis);
     }
 }
 

@@ -285,21 +285,17 @@ impl Pushing {
     fn count_traffic(&mut self, env: &Env, batch: &SharedBatch) {
         let bytes = u32::try_from(batch.batch().writes.len()).unwrap_or(u32::MAX);
         let cost = part(env.config.interval, LIGHT_BYTES_PER_INTERVAL).saturating_mul(bytes);
-        self.light_from = self
-            .light_from
-            .max(env.now)
-            .saturating_add(cost)
-            .min(env.in_intervals(2));
+        self.light_from = (self.light_from.max(env.now) + cost).min(env.in_intervals(2));
     }
 
     /// Counts new batches and restarts the idle advertisement timer.
     fn schedule_advertisement(&mut self, env: &Env, effects: &mut Effects, batches: usize) {
         self.unadvertised = self.unadvertised.saturating_add(batches);
 
-        let mut at = env.now.saturating_add(IDLE_ADVERTISE_DELAY);
+        let mut at = env.now + IDLE_ADVERTISE_DELAY;
         if self.load.is_high(env) {
             // The next push waits for a write, and then at the collector.
-            at = at.saturating_add(max_delay(env).saturating_mul(2));
+            at += max_delay(env).saturating_mul(2);
         }
         effects.timers.set(Timer::AdvertiseBatches, Some(at));
     }

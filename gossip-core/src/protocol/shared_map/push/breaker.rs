@@ -57,7 +57,7 @@ pub(crate) struct PushBreaker {
 impl PushBreaker {
     pub(crate) fn on_pushed(&mut self, env: &Env, effects: &mut Effects, len: usize) {
         if self.period.1 <= env.now {
-            self.period = (0, env.now.saturating_add(env.link_intervals(1)));
+            self.period = (0, env.now + env.link_intervals(1));
         }
         self.period.0 = self.period.0.saturating_add(len);
         if self.period.0 >= CHECKED_BYTES && effects.timers.get(Timer::PushCheck).is_none() {
@@ -78,14 +78,14 @@ impl PushBreaker {
     pub(crate) fn on_pong(&mut self, env: &Env, effects: &mut Effects, token: u32) {
         if let Some(check) = self.check.take_if(|it| it.token == token) {
             // The inbound delay forgets a queue that stays, so the base RTT takes it over.
-            self.base_rtt = self.allowance().min(env.now.saturating_since(check.began));
+            self.base_rtt = self.allowance().min(env.now - check.began);
             // This spaces the checks of a healthy link.
-            self.next_check = check.began.saturating_add(part(env.link_intervals(1), 4));
+            self.next_check = check.began + part(env.link_intervals(1), 4);
             (self.is_open, self.overdue) = (false, None);
             effects.timers.set(Timer::PushCheck, None);
         } else if let Some(check) = self.overdue.take_if(|it| it.token == token) {
             if check.is_unloaded {
-                (self.base_rtt, self.is_open) = (env.now.saturating_since(check.began), false);
+                (self.base_rtt, self.is_open) = (env.now - check.began, false);
             }
             // After a loaded check, the next one measures the path alone. After an unloaded one,
             // it corrects an RTT that still included the queue of earlier pushes.
@@ -104,9 +104,7 @@ impl PushBreaker {
     /// When a check whose pings have all been sent has failed.
     fn deadline(&self, env: &Env, check: LinkCheck) -> Instant {
         let gap = part(env.link_intervals(1), 32);
-        check
-            .pinged_at
-            .saturating_add(gap.saturating_add(self.allowance()))
+        check.pinged_at + gap.saturating_add(self.allowance())
     }
 
     /// Sends the next ping, or opens the breaker after the last one.
@@ -148,9 +146,7 @@ impl PushBreaker {
                 let pause = env.link_intervals(LONG_PAUSE_INTERVALS.into());
                 (self.is_open, self.overdue) = (true, check);
 
-                return effects
-                    .timers
-                    .set(Timer::PushCheck, Some(env.now.saturating_add(pause)));
+                return effects.timers.set(Timer::PushCheck, Some(env.now + pause));
             }
         };
         check.pings = check.pings.saturating_add(1);
@@ -161,7 +157,7 @@ impl PushBreaker {
             _ => part(env.link_intervals(1), 32),
         };
         self.check = Some(check);
-        (effects.timers).set(Timer::PushCheck, Some(env.now.saturating_add(wait)));
+        (effects.timers).set(Timer::PushCheck, Some(env.now + wait));
     }
 }
 

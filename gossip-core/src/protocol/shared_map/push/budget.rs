@@ -72,12 +72,12 @@ impl Default for PushBudget {
 impl PushBudget {
     /// The number of batches that may be pushed now.
     pub(crate) fn available(&self, now: Instant) -> usize {
-        let end = now.saturating_add(PUSH_PERIOD);
-        self.batches_in(end.saturating_since(self.unused_from(now)))
+        let end = now + PUSH_PERIOD;
+        self.batches_in(end - self.unused_from(now))
     }
 
     fn unused_from(&self, now: Instant) -> Instant {
-        self.paid_at.max(now.saturating_sub(self.lateness))
+        self.paid_at.max(now - self.lateness)
     }
 
     /// The number of writes that may wait to be pushed. It is proportional to the rate, so that the
@@ -102,7 +102,7 @@ impl PushBudget {
 
     /// Charges a pushed batch.
     pub(crate) fn on_pushed(&mut self, now: Instant, batch: &Run<'_>) {
-        self.paid_at = self.unused_from(now).saturating_add(self.spacing);
+        self.paid_at = self.unused_from(now) + self.spacing;
         if batch.after < self.pushed {
             // The node has opened a new log.
             (self.pushed, self.recent, self.settled) = (0, 0, 0);
@@ -142,7 +142,7 @@ impl PushBudget {
 
     /// Halves the rate, and slows its growth for a while.
     pub(crate) fn on_congestion(&mut self, now: Instant) {
-        self.cautious_until = now.saturating_add(CAUTIOUS_TIME);
+        self.cautious_until = now + CAUTIOUS_TIME;
         if self.reductions.admit(now, REDUCTION_PAUSE) {
             let max = part(PUSH_PERIOD, MIN_BATCHES_PER_PERIOD);
             self.spacing = self.spacing.saturating_mul(2).min(max);

@@ -57,16 +57,14 @@ impl Load {
     pub(crate) fn on_batch(&mut self, env: &Env, writer: NodeId) {
         if self.last_writers.iter().all(|it| *it != writer) {
             self.last_writers.push(writer);
-            let full = env
-                .now
-                .saturating_add(Self::drain_time(env, 2 * LOAD_BATCHES));
+            let full = env.now + Self::drain_time(env, 2 * LOAD_BATCHES);
             let since = self.empty_at.max(env.now);
-            self.empty_at = since.saturating_add(Self::drain_time(env, 1)).min(full);
+            self.empty_at = (since + Self::drain_time(env, 1)).min(full);
         }
     }
 
     pub(crate) fn is_high(&self, env: &Env) -> bool {
-        self.empty_at.saturating_since(env.now) > Self::drain_time(env, LOAD_BATCHES)
+        self.empty_at - env.now > Self::drain_time(env, LOAD_BATCHES)
     }
 }
 
@@ -105,9 +103,7 @@ impl Collecting {
     /// Records a batch that was sent to a collector. `timeout` allows for its way there and back.
     pub(crate) fn submit(&mut self, env: &Env, batch: SharedBatch, timeout: Duration) {
         let delay = max_delay(env);
-        let deadline = env
-            .now
-            .saturating_add(delay.saturating_add(timeout.max(delay)));
+        let deadline = env.now + delay.saturating_add(timeout.max(delay));
         self.submitted.push((batch, deadline));
     }
 
@@ -152,8 +148,7 @@ impl Collecting {
         };
         self.held.push(batch);
         self.held_bytes = self.held_bytes.saturating_add(size);
-        self.held_until
-            .get_or_insert(env.now.saturating_add(max_delay(env)));
+        self.held_until.get_or_insert(env.now + max_delay(env));
         // The next batch is probably as long as this one.
         if is_small && !fits(self, None) {
             full.extend(self.take_held());

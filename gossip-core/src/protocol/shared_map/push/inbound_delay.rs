@@ -42,7 +42,7 @@ impl InboundDelay {
         let last = self.samples.take_first(|it| it.peer == peer);
         let delay = last.and_then(|last| {
             let beats = u32::try_from(counter.checked_sub(last.counter)?).ok()?;
-            let elapsed = env.now.saturating_since(last.arrived);
+            let elapsed = env.now - last.arrived;
             let expected =
                 (env.intervals(beats)).saturating_add(part(elapsed, TIMER_SLACK_DIVISOR));
             let delay = last.delay.saturating_add(elapsed).saturating_sub(expected);

@@ -156,7 +156,7 @@ impl Offers {
     /// Takes an RTT sample if this member has been asked for an offer.
     pub(crate) fn on_chunk(&mut self, now: Instant, from: NodeId) {
         if let Some((_, at)) = self.first_requests.take_first(|(to, _)| *to == from) {
-            self.rtt.update_with_upper_bound(now.saturating_since(at));
+            self.rtt.update_with_upper_bound(now - at);
         }
     }
 
@@ -225,7 +225,7 @@ impl Offers {
                 offer.source = offer.latest_source;
                 self.request.take_if(|it| it.origin == offer.origin);
                 self.first_requests.clear();
-                self.idle_at = Some(env.now.saturating_add(IDLE_OFFER_DELAY));
+                self.idle_at = Some(env.now + IDLE_OFFER_DELAY);
             }
             if env.is_eager() {
                 offer.forward(env, members, effects, votes);
@@ -277,9 +277,9 @@ impl Offers {
                 false => timeout.max(part(env.config.interval, 2)),
             };
             let pause = OFFER_BACKOFF.delay(timeout, offer.tries);
-            offer.retry_at = env.now.saturating_add(pause);
+            offer.retry_at = env.now + pause;
             offer.tries = offer.tries.saturating_add(1);
-            let until = env.now.saturating_add(timeout);
+            let until = env.now + timeout;
             self.request = Some(Request { origin, to, until });
             if self.first_requests.iter().all(|(it, _)| *it != to) {
                 self.first_requests.push((to, env.now));

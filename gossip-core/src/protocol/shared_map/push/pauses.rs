@@ -41,9 +41,7 @@ impl Deadlines {
         let before = self
             .0
             .take_first(|(id, origin, _)| (*id, *origin) == (member, writer));
-        let until = now
-            .saturating_add(time)
-            .max(before.map_or(now, |(.., it)| it));
+        let until = (now + time).max(before.map_or(now, |(.., it)| it));
         self.0.push((member, writer, until));
     }
 }

@@ -90,7 +90,7 @@ impl Repair {
         origin: Origin,
         source: NodeId,
     ) {
-        let next = env.now.saturating_add(REPAIR_GRACE);
+        let next = env.now + REPAIR_GRACE;
         self.pending.insert(origin, (), source, next);
         effects.timers.advance(Timer::Repair, next);
     }
@@ -138,7 +138,7 @@ impl Repair {
         });
         let next = failed.min_by_key(|it| (Some(it.key()) <= last, it.key()))?;
         let pause = part(env.config.interval, env.config.fanout.into());
-        self.delta_turn = Some((next.key(), env.now.saturating_add(pause)));
+        self.delta_turn = Some((next.key(), env.now + pause));
         Some(next.source)
     }
 
@@ -246,7 +246,7 @@ impl Repair {
                 if self.recheck_at <= now || map.has_basis() {
                     let pause = part(env.config.interval, MAX_RECHECKS_PER_INTERVAL);
                     let retry_at = self.timing.next(env, pending.tries);
-                    self.recheck_at = retry_at.max(now.saturating_add(pause));
+                    self.recheck_at = retry_at.max(now + pause);
                 }
                 pending.postpone(self.recheck_at);
                 continue;

@@ -243,6 +243,6 @@ impl Reclaim {
 
     fn uptime(&mut self, env: &Env) -> Duration {
         let started = self.started.get_or_insert(env.now);
-        env.now.saturating_since(*started)
+        env.now - *started
     }
 }

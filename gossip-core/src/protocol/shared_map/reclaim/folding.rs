@@ -69,11 +69,11 @@ impl Folding {
         let is_returning = |record: &&Record| {
             let started = record.log().generation().stamp().time().as_millis();
             let running = Duration::from_millis(now.as_millis().saturating_sub(started));
-            let unseen = running.saturating_sub(env.now.saturating_since(record.since()));
+            let unseen = running.saturating_sub(env.now - record.since());
             record.state() == MemberState::Live
                 && record.since() > first
                 && unseen > env.intervals(SETTLE_INTERVALS)
-                && last.saturating_since(record.since()) < env.intervals(REUNION_INTERVALS)
+                && last - record.since() < env.intervals(REUNION_INTERVALS)
         };
         Some(members.table.iter().filter(is_returning).count())
     }

@@ -97,7 +97,7 @@ impl Orphans {
         let evicted = self.evicted(env, map, self.excess_bytes(env, map));
         let mut ending = Vec::new();
         for (section, orphan) in &mut self.sections {
-            let is_overdue = env.now.saturating_since(orphan.since) >= env.config.remove_after;
+            let is_overdue = env.now - orphan.since >= env.config.remove_after;
             let delay = match orphan.absence {
                 Absence::Final => Some(0),
                 _ if evicted.contains(section) => Some(0),
@@ -145,7 +145,7 @@ impl Orphans {
         let table = &members.table;
         let removed = table.iter().filter(|it| {
             it.log().fate().is_some_and(|fate| fate != Fate::Left)
-                && env.now.saturating_since(it.since()) < env.config.remove_after
+                && env.now - it.since() < env.config.remove_after
         });
         // These are not part of the peak: a node that starts while cut off never sees them live.
         let unmet = self.sections.values().filter(|it| match it.absence {
@@ -182,9 +182,7 @@ impl Orphans {
             return Vec::new();
         }
         let grace = env.intervals(REFUTATION_ROUNDS);
-        let is_due = |it: &Orphan| {
-            it.absence == Absence::Final || env.now.saturating_since(it.since) >= grace
-        };
+        let is_due = |it: &Orphan| it.absence == Absence::Final || env.now - it.since >= grace;
         let mut due: BinaryHeap<_> = (self.sections.iter())
             .filter(|(_, it)| is_due(it))
             .map(|(section, it)| Reverse((it.absence == Absence::Down, it.since, *section)))

@@ -57,7 +57,7 @@ pub(crate) struct Backlog {
 impl Backlog {
     /// Keeps more checkpoints, because a peer is falling behind.
     pub(crate) fn on_lag(&mut self, env: &Env) {
-        self.lagging_until = env.now.saturating_add(env.link_intervals(LAG_TIMEOUT));
+        self.lagging_until = env.now + env.link_intervals(LAG_TIMEOUT);
     }
 
     /// The size of the next delta to a peer. `None` once writes have paused: the current state then
@@ -96,7 +96,7 @@ impl Backlog {
         };
         // A short delta may have passed in the burst allowance of a much slower link.
         let max = delta.bytes.max(before).saturating_mul(4);
-        let took = now.saturating_since(delta.began).as_micros().max(1);
+        let took = (now - delta.began).as_micros().max(1);
         let bytes = u128::try_from(delta.bytes).unwrap_or(u128::MAX);
         let time = STEP_TIME.max(delta.rtt.saturating_mul(STEP_RTTS));
         let carried = bytes.saturating_mul(time.as_micros()).div_euclid(took);
@@ -104,7 +104,7 @@ impl Backlog {
         let follower = Follower {
             peer,
             step_bytes: next.max(MIN_STEP_BYTES),
-            until: now.saturating_add(STEP_TIME),
+            until: now + STEP_TIME,
             positions,
             advances,
         };
@@ -115,7 +115,7 @@ impl Backlog {
     /// Takes and drops checkpoints. Call this at the end of each input.
     pub(crate) fn checkpoint(&mut self, env: &Env, sessions: &mut DeltaSender, map: &mut Map) {
         if self.latest.0 != map.latest_position() {
-            self.latest = (map.latest_position(), env.now.saturating_add(STEP_TIME));
+            self.latest = (map.latest_position(), env.now + STEP_TIME);
         }
         let max_map = usize::try_from(env.config.max_map).unwrap_or(usize::MAX);
         let max_bytes = if map.bytes() <= MIN_STEP_BYTES {

@@ -60,7 +60,7 @@ impl ChunkWindow {
     /// The next window. `has_all` is whether this one arrived in full.
     fn next(self, now: Instant, has_all: bool) -> Self {
         let quarter = self.datagrams.div_euclid(4).max(1);
-        let took = now.saturating_since(self.sent_at);
+        let took = now - self.sent_at;
         let min_rtt = match (self.min_rtt, has_all) {
             (Some(min_rtt), true) => Some(min_rtt.min(took)),
             (None, true) => Some(took),
@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     fn at(millis: u64) -> Instant {
-        Instant::ORIGIN.saturating_add(Duration::from_millis(millis))
+        Instant::ORIGIN + Duration::from_millis(millis)
     }
 
     #[test]

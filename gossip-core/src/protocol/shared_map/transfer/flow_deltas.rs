@@ -49,7 +49,7 @@ impl SharedMap {
         let (len, end) = written?;
         self.on_chunk_sent(env, session, end);
         (delta.bytes, delta.is_step) = (delta.bytes.saturating_add(len), end == ChunkEnd::Step);
-        if delta.is_step || env.now.saturating_since(delta.began) > env.config.interval {
+        if delta.is_step || env.now - delta.began > env.config.interval {
             self.sending.backlog.on_lag(env);
         }
         Some(Payload {
@@ -67,8 +67,7 @@ impl SharedMap {
     ) {
         self.sending.on_chunk_sent(env.now, session, end);
         if !end.is_complete() {
-            self.sending.transfers_until =
-                env.now.saturating_add(env.link_intervals(TRANSFER_PAUSE));
+            self.sending.transfers_until = env.now + env.link_intervals(TRANSFER_PAUSE);
             self.map.defer_compaction(true);
         }
     }
@@ -104,7 +103,7 @@ impl SharedMap {
         peer: Origin,
         delta: FlowDelta,
     ) {
-        if !delta.is_step && env.now.saturating_since(delta.began) < part(env.config.interval, 4) {
+        if !delta.is_step && env.now - delta.began < part(env.config.interval, 4) {
             self.pauses.lift(peer.id);
             self.breaker.is_open = false;
         }

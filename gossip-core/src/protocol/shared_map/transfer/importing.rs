@@ -184,7 +184,7 @@ impl SharedMap {
 
 /// Whether a delta that began at `began` goes to a local member, and is slow.
 fn forwards_slowly(env: &Env, members: &Members, to: NodeId, began: Instant) -> bool {
-    let is_slow = env.now.saturating_since(began) > env.link_intervals(NOTICE_INTERVALS);
+    let is_slow = env.now - began > env.link_intervals(NOTICE_INTERVALS);
     is_slow && is_local(env, members, to)
 }
 

@@ -43,7 +43,7 @@ impl Import {
     fn is_in_trial(&self, env: &Env) -> Option<bool> {
         let turn = self.turn?;
         let period = nanos(env.link_intervals(IMPORT_TRIAL_INTERVALS));
-        let waited = nanos(env.now.saturating_since(self.since));
+        let waited = nanos(env.now - self.since);
         let trial = usize::try_from(waited.checked_div(period)?).ok()?;
         let remaining = period.saturating_sub(waited.checked_rem(period)?);
         Some(
@@ -83,7 +83,7 @@ impl Imports {
     pub(crate) fn on_slow_peer(&mut self, env: &Env, peer: NodeId) {
         if let Some((other, at)) = self.slow_peer.replace((peer, env.now))
             && other != peer
-            && env.now.saturating_since(at) <= env.link_intervals(NOTICE_INTERVALS)
+            && env.now - at <= env.link_intervals(NOTICE_INTERVALS)
         {
             self.resign(env, Duration::ZERO);
         }
@@ -109,7 +109,7 @@ impl Imports {
             let pause = RESIGNATION_BACKOFF.delay(period, self.withdrawals);
             self.resigned_until = Instant::ORIGIN;
             self.withdrawals = self.withdrawals.saturating_add(1);
-            self.next_resignation = env.now.saturating_add(pause);
+            self.next_resignation = env.now + pause;
         }
     }
 
@@ -134,7 +134,7 @@ impl Imports {
             from,
             turn,
             since: known.map_or(env.now, |it| it.since),
-            until: env.now.saturating_add(env.link_intervals(NOTICE_INTERVALS)),
+            until: env.now + env.link_intervals(NOTICE_INTERVALS),
         });
     }
 
@@ -160,7 +160,7 @@ impl Imports {
         self.announced.retain(|(_, next)| env.now < *next);
         let is_due = self.announced.iter().all(|(other, _)| *other != from);
         if is_due {
-            let next = env.now.saturating_add(part(env.link_intervals(1), 2));
+            let next = env.now + part(env.link_intervals(1), 2);
             self.announced.push((from, next));
         }
         is_due

@@ -100,7 +100,7 @@ impl Receiving {
 
     /// Whether a delta carries writes of this writer, and has run for half an interval.
     pub(crate) fn is_catching_up(&self, env: &Env, map: &Map, writer: Origin) -> bool {
-        let since = env.now.saturating_sub(part(env.config.interval, 2));
+        let since = env.now - part(env.config.interval, 2);
         let mut slow = self.sources.active().filter(|fetch| fetch.began <= since);
         slow.any(|fetch| fetch.needed_writers(map).any(|origin| origin == writer))
     }
@@ -286,7 +286,7 @@ impl Receiving {
         scope: VectorScope,
     ) {
         let pause = part(env.config.interval, 2);
-        let is_over = |requested| env.now.saturating_since(requested) >= pause;
+        let is_over = |requested| env.now - requested >= pause;
         if self.counter_requested_at.is_none_or(is_over)
             && self.admit_request(env, peer.origin, purpose, &advertised)
         {
@@ -463,7 +463,7 @@ impl Receiving {
             outcome,
             ChunkOutcome::Merging | ChunkOutcome::Applied { .. }
         );
-        let is_slow = env.now.saturating_since(fetch.began) > env.link_intervals(1);
+        let is_slow = env.now - fetch.began > env.link_intervals(1);
         if is_complete {
             self.is_step = head.end == ChunkEnd::Step;
         }
@@ -548,9 +548,7 @@ impl Receiving {
     /// Takes an RTT sample if the chunk answers a request. Loss can only inflate a sample.
     fn sample_rtt(&mut self, now: Instant, peer: Origin) {
         if let Some((_, requested_at)) = self.requested.take_if(|(to, _)| *to == peer) {
-            self.sources
-                .rtt
-                .update_with_upper_bound(now.saturating_since(requested_at));
+            self.sources.rtt.update_with_upper_bound(now - requested_at);
         }
     }
 }

@@ -133,7 +133,7 @@ impl Sending {
 
     /// The number of peers that are fetching a large write.
     pub(crate) fn count_large_transfers(&mut self, now: Instant) -> usize {
-        let is_active = |at: Instant| now.saturating_since(at) < LARGE_TRANSFER_TIMEOUT;
+        let is_active = |at: Instant| now - at < LARGE_TRANSFER_TIMEOUT;
         self.large_transfers.retain(|(_, at)| is_active(*at));
         self.large_transfers.len()
     }

@@ -81,7 +81,7 @@ impl Ended {
     ) -> ControlFlow<Receipt> {
         match self.asked_again_at {
             Some(_) if head.after.is_beginning() => ControlFlow::Continue(()),
-            Some(at) if now.saturating_since(at) < timeout => ControlFlow::Break(Receipt::Deferred),
+            Some(at) if now - at < timeout => ControlFlow::Break(Receipt::Deferred),
             _ => ControlFlow::Break(Receipt::Unwanted),
         }
     }
@@ -170,8 +170,7 @@ impl Sources {
 
     /// Whether another delta may join those in progress, which must have reached `min_age`.
     fn has_capacity(&self, now: Instant, min_age: Duration) -> bool {
-        let is_slow =
-            |fetch: &Fetch| now.saturating_since(fetch.since) >= min_age && now >= self.next_trial;
+        let is_slow = |fetch: &Fetch| now - fetch.since >= min_age && now >= self.next_trial;
         self.sequel.is_none() && self.active().count() < MAX_FETCHES && self.active().all(is_slow)
     }
 
@@ -220,7 +219,7 @@ impl Sources {
         let unused = peers.filter(|peer| self.get(*peer).is_none());
         let peer = unused.min_by_key(|peer| (peer.id <= last, peer.id))?;
         // A peer with nothing to send does not answer.
-        let until = env.now.saturating_add(part(self.trial_time(env), 2));
+        let until = env.now + part(self.trial_time(env), 2);
         (self.candidate, self.last_challenger) = (Some((peer, until)), Some(peer.id));
         Some(peer)
     }
@@ -260,7 +259,7 @@ impl Sources {
         self.sequel = (is_wanted && sequel.requests <= MIN_IGNORED_REQUESTS).then(|| Sequel {
             is_announced: false,
             requests: sequel.requests.saturating_add(1),
-            request_at: now.saturating_add(timeout),
+            request_at: now + timeout,
             ..sequel
         });
         self.sequel.map(|it| it.peer)
@@ -387,9 +386,7 @@ impl Sources {
     /// is dropped unless it was much faster. The former source is dropped once it is the smaller.
     pub(crate) fn compare(&mut self, env: &Env, map: &Map) {
         let (began, time) = (env.now, self.trial_time(env));
-        let due = self
-            .iter_mut()
-            .find(|it| began.saturating_since(it.trial.began) >= time);
+        let due = self.iter_mut().find(|it| began - it.trial.began >= time);
         let next = Trial {
             began,
             ..Trial::default()
@@ -398,7 +395,7 @@ impl Sources {
         let Some((trial, peer)) = due.filter(|(_, peer)| self.is_duplicate(map, *peer)) else {
             return;
         };
-        self.next_trial = began.saturating_add(TRIAL_BACKOFF.delay(time, self.failed_trials));
+        self.next_trial = began + TRIAL_BACKOFF.delay(time, self.failed_trials);
         if trial.own_bytes <= trial.rival_bytes.saturating_mul(TRIAL_SPEEDUP) {
             self.discard(env, |fetch| fetch.peer() == Some(peer));
             self.failed_trials = self.failed_trials.saturating_add(1);
@@ -439,7 +436,7 @@ impl Sources {
             session,
             completed_as_of,
             asked_again_at: None,
-            until: env.now.saturating_add(env.link_intervals(ENDED_INTERVALS)),
+            until: env.now + env.link_intervals(ENDED_INTERVALS),
         });
     }
 

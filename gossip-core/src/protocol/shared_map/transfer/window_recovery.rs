@@ -50,7 +50,7 @@ impl WindowRecovery {
     /// keep arriving, the missing ones may too.
     pub(super) fn on_chunk(&mut self, now: Instant) {
         if self.retransmissions == 0 {
-            let since = now.saturating_since(self.heard_at);
+            let since = now - self.heard_at;
             self.spacing = moving_average(self.spacing, since);
         }
         self.heard_at = now;
@@ -79,7 +79,7 @@ impl WindowRecovery {
         };
         let timeout = timeout.max(self.spacing.saturating_mul(CHUNK_GAP_FACTOR));
         let pause = CHUNK_BACKOFF.delay(timeout, self.retransmissions);
-        self.heard_at.saturating_add(pause)
+        self.heard_at + pause
     }
 
     /// Records a retransmission request. Returns the vector that a sender needs if it has dropped

@@ -86,13 +86,13 @@ impl Receiving {
         self.sources.on_round(env.now);
         // A peer with nothing to send does not answer, so a later chunk is no RTT sample.
         self.requested.take_if(|(peer, at)| {
-            self.sources.get(*peer).is_none() && env.now.saturating_since(*at) > env.config.interval
+            self.sources.get(*peer).is_none() && env.now - *at > env.config.interval
         });
         let patience = self.timeout(Duration::ZERO).saturating_mul(2);
         let suspend_after = env.link_intervals(SUSPEND_AFTER_INTERVALS).max(patience);
         let is_old = |it: &mut EarlyChunk| match it.delivery {
             Delivery::Window => true,
-            Delivery::Flow => env.now.saturating_since(it.arrived) > suspend_after,
+            Delivery::Flow => env.now - it.arrived > suspend_after,
         };
         for early in self.early.extract_if(.., is_old) {
             if early.delivery == Delivery::Flow {
@@ -103,7 +103,7 @@ impl Receiving {
         self.early.shrink_to_fit();
         let mut stalled = Vec::new();
         for fetch in self.sources.iter_mut() {
-            let waited = env.now.saturating_since(fetch.progress);
+            let waited = env.now - fetch.progress;
             let is_heard = core::mem::take(&mut fetch.ignored.is_heard_in_round);
             let is_live = fetch.peer().is_some_and(|it| is_live(&members.table, it));
             // A flow pauses by itself for an RTT or a probe timeout, unless its sender is down.
@@ -146,7 +146,7 @@ impl Receiving {
             };
             // Only its sender can resume a delta, and it may never do so.
             let is_orphaned = !fetch.peer().is_some_and(may_return) || is_ignored(fetch);
-            let waited = env.now.saturating_since(fetch.progress);
+            let waited = env.now - fetch.progress;
             let is_overdue = waited > env.intervals(MAX_STALLED_INTERVALS);
             fetch.is_stalled() && (is_orphaned || is_overdue || fetch.is_redundant(map))
         });
