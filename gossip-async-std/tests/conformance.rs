@@ -1,6 +1,5 @@
 //! The adapter suite over each built-in transport.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use async_std::future::timeout;
@@ -9,7 +8,7 @@ use conformance::suite::{
     self, Adapter, GetCalls, NoEvent, PollEvent, SetSeeds, Setup, Spec, StartError, Variant,
 };
 use futures_lite::StreamExt;
-use gossip_async_std::gossip_core::{self, Command, CommandError, Event, Node};
+use gossip_async_std::gossip_core::{self, Event};
 
 struct AsyncStd(Setup);
 
@@ -48,24 +47,7 @@ impl Adapter for AsyncStd {
 }
 
 conformance::impl_calls!(async Handle);
-
-impl suite::Handle for Handle {
-    fn command(&self, command: Command) -> Result<(), CommandError> {
-        self.0.command(command)
-    }
-
-    fn read<R: Send + 'static>(&self, view: impl FnOnce(&Node) -> R + Send + 'static) -> R {
-        self.0.read(view)
-    }
-
-    fn local_addr(&self) -> SocketAddr {
-        self.0.local_addr()
-    }
-
-    fn shutdown(&self) {
-        self.0.shutdown();
-    }
-}
+conformance::impl_handle!(Handle);
 
 impl suite::Events for Events {
     fn next(&mut self, max_wait: Duration) -> Result<Event, NoEvent> {

@@ -1,12 +1,11 @@
 //! The adapter suite over each built-in transport.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use conformance::suite::{
     self, Adapter, GetCalls, NoEvent, SetSeeds, Setup, Spec, StartError, Variant,
 };
-use gossip_mio::gossip_core::{self, Command, CommandError, Event, Node};
+use gossip_mio::gossip_core::{self, Event};
 
 struct Mio(Setup);
 
@@ -41,24 +40,7 @@ impl Adapter for Mio {
 }
 
 conformance::impl_calls!(blocking Handle);
-
-impl suite::Handle for Handle {
-    fn command(&self, command: Command) -> Result<(), CommandError> {
-        self.0.command(command)
-    }
-
-    fn read<R: Send + 'static>(&self, view: impl FnOnce(&Node) -> R + Send + 'static) -> R {
-        self.0.read(view)
-    }
-
-    fn local_addr(&self) -> SocketAddr {
-        self.0.local_addr()
-    }
-
-    fn shutdown(&self) {
-        self.0.shutdown();
-    }
-}
+conformance::impl_handle!(Handle);
 
 impl suite::Events for Events {
     fn next(&mut self, timeout: Duration) -> Result<Event, NoEvent> {

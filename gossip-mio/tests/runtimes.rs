@@ -1,12 +1,11 @@
 //! Runs the adapter suite against the non-blocking interface, under three async runtimes.
 
-use std::net::SocketAddr;
 use std::sync::LazyLock;
 use std::time::Duration;
 
 use conformance::suite::{self, Adapter, GetCalls, NoEvent, PollEvent, SetSeeds, Spec, StartError};
 use futures_lite::{FutureExt, StreamExt};
-use gossip_mio::gossip_core::{self, Command, CommandError, Event, Node};
+use gossip_mio::gossip_core::{self, Event};
 use gossip_mio::nonblocking;
 
 static TOKIO: LazyLock<tokio::runtime::Runtime> =
@@ -67,24 +66,7 @@ impl Adapter for Runtime {
 }
 
 conformance::impl_calls!(async Handle);
-
-impl suite::Handle for Handle {
-    fn command(&self, command: Command) -> Result<(), CommandError> {
-        self.0.command(command)
-    }
-
-    fn read<R: Send + 'static>(&self, view: impl FnOnce(&Node) -> R + Send + 'static) -> R {
-        self.0.read(view)
-    }
-
-    fn local_addr(&self) -> SocketAddr {
-        self.0.local_addr()
-    }
-
-    fn shutdown(&self) {
-        self.0.shutdown();
-    }
-}
+conformance::impl_handle!(Handle);
 
 impl suite::Events for Events {
     fn next(&mut self, max_wait: Duration) -> Result<Event, NoEvent> {

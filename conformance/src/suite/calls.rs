@@ -115,6 +115,37 @@ pub fn block_on<T>(timeout: Duration, future: impl Future<Output = T>) -> Option
     }
 }
 
+/// Implements [`Handle`](crate::suite::Handle) for a tuple struct whose first field is a handle
+/// with methods of the same names. The crate `gossip_core` must be in scope.
+#[macro_export]
+macro_rules! impl_handle {
+    ($handle:ty) => {
+        impl $crate::suite::Handle for $handle {
+            fn command(
+                &self,
+                command: gossip_core::Command,
+            ) -> Result<(), gossip_core::CommandError> {
+                self.0.command(command)
+            }
+
+            fn read<R: Send + 'static>(
+                &self,
+                view: impl FnOnce(&gossip_core::Node) -> R + Send + 'static,
+            ) -> R {
+                self.0.read(view)
+            }
+
+            fn local_addr(&self) -> ::core::net::SocketAddr {
+                self.0.local_addr()
+            }
+
+            fn shutdown(&self) {
+                self.0.shutdown();
+            }
+        }
+    };
+}
+
 /// Implements [`Calls`](crate::suite::Calls) for a tuple struct whose first field is a handle.
 ///
 /// The arguments are `blocking` or `async`, and the struct. The crate `gossip_core` must be in

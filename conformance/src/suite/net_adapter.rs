@@ -1,14 +1,13 @@
 //! The suite's traits, implemented once for all adapters that are built on `gossip_net::Builder`.
 
 use core::time::Duration;
-use std::net::SocketAddr;
 
 use futures_lite::StreamExt;
-use gossip_core::{Command, CommandError, Event, Node};
+use gossip_core::Event;
 use gossip_net::{Config, SpawnError};
 
 use super::adapter::{
-    Ability, Adapter, Events, Handle, NoEvent, PollEvent, Room, SetSeeds, Spec, StartError,
+    Ability, Adapter, Events, NoEvent, PollEvent, Room, SetSeeds, Spec, StartError,
 };
 use super::calls::{GetCalls, block_on};
 use super::setup::Setup;
@@ -77,8 +76,8 @@ impl Adapter for NetAdapter {
     }
 }
 
-/// A [`gossip_net::Handle`] with the suite's [`Handle`] and [`Calls`](super::Calls). An
-/// [`Adapter`] of your own can create one with `into()`.
+/// A [`gossip_net::Handle`] with the suite's [`Handle`](super::Handle) and
+/// [`Calls`](super::Calls). An [`Adapter`] of your own can create one with `into()`.
 #[derive(Clone, Debug)]
 pub struct NetHandle(gossip_net::Handle, Valve);
 
@@ -89,24 +88,7 @@ impl From<gossip_net::Handle> for NetHandle {
 }
 
 crate::impl_calls!(async NetHandle);
-
-impl Handle for NetHandle {
-    fn command(&self, command: Command) -> Result<(), CommandError> {
-        self.0.command(command)
-    }
-
-    fn read<R: Send + 'static>(&self, view: impl FnOnce(&Node) -> R + Send + 'static) -> R {
-        self.0.read(view)
-    }
-
-    fn local_addr(&self) -> SocketAddr {
-        self.0.local_addr()
-    }
-
-    fn shutdown(&self) {
-        self.0.shutdown();
-    }
-}
+crate::impl_handle!(NetHandle);
 
 impl Events for gossip_net::Events {
     fn next(&mut self, timeout: Duration) -> Result<Event, NoEvent> {
