@@ -7,7 +7,7 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPException, HTTPResponse
 from pathlib import Path
@@ -31,6 +31,16 @@ class Agent:
     def written_bytes(self) -> int:
         """The bytes passed to write calls, which leaves out sockets."""
         return int(Path(f"/proc/{self.pid}/io").read_text().split("wchar:")[1].split()[0])
+
+    def store_mib(self) -> float:
+        """The disk space of the store. Its reserve has no name, so this reads the descriptors."""
+        state, blocks = Path(self.socket).resolve().with_name("state"), {}
+        for descriptor in Path(f"/proc/{self.pid}/fd").iterdir():
+            with suppress(FileNotFoundError):
+                if descriptor.readlink().is_relative_to(state):
+                    file = descriptor.stat()
+                    blocks[file.st_ino] = file.st_blocks
+        return sum(blocks.values()) * 512 / 2**20
 
     def cpu_s(self) -> float:
         # The id that clock_getcpuclockid returns on Linux.

@@ -1,5 +1,6 @@
 """Workloads on the map. Each takes a binary and a multiple of its usual size."""
 
+import json
 import random
 import statistics
 import subprocess
@@ -17,6 +18,8 @@ Figures = dict[str, float]
 BATCH_KEYS = 500
 LIVE_KEYS = 1000
 POOL_SIZE = 12
+STORE_BYTES = 16 << 20
+EXPIRY_MS = 4_000_000_000_000
 # Longer than a store delays a commit.
 SETTLE_S = 2
 
@@ -57,21 +60,28 @@ def replicate(client: Client) -> None:
     client.post("/v1/wait_replicated", {"peers": 1, "timeout_s": 60})
 
 
-def join(binary: str, seed: Agent, stored: bool) -> Figures:
-    with start(binary, seed, stored) as agent, closing(Client(agent)) as client:
+def commit(agent: Agent) -> None:
+    """Waits until everything that the agent holds is on the disk, if it has a store."""
+    with closing(Client(agent)) as client:
         # A write is acknowledged once everything before it is on the disk.
         deadline = time.monotonic() + TIMEOUT_S
         while time.monotonic() < deadline:
             with suppress(UnavailableError):
                 client.post("/v1/put", {"key": short_key(0), "value": ""})
-                who = "newcomer with a store" if stored else "newcomer"
-                return {
-                    f"{who}: peak MiB": peak(agent),
-                    f"{who}: final MiB": agent.memory_mib("VmRSS"),
-                    f"{who}: CPU s": agent.cpu_s(),
-                }
+                return
             time.sleep(0.1)
-    raise TimeoutError("the newcomer did not store the map")
+    raise TimeoutError("the agent did not store the map")
+
+
+def join(binary: str, seed: Agent, stored: bool) -> Figures:
+    with start(binary, seed, stored) as agent:
+        commit(agent)
+        who = "newcomer with a store" if stored else "newcomer"
+        return {
+            f"{who}: peak MiB": peak(agent),
+            f"{who}: final MiB": agent.memory_mib("VmRSS"),
+            f"{who}: CPU s": agent.cpu_s(),
+        }
 
 
 def idle(binary: str, _scale: int) -> Figures:
@@ -185,6 +195,89 @@ def disk(binary: str, scale: int) -> Figures:
         }
 
 
+def load(binary: str, agent: Agent, entries: Iterable[object]) -> None:
+    lines = "".join(f"{json.dumps(entry)}\n" for entry in entries)
+    command = [binary, "import", "-", f"--socket={agent.socket}", f"--timeout={TIMEOUT_S}s"]
+    subprocess.run(command, input=lines, text=True, check=True, stdout=subprocess.DEVNULL)
+
+
+def store_sizes(binary: str, size: int) -> Figures:
+    with start(binary, stored=True) as agent:
+
+        def measure() -> float:
+            # Compaction follows a commit, and precedes the next one.
+            commit(agent)
+            return agent.store_mib()
+
+        def rewrite(letter: str) -> None:
+            numbers = range(STORE_BYTES // size)
+            load(binary, agent, ({"key": f"key/{n:012}", "value": letter * size} for n in numbers))
+
+        rewrite("a")
+        figures = {f"{size} B, imported: MiB": measure()}
+        for letter in "bcd":
+            rewrite(letter)
+        figures[f"{size} B, overwritten: MiB"] = measure()
+        delete = [binary, "delete", "--all", f"--socket={agent.socket}", f"--timeout={TIMEOUT_S}s"]
+        subprocess.run(delete, check=True, stdout=subprocess.DEVNULL)
+        return figures | {f"{size} B, deleted: MiB": measure()}
+
+
+def store(binary: str, _scale: int) -> Figures:
+    """16 MiB of values of several sizes are stored, overwritten three times and deleted."""
+    sizes = (100, 1000, 10_000, 1 << 20)
+    return dict(figure for size in sizes for figure in store_sizes(binary, size).items())
+
+
+def mixed_entry(number: int) -> dict[str, object]:
+    """Mostly text, and a tenth each of counters, binary values, set elements and TTLs."""
+    kinds: dict[int, dict[str, object]] = {
+        1: {"counter": number},
+        2: {"value": {"hex": f"ff{number:032x}"}},
+        3: {"value": "", "policy": "merge"},
+        4: {"value": "v", "expires_ms": EXPIRY_MS},
+    }
+    return {"key": key(number)} | kinds.get(number % 10, {"value": f"{number:064}"})
+
+
+def check_copy(binary: str, copy: Agent, keys: int) -> None:
+    exported = subprocess.check_output([binary, "export", f"--socket={copy.socket}"])
+    for number, line in zip(range(keys), exported.splitlines(), strict=True):
+        entry = json.loads(line)
+        # An expiry time can move by the few milliseconds that its write takes.
+        if abs(entry.get("expires_ms", 0) - EXPIRY_MS) < 1000:
+            entry["expires_ms"] = EXPIRY_MS
+        if entry != mixed_entry(number):
+            raise ValueError(f"the copy has {entry} instead of {mixed_entry(number)}")
+
+
+def transfer(binary: str, scale: int) -> Figures:
+    """gossip export is piped into gossip import, with 50,000 keys. The copy must be equal."""
+    with start(binary) as source, start(binary) as copy:
+        keys, import_mib = 50_000 * scale, 0.0
+        load(binary, source, map(mixed_entry, range(keys)))
+        began, before = time.monotonic(), source.cpu_s() + copy.cpu_s()
+        export = [binary, "export", f"--socket={source.socket}"]
+        command = [binary, "import", "-", f"--socket={copy.socket}"]
+        with subprocess.Popen(export, stdout=subprocess.PIPE) as exporter:
+            importer = subprocess.Popen(command, stdin=exporter.stdout, stdout=subprocess.DEVNULL)
+            while importer.poll() is None:
+                # A process that has just ended reports no memory.
+                with suppress(IndexError):
+                    import_mib = peak(Agent(importer.pid, copy.socket))
+                time.sleep(0.05)
+        if importer.returncode:
+            raise subprocess.CalledProcessError(importer.returncode, command)
+        figures = {
+            "s": time.monotonic() - began,
+            "agents: CPU µs per key": (source.cpu_s() + copy.cpu_s() - before) * 1e6 / keys,
+            "copy: peak MiB": peak(copy),
+            "import: peak MiB": import_mib,
+        }
+        check_copy(binary, copy, keys)
+        return figures
+
+
 def ls(binary: str, scale: int) -> Figures:
     """gossip ls lists 50,000 values of 100 bytes."""
     with start(binary) as agent, closing(Client(agent)) as client:
@@ -214,6 +307,19 @@ def full(binary: str, _scale: int) -> Figures:
 
 ROWS: dict[str, Callable[[str, int], Figures]] = {
     row.__name__: row
-    for row in (idle, deletes, expiries, batches, rewrites, requests, newcomer, disk, ls, full)
+    for row in (
+        idle,
+        deletes,
+        expiries,
+        batches,
+        rewrites,
+        requests,
+        newcomer,
+        disk,
+        store,
+        transfer,
+        ls,
+        full,
+    )
 }
-UNSCALED = ("idle", "full")
+UNSCALED = ("idle", "store", "full")

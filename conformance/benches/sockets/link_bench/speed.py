@@ -1,13 +1,14 @@
 """The speed and overhead of transfers beside those of TCP. These rows have no required value."""
 
 import os
+import re
 import statistics
 import time
 from collections.abc import Callable, Iterator
 from functools import partial
 
-from .base import Options, now, require, wait_until
-from .hosts import FAST_BITS_PER_SECOND
+from .base import Options, now, require, run, wait_until
+from .hosts import FAST_BITS_PER_SECOND, switched_hosts
 from .network import Agent, Flow, Network, has_map_of
 
 
@@ -52,6 +53,25 @@ def bytes_sent(options: Options) -> Iterator[str]:
             f"{size / 1e6:g} MB at 200 kbit/s: {bound}{sent / size:.2f}x the bytes needed, in "
             f"{took:.0f} s (TCP {tcp_source.bytes_sent / max(1, flow.received):.2f}x, in "
             f"{flow.last_received - flow.began:.0f} s); {failures}"
+        )
+
+
+def long_queue(options: Options) -> Iterator[str]:
+    rate = 1e6
+    with Network(options) as network:
+        source, target = switched_hosts(0.4, rate, rate)
+        holder = network.start(source)
+        size = holder.fill(options.megabytes or 20)
+        timeout = options.timeout or 30 + 2 * size * 8 / rate
+        began = now()
+        is_done = wait_until(has_map_of(holder, network.start(target)), timeout, step=0.25)
+        took = now() - began
+        queue = run(f"tc -s qdisc show dev {target.name}")
+        sent, dropped = map(int, re.findall(r"(\d+) pkt \(dropped (\d+)", queue)[0])
+        bound = "" if is_done else "unfinished, under "
+        yield (
+            f"{size / 1e6:g} MB at 1 Mbit/s: {bound}{size * 8 / rate / took:.1%} of the link, in "
+            f"{took:.0f} s; {dropped / (sent + dropped):.2%} of packets lost; {network.failures()}"
         )
 
 
@@ -134,6 +154,7 @@ def lossy(options: Options) -> Iterator[str]:
 ROWS: dict[str, Callable[[Options], Iterator[str]]] = {
     "catch-up": catch_up,
     "bytes": bytes_sent,
+    "long-queue": long_queue,
     "small-write": small_write,
     "loss": lossy,
 }
