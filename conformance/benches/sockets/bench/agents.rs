@@ -48,10 +48,10 @@ fn run(bench: &Bench, side: Side) -> Outcome<Figures> {
 }
 
 /// A network namespace, which exists as long as a process is in it.
-struct Namespace(Process);
+pub(crate) struct Namespace(Process);
 
 impl Namespace {
-    fn new() -> Outcome<Self> {
+    pub(crate) fn new() -> Outcome<Self> {
         let script = "ip link set lo up && echo up && exec cat";
         let arguments = ["--user", "--map-root-user", "--net", "sh", "-c", script];
         Process::start(Command::new("unshare").args(arguments))
@@ -63,7 +63,7 @@ impl Namespace {
 
     /// `nsenter` and the shell replace themselves, so the process id is the program's. The shell
     /// redirects standard error, where each agent warns about having a single seed.
-    fn command(&self, program: impl AsRef<OsStr>) -> Command {
+    pub(crate) fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new("nsenter");
         command
             .args(["--user", "--net", "--preserve-credentials", "--target"])
@@ -102,7 +102,7 @@ fn name(number: usize) -> String {
     format!("agent-{number:03}")
 }
 
-fn address(port_offset: u16) -> String {
+pub(crate) fn address(port_offset: u16) -> String {
     format!("127.0.0.1:{}", FIRST_PORT + port_offset)
 }
 

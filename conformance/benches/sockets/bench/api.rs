@@ -80,8 +80,8 @@ fn request_rate(bench: &Bench, protocol: &str, socket: &Path) -> Outcome<f64> {
     wait_until("the server listens", || Ok(socket.exists()))?;
     let mut command = Command::new(&bench.current.node);
     let clients = Process::start(command.args(["requests", protocol]).arg(socket))?;
-    clients.ask(&format!("requests {CLIENTS} {WARM_UP_MILLIS}"))?;
+    clients.ask(&format!("requests {CLIENTS} {WARM_UP_MILLIS} 0"))?;
     Ok(clients
-        .ask(&format!("requests {CLIENTS} {MEASURED_MILLIS}"))?
+        .ask(&format!("requests {CLIENTS} {MEASURED_MILLIS} 0"))?
         .parse()?)
 }

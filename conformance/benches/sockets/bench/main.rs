@@ -10,6 +10,7 @@
 
 mod agents;
 mod api;
+mod api_cpu;
 mod cluster;
 #[allow(dead_code, unreachable_pub, reason = "shared with the simulator")]
 #[path = "../../../src/pipe.rs"]
@@ -119,7 +120,7 @@ fn run(options: &Options) -> Outcome<()> {
 
     let scope = if lines
         .iter()
-        .any(|line| matches!(line.row, Row::Agents | Row::Api))
+        .any(|line| matches!(line.row, Row::Agents | Row::Api | Row::ApiCpu))
     {
         Scope::NodeAndAgent
     } else {

@@ -9,7 +9,8 @@ use clap::ValueEnum;
 
 use crate::agents::AGENTS;
 use crate::api::API;
-use crate::replication::{BUSY, CATCH_UP, CPU, MAX_RATE, READS};
+use crate::api_cpu::API_CPU;
+use crate::replication::{BUSY, CATCH_UP, CPU, LOOKUPS, MAX_RATE, READS};
 use crate::trial::Side::{self, Baseline, LowTraffic, Redis, RedisTls, Serf, Tcp, Udp};
 use crate::trial::{Results, Trial};
 use crate::variant::Variant::{self, Encrypted, Events, Plain, Stored, Writers};
@@ -27,12 +28,16 @@ pub(crate) enum Row {
     Tcp,
     /// Reads from two threads, beside one
     Reads,
+    /// The time of `Node::get`, beside a `HashMap`
+    Lookups,
     /// Latency and delivered rate while other processes keep every core busy
     Busy,
     /// Latency, crash detection and idle cost of agents, beside Serf
     Agents,
     /// Writes per second through the control socket, beside unpipelined Redis SET
     Api,
+    /// The agent's CPU per write through the control socket, with and without event streams
+    ApiCpu,
 }
 
 /// One measurement, which appears in the table of each of its peers.
@@ -169,6 +174,36 @@ pub(crate) const LINES: &[Line] = &[
     )
     .beside(&[(Baseline, "")]),
     line(
+        Row::Lookups,
+        &LOOKUPS,
+        "get_10k",
+        "`Node::get`, 10,000 keys, beside a `HashMap` (ns)",
+    )
+    .peer_figure("table_10k")
+    .beside(&[(Udp, "≤ 2.5")]),
+    line(
+        Row::Lookups,
+        &LOOKUPS,
+        "get_10k",
+        "`Node::get`, 10,000 keys (ns)",
+    )
+    .beside(&[(Baseline, "")]),
+    line(
+        Row::Lookups,
+        &LOOKUPS,
+        "get_300k",
+        "`Node::get`, 300,000 keys, beside a `HashMap` (ns)",
+    )
+    .peer_figure("table_300k")
+    .beside(&[(Udp, "≤ 2.5")]),
+    line(
+        Row::Lookups,
+        &LOOKUPS,
+        "get_300k",
+        "`Node::get`, 300,000 keys (ns)",
+    )
+    .beside(&[(Baseline, "")]),
+    line(
         Row::Busy,
         &BUSY,
         "p99_10k",
@@ -251,6 +286,20 @@ pub(crate) const LINES: &[Line] = &[
     )
     .peer_figure("requests")
     .beside(&[(Redis, "")]),
+    line(
+        Row::ApiCpu,
+        &API_CPU,
+        "api_cpu",
+        "Agent CPU per write, 16 clients (µs)",
+    )
+    .beside(&[(Baseline, "≤ 1")]),
+    line(
+        Row::ApiCpu,
+        &API_CPU,
+        "api_cpu_streams",
+        "The same, beside 100 event streams (µs)",
+    )
+    .beside(&[(Baseline, "≤ 1")]),
 ];
 
 /// The runs of one variant of a trial.

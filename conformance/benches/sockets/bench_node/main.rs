@@ -15,6 +15,7 @@
 
 #![allow(unexpected_cfgs, reason = "the benchmark sets `baseline`")]
 
+mod lookups;
 mod node;
 mod redis;
 #[cfg(unix)]

@@ -41,28 +41,53 @@ pub(crate) const RESP: Protocol = Protocol {
     end: b"\r\n",
 };
 
-/// Answers `requests CLIENTS MILLIS` with the successful requests per second.
+/// Answers `requests CLIENTS MILLIS PAUSE_MICROS` with the successful requests per second.
+/// `follow STREAMS` opens event streams of an agent, and reads them until the process ends.
 pub(crate) fn run(protocol: &Protocol, socket: &str) -> Outcome<()> {
-    serve(|command, numbers| {
-        let ("requests", &[clients, millis]) = (command, numbers) else {
-            return Err(format!("invalid command: {command} {numbers:?}").into());
-        };
-        let began = Instant::now();
-        let end = began + Duration::from_millis(millis);
-        let requests: io::Result<u32> = thread::scope(|scope| {
-            let start = |client| scope.spawn(move || write_until(end, protocol, socket, client));
-            let threads: Vec<_> = (0..clients).map(start).collect();
-            let panicked = |_| io::Error::other("a client panicked");
-            threads
-                .into_iter()
-                .map(|thread| thread.join().map_err(panicked)?)
-                .sum()
-        });
-        Ok((f64::from(requests?) / began.elapsed().as_secs_f64()).to_string())
+    serve(|command, numbers| match (command, numbers) {
+        ("requests", &[clients, millis, pause]) => {
+            let began = Instant::now();
+            let schedule = (
+                began + Duration::from_millis(millis),
+                Duration::from_micros(pause),
+            );
+            let requests = write_from(clients, |client| {
+                write_until(schedule, protocol, socket, client)
+            })?;
+            Ok((f64::from(requests) / began.elapsed().as_secs_f64()).to_string())
+        }
+        ("follow", &[streams]) => {
+            for _ in 0..streams {
+                let mut stream = UnixStream::connect(socket)?;
+                stream.write_all(b"GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n")?;
+                thread::spawn(move || io::copy(&mut stream, &mut io::sink()));
+            }
+            Ok(String::from("following"))
+        }
+        _ => Err(format!("invalid command: {command} {numbers:?}").into()),
     })
 }
 
-fn write_until(end: Instant, protocol: &Protocol, socket: &str, client: u64) -> io::Result<u32> {
+/// Runs each client on its own thread, and adds up their requests.
+fn write_from(clients: u64, write: impl Fn(u64) -> io::Result<u32> + Sync) -> io::Result<u32> {
+    thread::scope(|scope| {
+        let write = &write;
+        let start = |client| scope.spawn(move || write(client));
+        let threads: Vec<_> = (0..clients).map(start).collect();
+        let panicked = |_| io::Error::other("a client panicked");
+        threads
+            .into_iter()
+            .map(|thread| thread.join().map_err(panicked)?)
+            .sum()
+    })
+}
+
+fn write_until(
+    (end, pause): (Instant, Duration),
+    protocol: &Protocol,
+    socket: &str,
+    client: u64,
+) -> io::Result<u32> {
     let mut stream = UnixStream::connect(socket)?;
     stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
     let (mut message, mut buffer, mut requests) = (Vec::new(), [0; 1024], 0);
@@ -85,6 +110,7 @@ fn write_until(end: Instant, protocol: &Protocol, socket: &str, client: u64) -> 
         }
         message.clear();
         requests += 1;
+        thread::sleep(pause);
     }
     Ok(requests)
 }
