@@ -1,7 +1,7 @@
 //! A sorted index from each key to its first write.
 //!
 //! Keys are kept in sorted pages, like the leaves of a B-tree. Each page, and the list of pages,
-//! stores the common prefix of its keys once, and the next eight bytes of each key (its *head*).
+//! stores the common prefix of its keys once, and the next few bytes of each key (its *head*).
 //! Most comparisons therefore need not read the write.
 //!
 //! Invariants:
@@ -13,8 +13,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use smallvec::SmallVec;
-
+use super::heads::{Heads, WideHead};
 use super::slab::{Held, NO_SLOT, Slab, WriteSlot};
 use crate::base::growth::reserve_more;
 
@@ -27,7 +26,7 @@ pub(crate) struct KeyIndex {
     pages: Vec<Page>,
     len: usize,
     /// The abbreviated lower bounds of all pages but the first.
-    heads: Heads,
+    heads: Heads<WideHead>,
 }
 
 /// A sorted range of keys.
@@ -35,18 +34,9 @@ pub(crate) struct KeyIndex {
 struct Page {
     /// The lower bound: no key in this page is less, and every key in earlier pages is.
     lower_bound: Box<[u8]>,
-    heads: Heads,
+    heads: Heads<u64>,
     /// The first write of each key.
     slots: Vec<WriteSlot>,
-}
-
-/// Prefix-compressed abbreviations of sorted keys.
-#[derive(Clone, Debug, Default)]
-struct Heads {
-    /// The common prefix of the keys. Storing it inline saves a cache miss per lookup.
-    prefix: SmallVec<[u8; 16]>,
-    /// The eight bytes after that prefix, of each key.
-    list: Vec<u64>,
 }
 
 /// The position of a key, or its insertion point.
@@ -59,65 +49,6 @@ pub(crate) struct KeyPosition {
 fn key_at(slab: &Slab, slot: WriteSlot) -> &[u8] {
     debug_assert!(slab.get(slot).is_some(), "a key goes with its last write");
     slab.get(slot).map_or(&[], Held::key)
-}
-
-impl Heads {
-    /// Builds the abbreviations of the keys of `items`, which are sorted by key.
-    fn of<'a, T>(items: &'a [T], key: impl Fn(&'a T) -> &'a [u8]) -> Self {
-        let first = items.first().map(&key).unwrap_or_default();
-        let last = items.last().map(&key).unwrap_or_default();
-        let common = first.iter().zip(last).take_while(|(a, b)| a == b).count();
-        let mut heads = Self {
-            prefix: first.get(..common).unwrap_or_default().into(),
-            list: Vec::new(),
-        };
-        heads.list = items.iter().map(|item| heads.head(key(item))).collect();
-        heads
-    }
-
-    /// The eight bytes of a key after the common prefix, zero-padded, as an integer that sorts in
-    /// the same order as the bytes.
-    fn head(&self, key: &[u8]) -> u64 {
-        let rest = key.get(self.prefix.len()..).unwrap_or_default();
-        if let Some(head) = rest.first_chunk() {
-            return u64::from_be_bytes(*head);
-        }
-        let shifts = [56_u32, 48, 40, 32, 24, 16, 8];
-        (rest.iter().zip(shifts)).fold(0, |head, (byte, shift)| head | u64::from(*byte) << shift)
-    }
-
-    /// The range of keys that have the same abbreviation as `key`. Earlier keys are less, and later
-    /// ones greater.
-    fn same_head(&self, key: &[u8]) -> Range<usize> {
-        if !key.starts_with(&self.prefix) {
-            let at = if *key < *self.prefix {
-                0
-            } else {
-                self.list.len()
-            };
-            return at..at;
-        }
-        let head = self.head(key);
-        let start = self.list.partition_point(|other| *other < head);
-        let rest = self.list.get(start..).unwrap_or_default();
-        // Abbreviations are mostly distinct, and a second search would miss the cache again.
-        let count = match rest.get(1) == Some(&head) {
-            true => rest.partition_point(|other| *other == head),
-            false => usize::from(rest.first() == Some(&head)),
-        };
-        start..start.saturating_add(count)
-    }
-
-    /// Inserts a key's abbreviation. Returns `false` if the list is empty or the key lacks the
-    /// common prefix, in which case the caller must rebuild the list.
-    fn insert(&mut self, index: usize, key: &[u8]) -> bool {
-        let fits = !self.list.is_empty() && key.starts_with(&self.prefix);
-        if fits {
-            reserve_more(&mut self.list, 1);
-            self.list.insert(index, self.head(key));
-        }
-        fits
-    }
 }
 
 impl Page {

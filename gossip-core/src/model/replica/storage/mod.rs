@@ -3,6 +3,7 @@
 pub(super) mod activity;
 pub(super) mod apply_order;
 mod collected_stamps;
+mod heads;
 pub(super) mod journal;
 pub(super) mod key_index;
 pub(super) mod logs;
