@@ -70,5 +70,7 @@ impl WorkSchedule {
 /// glibc coalesces small freed blocks only at the next large allocation, all at once. After a
 /// million values have expired, that would stall some later call for a tenth of a second.
 pub(super) fn settle_allocator() {
-    drop(black_box(Vec::<u8>::with_capacity(4096)));
+    if cfg!(all(target_os = "linux", target_env = "gnu")) {
+        drop(black_box(Vec::<u8>::with_capacity(4096)));
+    }
 }
