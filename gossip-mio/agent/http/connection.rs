@@ -11,6 +11,7 @@ use super::message::{HTTP_TIMEOUT, MAX_BODY_BYTES, MAX_HEAD_BYTES, is_timeout, s
 use super::refusal::{Refusal, wrong};
 use super::response::Delimiter;
 use super::slots::{Phase, Slot};
+use crate::platform::system::await_input;
 
 /// How long a connection may be idle between requests. It exceeds the 90 s of Go's client, so that
 /// the client closes first, and the default scrape interval of Prometheus.
@@ -111,6 +112,9 @@ impl Connection {
     pub(crate) fn await_request(&mut self) -> io::Result<()> {
         self.slot.enter(Phase::Idle)?;
         if self.buffered().is_empty() {
+            if !await_input(self.slot.socket(), IDLE_TIMEOUT) {
+                return Err(ErrorKind::TimedOut.into());
+            }
             self.fill(IDLE_TIMEOUT)?;
         }
         // Some clients send a line break after a body (RFC 9112, section 2.2).

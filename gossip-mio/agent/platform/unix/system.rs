@@ -6,8 +6,10 @@ use std::net::TcpStream;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
+use rustix::event::{PollFd, PollFlags, poll};
 use rustix::net::sockopt;
 use rustix::process::{Resource, getrlimit, setrlimit};
+use socket2::Socket;
 
 const NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -23,6 +25,15 @@ pub(crate) fn terminal_width() -> io::Result<u16> {
 /// Quotes a path as one shell word.
 pub(crate) fn shell_quote(path: &str) -> String {
     format!("'{}'", path.replace('\'', r"'\''"))
+}
+
+/// Returns `false` if a socket has stayed silent for `timeout`. The read that follows may still block.
+///
+/// Linux wakes a thread that is blocked in a read of a Unix socket whenever the peer consumes data.
+/// Waiting here instead saves that context switch for each response.
+pub(crate) fn await_input(socket: &Socket, timeout: Duration) -> bool {
+    let mut wanted = [PollFd::new(socket, PollFlags::IN)];
+    poll(&mut wanted, timeout.try_into().ok().as_ref()) != Ok(0)
 }
 
 /// Enables TCP keepalive, so that a vanished client frees its slot in two minutes instead of the

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use socket2::{SockRef, TcpKeepalive};
+use socket2::{SockRef, Socket, TcpKeepalive};
 
 /// The NetBIOS name, which has at most 15 characters. The DNS host name would give existing nodes
 /// new identities.
@@ -15,6 +15,10 @@ pub(crate) fn host_name() -> Option<OsString> {
 
 pub(crate) fn terminal_width() -> io::Result<u16> {
     Ok(ratatui::crossterm::terminal::size()?.0)
+}
+
+pub(crate) const fn await_input(_: &Socket, _: Duration) -> bool {
+    true
 }
 
 pub(crate) fn shell_quote(path: &str) -> String {
