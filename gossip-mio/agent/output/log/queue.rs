@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Write};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{mem, thread};
 
 /// The maximum size of a write that holds several lines. Linux writes this much to a pipe
@@ -12,6 +12,10 @@ const MAX_BATCH_BYTES: usize = 4096;
 
 /// The pause before retrying a write to a full stream that was inherited in non-blocking mode.
 const NONBLOCKING_RETRY: Duration = Duration::from_millis(10);
+
+/// While lines keep arriving, the writer lets them gather for this long instead of being woken for
+/// each.
+const COALESCING_PERIOD: Duration = Duration::from_millis(1);
 
 /// What is specific to one stream.
 pub(crate) struct Hooks {
@@ -45,6 +49,8 @@ struct State {
     dropped: u64,
     /// Whether the writer holds entries that it has not written yet.
     is_writing: bool,
+    /// Whether the reader may be waiting for a queued line before it sends its next command.
+    has_reply: bool,
 }
 
 #[derive(Debug)]
@@ -97,7 +103,10 @@ impl Queue {
     pub(crate) fn push_or_wait(&self, line: String) {
         let shared = &self.0;
         let state = (shared.drained).wait_while(shared.lock(), |state| shared.is_full(state));
-        shared.append(state.unwrap_or_else(PoisonError::into_inner), line);
+        let mut state = state.unwrap_or_else(PoisonError::into_inner);
+        state.has_reply = true;
+        shared.append(state, line);
+        shared.filled.notify_one();
     }
 
     /// The number of lines dropped because the queue was full or a write failed.
@@ -133,6 +142,14 @@ impl Shared {
         }
     }
 
+    /// Waits briefly for more lines, unless there are enough for a write or a reply arrives.
+    fn gather(&self) {
+        let state = self.lock();
+        if state.bytes < MAX_BATCH_BYTES && !state.has_reply {
+            drop(self.filled.wait_timeout(state, COALESCING_PERIOD));
+        }
+    }
+
     /// Waits for entries, and takes as many as fit one write.
     fn next_batch(&self) -> Vec<Entry> {
         let mut state = self.lock();
@@ -154,6 +171,7 @@ impl Shared {
             state.bytes -= bytes;
             batch.extend(state.entries.pop_front());
         }
+        state.has_reply &= !state.entries.is_empty();
         if state.gap > 0 && state.bytes <= self.limit / 2 {
             let gap = mem::take(&mut state.gap);
             state.entries.push_back(Entry::Gap(gap));
@@ -180,17 +198,23 @@ struct Writer<W> {
 
 impl<W: Write> Writer<W> {
     fn run(mut self) {
+        let mut written_at = Instant::now();
         loop {
             let mut batch = self.shared.next_batch();
             if self.lost > 0 {
                 batch.insert(0, Entry::Gap(mem::take(&mut self.lost)));
             }
             self.write_batch(&batch);
+            let previous = mem::replace(&mut written_at, Instant::now());
+            if written_at - previous < 2 * COALESCING_PERIOD {
+                self.shared.gather();
+            }
         }
     }
 
     fn write_batch(&mut self, batch: &[Entry]) {
         let mut bytes = mem::take(&mut self.unfinished);
+        bytes.reserve(MAX_BATCH_BYTES);
         let mut starts = Vec::with_capacity(batch.len());
         for entry in batch {
             starts.push(bytes.len());
