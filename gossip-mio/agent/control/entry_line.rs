@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::api::data::ChangedEntry;
 use crate::http::backlog::{Backlog, Line, MAX_UNSHARED_BYTES};
-use crate::http::response::json_line;
+use crate::output::json::json_line;
 
 /// The average size of a piece's source.
 const PIECE_BYTES: u64 = 32 << 10;

@@ -17,7 +17,7 @@ use crate::api::Timed;
 use crate::api::data::{ChangeKind, ChangedEntry, MapLine};
 use crate::http::message::Request;
 use crate::http::refusal::Refusal;
-use crate::http::response::json_line;
+use crate::output::json::json_line;
 use crate::output::map::is_synced;
 
 /// The size from which clients share a value.

@@ -25,8 +25,8 @@ use crate::base::records::MAX_IMPORT_BYTES;
 use crate::base::{entry, parse, query_timeout};
 use crate::http::message::{BodyLimit, MAX_BODY_BYTES, Request};
 use crate::http::refusal::{Refusal, wrong};
-use crate::http::response::json_line;
 use crate::http::routes::{self, Body};
+use crate::output::json::json_line;
 use crate::output::map;
 use crate::output::report::print_diagnostic;
 use crate::services::journal::EventFilter;
@@ -541,7 +541,7 @@ mod tests {
         let control = control();
         for _ in 0..3 {
             let line = Line::new("isolated", "isolated", Tone::Bad);
-            control.journal.note(&line);
+            control.journal.note(line);
         }
         for (parameters, expected) in [
             ("", 3),
@@ -564,7 +564,7 @@ mod tests {
         let note = || {
             control
                 .journal
-                .note(&Line::new("isolated", "isolated", Tone::Bad))
+                .note(Line::new("isolated", "isolated", Tone::Bad))
         };
         let notices = |parameters: &str| -> Vec<Value> {
             let request = Request::new("GET", &format!("/v1/events?{parameters}"), Vec::new());
@@ -593,7 +593,7 @@ mod tests {
         *stream.deadline.as_mut().unwrap() -= Duration::from_secs(2) + QUERY_GRACE;
         assert!(matches!(next(&stream), Next::Over));
         // A slow reader still gets the recorded events.
-        (control.journal).note(&Line::new("isolated", "isolated", Tone::Bad));
+        (control.journal).note(Line::new("isolated", "isolated", Tone::Bad));
         assert!(matches!(next(&stream), Next::Entry(_)));
     }
 

@@ -23,7 +23,7 @@ use crate::api::data::{ChangeKind, WatchLine};
 use crate::http::backlog::{Backlog, Line};
 use crate::http::message::Request;
 use crate::http::refusal::Refusal;
-use crate::http::response::json_line;
+use crate::output::json::json_line;
 
 /// The result of polling a watch: an update's owner and line.
 type Rendered = Poll<Option<(NodeId, Line)>>;

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant, SystemTime};
 use gossip_mio::gossip_core::{Event, Node, NodeId};
 use gossip_mio::{Config, Events, Faults, HandOver, Handle, NoEvent, TransportKind};
 
+use super::change_rate::ChangeRate;
 use super::event_log::EventLog;
 use super::profiles::Profiles;
 use crate::base::failure::Failure;
@@ -17,6 +18,7 @@ use crate::services::answers;
 use crate::services::diagnosis::Diagnosis;
 use crate::services::diagnosis::log::Log;
 use crate::services::fallback::FallbackLog;
+use crate::services::handlers::Entry;
 use crate::services::peers::Peers;
 use crate::services::tls::TlsLog;
 use crate::services::{journal::Journal, reload::Reload};
@@ -74,6 +76,7 @@ pub(super) struct EventLoop {
     names: Names,
     profiles: Profiles,
     conflicts: Conflicts,
+    change_rate: ChangeRate,
     /// When a send failure was last noticed.
     unsent: Option<Instant>,
     diagnosis_log: Log,
@@ -93,6 +96,7 @@ impl EventLoop {
             names: Names::default(),
             profiles: Profiles::default(),
             conflicts: Conflicts::default(),
+            change_rate: ChangeRate::new(config.node.event_queue),
             unsent: None,
             diagnosis_log: Log::default(),
             tls_log: TlsLog::default(),
@@ -104,15 +108,16 @@ impl EventLoop {
     /// Logs events until the node has stopped.
     pub(super) fn run(mut self, mut events: Events) -> Result<ExitCode, Failure> {
         self.names.remember(self.id, &self.name);
-        self.print(&self.started());
+        self.print(self.started());
         let mut faults = Faults::default();
         let mut conflict = None;
         let mut looked = Instant::now();
         let (mut may_be_ready, mut was_ready) = (false, false);
         let (mut period, mut has_events) = (CHECK_INTERVAL, false);
         loop {
-            match events.next_timeout(period) {
+            match self.change_rate.next(&mut events, period) {
                 Ok(event) => {
+                    self.change_rate.on_event(Instant::now(), &event);
                     (period, has_events) = (CHECK_INTERVAL, true);
                     self.report_event(&event);
                     may_be_ready |= matches!(event, Event::MapSynced | Event::Lagged);
@@ -126,7 +131,7 @@ impl EventLoop {
             // Readiness has no event of its own, and never comes before `MapSynced`.
             if may_be_ready && !was_ready && self.handle.read(Node::readiness).is_ready() {
                 was_ready = true;
-                self.print(&Line::ready());
+                self.print(Line::ready());
             }
             // This also runs under a constant stream of events.
             if looked.elapsed() >= period {
@@ -194,27 +199,27 @@ impl EventLoop {
         let now = self.handle.faults();
         let unresolved = now.unresolved.iter();
         for (seed, reason) in unresolved.filter(|one| !before.unresolved.contains(*one)) {
-            self.print(&Line::unresolved(seed, reason));
+            self.print(Line::unresolved(seed, reason));
         }
         match (&before.store, &now.store) {
-            (None, Some(reason)) => self.print(&Line::store_failed(reason)),
-            (Some(_), None) => self.print(&Line::store_recovered()),
+            (None, Some(reason)) => self.print(Line::store_failed(reason)),
+            (Some(_), None) => self.print(Line::store_recovered()),
             _ => {}
         }
         if now.send > before.send {
             let last = self.unsent.replace(Instant::now());
             if last.is_none_or(|at| at.elapsed() >= SEND_FAILURE_QUIET_PERIOD) {
-                self.print(&Line::unsent());
+                self.print(Line::unsent());
             }
         }
         *before = now;
         let changes = self.fallback_log.as_mut().map(|log| log.poll(&self.handle));
         for line in changes.into_iter().flatten() {
-            self.print(&line);
+            self.print(line);
         }
         if let Some(status) = self.handle.tls().map(|tls| tls.status()) {
             for line in self.tls_log.poll(SystemTime::now().into(), &status) {
-                self.print(&line);
+                self.print(line);
             }
         }
         self.services.diagnosis.tick();
@@ -222,7 +227,7 @@ impl EventLoop {
             .diagnosis_log
             .poll(Instant::now(), &self.services.diagnosis)
         {
-            self.print(&line);
+            self.print(line);
         }
     }
 
@@ -263,17 +268,21 @@ impl EventLoop {
         {
             line = line.with_details("this node has left; no member stays to take its data");
         }
-        self.print(&line);
+        self.print(line);
     }
 
-    fn print(&mut self, line: &Line) {
+    fn print(&mut self, line: Line) {
         let handlers = self.services.reload.handlers();
-        let mut entry = self.services.journal.note(line);
-        // In the log and the streams, n attributes would each repeat all n.
-        if line.event == "attribute_changed" && handlers.has_rule_for(line.event) {
-            entry = self.profiles.added_to(&entry).map_or(entry, Arc::new);
-        }
-        handlers.take(&entry);
+        let noted = self.services.journal.note(line);
+        let line = &noted.line;
+        handlers.take(noted.seq, || {
+            let entry = Entry::new(noted.seq, noted.time, line);
+            // In the log and the streams, n attributes would each repeat all n.
+            match line.event == "attribute_changed" && handlers.has_rule_for(line.event) {
+                true => self.profiles.added_to(&entry).unwrap_or(entry),
+                false => entry,
+            }
+        });
         let is_text = self.log.format() == Format::Text;
         if is_text && line.event == "map_conflict" && !self.conflicts.admit() {
             return;

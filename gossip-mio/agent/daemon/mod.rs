@@ -1,6 +1,7 @@
 //! `gossip agent`: startup, the main loop, signals, standard input and the service manager.
 
 pub(crate) mod agent;
+mod change_rate;
 mod event_log;
 mod event_loop;
 pub(crate) mod help;

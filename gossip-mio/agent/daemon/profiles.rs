@@ -10,7 +10,7 @@ use gossip_mio::gossip_core::{Event, Key, Member, NodeId, Value};
 use serde_json::{Map, json};
 
 use crate::output::report::Line;
-use crate::services::journal::Entry;
+use crate::services::handlers::Entry;
 
 #[derive(Default)]
 struct Profile {

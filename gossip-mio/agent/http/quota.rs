@@ -16,6 +16,10 @@ impl Quota {
         Self(AtomicUsize::new(limit))
     }
 
+    pub(crate) fn unclaimed(&self) -> usize {
+        self.0.load(Ordering::Relaxed)
+    }
+
     /// An empty claim.
     pub(crate) const fn claim(&self) -> Claim<'_> {
         Claim {

@@ -1,7 +1,8 @@
 //! Serialises responses.
 
 use std::borrow::Cow;
-use std::fmt::Write;
+use std::fmt::Write as _;
+use std::io::Write as _;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use httpdate::HttpDate;
@@ -9,7 +10,7 @@ use serde::Serialize;
 
 use super::message::Persistence;
 use super::refusal::Refusal;
-use crate::output::printable::escaped;
+use crate::output::json::json_line;
 
 /// The Unix time of the year 10000, from which on `HttpDate` panics.
 const MAX_DATE_SECONDS: u64 = 253_402_300_800;
@@ -22,6 +23,20 @@ pub(crate) enum Delimiter {
     Length,
     Chunks,
     Close,
+}
+
+impl Delimiter {
+    /// Appends a part of a streamed body to `out`, as a chunk if the body has chunks.
+    pub(crate) fn append_part(self, out: &mut Vec<u8>, part: &[u8]) {
+        if self != Self::Chunks {
+            return out.extend_from_slice(part);
+        }
+        // Writing to a vector cannot fail.
+        let _ = write!(out, "{:x}\r\n", part.len());
+        out.reserve(part.len() + 2);
+        out.extend_from_slice(part);
+        out.extend_from_slice(b"\r\n");
+    }
 }
 
 /// A response, or the beginning of a streamed one.
@@ -91,17 +106,6 @@ impl From<Refusal> for Response {
             _ => response,
         }
     }
-}
-
-pub(crate) fn json_line(value: &impl Serialize) -> Vec<u8> {
-    // The types of the API always serialise.
-    let text = serde_json::to_string(value).unwrap_or_default();
-    let mut line = match text.is_ascii() && !text.contains('\x7f') {
-        true => text.into_bytes(),
-        false => escaped(&text).into_bytes(),
-    };
-    line.push(b'\n');
-    line
 }
 
 const fn reason(status: u16) -> &'static str {

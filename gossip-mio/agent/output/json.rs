@@ -1,9 +1,11 @@
-//! Builds the JSON objects of events.
+//! Builds JSON objects and lines.
 
 use std::time::SystemTime;
 
+use serde::Serialize;
 use serde_json::{Value, json};
 
+use crate::output::printable::escaped;
 use crate::output::report::wall;
 
 /// Prepends the wall-clock `time` field that every event starts with.
@@ -19,4 +21,20 @@ pub(crate) fn joined(first: Value, second: Value) -> Value {
         _ => None,
     });
     Value::Object(fields.flatten().collect())
+}
+
+/// One line of JSON, with its line break and without invisible characters.
+pub(crate) fn json_line(value: &impl Serialize) -> Vec<u8> {
+    // The types of the API always serialise.
+    let mut line = into_escaped(serde_json::to_string(value).unwrap_or_default()).into_bytes();
+    line.push(b'\n');
+    line
+}
+
+/// Escapes the invisible characters of a JSON text. ASCII needs no copy.
+pub(crate) fn into_escaped(text: String) -> String {
+    match text.is_ascii() && !text.contains('\x7f') {
+        true => text,
+        false => escaped(&text),
+    }
 }

@@ -16,13 +16,13 @@ pub(crate) const MAX_MAP_LAG: Duration = Duration::from_secs(5);
 
 /// Describes a change to a key's value.
 pub(crate) fn describe_change(key: &Key, old: Option<&Value>, new: Option<&Value>) -> String {
-    let details = match new {
-        Some(new) => format!("{key} = {}", readable(new)),
-        None => format!("{key} deleted"),
-    };
-    match old {
-        Some(old) => format!("{details} (was {})", readable(old)),
-        None => details,
+    // This runs for every write, and `concat` allocates once.
+    let key = key.as_str();
+    match (old.map(readable), new.map(readable)) {
+        (None, Some(new)) => [key, " = ", &new].concat(),
+        (Some(old), Some(new)) => [key, " = ", &new, " (was ", &old, ")"].concat(),
+        (Some(old), None) => [key, " deleted (was ", &old, ")"].concat(),
+        (None, None) => [key, " deleted"].concat(),
     }
 }
 

@@ -34,7 +34,10 @@ pub(crate) fn preview(bytes: &[u8]) -> &[u8] {
 
 /// Escapes all control and invisible characters, including line breaks.
 pub(crate) fn plain(text: &str) -> String {
-    if text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+    // Without an early exit, this compiles to vector instructions.
+    if (text.bytes()).fold(true, |is_plain, byte| {
+        is_plain & matches!(byte, b' '..=b'~')
+    }) {
         return text.to_owned();
     }
     let mut plain = String::with_capacity(text.len());

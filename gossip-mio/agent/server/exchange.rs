@@ -1,24 +1,23 @@
 //! Serves the requests of one connection, in order.
 
+mod events;
+
 use std::io::{self, BufReader};
 use std::sync::Arc;
 use std::sync::mpsc::RecvTimeoutError;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use serde::Serialize;
 use subtle::ConstantTimeEq;
 
 use super::page;
 use super::parts::write_json_line;
-use crate::api::Timed;
 use crate::base::parse;
 use crate::base::records::MAX_IMPORT_BYTES;
 use crate::control::Control;
 use crate::control::import::ImportMode;
 use crate::control::map::ExportPlan;
 use crate::control::router::{Answer, body_limit, waits_for_disk};
-use crate::http::backlog::{Line, MAX_UNSHARED_BYTES};
 use crate::http::body::Body;
 use crate::http::connection::Connection;
 use crate::http::head::{Framing, Head};
@@ -26,10 +25,10 @@ use crate::http::limits::Limits;
 use crate::http::message::{BodyLimit, HTTP_TIMEOUT, MAX_BODY_BYTES, Persistence, Request};
 use crate::http::quota::{Claim, Quota};
 use crate::http::refusal::Refusal;
-use crate::http::response::{Delimiter, JSON_HEADERS, Response, json_line};
+use crate::http::response::{Delimiter, JSON_HEADERS, Response};
 use crate::http::routes;
 use crate::http::slots::Phase;
-use crate::services::journal::{Entry, EventFilter, Next};
+use crate::output::json::json_line;
 use crate::settings::http::Guard;
 
 /// How long a stream may be silent by default. nginx cuts one after 60 s.
@@ -88,14 +87,6 @@ enum Reply {
     Early(Response),
     /// The response was a stream, which has ended.
     Streamed,
-}
-
-/// The line that marks a gap in an event stream.
-#[derive(Serialize)]
-#[serde(tag = "event", rename = "lagged")]
-struct Lagged {
-    lost: u64,
-    text: &'static str,
 }
 
 impl Service {
@@ -419,109 +410,6 @@ impl Service {
         }
         if connection.has_open_line() {
             connection.write_part(delimiter, &empty_line())?;
-        }
-        end_stream(connection, delimiter)
-    }
-
-    /// Consumes the entry, so that a stalled stream does not keep it after the journal has dropped it.
-    fn event_line(&self, entry: Arc<Entry>) -> Line {
-        if entry.bytes <= MAX_UNSHARED_BYTES {
-            return json_line(&entry.object).into();
-        }
-        let source = format!("event {}", entry.seq).into_bytes().into();
-        self.control
-            .backlog
-            .line((Vec::new(), &[]), vec![source], |_| {
-                json_line(&entry.object)
-            })
-    }
-
-    /// Streams events until the client disconnects or the stream ends.
-    fn events(
-        &self,
-        connection: &Connection,
-        head: &Head,
-        mut wanted: EventFilter,
-    ) -> io::Result<Reply> {
-        // A query's stream is finite, so it needs no slot. It can be evicted if it is not read.
-        let (_slot, writing) = match wanted.query.is_none().then(|| self.stream_slot()) {
-            Some(Ok(slot)) => (Some(slot), Phase::Working),
-            Some(Err(refusal)) => return Ok(Reply::Whole(refusal.into())),
-            None => (None, Phase::Transferring),
-        };
-        let delimiter = line_delimiter(head);
-        let response = Response::new(200, JSON_LINES_HEADERS, Vec::new())
-            .with_header("Gossip-Process", &self.control.journal.process());
-        connection.write(&response.head(delimiter, Persistence::Close))?;
-        if head.omits_body {
-            return Ok(Reply::Streamed);
-        }
-        // A client such as a pager may stop reading for a long time.
-        connection.slot.socket().set_write_timeout(None)?;
-        let write = |line: Line| {
-            self.readmit(head)?;
-            connection.slot.enter(writing)?;
-            connection.write_line(delimiter, line)?;
-            connection.slot.enter(Phase::Working)
-        };
-        // Released commands would count the marker of `since` towards --count.
-        let lacks = |name| head.request.parameter(name).is_none();
-        if self.is_command(head) && lacks("after") && lacks("marker") {
-            wanted
-                .notices
-                .retain(|notice| notice.get("event").is_none_or(|kind| kind != "lagged"));
-        }
-        for notice in &wanted.notices {
-            write_json_line(connection, delimiter, notice)?;
-        }
-        let mut written_at = Instant::now();
-        loop {
-            self.readmit(head)?;
-            match self
-                .control
-                .journal
-                .next_for(&wanted, DISCONNECT_POLL_INTERVAL)
-            {
-                Next::Entry(entry) => {
-                    wanted.after = entry.seq;
-                    let is_last = wanted.ends_with(&entry);
-                    if wanted.has(&entry) {
-                        write(self.event_line(entry))?;
-                        written_at = Instant::now();
-                    }
-                    if is_last {
-                        break;
-                    }
-                }
-                Next::Lagged(first) => {
-                    // A client that asked for all available events has missed none.
-                    if wanted.after > 0 {
-                        let lost = first - 1 - wanted.after;
-                        let text = "events were dropped because they were read too slowly";
-                        write(json_line(&Timed::now(Lagged { lost, text })).into())?;
-                    }
-                    wanted.after = first - 1;
-                    // The query's final event may have been dropped.
-                    if wanted.query.is_some() {
-                        break;
-                    }
-                }
-                Next::Nothing => {}
-                Next::Over => break,
-            }
-            // Events that the filter drops must not hide a disconnect.
-            if written_at.elapsed() >= DISCONNECT_POLL_INTERVAL {
-                if connection.is_disconnected(delimiter) {
-                    break;
-                }
-                written_at = Instant::now();
-            }
-        }
-        connection.slot.enter(Phase::Transferring)?;
-        if connection.has_open_line() {
-            let text = "the stream has ended";
-            let last = serde_json::json!({ "seq": wanted.after, "event": "warning", "text": text });
-            write_json_line(connection, delimiter, &Timed::now(last))?;
         }
         end_stream(connection, delimiter)
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use gossip_mio::Handle;
 use gossip_mio::gossip_core::CommandError;
 use gossip_mio::gossip_core::{Command, Event, Value};
+use serde_json::json;
 
 use crate::base::answer::{AnswerError, ErrorKind};
 use crate::output::json::timed;
@@ -36,7 +37,7 @@ fn start_handler(handle: &Handle, handlers: &Arc<Handlers>, event: &Event) -> bo
     };
     let mut names = Names::default();
     handle.read(|node| names.learn_of(node, event));
-    let fields = timed(Line::of(event, &names).object_after([]));
+    let fields = timed(json!(Line::of(event, &names)));
     let (handle, token) = (handle.clone(), *token);
     handlers.answer(&fields, payload.as_bytes(), move |outcome| {
         let send = |bytes: Vec<u8>| {

@@ -1,8 +1,9 @@
 //! A bounded log of recent events for the event streams. Slow readers never block the writer.
 
+use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use gossip_mio::Durations;
@@ -11,7 +12,8 @@ use serde_json::Value;
 
 use super::propagation::Propagation;
 use crate::base::gaps;
-use crate::output::report::{Line, wall};
+use crate::output::json::json_line;
+use crate::output::report::Line;
 
 /// The number of events kept.
 const MAX_JOURNAL_EVENTS: usize = 1024;
@@ -19,35 +21,31 @@ const MAX_JOURNAL_EVENTS: usize = 1024;
 /// The total size of the events kept. The latest event is kept whatever its size.
 const MAX_JOURNAL_BYTES: usize = 16 << 20;
 
-/// An event in JSON form, with its sequence number.
+/// The size up to which an event keeps its JSON, so that all streams share one serialisation.
+const MAX_CACHED_BYTES: usize = 4 << 10;
+
+/// A pause of readers ends at every such number of events, long before the journal could overflow.
+const MAX_EVENTS_PER_PAUSE: u64 = 128;
+
+/// An event with its sequence number.
 #[derive(Debug)]
 pub(crate) struct Entry {
     pub(crate) seq: u64,
     pub(crate) time: SystemTime,
-    pub(crate) object: Value,
-    /// The size of the strings in `object`.
+    pub(crate) line: Line,
+    /// The [size](Line::bytes) of `line`.
     pub(crate) bytes: usize,
+    json: OnceLock<Box<[u8]>>,
 }
 
 impl Entry {
-    pub(crate) fn new(seq: u64, line: &Line) -> Self {
-        let time = SystemTime::now();
-        let object = line.object_after([("seq", seq.into()), ("time", wall(time).into())]);
-        Self {
-            seq,
-            time,
-            bytes: string_bytes(&object),
-            object,
+    /// One line of JSON, with its line break.
+    pub(crate) fn json(&self) -> Cow<'_, [u8]> {
+        let serialise = || json_line(&self.line.numbered(self.seq, self.time));
+        match self.bytes <= MAX_CACHED_BYTES {
+            true => Cow::Borrowed(self.json.get_or_init(|| serialise().into())),
+            false => Cow::Owned(serialise()),
         }
-    }
-}
-
-fn string_bytes(value: &Value) -> usize {
-    match value {
-        Value::String(text) => text.len(),
-        Value::Array(items) => items.iter().map(string_bytes).sum(),
-        Value::Object(fields) => fields.values().map(string_bytes).sum(),
-        _ => 0,
     }
 }
 
@@ -56,6 +54,8 @@ fn string_bytes(value: &Value) -> usize {
 pub(crate) struct Journal {
     past: Mutex<JournalState>,
     updated: Condvar,
+    /// Ends the [pauses](Self::pause) of readers.
+    crowded: Condvar,
     /// The source of the process id.
     random: RandomState,
 }
@@ -72,6 +72,8 @@ struct JournalState {
     /// The time of the last event that was evicted.
     evicted_at: Option<SystemTime>,
     propagation: Propagation,
+    /// The latest event that has ended pauses.
+    crowded_at: u64,
     waiting_readers: usize,
     /// Whether the node has stopped, so that no more events will follow.
     is_over: bool,
@@ -114,25 +116,16 @@ impl Journal {
     }
 
     /// Appends an event and wakes the readers.
-    pub(crate) fn note(&self, line: &Line) -> Arc<Entry> {
-        // `seq` is filled in under the lock.
-        let Entry {
-            time,
-            mut object,
-            bytes,
-            ..
-        } = Entry::new(0, line);
+    pub(crate) fn note(&self, line: Line) -> Arc<Entry> {
+        let (time, bytes) = (SystemTime::now(), line.bytes());
         let mut past = self.lock();
         past.latest += 1;
-        let seq = past.latest;
-        if let Some(field) = object.get_mut("seq") {
-            *field = seq.into();
-        }
         let entry = Arc::new(Entry {
-            seq,
+            seq: past.latest,
             time,
-            object,
+            line,
             bytes,
+            json: OnceLock::new(),
         });
         past.bytes += bytes;
         while past.entries.len() >= MAX_JOURNAL_EVENTS || past.bytes > MAX_JOURNAL_BYTES {
@@ -144,7 +137,14 @@ impl Journal {
         }
         past.entries.push_back(Arc::clone(&entry));
         let has_readers = past.waiting_readers > 0;
+        let is_crowded = bytes > MAX_CACHED_BYTES || entry.seq.is_multiple_of(MAX_EVENTS_PER_PAUSE);
+        if is_crowded {
+            past.crowded_at = entry.seq;
+        }
         drop(past);
+        if is_crowded {
+            self.crowded.notify_all();
+        }
         // Notifying costs a system call even without a waiter.
         if has_readers {
             self.updated.notify_all();
@@ -204,6 +204,12 @@ impl Journal {
         (seq, past.evicted_at)
     }
 
+    /// Lets the events after `seq` gather for `time`. Returns early if they are many or large.
+    pub(crate) fn pause(&self, seq: u64, time: Duration) {
+        let has_room = |past: &mut JournalState| past.crowded_at <= seq;
+        drop(self.crowded.wait_timeout_while(self.lock(), time, has_room));
+    }
+
     /// Returns the next event of a stream. Past its deadline, a stream ends once it has caught up.
     pub(crate) fn next_for(&self, stream: &EventFilter, timeout: Duration) -> Next {
         let is_overdue = stream.deadline.is_some_and(|at| Instant::now() >= at);
@@ -258,19 +264,17 @@ pub(crate) struct EventFilter {
 
 impl EventFilter {
     pub(crate) fn has(&self, entry: &Entry) -> bool {
-        let kind = entry.object.get("event").and_then(Value::as_str);
         let is_late = self.since.is_none_or(|since| entry.time >= since);
-        let is_kind = |one: &String| kind.is_some_and(|it| it == one || gaps::replaces(it, one));
-        let of_query = entry.object.get("query").and_then(Value::as_u64);
+        let is_kind =
+            |one: &String| entry.line.event == one || gaps::replaces(entry.line.event, one);
         is_late
             && (self.kinds.is_empty() || self.kinds.iter().any(is_kind))
-            && (self.query.is_none() || self.query == of_query)
+            && (self.query.is_none() || self.query == entry.line.query())
     }
 
     /// Whether this entry ends the stream.
     pub(crate) fn ends_with(&self, entry: &Entry) -> bool {
-        let kind = entry.object.get("event").and_then(Value::as_str);
-        self.query.is_some() && kind == Some("query_done") && self.has(entry)
+        self.query.is_some() && entry.line.event == "query_done" && self.has(entry)
     }
 }
 
@@ -282,9 +286,13 @@ mod tests {
     fn journal(events: usize) -> Journal {
         let journal = Journal::default();
         for _ in 0..events {
-            journal.note(&Line::new("isolated", "isolated", Tone::Bad));
+            journal.note(Line::new("isolated", "isolated", Tone::Bad));
         }
         journal
+    }
+
+    fn object(entry: &Entry) -> Value {
+        serde_json::from_slice(&entry.json()).unwrap()
     }
 
     #[test]
@@ -292,12 +300,33 @@ mod tests {
         let journal = journal(5);
         let note = |bytes| {
             journal
-                .note(&Line::new("map_changed", "map", Tone::Plain).with("new", "x".repeat(bytes)));
+                .note(Line::new("map_changed", "map", Tone::Plain).with("new", "x".repeat(bytes)));
             journal.lock().entries.len()
         };
         let third = MAX_JOURNAL_BYTES / 3 + 1;
         assert_eq!([third, third, third].map(note), [6, 7, 2]);
         assert_eq!([MAX_JOURNAL_BYTES + 1, 1, 1].map(note), [1, 1, 2]);
+    }
+
+    #[test]
+    fn a_map_change_of_any_size_has_all_its_fields_in_order() {
+        use crate::output::report::{Names, wall};
+
+        for size in [1, MAX_CACHED_BYTES] {
+            let (id, new) = ("0000000000000001", "v".repeat(size));
+            let fields = format!(
+                r#""key":"k","old":{{"hex":"ff"}},"new":"{new}","writer":"{id}","stamp":"1.0""#
+            );
+            let event = serde_json::from_str(&format!(r#"{{"event":"map_changed",{fields}}}"#));
+            let entry = journal(0).note(Line::of(&event.unwrap(), &Names::default()));
+            let start = format!(
+                r#"{{"seq":1,"time":"{}","event":"map_changed","id":"{id}","name":"{id}",{fields},"text":"k = v"#,
+                wall(entry.time)
+            );
+            let json = String::from_utf8(entry.json().into_owned()).unwrap();
+            assert!(json.starts_with(&start), "{json}");
+            assert!(entry.bytes > size);
+        }
     }
 
     #[test]
@@ -312,7 +341,7 @@ mod tests {
             let Next::Entry(entry) = journal.after(seq - 1, Duration::ZERO) else {
                 panic!("no event {seq}");
             };
-            assert_eq!(entry.object["seq"], seq);
+            assert_eq!(object(&entry)["seq"], seq);
         }
         assert!(matches!(journal.after(last, Duration::ZERO), Next::Nothing));
         assert_eq!(journal.latest(), last);
@@ -326,16 +355,32 @@ mod tests {
         while journal.lock().waiting_readers == 0 {
             std::thread::yield_now();
         }
-        journal.note(&Line::new("isolated", "isolated", Tone::Bad));
+        journal.note(Line::new("isolated", "isolated", Tone::Bad));
         let next = receiver.recv_timeout(Duration::from_secs(40));
         assert!(matches!(next, Ok(Next::Entry(_))), "{next:?}");
+    }
+
+    #[test]
+    fn a_pause_ends_before_the_reader_lags() {
+        for (events, bytes) in [(MAX_EVENTS_PER_PAUSE, 1), (1, MAX_CACHED_BYTES + 1)] {
+            let journal = Arc::new(journal(0));
+            let (copy, (sender, receiver)) = (Arc::clone(&journal), std::sync::mpsc::channel());
+            std::thread::spawn(move || {
+                copy.pause(0, Duration::from_secs(3600));
+                sender.send(copy.latest())
+            });
+            for _ in 0..events {
+                journal.note(Line::new("x", "x", Tone::Plain).with_details("x".repeat(bytes)));
+            }
+            assert_eq!(receiver.recv_timeout(Duration::from_secs(40)), Ok(events));
+        }
     }
 
     #[test]
     fn only_positions_of_this_process_are_resumed() {
         let journal = Journal::from(1000);
         assert!(matches!(journal.after(0, Duration::ZERO), Next::Nothing));
-        journal.note(&Line::new("isolated", "isolated", Tone::Bad));
+        journal.note(Line::new("isolated", "isolated", Tone::Bad));
         for (heard, expected) in [(7, false), (1000, true), (1001, true), (2000, false)] {
             assert_eq!(journal.has_issued(heard, None), expected, "{heard}");
         }
@@ -378,8 +423,9 @@ mod tests {
         let journal = Journal::new();
         let mut count = 0;
         for line in events.chain(own) {
-            let entry = journal.note(&line);
-            let checked = schemas.validate(&entry.object, root);
+            let entry = journal.note(line);
+            let object = object(&entry);
+            let checked = schemas.validate(&object, root);
             assert!(checked.is_ok(), "{checked:?}");
             count += 1;
         }
@@ -395,7 +441,7 @@ mod tests {
             ("lagged", "ready", false),
             ("broadcasts_missed", "broadcast", true),
         ] {
-            let entry = journal(0).note(&Line::new(marker, "", Tone::Doubt));
+            let entry = journal(0).note(Line::new(marker, "", Tone::Doubt));
             let wanted = EventFilter {
                 kinds: vec![kind.to_owned()],
                 ..EventFilter::default()

@@ -79,6 +79,25 @@ fn streams_have_one_chunk_per_line_except_for_the_cli() {
 }
 
 #[test]
+fn a_burst_of_short_and_long_events_reaches_every_stream_in_order() {
+    let a = ready("a", &[]);
+    let follow = || Response::get(&a, "/v1/events?kind=map_changed");
+    let mut streams = [follow(), follow(), follow()];
+    // Lines that streams share, that each serialises, and that wait in the backlog.
+    let size = |n: usize| [1, 1, 1, 1, 5000, 1, 1, 20_000][n % 8];
+    let puts = (0..41).map(|n| json!(["put", format!("k{n:02}"), "v".repeat(size(n))]));
+    let batch = json!({ "operations": Vec::from_iter(puts) }).to_string();
+    assert_eq!(post(&a, "/v1/batch", &batch).0, 200);
+    for stream in &mut streams {
+        for n in 0..41 {
+            let event: Value = stream.chunk().parse().unwrap();
+            assert_eq!(event["key"], format!("k{n:02}"));
+            assert_eq!(event["new"].as_str().unwrap().len(), size(n));
+        }
+    }
+}
+
+#[test]
 fn reads_say_whether_the_agent_is_synced_and_the_marker_waits_for_it() {
     let seed = UdpSocket::bind("127.0.0.1:0").unwrap();
     let a = Agent::start("a", &["--seed", &seed.local_addr().unwrap().to_string()]);

@@ -260,6 +260,10 @@ impl Line {
     /// Adds the event's serde fields, so that the JSON can be deserialised as an `Event`, and a
     /// name beside each writer's id.
     fn with_serde_fields(mut self, event: &Event, names: &Names) -> Self {
+        if matches!(event, Event::MapChanged { .. }) {
+            self.change = Some(event.clone());
+            return self;
+        }
         if let Ok(serde_json::Value::Object(form)) = serde_json::to_value(event) {
             self.fields.extend(form);
         }

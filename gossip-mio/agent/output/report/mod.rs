@@ -3,8 +3,9 @@
 mod events;
 pub(crate) mod redaction;
 
+use std::borrow::Cow;
 use std::collections::HashMap;
-use std::fmt::Display;
+use std::fmt::{Display, Write as _};
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -12,7 +13,8 @@ use anstream::{AutoStream, ColorChoice};
 use anstyle::{AnsiColor, Style};
 use clap::Args;
 use gossip_mio::gossip_core::{Event, Node, NodeId, Readiness};
-use serde::{Deserialize, Serialize};
+use serde::ser::SerializeMap;
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Map, json};
 
 use crate::output::log::{self, Level};
@@ -172,9 +174,6 @@ impl Names {
     }
 }
 
-/// Most lines have at most this many JSON fields.
-const USUAL_FIELDS: usize = 14;
-
 /// One log entry, in both its text and its JSON form.
 #[derive(Debug)]
 pub(crate) struct Line {
@@ -187,6 +186,22 @@ pub(crate) struct Line {
     subject: Option<String>,
     details: String,
     fields: Map<String, serde_json::Value>,
+    /// A change of the map, whose fields follow `fields`. Each write causes one, and mostly only its
+    /// text is read, so it becomes JSON on demand.
+    change: Option<Event>,
+}
+
+/// The event's name, its fields, and the description under `text`.
+impl Serialize for Line {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        let mut object = to.serialize_map(None)?;
+        object.serialize_entry("event", self.event)?;
+        for (name, value) in self.fields().iter().filter(|(name, _)| *name != "event") {
+            object.serialize_entry(name, value)?;
+        }
+        object.serialize_entry("text", &self.details)?;
+        object.end()
+    }
 }
 
 impl Line {
@@ -203,7 +218,8 @@ impl Line {
             },
             subject: None,
             details: String::new(),
-            fields: Map::with_capacity(USUAL_FIELDS),
+            fields: Map::new(),
+            change: None,
         }
     }
 
@@ -231,34 +247,61 @@ impl Line {
     /// The line in the text log. If it is not about a particular member, it is shown under the name
     /// `agent`.
     pub(crate) fn to_text(&self, agent: &str) -> String {
-        let prefix = self.level.prefix();
         let label = self.tone.paint(format_args!("{:<10}", self.label));
         let subject = padded(&plain(self.subject.as_deref().unwrap_or(agent)), 16);
-        let text = format!("{prefix}  {label}  {subject}  {}", plain(&self.details));
-        text.trim_end().to_owned()
+        let mut text = [self.level.prefix(), label, subject, plain(&self.details)].join("  ");
+        text.truncate(text.trim_end().len());
+        text
     }
 
     /// The line in the JSON log.
     pub(crate) fn to_json(&self, elapsed: Duration) -> String {
-        json_line(elapsed, self.event, self.fields.clone())
+        json_line(elapsed, self.event, self.fields().into_owned())
     }
 
-    /// The JSON form, with `head` first and the description under `text`.
-    pub(crate) fn object_after<const N: usize>(
-        &self,
-        head: [(&str, serde_json::Value); N],
-    ) -> serde_json::Value {
-        // This runs for every write to the map, so the object is built once, at its final size.
-        let mut object = Map::with_capacity(head.len() + self.fields.len() + 2);
-        object.extend(head.map(|(key, value)| (key.to_owned(), value)));
-        object.insert("event".to_owned(), json!(self.event));
-        object.extend(
-            self.fields
+    fn fields(&self) -> Cow<'_, Map<String, serde_json::Value>> {
+        let Some(Ok(serde_json::Value::Object(change))) =
+            self.change.as_ref().map(serde_json::to_value)
+        else {
+            return Cow::Borrowed(&self.fields);
+        };
+        Cow::Owned(self.fields.clone().into_iter().chain(change).collect())
+    }
+
+    /// The query that the line belongs to.
+    pub(crate) fn query(&self) -> Option<u64> {
+        self.fields.get("query")?.as_u64()
+    }
+
+    /// The size of the strings in the line's JSON, before escaping.
+    pub(crate) fn bytes(&self) -> usize {
+        // JSON has binary values in hexadecimal.
+        let size = |bytes: &[u8]| bytes.len() * if str::from_utf8(bytes).is_ok() { 1 } else { 2 };
+        let values = match &self.change {
+            Some(Event::MapChanged { old, new, .. }) => old
                 .iter()
-                .map(|(key, value)| (key.clone(), value.clone())),
-        );
-        object.insert("text".to_owned(), json!(self.details));
-        object.into()
+                .chain(new)
+                .map(|value| size(value.as_bytes()))
+                .sum(),
+            _ => 0,
+        };
+        self.details.len() + values + self.fields.values().map(string_bytes).sum::<usize>()
+    }
+
+    /// The form that streams and handlers get.
+    pub(crate) fn numbered(&self, seq: u64, time: SystemTime) -> impl Serialize {
+        #[derive(Serialize)]
+        struct Numbered<'a> {
+            seq: u64,
+            time: String,
+            #[serde(flatten)]
+            line: &'a Line,
+        }
+        Numbered {
+            seq,
+            time: wall(time),
+            line: self,
+        }
     }
 
     /// The node has started.
@@ -377,9 +420,23 @@ fn json_line(elapsed: Duration, event: &str, fields: Map<String, serde_json::Val
     escaped(&serde_json::Value::Object(object).to_string())
 }
 
+/// The size of the strings in a JSON value.
+pub(crate) fn string_bytes(value: &serde_json::Value) -> usize {
+    use serde_json::Value;
+    match value {
+        Value::String(text) => text.len(),
+        Value::Array(items) => items.iter().map(string_bytes).sum(),
+        Value::Object(fields) => fields.values().map(string_bytes).sum(),
+        _ => 0,
+    }
+}
+
 /// Formats a time as RFC 3339, in UTC.
 pub(crate) fn wall(time: SystemTime) -> String {
-    humantime::format_rfc3339_millis(time).to_string()
+    let mut text = String::with_capacity("1970-01-01T00:00:00.000Z".len());
+    // This fails only from the year 10000.
+    let _ = write!(text, "{}", humantime::format_rfc3339_millis(time));
+    text
 }
 
 /// Rounds to three decimals. An integer, such as a hash, is returned exactly.
@@ -436,9 +493,10 @@ impl Report {
     }
 
     /// Prints an event as JSON, with the name of the node that emitted it.
-    pub(crate) fn observed(&mut self, observer: &str, line: Line) -> io::Result<()> {
-        let line = line.with("observer", observer);
-        self.json(line.event, line.fields)
+    pub(crate) fn observed(&mut self, observer: &str, line: &Line) -> io::Result<()> {
+        let mut fields = line.fields().into_owned();
+        fields.insert("observer".to_owned(), observer.into());
+        self.json(line.event, fields)
     }
 
     /// Prints a line of the demo's timeline.

@@ -66,10 +66,12 @@ fn has_value(fields: &Map<String, Value>) -> bool {
 impl Line {
     /// A copy without application data.
     pub(crate) fn redacted(&self) -> Self {
+        let fields = self.fields();
         Self {
             subject: self.subject.clone(),
-            details: description(&self.fields).unwrap_or_else(|| self.details.clone()),
-            fields: redacted_fields(&self.fields),
+            details: description(&fields).unwrap_or_else(|| self.details.clone()),
+            fields: redacted_fields(&fields),
+            change: None,
             ..*self
         }
     }
@@ -98,8 +100,8 @@ mod tests {
                 json!({ "event": "attributes_not_restored", "attributes": { "k": value } }),
             ] {
                 let line = Line::of(&serde_json::from_value(form).unwrap(), &Names::default());
-                let object = redacted(&line.object_after([]));
-                assert_eq!(line.redacted().object_after([]), object);
+                let object = redacted(&json!(line));
+                assert_eq!(json!(line.redacted()), object);
                 let text = object.to_string();
                 assert!(!text.contains("SECRET") && !text.contains("5345"), "{text}");
                 serde_json::from_value::<Event>(object).unwrap();

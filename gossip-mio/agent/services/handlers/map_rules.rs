@@ -1,14 +1,15 @@
 //! Tracks the keys of `map_changed` rules.
 
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use gossip_mio::Handle;
 use gossip_mio::gossip_core::{Key, Value};
 
+use super::entry::Entry;
 use super::known_keys::KnownKeys;
 use super::queue::Skipped;
 use super::{Handlers, LaneState};
-use crate::services::journal::Entry;
 
 impl LaneState {
     /// Whether `--watch-map` hides every key of a `map_changed` rule.
@@ -37,7 +38,7 @@ impl LaneState {
         };
         keys.recover(|key, line| {
             let covers = |prefix: &Key| key.as_str().starts_with(prefix.as_str());
-            let entry = Entry::new(seq, &line);
+            let entry = Entry::new(seq, SystemTime::now(), &line);
             if (shown.is_empty() || shown.iter().any(covers)) && self.rule.matches(&entry.object) {
                 let skipped = self.queue.push(Arc::new(entry));
                 total.superseded += skipped.superseded;

@@ -3,6 +3,7 @@
 //! The event thread only matches events against the rules and queues them. Each rule has its own
 //! queue, worker thread and output pipe, so a program that hangs delays only its own rule.
 
+mod entry;
 mod failures;
 mod known_keys;
 mod map_rules;
@@ -19,12 +20,13 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use gossip_mio::Handle;
 use gossip_mio::gossip_core::{self, Key};
 use serde_json::Value;
 
+pub(crate) use self::entry::Entry;
 pub(crate) use self::failures::FailingRule;
 use self::failures::Streak;
 use self::known_keys::KnownKeys;
@@ -36,7 +38,6 @@ use crate::base::gaps;
 use crate::output::report::{Line, Tone, print_diagnostic};
 use crate::platform::children;
 use crate::services::cut_off::CutOff;
-use crate::services::journal::Entry;
 use crate::settings::rule::Rule;
 
 /// The maximum number of queries that one rule answers at once. Further queries fail instead of
@@ -115,9 +116,9 @@ impl LaneState {
         if event == "member_moved" && rule.misses_moves() {
             let line = Line::new("lagged", "lagged", Tone::Doubt)
                 .with_details("a member has moved, and this rule does not list member_moved");
-            let skipped = self
-                .queue
-                .push_marker(Arc::new(Entry::new(entry.seq, &line)));
+            let skipped =
+                self.queue
+                    .push_marker(Arc::new(Entry::new(entry.seq, SystemTime::now(), &line)));
             self.on_skipped(skipped);
             return Some(skipped);
         }
@@ -284,10 +285,12 @@ impl Handlers {
         }));
     }
 
-    /// Queues the event for every event rule that matches it.
-    pub(crate) fn take(self: &Arc<Self>, entry: &Arc<Entry>) {
-        self.latest_seq.store(entry.seq, Ordering::Relaxed);
-        self.dispatch(entry, |_| true);
+    /// Queues the event `seq` for every event rule that matches it. Builds it only if there are rules.
+    pub(crate) fn take(self: &Arc<Self>, seq: u64, entry: impl FnOnce() -> Entry) {
+        self.latest_seq.store(seq, Ordering::Relaxed);
+        if !self.lanes().is_empty() {
+            self.dispatch(&Arc::new(entry()), |_| true);
+        }
     }
 
     fn dispatch(self: &Arc<Self>, entry: &Arc<Entry>, is_eligible: fn(&Rule) -> bool) {
@@ -478,7 +481,11 @@ mod tests {
         ));
         handle.map().put("a/1", "v").unwrap();
         handlers.watch_map(&handle);
-        let marker = Arc::new(Entry::new(1, &Line::new("lagged", "lagged", Tone::Doubt)));
+        let marker = Arc::new(Entry::new(
+            1,
+            SystemTime::now(),
+            &Line::new("lagged", "lagged", Tone::Doubt),
+        ));
         let runs = || -> Vec<usize> {
             let runs = |lane: &Arc<Lane>| {
                 lane.state().offer(&marker, &[]);

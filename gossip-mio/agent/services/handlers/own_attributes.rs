@@ -4,14 +4,15 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
+use std::time::SystemTime;
 
 use gossip_mio::Handle;
 use gossip_mio::gossip_core::{Event, Key, Value};
 use serde_json::json;
 
 use super::Handlers;
+use super::entry::Entry;
 use crate::output::report::{Line, Names};
-use crate::services::journal::Entry;
 use crate::settings::rule::Rule;
 
 impl Handlers {
@@ -39,7 +40,8 @@ impl Handlers {
                 .with("address", json!(address))
                 .with("current_address", json!(address))
                 .with("attributes", json!(new));
-            let entry = Entry::new(self.latest_seq.load(Ordering::Relaxed), &line);
+            let seq = self.latest_seq.load(Ordering::Relaxed);
+            let entry = Entry::new(seq, SystemTime::now(), &line);
             self.dispatch(&Arc::new(entry), Rule::has_several_events);
         }
     }

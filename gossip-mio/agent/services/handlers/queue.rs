@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use crate::services::journal::Entry;
+use super::entry::Entry;
 
 /// The queue length above which superseded events are skipped.
 const COALESCE_THRESHOLD: usize = 256;
@@ -131,17 +131,14 @@ fn subject(event: &Value) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use std::iter;
-    use std::time::UNIX_EPOCH;
-
     use serde_json::json;
+    use std::iter;
 
     use super::*;
 
     fn entry(seq: usize, object: Value, bytes: usize) -> Arc<Entry> {
         Arc::new(Entry {
             seq: seq.try_into().unwrap(),
-            time: UNIX_EPOCH,
             object,
             bytes,
         })

@@ -178,7 +178,9 @@ impl Story {
     ) -> io::Result<()> {
         self.names.remember(id, name);
         match self.report.format() {
-            Format::Json => self.report.observed(name, Line::started(id, name, address)),
+            Format::Json => self
+                .report
+                .observed(name, &Line::started(id, name, address)),
             Format::Text => self
                 .report
                 .print_message(Tone::Strong, format_args!("{name} starts at {address}")),
@@ -192,7 +194,9 @@ impl Story {
     /// Prints an event as JSON only.
     pub(super) fn record(&mut self, observer: &str, event: &Event) -> io::Result<()> {
         match self.report.format() {
-            Format::Json => self.report.observed(observer, Line::of(event, &self.names)),
+            Format::Json => self
+                .report
+                .observed(observer, &Line::of(event, &self.names)),
             Format::Text => Ok(()),
         }
     }
