@@ -1,6 +1,7 @@
 //! `gossip mirror`.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
 use std::io::{self, BufRead, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -16,6 +17,7 @@ use crate::base::durable;
 use crate::base::failure::Failure;
 use crate::client::options::ClientOptions;
 use crate::http::message;
+use crate::output::json::exact_line;
 use crate::output::report::print_diagnostic;
 
 /// The delay before a connection or a write is tried again.
@@ -130,7 +132,9 @@ impl Warning {
 #[derive(Default)]
 struct Progress {
     replica: Replica,
-    published: Option<String>,
+    /// A hash of the last state that was published.
+    published: Option<u64>,
+    hasher: RandomState,
     /// When the last write failed, unless one has succeeded since.
     failed_at: Option<Instant>,
     write_warning: Warning,
@@ -206,11 +210,12 @@ impl Mirror {
         if !progress.replica.is_unpublished || has_just_failed {
             return Ok(());
         }
-        let json = serde_json::to_string(&progress.replica.entries).map_err(io::Error::from)?;
+        let json = exact_line(&progress.replica.entries);
+        let hash = progress.hasher.hash_one(&json);
         match &self.file {
             // A write can fail after it has replaced the file.
-            _ if progress.published.as_ref() == Some(&json) && progress.failed_at.is_none() => {}
-            None => self.client.report().text(&json)?,
+            _ if progress.published == Some(hash) && progress.failed_at.is_none() => {}
+            None => self.client.report().text(json.trim_end())?,
             Some(path) => {
                 if let Err(error) = write(path, &json) {
                     let sentence = explain(path, &error);
@@ -226,14 +231,14 @@ impl Mirror {
                 }
             }
         }
-        (progress.published, progress.replica.is_unpublished) = (Some(json), false);
+        (progress.published, progress.replica.is_unpublished) = (Some(hash), false);
         (progress.failed_at, progress.write_warning) = (None, Warning::default());
         Ok(())
     }
 }
 
 fn write(path: &Path, json: &str) -> io::Result<()> {
-    if let Some(lost) = durable::replace_shared(path, format!("{json}\n").as_bytes())? {
+    if let Some(lost) = durable::replace_shared(path, json.as_bytes())? {
         let (path, reader) = (path.display(), lost.name);
         let sentence = format!(
             "{path} could not keep its owner or group, so {reader} may have lost access: if so, {SHARING_REMEDY}"
