@@ -31,13 +31,6 @@ use crate::output::report::{self, Format, Report};
 use crate::storage::store;
 use crate::tools::{config, demo, dissect, generate, keygen};
 
-/// One heap for all threads. A value is allocated by the thread that serves its request, so an
-/// allocator with a heap per thread, such as glibc's, can keep a freed copy of the map in each.
-/// musl's has one heap already, and returns freed memory sooner.
-#[cfg(all(target_os = "linux", target_env = "gnu"))]
-#[global_allocator]
-static ALLOCATOR: dlmalloc::GlobalDlmalloc = dlmalloc::GlobalDlmalloc;
-
 /// Leaderless cluster membership, failure detection and shared state
 ///
 /// Each node gossips with a few random peers per interval. There is no leader and no server.
@@ -81,6 +74,9 @@ fn main() -> ExitCode {
     variables::set_arguments(arguments.clone());
     let command = command.mut_subcommand("agent", |agent| agent.mut_args(variables::read));
     let cli = command.try_get_matches_from(arguments);
+    if (cli.iter()).any(|matches| matches.subcommand_name() == Some("agent")) {
+        platform::heap::restart_with_one_heap();
+    }
     for warning in cli.iter().flat_map(parse::duration_warnings) {
         report::print_diagnostic("warning", &warning);
     }

@@ -1,7 +1,7 @@
 //! A large, temporary byte buffer outside the heap.
 //!
-//! The agent's allocator copies a growing `Vec`, and cannot return freed memory that lies between
-//! live values. These blocks never move, and return to the operating system when they are dropped.
+//! An allocator may copy a growing `Vec`, and cannot return freed memory that lies between live
+//! values. These blocks never move, and return to the operating system when they are dropped.
 
 use std::io::{self, Write};
 

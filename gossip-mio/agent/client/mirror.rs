@@ -17,7 +17,6 @@ use crate::base::durable;
 use crate::base::failure::Failure;
 use crate::client::options::ClientOptions;
 use crate::http::message;
-use crate::output::json::exact_line;
 use crate::output::report::print_diagnostic;
 
 /// The delay before a connection or a write is tried again.
@@ -210,7 +209,8 @@ impl Mirror {
         if !progress.replica.is_unpublished || has_just_failed {
             return Ok(());
         }
-        let json = exact_line(&progress.replica.entries);
+        let json =
+            serde_json::to_string(&progress.replica.entries).map_err(io::Error::from)? + "\n";
         let hash = progress.hasher.hash_one(&json);
         match &self.file {
             // A write can fail after it has replaced the file.

@@ -1,6 +1,5 @@
 //! Builds JSON objects and lines.
 
-use std::io;
 use std::time::SystemTime;
 
 use serde::Serialize;
@@ -37,45 +36,5 @@ pub(crate) fn into_escaped(text: String) -> String {
     match text.is_ascii() && !text.contains('\x7f') {
         true => text,
         false => escaped(&text),
-    }
-}
-
-/// One line of JSON, with its line break. It is measured first, because a growing buffer of many
-/// megabytes would leave its earlier copies in the heap.
-pub(crate) fn exact_line(value: &impl Serialize) -> String {
-    struct Length(usize);
-
-    impl io::Write for Length {
-        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.0 += bytes.len();
-            Ok(bytes.len())
-        }
-
-        fn flush(&mut self) -> io::Result<()> {
-            Ok(())
-        }
-    }
-
-    // Keys, values and members always serialise, and neither writer can fail.
-    let mut length = Length("\n".len());
-    let _ = serde_json::to_writer(&mut length, value);
-    let mut line = Vec::with_capacity(length.0);
-    let _ = serde_json::to_writer(&mut line, value);
-    line.push(b'\n');
-    String::from_utf8(line).unwrap_or_default()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_exact_line_has_no_spare_capacity() {
-        let value = json!({ "a\n": "é".repeat(1000), "b": [1, null] });
-        let line = exact_line(&value);
-        assert_eq!(
-            (line.capacity(), &line),
-            (line.len(), &format!("{value}\n"))
-        );
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Both implementations have the same modules and functions. The Unix one documents them.
 
+pub(crate) mod heap;
 mod types;
 #[cfg(unix)]
 mod unix;

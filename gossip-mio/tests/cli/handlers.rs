@@ -58,6 +58,37 @@ fn a_configured_handler_runs_for_matching_events() {
     assert!(written(&second).contains("map_changed of other"));
 }
 
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[test]
+fn the_agent_selects_one_heap_and_keeps_its_name_and_its_handlers_environment() {
+    let folder = tempfile::tempdir().unwrap();
+    let link = folder.path().join("linked");
+    std::os::unix::fs::symlink(GOSSIP, &link).unwrap();
+    for (chosen, inherited) in [(None, ""), (Some("3"), "MALLOC_ARENA_MAX=3\n")] {
+        let file = File::new("heap", "");
+        let script = format!(
+            "{{ env | grep -e ^MALLOC_ARENA -e ^_GOSSIP; echo end; }} > {}",
+            file.path()
+        );
+        let rule = format!("[[on]]\nevent = 'map_changed'\nrun = ['sh', '-c', '{script}']\n");
+        let settings = File::new("heap-rule", &rule);
+        let mut command = std::process::Command::new(&link);
+        command.env("GOSSIP_CLUSTER", crate::agent::cluster());
+        command.env_remove("MALLOC_ARENA_MAX");
+        command.envs(chosen.map(|heaps| ("MALLOC_ARENA_MAX", heaps)));
+        let flags = ["--config", settings.path(), "--stdin"];
+        let mut a = Agent::spawn(command, "100ms", "a", &flags);
+        a.send_line("put k=v");
+        assert_eq!(written(&file), format!("{inherited}end\n"));
+
+        let read = |name| fs::read(format!("/proc/{}/{name}", a.child.id())).unwrap();
+        let expected = format!("MALLOC_ARENA_MAX={}", chosen.unwrap_or("1"));
+        let variables = read("environ");
+        assert!((variables.split(|byte| *byte == 0)).any(|it| it == expected.as_bytes()));
+        assert_eq!(read("comm"), b"linked\n");
+    }
+}
+
 #[test]
 fn a_handler_gets_a_large_value_on_standard_input_only() {
     let result = File::new("large-result", "");

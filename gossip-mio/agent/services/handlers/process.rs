@@ -9,7 +9,7 @@ use std::{env, thread};
 use gossip_mio::gossip_core::MAX_VALUE;
 
 use crate::base::answer::{AnswerError, ErrorKind};
-use crate::platform::children;
+use crate::platform::{children, heap};
 use crate::settings::rule::Rule;
 
 /// The bounds of the interval at which a running program is polled. It starts short because the
@@ -92,6 +92,7 @@ impl Invocation<'_> {
                 command.env_remove(name);
             }
         }
+        heap::hide_variables(&mut command);
         command.envs(self.variables.iter().cloned());
         command.envs(self.socket.map(|path| ("GOSSIP_SOCKET", path)));
         children::spawn(&mut command)

@@ -11,7 +11,7 @@ use gossip_mio::gossip_core::adapter::MemberFilter;
 
 use super::process::Stdout;
 use super::{Context, Handlers, Lane};
-use crate::output::json::{exact_line, into_escaped};
+use crate::output::json::into_escaped;
 use crate::services::cut_off::{CutOff, Filter};
 use crate::settings::rule::{Rule, Trigger};
 
@@ -25,7 +25,7 @@ const MEMBER_READ_PAUSE: Duration = Duration::from_millis(100);
 const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 
-/// A state as a line of JSON, `Timeout` if there is no new one, or `Disconnected` once the node has stopped.
+/// A state as JSON, `Timeout` if there is no new one, or `Disconnected` once the node has stopped.
 type Polled = Result<String, RecvTimeoutError>;
 
 impl Handlers {
@@ -62,7 +62,7 @@ impl Handlers {
             let mut is_due = program.as_ref() != Some(&rule.run)
                 || retry.is_some_and(|(failed, delay)| failed.elapsed() >= delay);
             if let Ok(text) = polled {
-                let latest = into_escaped(text);
+                let latest = into_escaped(text) + "\n";
                 is_due |= latest != input;
                 input = latest;
             }
@@ -102,7 +102,8 @@ fn entries(context: &Context, prefix: &str) -> impl FnMut(&Arc<Rule>) -> Polled 
             return Err(Timeout);
         }
         update.apply_to(&mut entries);
-        Ok(exact_line(&entries))
+        // Keys and values always serialise.
+        Ok(serde_json::to_string(&entries).unwrap_or_default())
     }
 }
 
@@ -155,6 +156,6 @@ fn members(context: &Context) -> impl FnMut(&Arc<Rule>) -> Polled {
             return Err(Timeout);
         }
         let list: Vec<_> = listed.iter().filter_map(|it| rule.select(it)).collect();
-        Ok(exact_line(&list))
+        Ok(serde_json::Value::from(list).to_string())
     }
 }
