@@ -5,6 +5,7 @@ use std::os::unix::net::UnixStream;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::workload::now_micros;
 use crate::{Outcome, serve};
 
 const VALUE_BYTES: usize = 100;
@@ -60,6 +61,11 @@ pub(crate) fn run(protocol: &Protocol, socket: &str) -> Outcome<()> {
             for _ in 0..streams {
                 let mut stream = UnixStream::connect(socket)?;
                 stream.write_all(b"GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n")?;
+                let mut status = vec![0; protocol.success.len()];
+                stream.read_exact(&mut status)?;
+                if status != protocol.success {
+                    return Err("the agent refused an event stream".into());
+                }
                 thread::spawn(move || io::copy(&mut stream, &mut io::sink()));
             }
             Ok(String::from("following"))
@@ -91,11 +97,14 @@ fn write_until(
     let mut stream = UnixStream::connect(socket)?;
     stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
     let (mut message, mut buffer, mut requests) = (Vec::new(), [0; 1024], 0);
-    let padding = "v".repeat(VALUE_BYTES - 10);
+    let padding = "v".repeat(VALUE_BYTES - 20);
     while Instant::now() < end {
         let key = client * KEYS_PER_CLIENT + u64::from(requests) % KEYS_PER_CLIENT;
-        // Every write changes its value.
-        let (key, value) = (format!("key/{key:07}"), format!("{requests:010}{padding}"));
+        // Every write changes its value, also one of an earlier command, and so causes an event.
+        let (key, value) = (
+            format!("key/{key:07}"),
+            format!("{:020}{padding}", now_micros()),
+        );
         (protocol.encode)(&mut message, &key, &value)?;
         stream.write_all(&message)?;
         message.clear();
