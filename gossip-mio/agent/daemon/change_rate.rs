@@ -10,7 +10,8 @@ use gossip_mio::{Events, NoEvent};
 /// change. The log and the event streams then write several lines with each system call.
 const COALESCING_PERIOD: Duration = Duration::from_millis(1);
 
-/// The smallest `event_queue` that holds a period's changes at any rate of writes.
+/// A smaller `event_queue` could overflow during the wait. Map events may fill half of the queue, so
+/// this one holds a period's changes at a million writes a second.
 const MIN_EVENT_QUEUE: u16 = 2048;
 
 /// Recognises a sustained stream of map changes.

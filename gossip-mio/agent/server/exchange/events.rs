@@ -24,7 +24,8 @@ use crate::services::journal::{Entry, EventFilter, Next};
 const MAX_EVENT_BATCH_BYTES: usize = MAX_UNSHARED_BYTES / 2;
 
 /// How long a busy event stream pauses between writes, per open stream and at most. Waking a stream
-/// takes about a fifth of this in CPU time, so many streams do not occupy a core at a low event rate.
+/// takes about 15 µs of CPU time, so without the pause, 100 streams would occupy a core at 700 events
+/// a second.
 const PAUSE_PER_STREAM: Duration = Duration::from_micros(50);
 const MAX_STREAM_PAUSE: Duration = Duration::from_millis(10);
 
