@@ -5,11 +5,14 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use gossip_core::{Capability, Config, Instant, Node, NodeId, UnixTime};
+use rand::SeedableRng;
+use rand_chacha::ChaCha8Rng;
 
 use super::arena::Slot;
 use super::disk::Disk;
 use super::hosts::HostId;
 use super::network::{AccessLink, Attachment, Bandwidth, Endpoint, Shape};
+use super::seeds::between;
 use super::time::{Time, nanos};
 use crate::invariant::Fate;
 use crate::invariant::step::Limits;
@@ -45,6 +48,8 @@ pub struct Host {
     pub(crate) lag: Duration,
     /// The time between two turns of its event loop. Zero if it turns for every input.
     pub(crate) turn_period: Duration,
+    /// Whether each turn comes at a random time within its period.
+    pub(crate) has_irregular_turns: bool,
     pub(crate) timer: Timer,
     pub(crate) traffic: Traffic,
     /// Its location. Traffic between locations is counted separately.
@@ -225,6 +230,7 @@ impl Host {
             wall: WallClock::default(),
             lag: Duration::ZERO,
             turn_period: Duration::ZERO,
+            has_irregular_turns: false,
             timer: Timer::UNSET,
             traffic: Traffic::default(),
             site: 0,
@@ -353,8 +359,27 @@ impl Host {
     /// When it will handle an input that arrives now.
     pub(crate) fn reacts(&self, now: Time) -> Time {
         let at = now.as_nanos().saturating_add(nanos(self.lag));
-        let turn = at.checked_next_multiple_of(nanos(self.turn_period));
-        Time::from_nanos(turn.unwrap_or(at))
+        Time::from_nanos(self.next_turn(at).unwrap_or(at))
+    }
+
+    /// The first turn of its loop from `at` on. `None` if the loop is prompt.
+    fn next_turn(&self, at: u64) -> Option<u64> {
+        let period = nanos(self.turn_period);
+        let first = at.checked_div(period)?;
+        let turn = |number: u64| {
+            let offset = match self.has_irregular_turns {
+                true => {
+                    let mut rng = ChaCha8Rng::seed_from_u64(self.node_id.as_u64() ^ number);
+                    between(&mut rng, 0, period.saturating_sub(1))
+                }
+                false => 0,
+            };
+            number.saturating_mul(period).saturating_add(offset)
+        };
+        [first, first.saturating_add(1)]
+            .map(turn)
+            .into_iter()
+            .find(|it| *it >= at)
     }
 
     /// When it will run a timer. A turn handles its datagrams first.

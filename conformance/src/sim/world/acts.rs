@@ -183,6 +183,14 @@ impl World {
         }
     }
 
+    /// Moves each turn of a host to a random time within its [period](Self::set_turn_period), as on
+    /// an overloaded machine. The gaps then range from nothing to two periods.
+    pub fn set_irregular_turns(&mut self, id: HostId, is_irregular: bool) {
+        if let Some(host) = self.host_mut(id) {
+            host.has_irregular_turns = is_irregular;
+        }
+    }
+
     fn pause(&mut self, id: HostId) -> Option<HostId> {
         let node_id = self.host(id).node_id();
         self.queries.excuse(node_id);
