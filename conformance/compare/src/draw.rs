@@ -96,6 +96,7 @@ impl Situation {
         };
         let periods = [0.0, 0.0, 1.0 / 60.0, 0.05, 0.1];
         it.turn_periods = (0..it.nodes).map(|_| pick(rng, &periods)).collect();
+        it.has_irregular_turns = rng.bool();
         // The bound counts eight RTTs, and a delay of one period each way adds two to each.
         it.bound += 16.0 * it.turn_periods.iter().copied().fold(0.0, f64::max);
         it

@@ -49,6 +49,7 @@ impl Situation {
                 self.turn_periods.get(self.near) > Some(&0.0),
                 "with a late replica",
             ),
+            (self.has_irregular_turns, "with irregular turns"),
             (self.value > 1400, "with large values"),
             (self.is_member_state, "with member state"),
             (self.is_encrypted, "with encryption"),

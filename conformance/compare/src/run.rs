@@ -251,7 +251,13 @@ impl<'a> Run<'a> {
     fn next_turn(&self, at: u64, node: usize) -> u64 {
         self.turn_period(node).map_or(at, |period| {
             let phase = (self.processes[node].phase * period as f64) as u64;
-            (at + phase).next_multiple_of(period) - phase
+            let turn = |number: u64| match self.it.has_irregular_turns {
+                true => number * period + Rng::with_seed(phase ^ number).u64(..period),
+                false => number * period,
+            };
+            let (at, first) = (at + phase, (at + phase) / period);
+            let this = Some(turn(first)).filter(|it| *it >= at);
+            this.unwrap_or_else(|| turn(first + 1)) - phase
         })
     }
 

@@ -149,6 +149,8 @@ pub struct Situation {
     pub starts: Vec<Start>,
     /// The time between two turns of each node's loop. Without one, or with 0, it is prompt.
     pub turn_periods: Vec<f64>,
+    /// Whether each turn comes at a random time within its period.
+    pub has_irregular_turns: bool,
 }
 
 impl Situation {
