@@ -1,5 +1,5 @@
-//! A loop with a fixed rate takes at most twice as long as a prompt one whose datagrams are delayed
-//! by the same period.
+//! A late loop takes at most twice as long as a prompt one whose datagrams are delayed by its mean
+//! period.
 
 use std::time::Duration;
 
@@ -8,26 +8,32 @@ use conformance::sim::network::{Bandwidth, Delay, Effect, Scope};
 use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND, host, hosts, key, value};
 use gossip_core::{Command, Event, HandOver, MessageId, QueryId, Status, Targets, Value};
 
-/// Runs a task, in which node 0 sends, with each of `late_nodes` late and then delayed.
-fn compare(nodes: usize, late_nodes: &[usize], task: impl Fn(&mut Cluster) -> Duration) {
+/// Runs a task, in which node 0 sends, with the nodes of each set late and then delayed.
+fn compare(nodes: usize, late_sets: &[&[usize]], task: impl Fn(&mut Cluster) -> Duration) {
     let mut failures = Vec::new();
-    for period in [100, 50, 16].map(|it| it * MILLI) {
-        for &node in late_nodes {
+    let periods = [100, 50, 16].map(|it| it * MILLI);
+    for (period, is_irregular) in periods.into_iter().flat_map(|it| [(it, false), (it, true)]) {
+        for &late_nodes in late_sets {
             let [late, delayed] = [true, false].map(|is_late| {
                 let mut cluster = Cluster::of(nodes).delay(Delay::constant(MILLI / 4)).form();
-                if is_late {
-                    cluster.world.set_turn_period(host(node), period);
-                } else {
-                    let delay = Effect::Delay(Delay::constant(period));
-                    cluster.disturb(Scope::Across(hosts([node])), delay);
+                for &node in late_nodes {
+                    if is_late {
+                        cluster.world.set_turn_period(host(node), period);
+                        cluster.world.set_irregular_turns(host(node), is_irregular);
+                    } else {
+                        let delay = Effect::Delay(Delay::constant(period));
+                        cluster.disturb(Scope::Across(hosts([node])), delay);
+                    }
                 }
                 cluster.pass(5 * SECOND);
                 let took = task(&mut cluster);
-                assert!(cluster.downs().is_empty(), "{period:?} at {node}");
+                assert!(cluster.downs().is_empty(), "{period:?} at {late_nodes:?}");
                 took
             });
-            println!("{period:?} at {node}: {late:?} beside {delayed:?}");
-            failures.extend((late > 2 * delayed).then_some((period, node)));
+            println!(
+                "{period:?} at {late_nodes:?}, irregular {is_irregular}: {late:?} beside {delayed:?}"
+            );
+            failures.extend((late > 2 * delayed).then_some((period, late_nodes, is_irregular)));
         }
     }
     assert_eq!(failures, []);
@@ -63,7 +69,7 @@ fn has_key(cluster: &Cluster, node: usize, number: usize) -> bool {
 #[ignore = "long"]
 fn a_newcomer_fetches_the_map() {
     for (keys, size) in [(2500, 2000), (20_000, 10)] {
-        compare(2, &[0, 1], |cluster| {
+        compare(2, &[&[0], &[1], &[0, 1]], |cluster| {
             cluster.leave(1);
             cluster.pass(5 * SECOND);
             put_many(cluster, keys, size);
@@ -76,7 +82,7 @@ fn a_newcomer_fetches_the_map() {
 
 #[test]
 fn a_leave_hands_over_the_map() {
-    compare(3, &[0], |cluster| {
+    compare(3, &[&[0]], |cluster| {
         put_many(cluster, 20, 100_000);
         cluster.leave(0);
         let took = time(cluster, |it| it.node(0).poll_timeout().is_none());
@@ -89,7 +95,7 @@ fn a_leave_hands_over_the_map() {
 #[ignore = "long"]
 fn a_burst_of_writes_arrives() {
     for (keys, size) in [(300, 100), (3000, 100), (1, 100_000)] {
-        compare(3, &[0, 1], |cluster| {
+        compare(3, &[&[0], &[1]], |cluster| {
             put_many(cluster, keys, size);
             time(cluster, |it| has_key(it, 1, keys - 1))
         });
@@ -100,7 +106,7 @@ fn a_burst_of_writes_arrives() {
 #[ignore = "long"]
 fn steady_writes_stay_fresh() {
     for (size, per_tick) in [(2000, 10), (200, 100)] {
-        compare(3, &[0, 1], |cluster| {
+        compare(3, &[&[0], &[1]], |cluster| {
             let mut lag = Duration::ZERO;
             for tick in 0..25 {
                 put_many(cluster, per_tick, size);
@@ -118,7 +124,7 @@ fn steady_writes_stay_fresh() {
 #[ignore = "long"]
 fn a_burst_of_broadcasts_arrives() {
     for (count, size) in [(3000, 100), (1000, 900)] {
-        compare(3, &[0, 1], |cluster| {
+        compare(3, &[&[0], &[1]], |cluster| {
             (0..count).for_each(|_| cluster.broadcast(0, "news", vec![1; size]));
             let is_last =
                 |it: &Event| matches!(it, Event::Broadcast { number, .. } if *number == count);
@@ -130,7 +136,7 @@ fn a_burst_of_broadcasts_arrives() {
 #[test]
 #[ignore = "long"]
 fn a_burst_of_direct_messages_is_confirmed() {
-    compare(2, &[0, 1], |cluster| {
+    compare(2, &[&[0], &[1], &[0, 1]], |cluster| {
         for number in 1..=1000 {
             let (id, to) = (MessageId(number), cluster.id(1));
             cluster.command(
@@ -147,7 +153,7 @@ fn a_burst_of_direct_messages_is_confirmed() {
 #[test]
 #[ignore = "long"]
 fn a_burst_of_queries_is_answered() {
-    compare(20, &[0], |cluster| {
+    compare(20, &[&[0]], |cluster| {
         let (after, payload) = (Duration::ZERO, value("here"));
         cluster.world.set_answers(Some(Answers { after, payload }));
         for number in 1..=30 {

@@ -59,6 +59,16 @@ pub(crate) fn accepts_steps(set: &[u8]) -> bool {
     set.get(1).is_some_and(|byte| byte & STEPS_BIT != 0)
 }
 
+/// The bit of the second byte by which a member declares that it decodes the lateness in a flow's
+/// acknowledgement.
+const LATENESS_BIT: u8 = 0x08;
+
+/// Whether a member with this advertised set decodes the lateness in an acknowledgement (rule J2).
+#[cfg(feature = "map")]
+pub(crate) fn reads_lateness(set: &[u8]) -> bool {
+    set.get(1).is_some_and(|byte| byte & LATENESS_BIT != 0)
+}
+
 /// The bit of the second byte by which a member declares that it takes part in compression. Unlike
 /// the others, it depends on the member's settings.
 #[cfg(feature = "compression")]
@@ -190,7 +200,8 @@ impl Capability {
             0
         };
         let first = built.fold(declared | ends, |byte, it| byte | it.bit());
-        let second = FOLDS_BIT | STEPS_BIT | if CHECKS_LOGS { CHECKS_BIT } else { 0 };
+        let second =
+            FOLDS_BIT | STEPS_BIT | LATENESS_BIT | if CHECKS_LOGS { CHECKS_BIT } else { 0 };
         core::array::from_fn(|at| if at == 0 { first } else { second })
     }
 }

@@ -13,6 +13,10 @@ const MAX_LATENESS: Duration = Duration::from_millis(200);
 /// a deadline, but a single pause does not permit larger bursts for long.
 const DECAY_DIVISOR: u32 = 4;
 
+/// The resolution of a runtime's timers. A prompt loop also misses deadlines by this much.
+#[cfg(feature = "map")]
+pub(crate) const TIMER_GRANULARITY: Duration = Duration::from_millis(2);
+
 /// A decaying maximum of the times by which deadlines were missed.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Lateness(Duration);
@@ -33,6 +37,12 @@ impl Lateness {
     #[cfg(any(feature = "map", feature = "broadcast-channel"))]
     pub(crate) const fn get(self) -> Duration {
         self.0
+    }
+
+    /// How long a datagram may have waited for the loop.
+    #[cfg(feature = "map")]
+    pub(crate) const fn hold_time(self) -> Duration {
+        self.0.saturating_sub(TIMER_GRANULARITY)
     }
 
     /// The budget of one turn, for a limit of `budget` per `period`.

@@ -65,9 +65,13 @@ pub(crate) enum Outgoing {
     /// A message about the shared map.
     #[cfg(feature = "map")]
     Map(MapOutgoing),
-    /// The acknowledgement of datagrams in a flow.
+    /// The acknowledgement of datagrams in a flow, with this node's encoded lateness.
     #[cfg(feature = "map")]
-    FlowAck { to: Receiver, ack: FlowAck },
+    FlowAck {
+        to: Receiver,
+        ack: FlowAck,
+        lateness: Option<u8>,
+    },
     /// A query request or response.
     #[cfg(feature = "queries")]
     Query(QueryOutgoing),

@@ -35,6 +35,8 @@ pub(crate) enum Timer {
     Gap,
     /// A flow may send again, or one of its datagrams counts as lost.
     Flow,
+    /// Nothing is due. The time by which the loop misses it is reported to the sender of a flow.
+    Lateness,
     /// The next ping is due that checks whether pushes overload this node's link.
     PushCheck,
     /// No map write batch has arrived for a while, so the latest ones are advertised.
@@ -59,7 +61,7 @@ pub(crate) enum Timer {
     Flush,
 }
 
-const TIMER_COUNT: usize = 24;
+const TIMER_COUNT: usize = 25;
 
 impl Timer {
     /// All timers, in the order in which those due at the same time run.
@@ -77,6 +79,7 @@ impl Timer {
         Self::Missing,
         Self::Gap,
         Self::Flow,
+        Self::Lateness,
         Self::PushCheck,
         Self::AdvertiseBatches,
         Self::Repair,
@@ -159,9 +162,9 @@ mod tests {
                 Some(Instant::from_nanos(100 - u64::try_from(n).unwrap())),
             );
         }
-        assert_eq!(timers.next(), Some(Instant::from_nanos(77)));
+        assert_eq!(timers.next(), Some(Instant::from_nanos(76)));
         timers.advance(Timer::Round, Instant::from_nanos(500));
-        assert_eq!(timers.next(), Some(Instant::from_nanos(77)));
+        assert_eq!(timers.next(), Some(Instant::from_nanos(76)));
         timers.advance(Timer::Round, Instant::from_nanos(3));
         assert!(!timers.take_due(Timer::Round, Instant::from_nanos(2)));
         assert!(timers.take_due(Timer::Round, Instant::from_nanos(3)));

@@ -240,7 +240,12 @@ impl Node {
                 return written.map(|(len, rest)| (len, rest.map(Outgoing::Map)));
             }
             #[cfg(feature = "map")]
-            Outgoing::FlowAck { ack, .. } => bare(Message::FlowAck(ack), space)?,
+            Outgoing::FlowAck { ack, lateness, .. } => {
+                let (head, rest) = Encoder::split(space, sender, Message::FlowAck(ack))?;
+                let lateness = lateness.as_slice();
+                rest.get_mut(..lateness.len())?.copy_from_slice(lateness);
+                head.saturating_add(lateness.len())
+            }
             #[cfg(feature = "queries")]
             Outgoing::Query(message) => {
                 (self.queries).write_message(&self.env, now, &message, space)?

@@ -2,19 +2,21 @@
 
 use super::machine::Node;
 use super::outbox::Body;
+use crate::base::capability::reads_lateness;
 use crate::base::codec::Writer;
 use crate::base::identity::NodeId;
+use crate::base::lateness::TIMER_GRANULARITY;
 use crate::base::origin::Origin;
 use crate::base::time::Instant;
-use crate::context::{MapOutgoing, Outgoing, Receiver};
-use crate::protocol::flow::{FlowDelta, Lane, Payload, Priority, has_flows};
+use crate::context::{MapOutgoing, Outgoing, Receiver, Timer};
+use crate::protocol::flow::{FlowDelta, Lane, Payload, Priority, capabilities_of, has_flows};
 use crate::protocol::path_mtu::Lengths;
 use crate::protocol::shared_map::Share;
 use crate::protocol::trust::{Action, Source};
 #[cfg(feature = "broadcast-channel")]
 use crate::wire::broadcast::BroadcastHead;
 use crate::wire::datagram::{Datagram, SENDER_BYTES, Space};
-use crate::wire::flow::{FLOW_HEADER_BYTES, FlowAck};
+use crate::wire::flow::{FLOW_HEADER_BYTES, FlowAck, read_lateness, write_lateness};
 use crate::wire::message::Message;
 
 /// The lane of a response that may need several datagrams.
@@ -209,7 +211,9 @@ impl Node {
     }
 
     /// Handles a peer's acknowledgement.
-    pub(super) fn on_flow_ack(&mut self, peer: Origin, ack: FlowAck) {
+    pub(super) fn on_flow_ack(&mut self, datagram: &Datagram<'_>, ack: FlowAck) {
+        let (peer, lateness) = (datagram.sender, read_lateness(datagram.items.bytes()));
+        let lateness = (lateness.unwrap_or_default()).saturating_add(self.env.lateness.hold_time());
         let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
         self.flows.expire(env, peer);
         let streams = self.flows.streams();
@@ -217,7 +221,7 @@ impl Node {
             return self.flows.after_ack(env.now, peer);
         };
         let delta = flow.delta;
-        let has_loss = flow.on_ack(env.now, ack);
+        let has_loss = flow.on_ack(env.now, ack, lateness);
         if let Some(FlowDelta { began, session, .. }) = flow.delta {
             (self.shared_map).release_acked((peer, session), flow.unacked_bytes());
             self.shared_map.on_forwarding(env, members, peer.id, began);
@@ -260,11 +264,20 @@ impl Node {
 
     /// Acknowledges a datagram that has been accepted, if it is numbered.
     pub(super) fn acknowledge(&mut self, source: Source, to: Receiver, datagram: &Datagram<'_>) {
-        if let Some(head) = datagram.found.flow
-            && self.authorize(source, Action::Respond)
-            && let Some(ack) = self.acks.on_accepted(source.sender, head)
-        {
-            self.effects.send(Outgoing::FlowAck { to, ack });
+        let Some(head) = datagram.found.flow else {
+            return;
+        };
+        if !self.authorize(source, Action::Respond) {
+            return;
+        }
+        // Only a deadline reveals a late turn, and a receiver has few of its own.
+        let next_turn = self.env.now + TIMER_GRANULARITY;
+        self.effects.timers.set(Timer::Lateness, Some(next_turn));
+        if let Some(ack) = self.acks.on_accepted(source.sender, head) {
+            let is_read =
+                || capabilities_of(&self.members, source.sender).is_some_and(reads_lateness);
+            let lateness = write_lateness(self.env.lateness.hold_time()).filter(|_| is_read());
+            self.effects.send(Outgoing::FlowAck { to, ack, lateness });
         }
     }
 }

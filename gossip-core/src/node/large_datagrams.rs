@@ -6,6 +6,7 @@ use crate::base::origin::Origin;
 use crate::base::time::Instant;
 use crate::context::{Outgoing, Receiver};
 use crate::model::member_log::attribute::CAPABILITIES;
+use crate::protocol::flow::capabilities_of;
 use crate::protocol::path_mtu::{LARGE_DATAGRAM_BYTES, LargePaths, Lengths};
 
 impl Node {
@@ -78,9 +79,6 @@ impl Node {
 
     /// Whether a member has the capability. Any other would report a probe as a fault.
     fn accepts_large_datagrams(&self, peer: Origin) -> bool {
-        let log = self.members.table.get(peer.id).map(|record| record.log());
-        let log = log.filter(|log| log.generation() == peer.generation);
-        log.and_then(|log| log.get(CAPABILITIES))
-            .is_some_and(accepts_large_datagrams)
+        capabilities_of(&self.members, peer).is_some_and(accepts_large_datagrams)
     }
 }

@@ -2,7 +2,6 @@
 
 use super::machine::Node;
 use crate::base::memory_budget::MemoryBudget;
-use crate::base::origin::Origin;
 use crate::context::{Receiver, Timer};
 use crate::protocol::trust::Source;
 use crate::wire::datagram::{Datagram, Encoder};
@@ -12,7 +11,7 @@ use crate::wire::flow::FlowAck;
 impl Node {
     pub(super) const fn on_map_message(&self, _: Source, _: &Datagram<'_>, _: &mut MemoryBudget) {}
 
-    pub(super) const fn on_flow_ack(&self, _: Origin, _: FlowAck) {}
+    pub(super) const fn on_flow_ack(&self, _: &Datagram<'_>, _: FlowAck) {}
 
     pub(super) const fn on_flows_due(&self) {}
 

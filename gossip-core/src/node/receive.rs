@@ -211,7 +211,7 @@ impl Node {
             Message::MapPull | Message::MapChunk | Message::MapWant | Message::MapRuns => {
                 self.on_map_message(source, &datagram, &mut budget)
             }
-            Message::FlowAck(ack) => self.on_flow_ack(sender, ack),
+            Message::FlowAck(ack) => self.on_flow_ack(&datagram, ack),
             // Decoding replaces these with the message that follows them.
             Message::Padding | Message::Flow(_) => {}
             Message::Ask { .. } | Message::Answer { .. } | Message::QueryRefusal { .. } => {

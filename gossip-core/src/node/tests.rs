@@ -20,6 +20,8 @@ mod joining;
 mod large_datagrams;
 #[cfg(all(feature = "map", feature = "store"))]
 mod large_map;
+#[cfg(all(feature = "map", feature = "std"))]
+mod lateness;
 mod leaving;
 mod limits;
 #[cfg(feature = "map")]

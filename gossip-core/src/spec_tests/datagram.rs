@@ -95,6 +95,8 @@ fn body_of(body: &[u8]) -> Vec<Part> {
             parts.push(head("payload", Part::raw("the rest", payload)));
         }
         Message::Answer { .. } => parts.push(head("payload", Part::raw("the rest", rest))),
+        Message::FlowAck(_) if rest.is_empty() => {}
+        Message::FlowAck(_) => parts.push(head("lateness", Part::raw("byte", rest))),
         Message::Heartbeat { .. }
         | Message::Ping { .. }
         | Message::Pong { .. }
@@ -102,7 +104,6 @@ fn body_of(body: &[u8]) -> Vec<Part> {
         | Message::Direct(_)
         | Message::Padding
         | Message::Flow(_)
-        | Message::FlowAck(_)
         | Message::NameClaim { .. } => assert!(rest.is_empty()),
     }
     parts

@@ -543,6 +543,16 @@ pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
                 &[],
             ),
         ),
+        (
+            "late-flow-ack",
+            from_a(
+                Message::FlowAck(FlowAck {
+                    number: 1001,
+                    earlier: 0b1_1011,
+                }),
+                &[[48].into()],
+            ),
+        ),
     ]
     .into()
 }

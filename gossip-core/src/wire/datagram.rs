@@ -12,7 +12,7 @@ use postcard::take_from_bytes;
 
 use super::broadcast::{BroadcastHead, Parts};
 use super::direct::DirectHead;
-use super::flow::FlowHead;
+use super::flow::{FlowHead, read_lateness};
 use super::message::{
     HAS_MAP, HINT_BYTES, Hint, ITEM_KINDS, Item, MapSummary, Message, is_known, read_beat,
     read_clock,
@@ -200,8 +200,8 @@ impl<'a> Datagram<'a> {
             Message::Heartbeat { .. }
             | Message::Ping { .. }
             | Message::Pong { .. }
-            | Message::NameClaim { .. }
-            | Message::FlowAck(_) => rest.is_empty().then_some(nothing),
+            | Message::NameClaim { .. } => rest.is_empty().then_some(nothing),
+            Message::FlowAck(_) => (HAS_MAP && read_lateness(rest).is_some()).then_some(nothing),
             Message::Flow(_) | Message::Padding => None,
             Message::PathProbe { .. } => rest.iter().all(|byte| *byte == 0).then_some(nothing),
             Message::Ask { .. } | Message::Direct(DirectHead::Data { .. }) => {

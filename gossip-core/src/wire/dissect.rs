@@ -188,8 +188,9 @@ impl<'a> Dissection<'a> {
                     parts = rest;
                 }
             }
-            Message::PathProbe { .. } => body.extend(items.bytes()),
-            Message::Answer { .. } => body.extend(items.bytes()),
+            Message::PathProbe { .. } | Message::Answer { .. } | Message::FlowAck(_) => {
+                body.extend(items.bytes());
+            }
             Message::Ask { .. } | Message::Direct(_) => {
                 if let Some((name, payload)) = read_query(items.bytes()) {
                     codec::append(&mut body, &name.as_str());
@@ -202,7 +203,6 @@ impl<'a> Dissection<'a> {
             | Message::QueryRefusal { .. }
             | Message::Padding
             | Message::Flow(_)
-            | Message::FlowAck(_)
             | Message::NameClaim { .. } => {}
         }
         let len = body.len();

@@ -1,5 +1,7 @@
 //! The header and the acknowledgement of datagrams that travel in a flow (rules J1 to J3).
 
+use core::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 /// The bytes that a flow adds to a body: the message kind and a [`FlowHead`].
@@ -37,5 +39,20 @@ impl FlowAck {
             None => true,
             Some(bit) => self.earlier.checked_shr(bit).unwrap_or(0) & 1 == 1,
         }
+    }
+}
+
+/// Encodes the lateness that follows a [`FlowAck`], in whole milliseconds. `None` if that is zero.
+#[cfg(feature = "map")]
+pub(crate) fn write_lateness(lateness: Duration) -> Option<u8> {
+    Some(u8::try_from(lateness.as_millis()).unwrap_or(u8::MAX)).filter(|millis| *millis > 0)
+}
+
+/// Decodes the bytes after a [`FlowAck`]. `None` if they are malformed.
+pub(crate) fn read_lateness(bytes: &[u8]) -> Option<Duration> {
+    match *bytes {
+        [] => Some(Duration::ZERO),
+        [millis] => Some(Duration::from_millis(millis.into())),
+        _ => None,
     }
 }

@@ -94,7 +94,7 @@ pub(crate) enum Message {
     /// The header of a datagram in a flow. A chunk or a repair response follows. A decoded datagram
     /// has that message instead.
     Flow(FlowHead),
-    /// The acknowledgement of datagrams in a flow.
+    /// The acknowledgement of datagrams in a flow. The lateness of its sender may follow.
     FlowAck(FlowAck),
     /// One byte of [padding](super::padding). A decoded datagram has the message that follows it.
     Padding,

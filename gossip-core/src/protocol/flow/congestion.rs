@@ -6,6 +6,7 @@ use core::time::Duration;
 
 use super::cubic::{Cubic, MIN_WINDOW};
 use super::delay::{Delay, Priority};
+use crate::base::lateness::TIMER_GRANULARITY;
 use crate::base::time::{Instant, part};
 
 /// The window of a flow that has the link to itself (RFC 9002, 7.2).
@@ -21,8 +22,6 @@ const MAX_PROBE_TIMEOUT_RTTS: u32 = 4;
 const MIN_PROBE_TIMEOUT_CAP: Duration = Duration::from_millis(500);
 /// The pacing rate in windows per RTT, after slow start (RFC 9002, 7.7).
 const PACING_GAIN: f64 = 1.25;
-/// The resolution of a runtime's timers.
-const TIMER_GRANULARITY: Duration = Duration::from_millis(2);
 /// The time after a loss for which pushes share the rate of the flow.
 const CONGESTED_TIME: Duration = Duration::from_secs(5);
 /// The most of that rate that a datagram takes. A flow that carries only occasional repairs never
@@ -41,6 +40,8 @@ pub(super) struct Acked {
     pub(super) oldest: Instant,
     /// When the last of them was sent.
     pub(super) newest: Instant,
+    /// How much the loops of both nodes may have added to these RTTs.
+    pub(super) lateness: Duration,
 }
 
 /// See the [module](self).
@@ -169,6 +170,7 @@ impl Congestion {
             .delay
             .get_or_insert_with(|| Delay::new(now, shortest, longest));
         delay.sample(now, shortest, longest);
+        delay.lateness = acked.lateness;
         if delay.is_draining(now) {
             return;
         }
@@ -232,6 +234,7 @@ mod tests {
                 count: 1,
                 oldest: sent,
                 newest: sent,
+                lateness: Duration::ZERO,
             };
             for _ in 0..window {
                 self.congestion.on_acked(at(self.now), acked, window);
@@ -283,6 +286,7 @@ mod tests {
                 count: 1,
                 oldest,
                 newest,
+                lateness: Duration::ZERO,
             };
             path.congestion.on_acked(at(path.now + 160), acked, 1);
             assert!(path.congestion.loss_delay() < Duration::from_secs(1));

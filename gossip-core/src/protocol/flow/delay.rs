@@ -8,7 +8,6 @@
 
 use core::time::Duration;
 
-use super::ack_bursts::AckBursts;
 use super::cubic::MIN_WINDOW;
 use crate::base::rtt::{RttEstimator, moving_average};
 use crate::base::time::{Instant, part};
@@ -56,7 +55,8 @@ pub(super) struct Delay {
     /// The mean difference between consecutive samples (RFC 3550, 6.4.1). A queue changes too slowly
     /// to add much to it.
     jitter: Duration,
-    bursts: AckBursts,
+    /// How much the loops of both nodes may have added to the latest sample.
+    pub(super) lateness: Duration,
     /// The lowest RTT since the last drain began.
     pub(super) base: Duration,
     draining_until: Instant,
@@ -78,7 +78,7 @@ impl Delay {
             rtt: RttEstimator::from_sample(longest),
             latest: [shortest; DELAY_FILTER_SAMPLES],
             jitter: Duration::ZERO,
-            bursts: AckBursts::new(now, shortest),
+            lateness: Duration::ZERO,
             base: shortest,
             draining_until: now,
             excessive_since: None,
@@ -97,7 +97,6 @@ impl Delay {
             self.tolerance = Duration::ZERO;
         }
         self.base = self.base.min(shortest);
-        self.bursts.sample(now, shortest);
         self.jitter = moving_average(self.jitter, shortest.abs_diff(self.latest_rtt()));
         self.latest.rotate_right(1);
         let [latest, ..] = &mut self.latest;
@@ -132,7 +131,7 @@ impl Delay {
         if delay <= target {
             self.excessive_since = None;
             // A small window would triple before the filtered RTT shows a queue.
-            let is_rising = self.latest_rtt().saturating_sub(self.base)
+            let is_rising = self.latest_rtt().saturating_sub(self.unqueued_rtt())
                 > part(target.saturating_add(self.tolerance), 2);
             return match is_rising {
                 // One datagram per RTT lets the flows in one queue converge to equal shares.
@@ -150,7 +149,7 @@ impl Delay {
         }
         self.excessive_since = Some(now);
         self.min_spacing = self.min_spacing.min(self.latest_rtt().div_f64(window));
-        let wanted_rtt = self.base.saturating_add(target);
+        let wanted_rtt = self.unqueued_rtt().saturating_add(target);
         window * wanted_rtt.div_duration_f64(self.current_rtt()).max(0.5)
     }
 
@@ -172,8 +171,14 @@ impl Delay {
         competes
     }
 
+    /// The longest RTT that needs no queue. The base RTT stems from a datagram that met a turn at
+    /// both ends.
+    const fn unqueued_rtt(&self) -> Duration {
+        self.base.saturating_add(self.lateness)
+    }
+
     fn queueing_delay(&self) -> Duration {
-        self.current_rtt().saturating_sub(self.base)
+        self.current_rtt().saturating_sub(self.unqueued_rtt())
     }
 
     fn is_queueing(&self) -> bool {
@@ -182,7 +187,8 @@ impl Delay {
 
     /// Whether `other` fills a queue that this flow does not pass through.
     pub(super) fn bypasses_queue_of(&self, other: &Self) -> bool {
-        // If this flow began later, its base RTT includes the other's queue.
+        // If this flow began later, its base RTT includes the other's queue. Its lateness is
+        // only an upper bound, and could hide that queue too.
         let base = self.base.saturating_sub(other.min_target());
         let delay = self.latest_rtt().saturating_sub(base);
         other.is_queueing() && delay.saturating_mul(SEPARATE_QUEUE_RATIO) < other.queueing_delay()
@@ -202,14 +208,12 @@ impl Delay {
         }
     }
 
-    /// Jitter and a late receiver raise the target, because the base RTT is at the low end of the
-    /// range that they cause.
+    /// Jitter raises the target, because the base RTT is at the low end of its range.
     fn target(&self) -> Duration {
         let target = part(self.base, 2).clamp(self.min_target(), MAX_TARGET_DELAY);
         let jitter = self.rtt.deviation().max(self.jitter_range());
-        let noise = jitter.max(self.bursts.hold_time());
         target
-            .saturating_add(noise.min(MAX_TARGET_DELAY))
+            .saturating_add(jitter.min(MAX_TARGET_DELAY))
             .saturating_add(self.tolerance)
     }
 }

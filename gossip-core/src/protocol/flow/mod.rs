@@ -11,13 +11,11 @@
 //! |---|---|
 //! | `cubic` | the congestion controller |
 //! | `delay` | queueing delay, which can lower the window |
-//! | `ack_bursts` | the part of the delay that a late receiver causes |
 //! | `congestion` | the resulting window, pacing and timeouts |
 //! | `sender` | one flow: retained datagrams, loss detection and probes |
 //! | `table` | all flows of a node, and their limits |
 //! | `receiver` | acknowledgements |
 
-mod ack_bursts;
 mod congestion;
 mod cubic;
 mod delay;
@@ -28,4 +26,4 @@ mod table;
 pub(crate) use delay::Priority;
 pub(crate) use receiver::Acknowledgements;
 pub(crate) use sender::{FlowDelta, Lane, MAX_UNACKED_DATAGRAMS, Payload};
-pub(crate) use table::{Flows, MAX_FLOWS, has_flows};
+pub(crate) use table::{Flows, MAX_FLOWS, capabilities_of, has_flows};

@@ -439,8 +439,9 @@ impl Flow {
         }
     }
 
-    /// Handles an acknowledgement. Returns whether it shows that a datagram was lost.
-    pub(crate) fn on_ack(&mut self, now: Instant, ack: FlowAck) -> bool {
+    /// Handles an acknowledgement. `lateness` is that of both nodes' loops. Returns whether it shows
+    /// that a datagram was lost.
+    pub(crate) fn on_ack(&mut self, now: Instant, ack: FlowAck, lateness: Duration) -> bool {
         let in_flight = self.in_flight;
         let mut acked: Option<Acked> = None;
         for sent in &mut self.sent {
@@ -464,6 +465,7 @@ impl Flow {
                     .saturating_add(sent.payload.weight),
                 oldest: acked.map_or(at, |it| it.oldest.min(at)),
                 newest: acked.map_or(at, |it| it.newest.max(at)),
+                lateness,
             });
         }
         let Some(mut acked) = acked else {

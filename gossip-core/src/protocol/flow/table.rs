@@ -20,10 +20,15 @@ const MAX_STREAMS: u32 = 8;
 
 /// Whether this generation of a member acknowledges numbered datagrams.
 pub(crate) fn has_flows(members: &Members, peer: Origin) -> bool {
+    let first = capabilities_of(members, peer).and_then(<[u8]>::first);
+    first.is_some_and(|byte| byte & FLOWS_BIT != 0)
+}
+
+/// The set that this incarnation of a member advertises.
+pub(crate) fn capabilities_of(members: &Members, peer: Origin) -> Option<&[u8]> {
     let log = members.table.get(peer.id).map(|record| record.log());
     let log = log.filter(|log| log.generation() == peer.generation);
-    let set = log.and_then(|log| log.get(CAPABILITIES)?.first());
-    set.is_some_and(|byte| byte & FLOWS_BIT != 0)
+    log?.get(CAPABILITIES)
 }
 
 /// The outgoing flows, in the order in which they take turns.

@@ -200,7 +200,8 @@ impl fmt::Display for Dissection<'_> {
                 write!(
                     f,
                     "flow acknowledgement {from}: {number}, earlier {earlier:#x}"
-                )
+                )?;
+                (items.first()).map_or(Ok(()), |millis| write!(f, ", up to {millis} ms late"))
             }
             Message::MapPull => {
                 write!(f, "map pull {from}")?;

@@ -45,7 +45,7 @@ fn time_out(flow: &mut Flow, now: u64) {
 }
 
 fn ack(flow: &mut Flow, now: u64, number: u32, earlier: u64) {
-    flow.on_ack(at(now), FlowAck { number, earlier });
+    flow.on_ack(at(now), FlowAck { number, earlier }, Duration::ZERO);
 }
 
 #[test]
