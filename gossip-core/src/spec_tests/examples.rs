@@ -544,7 +544,7 @@ pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
             ),
         ),
         (
-            "late-flow-ack",
+            "flow-ack-late",
             from_a(
                 Message::FlowAck(FlowAck {
                     number: 1001,
