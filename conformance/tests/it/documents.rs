@@ -284,6 +284,16 @@ fn every_test_in_the_hostile_input_page_exists() {
     }
 }
 
+/// librsvg, which many image viewers use, would draw such a figure in solid black.
+#[test]
+fn no_figure_uses_css_variables() {
+    let figures = files(&book(), "svg");
+    assert!(figures.len() > 5, "only {figures:?} were found");
+    for figure in figures {
+        assert!(!read(&figure).contains("var(--"), "{}", figure.display());
+    }
+}
+
 #[test]
 fn the_root_pages_stay_short() {
     for name in ["README.md", "CONTRIBUTING.md"] {
