@@ -21,6 +21,8 @@ jobs:
       # The script succeeds without building if it cannot install the WebAssembly target.
       - run: conformance/playground/build && test -s docs/playground/module.js
       - run: mdbook build docs
+        env:
+          MDBOOK_OUTPUT__HTML__GIT_REPOSITORY_URL: ${{ github.server_url }}/${{ github.repository }}
       - uses: actions/upload-pages-artifact@v5
         with:
           path: target/book
