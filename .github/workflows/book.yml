@@ -17,6 +17,7 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
+      - uses: ./.github/actions/rust
       - run: cargo install --locked mdbook@0.5.2
       # The script succeeds without building if it cannot install the WebAssembly target.
       - run: conformance/playground/build && test -s docs/playground/module.js

@@ -19,6 +19,7 @@ jobs:
           persist-credentials: false
           # .ci/compat builds earlier releases from the history.
           fetch-depth: 0
+      - uses: ./.github/actions/rust
       - uses: actions/cache@v6
         with:
           path: |
@@ -26,7 +27,7 @@ jobs:
             ~/.cargo/registry/index
             ~/.cargo/registry/cache
             target
-          key: ${{ runner.os }}-${{ hashFiles('**/Cargo.lock', '.ci/run', '.ci/releases') }}
+          key: ${{ runner.os }}-${{ hashFiles('**/Cargo.lock', '.ci/run', '.ci/releases', '.github/actions/rust/*') }}
           restore-keys: ${{ runner.os }}-
       # .ci/run installs system packages only when it runs as root.
       - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends nftables prometheus qemu-system-arm strace
@@ -45,6 +46,7 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
+      - uses: ./.github/actions/rust
       - run: .ci/run --keep-going msrv windows minimal-core-tests
         env:
           CI_REQUIRES: x86_64-pc-windows-msvc
@@ -59,6 +61,7 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
+      - uses: ./.github/actions/rust
       - run: cargo test --locked -p gossip-mio --all-features --no-fail-fast --bin gossip --test cli --test conformance
       - run: cargo test --locked -p gossip-net -p gossip-store --all-features --no-fail-fast --lib
         if: ${{ !cancelled() }}

@@ -14,6 +14,7 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
+      - uses: ./.github/actions/rust
       - run: .ci/fuzz 900
       - if: failure()
         uses: actions/upload-artifact@v7

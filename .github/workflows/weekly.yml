@@ -15,6 +15,7 @@ jobs:
         with:
           persist-credentials: false
           fetch-depth: 0
+      - uses: ./.github/actions/rust
       - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends nftables prometheus qemu-system-arm strace
       - run: sudo systemctl disable --now prometheus
       # By default, Ubuntu lets ordinary users neither use namespaces nor attach strace.
@@ -35,6 +36,7 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
+      - uses: ./.github/actions/rust
       - run: cargo build --locked --profile checked -p gossip-conformance --features encryption --bin simulate
       # Each run sweeps a new range, and prints it. If a seed hangs, `timeout` makes the sweep name it.
       - run: timeout 40m target/checked/simulate swarm --sweep 30m ${{ matrix.flags }}
@@ -45,6 +47,7 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
+      - uses: ./.github/actions/rust
       # Each run draws another sample. The same seed replays it.
       - run: cargo run --locked -p gossip-conformance --bin faults -- --sample 40 --seed ${{ github.run_number }}
   api:
@@ -55,7 +58,8 @@ jobs:
         with:
           persist-credentials: false
           fetch-depth: 0
-      - run: cargo install --locked cargo-semver-checks
+      - uses: ./.github/actions/rust
+      - run: cargo install --locked cargo-semver-checks@0.51.0
       - run: .ci/compat api
   features:
     runs-on: ubuntu-24.04
@@ -64,6 +68,7 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
+      - uses: ./.github/actions/rust
       - run: .ci/features --apart
   map:
     runs-on: ubuntu-24.04
@@ -72,6 +77,7 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
+      - uses: ./.github/actions/rust
       - run: cargo build --locked --profile checked -p gossip-conformance --bin map
       # Each range of seeds adds features of the map: see docs/internals/testing.md.
       - run: |

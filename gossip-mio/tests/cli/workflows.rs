@@ -2,10 +2,11 @@
 
 use std::fs;
 
+const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../.github/workflows");
+
 #[test]
 fn workflows_name_their_runner_images_and_use_actions_for_node_24() {
-    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../.github/workflows");
-    for file in fs::read_dir(directory).unwrap() {
+    for file in fs::read_dir(DIRECTORY).unwrap() {
         let path = file.unwrap().path();
         let text = fs::read_to_string(&path).unwrap();
         // Such a label moves to another system without a commit.
@@ -16,6 +17,18 @@ fn workflows_name_their_runner_images_and_use_actions_for_node_24() {
                 let major: u32 = major.parse().unwrap();
                 assert!(major >= first, "{action} in {}", path.display());
             }
+        }
+    }
+}
+
+#[test]
+fn every_job_with_a_checkout_selects_the_compiler_before_it_runs_a_command() {
+    for file in fs::read_dir(DIRECTORY).unwrap() {
+        let path = file.unwrap().path();
+        let text = fs::read_to_string(&path).unwrap();
+        for job in text.split("actions/checkout@").skip(1) {
+            let (setup, _) = job.split_once("- run:").unwrap();
+            assert!(setup.contains("actions/rust"), "{}", path.display());
         }
     }
 }
