@@ -1,4 +1,4 @@
-# All Linux checks are in .ci/run, so that they can also be run locally.
+# The Linux checks are in .ci/run, so that they can also be run locally.
 name: ci
 on:
   push:
@@ -50,6 +50,9 @@ jobs:
       - run: .ci/run --keep-going msrv windows minimal-core-tests
         env:
           CI_REQUIRES: x86_64-pc-windows-msvc
+      # The README's figures beside chitchat come from this separate workspace.
+      - run: cargo check --locked --manifest-path conformance/benches/peers/Cargo.toml
+        if: ${{ !cancelled() }}
   platforms:
     strategy:
       fail-fast: false
