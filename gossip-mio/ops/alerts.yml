@@ -132,13 +132,18 @@ groups:
           summary: "Members not seen since {{ $labels.instance }} started: {{ $value }}"
           description: "They did not return after a cluster restart. gossip status lists them: start them, or remove them with gossip forget."
 
+      # Only this rule notices members that have left. Record the size of each cluster as
+      # job:cluster_size:wanted (see docs/operations/monitoring.md). `expect` counts too.
       - alert: GossipMembersMissing
-        expr: gossip_members{status="live"} < ignoring(status) gossip_members_expected
+        expr: |
+          gossip_members{status="live"} < ignoring(status) gossip_members_expected
+            or sum without(status) (gossip_members{status="live"})
+              < on(job) group_left max by(job) (job:cluster_size:wanted)
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} sees {{ $value }} live members, fewer than expected"
-          description: "Run gossip status on that node to see which seeds do not answer."
+          description: "On that node, gossip members shows who has left or is down, and gossip status which seeds do not answer."
 
       - alert: GossipManyUnreachable
         expr: gossip_unreachable_nodes / sum without(status) (gossip_members{status=~"live|down"}) > 0.2

@@ -4,6 +4,26 @@ rule_files: [alerts.yml]
 evaluation_interval: 15s
 
 tests:
+  - name: two of five nodes leave, beside a smaller cluster and one without a size
+    interval: 15s
+    input_series:
+      - { series: 'gossip_members{job="g", instance="a", status="live"}', values: "5x10 3x30 5x10" }
+      - { series: 'gossip_members_expected{job="g", instance="a"}', values: "0x52" }
+      - { series: 'job:cluster_size:wanted{job="g"}', values: "5x52" }
+      - { series: 'gossip_members{job="small", instance="b", status="live"}', values: "2x52" }
+      - { series: 'job:cluster_size:wanted{job="small"}', values: "2x52" }
+      - { series: 'gossip_members{job="elastic", instance="c", status="live"}', values: "5x10 1x41" }
+    alert_rule_test:
+      - { eval_time: 7m, alertname: GossipMembersMissing }
+      - eval_time: 8m
+        alertname: GossipMembersMissing
+        exp_alerts:
+          - exp_labels: { job: g, instance: a, severity: warning }
+            exp_annotations:
+              summary: "a sees 3 live members, fewer than expected"
+              description: "On that node, gossip members shows who has left or is down, and gossip status which seeds do not answer."
+      - { eval_time: 12m, alertname: GossipMembersMissing }
+
   - name: one of three nodes dies
     interval: 15s
     input_series:
@@ -28,7 +48,7 @@ tests:
           - exp_labels: { job: g, instance: a, severity: warning }
             exp_annotations:
               summary: "a sees 2 live members, fewer than expected"
-              description: "Run gossip status on that node to see which seeds do not answer."
+              description: "On that node, gossip members shows who has left or is down, and gossip status which seeds do not answer."
       - { eval_time: 17m, alertname: GossipMemberDown }
       - eval_time: 18m
         alertname: GossipMemberDown
