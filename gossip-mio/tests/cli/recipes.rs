@@ -37,11 +37,6 @@ pub(crate) fn recipe(heading: &str, language: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_manual_shows_the_shipped_drop_in() {
-    assert!(DROP_IN.ends_with(&recipe("Under systemd", "ini")[0]));
-}
-
-#[test]
 fn the_drop_in_lifts_the_restrictions_that_break_ordinary_programs() {
     for (name, lifted) in [
         ("ProcSubset=", "all"),

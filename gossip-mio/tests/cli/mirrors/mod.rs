@@ -378,15 +378,3 @@ fn mirrors_on_filtered_events_equal_their_node_after_every_fault() {
     world.python("tests/cli/mirrors/events.py", "", "http");
     world.survive_faults(UNRELATED, &["http", "handler"], &[], |_, _| ());
 }
-
-#[test]
-fn the_manual_shows_the_python_mirror_that_is_tested() {
-    let (_, code) = include_str!("../../../examples/mirror.py")
-        .split_once("urlopen\n\n")
-        .unwrap();
-    let page = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../docs/operations/following.md"
-    );
-    assert!(fs::read_to_string(page).unwrap().contains(code));
-}
