@@ -27,6 +27,7 @@ mod since_0_4;
 mod since_0_5;
 mod since_0_6;
 mod since_0_7;
+mod since_0_8;
 mod state;
 mod transfer;
 mod version;
