@@ -1,12 +1,13 @@
 //! Follows the address of a node that is bound to a wildcard address.
 //!
 //! This module decides when to look at the host, and applies the result. [`facts`] is what it sees,
-//! and [`decision`] is the rule.
+//! [`decision`] is the rule, and [`trial`] tests whether members reach the chosen address.
 
 mod decision;
 mod facts;
 #[cfg(test)]
 mod tests;
+mod trial;
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -19,6 +20,7 @@ use gossip_core::{Command, Instant, Node};
 
 use self::decision::{Mode, State};
 use self::facts::{Facts, Peers, Route};
+use self::trial::{Neighbours, Outcome, Trial};
 use crate::advertise::{ELSEWHERE, Network};
 use crate::arrivals::Arrivals;
 use crate::tls::Tls;
@@ -35,10 +37,16 @@ const ROUTE_TTL: Duration = Duration::from_millis(5);
 /// The time between warnings while the address stays lost.
 const WARNING_PERIOD: Duration = Duration::from_secs(60);
 
+/// The time that members get to reach a new address before the first warning.
+const TRIAL_WARNING_DELAY: Duration = Duration::from_secs(10);
+
 #[derive(Debug)]
 pub(crate) struct AddressWatch {
     local: SocketAddr,
+    interval: Duration,
     state: State,
+    /// Set while `state` needs one.
+    trial: Option<Trial>,
     /// The inputs of the latest decision.
     peers: Peers,
     facts: Facts,
@@ -89,7 +97,9 @@ impl AddressWatch {
         };
         Some(Self {
             local,
+            interval: config.node.interval,
             state: State::new(mode, first.clone()),
+            trial: None,
             peers: Peers::default(),
             facts: Facts::default(),
             advertised,
@@ -123,8 +133,24 @@ impl AddressWatch {
             if mem::take(&mut self.is_moving) && !self.is_overridden {
                 self.advertise(now, node, own);
             }
+            let period = self.check_period();
+            if let Some(trial) = &mut self.trial {
+                let is_local = |ip| self.state.is_local(ip, &self.facts);
+                let neighbours = Neighbours::of(node, self.interval, is_local);
+                trial.update(neighbours, period, self.interval);
+            }
         }
         self.report(now)
+    }
+
+    /// Notes a datagram that may have arrived at the advertised address.
+    pub(crate) fn on_received(&self, from: IpAddr) {
+        if let Some(trial) = &self.trial
+            && self.facts.interface(self.advertised).is_some()
+            && !self.state.is_local(from, &self.facts)
+        {
+            trial.has_received.set(true);
+        }
     }
 
     /// Whether a datagram for `to` may leave the host.
@@ -146,7 +172,12 @@ impl AddressWatch {
         if self.is_moving {
             return false;
         }
-        if self.is_encrypted || !self.state.guards(to, &self.facts) {
+        // Any datagram would keep the node up at an address that does not work.
+        let has_failed = (self.trial.as_ref()).is_some_and(|it| it.outcome == Outcome::Failed);
+        if has_failed || self.state.is_stranded(&self.facts) {
+            return to.is_loopback();
+        }
+        if self.is_encrypted && self.state.lost().is_none() || !self.state.guards(to, &self.facts) {
             return true;
         }
         let judge = || self.state.permits(Route::to(to, network), &self.facts);
@@ -174,10 +205,14 @@ impl AddressWatch {
             self.peers = peers;
             self.decide(network);
         }
-        self.next_check = now.saturating_add(match self.state.is_guess() {
+        self.next_check = now.saturating_add(self.check_period());
+    }
+
+    const fn check_period(&self) -> Duration {
+        match self.state.is_guess() {
             true => GUESS_CHECK_PERIOD,
             false => CHECK_PERIOD,
-        });
+        }
     }
 
     fn decide(&mut self, network: &impl Network) {
@@ -190,7 +225,14 @@ impl AddressWatch {
             let all = facts.interfaces.iter().map(|it| it.ip);
             facts.uncertified = all.filter(|ip| !tls.covers(*ip)).collect();
         }
-        self.state = self.state.next(&facts);
+        let next = self.state.next(&facts);
+        if self.trial.is_none()
+            || !next.needs_trial()
+            || next.address().ip != self.state.address().ip
+        {
+            self.trial = next.needs_trial().then(Trial::default);
+        }
+        self.state = next;
         self.facts = facts;
         self.is_moving = self.state.address().ip != self.advertised;
     }
@@ -212,12 +254,32 @@ impl AddressWatch {
         }
     }
 
+    /// Whether the node has peers on other hosts, and none has reached the address on trial.
+    fn is_unreached(&self) -> bool {
+        let is_remote = |it: &Route| !self.state.is_local(it.to, &self.facts);
+        let mut members = self.facts.members.iter().filter(|it| is_remote(&it.route));
+        self.trial
+            .as_ref()
+            .is_some_and(|trial| match trial.outcome {
+                Outcome::Reached => false,
+                Outcome::Failed => true,
+                // No heartbeats are due if none of the live members is a neighbour.
+                Outcome::Open if members.clone().any(|it| it.is_credible) => trial.has_neighbours(),
+                Outcome::Open => members.next().is_some() || self.facts.seeds.iter().any(is_remote),
+            })
+    }
+
     fn report(&mut self, now: Instant) -> Option<IpAddr> {
-        let (Some(lost), false) = (self.state.lost(), self.is_overridden) else {
+        let unreached = self.is_unreached().then(|| self.state.home());
+        let (Some(lost), false) = (self.state.lost().or(unreached), self.is_overridden) else {
             self.next_warning = None;
             return None;
         };
-        if self.next_warning.is_none_or(|next| now >= next) {
+        let first_warning = match self.state.lost() {
+            Some(_) => now,
+            None => now.saturating_add(TRIAL_WARNING_DELAY),
+        };
+        if now >= *self.next_warning.get_or_insert(first_warning) {
             self.next_warning = Some(now.saturating_add(WARNING_PERIOD));
             log_limited!(warn, self.logger, now, "socket",
                 "the host has lost the network of this address; restore it, or restart the node to \

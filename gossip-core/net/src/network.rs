@@ -72,7 +72,11 @@ impl Network for SystemNetwork {
     }
 
     fn incoming(&self, from: SocketAddr) -> SocketAddr {
-        self.addresses.incoming(from)
+        let from = self.addresses.incoming(from);
+        if let Some(watch) = &self.address_watch {
+            watch.on_received(from.ip());
+        }
+        from
     }
 
     fn monitor(&self) -> Option<Arc<dyn Monitor>> {

@@ -150,10 +150,49 @@ pub(crate) fn lasting_change(is_encrypted: bool) {
         let member = b.json("member a");
         member["address"] == "10.8.0.1:7946" && member["status"] == "up"
     });
-    assert!(!a.stdout("status").contains("has lost"));
+    until("the loss is over", || !reports_loss(&a));
     site.start_vpn("vpn0", 1);
     (site.host).run(&format!("ip route delete {route} via 10.8.0.2"));
     site.await_contact(&a, &b, 1);
+}
+
+fn reports_loss(agent: &Agent) -> bool {
+    agent.stdout("status").contains("has lost")
+}
+
+/// An encrypted host falls back to a default route through NAT. Later, its peer gets a route back.
+pub(crate) fn fallback_behind_nat(flags: &str) {
+    let (site, router) = (Site::new(V4), Host::router("router"));
+    site.start_vpn("vpn0", 1);
+    (site.host).connect("wlan0", &["10.8.0.1/24"], &router, &["10.8.0.9/24"]);
+    (site.peer).connect("lan0", &["10.7.0.2/24"], &router, &["10.7.0.9/24"]);
+    site.host.run("ip route replace default via 10.8.0.9");
+    site.peer.run("ip address add 10.9.0.2/32 dev lo");
+    router.run(
+        "ip route add default via 10.7.0.2
+        nft 'add table ip nat
+        add chain ip nat out { type nat hook postrouting priority 100; }
+        add rule ip nat out oifname lan0 masquerade'",
+    );
+    site.host.run(&format!("{GOSSIP} keygen /run/keys"));
+    let flags = format!("--key-file /run/keys {flags}");
+    let b = Agent::start(&site.peer, "b", &format!("--bind 10.9.0.2:7946 {flags}"));
+    let a = site.start(&site.host, "a", &format!("--seed 10.9.0.2 {flags}"));
+    site.await_contact(&a, &b, 1);
+
+    site.host.run("ip link delete vpn0");
+    until("a is down at its new address", || {
+        let member = b.json("member a");
+        member["address"] == "10.8.0.1:7946" && member["status"] == "down"
+    });
+    let returns = b.logged("member_up").len();
+    a.await_rounds(40);
+    assert_eq!(b.logged("member_up").len(), returns);
+    assert!(reports_loss(&a));
+
+    site.peer.run("ip route add default via 10.7.0.9");
+    b.await_status("a", "up");
+    until("the loss is over", || !reports_loss(&a));
 }
 
 /// The first member comes through the VPN, but its seed is the public address.

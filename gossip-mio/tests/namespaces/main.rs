@@ -92,6 +92,8 @@ const TESTS: &[Test] = &[
     ("first_seed_under_another_address_with_auto", &[], || topologies::first_seed_alias(Auto)),
     ("address_follows_a_specific_route", &[], || addresses::lasting_change(false)),
     ("address_follows_the_default_route_with_keys", &[], || addresses::lasting_change(true)),
+    ("address_behind_nat_is_down", &[NAT], || addresses::fallback_behind_nat("")),
+    ("address_behind_nat_is_down_over_tcp", &[NAT], || addresses::fallback_behind_nat("--transport tcp")),
     ("address_stays_where_members_arrive", &[], || addresses::first_member_through_a_tunnel(V4, "")),
     ("address_stays_where_members_arrive_on_ipv6", &[IPV6], || addresses::first_member_through_a_tunnel(V6, "")),
     ("address_stays_where_members_arrive_over_tcp", &[], || addresses::first_member_through_a_tunnel(V4, "--transport tcp")),

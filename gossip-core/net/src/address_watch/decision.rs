@@ -12,6 +12,8 @@
 //! 5. A detected address is a guess until peers show where home is. Without seeds, home is the
 //!    earliest advertised address at which a member reaches the node, so that later members cannot
 //!    take it away.
+//! 6. A node is silent while its host lacks a configured address. Away from home, any address is on
+//!    [trial](super::trial).
 
 use std::net::IpAddr;
 
@@ -132,6 +134,19 @@ impl State {
         !self.is_home_gone && self.lost.is_none()
     }
 
+    /// Whether the address is gone, and no peer can lead the node to another one.
+    pub(super) fn is_stranded(&self, facts: &Facts) -> bool {
+        self.mode != Mode::Detected
+            && self.lost.is_some()
+            && !facts.assigned.contains(&self.address.ip)
+    }
+
+    /// Whether peers may be unable to reach the address. A named interface can change its subnet.
+    pub(super) fn needs_trial(&self) -> bool {
+        let is_same = self.address.ip == self.home.ip || self.address.shares_subnet(&self.home);
+        !self.is_home() || self.mode == Mode::Interface && !is_same
+    }
+
     /// Whether plaintext for `to` needs [`Self::permits`]. Without a witness, only members on this
     /// host are known to have depended on home.
     pub(super) fn guards(&self, to: IpAddr, facts: &Facts) -> bool {
@@ -185,7 +200,7 @@ impl State {
     }
 
     /// Whether a peer is on this host. It reaches every address, so its route says nothing.
-    fn is_local(&self, peer: IpAddr, facts: &Facts) -> bool {
+    pub(super) fn is_local(&self, peer: IpAddr, facts: &Facts) -> bool {
         peer.is_loopback() || self.held.contains(&peer) || facts.interface(peer).is_some()
     }
 

@@ -96,6 +96,8 @@ pub(super) struct Member {
 pub(super) struct Facts {
     /// The addresses at which the node can receive.
     pub(super) interfaces: Vec<Interface>,
+    /// All addresses of the host, including those on interfaces that are down.
+    pub(super) assigned: Vec<IpAddr>,
     /// The source addresses of the default routes.
     pub(super) defaults: Vec<IpAddr>,
     /// These may include the node itself, whose entry is the address at which others look for it.
@@ -138,6 +140,7 @@ impl Facts {
         let sources = Vec::from_iter(by_default.filter_map(|it| it.source));
         facts.defaults.extend(sources);
         let mut all = network.interfaces()?;
+        facts.assigned = all.iter().map(|it| it.ip).collect();
         // Linux marks an interface as running up to a second after its routes work.
         let is_used = |ip| {
             facts

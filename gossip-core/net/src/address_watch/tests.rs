@@ -1,6 +1,6 @@
 mod histories;
 
-use gossip_core::UnixTime;
+use gossip_core::{Name, NodeId, UnixTime};
 
 use super::facts::Peer;
 use super::*;
@@ -13,10 +13,20 @@ fn ip(text: &str) -> IpAddr {
     text.parse().unwrap()
 }
 
+/// What the network carries between the node and a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Contact {
+    None,
+    /// Only the node's datagrams and the answers to them, as behind NAT.
+    Outbound,
+    Both,
+}
+
 struct Fixture {
     watch: AddressWatch,
     config: Config,
     now: Instant,
+    heartbeats: u64,
 }
 
 impl Fixture {
@@ -31,7 +41,12 @@ impl Fixture {
         let first = advertise::choose(&config, config.bind, host).unwrap();
         let watch = AddressWatch::new(&config, config.bind, first.ip(), None, None, host).unwrap();
         let now = Instant::ORIGIN;
-        let mut fixture = Self { watch, config, now };
+        let mut fixture = Self {
+            watch,
+            config,
+            now,
+            heartbeats: 0,
+        };
         fixture.check_on(host, &[]);
         fixture
     }
@@ -40,7 +55,7 @@ impl Fixture {
         self.check_on(&Mock(host), members).to_string()
     }
 
-    /// The address after a check. A member is `ADVERTISED [from SOURCE] [to ARRIVAL] [suspect]`.
+    /// The address after a check. A member is `ADVERTISED [from SOURCE] [to ARRIVAL] [STATUS]`.
     fn check_on(&mut self, host: &impl Network, members: &[&str]) -> IpAddr {
         self.now = self.now.saturating_add(CHECK_PERIOD);
         let member = |text: &&str| {
@@ -50,7 +65,7 @@ impl Fixture {
                 advertised: ip(words[0]),
                 sends_from: after("from").unwrap_or(ip(words[0])),
                 arrival: after("to"),
-                is_up: true,
+                is_up: !words.contains(&"down"),
                 is_suspect: words.contains(&"suspect"),
             }
         };
@@ -79,6 +94,30 @@ impl Fixture {
         let is_sent = self.watch.may_send(self.now, ip(to), host);
         self.apply();
         is_sent || self.watch.may_send(self.now, ip(to), host)
+    }
+
+    /// Runs several checks with one neighbour. Returns whether that still hears the node.
+    fn converse(&mut self, host: &impl Network, peer: &str, contact: Contact) -> bool {
+        let id = NodeId::of(&Name::new("b").unwrap());
+        for _ in 0..6 {
+            let is_answering = self.may_send_on(host, peer) && contact != Contact::None;
+            if is_answering || contact == Contact::Both {
+                self.watch.on_received(ip(peer));
+            }
+            self.heartbeats += u64::from(is_answering && contact == Contact::Both);
+            let heartbeats = Vec::from_iter(is_answering.then_some((id, Some(self.heartbeats))));
+            if let Some(trial) = &mut self.watch.trial {
+                trial.update(
+                    Neighbours {
+                        heartbeats,
+                        is_answering,
+                    },
+                    CHECK_PERIOD,
+                    self.config.node.interval,
+                );
+            }
+        }
+        self.may_send_on(host, peer) && contact != Contact::None
     }
 
     fn encrypt(&mut self, is_on: bool) {
@@ -191,6 +230,7 @@ fn a_docked_host_uses_the_gateway_of_a_subnet_in_which_a_member_is_up() {
         let mut node = Fixture::start(first, None, &[far]);
         node.check(first, &[far]);
         node.check(DOCKED, &[far, neighbour]);
+        node.converse(&Mock(DOCKED), far, Contact::Both);
         assert_eq!(node.may_send(DOCKED, far), is_sent, "{far}, {neighbour}");
         assert_eq!(node.reports_loss(), !is_sent, "{far}, {neighbour}");
     }
@@ -227,7 +267,8 @@ fn nothing_passes_a_gateway_while_the_network_is_gone() {
             for back in [BOTH, "wan=192.0.2.1 vpn=10.0.0.7"] {
                 assert!(!node.may_send(gone, "10.0.0.3"));
                 assert!(node.may_send(gone, "127.0.0.1"));
-                assert!(node.may_send(back, "198.51.100.2"));
+                let has_address = back == BOTH || advertise != Some("10.0.0.1");
+                assert_eq!(node.may_send(back, "198.51.100.2"), has_address);
             }
         }
     }
@@ -238,8 +279,12 @@ fn traffic_is_not_withheld_for_a_new_route_or_a_network_that_it_never_used() {
     let mut node = Fixture::start(PUBLIC, Some("wan"), &["198.51.100.2"]);
     assert!(node.may_send("a=192.0.2.1 wan=10.0.0.1", "198.51.100.2"));
     let mut node = Fixture::start(BOTH, Some("vpn"), &["198.51.100.2"]);
+    // The address still works through the other interface, until it is removed.
+    let unplugged = "wan=192.0.2.1 down=10.0.0.1";
+    node.check(unplugged, &[]);
+    assert!(node.converse(&Mock(unplugged), "198.51.100.2", Contact::Both));
     node.check(PUBLIC, &[]);
-    assert!(node.may_send(PUBLIC, "198.51.100.2"));
+    assert!(!node.may_send(PUBLIC, "198.51.100.2"));
 }
 
 #[test]
@@ -294,12 +339,15 @@ fn only_a_node_that_encrypts_now_follows_a_default_route() {
     it.config.node.keys = vec![[7; 32].into()];
     let (own, wall) = ("10.0.0.1:9".parse().unwrap(), UnixTime::from_millis(1));
     let mut node = it.config.node(own, [1; 32], wall).unwrap();
-    for (encryption, lost) in [(Accept, Some(own.ip())), (Prefer, None)] {
+    for (encryption, is_sent) in [(Accept, false), (Prefer, true)] {
         it.now = it.now.saturating_add(CHECK_PERIOD);
         let command = Command::SetEncryption { encryption };
         node.handle_command(it.now, command).unwrap();
-        assert_eq!(it.watch.poll(it.now, &mut node, &Mock(PUBLIC)), lost);
-        assert_eq!(it.may_send(PUBLIC, "10.0.0.2"), lost.is_none());
+        assert_eq!(
+            it.watch.poll(it.now, &mut node, &Mock(PUBLIC)),
+            Some(own.ip())
+        );
+        assert_eq!(it.may_send(PUBLIC, "10.0.0.2"), is_sent);
     }
     let address = node.member(node.id()).unwrap().address();
     assert_eq!(address.to_string(), "192.0.2.1:9");

@@ -103,6 +103,28 @@ impl Host {
         }
     }
 
+    /// Brings up the first link that leads to the peer.
+    fn connect(&mut self) -> Link {
+        let home = self
+            .links
+            .iter_mut()
+            .find(|it| it.path != Path::None)
+            .unwrap();
+        (home.has_address, home.has_route) = (true, true);
+        *home
+    }
+
+    fn change(&mut self, random: &mut Random) {
+        let link = &mut self.links[random.below(4)];
+        match random.below(3) {
+            0 => (link.has_address, link.has_route) = (!link.has_address, !link.has_address),
+            _ if link.has_address => link.has_route ^= true,
+            _ => link.has_address = true,
+        }
+        // A connected subnet has its route whenever it has an address.
+        link.has_route |= link.has_address && link.path == Path::Subnet;
+    }
+
     fn routed(&self) -> impl Iterator<Item = &Link> {
         let all = self.links.iter();
         all.filter(|it| it.has_address && it.has_route && it.path != Path::None)
@@ -155,25 +177,12 @@ impl Network for Host {
 fn run_history(seed: u64) {
     let mut random = Random(seed);
     let mut host = Host::draw(&mut random);
-    let home = host
-        .links
-        .iter_mut()
-        .find(|it| it.path != Path::None)
-        .unwrap();
-    (home.has_address, home.has_route) = (true, true);
-    let (home, is_encrypted) = (*home, random.below(2) == 0);
+    let (home, is_encrypted) = (host.connect(), random.below(2) == 0);
     let mut node = Fixture::start_on(&host, None, &[PEER]);
     node.encrypt(is_encrypted);
     node.check_on(&host, &[PEER]);
     for step in 0..STEPS {
-        let link = &mut host.links[random.below(4)];
-        match random.below(3) {
-            0 => (link.has_address, link.has_route) = (!link.has_address, !link.has_address),
-            _ if link.has_address => link.has_route ^= true,
-            _ => link.has_address = true,
-        }
-        // A connected subnet has its route whenever it has an address.
-        link.has_route |= link.has_address && link.path == Path::Subnet;
+        host.change(&mut random);
         let context = || format!("seed {seed}, step {step}, from {}: {host:#?}", home.address);
 
         let exit = host.exit();
@@ -210,6 +219,7 @@ fn run_history(seed: u64) {
             context()
         );
         assert!(node.may_send_on(&host, PEER), "withheld: {}", context());
+        node.converse(&host, PEER, Contact::Both);
         assert!(!node.reports_loss(), "false report: {}", context());
         if exit.address == home.address {
             assert_eq!(link.address, home.address, "not back: {}", context());
@@ -220,6 +230,55 @@ fn run_history(seed: u64) {
 #[test]
 fn a_node_stays_reachable_unless_that_exposes_plaintext() {
     (0..HISTORIES).for_each(run_history);
+}
+
+/// Networks other than the first may be behind NAT or lead nowhere, and that changes too.
+fn run_history_with_nat(seed: u64) {
+    let mut random = Random(seed);
+    let mut host = Host::draw(&mut random);
+    let (home, is_encrypted) = (host.connect(), random.below(4) > 0);
+    let advertise = [None, Some(home.address), Some(home.name)][random.below(3)];
+    let mut node = Fixture::start_on(&host, advertise, &[PEER]);
+    node.encrypt(is_encrypted);
+    node.check_on(&host, &[PEER]);
+    let mut reached = Vec::new();
+    for step in 0..STEPS {
+        host.change(&mut random);
+        let context = || format!("seed {seed}, step {step}, {advertise:?}, {home:?}: {host:#?}");
+        let advertised = node.check_on(&host, &[PEER]);
+        let link = host
+            .links
+            .iter()
+            .find(|it| ip(it.address) == advertised)
+            .unwrap();
+        let is_routed = host.routed().any(|it| it.network == home.network);
+        let is_home = link.network == home.network && (is_routed || home.path == Path::Default);
+        let contact = match host.exit() {
+            None => Contact::None,
+            Some(_) if !link.has_address => Contact::Outbound,
+            Some(_) if is_home => Contact::Both,
+            Some(_) => [Contact::None, Contact::Outbound, Contact::Both][random.below(3)],
+        };
+        if advertise == Some(home.address) && !link.has_address {
+            assert!(!node.may_send_on(&host, PEER), "not silent: {}", context());
+        }
+        let is_up = node.converse(&host, PEER, contact);
+        if is_up {
+            assert_eq!(contact, Contact::Both, "dead address: {}", context());
+            assert!(!node.reports_loss(), "false report: {}", context());
+            reached.push(advertised);
+        } else if contact == Contact::Both {
+            assert!(!is_encrypted, "withheld: {}", context());
+        } else if contact == Contact::Outbound || !is_home && !reached.contains(&advertised) {
+            node.check_on(&host, &[&format!("{PEER} down")]);
+            assert!(node.reports_loss(), "no report: {}", context());
+        }
+    }
+}
+
+#[test]
+fn a_node_is_up_only_at_an_address_that_works() {
+    (0..HISTORIES).for_each(run_history_with_nat);
 }
 
 #[test]
