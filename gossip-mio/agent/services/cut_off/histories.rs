@@ -3,13 +3,14 @@
 //! Node 0 is a load balancer. A history changes the cluster one step at a time. After each step, a
 //! model that knows only the steps says what the balancer's pools must contain.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::env;
 use std::time::{Duration, Instant};
 
 use conformance::testkit::Cluster;
 use gossip_mio::gossip_core::adapter::MemberFilter;
 use gossip_mio::gossip_core::{Admission, Command, MemberSnapshot};
+use serde_json::json;
 
 use super::judge::Judge;
 
@@ -70,55 +71,67 @@ struct Model {
     stopped: Set,
     /// The members of each role.
     roles: [Set; 2],
-    /// The losses since the balancer fell into a minority, each with the pools that it emptied.
-    losses: Vec<(Set, [Option<Set>; 2])>,
+    /// The members that the balancer has lost as a minority, and the cluster's size before that.
+    lost: Set,
+    size: usize,
+    is_minority: bool,
+    /// Whether each pool has had a live member since the last of them was lost.
+    has_survivor: [bool; 2],
     has_removed: bool,
     /// The lost members that the member table has dropped.
     removed: Set,
 }
 
 impl Model {
-    fn lost(&self) -> Set {
-        self.losses.iter().flat_map(|it| it.0.clone()).collect()
+    fn is_outnumbered(&self, absent: usize) -> bool {
+        absent >= self.near.len() && self.size >= 2 * self.near.len()
     }
 
     fn lose(&mut self, members: &Set) {
+        if !self.is_outnumbered(self.lost.len()) && 2 * members.len() >= self.near.len() {
+            self.lost.clear();
+            self.size = self.near.len();
+        }
         self.near.retain(|it| !members.contains(it));
-        let still_down = &self.lost() - &self.removed;
-        if members.len() + still_down.len() >= self.near.len() {
-            let emptied = |role: &Set| role.is_disjoint(&self.near).then(|| role & members);
-            let pools = self.roles.each_ref().map(emptied);
-            self.losses.push((members.clone(), pools));
+        if self.is_outnumbered(members.len() + (&self.lost - &self.removed).len()) {
+            self.lost.extend(members);
+            self.has_survivor = [false; 2];
+            self.note_survivors(&self.near.clone());
+        }
+    }
+
+    fn note_survivors(&mut self, members: &Set) {
+        for (has_survivor, role) in self.has_survivor.iter_mut().zip(&self.roles) {
+            *has_survivor |= !members.is_disjoint(role);
         }
     }
 
     fn drop_lost(&mut self, members: &Set) {
-        for (lost, _) in &mut self.losses {
-            lost.retain(|it| !members.contains(it));
-        }
-        if self.lost().len() < self.near.len() {
-            self.losses.clear();
-        }
+        self.is_minority &= self.lost.is_disjoint(members);
+        self.lost.retain(|it| !members.contains(it));
     }
 
     fn arrive(&mut self, members: &Set) {
         self.near.extend(members);
         self.removed.retain(|it| !members.contains(it));
-        // A pool that a member has joined or returned to is no longer emptied by a loss.
-        for (_, pools) in &mut self.losses {
-            for (pool, role) in pools.iter_mut().zip(&self.roles) {
-                pool.take_if(|_| !members.is_disjoint(role));
-            }
-        }
+        self.note_survivors(members);
         self.drop_lost(members);
     }
 
+    fn settle(&mut self) {
+        self.is_minority &= !self.lost.is_subset(&self.removed);
+        self.is_minority |= self.is_outnumbered(self.lost.len());
+        if !self.is_minority {
+            self.lost = &self.lost - &self.removed;
+        }
+    }
+
     fn pools(&self) -> impl Iterator<Item = Set> {
-        self.roles.iter().enumerate().map(|(index, role)| {
-            let live = role & &self.near;
-            let latest = self.losses.iter().rfind(|it| !it.0.is_disjoint(role));
-            let kept = latest.and_then(|(lost, pools)| Some(pools.get(index)?.as_ref()? & lost));
-            kept.filter(|_| live.is_empty()).unwrap_or(live)
+        (self.roles.iter().zip(self.has_survivor)).map(|(role, has_survivor)| {
+            match self.is_minority && !has_survivor && role.is_disjoint(&self.near) {
+                true => role & &self.lost,
+                false => role & &self.near,
+            }
         })
     }
 
@@ -135,7 +148,7 @@ impl Model {
             6 => Step::Leave(dice.pick(&peers)?),
             7..=8 => Step::SetRole(dice.pick(&self.near)?, dice.role()),
             9 => Step::Start(dice.pick(&self.stopped)?),
-            10 => Step::Forget(dice.pick(&self.lost())?),
+            10 => Step::Forget(dice.pick(&self.lost)?),
             // Once the cluster has removed a member, it cannot say whether an operator did that.
             11 if !self.has_removed => Step::RestartBalancer,
             12 if dice.below(3) == 0 => Step::MarkSynced,
@@ -159,7 +172,17 @@ struct History {
 
 impl History {
     fn new(seed: u64, dice: &mut Dice) -> Self {
-        let members = 1 + dice.below(10);
+        let roles = Vec::from_iter((0..=dice.below(10)).map(|_| dice.role()));
+        Self::with_roles(seed, &roles)
+    }
+
+    /// The backends have the numbers after those of the other members.
+    fn with_backends(others: usize, backends: usize) -> Self {
+        Self::with_roles(0, &[vec![None; others], vec![Some(0); backends]].concat())
+    }
+
+    fn with_roles(seed: u64, roles: &[Option<usize>]) -> Self {
+        let members = roles.len();
         let cluster = Cluster::of(members)
             .seed(seed)
             .seeds(0..members)
@@ -178,8 +201,8 @@ impl History {
             alerts: [false; 2],
             steps: Vec::new(),
         };
-        for member in 0..members {
-            history.set_role(member, dice.role());
+        for (member, role) in roles.iter().enumerate() {
+            history.set_role(member, *role);
         }
         history.pass(STEP_TIME / 4, |_| ());
         history
@@ -277,15 +300,19 @@ impl History {
                 self.judge = Judge::new(now, self.cluster.config().interval);
                 let saved = serde_json::from_str(&saved.unwrap()).unwrap();
                 self.judge.restore(saved, false);
+                self.model.note_survivors(&self.model.near.clone());
+                if !self.model.is_minority {
+                    self.model.lost.clear();
+                }
             }
             Step::MarkSynced => {
                 self.cluster.command(0, Command::MarkSynced);
                 self.judge.confirm();
-                self.model.losses.clear();
+                self.model.lost.clear();
             }
             Step::PassRemoveAfter => {
                 self.model.has_removed = true;
-                self.model.removed = self.model.lost();
+                self.model.removed = self.model.lost.clone();
                 let before = self.pools.clone();
                 self.pass(REMOVE_AFTER, |it| {
                     assert_eq!(it.pools, before, "{:?}", it.steps)
@@ -298,6 +325,7 @@ impl History {
         let before = self.pools.clone();
         self.steps.push(step.clone());
         self.apply(&step);
+        self.model.settle();
         let expected: Vec<Set> = self.model.pools().collect();
         let is_alone = self.model.near.len() == 1;
         // Balancers that are cut off together see their pools shrink before they are restored.
@@ -335,6 +363,86 @@ fn a_pool_that_has_failed_open_drops_a_member_that_is_no_longer_admitted() {
     history.cluster.command(0, Command::set_admission(admit));
     history.pass(SAMPLE_PERIOD, |_| ());
     assert_eq!(history.pools[0], &backends - &Set::from([1]));
+}
+
+#[test]
+fn a_pool_fails_open_with_the_members_of_every_loss() {
+    let mut history = History::with_backends(2, 6);
+    history.run(Step::Cut((3..8).collect()));
+    history.run(Step::Crash([2].into()));
+    assert_eq!(history.pools[0], (2..8).collect());
+}
+
+#[test]
+fn a_pool_fails_open_again_after_a_backend_has_returned_for_a_while() {
+    for backends in [2, 3, 6] {
+        let mut history = History::with_backends(2, backends);
+        history.run(Step::Crash((2..2 + backends).collect()));
+        history.run(Step::Start(2));
+        history.run(Step::Crash([2].into()));
+        assert_eq!(history.pools[0].len(), backends);
+    }
+}
+
+#[test]
+fn a_visitor_never_empties_a_pool() {
+    let mut history = History::with_backends(3, 2);
+    history.run(Step::Leave(2));
+    history.run(Step::Cut([3, 4].into()));
+    for step in [
+        Step::Start(2),
+        Step::Leave(2),
+        Step::Start(2),
+        Step::Crash([2].into()),
+    ] {
+        history.run(step);
+        assert_eq!(history.pools[0], [3, 4].into());
+    }
+}
+
+#[test]
+fn a_later_minority_does_not_list_backends_that_were_replaced() {
+    let mut history = History::with_backends(1, 2);
+    history.run(Step::Leave(2));
+    history.run(Step::Crash([1].into()));
+    history.run(Step::Start(2));
+    history.run(Step::Cut([2].into()));
+    assert_eq!(history.pools[0], [2].into());
+}
+
+#[test]
+fn a_pool_drops_a_backend_for_good_once_a_live_member_has_its_address() {
+    let mut history = History::with_backends(2, 4);
+    let cluster = &history.cluster;
+    let addresses = [2, 1].map(|it| cluster.node(0).member(cluster.id(it)).unwrap().address());
+    history.run(Step::Crash((2..6).collect()));
+    for address in addresses {
+        history.cluster.command(1, Command::SetAddress { address });
+        history.pass(STEP_TIME / 8, |_| ());
+        assert_eq!(history.pools[0], (3..6).collect());
+    }
+}
+
+#[test]
+fn the_separate_losses_that_release_0_8_saved_are_merged() {
+    let mut history = History::with_backends(2, 3);
+    history.run(Step::Crash((2..5).collect()));
+    let loss = |lost: &[usize], survivors: &[usize]| {
+        let cluster = &history.cluster;
+        let member = |it: &usize| cluster.node(0).member(cluster.id(*it)).unwrap().snapshot();
+        let lost = lost
+            .iter()
+            .map(member)
+            .map(|it| (it.id, json!({ "member": it })));
+        let survivors = Vec::from_iter(survivors.iter().map(member));
+        json!({ "lost": BTreeMap::from_iter(lost), "survivors": survivors, "is_minority": true })
+    };
+    let saved = json!({ "losses": [loss(&[2, 3], &[0, 1, 4]), loss(&[4], &[0, 1])] });
+    history.judge.losses.clear();
+    let saved = serde_json::from_str(&saved.to_string()).unwrap();
+    history.judge.restore(saved, false);
+    history.run(Step::Forget(2));
+    assert_eq!(history.pools[0], [3, 4].into());
 }
 
 /// `LIST_SEEDS=FIRST..END` selects other histories.

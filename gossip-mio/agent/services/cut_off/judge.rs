@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use gossip_mio::gossip_core::{Member, MemberSnapshot, Node, Readiness, Status};
 use serde::{Deserialize, Serialize};
 
-use super::losses::{Filter, Loss, Losses};
+use super::losses::{Filter, Losses, LostSet};
 use crate::output::map::is_synced;
 
 /// The gossip intervals in which peers find an agent that has restarted or reconnected.
@@ -98,7 +98,7 @@ enum Phase {
 #[serde(default)]
 pub(super) struct Saved {
     is_confirmed: bool,
-    losses: Vec<Loss>,
+    losses: Vec<LostSet>,
 }
 
 #[derive(Debug)]
@@ -133,7 +133,7 @@ impl Judge {
 
     /// `None` if the next run needs nothing from this one.
     pub(super) fn to_save(&self) -> Option<Saved> {
-        let losses = self.losses.to_save();
+        let losses = Vec::from_iter(self.losses.to_save());
         (self.is_confirmed || !losses.is_empty()).then_some(Saved {
             is_confirmed: self.is_confirmed,
             losses,
@@ -266,10 +266,11 @@ impl Judge {
         }
         let mut live: Vec<_> = members.iter().map(MemberSnapshot::id).collect();
         live.sort_unstable();
-        let open = self.losses.fail_open(filter, &live);
-        let losses = [open, self.losses.undecided()].into_iter().flatten();
-        let kept = losses.flat_map(Loss::members).filter(|it| filter(it));
-        members.extend(kept.cloned());
+        let is_open = self.losses.fails_open(filter, &live);
+        if is_open {
+            members.extend(self.losses.kept().filter(|it| filter(it)).cloned());
+        }
+        members.extend(self.losses.undecided().filter(|it| filter(it)).cloned());
         // The sort is stable, so the live copy of a member that has returned comes first.
         members.sort_by(|a, b| a.name.cmp(&b.name));
         members.dedup_by_key(|it| it.id);
@@ -280,7 +281,7 @@ impl Judge {
         if members.is_empty() && (may_meet_peer || may_come_up) {
             return Err(Doubt::Settling);
         }
-        let has_failed_open = open.is_some() && live.is_empty();
+        let has_failed_open = is_open && live.is_empty();
         Ok(List {
             members,
             has_failed_open,

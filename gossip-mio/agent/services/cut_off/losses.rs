@@ -1,19 +1,20 @@
 //! The members that stay in a pool or in discovery although they are down.
 //!
 //! An agent cannot distinguish members that have crashed from members that it cannot reach. A list
-//! that would otherwise be empty therefore *fails open*: that loses nothing if they have crashed,
-//! and otherwise saves the service.
+//! that would otherwise be empty therefore *fails open*: that saves the service if they run, and
+//! is harmless otherwise, unless another host has taken an address.
 //!
 //! Invariants:
 //!
 //! - Only a verdict is ever ignored. Leaves, attribute changes and `forget` always apply.
 //! - A list fails open only while the agent is in a minority, and only if a loss emptied it. It
-//!   then has the matching members of that loss, also after `remove_after`.
-//! - A list that has gained another member does not fail open again for the same loss.
+//!   then has every matching member that the minority has lost, also after `remove_after`.
+//! - A member is dropped for good once a live member advertises its address.
+//! - A list that has gained another member does not fail open again until the next loss.
 //! - A list does not shrink while no member answers, or while the lost members return. If another
 //!   member answers, each verdict applies at once, so the list shrinks before it fails open.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::time::{Duration, Instant};
 
@@ -27,24 +28,24 @@ const LOSS_GAP_INTERVALS: u32 = 15;
 /// How long the other members of a loss may take to return after the first, in gossip intervals.
 const RETURN_INTERVALS: u32 = 3;
 
-/// The number of losses that an agent in a minority remembers: the first and the latest ones.
-const MAX_LOSSES: usize = 16;
-
-/// The number of members that a loss records as survivors after it has ended.
+/// The number of later members that a minority records, as survivors and as lost.
 const MAX_NEWCOMERS: usize = 256;
 
 /// Selects the members of a list, whatever their status.
 pub(crate) type Filter = dyn Fn(&MemberSnapshot) -> bool + Send + Sync;
 
-/// Members that went down together, as they do in a partition. The number of down members cannot
-/// show that, because hosts that fail one by one stay down for a day.
+/// What a minority has lost. It begins when half of the members go down together, as in a partition.
+/// The number of down members cannot show that, because hosts that fail one by one stay down for a
+/// day.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Loss {
+#[serde(default)]
+pub(super) struct LostSet {
     lost: BTreeMap<NodeId, Lost>,
-    /// The members that outlasted it or came up later, as they were then. It is not the reason
-    /// that a list with one of them is empty, even if that member has left or changed since.
+    /// The members that outlasted the latest loss or came up later, as they were then. No loss is
+    /// the reason that a list with one of them is empty, even if it has left or changed since.
     survivors: Vec<MemberSnapshot>,
-    /// Whether it has left the agent in a minority.
+    /// The number of members that were up before the minority began.
+    cluster_size: usize,
     is_minority: bool,
 }
 
@@ -53,6 +54,12 @@ struct Lost {
     member: MemberSnapshot,
     #[serde(skip)]
     state: State,
+    /// Whether it belongs to the latest loss.
+    #[serde(skip)]
+    is_recent: bool,
+    /// Whether its loss has yet to leave the agent in a minority.
+    #[serde(skip)]
+    is_pending: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -103,8 +110,9 @@ pub(super) struct Losses {
     /// The most members that were up at once since just before the latest loss.
     peak: usize,
     last_verdict: Option<Instant>,
-    /// Those that have left the agent in a minority, oldest first, and the one in progress.
-    losses: Vec<Loss>,
+    set: LostSet,
+    /// The number of members that it kept at the last sample.
+    last_kept: usize,
     /// Whether members went down while none answered, and the others are still to be judged.
     is_undecided: bool,
 }
@@ -119,7 +127,8 @@ impl Losses {
             up: Vec::new(),
             peak: 0,
             last_verdict: None,
-            losses: Vec::new(),
+            set: LostSet::default(),
+            last_kept: 0,
             is_undecided: false,
         }
     }
@@ -130,169 +139,199 @@ impl Losses {
         let before = mem::replace(&mut self.up, up);
         let is_in_progress = self.last_verdict.is_some_and(|at| now <= at + self.max_gap);
         if !is_in_progress {
-            self.losses.retain(|loss| loss.is_minority);
+            self.set.lost.retain(|_, it| !it.is_pending);
         }
         self.refresh(now, node);
-        let arrived = self
-            .up
-            .iter()
-            .filter(|id| before.binary_search(id).is_err());
-        for member in arrived.filter_map(|id| node.member(*id)) {
-            for loss in &mut self.losses {
-                loss.on_arrival(&member, self.up.len());
-            }
+        let set = &mut self.set;
+        if !set.lost.is_empty() {
+            let is_new =
+                |id: &&NodeId| before.binary_search(id).is_err() && !set.lost.contains_key(id);
+            let arrived = self
+                .up
+                .iter()
+                .filter(is_new)
+                .filter_map(|id| node.member(*id));
+            let capacity = (self.up.len() + MAX_NEWCOMERS).saturating_sub(set.survivors.len());
+            set.survivors
+                .extend(arrived.take(capacity).map(|it| it.snapshot()));
         }
         let failed = before.iter().filter_map(|id| node.member(*id));
         let failed: Vec<_> = failed.filter(has_failed).collect();
         if !failed.is_empty() {
-            if !is_in_progress || self.losses.is_empty() {
-                self.begin_loss(before.len());
+            if !is_in_progress || set.lost.is_empty() {
+                set.lost.values_mut().for_each(|it| it.is_recent = false);
+                self.peak = before.len();
             }
-            self.on_verdicts(now, node, &failed);
+            self.record(now, &failed);
+            self.weigh_loss(node);
         }
         self.peak = self.peak.max(self.up.len());
-        self.review_minority();
+        self.review_minority(node);
         self.is_undecided = self.up.len() > 1 && node.unwitnessed_losses() > 0;
     }
 
     fn refresh(&mut self, now: Instant, node: &Node) {
-        for Loss {
-            lost, survivors, ..
-        } in &mut self.losses
-        {
-            let admit = node.admission();
-            lost.retain(|_, Lost { member, .. }| {
-                admit.admits_name(&member.name) && admit.admits_address(member.address)
-            });
-            // The table also drops a member after `remove_after`, which says nothing new about it.
-            lost.retain(|id, it| node.member(*id).is_none_or(|seen| it.refresh(now, &seen)));
-            lost.retain(|_, it| match it.state {
-                State::Returned(at) if now >= at + self.return_time => {
-                    survivors.push(it.member.clone());
-                    false
-                }
-                _ => true,
-            });
-        }
-        self.losses.retain(|loss| !loss.lost.is_empty());
-    }
-
-    fn begin_loss(&mut self, up_before: usize) {
-        if self.losses.len() == MAX_LOSSES {
-            self.losses.remove(1);
-        }
-        self.losses.push(Loss::default());
-        self.peak = up_before;
-    }
-
-    fn on_verdicts(&mut self, now: Instant, node: &Node, failed: &[Member<'_>]) {
-        self.last_verdict = Some(now);
-        let Some((latest, earlier)) = self.losses.split_last_mut() else {
+        let (set, admit) = (&mut self.set, node.admission());
+        if set.lost.is_empty() {
+            *set = LostSet::default();
             return;
-        };
+        }
+        let taken = BTreeSet::from_iter(node.members().filter(is_up).map(|it| it.address()));
+        set.lost.retain(|_, Lost { member, .. }| {
+            admit.admits_name(&member.name) && admit.admits_address(member.address)
+        });
+        // The table also drops a member after `remove_after`, which says nothing new about it.
+        (set.lost).retain(|id, it| node.member(*id).is_none_or(|seen| it.refresh(now, &seen)));
+        set.lost.retain(|_, it| match it.state {
+            State::Returned(at) if now >= at + self.return_time => {
+                set.survivors.retain(|known| known.id != it.member.id);
+                set.survivors.push(it.member.clone());
+                false
+            }
+            State::Returned(_) => true,
+            State::Restored | State::Down(_) => !taken.contains(&it.member.address),
+        });
+    }
+
+    fn record(&mut self, now: Instant, failed: &[Member<'_>]) {
+        self.last_verdict = Some(now);
+        let lost = &mut self.set.lost;
         for member in failed {
-            // A member that had only just returned stays with the others of its loss.
-            if !earlier.iter().any(|it| it.lost.contains_key(&member.id())) {
-                let (member, state) = (member.snapshot(), State::Down(now));
-                latest.lost.insert(member.id, Lost { member, state });
-            }
+            let entry = lost.entry(member.id()).or_insert_with(|| Lost {
+                member: member.snapshot(),
+                state: State::Down(now),
+                is_recent: true,
+                is_pending: true,
+            });
+            entry.is_recent = true;
         }
+        let mut by_age = Vec::from_iter(lost.iter().map(|(id, it)| (it.is_recent, it.state, *id)));
+        by_age.sort_unstable();
+        let (earlier, recent) = by_age.split_at(by_age.partition_point(|it| !it.0));
         // Under constant churn a loss never ends, so it keeps only its most recent members.
-        while latest.lost.len() > self.peak {
-            let oldest = latest.lost.iter().min_by_key(|(_, it)| it.state);
-            let Some((&id, _)) = oldest else { break };
-            latest.lost.remove(&id);
+        let surplus = recent.iter().rev().skip(self.peak);
+        for (.., id) in surplus.chain(
+            earlier
+                .iter()
+                .skip(self.set.cluster_size.saturating_add(MAX_NEWCOMERS)),
+        ) {
+            lost.remove(id);
         }
-        // Members that newcomers have replaced are not on the other side of a partition.
-        let unreplaced = self.peak.saturating_sub(self.up.len());
+    }
+
+    /// Keeps the members of the latest loss if it leaves the agent in a minority.
+    fn weigh_loss(&mut self, node: &Node) {
+        let (set, up) = (&mut self.set, self.up.len());
+        let recent = set.lost.values().filter(|it| it.is_recent).count();
+        let had_majority = !outnumber(set.lost.len() - recent, self.peak, set.cluster_size);
+        if had_majority && outnumber(recent, up, self.peak) {
+            set.lost.retain(|_, it| it.is_recent);
+            set.cluster_size = self.peak;
+        }
         // Members that the table has removed no longer make a later loss a minority.
-        let earlier = earlier.iter().flat_map(|loss| loss.lost.keys());
-        let still_down = earlier.filter(|id| node.member(**id).is_some_and(|it| !is_up(&it)));
-        let absent = latest.lost.len().min(unreplaced) + still_down.count();
-        latest.is_minority |= absent >= self.up.len();
-        if latest.is_minority {
-            let survivors = node.members().filter(is_up);
-            latest.survivors = survivors.map(|it| it.snapshot()).collect();
+        let is_down = |id| node.member(id).is_some_and(|it| !is_up(&it));
+        let absent = set
+            .lost
+            .values()
+            .filter(|it| it.is_recent || is_down(it.member.id));
+        if outnumber(absent.count(), up, set.cluster_size) {
+            set.lost.values_mut().for_each(|it| it.is_pending = false);
+            set.survivors = node
+                .members()
+                .filter(is_up)
+                .map(|it| it.snapshot())
+                .collect();
         }
     }
 
-    /// Ends the minority once enough members have returned, joined or been forgotten.
-    fn review_minority(&mut self) {
-        let returning = (self.lost()).filter(|it| matches!(it.state, State::Returned(_)));
+    /// Newcomers say nothing about the other side of a partition, so they alone end a minority only
+    /// after `remove_after`. Until then it can also resume.
+    fn review_minority(&mut self, node: &Node) {
+        let set = &mut self.set;
+        let is_known =
+            |it: &Lost| it.state == State::Restored || node.member(it.member.id).is_some();
+        let returning = set
+            .kept()
+            .filter(|it| matches!(it.state, State::Returned(_)));
         let present = self.up.len().saturating_sub(returning.count());
-        if self.lost().count() < present.max(1) {
-            self.losses.drain(..self.losses.len().saturating_sub(1));
-            if let Some(latest) = self.losses.last_mut() {
-                latest.is_minority = false;
-            }
+        let kept = set.kept().count();
+        let has_shrunk = kept < mem::replace(&mut self.last_kept, kept);
+        set.is_minority = outnumber(kept, present, set.cluster_size)
+            || set.is_minority && !has_shrunk && set.kept().any(is_known);
+        if !set.is_minority {
+            set.lost.retain(|_, it| it.is_pending || is_known(it));
         }
     }
 
-    fn lost(&self) -> impl Iterator<Item = &Lost> {
-        self.losses.iter().flat_map(|loss| loss.lost.values())
+    /// Whether a loss has emptied a list, and it has gained no other member since. `live` are the
+    /// members of the list that are up.
+    pub(super) fn fails_open(&self, filter: &Filter, live: &[NodeId]) -> bool {
+        let set = &self.set;
+        set.is_minority
+            && set.kept().any(|it| filter(&it.member))
+            && !set.survivors.iter().any(filter)
+            && live.iter().all(|id| set.lost.contains_key(id))
     }
 
-    /// The members of the loss that emptied a list, unless it has gained another member since.
-    /// `live` are the members of the list that are up.
-    pub(super) fn fail_open(&self, filter: &Filter, live: &[NodeId]) -> Option<&Loss> {
-        let has_match = |loss: &&Loss| loss.members().any(filter);
-        let loss = self.losses.iter().rfind(has_match)?;
-        let is_emptied = !loss.survivors.iter().any(filter);
-        let is_refilled = live.iter().any(|id| !loss.lost.contains_key(id));
-        (loss.is_minority && is_emptied && !is_refilled).then_some(loss)
+    /// The candidates for a list that fails open.
+    pub(super) fn kept(&self) -> impl Iterator<Item = &MemberSnapshot> {
+        self.set.kept().map(|it| &it.member)
     }
 
-    /// The loss whose verdicts wait, because the remaining members either answer or go down next.
-    pub(super) fn undecided(&self) -> Option<&Loss> {
-        self.losses.last().filter(|_| self.is_undecided)
+    /// The members whose verdicts wait, because the remaining ones either answer or go down next.
+    pub(super) fn undecided(&self) -> impl Iterator<Item = &MemberSnapshot> {
+        let waiting = (self.set.lost.values()).filter(|it| self.is_undecided && it.is_recent);
+        waiting.map(|it| &it.member)
     }
 
     /// The names of all lost members, including those that the member table has removed.
     pub(super) fn down(&self) -> impl Iterator<Item = &Name> {
-        let down = (self.lost()).filter(|it| !matches!(it.state, State::Returned(_)));
+        let down = (self.set.lost.values()).filter(|it| !matches!(it.state, State::Returned(_)));
         down.map(|it| &it.member.name)
     }
 
     /// Drops a member for good. Returns whether it was lost.
     pub(super) fn forget(&mut self, id: NodeId) -> bool {
-        let mut losses = self.losses.iter_mut();
-        losses.any(|loss| loss.lost.remove(&id).is_some())
+        self.set.lost.remove(&id).is_some()
     }
 
     /// Accepts all verdicts so far.
     pub(super) fn clear(&mut self) {
-        self.losses.clear();
+        self.set = LostSet::default();
     }
 
     /// What a later run needs, because it does not see these members go down.
-    pub(super) fn to_save(&self) -> Vec<Loss> {
-        let losses = self.losses.iter().filter(|loss| loss.is_minority);
-        losses.cloned().collect()
+    pub(super) fn to_save(&self) -> Option<LostSet> {
+        let mut set = self.set.is_minority.then(|| self.set.clone())?;
+        set.lost.retain(|_, it| !it.is_pending);
+        Some(set)
     }
 
-    pub(super) fn restore(&mut self, mut losses: Vec<Loss>) {
-        losses.truncate(MAX_LOSSES);
-        self.losses = losses;
+    /// Release 0.8.0 saves one set for each loss, without the size of the cluster.
+    pub(super) fn restore(&mut self, saved: Vec<LostSet>) {
+        for mut set in saved {
+            set.lost.append(&mut self.set.lost);
+            if set.cluster_size == 0 {
+                set.cluster_size = set.lost.len() + set.survivors.len();
+            }
+            self.set = set;
+        }
     }
 
     /// Drops the restored members that the cluster does not know. An operator may have forgotten
     /// them while this agent was stopped.
     pub(super) fn on_table_learned(&mut self) {
-        for loss in &mut self.losses {
-            loss.lost.retain(|_, it| it.state != State::Restored);
-        }
+        self.set.lost.retain(|_, it| it.state != State::Restored);
     }
 }
 
-impl Loss {
-    fn on_arrival(&mut self, member: &Member<'_>, up: usize) {
-        let has_capacity = self.survivors.len() < up + MAX_NEWCOMERS;
-        if self.is_minority && has_capacity && !self.lost.contains_key(&member.id()) {
-            self.survivors.push(member.snapshot());
-        }
+impl LostSet {
+    fn kept(&self) -> impl Iterator<Item = &Lost> {
+        self.lost.values().filter(|it| !it.is_pending)
     }
+}
 
-    pub(super) fn members(&self) -> impl Iterator<Item = &MemberSnapshot> {
-        self.lost.values().map(|it| &it.member)
-    }
+/// Whether the absent members are at least half. Those that newcomers have replaced do not count.
+fn outnumber(absent: usize, present: usize, cluster_size: usize) -> bool {
+    absent.min(cluster_size.saturating_sub(present)) >= present.max(1)
 }

@@ -138,7 +138,7 @@ impl CutOff {
         let is_current = match state.affected.as_ref()? {
             Affected::Unmet => state.judge.is_unmet(),
             Affected::Lost(filter) => {
-                let is_open = state.judge.losses.fail_open(&**filter, &[]).is_some();
+                let is_open = state.judge.losses.fails_open(&**filter, &[]);
                 is_open && !self.has_live_member(&**filter)
             }
         };
