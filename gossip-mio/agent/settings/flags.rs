@@ -10,6 +10,7 @@ use gossip_mio::TransportKind;
 use gossip_mio::gossip_core::{AddressRange, Compression, Encryption, Key, Name, Value};
 
 use super::environment::Environment;
+use super::sources::Piped;
 use super::tls::TlsSettings;
 use super::{Advertise, Range, Settings, Sources, address, host, protection};
 use crate::base::failure::Failure;
@@ -24,6 +25,9 @@ pub(crate) struct Flags {
     /// variables, which override the file
     #[arg(long, env = "GOSSIP_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
+
+    #[arg(skip)]
+    piped: Piped,
 
     /// Read the *.toml files in this directory in lexical order, after --config. Later files
     /// override values, and add to tables and lists
@@ -196,7 +200,7 @@ impl Flags {
             }
             directory => paths.extend(directory.clone()),
         }
-        let sources = Sources::read(&paths).map_err(Failure::Usage)?;
+        let sources = Sources::read_with(&paths, &self.piped).map_err(Failure::Usage)?;
         let mut settings = self.over(&sources)?;
         let warning = protection::empty_source_warning(&sources, &settings);
         settings.notes.extend(warning);

@@ -1,10 +1,12 @@
 //! Finds the config files, and merges them in order.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+use std::{fs, io};
 
 use toml::{Table, Value};
+use zeroize::Zeroizing;
 
 use super::file::{File, sentence};
 use super::{Settings, preset, protection};
@@ -31,6 +33,28 @@ const FOREIGN_ENDINGS: [&str; 7] = [
     ".yml",
 ];
 
+/// The path and the text of a config file that is a pipe. Reading it again would block, or find it
+/// empty.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Piped(OnceLock<(PathBuf, Zeroizing<String>)>);
+
+impl Piped {
+    /// Reads any config file, but a pipe only once.
+    fn read(&self, path: &Path) -> io::Result<Zeroizing<String>> {
+        if let Some((_, text)) = self.0.get().filter(|(pipe, _)| pipe == path) {
+            return Ok(text.clone());
+        }
+        let is_pipe = fs::metadata(path).is_ok_and(|it| !it.is_file());
+        // A link to /dev/null masks a file, and may be replaced by one.
+        let is_masked = fs::canonicalize(path).is_ok_and(|it| it == Path::new("/dev/null"));
+        let text = text::read(path, text::SETTINGS_LIMIT)?;
+        if is_pipe && !is_masked {
+            self.0.get_or_init(|| (path.to_owned(), text.clone()));
+        }
+        Ok(text)
+    }
+}
+
 /// The merged contents of the config files.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sources {
@@ -46,19 +70,24 @@ pub(crate) struct Sources {
 impl Sources {
     /// Reads files and directories in the given order.
     pub(crate) fn read(paths: &[PathBuf]) -> Result<Self, String> {
+        Self::read_with(paths, &Piped::default())
+    }
+
+    /// Like [`Self::read`], for a caller that reads the same paths again later.
+    pub(super) fn read_with(paths: &[PathBuf], piped: &Piped) -> Result<Self, String> {
         // Kubernetes updates a ConfigMap by replacing this link. Reading again avoids a mix of old
         // and new files.
         let versions =
             || Vec::from_iter(paths.iter().map(|p| fs::read_link(p.join("..data")).ok()));
         let before = versions();
-        let sources = Self::read_once(paths);
+        let sources = Self::read_once(paths, piped);
         match versions() == before {
             true => sources,
-            false => Self::read_once(paths),
+            false => Self::read_once(paths, piped),
         }
     }
 
-    fn read_once(paths: &[PathBuf]) -> Result<Self, String> {
+    fn read_once(paths: &[PathBuf], piped: &Piped) -> Result<Self, String> {
         let mut sources = Self::default();
         let mut files = Vec::new();
         for path in paths {
@@ -83,7 +112,7 @@ impl Sources {
         let mut bytes = 0;
         for path in files {
             let shown = path.display();
-            let text = text::read(&path, text::SETTINGS_LIMIT).map_err(|e| {
+            let text = piped.read(&path).map_err(|e| {
                 format!(
                     "cannot read the config file {}: {e}",
                     parse::explain_path(&path)

@@ -176,6 +176,29 @@ fn a_path_that_is_not_utf8_does_not_hide_changes_from_a_reload() {
 }
 
 #[test]
+fn a_reload_keeps_piped_settings_and_applies_the_files_beside_them() {
+    let site = Site::new();
+    let pipe = site.path("pipe");
+    assert!(
+        Command::new("mkfifo")
+            .arg(&pipe)
+            .status()
+            .unwrap()
+            .success()
+    );
+    std::thread::spawn(move || fs::write(pipe, "[attributes]\nrole = 'web'").unwrap());
+    fs::create_dir(site.path("d")).unwrap();
+    let agent = site.agent(
+        &[],
+        &[("GOSSIP_CONFIG", "pipe"), ("GOSSIP_CONFIG_DIR", "d")],
+    );
+    site.write("d/zone.toml", "[attributes]\nzone = 'north'");
+    Outcome::from(agent.cli(&["reload"])).is(0, "");
+    let attributes = &agent.control.member("a")["attributes"];
+    assert_eq!([&attributes["role"], &attributes["zone"]], ["web", "north"]);
+}
+
+#[test]
 fn a_reload_changes_the_admission_list_unless_the_new_one_is_invalid() {
     let site = Site::new();
     site.write("f.toml", "[admit]\nnames = ['a']");
