@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use gossip_mio::Handle;
-use gossip_mio::gossip_core::{Command, Key, Value};
+use gossip_mio::gossip_core::adapter::MemberFilter;
+use gossip_mio::gossip_core::{Admission, Command, Key, Value};
 
 use crate::base::failure::Failure;
 use crate::output::log;
@@ -184,6 +185,13 @@ impl Reload {
                 remedy: Some("restart it, or revert the change".to_owned()),
             });
         }
+        let has_new_list = changed.iter().any(|field| field.starts_with("admit."));
+        if has_new_list && !self.admits_anyone(&admit) {
+            return Err(ReloadError {
+                problem: "nothing was reloaded because the list under [admit] excludes this agent and every live member".to_owned(),
+                remedy: Some("add this agent's exact name, or a range with its address".to_owned()),
+            });
+        }
         if let Some(tls) = self.handle.tls() {
             let unusable = |error| Failure::Usage(format!("nothing was reloaded: {error}"));
             if tls.reload().map_err(unusable)? {
@@ -204,7 +212,7 @@ impl Reload {
             let has_new_keys = keys.move_to(path, &self.handle).map_err(Failure::Runtime)?;
             changed.extend(has_new_keys.then(|| "keys".to_owned()));
         }
-        if changed.iter().any(|field| field.starts_with("admit.")) {
+        if has_new_list {
             self.handle.set_admission(admit).map_err(Failure::from)?;
         }
         changed.extend(has_new_token.then(|| "token".to_owned()));
@@ -216,6 +224,15 @@ impl Reload {
         *self.warnings.lock().unwrap_or_else(PoisonError::into_inner) = warnings;
         *self.used.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(new);
         Ok(changed)
+    }
+
+    /// Whether a list admits this agent or a live member. A mistyped one would empty every pool.
+    fn admits_anyone(&self, admit: &Admission) -> bool {
+        let up = MemberFilter::up();
+        self.handle.read(|node| {
+            let mut live = (node.members()).filter(|it| it.id() == node.id() || up.matches(it));
+            live.any(|it| admit.admits_name(&it.name()) && admit.admits_address(it.address()))
+        })
     }
 }
 

@@ -216,6 +216,16 @@ fn a_reload_changes_the_admission_list_unless_the_new_one_is_invalid() {
 
     reload("[admit]\nnames = ['a']\nranges = ['10.0.0.0/33']").is(1, "prefix length");
     reload("").is(1, "any node could join");
+    for typo in [
+        "ranges = ['127.8.0.0/24']",
+        "ranges = ['127.0.0.0']",
+        "names = ['*']",
+        "names = ['a,b']",
+        "names = ['a', 'b']\nranges = ['127.8.0.0/24']",
+    ] {
+        reload(&format!("[admit]\n{typo}")).is(1, "excludes this agent and every live member");
+    }
+    reload("[admit]\nnames = ['b']").is(0, "");
     let is_b_listed = || {
         Outcome::from(a.cli(&["members", "--json"]))
             .stdout
