@@ -24,13 +24,17 @@ pub(crate) fn restart_with_one_heap() {
     const PROCESS_NAME: &str = "/proc/self/comm";
 
     fn restart() -> Option<()> {
-        let program = CString::new(env::current_exe().ok()?.into_os_string().into_vec()).ok()?;
+        let program = env::current_exe().ok()?;
         // Unlike `env::args`, this includes the dynamic loader if that is the program.
         let arguments = fs::read("/proc/self/cmdline").ok()?;
         let arguments = arguments.strip_suffix(b"\0")?.split(|byte| *byte == 0);
         let arguments: Vec<_> = arguments
             .map(|it| CString::new(it).ok())
             .collect::<Option<_>>()?;
+        if !is_command_line_usable(&program, arguments.len(), env::args_os().len()) {
+            return None;
+        }
+        let program = CString::new(program.into_os_string().into_vec()).ok()?;
         let name = fs::read_to_string(PROCESS_NAME).ok()?;
         let added = [(ARENA_MAX, "1"), (RESTARTED, name.trim_end())];
         let variables: Vec<_> = env::vars_os()
@@ -53,6 +57,16 @@ pub(crate) fn restart_with_one_heap() {
     }
 }
 
+/// Whether `program` accepts the `listed` entries of `/proc/self/cmdline`, if `main` has `received`
+/// that many. The dynamic loader consumes its own, but an emulator such as Rosetta can add entries
+/// that the agent would reject.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+fn is_command_line_usable(program: &std::path::Path, listed: usize, received: usize) -> bool {
+    let name = program.file_name().unwrap_or_default().to_string_lossy();
+    let is_loader = name.starts_with("ld") && name.contains(".so");
+    listed == received || is_loader
+}
+
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
 pub(crate) const fn restart_with_one_heap() {}
 
@@ -60,5 +74,23 @@ pub(crate) const fn restart_with_one_heap() {}
 pub(crate) fn hide_variables(child: &mut Command) {
     if env::var_os(RESTARTED).is_some() {
         child.env_remove(RESTARTED).env_remove(ARENA_MAX);
+    }
+}
+
+#[cfg(all(test, target_os = "linux", target_env = "gnu"))]
+mod tests {
+    use super::is_command_line_usable;
+
+    #[test]
+    fn only_the_dynamic_loader_may_add_arguments() {
+        for (program, listed, expected) in [
+            ("/usr/bin/gossip", 2, true),
+            ("/usr/bin/gossip", 4, false),
+            ("/lib64/ld-linux-x86-64.so.2", 3, true),
+            ("/lib64/ld-2.28.so", 5, true),
+        ] {
+            let is_usable = is_command_line_usable(program.as_ref(), listed, 2);
+            assert_eq!(is_usable, expected, "{program} with {listed}");
+        }
     }
 }
