@@ -54,6 +54,7 @@ fn a_pattern_that_matches_no_address_gets_a_warning() {
         ("members = 'alive'", "10.9.0.1/24", "use 10.9.0.0/24"),
         ("members = 'alive'", "web-*", "like 10.0.0.0/8"),
         ("members = 'alive'", "10.9.0.", "selects no member"),
+        ("members = 'alive'", "2001:0db8:*", "leading zeros"),
         ("event = 'member_up'", "db.example.com", "can never run"),
     ] {
         let keys = format!("{trigger}\nwhere.address = '{pattern}'");
