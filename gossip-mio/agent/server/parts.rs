@@ -3,7 +3,9 @@
 use std::io::{self, BufWriter, Write};
 
 use serde::Serialize;
+use serde_json::ser::{Formatter, Serializer};
 
+use crate::base::invisible::{escaped, is_invisible};
 use crate::http::connection::Connection;
 use crate::http::response::Delimiter;
 
@@ -26,13 +28,36 @@ impl Write for Parts<'_> {
     }
 }
 
+/// Compact JSON without invisible characters, as in the agent's other output.
+struct Escaping;
+
+impl Formatter for Escaping {
+    fn write_string_fragment<W: ?Sized + Write>(
+        &mut self,
+        to: &mut W,
+        text: &str,
+    ) -> io::Result<()> {
+        if text.is_ascii() && !text.contains('\x7f') {
+            return to.write_all(text.as_bytes());
+        }
+        // Only single characters are copied, so a stalled client holds no copy of a large value.
+        let mut written = 0;
+        for (at, invisible) in text.match_indices(is_invisible) {
+            to.write_all(text.get(written..at).unwrap_or_default().as_bytes())?;
+            to.write_all(escaped(invisible).as_bytes())?;
+            written = at + invisible.len();
+        }
+        to.write_all(text.get(written..).unwrap_or_default().as_bytes())
+    }
+}
+
 pub(super) fn write_json_line(
     to: &Connection,
     delimiter: Delimiter,
     line: &impl Serialize,
 ) -> io::Result<()> {
     let mut out = BufWriter::with_capacity(MAX_PART_BYTES, Parts(to, delimiter));
-    serde_json::to_writer(&mut out, line)?;
+    line.serialize(&mut Serializer::with_formatter(&mut out, Escaping))?;
     out.write_all(b"\n")?;
     out.flush()
 }

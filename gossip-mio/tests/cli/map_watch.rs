@@ -36,6 +36,15 @@ fn import(agent: &Agent, keys: usize, value: &Value) {
 }
 
 #[test]
+fn a_watch_escapes_the_characters_that_a_terminal_obeys() {
+    let a = ready("a", &[]);
+    let escaped = r#"{"key":"k\u202e","value":"é\u009b\n\u007f\u2028"}"#;
+    succeeded(&a.piped(&["import", "-"], escaped.as_bytes()));
+    let line = watch(&a, "").lines().next().unwrap().unwrap();
+    assert!(line.contains(escaped), "{line:?}");
+}
+
+#[test]
 fn a_watch_starts_once_the_agent_has_synced() {
     let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
     let a = ready("a", &[]);
