@@ -22,6 +22,7 @@ use crate::api::cluster::DoctorCheck;
 use crate::base::{protocol, version};
 use crate::http::refusal::Refusal;
 use crate::output::report::UNRESOLVED_REMEDY;
+use crate::output::table::span;
 use crate::services::diagnosis::recent::Counters;
 use crate::services::diagnosis::rejected;
 use crate::services::diagnosis::rejected::Rejected;
@@ -237,7 +238,7 @@ fn check_settings(settings: &Config) -> Vec<Finding> {
             settings.phi_convict.to_string(),
         )
         .advised("6 to 12", "set phi_convict to a value in that range"),
-        Finding::new("gc grace", days >= 10, format!("{days} days")).advised(
+        Finding::new("gc grace", days >= 10, span(settings.gc_grace.as_secs())).advised(
             "10 days or more",
             "raise gc_grace above the longest expected outage of a member",
         ),

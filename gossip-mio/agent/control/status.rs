@@ -69,7 +69,7 @@ impl Control {
             map_withheld: self.diagnosis.cut_off.is_map_withheld(),
             send_errors: faults.send,
             store_failure: faults.store,
-            warnings: self.status_warnings(),
+            warnings: self.status_warnings(status.members.up),
             member_state_owners: owners,
             ..status
         })
@@ -103,7 +103,7 @@ impl Control {
         }
     }
 
-    fn status_warnings(&self) -> Vec<String> {
+    fn status_warnings(&self, members_up: u64) -> Vec<String> {
         let mut config = self.config.clone();
         if let Some(reload) = &self.reload {
             config.seeds = reload.seeds();
@@ -112,15 +112,24 @@ impl Control {
         warnings.extend(self.mismatch_warning());
         warnings.extend(self.diagnosis.cut_off.notice().map(|it| it.to_string()));
         warnings.extend(self.diagnosis.stalled_sync());
-        // The other conditions have fields of their own.
-        let unlisted = [
-            Condition::STORE_STALLED,
-            Condition::MAP_OVERFLOW,
-            Condition::HANDLERS,
-            Condition::ADDRESS_LOST,
+        let min_up = self.reload.as_ref().map_or(0, |it| it.ready().members);
+        // An agent that is not up itself already says so.
+        if min_up > 1 && members_up < u64::from(min_up) {
+            warnings.push(format!(
+                "{members_up} of {min_up} members up: gossip check fails below ready.members"
+            ));
+        }
+        // These have a field of their own, or a warning above.
+        let reported = [
+            Condition::STORE,
+            Condition::CLOCK,
+            Condition::CUT_OFF,
+            Condition::MAP_LAG,
+            Condition::ADDRESS,
+            Condition::SETTINGS,
         ];
         let present = self.diagnosis.conditions().into_iter();
-        warnings.extend(present.filter(|one| unlisted.contains(one)).map(|one| {
+        warnings.extend(present.filter(|one| !reported.contains(one)).map(|one| {
             if let Some(text) = self.diagnosis.describe_address(&one) {
                 return text;
             }

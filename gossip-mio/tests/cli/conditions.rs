@@ -87,11 +87,35 @@ fn each_limit_that_refuses_writes_is_reported_until_there_is_space() {
         };
         assert!((0..20).find(is_refused) > Some(3), "{name}");
         expect_condition(&a, name, check);
+        assert!(run(&a, "status").contains("80% of max_"), "{name}");
         for n in 0..3 {
             run(&a, &format!("{delete} k{n}"));
         }
         expect_cleared(&a, name, check);
+        assert!(!run(&a, "status").contains("80% of max_"), "{name}");
     }
+}
+
+#[test]
+fn the_status_says_when_too_few_members_fail_the_probe() {
+    let site = Site::new();
+    site.write("f.toml", "[ready]\nmembers = 2");
+    let a = start(&site, "a", &[]);
+    until("it has too few", || {
+        run(&a, "status").contains("1 of 2 members up")
+    });
+    let _b = start(&site, "b", &["--seed", &a.address]);
+    until("it has enough", || {
+        !run(&a, "status").contains("ready.members")
+    });
+}
+
+#[test]
+fn the_doctor_gives_a_short_gc_grace_in_its_own_unit() {
+    let site = Site::new();
+    site.write("f.toml", "protocol.gc_grace = '12h'");
+    let a = start(&site, "a", &[]);
+    assert_eq!(failure(&a, "gc grace").as_deref(), Some("12h"));
 }
 
 #[test]

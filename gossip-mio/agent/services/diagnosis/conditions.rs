@@ -75,7 +75,7 @@ impl Condition {
         summary: "an outdated member blocks writes",
         remedy: "upgrade the member that the write's error names, or run gossip forget if it is gone",
     };
-    const CLOCK: Self = Self {
+    pub(crate) const CLOCK: Self = Self {
         name: "clock",
         check: "clocks",
         summary: "the clock differs from those of the peers",
@@ -87,7 +87,7 @@ impl Condition {
         summary: "a handler is failing",
         remedy: "see that agent's log, and correct the program or its rule",
     };
-    const CUT_OFF: Self = Self {
+    pub(crate) const CUT_OFF: Self = Self {
         name: "cut_off",
         check: "cut off",
         summary: "mirrors, pools or discovery keep old state for lack of peers",
@@ -99,7 +99,7 @@ impl Condition {
         summary: "replication is behind",
         remedy: "follow the transfer with gossip status on that member",
     };
-    const ADDRESS: Self = Self {
+    pub(crate) const ADDRESS: Self = Self {
         name: "address",
         check: "address",
         summary: "peers cannot reach the advertised address",
@@ -111,7 +111,7 @@ impl Condition {
         summary: "the host has lost the network that leads to the peers",
         remedy: "restore that network, or restart the agent to use another one",
     };
-    const SETTINGS: Self = Self {
+    pub(crate) const SETTINGS: Self = Self {
         name: "settings",
         check: "settings",
         summary: "settings differ between members",
