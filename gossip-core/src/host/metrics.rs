@@ -81,6 +81,8 @@ impl Host {
         let gauge = Metric::gauge;
         let truth = |name, help, holds: bool| gauge(name, help, f64::from(u8::from(holds)));
         let faults = self.faults();
+        // A node that has stopped keeps its last readiness.
+        let is_running = self.is_running();
         let (mut survey, mut last) = (MemberAggregates::default(), None);
         while let Some(end) = self.read(|node| survey.add_page(node, last)) {
             last = Some(end);
@@ -100,7 +102,7 @@ impl Host {
             let own = [
                 truth("gossip_isolated", "1 if all other members are down, which usually means that this node is partitioned.", node.is_isolated()),
                 truth("gossip_map_synced", "1 once this node has completed its initial sync of the shared map.", is_synced(node)),
-                truth("gossip_ready", "1 while this node is ready: it has joined or started a cluster and has the shared map.", node.readiness().is_ready()),
+                truth("gossip_ready", "1 while this node is ready: it has joined or started a cluster and has the shared map.", is_running && node.readiness().is_ready()),
                 gauge("gossip_table_hash", "48-bit hash of the member table; equal on converged nodes.", first_48_bits(node.table_hash())),
                 gauge("gossip_map_hash", "48-bit hash of the shared map and all member state; equal on converged nodes.", first_48_bits(node.map_hash())),
                 gauge("gossip_shared_keys_hash", "48-bit hash of the shared map without member state; equal on converged nodes.", first_48_bits(u128::from(node.shared_keys_hash()) << 64)),

@@ -20,6 +20,18 @@ async fn a_spawned_node_joins_and_leaves() {
     b.leave_and_wait().await.unwrap();
 }
 
+#[test]
+fn a_node_whose_runtime_is_gone_is_not_ready_in_its_metrics() {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let config = Config::new("a", "127.0.0.1:0".parse().unwrap());
+    let (node, _) = runtime.block_on(async { spawn(config) }).unwrap();
+    let ready = node.wait_ready(Duration::from_secs(30));
+    runtime.block_on(ready).unwrap();
+    assert!(node.prometheus().contains("\ngossip_ready 1\n"));
+    drop(runtime);
+    assert!(node.prometheus().contains("\ngossip_ready 0\n"));
+}
+
 /// The Rust code below a directory, without comments.
 fn code(directory: &Path) -> String {
     let mut all = String::new();
