@@ -39,8 +39,15 @@ impl Adapter for Mio {
     }
 }
 
-conformance::impl_calls!(blocking Handle);
-conformance::impl_handle!(Handle);
+#[expect(dead_code, non_snake_case, reason = "the macros must not use these")]
+const _: () = {
+    // As after `use anyhow::{Ok, Result}`.
+    type Result = ();
+    const fn Ok() {}
+
+    conformance::impl_calls!(blocking Handle);
+    conformance::impl_handle!(Handle);
+};
 
 impl suite::Events for Events {
     fn next(&mut self, timeout: Duration) -> Result<Event, NoEvent> {

@@ -124,7 +124,7 @@ macro_rules! impl_handle {
             fn command(
                 &self,
                 command: gossip_core::Command,
-            ) -> Result<(), gossip_core::CommandError> {
+            ) -> ::core::result::Result<(), gossip_core::CommandError> {
                 self.0.command(command)
             }
 
@@ -175,6 +175,7 @@ macro_rules! impl_calls {
 
     ($mode:tt $handle:ty) => {
         const _: () = {
+            use ::core::result::Result::{self, Ok};
             use ::core::time::Duration;
             use gossip_core::adapter::*;
             use gossip_core::{AnswerToken, Event, KeyError, MemberSnapshot, Metrics, NodeId, Targets};
