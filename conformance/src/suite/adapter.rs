@@ -13,6 +13,7 @@ use gossip_core::{Command, CommandError, Config, Event, Node};
 
 use super::calls::GetCalls;
 use super::setup::Setup;
+use super::stage::Failure;
 
 /// The parameters for starting a node.
 #[derive(Clone, Debug, PartialEq)]
@@ -25,7 +26,7 @@ pub struct Spec {
     pub config: Config,
 }
 
-/// The adapter's error for a failed start. The suite inspects its message.
+/// The adapter's error for a failed start. If the bind fails, its message must name the address.
 pub type StartError = Box<dyn Error + Send + Sync>;
 
 /// An adapter's way to replace a node's seeds with addresses and host names, given as text.
@@ -33,6 +34,9 @@ pub type SetSeeds<H> = fn(&H, &[String]) -> Result<(), StartError>;
 
 /// An adapter's way to poll for the next event, like `Stream::poll_next`.
 pub type PollEvent<E> = fn(&mut E, &mut Context<'_>) -> Poll<Option<Event>>;
+
+/// A check of the reactor of a node that has no peers, with the timeout of each wait.
+pub(super) type CheckReactor<H> = fn(&H, TransportKind, Duration) -> Result<(), Failure>;
 
 /// An adapter under test. All methods block, so an async adapter blocks on its runtime.
 ///
@@ -90,6 +94,13 @@ pub trait Adapter: Send + Sync + Sized + 'static {
     /// Makes a node's socket full or writable. Called only with [`Ability::FullSocket`].
     fn set_room(&self, _handle: &Self::Handle, _room: Room) {}
 
+    /// The check of blocked writes, which only `NetAdapter` can supply. Not covered by the
+    /// compatibility promise.
+    #[doc(hidden)]
+    fn blocked_write_check(&self) -> Option<CheckReactor<Self::Handle>> {
+        None
+    }
+
     /// Stalls a node for `time`, like a suspended host, and returns afterwards.
     fn hold_up(&self, handle: &Self::Handle, time: Duration) {
         handle.read(move |_| thread::sleep(time));
@@ -138,7 +149,7 @@ pub trait Adapter: Send + Sync + Sized + 'static {
     }
 }
 
-fn transport_kind(adapter: &impl Adapter) -> TransportKind {
+pub(super) fn transport_kind(adapter: &impl Adapter) -> TransportKind {
     let setup = adapter.setup();
     setup.map_or(TransportKind::Udp, |setup| setup.variant.kind())
 }

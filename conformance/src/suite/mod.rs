@@ -24,6 +24,8 @@
 //! `NetAdapter` (feature `service`) implements them from one function that starts a node.
 
 mod adapter;
+#[cfg(feature = "service")]
+mod blocked_write;
 mod calls;
 mod cases;
 #[cfg(feature = "tls")]
@@ -208,11 +210,12 @@ pub fn run_each<A: Adapter, const N: usize>(adapters: [(&str, Make<A>); N]) -> !
 }
 
 /// The cases that [`run_variants`] runs by default over every transport.
-const SMOKE_CASES: [&str; 4] = [
+const SMOKE_CASES: [&str; 5] = [
     "nodes_find_each_other",
     "an_address_in_use_is_refused",
     "a_leave_is_reported_as_left_and_not_as_down",
     "every_useless_datagram_is_counted_by_reason",
+    "a_blocked_write_is_resumed",
 ];
 
 /// Like [`run`], over several transports. By default it runs every case over [`Variant::Udp`] and

@@ -7,8 +7,9 @@ use gossip_core::Event;
 use gossip_net::{Config, SpawnError};
 
 use super::adapter::{
-    Ability, Adapter, Events, NoEvent, PollEvent, Room, SetSeeds, Spec, StartError,
+    Ability, Adapter, CheckReactor, Events, NoEvent, PollEvent, Room, SetSeeds, Spec, StartError,
 };
+use super::blocked_write;
 use super::calls::{GetCalls, block_on};
 use super::setup::Setup;
 use super::valve::Valve;
@@ -67,6 +68,12 @@ impl Adapter for NetAdapter {
 
     fn setup(&self) -> Option<&Setup> {
         Some(&self.setup)
+    }
+
+    fn blocked_write_check(&self) -> Option<CheckReactor<NetHandle>> {
+        Some(|handle, kind, timeout| {
+            blocked_write::check(&handle.1, handle.0.local_addr(), kind, timeout)
+        })
     }
 
     fn set_room(&self, handle: &NetHandle, room: Room) {

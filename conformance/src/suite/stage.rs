@@ -430,7 +430,7 @@ pub(super) fn check_stopped(result: Result<(), CommandError>) -> Check {
     }
 }
 
-fn os_failure(error: std::io::Error) -> Failure {
+pub(super) fn os_failure(error: std::io::Error) -> Failure {
     Failure(format!("a system call in the test case failed: {error}"))
 }
 

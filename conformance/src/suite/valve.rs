@@ -1,5 +1,7 @@
-//! Simulates full sockets, because those on loopback never fill.
+//! Simulates full sockets, because those on loopback never fill. It also runs a case's code on the
+//! event loop, which is the only place where a reactor and its sockets may be used.
 
+use core::fmt;
 use core::task::{Context, Poll, Waker};
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
@@ -18,6 +20,22 @@ struct State {
     is_closed: bool,
     /// The wakers of the writes that were refused.
     blocked: Vec<Waker>,
+    jobs: Jobs,
+}
+
+pub(super) type SocketJob = Box<dyn FnOnce(&mut dyn DatagramSocket) + Send>;
+pub(super) type ReactorJob = Box<dyn FnOnce(&dyn Reactor) + Send>;
+
+#[derive(Default)]
+struct Jobs {
+    socket: Option<SocketJob>,
+    reactor: Option<ReactorJob>,
+}
+
+impl fmt::Debug for Jobs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Jobs").finish_non_exhaustive()
+    }
 }
 
 impl Valve {
@@ -39,6 +57,23 @@ impl Valve {
         drop(state);
         blocked.iter().for_each(Waker::wake_by_ref);
         !blocked.is_empty()
+    }
+
+    /// Runs `job` when the event loop next polls its UDP socket.
+    pub(super) fn schedule_on_socket(&self, job: SocketJob) {
+        self.lock().jobs.socket = Some(job);
+    }
+
+    /// Runs `job` when the event loop next registers a stream.
+    pub(super) fn schedule_on_reactor(&self, job: ReactorJob) {
+        self.lock().jobs.reactor = Some(job);
+    }
+
+    fn run_socket_job(&self, socket: &mut dyn DatagramSocket) {
+        let job = self.lock().jobs.socket.take();
+        if let Some(job) = job {
+            job(socket);
+        }
     }
 
     fn poll_open(&self, cx: &Context<'_>) -> Poll<()> {
@@ -71,6 +106,10 @@ impl<R: Reactor> Reactor for Valved<R> {
     }
 
     fn stream(&self, stream: TcpStream) -> io::Result<Box<dyn Stream>> {
+        let job = self.1.lock().jobs.reactor.take();
+        if let Some(job) = job {
+            job(&self.0);
+        }
         Ok(Box::new(Valved(self.0.stream(stream)?, self.1.clone())))
     }
 }
@@ -82,6 +121,7 @@ impl DatagramSocket for Valved<Box<dyn DatagramSocket>> {
         direction: Direction,
         operation: &mut dyn FnMut(SockRef<'_>) -> io::Result<usize>,
     ) -> Poll<io::Result<usize>> {
+        self.1.run_socket_job(&mut *self.0);
         if direction == Direction::Write && self.1.poll_open(cx).is_pending() {
             // After `Pending`, the transport would write to the socket itself.
             return Poll::Ready(Err(ErrorKind::WouldBlock.into()));
@@ -94,6 +134,7 @@ impl DatagramSocket for Valved<Box<dyn DatagramSocket>> {
         cx: &mut Context<'_>,
         buffer: &mut [u8],
     ) -> Poll<io::Result<(usize, SocketAddr)>> {
+        self.1.run_socket_job(&mut *self.0);
         self.0.poll_recv_from(cx, buffer)
     }
 

@@ -165,6 +165,7 @@ pub fn cases<A: Adapter>() -> Vec<Case<A>> {
         .alone(),
         case("a_flood_of_garbage_changes_nothing", trouble::flood).alone(),
         case("a_full_socket_loses_nothing", trouble::full_socket).needs(&[FullSocket]),
+        case("a_blocked_write_is_resumed", trouble::blocked_write).unless(trouble::no_reactor),
         case("a_wall_clock_step_changes_nothing", trouble::wall_clock),
         case("a_wrong_wall_clock_is_corrected", inputs::wall_clock),
         case("every_start_has_fresh_random_bytes", inputs::random),

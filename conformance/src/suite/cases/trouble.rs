@@ -6,10 +6,11 @@ use std::time::SystemTime;
 
 use gossip_core::{Command, Event, Node, Status, UnixTime};
 
-use crate::suite::adapter::{Adapter, Handle, Room};
+use super::streams;
+use crate::suite::adapter::{Adapter, Handle, Room, transport_kind};
 use crate::suite::garbage::{self, Garbage};
 use crate::suite::machine;
-use crate::suite::stage::{Check, SLOW, Stage, ensure};
+use crate::suite::stage::{Check, SLOW, Stage, ensure, fail};
 
 /// Send errors and ICMP "port unreachable" messages are harmless. They are caused here by closed
 /// ports, by addresses that the OS refuses to send to, and by a crashed peer.
@@ -144,6 +145,24 @@ pub(super) fn full_socket<A: Adapter>(stage: &Stage<A>) -> Check {
     a.expect_value_within(soon, b.id, "heard", Some("while full"))?;
     stage.adapter.set_room(&a.handle, Room::Free);
     b.expect_value_within(soon, a.id, "said", Some("while full"))
+}
+
+const NO_REACTOR: &str = "only a NetAdapter gives the suite its reactor";
+
+pub(super) fn no_reactor<A: Adapter>(adapter: &A) -> Option<&'static str> {
+    match adapter.blocked_write_check() {
+        Some(_) => None,
+        None => streams::unsupported(adapter).or(Some(NO_REACTOR)),
+    }
+}
+
+/// The reactor itself waits for a write that would block, and wakes its task afterwards.
+pub(super) fn blocked_write<A: Adapter>(stage: &Stage<A>) -> Check {
+    let Some(check) = stage.adapter.blocked_write_check() else {
+        return fail(NO_REACTOR);
+    };
+    let a = stage.start("a", &[])?;
+    check(&a.handle, transport_kind(&*stage.adapter), stage.timeout)
 }
 
 /// Stepping the wall clock forwards and backwards loses no write and marks no member down.

@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 mod adapter;
+mod broken_reactors;
 mod late;
 mod late_seeds;
 mod paused;
