@@ -37,7 +37,7 @@ jobs:
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0 kernel.yama.ptrace_scope=0
       - run: bash .ci/run
         env:
-          CI_REQUIRES: chromium ipv6 mount namespaces ptrace strace thumbv7m-none-eabi
+          CI_REQUIRES: chromium fibmatch ipv6 mount namespaces ptrace strace thumbv7m-none-eabi
   # These share no build with the job above, so they run beside it.
   configurations:
     runs-on: ubuntu-24.04

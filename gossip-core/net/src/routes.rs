@@ -86,6 +86,7 @@ mod netlink {
     }
 
     #[test]
+    #[ignore = "requires fibmatch"]
     fn the_kernel_names_the_prefix_that_matches() {
         let entry = look_up([127, 1, 2, 3].into()).unwrap();
         assert_eq!(entry.prefix_len, 8);
