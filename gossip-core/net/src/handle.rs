@@ -14,10 +14,13 @@ use crate::tls::Tls;
 /// A handle to a running node, usable from any task or thread. Clones refer to the same node.
 ///
 /// Write a service against this type: the handle of every adapter converts into it with `into()`,
-/// and the simulator hands it out. Its futures are cancel-safe and need no particular runtime. The
-/// service runs in virtual time if it also takes its time from the handle, with
+/// and the simulator hands it out. Its futures need no particular runtime. The service
+/// runs in virtual time if it also takes its time from the handle, with
 /// [`sleep`](Self::sleep), [`timeout`](Self::timeout), [`now`](Self::now) and
 /// [`system_time`](Self::system_time).
+///
+/// The futures are cancel-safe, except that a dropped [`delete_prefix`](Self::delete_prefix) leaves
+/// the keys that it has not reached.
 ///
 /// ```
 /// # tokio::runtime::Builder::new_current_thread().enable_time().build()?.block_on(async {

@@ -21,6 +21,10 @@ use crate::node::Node;
 /// The settings for starting a node with an adapter. Create them with [`Config::new`], then change
 /// fields as needed. The protocol's own settings are in [`Config::node`].
 ///
+/// Most programs set only [`seeds`](Self#structfield.seeds), `node.cluster`, `node.keys` and a
+/// [few other protocol settings](crate::Config). Behind a NAT, also set
+/// [`advertise`](Self#structfield.advertise).
+///
 /// With the `serde` feature, they can be part of an application's settings file. The `Deserialize`
 /// implementation describes the format.
 #[derive(Clone, Debug, PartialEq)]

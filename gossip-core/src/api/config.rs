@@ -85,6 +85,18 @@ pub enum PhiModel {
 /// config.interval = Duration::from_secs(2);
 /// ```
 ///
+/// Most programs need only these settings:
+///
+/// | To | Set |
+/// |---|---|
+/// | Find the cluster | [`seeds`](Self::seeds) |
+/// | Keep clusters apart | [`cluster`](Self::cluster) |
+/// | Encrypt, and lock outsiders out | `keys`, with the `encryption` feature |
+/// | Advertise a role or a port from the start | [`attributes`](Self::attributes) |
+/// | Tolerate longer pauses, and detect crashes later | [`acceptable_pause`](Self::acceptable_pause) |
+/// | Span several sites | [`datacenter`](Self::datacenter) |
+/// | Hold more data | [`max_map`](Self::max_map) |
+///
 /// [`Node::new`](crate::Node::new) rejects values outside their valid range. [`Config::warnings`]
 /// lists values that are valid but not recommended.
 ///

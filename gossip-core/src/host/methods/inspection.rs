@@ -95,6 +95,10 @@ macro_rules! inspection_methods {
             /// [`Handle::watch_map`] applies to subscriptions too. They receive neither the events
             /// that [`Handle::query`] and [`Handle::queries`] consume, nor direct messages and their
             /// outcomes, which must not be lost to an overflow.
+            ///
+            /// **A subscription counts as a consumer of queries.** While it exists, the node accepts
+            /// those for topics without a receiver, instead of refusing them. Unless you answer such
+            /// a query, it times out, and delays a leave by up to half of `leave_timeout`.
             #[must_use]
             pub fn subscribe(&self) -> Subscription {
                 Subscription(self.host().subscribe())
