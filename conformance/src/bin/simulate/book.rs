@@ -96,6 +96,7 @@ fn phi(folder: &Path) -> Written {
     let layout = Layout {
         notes: &PHI_EVENTS,
         legend: Some(SeriesLabelPosition::MiddleLeft),
+        ..Layout::default()
     };
     plot::draw_with(&folder.join("phi.svg"), &[vec![panel]], &layout)
 }
@@ -106,7 +107,7 @@ fn spread(folder: &Path) -> Written {
     let mut curves = Panel::default();
     let mut by_size = Panel::new(
         "Rounds until all nodes have a write",
-        "nodes",
+        "nodes (logarithmic)",
         "rounds, mean",
     );
     for (label, ..) in MODES {
@@ -135,7 +136,7 @@ fn spread(folder: &Path) -> Written {
             let mean = number(&report, "rounds_mean");
             curve
                 .points
-                .extend(mean.map(|rounds| (f64::from(nodes), rounds)));
+                .extend(mean.map(|rounds| (libm::log10(nodes.into()), rounds)));
             if nodes == 300 {
                 curves.title = "300 nodes: share with the write";
                 (curves.x, curves.y) = ("rounds after the write", panel.y);
@@ -150,7 +151,7 @@ fn spread(folder: &Path) -> Written {
     }
     fs::write(folder.join("rounds.md"), table)?;
     let layout = Layout {
-        legend: Some(SeriesLabelPosition::MiddleRight),
+        is_x_logarithmic: true,
         ..Layout::default()
     };
     plot::draw_with(&folder.join("rounds.svg"), &[vec![by_size]], &layout)?;

@@ -29,6 +29,9 @@ const COLOURS: [RGBColor; 8] = [
 /// The share of each range that lies between the data and the axis, so that no curve hides in it.
 const AXIS_GAP: f64 = 0.02;
 
+/// Few enough that the labels of two or three decades fall on whole powers.
+const LOGARITHMIC_LABELS: usize = 4;
+
 /// Options for a figure of the manual.
 #[derive(Default)]
 pub(crate) struct Layout<'a> {
@@ -36,6 +39,8 @@ pub(crate) struct Layout<'a> {
     pub(crate) notes: &'a [((f64, f64), &'a str)],
     /// Where the legend goes. The default is the upper left.
     pub(crate) legend: Option<SeriesLabelPosition>,
+    /// Whether each x is a decimal logarithm. The axis then shows the powers of ten.
+    pub(crate) is_x_logarithmic: bool,
 }
 
 /// Draws the panels below one another, each with the curves of all runs.
@@ -76,18 +81,26 @@ fn panel(area: &Area<'_>, panels: &[&Panel], layout: &Layout<'_>) -> Result<(), 
     let right = points().map(|(x, _)| x).fold(0.0, f64::max);
     let top = points().map(|(_, y)| y).fold(0.0, f64::max);
     let (right, top) = (right.max(1e-3), top.max(1e-9));
+    let left = match layout.is_x_logarithmic {
+        true => points().map(|(x, _)| x).fold(right, f64::min),
+        false => 0.0,
+    };
     let mut chart = ChartBuilder::on(area)
         .caption(first.title, ("sans-serif", 20))
         .margin(12)
         .x_label_area_size(44)
         .y_label_area_size(64)
         .build_cartesian_2d(
-            -AXIS_GAP * right..(1.0 + AXIS_GAP) * right,
+            left - AXIS_GAP * right..(1.0 + AXIS_GAP) * right,
             -AXIS_GAP * top..1.05 * top,
         )?;
-    chart
-        .configure_mesh()
-        .max_light_lines(0)
+    let power_of_ten = |x: &f64| format!("{:.0}", libm::exp10(*x));
+    let mut mesh = chart.configure_mesh();
+    if layout.is_x_logarithmic {
+        mesh.x_labels(LOGARITHMIC_LABELS)
+            .x_label_formatter(&power_of_ten);
+    }
+    mesh.max_light_lines(0)
         .label_style(("sans-serif", 16))
         .x_desc(first.x)
         .y_desc(first.y)
