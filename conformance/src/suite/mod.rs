@@ -229,8 +229,8 @@ pub fn run_variants<A: Adapter>(variants: &[Variant], make: fn(Setup) -> A) -> !
     let trials = selected.into_iter().filter_map(|(variant, case)| {
         let make = move || make(Setup::new(variant));
         let is_long = variant != Variant::Udp && !SMOKE_CASES.contains(&case.test_name);
-        // An unsupported case is listed as ignored too, but `--ignored` must not run it.
-        if case.skip_reason(&make()).is_some() && (is_long || arguments.ignored) {
+        // An unsupported case is listed as ignored once, but `--ignored` must not run it.
+        if case.skip_reason(&make()).is_some() && (variant != Variant::Udp || arguments.ignored) {
             return None;
         }
         let trial = trial(&arguments, variant.prefix(), case, make);
