@@ -328,7 +328,8 @@ impl Inspector {
         if table && self.scrutiny == Scrutiny::Views {
             let view = View::of(node);
             found.extend(step::gauge(&view));
-            let wall = host.wall.read(now);
+            // A resumed node may handle datagrams before it reads its host's clock again.
+            let wall = node.wall_clock();
             let latest = wall.saturating_add(host.config().max_clock_skew);
             let latest = Generation::new(Stamp::at(latest));
             found.extend(self.history.observe(&view, latest));

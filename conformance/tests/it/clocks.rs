@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use conformance::forge::{Body, Known, item};
-use conformance::sim::Durability;
+use conformance::sim::{Durability, Scrutiny};
 use conformance::testkit::{Cluster, Loopback, MILLI, SECOND, forger, key, stamp, value};
 use gossip_core::{
     AtomicBatch, ClockDeviation, Command, CommandError, Config, Event, Policy, Status,
@@ -708,4 +708,27 @@ fn a_clockless_device_that_boots_before_its_only_seed_learns_the_time() {
     cluster.pass(20 * SECOND);
     cluster.start(0);
     cluster.until(60 * SECOND, |it| it.has_emitted(1, deviates));
+}
+
+/// A resumed node may handle its queued datagrams before it reads the wall clock. If they confirm
+/// its last reading, it takes an earlier generation (rule C4), which violates no invariant.
+#[test]
+fn a_node_recovers_if_its_clock_is_corrected_during_a_pause() {
+    let mut has_reset = false;
+    for seed in 0..4 {
+        let mut cluster = Cluster::of(3).seed(seed).start();
+        cluster.world.set_scrutiny(Scrutiny::Views);
+        // This step shows each node's own log to the invariants before any peer has it.
+        (0..3).for_each(|it| cluster.set_clock(it, 0));
+        cluster.pass(30 * SECOND);
+        cluster.set_clock(0, -HOUR);
+        cluster.pause(0);
+        (1..3).for_each(|it| cluster.set_clock(it, -HOUR));
+        cluster.pass(2 * SECOND);
+        (0..3).for_each(|it| cluster.set_clock(it, 0));
+        cluster.resume(0);
+        has_reset |= cluster.has_emitted(0, |it| matches!(it, Event::MemberRemoved { .. }));
+        cluster.until(30 * SECOND, is_whole);
+    }
+    assert!(has_reset, "no node acted on its outdated clock");
 }

@@ -22,6 +22,15 @@ use crate::base::time::UnixTime;
 use crate::model::membership::{MemberState, Record};
 
 impl Node {
+    /// The last reading of the wall clock, advanced to the latest input. For tests; exempt from the
+    /// compatibility promise.
+    #[cfg(feature = "unstable")]
+    #[doc(hidden)]
+    #[must_use]
+    pub fn wall_clock(&self) -> UnixTime {
+        self.env.clock.wall(self.env.now)
+    }
+
     /// Sets the wall clock.
     pub(super) fn set_wall_clock(&mut self, wall: UnixTime) {
         // The sleep of a host shows only as a step of its wall clock.
