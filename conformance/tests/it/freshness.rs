@@ -43,6 +43,36 @@ fn slow_replicas_of_a_rewritten_table_all_advance() {
 
 #[test]
 #[ignore = "long"]
+fn slow_replicas_of_a_rewritten_table_do_not_hold_back_faster_ones() {
+    // In the first case, the slow replicas could fill the memory for snapshots. In the second, the
+    // faster ones need more than its minimum.
+    for (fast, slow, keys, max_map) in [(1, 4, 7_000, 16 << 20), (3, 2, 11_000, 64 << 20)] {
+        let options = Cluster::of(1 + fast + slow).config(|it| it.max_map = max_map);
+        let mut cluster = options.form();
+        let write = |cluster: &mut Cluster, tick: u64| {
+            for key in (0..keys / 80).map(|it| (tick * (keys / 80) + it) % keys) {
+                cluster.put(0, &format!("k{key}"), [1; 1900]);
+            }
+            mark_time(cluster);
+            cluster.pass(100 * MILLI);
+        };
+        (0..80).for_each(|tick| write(&mut cluster, tick));
+        for replica in 1..=fast + slow {
+            let transfer_seconds = if replica <= fast { 12 } else { 240 };
+            let link = Bandwidth::symmetric(keys * 1950 / transfer_seconds);
+            cluster.set_bandwidth(replica, link.with_queue(100 * MILLI));
+        }
+        for tick in 80..800 {
+            write(&mut cluster, tick);
+            for age in (1..=fast).map(|it| age(&cluster, it)) {
+                assert!(age < 3 * 12 * SECOND, "{fast} fast, {slow} slow: {age:?}");
+            }
+        }
+    }
+}
+
+#[test]
+#[ignore = "long"]
 fn the_lag_is_bounded_whenever_the_new_keys_fit_the_link() {
     // New keys take about 60 % of the link, and overwrites exceed the rest.
     for overwrites in [2, 3] {

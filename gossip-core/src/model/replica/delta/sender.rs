@@ -41,6 +41,9 @@ const MAX_SESSION_IDLE_ROUNDS: u8 = 32;
 const MAX_UNRESUMED_IDLE_ROUNDS: u8 = 8;
 /// The rounds without a chunk after which a snapshot is released.
 const MAX_SNAPSHOT_IDLE_ROUNDS: u8 = 4;
+/// Transfers whose rates differ by at most this factor count as equally fast. Otherwise noise would
+/// make equal peers evict each other's snapshots without end.
+const SIMILAR_RATE_FACTOR: usize = 3;
 
 /// The result of handling a request or a digest.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -171,6 +174,7 @@ impl DeltaSender {
             is_streamed: false,
             partial_frontiers: 0,
             idle_rounds: 0,
+            recent_bytes: 0,
         };
         // The record stays, because this request may not explain its hash, and the next have another.
         if let Some(&(_, as_of)) = self.evicted.iter().rfind(|(it, _)| *it == (peer, number)) {
@@ -222,6 +226,7 @@ impl DeltaSender {
     pub fn on_round(&mut self) {
         for session in &mut self.sessions {
             session.idle_rounds = session.idle_rounds.saturating_add(1);
+            session.recent_bytes = session.recent_bytes.div_euclid(2);
             // A delta that resumes without its snapshot grows to the whole backlog.
             let is_undelivered = self.protected.contains(&(session.peer, session.number));
             let max_rounds = match session.is_step() || is_undelivered {
@@ -460,7 +465,6 @@ impl DeltaSender {
         for session in &mut self.sessions {
             session.follow_journal(map);
         }
-        self.limit_snapshots(map, limit);
         let mut horizon = 0;
         for snapshot in self
             .sessions
@@ -477,16 +481,13 @@ impl DeltaSender {
     }
 
     /// Drops snapshots until they keep at most `limit` bytes, besides that of the peer that is
-    /// furthest behind. That delta always ends, and its peer is then the least behind. Peers
-    /// therefore take turns, instead of evicting each other's snapshots without end.
-    fn limit_snapshots(&mut self, map: &Map, limit: usize) {
-        if self
-            .sessions
-            .iter()
-            .map(Session::copied_bytes)
-            .sum::<usize>()
-            <= limit
-        {
+    /// furthest behind. That delta always ends, so every peer gets its turn.
+    ///
+    /// The slowest peers lose theirs first. They would keep the memory for minutes, during which the
+    /// deltas of faster ones could not end.
+    pub(crate) fn limit_snapshots(&mut self, map: &Map, limit: usize) {
+        let total: usize = self.sessions.iter().map(Session::copied_bytes).sum();
+        if total <= limit {
             return;
         }
         let mut holders: Vec<_> = (self.sessions.iter_mut())
@@ -497,12 +498,13 @@ impl DeltaSender {
             let is_idle = it.idle_rounds > MAX_SNAPSHOT_IDLE_ROUNDS;
             (is_idle, Reverse(it.missing_versions(map)))
         });
-        let mut available = limit;
-        for session in holders.into_iter().skip(1) {
-            match available.checked_sub(session.copied_bytes()) {
-                Some(left) => available = left,
-                None => session.snapshot = None,
-            }
+        let mut others = holders.split_off(1);
+        while others.iter().map(|it| it.copied_bytes()).sum::<usize>() > limit
+            && let Some(slowest) = others.iter().map(|it| it.recent_bytes).min()
+            && let similar = slowest.saturating_mul(SIMILAR_RATE_FACTOR)
+            && let Some(least_behind) = others.iter().rposition(|it| it.recent_bytes <= similar)
+        {
+            others.remove(least_behind).snapshot = None;
         }
     }
 

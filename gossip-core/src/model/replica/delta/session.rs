@@ -51,6 +51,8 @@ pub(super) struct Session {
     pub(super) partial_frontiers: usize,
     /// The rounds since the last request or chunk.
     pub(super) idle_rounds: u8,
+    /// A measure of its rate: the bytes sent, halved in every round.
+    pub(super) recent_bytes: usize,
 }
 
 /// How the peer learns which of its writes have been deleted or replaced.
@@ -336,6 +338,7 @@ impl Session {
         writer.parts.rewrite(&head(cursor, end));
         let len = writer.parts.len();
         self.cursor = cursor;
+        self.recent_bytes = self.recent_bytes.saturating_add(len);
         if let Some(snapshot) = &mut self.snapshot {
             snapshot.on_sent(cursor.position, len);
         }

@@ -15,6 +15,8 @@ use crate::protocol::flow::{FlowDelta, MAX_FLOWS};
 
 /// The size of a peer's first step, which is about one initial window.
 const MIN_STEP_BYTES: usize = 16 * 1024;
+/// The bytes that snapshots may keep, however low `max_map` is.
+const MIN_SNAPSHOT_BUDGET: usize = 16 << 20;
 /// The time that a step should take.
 const STEP_TIME: Duration = Duration::from_secs(4);
 /// The same in RTTs, if that is longer. The link is idle for one RTT between two steps.
@@ -132,5 +134,7 @@ impl Backlog {
             self.followers = Bounded::default();
         }
         sessions.checkpoint(map, MIN_STEP_BYTES.div_euclid(2), max_bytes);
+        // A delta may have to keep a copy of the whole map.
+        sessions.limit_snapshots(map, max_map.max(MIN_SNAPSHOT_BUDGET));
     }
 }
