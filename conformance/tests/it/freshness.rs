@@ -71,6 +71,64 @@ fn slow_replicas_of_a_rewritten_table_do_not_hold_back_faster_ones() {
     }
 }
 
+/// The member that is 200 ms of RTT from the others.
+const FAR: usize = 3;
+
+fn delay_far_member(cluster: &mut Cluster) {
+    let delay = Delay::constant(100 * MILLI);
+    cluster.disturb(Scope::Across(hosts([FAR])), Effect::Delay(delay));
+}
+
+/// Interrupts a fetch of the far member. Much later, a writer offers it a value and falls silent.
+/// Returns the longest time that another writer's value then takes.
+fn delay_beside_silent_writer(interrupt: impl Fn(&mut Cluster)) -> Duration {
+    let delays = (0..8).map(|seed| {
+        let options = Cluster::of(4).seed(seed);
+        let mut cluster = options.delay(Delay::constant(MILLI / 4)).form();
+        delay_far_member(&mut cluster);
+        cluster.pass(3 * SECOND);
+        cluster.put(2, "first", [1; 5000]);
+        // The request has left, and the value has not arrived.
+        cluster.pass(200 * MILLI);
+        interrupt(&mut cluster);
+        cluster.pass(30 * SECOND);
+        if seed >= 4 {
+            // No other member can offer its value.
+            (0..2).for_each(|it| cluster.break_link(2, it));
+        }
+        cluster.put(2, "second", [1; 5000]);
+        cluster.pass(110 * MILLI);
+        match seed % 2 {
+            0 => cluster.break_link(2, FAR),
+            _ => cluster.crash(2),
+        }
+        cluster.put(0, "third", [1; 5000]);
+        cluster.until(60 * SECOND, |it| !it.read(FAR, "third").is_empty())
+    });
+    delays.max().unwrap()
+}
+
+#[test]
+#[ignore = "long"]
+fn a_silent_writer_delays_other_writes_by_one_bounded_timeout() {
+    let undisturbed = delay_beside_silent_writer(|_| ());
+    let after_outage = delay_beside_silent_writer(|cluster| {
+        cluster.isolate([FAR]);
+        cluster.pass(20 * SECOND);
+        cluster.heal();
+        delay_far_member(cluster);
+    });
+    // The member cannot distinguish this from a slow response.
+    let after_pause = delay_beside_silent_writer(|cluster| {
+        cluster.pause(FAR);
+        cluster.pass(3 * SECOND);
+        cluster.resume(FAR);
+    });
+    assert!(undisturbed < SECOND, "{undisturbed:?}");
+    assert!(after_outage < 2 * SECOND, "{after_outage:?}");
+    assert!(after_pause < 5 * SECOND, "{after_pause:?}");
+}
+
 #[test]
 #[ignore = "long"]
 fn the_lag_is_bounded_whenever_the_new_keys_fit_the_link() {

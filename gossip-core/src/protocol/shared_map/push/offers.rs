@@ -14,8 +14,8 @@ use crate::base::origin::Origin;
 use crate::base::rtt::RttEstimator;
 use crate::base::time::{Instant, part};
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, Timer};
-use crate::model::membership::Audience;
 use crate::model::membership::segment::{Delegation, Segment};
+use crate::model::membership::{Audience, MemberState, Record};
 use crate::model::replica::{Map, VectorItem, Wanted};
 use crate::protocol::dissemination::timing::{any_other, pick_peer};
 use crate::protocol::dissemination::trees::{
@@ -38,6 +38,8 @@ const MAX_OFFER_REQUESTS: u32 = 12;
 const SOURCE_REQUESTS: u32 = 3;
 /// The maximum number of members whose responses are timed at once.
 const MAX_TIMED_REQUESTS: usize = 4;
+/// The longest time, in intervals, for which a request keeps this node from asking other members.
+const MAX_REQUEST_INTERVALS: u32 = 4;
 const OFFER_BACKOFF: Backoff = Backoff {
     attempts_per_doubling: 3,
     max_doublings: 4,
@@ -265,9 +267,19 @@ impl Offers {
     ) -> Option<DueRequest> {
         let needs_request = |it: &Offer| it.needs_request() && !is_underway(it.source, it.origin);
         let timeout = timeout.max(self.rtt.smoothed().saturating_mul(2));
-        self.request.take_if(|request| request.until <= env.now);
+        let timeout = timeout.min(env.link_intervals(MAX_REQUEST_INTERVALS));
+        let is_live = |id| members.table.get(id).map(Record::state) == Some(MemberState::Live);
+        self.request
+            .take_if(|it| it.until <= env.now || !is_live(it.to));
+        // A response from a member that was down would measure the outage.
+        self.first_requests.retain(|(to, _)| is_live(*to));
         let is_due = |offer: &&mut Offer| offer.retry_at <= env.now && needs_request(offer);
-        let due = self.offers.iter_mut().find(is_due);
+        // The retries for a silent source must not overtake an offer that has been waiting.
+        let due = self
+            .offers
+            .iter_mut()
+            .filter(is_due)
+            .min_by_key(|it| it.retry_at);
         let due = due.filter(|_| self.request.is_none()).map(|offer| {
             let (origin, is_retry) = (offer.origin, offer.tries > 0);
             let to = offer.pick_peer(env, members, effects);

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::model::member_log::attribute::CAPABILITIES;
+use crate::model::membership::MemberState;
 use crate::model::replica::{Ask, Cursor, Pull};
 use crate::wire::message::OFFER_TREE;
 
@@ -147,6 +148,19 @@ fn a_sender_with_six_large_transfers_starts_only_initial_syncs() {
     assert!(!admitted(0, Ask::News, 0));
     assert!(admitted(0, Ask::Delta, 0) && admitted(0, Ask::News, 1));
     assert!(admitted(500, Ask::News, 0), "the transfers have stalled");
+}
+
+#[test]
+fn a_source_that_is_down_no_longer_delays_requests_to_others() {
+    let (_, mut b) = offered();
+    let (other, now) = (b.context.learn(3), b.context.env.now);
+    assert!(b.map.offers.awaits_other_than(now, other));
+    b.context
+        .members
+        .table
+        .set_state(OWN, now, MemberState::Down);
+    b.flush();
+    assert!(!b.map.offers.awaits_other_than(now, other));
 }
 
 #[test]
