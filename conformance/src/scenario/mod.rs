@@ -15,6 +15,7 @@ mod disturb;
 mod fetch;
 mod histories;
 mod history;
+mod hosting;
 mod join;
 mod large_value;
 mod lifecycle;
@@ -44,6 +45,8 @@ pub use datacenters::Datacenters;
 pub use disturb::{Disturb, Disturbance};
 pub use fetch::Fetch;
 pub use histories::Histories;
+#[doc(hidden)]
+pub use hosting::play_hosting;
 pub use join::Join;
 pub use large_value::LargeValue;
 pub use lifecycle::Lifecycle;

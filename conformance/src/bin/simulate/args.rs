@@ -267,6 +267,9 @@ pub(crate) enum Command {
         mut_arg("datacenters", |arg| arg.default_value("3"))
     )]
     Coordinates(Common),
+    /// Late loops and a changed admission list, for comparing traces
+    #[command(hide = true)]
+    Hosting(Common),
     /// View stability when some links are permanently down
     #[command(after_help = help::LINKS)]
     Links {

@@ -2,7 +2,7 @@
 
 use conformance::scenario::{
     Ageing, Broadcasts, Clock, Coordinates, Gauges, LargeValue, Lifecycle, Outcome, Publishing,
-    Report, Scenario, Setup, Unplayable,
+    Report, Scenario, Setup, Unplayable, play_hosting,
 };
 
 /// A [`Scenario`], or one of the experiments that it does not list.
@@ -12,6 +12,7 @@ pub(crate) enum Experiment {
     Ageing(Ageing),
     Broadcasts(Broadcasts),
     Coordinates(Coordinates),
+    Hosting,
     LargeValue(LargeValue),
     Lifecycle(Lifecycle),
     Publishing(Publishing),
@@ -24,6 +25,7 @@ impl Experiment {
             Self::Ageing(_) => "ageing",
             Self::Broadcasts(_) => "broadcasts",
             Self::Coordinates(_) => "coordinates",
+            Self::Hosting => "hosting",
             Self::LargeValue(_) => "large-value",
             Self::Lifecycle(_) => "lifecycle",
             Self::Publishing(_) => "publishing",
@@ -58,6 +60,7 @@ impl Experiment {
             Self::Ageing(ageing) => ageing.play(setup, clock, gauges),
             Self::Broadcasts(broadcasts) => broadcasts.play(setup, clock),
             Self::Coordinates(coordinates) => coordinates.play(setup, clock),
+            Self::Hosting => play_hosting(setup, clock),
             Self::LargeValue(large) => large.play(setup, clock),
             Self::Lifecycle(lifecycle) => lifecycle.play(setup, clock, gauges),
             Self::Publishing(publishing) => publishing.play(setup, clock),

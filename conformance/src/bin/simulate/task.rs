@@ -255,6 +255,7 @@ impl Command {
                 let lasts = common.seconds(600);
                 return Task::Play(Experiment::Coordinates(Coordinates { lasts }), common);
             }
+            Self::Hosting(common) => return Task::Play(Experiment::Hosting, common),
             Self::Links {
                 common,
                 pattern,
