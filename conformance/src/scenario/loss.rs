@@ -70,6 +70,11 @@ impl Loss {
             let wrong = cluster.tally.wrong_downs();
             wrong.filter(|s| !degraded.contains(s.subject)).count()
         };
+        // A stall makes members unreachable, so these two count every verdict.
+        let (by_sick, among_healthy): (Vec<_>, Vec<_>) = (cluster.tally.downs())
+            .filter(|it| !degraded.contains(it.subject))
+            .map(|it| it.observer)
+            .partition(|observer| degraded.contains(*observer));
         let node_hours = real(all) * self.lasts.as_secs_f64() / 3600.0;
         let times: Vec<f64> = cluster.tally.wrong_downs().map(|s| after(s.at)).collect();
         let report = Report::default()
@@ -79,6 +84,8 @@ impl Loss {
                 amount(during) / node_hours.max(1e-9),
             )
             .with("wrong_down_about_others", about_others(&degraded))
+            .with("down_among_healthy", among_healthy.len())
+            .with("down_by_sick", by_sick.len())
             .with("live_share_at_end", worst)
             .with("all_up_after_s", up.map(|up| up.as_secs_f64()));
         let total = times.len();

@@ -197,12 +197,14 @@ Results:
 
 pub(crate) const LOSS: &str = "\
 The cluster forms without loss, suffers --loss (default 0.3) for --seconds (default 120), and \
-recovers.
+recovers. --loss 1 is a stall of the whole network, or of the --sick nodes.
 
 Results:
   wrong_down                false positives, including those after the loss
   wrong_down_per_node_hour  false positive rate during the loss
   wrong_down_about_others   false positives about nodes outside --sick
+  down_among_healthy        down events of nodes outside --sick about each other
+  down_by_sick              down events of the --sick nodes about the others
   live_share_at_end         fraction of pairs that see each other live when the loss ends
   all_up_after_s            time after the loss until all nodes stay live for 15 intervals";
 
