@@ -329,28 +329,30 @@ pub(super) const fn sign_of(datagram: &Datagram<'_>) -> Sign {
         | Message::MapRuns
         | Message::Padding
         | Message::Flow(_)
-        | Message::FlowAck(_) => Sign::Hearing,
-        Message::Pong { .. } => Sign::Answer,
-        Message::Exchange(_) if datagram.beat().is_some() => Sign::Hearing,
+        | Message::FlowAck(_) => Sign::ProofOfHearing,
+        Message::Pong { .. } => Sign::Pong,
+        Message::Exchange(_) if datagram.beat().is_some() => Sign::ProofOfHearing,
         // A SYN that echoes the token of a ping is the answer to that ping.
-        Message::Exchange(_) if datagram.found.echo.is_some() => Sign::Hearing,
+        Message::Exchange(_) if datagram.found.echo.is_some() => Sign::ProofOfHearing,
         // The second-to-last step is also used for push repair requests, which are not responses.
         Message::Exchange(head)
             if head.leg > FIRST_EXCHANGE_STEP
                 && head.leg.saturating_add(1) != LAST_EXCHANGE_STEP =>
         {
-            Sign::Hearing
+            Sign::ProofOfHearing
         }
         Message::Ping { token } if *token & 1 == 1 => Sign::ReciprocalPing,
-        Message::Ping { .. } | Message::PathProbe { .. } => Sign::Question,
+        Message::Ping { .. } | Message::PathProbe { .. } => Sign::Ping,
         Message::Exchange(_)
         | Message::Push(_)
         | Message::NameClaim { .. }
         | Message::MapPull
-        | Message::MapWant => Sign::Sending,
+        | Message::MapWant => Sign::Unsolicited,
         // An application may take a minute to respond, so this is no recent proof.
-        Message::Ask { .. } | Message::Answer { .. } => Sign::Sending,
+        Message::Ask { .. } | Message::Answer { .. } => Sign::Unsolicited,
         // Heartbeats and pings suffice to prove that a member hears this node.
-        Message::QueryRefusal { .. } | Message::Direct(_) | Message::Broadcasts(_) => Sign::Sending,
+        Message::QueryRefusal { .. } | Message::Direct(_) | Message::Broadcasts(_) => {
+            Sign::Unsolicited
+        }
     }
 }

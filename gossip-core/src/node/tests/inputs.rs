@@ -306,7 +306,7 @@ fn a_syn_that_echoes_a_token_proves_that_its_sender_can_receive() {
         hash: [0; 16],
         prune_time: 0,
     });
-    for (echoes, sign) in [(false, Sign::Sending), (true, Sign::Hearing)] {
+    for (echoes, sign) in [(false, Sign::Unsolicited), (true, Sign::ProofOfHearing)] {
         let mut body = [0; 100];
         let mut encoder = Encoder::new(Space::all(&mut body), sender, head).unwrap();
         assert!(!echoes || encoder.item(&Item::Echo(5)));

@@ -8,7 +8,7 @@ use crate::model::membership::ownership::{FlapFields, Group};
 
 /// The number of heartbeat intervals for which a recovered member must stay up before its earlier
 /// failures stop extending its timeouts.
-pub(super) const STEADY_INTERVALS: u32 = 300;
+const STEADY_INTERVALS: u32 = 300;
 
 /// The permission to write a member's flap history: how often it went down and came back up.
 pub(crate) struct FlapKey(());

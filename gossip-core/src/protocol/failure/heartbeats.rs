@@ -1,18 +1,17 @@
 //! Heartbeats, other evidence of liveness, and the suspicion that follows from their absence.
 
-use super::flaps::{self, damping};
-use super::loss::{Loss, MAX_HEARING_INTERVALS, probe_timeout};
-use super::machine::{Failure, MAX_OBSERVED, Sign};
+use super::flaps;
+use super::loss::{Loss, MAX_HEARING_INTERVALS};
+use super::machine::{Failure, Sign};
 use super::observation::{Beat, Due, LivenessChange, Observation, position};
+use super::verdict::finds_silent;
 use crate::api::event::{Event, SuspicionReason};
 use crate::base::identity::{Generation, NodeId};
 use crate::base::logging::log;
 use crate::base::origin::Origin;
 use crate::base::rng::below;
 use crate::context::{Effects, Env, Members, Outgoing, Receiver, Timer, count};
-use crate::model::membership::observers::{down_nearby, neighbours};
 use crate::model::membership::ownership::{ContactFields, Group};
-use crate::model::membership::ring::Neighbours;
 use crate::model::membership::{Contact, MemberState, Record, Reported, Table};
 use crate::wire::message::Hint;
 
@@ -23,13 +22,6 @@ pub(crate) struct ContactKey(());
 impl Group for ContactFields {
     type Key = ContactKey;
 }
-
-/// The number of heartbeat intervals for which a former ring neighbour still gets heartbeats, so
-/// that ring changes do not cause suspicion (rule F3).
-const FORMER_NEIGHBOUR_INTERVALS: u32 = 5;
-
-/// The maximum number of former neighbours that still get heartbeats.
-const MAX_FORMER_NEIGHBOURS: usize = 32;
 
 /// The maximum number of pings in the burst to a suspected member. All are sent within half a
 /// second.
@@ -52,14 +44,14 @@ impl Failure {
         sign: Sign,
     ) {
         self.up_reports.record_heard(env);
-        if sign != Sign::Hearing && self.must_prove_hearing(members, sender) {
+        if sign != Sign::ProofOfHearing && self.must_prove_hearing(members, sender) {
             match sign {
-                Sign::Answer => effects.confirm_pong(sender.id),
-                Sign::Sending => return effects.ping_reciprocally(sender.id),
-                Sign::Hearing | Sign::ReciprocalPing | Sign::Question => return,
+                Sign::Pong => effects.confirm_pong(sender.id),
+                Sign::Unsolicited => return effects.ping_reciprocally(sender.id),
+                Sign::ProofOfHearing | Sign::ReciprocalPing | Sign::Ping => return,
             }
         }
-        let hears = matches!(sign, Sign::Hearing | Sign::Answer);
+        let hears = matches!(sign, Sign::ProofOfHearing | Sign::Pong);
         if hears {
             self.answered_at = Some(env.now);
         }
@@ -84,7 +76,7 @@ impl Failure {
             // Fast path for neighbours: skip the table lookup unless a member is down, probed or
             // unreported. The first contact must be recorded, because it proves that the member
             // exists (rule N12a).
-            let is_awaited = !self.probes.is_empty() || self.up_reports.are_due();
+            let is_awaited = !self.probing.probes.is_empty() || self.up_reports.are_due();
             if members.table.down_len() == 0 && !is_awaited && !is_first {
                 return;
             }
@@ -106,26 +98,23 @@ impl Failure {
         }
         // This node now hears the member, so it stays down only if a majority is still against it.
         let down = record.state() == MemberState::Down;
-        let timeout = probe_timeout(env.config.interval);
-        if let Some(lost) = self.probes.unanswered(sender.id, timeout) {
-            self.answers.record(lost);
-        }
-        if self.probes.heard(sender.id) || down {
-            self.revivable.push(sender.id);
-            effects.stale.verdicts = true;
+        if self.probing.on_response(env, sender.id) || down {
+            self.reconsider(effects, sender.id);
         }
     }
 
     /// Whether this generation of a member must prove that it hears this node before its other
     /// messages count: it is down, silent, or being probed without being observed.
     fn must_prove_hearing(&self, members: &Members, sender: Origin) -> bool {
-        let is_calm = self.probes.is_empty() && !self.is_anybody_silent();
+        let is_calm = self.probing.probes.is_empty() && !self.is_anybody_silent();
         if members.table.down_len() == 0 && is_calm {
             return false;
         }
         let is_probing = || match self.observation(sender.id) {
-            Some(observation) => observation.is_silent() || self.probes.is_silent(sender.id),
-            None => self.probes.awaits(sender.id),
+            Some(observation) => {
+                observation.is_silent() || self.probing.probes.is_silent(sender.id)
+            }
+            None => self.probing.probes.awaits(sender.id),
         };
         let record = members.table.get(sender.id);
         record.is_some_and(|record| {
@@ -212,7 +201,7 @@ impl Failure {
             LivenessChange::Cleared => self.end_suspicion(members, effects, id),
             LivenessChange::Revived => {
                 self.end_suspicion(members, effects, id);
-                self.revivable.push(id);
+                self.reconsider(effects, id);
                 effects.stale.all_of_liveness();
             }
         }
@@ -295,7 +284,7 @@ impl Failure {
 
     /// Whether this node finds a member silent, by its observation or by a probe.
     pub(crate) fn finds_silent(&self, id: NodeId) -> bool {
-        self.observation(id).is_some_and(Observation::is_silent) || self.probes.is_silent(id)
+        finds_silent(&self.observations, &self.probing.probes, id)
     }
 
     /// Pings all silent observed members when a partition appears to heal, so that the votes
@@ -344,11 +333,12 @@ impl Failure {
         let own_missing = observation.missing(env.now, env.config.interval);
         debug_assert!(own_missing <= missing, "part of a sum");
         let of_others = missing.saturating_sub(own_missing);
-        let pings = self.loss.and_missing(of_others).pings();
         // A member that still sends may suffer from loss that has only just begun.
         let is_sending = observation.is_sending();
-        let pings = pings.filter(|_| !is_sending);
-        let pings = pings.unwrap_or(MAX_BURST_PINGS).min(MAX_BURST_PINGS);
+        let pings = match self.loss.and_missing(of_others).pings() {
+            Some(pings) if !is_sending => pings.min(MAX_BURST_PINGS),
+            _ => MAX_BURST_PINGS,
+        };
         let is_down = members.table.is_down(id);
         let due = observation.take_step(env.now, pings, is_down);
         if let Some(rtt) = self.congestion.rtt() {
@@ -438,104 +428,15 @@ impl Failure {
         missing.fold(0, u64::saturating_add)
     }
 
-    /// Updates which members this node sends heartbeats to and monitors, after a ring change.
-    pub(crate) fn refresh_neighbours(
-        &mut self,
-        env: &Env,
-        members: &Members,
-        effects: &mut Effects,
-    ) {
-        let k = usize::from(env.config.neighbours);
-        let new = neighbours(&members.table, env.own_id, k);
-        debug_assert!(new.is_sorted(), "neighbours are sorted");
-        debug_assert!(!new.contains(&env.own_id), "a neighbour of itself");
-        self.refresh_former_neighbours(env, members, &new);
-        self.refresh_observations(env, members, effects, &new);
-        if !self.neighbours.iter().eq(new.iter()) {
-            self.neighbours_since = env.now;
-            self.neighbours = new.iter().copied().collect();
-        }
-        effects.stale.deadlines = true;
-        effects.stale.own_votes = true;
-    }
-
-    /// Keeps sending heartbeats to former neighbours for a while, at most to the latest
-    /// `MAX_FORMER_NEIGHBOURS`.
-    fn refresh_former_neighbours(&mut self, env: &Env, members: &Members, new: &Neighbours) {
-        let until = env.in_intervals(FORMER_NEIGHBOUR_INTERVALS);
-        let all_former = &mut self.former_neighbours;
-        for old in &self.neighbours {
-            let is_known = all_former.iter().any(|(former, _)| former == old);
-            if !new.contains(old) && !is_known {
-                all_former.push((*old, until));
-            }
-        }
-        let beyond = all_former.len().saturating_sub(MAX_FORMER_NEIGHBOURS);
-        all_former.drain(..beyond);
-        all_former.retain(|(former, _)| members.table.is_live(*former) && !new.contains(former));
-        debug_assert!(all_former.len() <= MAX_FORMER_NEIGHBOURS);
-    }
-
-    fn refresh_observations(
-        &mut self,
-        env: &Env,
-        members: &Members,
-        effects: &mut Effects,
-        new: &Neighbours,
-    ) {
-        let k = usize::from(env.config.neighbours);
-        let down = down_nearby(&members.table, env.own_id, k);
-        self.observations.retain_mut(|observation| {
-            let id = observation.id;
-            // A forgotten member may be learned again under an earlier generation.
-            if observation.generation != members.known(id).0 {
-                return false;
-            }
-            // A down member stays observed: others may still need this node's vote, and this node
-            // may be the first to hear it again. A vote stands until its subject is heard.
-            let is_open = match members.table.state(id) {
-                Some(MemberState::Down) => true,
-                // A node that stood in for a configured bridge may have no route to the member.
-                Some(MemberState::Live) => {
-                    observation.is_silent() && members.table.reaches(env.own_id, id)
-                }
-                _ => false,
-            };
-            let keep = is_open || new.contains(&id);
-            let is_live = members.table.is_live(id);
-            if !keep && observation.end_suspicion() && is_live {
-                effects.emit_cleared(members, id);
-            }
-            keep
-        });
-        let free_slots = MAX_OBSERVED.saturating_sub(self.observations.len());
-        for id in new.iter().chain(down.iter().take(free_slots)) {
-            if let Err(at) = position(&self.observations, *id) {
-                let (generation, _) = members.known(*id);
-                let window = env.config.window;
-                let mut observation =
-                    Observation::new(*id, generation, window, &self.detector, env.now);
-                observation.locate(&members.table);
-                observation.damp(damping(env, members, *id));
-                self.observations.insert(at, observation);
-            }
-        }
-        debug_assert!(
-            self.observations.is_sorted_by(|one, next| one.id < next.id),
-            "observations are sorted and of distinct members"
-        );
-    }
-
     /// Treats a new entry in a member's log, which may have arrived through other nodes, as a sign
     /// that the member is alive.
     pub(crate) fn on_progress(&mut self, members: &Members, effects: &mut Effects, id: NodeId) {
-        self.probes.refuted(id);
+        self.probing.probes.refuted(id);
         if let Some(observation) = self.observation_mut(id) {
             observation.locate(&members.table);
         }
         if members.table.is_down(id) {
-            self.revivable.push(id);
-            effects.stale.verdicts = true;
+            self.reconsider(effects, id);
         }
         // The member is alive, but this node may still not hear it. This node's vote is now void
         // but stays published, so that others know that it cannot vouch (rule F16).
@@ -564,7 +465,7 @@ impl Failure {
         {
             observation.restarted(generation, &self.detector, env.now);
         }
-        self.probes.restarted(id);
+        self.probing.probes.restarted(id);
         flaps::on_restart(members, id);
         effects.stale.all_of_liveness();
     }

@@ -7,9 +7,9 @@ use smallvec::SmallVec;
 
 use super::congestion::Congestion;
 use super::detector::Detector;
-use super::loss::{Loss, ProbeLoss};
+use super::loss::Loss;
 use super::observation::{Heartbeats, Observation, find, position, silent};
-use super::probes::Probes;
+use super::probing::Probing;
 use super::up_checks::UpReports;
 use super::votes::Votes;
 use crate::api::config::Config;
@@ -21,10 +21,9 @@ use crate::model::member_log::attribute::MAX_VOTES;
 use crate::model::membership::{MemberState, Record};
 use crate::protocol::member_events::ReportedGenerations;
 
-/// The number of heartbeat intervals after which a down member no longer counts as monitoring its
-/// ring neighbours. By then the members that replace it have had time to find a failed neighbour
-/// silent themselves (rule F23).
-pub(super) const SETTLING_INTERVALS: u32 = 12;
+/// The number of intervals without suspicion after which a neighbour has stayed in contact (rule
+/// F19a).
+const CONTACT_INTERVALS: u32 = 12;
 
 /// The maximum number of observed members, including down ones, since each may need a slot in the
 /// vote list. Neighbours are observed regardless.
@@ -45,11 +44,8 @@ pub(crate) struct Failure {
     /// The sequence number in this node's heartbeats, which rises once per interval.
     pub(super) beats: u64,
     pub(super) loss: Loss,
-    pub(super) answers: ProbeLoss,
     pub(super) votes: Votes,
-    pub(super) probes: Probes,
-    /// When the last batch of probe pings was sent.
-    pub(super) last_probe_turn: Instant,
+    pub(super) probing: Probing,
     pub(super) congestion: Congestion,
     /// When this node's changed votes must be published, if they are being delayed for batching
     /// (rule F18a).
@@ -78,15 +74,15 @@ pub(crate) struct Failure {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sign {
     /// The sender hears this node.
-    Hearing,
+    ProofOfHearing,
     /// A response to a ping. The sender hears this node, but may not know that it is heard.
-    Answer,
+    Pong,
     /// A ping that the sender sent in reaction to a message from this node.
     ReciprocalPing,
     /// An ordinary ping, which gets a response.
-    Question,
+    Ping,
     /// Any other message. It proves only that the sender can send.
-    Sending,
+    Unsolicited,
 }
 
 impl Failure {
@@ -107,10 +103,8 @@ impl Failure {
             observations: Vec::new(),
             beats: 0,
             loss: Loss::default(),
-            answers: ProbeLoss::default(),
             votes: Votes::default(),
-            probes: Probes::default(),
-            last_probe_turn: Instant::ORIGIN,
+            probing: Probing::default(),
             congestion: Congestion::default(),
             waits_until: None,
             revivable: SmallVec::new(),
@@ -183,6 +177,12 @@ impl Failure {
         self.congestion.rtt().is_some()
     }
 
+    /// Lets the next verdicts bring a member back up, because there is a sign that it is alive.
+    pub(super) fn reconsider(&mut self, effects: &mut Effects, id: NodeId) {
+        self.revivable.push(id);
+        effects.stale.verdicts = true;
+    }
+
     /// Measures the RTT of the ping that a pong answers.
     pub(crate) fn on_pong(&mut self, env: &Env, from: NodeId, token: u32) {
         self.congestion.on_pong(env, from, token);
@@ -225,7 +225,7 @@ impl Failure {
                 && own.is_some_and(|log| it.is_against_generation_of(log))
         });
         // A member that was out of contact may already have withdrawn its vote.
-        let since = env.intervals_ago(SETTLING_INTERVALS);
+        let since = env.intervals_ago(CONTACT_INTERVALS);
         let has_stayed = |it: &Observation| {
             it.id != voter && it.heard().is_some() && it.has_been_heard_since(since)
         };
@@ -237,7 +237,7 @@ impl Failure {
         self.former_neighbours.shrink_to_fit();
         self.observations.shrink_to_fit();
         self.votes.trim();
-        self.probes.trim();
+        self.probing.probes.trim();
     }
 
     /// The number of neighbours, and so of heartbeats per interval.

@@ -6,12 +6,30 @@
 //!   using the phi accrual [detector].
 //! - A node that finds a neighbour silent adds a vote against it to its [own votes](own_votes).
 //!   [Votes](votes) also holds those published by other members.
-//! - [Probes](probes) ping a member directly if the votes are inconclusive.
+//! - [Probing](probing) pings a member directly if the votes are inconclusive.
 //! - [Congestion](congestion) slows all of this down while pongs arrive late.
-//! - The [verdict] is a pure function of this evidence and the ring. [Verdicts](verdicts) applies
-//!   it.
+//! - The [verdict] is a pure function of this evidence and the ring. [Transitions](transitions)
+//!   applies it.
 //! - A new or recovered member passes the [liveness checks](up_checks) before it is
 //!   [reported](reporting) as up.
+//!
+//! # How long a member may be silent
+//!
+//! These times add up to the vote against an observed member. They are in intervals, unless they
+//! have a unit.
+//!
+//! | Part | Allows for | Default | Maximum | Computed in |
+//! |---|---|---|---|---|
+//! | Hearing time | Lost heartbeats while it still sends | 1.4 | 30 | `Observation::hearing_time` |
+//! | `acceptable_pause` | A pause of the member | 1.4 | 60 | `Detector::deadline` |
+//! | Phi | The next heartbeat, and jitter | 1.6 | 14.5 | `Detector::deadline` |
+//! | Loss tolerance | A run of lost heartbeats | 0 | 12, less the jitter | `Detector::loss_tolerance` |
+//! | Flap damping | Habitual pauses | 1 × | 4 × the last three | `Observation::crosses` |
+//! | Own pauses | Queued messages | 0 | The pauses, plus 2 | `Observation::discount_pause` |
+//! | Ping burst | Sudden loss | 0.42 s | 0.5 s | `Observation::take_step` |
+//! | Congestion | Queued pongs | 0 | 8 per ping | `Congestion::rtt` |
+//!
+//! Batching (`Failure::waits_for_more`) never delays a vote against a live member.
 //!
 //! # Invariants
 //!
@@ -27,16 +45,19 @@ mod flaps;
 mod heartbeats;
 mod loss;
 mod machine;
+mod neighbours;
 mod observation;
 pub(crate) mod own_votes;
 mod phi;
 mod probe_targets;
 mod probes;
+mod probing;
 mod remote_recovery;
 mod reporting;
+mod timing;
+mod transitions;
 mod up_checks;
 mod verdict;
-mod verdicts;
 pub(crate) mod votes;
 mod window;
 

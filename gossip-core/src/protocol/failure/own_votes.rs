@@ -13,8 +13,7 @@ use core::time::Duration;
 
 use smallvec::SmallVec;
 
-use super::flaps::STEADY_INTERVALS;
-use super::machine::{Failure, SETTLING_INTERVALS};
+use super::machine::Failure;
 use super::observation::silent;
 use super::votes::LATE_VOTE_INTERVALS;
 use crate::base::identity::NodeId;
@@ -28,6 +27,12 @@ use crate::model::membership::{MemberState, Record, Reported};
 /// How often per heartbeat interval, at most, this node publishes a vote list whose only change is
 /// withdrawn votes (rule F18a).
 const WITHDRAWALS_PER_INTERVAL: u32 = 5;
+
+/// The number of intervals after which a vote lapses that cannot be withdrawn at once (rule F47).
+const LAPSE_INTERVALS: u32 = 12;
+
+/// The number of intervals for which a down member is kept if its slot is needed (rules F41, N9c).
+pub(super) const EARLY_REMOVAL_INTERVALS: u32 = 300;
 
 /// The maximum encoded size of a vote in its author's first year, against a member that was
 /// mistakenly removed at most seven times: id 8, generation 8, log version 5, age 5, plus one byte.
@@ -105,7 +110,7 @@ impl Failure {
     /// - The subject is down or has restarted, and this node no longer observes it because other
     ///   members have come up between them. The new observers need time to find it silent.
     fn is_retained(&self, env: &Env, members: &Members, vote: &PublishedVote) -> bool {
-        let lately = |since| env.now - since < env.intervals(SETTLING_INTERVALS);
+        let lately = |since| env.now - since < env.intervals(LAPSE_INTERVALS);
         match self.observation(vote.subject) {
             Some(observation) => {
                 observation.generation > vote.generation && lately(observation.observed_from())
@@ -142,11 +147,13 @@ impl Failure {
             // An entry far in the future must not keep a dead member in its slot.
             let distance = (down.log().entries().last())
                 .map(|entry| start.saturating_add(entry.age).abs_diff(now));
-            distance.is_some_and(|it| Duration::from_millis(it) < env.intervals(STEADY_INTERVALS))
+            distance.is_some_and(|it| {
+                Duration::from_millis(it) < env.intervals(EARLY_REMOVAL_INTERVALS)
+            })
         };
         let is_table_full = members.table.is_crowded(&env.config) && !has_written_lately();
         if occupies_slot || is_table_full {
-            retention.min(env.intervals(STEADY_INTERVALS))
+            retention.min(env.intervals(EARLY_REMOVAL_INTERVALS))
         } else {
             retention
         }
@@ -225,7 +232,7 @@ impl Failure {
         effects.stale.verdicts |= log_change == LogChange::Replaced || !withdrawn.is_empty();
         if log_change == LogChange::Continued {
             for id in withdrawn {
-                self.on_withdrawn(env, members, id);
+                self.on_withdrawn(env, members, effects, id);
             }
         } else {
             self.on_votes_lost(env, members, withdrawn);
@@ -254,12 +261,12 @@ impl Failure {
     }
 
     /// Lets a member come back up because a vote against it was withdrawn.
-    fn on_withdrawn(&mut self, env: &Env, members: &Members, id: NodeId) {
+    fn on_withdrawn(&mut self, env: &Env, members: &Members, effects: &mut Effects, id: NodeId) {
         if is_overdue(env, members, id) {
             return;
         }
-        self.end_inferred_silences(env, members, id);
-        self.revivable.push(id);
+        self.end_inferred_silences(env, members, effects, id);
+        self.reconsider(effects, id);
     }
 }
 
@@ -432,7 +439,7 @@ mod tests {
         );
         failure.votes.own = votes;
         let delay = failure.removal_delay(env, members, down);
-        assert_eq!(delay, env.intervals(STEADY_INTERVALS));
+        assert_eq!(delay, env.intervals(EARLY_REMOVAL_INTERVALS));
         assert!(delay < env.config.remove_after);
     }
 

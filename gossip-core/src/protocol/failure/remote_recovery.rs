@@ -6,7 +6,8 @@
 
 use alloc::vec::Vec;
 
-use super::machine::{Failure, SETTLING_INTERVALS};
+use super::machine::Failure;
+use super::timing::FIRST_VOTE_INTERVALS;
 use super::verdict::Evidence;
 use crate::base::identity::NodeId;
 use crate::context::{Effects, Env, Members};
@@ -14,20 +15,26 @@ use crate::context::{Effects, Env, Members};
 impl Failure {
     /// Ends the silences that were inferred from the votes against `id`, if no local bridge votes
     /// against it any more. The votes against a bridge stand for its whole datacenter.
-    pub(super) fn end_inferred_silences(&mut self, env: &Env, members: &Members, id: NodeId) {
+    pub(super) fn end_inferred_silences(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        id: NodeId,
+    ) {
         let table = &members.table;
         if table.reaches(env.own_id, id) || self.evidence(env, members).is_silent_to_own_bridges(id)
         {
             return;
         }
-        self.probes.refuted(id);
+        self.probing.probes.refuted(id);
         let bridges = table.datacenters().bridges_of(table.datacenter_of(id));
         if bridges.contains(&id) {
             let is_there = |other: &NodeId| table.share_datacenter(id, *other);
-            let silent: Vec<NodeId> = self.probes.silent().filter(is_there).collect();
+            let silent: Vec<NodeId> = self.probing.probes.silent().filter(is_there).collect();
             for other in silent {
-                self.probes.refuted(other);
-                self.revivable.push(other);
+                self.probing.probes.refuted(other);
+                self.reconsider(effects, other);
             }
         }
     }
@@ -55,7 +62,9 @@ impl Failure {
             return self.awaiting_votes.clear();
         }
         // What this node found while it had no bridge shows only that it has no route of its own.
-        self.probes.discard(|id| !table.reaches(env.own_id, id));
+        self.probing
+            .probes
+            .discard(|id| !table.reaches(env.own_id, id));
         if core::mem::take(&mut self.has_crossed) {
             self.on_votes_lost(env, members, table.down());
         }
@@ -74,12 +83,11 @@ impl Failure {
         }
         for id in unvoted {
             let since = before.get(&id).copied().unwrap_or(env.now);
-            if env.now - since < env.intervals(SETTLING_INTERVALS) {
+            if env.now - since < env.intervals(FIRST_VOTE_INTERVALS) {
                 self.awaiting_votes.insert(id, since);
             } else {
-                self.probes.refuted(id);
-                self.revivable.push(id);
-                effects.stale.verdicts = true;
+                self.probing.probes.refuted(id);
+                self.reconsider(effects, id);
             }
         }
     }

@@ -5,10 +5,11 @@ use alloc::vec::Vec;
 use core::ops::ControlFlow;
 use core::time::Duration;
 
-use super::machine::{Failure, SETTLING_INTERVALS};
+use super::machine::Failure;
+use super::timing::FIRST_VOTE_INTERVALS;
+use super::transitions::MAX_EVALUATIONS_PER_INTERVAL;
 use super::up_checks::{ReportAction, Scan, is_fresh};
 use super::verdict::Evidence;
-use super::verdicts::MAX_EVALUATIONS_PER_INTERVAL;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::time::{Instant, UnixTime, part};
 use crate::context::{Effects, Env, Members};
@@ -190,7 +191,7 @@ fn may_lack_votes(env: &Env, members: &Members, evidence: &Evidence<'_>, record:
 /// Returns the latest start time, by the cluster's clocks, of a member that has run long enough to
 /// find others silent.
 fn settled_start(env: &Env, members: &Members, clocks: &ClockSkew) -> UnixTime {
-    let settling = env.intervals(SETTLING_INTERVALS).as_secs();
+    let settling = env.intervals(FIRST_VOTE_INTERVALS).as_secs();
     let now = clocks.cluster_time(env, members).as_millis();
     UnixTime::from_millis(now.saturating_sub(settling.saturating_mul(1000)))
 }
@@ -261,7 +262,7 @@ mod tests {
             )
         };
         assert!(doubts(&context).0, "its observers are new");
-        context.env.now = context.env.in_intervals(SETTLING_INTERVALS);
+        context.env.now = context.env.in_intervals(FIRST_VOTE_INTERVALS);
         assert_eq!(doubts(&context), (false, true));
     }
 }

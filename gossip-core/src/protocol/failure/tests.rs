@@ -9,10 +9,10 @@ use core::time::Duration;
 use std::vec::Vec;
 
 use super::loss::MIN_PROBE_PINGS;
-use super::machine::SETTLING_INTERVALS;
 use super::observation::{Observation, position};
 use super::own_votes::{LogChange, MAX_VOTE_BYTES, VoteLists};
 use super::probes::Inference;
+use super::timing::FIRST_VOTE_INTERVALS;
 use super::*;
 use crate::api::config::Config;
 use crate::api::event::{DownReason, Event, UpCause};
@@ -231,7 +231,7 @@ fn a_member_that_is_down_without_votes_is_probed() {
         .table
         .set_state(down, at(1), MemberState::Down);
     let probes = |failure: &mut Failure, context: &mut Context| {
-        failure.probes.heard(down);
+        failure.probing.probes.heard(down);
         failure.sweep(&context.env, &context.members, &mut context.effects);
         failure.on_probe_due(&context.env, &context.members, &mut context.effects);
         pinged(context).contains(&down)
@@ -253,23 +253,23 @@ fn an_observed_member_that_answers_is_probed_no_further() {
     let id = context.learn(7);
     failure.refresh_neighbours(&context.env, &context.members, &mut context.effects);
     assert!(failure.observation(id).is_some());
-    failure.probes.start(id, at(2));
-    assert!(failure.probes.is_probing());
+    failure.probing.probes.start(id, at(2));
+    assert!(failure.probing.probes.is_probing());
     failure.on_liveness(
         &context.env,
         &mut context.members,
         &mut context.effects,
         sender(7),
-        Sign::Hearing,
+        Sign::ProofOfHearing,
     );
-    assert!(!failure.probes.is_probing());
+    assert!(!failure.probing.probes.is_probing());
 }
 
 /// A neighbour with no recorded contact might not exist, so this node would back off from it once
 /// it is down (rule N12a).
 #[test]
 fn the_first_contact_with_a_neighbour_is_recorded() {
-    for sign in [Sign::Hearing, Sign::Sending] {
+    for sign in [Sign::ProofOfHearing, Sign::Unsolicited] {
         let (mut failure, mut context) = machine(|_| {});
         let id = context.learn(7);
         failure.refresh_neighbours(&context.env, &context.members, &mut context.effects);
@@ -296,7 +296,7 @@ fn votes_by_and_against_a_member_determine_how_it_is_probed() {
     hear_votes(&mut failure, &mut context, 7, &[vote], LogChange::Continued);
     let mut hint = |millis, id| {
         context.env.now = at(millis);
-        verdicts::inference(&context.env, &context.members, &failure.votes, id)
+        probing::inference(&context.env, &context.members, &failure.votes, id)
     };
     assert_eq!(
         hint(1_000, voter),
@@ -311,7 +311,7 @@ fn votes_by_and_against_a_member_determine_how_it_is_probed() {
         .members
         .table
         .set_state(accused, at(13_000), MemberState::Down);
-    let hint = verdicts::inference(&context.env, &context.members, &failure.votes, accused);
+    let hint = probing::inference(&context.env, &context.members, &failure.votes, accused);
     assert_eq!(
         hint,
         Inference::Independent,
@@ -395,7 +395,7 @@ fn a_silent_neighbour_is_pinged_suspected_and_voted_against() {
         &mut context.members,
         &mut context.effects,
         sender(7),
-        Sign::Hearing,
+        Sign::ProofOfHearing,
     );
     failure.publish_votes(&context.env, &mut context.members, &mut context.effects);
     assert_eq!(published(&context), [], "the vote is withdrawn");
@@ -425,7 +425,7 @@ fn in_a_pair_each_node_decides_alone() {
         &mut context.members,
         &mut context.effects,
         sender(7),
-        Sign::Hearing,
+        Sign::ProofOfHearing,
     );
     failure.evaluate_verdicts(&context.env, &mut context.members, &mut context.effects);
     assert_eq!(context.members.table.state(other), Some(MemberState::Live));

@@ -60,6 +60,8 @@ pub(super) struct Evidence<'a> {
     /// A member that has been down since this time or earlier no longer counts as monitoring its
     /// ring neighbours.
     pub(super) settled_before: Instant,
+    /// A vote that has been valid since this time has stood for longer than any refutation takes.
+    pub(super) unrefuted_before: Instant,
     /// The members that went down after `settled_before`, sorted by id. Computed lazily and cached,
     /// because each verdict needs them many times.
     pub(super) recently_down: OnceCell<Vec<NodeId>>,
@@ -410,7 +412,7 @@ impl Evidence<'_> {
         let (id, log) = (member.id(), member.log());
         let has_own_vote = || {
             let since = self.observation(id).and_then(Observation::silent_since);
-            since.is_some_and(|it| it <= self.settled_before)
+            since.is_some_and(|it| it <= self.unrefuted_before)
                 && self
                     .votes
                     .own
@@ -421,7 +423,7 @@ impl Evidence<'_> {
             && !self.is_oversized(id)
             && (self
                 .votes
-                .has_valid_against(Some(member), self.settled_before)
+                .has_valid_against(Some(member), self.unrefuted_before)
                 || has_own_vote())
             && !self.may_ignore_all_voters(member)
     }
@@ -478,7 +480,7 @@ impl Evidence<'_> {
         };
         self.table.datacenters().len() > 1
             && !self.table.reaches(self.own, observer)
-            && (is_voted_against_by(self.settled_before)
+            && (is_voted_against_by(self.unrefuted_before)
                 || is_voted_against_by(self.now) && self.is_silent_to_own_bridges(observer))
     }
 
@@ -590,7 +592,7 @@ impl Evidence<'_> {
 
     /// Whether this node finds a member silent, by its observation or by a probe.
     pub(super) fn finds_silent(&self, id: NodeId) -> bool {
-        self.observation(id).is_some_and(Observation::is_silent) || self.probes.is_silent(id)
+        finds_silent(self.observations, self.probes, id)
     }
 
     /// The members that this node finds silent. A member may occur twice.
@@ -604,6 +606,11 @@ impl Evidence<'_> {
         lately(self.observation(id).and_then(Observation::heard))
             || lately(self.table.get(id).and_then(Record::heard))
     }
+}
+
+/// Whether a member's observation or its probe has found it silent.
+pub(super) fn finds_silent(observations: &[Observation], probes: &Probes, id: NodeId) -> bool {
+    find(observations, id).is_some_and(Observation::is_silent) || probes.is_silent(id)
 }
 
 /// Removes the evidence of a member that was found down from the tallies of others. `last` is the

@@ -21,7 +21,7 @@ fn one_way_traffic_does_not_end_a_silence() {
         &mut context.members,
         &mut context.effects,
         sender(7),
-        Sign::Sending,
+        Sign::Unsolicited,
     );
     assert_eq!(pinged(&mut context), [neighbour]);
     failure.on_liveness(
@@ -42,7 +42,7 @@ fn one_way_traffic_does_not_end_a_silence() {
         &mut context.members,
         &mut context.effects,
         sender(7),
-        Sign::Hearing,
+        Sign::ProofOfHearing,
     );
     assert!(!failure.observes_silence(neighbour));
     assert!(failure.revivable.contains(&neighbour));
@@ -64,7 +64,7 @@ fn pong_from_silent_member_is_confirmed() {
         &mut context.members,
         &mut context.effects,
         sender(7),
-        Sign::Question,
+        Sign::Ping,
     );
     assert_eq!(
         context.effects.drain_messages().count(),
@@ -76,7 +76,7 @@ fn pong_from_silent_member_is_confirmed() {
         &mut context.members,
         &mut context.effects,
         sender(7),
-        Sign::Answer,
+        Sign::Pong,
     );
     let sent: Vec<Outgoing> = context.effects.drain_messages().collect();
     assert!(matches!(sent[..], [Outgoing::Pong { token: 0, .. }]));
@@ -85,7 +85,7 @@ fn pong_from_silent_member_is_confirmed() {
         &mut context.members,
         &mut context.effects,
         sender(7),
-        Sign::Hearing,
+        Sign::ProofOfHearing,
     );
     assert_eq!(
         context.effects.drain_messages().count(),
@@ -122,36 +122,36 @@ fn one_way_traffic_neither_delays_nor_ends_a_probe() {
         &mut context.members,
         &mut context.effects,
         sender(7),
-        Sign::Sending,
+        Sign::Unsolicited,
     );
     failure.probe_in_doubt(&context.env, &context.members, &mut context.effects, member);
-    assert!(failure.probes.is_probing());
+    assert!(failure.probing.probes.is_probing());
     failure.on_liveness(
         &context.env,
         &mut context.members,
         &mut context.effects,
         sender(7),
-        Sign::Sending,
+        Sign::Unsolicited,
     );
-    assert!(failure.probes.is_probing());
+    assert!(failure.probing.probes.is_probing());
     assert_eq!(pinged(&mut context), [member]);
     failure.on_liveness(
         &context.env,
         &mut context.members,
         &mut context.effects,
         sender(7),
-        Sign::Hearing,
+        Sign::ProofOfHearing,
     );
-    assert!(!failure.probes.is_probing());
+    assert!(!failure.probing.probes.is_probing());
     failure.on_liveness(
         &context.env,
         &mut context.members,
         &mut context.effects,
         sender(7),
-        Sign::Sending,
+        Sign::Unsolicited,
     );
     failure.probe_in_doubt(&context.env, &context.members, &mut context.effects, member);
-    assert!(!failure.probes.is_probing(), "it has just answered");
+    assert!(!failure.probing.probes.is_probing(), "it has just answered");
 }
 
 /// Otherwise a member whose link to this node is broken would infer from the heartbeats that it is
@@ -170,7 +170,7 @@ fn a_live_member_that_is_found_silent_gets_pings_and_no_heartbeats() {
                 &mut context.members,
                 &mut context.effects,
                 sender(n),
-                Sign::Hearing,
+                Sign::ProofOfHearing,
             );
         }
     }
@@ -207,7 +207,7 @@ fn withheld_heartbeats_do_not_count_as_loss() {
         &mut context.members,
         &mut context.effects,
         sender(7),
-        Sign::Hearing,
+        Sign::ProofOfHearing,
     );
     failure.on_heartbeat(&context.env, &mut context.effects, sender(7), 1);
     for second in 2..20 {
@@ -226,7 +226,7 @@ fn withheld_heartbeats_do_not_count_as_loss() {
         &mut context.members,
         &mut context.effects,
         sender(7),
-        Sign::Hearing,
+        Sign::ProofOfHearing,
     );
     failure.on_heartbeat(&context.env, &mut context.effects, sender(7), 20);
     assert!(failure.measured_loss_share() < 0.1);

@@ -50,7 +50,7 @@ fn the_last_withdrawal_ends_the_inferred_silence_of_a_whole_datacenter() {
         LogChange::Continued,
     );
     failure.sweep(&context.env, &context.members, &mut context.effects);
-    assert_eq!(failure.probes.silent().count(), REMOTE.len());
+    assert_eq!(failure.probing.probes.silent().count(), REMOTE.len());
     hear_votes(failure, context, LOCAL_BRIDGE, &[], LogChange::Continued);
     assert_eq!(down_after(failure, context, 2), []);
 }
@@ -65,7 +65,7 @@ fn a_remote_member_recovers_once_its_observers_have_had_time_to_vote() {
         (context.members.table).set_state(member, at(0), MemberState::Down);
     }
     assert_eq!(
-        down_after(failure, context, SETTLING_INTERVALS),
+        down_after(failure, context, FIRST_VOTE_INTERVALS),
         [unvoted, voted]
     );
     assert_eq!(down_after(failure, context, 1), [voted]);
@@ -85,7 +85,7 @@ fn a_datacenter_recovers_if_a_restarted_bridge_does_not_vote_again() {
     );
     assert_eq!(down_after(failure, context, 100).len(), REMOTE.len());
     hear_votes(failure, context, LOCAL_BRIDGE, &[], LogChange::Replaced);
-    let down = down_after(failure, context, SETTLING_INTERVALS - 1);
+    let down = down_after(failure, context, FIRST_VOTE_INTERVALS - 1);
     assert_eq!(down.len(), REMOTE.len());
     assert_eq!(down_after(failure, context, 2), []);
 }

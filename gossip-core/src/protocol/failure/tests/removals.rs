@@ -1,7 +1,7 @@
 //! Interactions between votes and member removal.
 
 use super::*;
-use crate::protocol::failure::flaps::STEADY_INTERVALS;
+use crate::protocol::failure::own_votes::EARLY_REMOVAL_INTERVALS;
 
 #[test]
 fn the_votes_of_a_removed_member_are_dropped_without_reviving_their_subjects() {
@@ -29,8 +29,8 @@ fn removal_of_a_live_member_is_accepted_once_it_is_silent() {
         &mut context.effects,
         id(1)
     ));
-    assert!(failure.probes.awaits(id(1)));
-    failure.probes.infer_silence(id(1), context.env.now);
+    assert!(failure.probing.probes.awaits(id(1)));
+    failure.probing.probes.infer_silence(id(1), context.env.now);
     assert!(failure.accepts_removal(
         &context.env,
         &mut context.members,
@@ -58,7 +58,7 @@ fn a_vote_lapses_once_its_author_has_removed_the_subject() {
     failure.refresh_neighbours(&context.env, &context.members, &mut context.effects);
     failure.publish_votes(&context.env, &mut context.members, &mut context.effects);
     assert_eq!(published(&context), [id(1)], "others may not know yet");
-    context.env.now = context.env.in_intervals(SETTLING_INTERVALS);
+    context.env.now = context.env.in_intervals(FIRST_VOTE_INTERVALS);
     failure.publish_votes(&context.env, &mut context.members, &mut context.effects);
     assert_eq!(published(&context), []);
 }
@@ -73,7 +73,7 @@ fn a_crowded_list_of_votes_shortens_how_long_a_member_is_kept() {
         let record = context.members.table.get(id(1)).unwrap();
         let retention = failure.removal_delay(&context.env, &context.members, record);
         let expected = if is_shorter {
-            context.env.intervals(STEADY_INTERVALS)
+            context.env.intervals(EARLY_REMOVAL_INTERVALS)
         } else {
             context.env.config.remove_after
         };
@@ -96,7 +96,7 @@ fn a_crowded_vote_list_does_not_remove_a_member_that_has_refuted_the_vote() {
         failure.removal_delay(&context.env, &context.members, record)
     };
     assert_eq!(retention(1), context.env.config.remove_after, "it is live");
-    assert_eq!(retention(2), context.env.intervals(STEADY_INTERVALS));
+    assert_eq!(retention(2), context.env.intervals(EARLY_REMOVAL_INTERVALS));
 }
 
 /// Observations are updated from the table only at the end of an input.

@@ -160,6 +160,7 @@ impl Scene {
             neighbours: 8,
             now: NOW,
             settled_before: Instant::from_nanos(500),
+            unrefuted_before: Instant::from_nanos(500),
             recently_down: OnceCell::new(),
             heard_after: Instant::from_nanos(500),
         }

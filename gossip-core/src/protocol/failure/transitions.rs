@@ -1,33 +1,23 @@
-//! Applies the verdicts: marks members down or up, and probes those in doubt.
+//! Applies the verdicts: marks members down, and up again.
 
-use alloc::vec::Vec;
 use core::cell::OnceCell;
 use core::time::Duration;
 
 use super::flaps;
-use super::loss::probe_timeout;
-use super::machine::{Failure, SETTLING_INTERVALS};
+use super::machine::Failure;
 use super::observation::Observation;
-use super::probes::{Inference, PROBE_TURN_PERIOD};
+use super::probing::probe_at_once;
+use super::timing::{FIRST_VOTE_INTERVALS, HEARD_INTERVALS, UNREFUTED_INTERVALS};
 use super::verdict::{Evidence, Verdict};
-use super::votes::Votes;
 use crate::api::event::{DownReason, Event};
 use crate::base::identity::NodeId;
-use crate::base::rng::below;
-use crate::base::time::{Instant, UnixTime, millis, part};
-use crate::context::{Effects, Env, Members, Timer, count};
+use crate::base::time::{Instant, UnixTime, part};
+use crate::context::{Effects, Env, Members, count};
 use crate::model::member_log::attribute::{VOTES, decode_votes};
 use crate::model::membership::loss::{Census, Loss, Side};
 use crate::model::membership::ring::Neighbours;
-use crate::model::membership::{Contact, MemberState, Record};
+use crate::model::membership::{MemberState, Record};
 use crate::protocol::member_events::emit_down;
-
-/// The number of heartbeat intervals after a message for which its sender counts as recently heard.
-const HEARD_INTERVALS: u32 = 3;
-
-/// The number of heartbeat intervals within which a live member is expected to refute a vote
-/// against it, by writing to its log.
-const REFUTATION_INTERVALS: u32 = 2;
 
 /// The heartbeat loss from which a node does not rely on receiving refutations in time (rule F22).
 const DEGRADED_LOSS: f64 = 0.25;
@@ -41,161 +31,6 @@ pub(super) const MAX_EVALUATIONS_PER_INTERVAL: u32 = 50;
 const CONTESTED_PER_EVALUATION: usize = 100;
 
 impl Failure {
-    /// Probes members that were not heard recently and whose failure might not be reported to this
-    /// node:
-    ///
-    /// - all members of the local datacenter and all bridges, if so many neighbours have just
-    ///   fallen silent that this node may be in a minority (rule F33);
-    /// - members of datacenters whose bridges are silent;
-    /// - members that have lost the observers that could vouch for them;
-    /// - members that are down without a vote against them.
-    pub(crate) fn sweep(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
-        self.review_remote(env, members, effects);
-        if !self.has_silence_reports()
-            && members.table.down_len() == 0
-            && members.oversized().is_empty()
-        {
-            return self.maintain_probes(env, members, effects);
-        }
-        let mut in_doubt: Vec<NodeId> = Vec::new();
-        if self.may_be_in_minority(env, members) {
-            in_doubt.extend(members.table.local_ring(env.own_id).live());
-            in_doubt.extend(members.table.datacenters().bridges().live());
-        }
-        let evidence = self.evidence(env, members);
-        in_doubt.extend(evidence.members_to_probe_behind_silent_bridges());
-        let out_of_reach = evidence.unreachable_members();
-        in_doubt.extend(evidence.unvoted_remote());
-        in_doubt.extend(evidence.members_that_lost_observers());
-        // The verdict may have been a mistake, made while this node knew few members (rule F28).
-        // Probe only one per round, because a partition can leave many.
-        let unvoted: Vec<NodeId> = evidence.unvoted_local().collect();
-        in_doubt.extend(unvoted.get(below(&mut effects.rng, unvoted.len())));
-        for id in in_doubt {
-            self.probe_in_doubt(env, members, effects, id);
-        }
-        for id in out_of_reach {
-            self.probes.infer_silence(id, env.now);
-        }
-        self.maintain_probes(env, members, effects);
-    }
-
-    /// Whether an observed member has recently fallen silent.
-    pub(crate) fn has_anybody_just_fallen_silent(&self, env: &Env) -> bool {
-        let mut observations = self.observations.iter();
-        observations.any(|o| has_just_fallen_silent(env, o))
-    }
-
-    /// Whether a quarter of the observed members of this datacenter have just fallen silent.
-    fn may_be_in_minority(&self, env: &Env, members: &Members) -> bool {
-        let fell_silent = |o: &&Observation| has_just_fallen_silent(env, o);
-        let datacenter = members.table.datacenter_of(env.own_id);
-        let observations = self.observations.iter();
-        let here = observations.filter(|o| members.table.datacenter_of(o.id) == datacenter);
-        let silent = here.clone().filter(fell_silent).count();
-        silent > 0 && silent.saturating_mul(4) >= here.count()
-    }
-
-    /// Returns the number of unanswered pings after which a member counts as silent, by the greater
-    /// of heartbeat loss and probe loss. `None` if the loss is too high for any number.
-    fn required_pings(&self, env: &Env) -> Option<u32> {
-        let by_heartbeats = self.loss_now(env).pings()?;
-        Some(by_heartbeats.max(self.answers.pings()?))
-    }
-
-    /// Schedules the withdrawal of votes against members that have restarted or are no longer
-    /// observed. Also rechecks members that have long been silent, and resumes probes that were too
-    /// short for the current loss rate.
-    fn maintain_probes(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
-        effects.stale.own_votes |= self.votes.own.iter().any(|vote| {
-            let observation = self.observation(vote.subject);
-            observation.is_none_or(|o| o.generation > vote.generation)
-        });
-        let max_age = env.intervals(SETTLING_INTERVALS);
-        let required_pings = self.required_pings(env);
-        let is_gone = |id| !members.table.is_living(id);
-        let has_vote = |id| self.votes.has_valid_against(members.table.get(id), env.now);
-        for id in self.probes.renew(env.now, max_age, is_gone, has_vote) {
-            effects.ping(id);
-        }
-        self.probes.reopen_doubtful(required_pings);
-        self.answers.decay();
-        if self.probes.is_probing() {
-            probe_at_once(env, effects);
-        }
-    }
-
-    /// Starts pinging a member unless it has recently proved that it hears this node. For a member
-    /// that this node monitors, any recent sign of life suffices.
-    pub(crate) fn probe_in_doubt(
-        &mut self,
-        env: &Env,
-        members: &Members,
-        effects: &mut Effects,
-        id: NodeId,
-    ) {
-        self.probe_unless_heard(env, members, effects, id, HEARD_INTERVALS);
-    }
-
-    /// Probes a member unless it is observed and heard, or has proved within `intervals` that it
-    /// hears this node.
-    fn probe_unless_heard(
-        &mut self,
-        env: &Env,
-        members: &Members,
-        effects: &mut Effects,
-        id: NodeId,
-        intervals: u32,
-    ) {
-        let lately = Some(env.intervals_ago(intervals));
-        let has_shown =
-            |record: &Record| record.contact() == Contact::Hears && record.heard() > lately;
-        let is_clear = match self.observation(id) {
-            Some(_) => self.evidence(env, members).hears(id),
-            None => members.table.get(id).is_some_and(has_shown),
-        };
-        if id == env.own_id || is_clear || !members.table.reaches(env.own_id, id) {
-            return;
-        }
-        self.probes.start(id, env.now);
-        probe_at_once(env, effects);
-    }
-
-    /// Handles a pong that may be a replay, and so proves nothing. The member's probe gets one more
-    /// round trip. It needs a ping too, because one later datagram can overtake all pongs.
-    #[cfg(feature = "encryption")]
-    pub(crate) fn on_unproven_pong(&mut self, env: &Env, effects: &mut Effects, id: NodeId) {
-        if let Some(required_pings) = self.required_pings(env)
-            && self.probes.extend(id, env.now, required_pings)
-        {
-            effects.ping(id);
-        }
-    }
-
-    /// Sends the next pings to members in doubt.
-    pub(crate) fn on_probe_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
-        // A congested node awaits the responses to its last turn. The next round resumes probing.
-        let waited = env.now - self.last_probe_turn;
-        if self.congestion.rtt().is_some_and(|rtt| waited < rtt) {
-            return;
-        }
-        self.last_probe_turn = env.now;
-        let required_pings = self.required_pings(env);
-        let timeout = probe_timeout(env.config.interval);
-        let infer = |id| inference(env, members, &self.votes, id);
-        let turn = self
-            .probes
-            .turn(env.now, env.own_id, required_pings, timeout, infer);
-        for id in turn.ping {
-            self.congestion.ping(env, effects, id);
-        }
-        effects.stale.verdicts |= turn.found_silent;
-        if self.probes.is_probing() {
-            let next = env.now + PROBE_TURN_PERIOD;
-            effects.timers.set(Timer::Probe, Some(next));
-        }
-    }
-
     /// Whether another member has published a vote against anyone, or this node finds any member
     /// silent.
     pub(crate) fn has_silence_reports(&self) -> bool {
@@ -205,7 +40,7 @@ impl Failure {
     /// Whether this node finds any member silent.
     pub(super) fn is_anybody_silent(&self) -> bool {
         self.observations.iter().any(Observation::is_silent)
-            || self.probes.silent().next().is_some()
+            || self.probing.probes.silent().next().is_some()
     }
 
     /// The ring neighbours that monitor a member's heartbeats.
@@ -220,12 +55,13 @@ impl Failure {
             table: &members.table,
             votes: &self.votes,
             observations: &self.observations,
-            probes: &self.probes,
+            probes: &self.probing.probes,
             oversized: members.oversized(),
             is_degraded: self.is_congested() || self.loss.share() >= DEGRADED_LOSS,
             neighbours: usize::from(env.config.neighbours),
             now: env.now,
-            settled_before: env.intervals_ago(SETTLING_INTERVALS),
+            settled_before: env.intervals_ago(FIRST_VOTE_INTERVALS),
+            unrefuted_before: env.intervals_ago(UNREFUTED_INTERVALS),
             recently_down: OnceCell::new(),
             heard_after: env.intervals_ago(HEARD_INTERVALS),
         }
@@ -341,7 +177,7 @@ impl Failure {
         flaps::on_down(env, record);
         members.table.set_state(id, env.now, MemberState::Down);
         count(&mut effects.metrics.verdicts);
-        self.probes.cancel_probe(id);
+        self.probing.probes.cancel_probe(id);
         effects.stale.neighbours = true;
         if let Some(observation) = self.observation_mut(id) {
             observation.end_suspicion();
@@ -388,7 +224,7 @@ impl Failure {
         effects.stale.neighbours = true;
         // When many members are probed for recovery, spend the pings on those with no other
         // evidence.
-        self.probes.cancel_probe(id);
+        self.probing.probes.cancel_probe(id);
         flaps::on_recovery(members, id);
         let damping = flaps::damping(env, members, id);
         if let Some(observation) = self.observation_mut(id) {
@@ -406,13 +242,12 @@ impl Failure {
                 others.filter(|down| was_cut_off || table.datacenter_of(*down) == datacenter)
             {
                 if members.table.reaches(env.own_id, down) {
-                    self.probes.start_again(down, env.now);
+                    self.probing.probes.start_again(down, env.now);
                 } else {
                     // It was marked down on the bridges' votes, which no longer show its datacenter
                     // as unreachable.
-                    self.probes.refuted(down);
-                    self.revivable.push(down);
-                    effects.stale.verdicts = true;
+                    self.probing.probes.refuted(down);
+                    self.reconsider(effects, down);
                 }
             }
             probe_at_once(env, effects);
@@ -470,44 +305,6 @@ impl Failure {
         self.probe_in_doubt(env, members, effects, id);
         false
     }
-}
-
-/// Schedules the next batch of probe pings immediately.
-fn probe_at_once(env: &Env, effects: &mut Effects) {
-    let soon = env.next_instant();
-    effects.timers.advance(Timer::Probe, soon);
-}
-
-/// Whether an observed member has recently fallen silent.
-fn has_just_fallen_silent(env: &Env, observation: &Observation) -> bool {
-    let since = observation.silent_since();
-    since.is_some_and(|since| since > env.intervals_ago(SETTLING_INTERVALS))
-}
-
-/// Returns what can be inferred about a probed member without its response.
-pub(super) fn inference(env: &Env, members: &Members, votes: &Votes, id: NodeId) -> Inference {
-    let Some(record) = members.table.get(id) else {
-        return Inference::None;
-    };
-    if record.datacenter_id() != members.table.datacenter_of(env.own_id) {
-        return Inference::Remote;
-    }
-    let long_ago = env.intervals_ago(REFUTATION_INTERVALS);
-    if record.state() == MemberState::Down || has_just_voted(env, record) {
-        Inference::Independent
-    } else if votes.has_valid_against(Some(record), long_ago) {
-        Inference::Unrefuted
-    } else {
-        Inference::None
-    }
-}
-
-/// Whether a member has recently voted against another, according to the voter's clock.
-fn has_just_voted(env: &Env, record: &Record) -> bool {
-    let age = env.age_of(record.log().generation());
-    let lately = millis(env.intervals(SETTLING_INTERVALS));
-    let mut votes = decode_votes(record.log().get(VOTES).unwrap_or_default());
-    votes.any(|vote| age.saturating_sub(vote.age) < lately)
 }
 
 /// Whether a member has recovered within the last interval (rule F44).
