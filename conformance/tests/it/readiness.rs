@@ -1,9 +1,9 @@
 //! When the nodes of a cluster report that they are ready.
 
 use conformance::sim::Durability;
-use conformance::sim::network::{Effect, Scope};
+use conformance::sim::network::{Delay, Effect, Scope};
 use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND};
-use gossip_core::{Config, Event, Readiness};
+use gossip_core::{Config, Event, Readiness, Status};
 
 fn is_ready(number: usize) -> impl Fn(&Cluster) -> bool {
     move |cluster| cluster.node(number).readiness().is_ready()
@@ -158,4 +158,36 @@ fn after_a_full_outage_a_restored_node_needs_a_member_unless_it_may_start_a_clus
         assert_eq!(keys_when_ready(&mut cluster, 2), 20);
         assert_eq!(keys_when_ready(&mut cluster, 1), 20);
     }
+}
+
+/// Dead members leave the survivors without observers that vouch for them.
+#[test]
+#[ignore = "long"]
+fn a_ready_node_has_reported_the_members_that_it_has_heard() {
+    let mut wrong = Vec::new();
+    for (healthy, dead) in [(1, 1), (1, 3), (2, 2), (4, 20)] {
+        for is_device in [false, true] {
+            let clients = healthy + dead..healthy + dead + 10;
+            let options = Cluster::of(clients.start).spare(clients.len()).seeds([0]);
+            let options = options.devices(clients.clone().filter(|_| is_device));
+            let mut cluster = options.delay(Delay::constant(MILLI)).form();
+            for number in healthy..clients.start {
+                cluster.crash(number);
+                cluster.pass(5 * SECOND);
+            }
+            cluster.pass(30 * SECOND);
+            for client in clients {
+                cluster.start(client);
+                keys_when_ready(&mut cluster, client);
+                // A node without the map may be ready when it has heard only its seed.
+                let heard = if is_device { 1 } else { healthy };
+                if (0..heard).any(|it| cluster.status(client, it) != Some(Status::Up)) {
+                    wrong.push((healthy, dead, is_device, client));
+                }
+                cluster.leave(client);
+                cluster.pass(5 * SECOND);
+            }
+        }
+    }
+    assert_eq!(wrong, []);
 }

@@ -7,8 +7,8 @@ use crate::base::memory_budget::MemoryBudget;
 use crate::base::origin::Origin;
 use crate::context::{Outgoing, Receiver, count};
 use crate::protocol::anti_entropy::step::{FIRST_EXCHANGE_STEP, LAST_EXCHANGE_STEP};
-use crate::protocol::failure::Sign;
-use crate::protocol::local::NameClaim;
+use crate::protocol::failure::{Sign, record_first_contact};
+use crate::protocol::local::{NameClaim, Standing};
 use crate::protocol::trust::Source;
 #[cfg(feature = "compression")]
 use crate::protocol::{shared_map::allows_compression, trust::Action};
@@ -148,7 +148,18 @@ impl Node {
             self.failure
                 .on_unproven_pong(&self.env, &mut self.effects, datagram.sender.id);
         }
+        let (sender, was_joining) = (datagram.sender, self.local.standing() == Standing::Joining);
         self.on_message(from, datagram, budget, weight);
+        if weight == Weight::Full {
+            if was_joining {
+                // The table may not have held the sender before this datagram.
+                record_first_contact(&self.env, &mut self.members, sender);
+            }
+            // Scans are rate-limited, and this datagram may make the node ready (rule N4a).
+            if self.failure.awaits_report(&self.members, sender.id) {
+                self.report_up(Some(sender.id));
+            }
+        }
         self.settle();
     }
 

@@ -27,6 +27,16 @@ impl Group for ContactFields {
 /// second.
 const MAX_BURST_PINGS: u32 = 40;
 
+/// Records that a member was heard, if the table has no contact with it yet.
+pub(crate) fn record_first_contact(env: &Env, members: &mut Members, sender: Origin) {
+    if let Some(record) = members.table.get_mut(sender.id)
+        && record.log().generation() == sender.generation
+        && record.heard().is_none()
+    {
+        record.record_contact(ContactKey(()), env.now, Contact::Sends);
+    }
+}
+
 impl Failure {
     /// Records a message as evidence of liveness (rule F4a).
     ///

@@ -61,6 +61,7 @@ mod verdict;
 pub(crate) mod votes;
 mod window;
 
+pub(crate) use heartbeats::record_first_contact;
 pub(crate) use machine::{Failure, Sign};
 pub use observation::Heartbeats;
 

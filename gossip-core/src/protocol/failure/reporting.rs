@@ -77,6 +77,11 @@ impl Failure {
         }
     }
 
+    /// Whether a member has yet to be reported as up.
+    pub(crate) fn awaits_report(&self, members: &Members, id: NodeId) -> bool {
+        self.up_reports.are_due() && members.table.get(id).is_some_and(Record::is_unreported)
+    }
+
     /// Returns the members to report as up now, considering only `one` if it is given.
     pub(crate) fn ready_to_report(
         &mut self,
