@@ -23,14 +23,17 @@ HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 WORK = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "compare"
 TREE = "tree"
-FAMILIES = ["link", "fleet", "replicas", "loops"]
+FAMILIES = ["link", "fleet", "replicas", "loops", "stalls"]
 MIN_PERCENT_IN_BOUND = 95
+COUNTS = ["false_verdicts", "among_healthy", "by_degraded"]
 # A figure is worse if it has grown both by this factor and by this amount.
 TOLERANCES = {
     "staleness": (1.5, 1.0),
     "copies": (1.3, 0.3),
     "detection": (1.3, 1.0),
-    "false_verdicts": (1.5, 0.0),
+    "isolation": (1.0, 0.5),
+    "advice": (1.0, 0.5),
+    **dict.fromkeys(COUNTS, (1.5, 0.0)),
 }
 
 Report = dict[str, Any]
@@ -89,17 +92,17 @@ def is_in_bound(report: Report) -> bool:
 
 def summary(metric: str, reports: list[Report]) -> str:
     values = [it["outcome"][metric] for it in reports if it["outcome"][metric] is not None]
-    if metric == "false_verdicts":
+    if metric in COUNTS:
         return str(sum(values))
     return f"{statistics.median(values):.1f}" if values else "-"
 
 
-def print_kind(kind: str, pairs: list[Pair]) -> list[str]:
+def print_kind(kind: str, metrics: list[str], pairs: list[Pair]) -> list[str]:
     """Prints a row of the table. Returns what has become worse."""
     sides = [old for old, _ in pairs], [new for _, new in pairs]
     fresh = [sum(map(is_in_bound, side)) for side in sides]
     row, found = f"{kind:28}{len(pairs):5}{f'{fresh[0]} > {fresh[1]}':>12}", []
-    for metric in TOLERANCES:
+    for metric in metrics:
         worse = sum(is_worse(metric, old, new) for old, new in pairs)
         better = sum(is_worse(metric, new, old) for old, new in pairs)
         figures = " > ".join(summary(metric, side) for side in sides)
@@ -151,14 +154,15 @@ def main() -> int:
                 f"{new['name']}: {share:.1f} times its bound ({'; '.join(reversed(new['kinds']))})"
             )
     print("\nMedians, or the sum of false verdicts; then the runs that are +better and -worse")
-    print(f"{'':28} runs    in bound" + "".join(f"{it:>14}{'':9}" for it in TOLERANCES).rstrip())
     worse = []
     for family in families:
         runs = [pair for pair in pairs if pair[0]["name"].startswith(family)]
         print()
         worse += print_family(family, runs)
+        metrics = [it for it in TOLERANCES if any(r["outcome"][it] is not None for r, _ in runs)]
+        print(f"{'':28} runs    in bound" + "".join(f"{it:>14}{'':9}" for it in metrics).rstrip())
         for kind in sorted({kind for old, _ in runs for kind in old["kinds"]}):
-            found = print_kind(kind, [pair for pair in runs if kind in pair[0]["kinds"]])
+            found = print_kind(kind, metrics, [pair for pair in runs if kind in pair[0]["kinds"]])
             worse += [f"{family}, {it}" for it in found]
     print("\n  ".join(["\nFailed:", *worse]) if worse else "\nNo kind of situation is worse.")
     return 1 if worse else 0

@@ -1,8 +1,8 @@
-//! Draws the situations of the families `link`, `fleet` and `loops`.
+//! Draws the situations of the families `link`, `fleet`, `loops` and `stalls`.
 
 use fastrand::Rng;
 
-use crate::situation::{Download, Failure, Layout, Situation, Stress, WRITE_OVERHEAD};
+use crate::situation::{Download, Failure, Layout, Situation, Stalls, Stress, WRITE_OVERHEAD};
 
 pub fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
     choices[rng.usize(..choices.len())]
@@ -100,6 +100,43 @@ impl Situation {
         // The bound counts eight RTTs, and a delay of one period each way adds two to each.
         it.bound += 16.0 * it.turn_periods.iter().copied().fold(0.0, f64::max);
         it
+    }
+
+    /// The network, a host or a rack stalls. Then node 0 may crash, or the cut may last.
+    pub fn with_stalls(rng: &mut Rng) -> Self {
+        let nodes: usize = pick(rng, &[2, 3, 4, 5, 7, 10, 10, 16, 30]);
+        let size = pick(rng, &[0, 0, 1, 1, 2, nodes]).min((nodes - 1) / 2);
+        let (length, gap) = (
+            1.5 + pick(rng, &[4.5, 4.5, 10.0]) * rng.f64(),
+            pick(rng, &[3.0, 16.0]),
+        );
+        let mut at = pick(rng, &[20.0, 80.0]) + rng.f64();
+        let mut times = Vec::new();
+        for _ in 0..pick(rng, &[1, 1, 3, 5]) {
+            times.push(at..at + length);
+            at += length + gap;
+        }
+        let (healed, end) = (at - gap, at + 100.0);
+        let crash = match rng.u8(..4) {
+            0 => Some(healed - length * rng.f64()),
+            1 => Some(healed + pick(rng, &[2.0, 10.0, 60.0])),
+            2 if size > 0 => {
+                times.pop();
+                times.push(healed - length..end);
+                None
+            }
+            _ => None,
+        };
+        let rack = nodes - size..nodes;
+        Self {
+            near: nodes,
+            nodes,
+            is_encrypted: rng.bool(),
+            stalls: Some(Stalls { rack, times }),
+            failure: crash.map(|at| (Failure::Crash, 0, at)),
+            judged: end..end,
+            ..Self::default()
+        }
     }
 
     /// One node fails while others on its network are under stress.

@@ -1,6 +1,6 @@
 //! Sorts situations into the rows of the report.
 
-use crate::situation::{Download, Failure, Layout, Situation, Stream, Stress};
+use crate::situation::{Download, Failure, Layout, Situation, Stalls, Stream, Stress};
 
 /// The memory that a sender of 0.7.0 has for the snapshots of all its transfers.
 const SNAPSHOT_BUDGET: f64 = (16 << 20) as f64;
@@ -10,6 +10,9 @@ impl Situation {
     pub fn kinds(&self) -> Vec<&'static str> {
         if !self.streams.is_empty() {
             return self.kinds_of_replicas();
+        }
+        if let Some(stalls) = &self.stalls {
+            return self.kinds_of_stalls(stalls);
         }
         if self.layout == Layout::OneNetwork {
             let stress = match self.stress {
@@ -60,6 +63,25 @@ impl Situation {
             .into_iter()
             .filter_map(|(applies, kind)| applies.then_some(kind));
         others.chain([main]).collect()
+    }
+
+    fn kinds_of_stalls(&self, stalls: &Stalls) -> Vec<&'static str> {
+        let main = match stalls.rack.len() {
+            0 if self.nodes == 2 => "pair stalls",
+            0 => "network stalls",
+            1 => "host stalls",
+            _ => "rack stalls",
+        };
+        let end = match self.failure {
+            Some((.., at)) if stalls.times.iter().any(|it| it.contains(&at)) => {
+                "with a crash meanwhile"
+            }
+            Some(_) => "with a later crash",
+            None if self.lasting_cut().is_some() => "with a lasting cut",
+            None => "without a failure",
+        };
+        let repeats = (stalls.times.len() > 1).then_some("with repeats");
+        repeats.into_iter().chain([end, main]).collect()
     }
 
     fn kinds_of_replicas(&self) -> Vec<&'static str> {

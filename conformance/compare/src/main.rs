@@ -1,6 +1,7 @@
 //! Runs one situation on bare nodes in virtual time, and prints it with its outcome as JSON.
 //! `compare.py` compares the outcomes of two versions.
 
+mod cut_off;
 mod draw;
 mod kinds;
 mod link;
@@ -18,7 +19,7 @@ use situation::Situation;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
-const USAGE: &str = "usage: gossip-compare link|fleet|replicas|loops SEED [--trace|--draw]
+const USAGE: &str = "usage: gossip-compare link|fleet|replicas|loops|stalls SEED [--trace|--draw]
        gossip-compare --file PATH [SEED] [--trace|--draw]";
 
 fn main() -> ExitCode {
@@ -49,6 +50,7 @@ fn report() -> Result<serde_json::Value> {
         ["link", _] => Situation::across_link(&mut rng),
         ["fleet", _] => Situation::in_fleet(&mut rng),
         ["loops", _] => Situation::in_late_loops(&mut rng),
+        ["stalls", _] => Situation::with_stalls(&mut rng),
         ["replicas", _] => replicas::draw(&mut rng),
         _ => return Err(USAGE.into()),
     };

@@ -7,6 +7,7 @@ use gossip_core::{Command, Dissection, Event, Instant, Key, Node, Value};
 use serde::Serialize;
 
 use crate::Result;
+use crate::cut_off::CutOff;
 use crate::network::{LAN_LATENCY, Network};
 use crate::nodes::{address, create, far_names};
 use crate::situation::{Failure, LOAD_FROM, Situation, Stress};
@@ -34,8 +35,22 @@ pub struct Outcome {
     copies: Option<f64>,
     /// The time until all healthy nodes have marked the victim down, or else until the run ends.
     detection: Option<f64>,
+    /// The time until a host behind a lasting cut is isolated.
+    isolation: Option<f64>,
+    /// The time until all nodes behind a lasting cut are advised to stop.
+    advice: Option<f64>,
+    #[serde(flatten)]
+    verdicts: FalseVerdicts,
+}
+
+#[derive(Debug, Default, Serialize)]
+struct FalseVerdicts {
     /// The down verdicts of working nodes about each other.
     false_verdicts: usize,
+    /// Those that involve no degraded node.
+    among_healthy: usize,
+    /// Those of degraded nodes about the others.
+    by_degraded: usize,
 }
 
 enum Input {
@@ -82,6 +97,7 @@ struct Process {
     /// For each stream.
     first_missing_writes: Vec<usize>,
     detected_at: Option<f64>,
+    cut_off: CutOff,
 }
 
 pub struct Run<'a> {
@@ -98,7 +114,7 @@ pub struct Run<'a> {
     ages: Vec<f64>,
     shares_of_bound: Vec<f64>,
     sync_times: Vec<f64>,
-    false_verdicts: usize,
+    verdicts: FalseVerdicts,
 }
 
 fn nanos(seconds: f64) -> u64 {
@@ -136,6 +152,7 @@ impl<'a> Run<'a> {
                 wakes_at: if is_running { 0 } else { u64::MAX },
                 first_missing_writes: vec![0; workload.streams()],
                 detected_at: None,
+                cut_off: CutOff::new(),
             });
         }
         Ok(Self {
@@ -154,7 +171,7 @@ impl<'a> Run<'a> {
                 .iter()
                 .map(|start| it.judged.end - start.at)
                 .collect(),
-            false_verdicts: 0,
+            verdicts: FalseVerdicts::default(),
         })
     }
 
@@ -285,6 +302,7 @@ impl<'a> Run<'a> {
             });
         self.failure(now, from) == Some(Failure::CannotSend)
             || self.failure(now, to) == Some(Failure::CannotReceive)
+            || self.it.stalls.iter().any(|it| it.drops(now, from, to))
             || loss.is_some_and(|loss| self.rng.f64() < loss)
     }
 
@@ -339,6 +357,9 @@ impl<'a> Run<'a> {
             }
         }
         let process = &mut self.processes[from];
+        if let Some((_, cut)) = self.it.lasting_cut() {
+            process.cut_off.review(instant, now - cut, &process.node);
+        }
         if let Some(start) = process.syncing.take_if(|_| process.node.is_map_synced()) {
             self.sync_times[start] = now - self.it.starts[start].at;
             if self.is_traced {
@@ -381,8 +402,18 @@ impl<'a> Run<'a> {
             || [observer, subject]
                 .iter()
                 .any(|node| !self.processes[*node].is_running)
+            || self.it.lasting_cut().is_some_and(|(rack, cut)| {
+                now >= cut && rack.contains(&observer) != rack.contains(&subject)
+            })
             || !outage.is_empty() && (outage.start..outage.end + OUTAGE_AFTERMATH).contains(&now);
-        self.false_verdicts += usize::from(is_down && !is_excused);
+        if is_down && !is_excused {
+            self.verdicts.false_verdicts += 1;
+            match [observer, subject].map(|node| self.it.is_degraded(node)) {
+                [false, false] => self.verdicts.among_healthy += 1,
+                [true, false] => self.verdicts.by_degraded += 1,
+                [_, true] => {}
+            }
+        }
     }
 
     /// Sets more attributes than the default `max_state` allows.
@@ -442,7 +473,7 @@ impl<'a> Run<'a> {
     }
 
     fn is_healthy(&self, node: usize) -> bool {
-        self.failure(f64::INFINITY, node).is_none() && !self.it.stressed.contains(&node)
+        self.failure(f64::INFINITY, node).is_none() && !self.it.is_degraded(node)
     }
 
     /// The age of the oldest write that a node shows neither itself nor replaced.
@@ -509,6 +540,12 @@ impl<'a> Run<'a> {
             .zip(&it.starts)
             .map(|(time, start)| time / start.bound);
         let written = self.workload.bytes();
+        let cut_off = &self.processes[it.lasting_cut().map_or(0..0, |(rack, _)| rack)];
+        let advice = cut_off
+            .iter()
+            .map(|it| it.cut_off.advised_after)
+            .reduce(f64::max);
+        let isolation = (cut_off.len() == 1).then(|| cut_off[0].cut_off.isolated_after);
         Outcome {
             staleness: p95(&mut self.ages).map(|age| syncs().fold(age, f64::max)),
             share_of_bound: p95(&mut self.shares_of_bound).map(|it| sync_shares.fold(it, f64::max)),
@@ -520,7 +557,9 @@ impl<'a> Run<'a> {
             sync_times: self.sync_times,
             copies: (written > 0.0).then(|| self.network.crossed() / written),
             detection,
-            false_verdicts: self.false_verdicts,
+            isolation,
+            advice,
+            verdicts: self.verdicts,
         }
     }
 }

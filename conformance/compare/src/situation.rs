@@ -46,6 +46,22 @@ pub enum Stress {
     LargeAttributes,
 }
 
+/// Times at which part of the network drops everything.
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct Stalls {
+    /// The nodes that are cut off together. If there are none, every link stalls.
+    pub rack: Range<usize>,
+    pub times: Vec<Range<f64>>,
+}
+
+impl Stalls {
+    pub fn drops(&self, now: f64, from: usize, to: usize) -> bool {
+        (self.rack.is_empty() || self.rack.contains(&from) != self.rack.contains(&to))
+            && self.times.iter().any(|it| it.contains(&now))
+    }
+}
+
 /// A member whose own link is slow from [`LOAD_FROM`] on. A direction without a rate is fast.
 #[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
@@ -151,6 +167,7 @@ pub struct Situation {
     pub turn_periods: Vec<f64>,
     /// Whether each turn comes at a random time within its period.
     pub has_irregular_turns: bool,
+    pub stalls: Option<Stalls>,
 }
 
 impl Situation {
@@ -166,6 +183,19 @@ impl Situation {
         first.into_iter().chain(self.streams.clone()).collect()
     }
 
+    /// The nodes that are cut off until the end of the run, and from when.
+    pub fn lasting_cut(&self) -> Option<(Range<usize>, f64)> {
+        let stalls = self.stalls.as_ref()?;
+        let last = stalls.times.iter().find(|it| it.end >= self.judged.end)?;
+        Some((stalls.rack.clone(), last.start))
+    }
+
+    /// Whether a node is stressed, or is the one host that stalls.
+    pub fn is_degraded(&self, node: usize) -> bool {
+        let is_alone = |it: &Stalls| it.rack == (node..node + 1);
+        self.stressed.contains(&node) || self.stalls.as_ref().is_some_and(is_alone)
+    }
+
     pub fn bound_of(&self, node: usize) -> f64 {
         let member = self.slow.iter().find(|it| it.node == node);
         member.and_then(|it| it.bound).unwrap_or(self.bound)
@@ -177,6 +207,7 @@ impl Situation {
         let mut named = (self.slow.iter().map(|it| it.node))
             .chain(self.starts.iter().map(|it| it.node))
             .chain(self.seeds.iter().flatten().copied())
+            .chain(self.stalls.iter().flat_map(|it| it.rack.clone()))
             .chain(self.failure.map(|(_, victim, _)| victim));
         let mut rates = (self
             .slow
