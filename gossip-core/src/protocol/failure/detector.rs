@@ -176,6 +176,11 @@ impl Detector {
         }
     }
 
+    /// How much of every silence is ignored.
+    pub(super) fn acceptable_pause(&self) -> Duration {
+        duration(self.pause)
+    }
+
     /// Returns the estimated mean and standard deviation of the inter-arrival time.
     pub(super) fn mean_and_deviation(&self, window: &Window) -> (Duration, Duration) {
         let ArrivalEstimate { mean, s, .. } = self.estimate(window);

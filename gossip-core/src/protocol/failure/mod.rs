@@ -29,7 +29,9 @@
 //! | Ping burst | Sudden loss | 0.42 s | 0.5 s | `Observation::take_step` |
 //! | Congestion | Queued pongs | 0 | 8 per ping | `Congestion::rtt` |
 //!
-//! Batching (`Failure::waits_for_more`) never delays a vote against a live member.
+//! Batching (`Failure::waits_for_more`) never delays a vote against a live member. A probe can
+//! cut these times short only in the cases of `Failure::keeps_own_deadline`. Without a vote against
+//! the member, it still waits for `acceptable_pause`.
 //!
 //! # Invariants
 //!

@@ -27,6 +27,7 @@ use core::time::Duration;
 
 use super::detector::{Detector, Thresholds, Window};
 use super::loss::{BURST_TIMEOUT, Loss, MAX_HEARING_INTERVALS};
+use super::timing::max_gap;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::origin::Origin;
 #[cfg(feature = "serde")]
@@ -208,6 +209,12 @@ pub(super) fn position(observations: &[Observation], id: NodeId) -> Result<usize
 /// Finds a member's observation in a list sorted by id.
 pub(super) fn find(observations: &[Observation], id: NodeId) -> Option<&Observation> {
     observations.get(position(observations, id).ok()?)
+}
+
+/// When a member was last heard. The table is not updated for every message from a neighbour.
+pub(super) fn last_heard(observations: &[Observation], record: &Record) -> Option<Instant> {
+    let observed = find(observations, record.id()).and_then(Observation::heard);
+    observed.max(record.heard())
 }
 
 /// Returns the silent members, in list order.
@@ -485,6 +492,16 @@ impl Observation {
             self.state,
             ObservationState::Overdue | ObservationState::Suspect { .. }
         )
+    }
+
+    /// Whether this member stopped responding within a heartbeat of another, which points to a
+    /// common cause.
+    pub(super) fn shares_silence_of(&self, other: &Self, interval: Duration) -> bool {
+        let distance =
+            (self.silent_from - other.silent_from).max(other.silent_from - self.silent_from);
+        self.id != other.id
+            && self.state != ObservationState::Alive
+            && distance <= max_gap(interval)
     }
 
     pub(crate) fn is_suspect(&self) -> bool {

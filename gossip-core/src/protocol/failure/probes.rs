@@ -59,6 +59,8 @@ pub(super) enum Inference {
     /// - it is down and is being checked for recovery; or
     /// - it has voted recently, so it is alive on this side of any partition.
     Independent,
+    /// The member was heard so recently that it may only be paused. Its probe continues.
+    Tolerated,
     /// Nothing is known about the member beyond its unanswered pings.
     None,
     /// Another node has voted against the member, and the member has not refuted that in time by
@@ -190,6 +192,11 @@ impl Probes {
         let in_flight = u32::try_from(nanos(timeout).div_ceil(nanos(PROBE_PING_SPACING))).ok()?;
         let in_flight = in_flight.min(MAX_PINGS_PER_TIMEOUT);
         (pings > 0).then_some(pings.saturating_sub(in_flight))
+    }
+
+    /// Whether a probe in progress has sent more than `limit` pings.
+    pub(super) fn has_sent_more(&self, id: NodeId, limit: u32) -> bool {
+        matches!(self.get(id), Some(&Probe::Pinging { pings, .. }) if pings > limit)
     }
 
     /// Ends the probe of a member that has responded. Returns whether it was silent.
@@ -354,7 +361,8 @@ impl Probes {
                 Some(Inference::Unrefuted) => Some(for_loss),
                 _ => None,
             };
-            if pings >= inferred.unwrap_or(required_pings) {
+            if pings >= inferred.unwrap_or(required_pings) && inference(*id) != Inference::Tolerated
+            {
                 *probe = Probe::Silent {
                     pings: inferred.map_or(pings, |_| INFERRED_PINGS),
                     since: now,
@@ -396,7 +404,10 @@ impl Probes {
             if first.len() == max && first.last() < Some(&entry(false)) {
                 continue;
             }
-            let entry = entry(inference(*id) == Inference::Independent);
+            let entry = entry(matches!(
+                inference(*id),
+                Inference::Independent | Inference::Tolerated
+            ));
             let at = first.partition_point(|other| *other < entry);
             if at < max {
                 first.truncate(max.saturating_sub(1));

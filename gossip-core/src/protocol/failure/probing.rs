@@ -4,16 +4,16 @@ use alloc::vec::Vec;
 
 use super::loss::{ProbeLoss, probe_timeout};
 use super::machine::Failure;
-use super::observation::Observation;
+use super::observation::{Observation, last_heard};
 use super::probes::{Inference, PROBE_TURN_PERIOD, Probes};
-use super::timing::HEARD_INTERVALS;
+use super::timing::{HEARD_INTERVALS, max_gap};
 use super::votes::Votes;
 use crate::base::identity::NodeId;
 use crate::base::rng::below;
 use crate::base::time::{Instant, millis};
 use crate::context::{Effects, Env, Members, Timer};
 use crate::model::member_log::attribute::{VOTES, decode_votes};
-use crate::model::membership::{Contact, MemberState, Record};
+use crate::model::membership::{Contact, MemberState, Record, Reported};
 
 /// The number of heartbeat intervals within which a live member is expected to refute a vote
 /// against it, by writing to its log.
@@ -32,13 +32,18 @@ pub(super) struct Probing {
     answers: ProbeLoss,
     /// When the last batch of pings was sent.
     last_turn: Instant,
+    /// The length of a full probe at that time.
+    full_probe: u32,
 }
 
 impl Probing {
     /// Ends the probe of a member that has responded. Returns whether it was silent.
     pub(super) fn on_response(&mut self, env: &Env, id: NodeId) -> bool {
         let timeout = probe_timeout(env.config.interval);
-        if let Some(lost) = self.probes.unanswered(id, timeout) {
+        // A member that has outlasted a full probe was paused, which is not loss.
+        if let Some(lost) = self.probes.unanswered(id, timeout)
+            && !self.probes.has_sent_more(id, self.full_probe)
+        {
             self.answers.record(lost);
         }
         self.probes.heard(id)
@@ -71,13 +76,17 @@ impl Failure {
         in_doubt.extend(evidence.members_to_probe_behind_silent_bridges());
         let out_of_reach = evidence.unreachable_members();
         in_doubt.extend(evidence.unvoted_remote());
-        in_doubt.extend(evidence.members_that_lost_observers());
+        let unobserved = evidence.members_that_lost_observers();
         // The verdict may have been a mistake, made while this node knew few members (rule F28).
         // Probe only one per round, because a partition can leave many.
         let unvoted: Vec<NodeId> = evidence.unvoted_local().collect();
         in_doubt.extend(unvoted.get(below(&mut effects.rng, unvoted.len())));
         for id in in_doubt {
             self.probe_in_doubt(env, members, effects, id);
+        }
+        // A ping in every round stands in for their heartbeats, and so dates their silence.
+        for id in unobserved {
+            self.probe_unless_heard(env, members, effects, id, 0);
         }
         for id in out_of_reach {
             self.probing.probes.infer_silence(id, env.now);
@@ -146,8 +155,8 @@ impl Failure {
         self.probe_unless_heard(env, members, effects, id, HEARD_INTERVALS);
     }
 
-    /// Probes a member unless it is observed and heard, or has proved within `intervals` that it
-    /// hears this node.
+    /// Probes a member unless it is left to its observation, or has proved within `intervals` that
+    /// it hears this node.
     pub(super) fn probe_unless_heard(
         &mut self,
         env: &Env,
@@ -160,7 +169,9 @@ impl Failure {
         let has_shown =
             |record: &Record| record.contact() == Contact::Hears && record.heard() > lately;
         let is_clear = match self.observation(id) {
-            Some(_) => self.evidence(env, members).hears(id),
+            Some(it) => {
+                self.keeps_own_deadline(env, members, it) || self.evidence(env, members).hears(id)
+            }
             None => members.table.get(id).is_some_and(has_shown),
         };
         if id == env.own_id || is_clear || !members.table.reaches(env.own_id, id) {
@@ -168,6 +179,18 @@ impl Failure {
         }
         self.probing.probes.start(id, env.now);
         probe_at_once(env, effects);
+    }
+
+    /// Whether only its observation may find a member silent, because nothing else points to its
+    /// failure: there is no vote against it, and no silent member vanished together with it.
+    fn keeps_own_deadline(&self, env: &Env, members: &Members, observation: &Observation) -> bool {
+        let has_vanished_too = |other: &Observation| {
+            other.is_silent() && other.shares_silence_of(observation, env.config.interval)
+        };
+        members.table.is_live(observation.id)
+            && observation.heard().is_some()
+            && self.count_votes(env, members, observation.id) == 0
+            && !self.observations.iter().any(has_vanished_too)
     }
 
     /// Handles a pong that may be a replay, and so proves nothing. The member's probe gets one more
@@ -190,8 +213,20 @@ impl Failure {
         }
         self.probing.last_turn = env.now;
         let required_pings = self.required_pings(env);
+        self.probing.full_probe = required_pings.unwrap_or(u32::MAX);
         let timeout = probe_timeout(env.config.interval);
-        let infer = |id| inference(env, members, &self.votes, id);
+        // The last ping must follow a pause that began just before the next contact was due.
+        let tolerance = (max_gap(env.config.interval).saturating_add(timeout))
+            .saturating_add(self.detector.acceptable_pause());
+        let may_be_paused = |record: &Record| {
+            record.reported() == Reported::Up
+                && last_heard(&self.observations, record).is_some_and(|at| env.now - at < tolerance)
+                && !self.votes.has_valid_against(Some(record), env.now)
+        };
+        let infer = |id| match members.table.get(id) {
+            Some(record) if may_be_paused(record) => Inference::Tolerated,
+            _ => inference(env, members, &self.votes, id),
+        };
         let turn = self
             .probing
             .probes

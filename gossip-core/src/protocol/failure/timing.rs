@@ -1,4 +1,8 @@
-//! The times that several parts of the detector share, in heartbeat intervals.
+//! The times that several parts of the detector share.
+
+use core::time::Duration;
+
+use crate::base::time::part;
 
 /// The time within which a new observer votes against a dead member. Until then, the absence of its
 /// vote means nothing, and the observer that it replaces still counts (rule F23).
@@ -9,3 +13,8 @@ pub(super) const UNREFUTED_INTERVALS: u32 = 12;
 
 /// The time after a message for which its sender counts as recently heard.
 pub(super) const HEARD_INTERVALS: u32 = 3;
+
+/// An upper bound on the time between two heartbeats or rounds, whose timers have jitter.
+pub(super) fn max_gap(interval: Duration) -> Duration {
+    interval.saturating_add(part(interval, 2))
+}
