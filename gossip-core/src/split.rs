@@ -123,8 +123,10 @@ impl Split {
         for member in node.members() {
             match member.status() {
                 Status::Down => down.add(&member),
-                _ if is_up_or_suspect(&member) => reachable.add(&member),
-                _ => {}
+                _ if !is_up_or_suspect(&member) => {}
+                // The other side of the partition does not wait for a stall to end.
+                _ if node.is_cut_off_from(member.id()) => down.add(&member),
+                _ => reachable.add(&member),
             }
         }
         if down.count == 0 {

@@ -45,6 +45,12 @@ fn a_node_that_cannot_receive_is_down_until_it_can_again() {
         };
         cluster.until(40 * SECOND, is_down);
         cluster.take_events();
+        // The node itself cannot distinguish this from a stall, so its own verdicts come later.
+        cluster.until(6 * SECOND, |it| it.is_whole(&[1]));
+        let is_up = |event: &Event| matches!(event, Event::MemberUp { .. });
+        assert_eq!(cluster.count_events(is_up), 0, "{nodes} nodes");
+        assert!(cluster.downs().iter().all(|(by, _)| *by == 1));
+        cluster.take_events();
         cluster.pass(300 * SECOND);
         let changes =
             |event: &Event| matches!(event, Event::MemberUp { .. } | Event::MemberDown { .. });

@@ -181,7 +181,10 @@ pub enum Event {
         /// The member.
         id: NodeId,
     },
-    /// Every other member is down in this node's view. Most likely this node is partitioned.
+    /// This node has lost contact with every other member. Most likely it is partitioned.
+    ///
+    /// The network may only have stalled, so [`Event::MemberDown`] follows up to six intervals
+    /// later, and not at all for members that return by then.
     Isolated,
     /// This node has reached another member again after [`Event::Isolated`], or the members that
     /// were down have been forgotten.

@@ -214,6 +214,9 @@ impl Node {
 
     /// Removes a member that is down or has left, and stops contacting it.
     fn forget(&mut self, id: NodeId) -> Result<(), CommandError> {
+        if self.failure.is_verdict_withheld(id) {
+            (self.failure).release_verdicts(&self.env, &mut self.members, &mut self.effects);
+        }
         let state = self.members.table.state(id);
         #[cfg(feature = "map")]
         let has_member_state =
@@ -240,6 +243,7 @@ impl Node {
     fn forget_down(&mut self) -> Result<(), CommandError> {
         #[cfg(feature = "store")]
         (self.local).await_members(&self.env, &mut self.members, &mut self.effects, Vec::new());
+        (self.failure).release_verdicts(&self.env, &mut self.members, &mut self.effects);
         let down = (self.members.table.iter()).filter(|it| it.state() == MemberState::Down);
         for id in down.map(Record::id).collect::<Vec<_>>() {
             self.forget(id)?;

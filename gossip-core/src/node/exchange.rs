@@ -311,6 +311,9 @@ impl Node {
                 self.local.emit_reported_down(env, members, effects);
             }
         }
+        if self.failure.has_missed_vote(env, members, id, &change.old) {
+            self.local.emit_reported_down(env, members, effects);
+        }
         if change.was != MemberState::Removed {
             self.failure.on_progress(members, effects, id);
         }

@@ -57,12 +57,17 @@ impl Node {
         }
     }
 
-    /// Whether this node has marked every other member down
+    /// Whether this node has lost contact with every other member
     /// ([`Event::Isolated`](crate::Event::Isolated)), which usually means that it is partitioned
     /// itself.
     #[must_use]
     pub const fn is_isolated(&self) -> bool {
         self.failure.is_isolated()
+    }
+
+    /// Whether this node has lost a member, even if it still withholds the verdict (rule F29).
+    pub(crate) fn is_cut_off_from(&self, id: NodeId) -> bool {
+        id != self.env.own_id && (self.is_isolated() || self.failure.is_verdict_withheld(id))
     }
 
     /// Whether this node encrypts the datagrams that it sends.
@@ -74,10 +79,10 @@ impl Node {
         false
     }
 
-    /// The number of members that this node has marked down since all members stopped answering it.
-    /// Any answer resets it to zero.
+    /// The number of members that this node has lost since all members stopped answering it,
+    /// including those that it has yet to mark down. Any answer resets it to zero.
     ///
-    /// A node that is cut off marks its peers down a few at a time, so this shows the cut before
+    /// A node that is cut off loses its peers a few at a time, so this shows the cut before
     /// [`is_isolated`](Self::is_isolated) does. O(members) while a member is down.
     #[must_use]
     pub fn unwitnessed_losses(&self) -> usize {
@@ -105,7 +110,7 @@ impl Node {
         };
         let own = self
             .failure
-            .observes_silence(id)
+            .votes_against(&self.env, &self.members, id)
             .then(|| vote(self.env.own_id));
         let others = self.failure.votes().valid_against(record, self.env.now);
         own.into_iter()

@@ -54,6 +54,7 @@ impl Failure {
         sign: Sign,
     ) {
         self.up_reports.record_heard(env);
+        self.stalls.last_sender = Some(sender.id);
         if sign != Sign::ProofOfHearing && self.must_prove_hearing(members, sender) {
             match sign {
                 Sign::Pong => effects.confirm_pong(sender.id),
@@ -64,6 +65,10 @@ impl Failure {
         let hears = matches!(sign, Sign::ProofOfHearing | Sign::Pong);
         if hears {
             self.answered_at = Some(env.now);
+            if self.is_behind_stall(env, sender.id) {
+                self.discard_stalled_probes(members, effects);
+            }
+            self.on_any_heard(env, members, effects);
         }
         let (loss, is_congested) = (self.loss, self.is_congested());
         let observation = self.observation_mut(sender.id);
@@ -82,6 +87,9 @@ impl Failure {
                 };
                 observation.sends(env.now, env.now - time)
             };
+            if !hears && !observation.is_sending() {
+                self.on_any_heard(env, members, effects);
+            }
             self.on_liveness_change(members, effects, sender.id, change);
             // Fast path for neighbours: skip the table lookup unless a member is down, probed or
             // unreported. The first contact must be recorded, because it proves that the member
@@ -230,7 +238,7 @@ impl Failure {
     /// Sends this interval's heartbeats. The one to the neighbour `syn_peer` is a SYN (rule E18b).
     ///
     /// A heartbeat implies that this node hears the receiver, so a live member that is silent gets
-    /// a reciprocal ping instead until it responds (rule F16).
+    /// a reciprocal ping instead until it responds (rule F16). In a stall, every neighbour does.
     pub(crate) fn on_heartbeat_due(
         &mut self,
         env: &Env,
@@ -250,6 +258,7 @@ impl Failure {
             }
         }
         self.former_neighbours.retain(|(_, until)| *until > env.now);
+        let is_stalled = self.stalls.is_stalled(env);
         let former = self.former_neighbours.iter().map(|(former, _)| former);
         for id in self.neighbours.iter().chain(former) {
             let observation = self.observation(*id);
@@ -260,7 +269,9 @@ impl Failure {
                     members.locate(Receiver::Member(*id)),
                     "it has moved"
                 );
-                if syn_peer == Some(*id) {
+                if is_stalled {
+                    effects.ping_reciprocally(*id);
+                } else if syn_peer == Some(*id) {
                     count(&mut effects.metrics.exchanges);
                     effects.send(Outgoing::SynWithBeat { to });
                 } else {
@@ -318,6 +329,7 @@ impl Failure {
             // Several steps may be due. Each step sets a later deadline.
             while self.step(env, members, effects, at, missing) != Due::Nothing {}
         }
+        self.review_stall(env, members, effects);
     }
 
     /// Pings, suspects or votes against the monitored member at index `at`, if that is due.
@@ -483,7 +495,10 @@ impl Failure {
     /// Sets the timer for the earliest deadline of any monitored member.
     pub(crate) fn schedule_observations(&self, env: &Env, effects: &mut Effects) {
         let due = self.observations.iter().filter_map(Observation::deadline);
-        let due = due.min().map(|due| due.max(env.next_instant()));
+        let due = due
+            .chain(self.next_stall_review(env))
+            .min()
+            .map(|due| due.max(env.next_instant()));
         effects.timers.set(Timer::Observation, due);
     }
 }

@@ -10,6 +10,8 @@ use super::detector::Detector;
 use super::loss::Loss;
 use super::observation::{Heartbeats, Observation, find, position, silent};
 use super::probing::Probing;
+use super::stalls::Stalls;
+use super::timing::max_gap;
 use super::up_checks::UpReports;
 use super::votes::Votes;
 use crate::api::config::Config;
@@ -47,6 +49,7 @@ pub(crate) struct Failure {
     pub(super) votes: Votes,
     pub(super) probing: Probing,
     pub(super) congestion: Congestion,
+    pub(super) stalls: Stalls,
     /// When this node's changed votes must be published, if they are being delayed for batching
     /// (rule F18a).
     pub(super) waits_until: Option<Instant>,
@@ -60,7 +63,7 @@ pub(crate) struct Failure {
     pub(super) has_crossed: bool,
     /// The earliest time at which this node next decides which members are down.
     pub(super) next_verdicts: Instant,
-    /// Whether all other members are down.
+    /// Whether all other members are down, or would be without a stall.
     pub(super) isolated: bool,
     /// When a member last proved that it hears this node.
     pub(super) answered_at: Option<Instant>,
@@ -106,6 +109,7 @@ impl Failure {
             votes: Votes::default(),
             probing: Probing::default(),
             congestion: Congestion::default(),
+            stalls: Stalls::default(),
             waits_until: None,
             revivable: SmallVec::new(),
             awaiting_votes: compact::Map::default(),
@@ -158,6 +162,11 @@ impl Failure {
         self.observation(id).is_some_and(Observation::is_silent)
     }
 
+    /// Whether this node votes against a member.
+    pub(crate) fn votes_against(&self, env: &Env, members: &Members, id: NodeId) -> bool {
+        self.observes_silence(id) && !self.is_vote_withheld(env, members, id)
+    }
+
     /// The neighbours that are suspected or silent.
     #[cfg(feature = "map")]
     pub(crate) fn suspects(&self) -> impl Iterator<Item = NodeId> {
@@ -189,19 +198,19 @@ impl Failure {
     }
 
     /// Counts the members that went down when no member had answered for a while, if none has
-    /// answered since.
+    /// answered since. Withheld verdicts count too.
     pub(crate) fn unwitnessed_losses(&self, env: &Env, members: &Members) -> usize {
+        let overdue = self.answered_at.map(|at| at + max_gap(env.config.interval));
+        let withheld = self.stalls.withheld().iter();
+        let withheld = withheld.filter(|(_, since)| Some(*since) > overdue).count();
         if members.table.down_len() == 0 {
-            return 0;
+            return withheld;
         }
-        // Longer than the gap between heartbeats, and shorter than any detection.
-        let gap = env.intervals(3).checked_div(2).unwrap_or_default();
-        let overdue = self.answered_at.map(|at| at + gap);
         let is_lost = |it: &&Record| it.state() == MemberState::Down && Some(it.since()) > overdue;
-        members.table.iter().filter(is_lost).count()
+        withheld.saturating_add(members.table.iter().filter(is_lost).count())
     }
 
-    /// Whether all other members are down in this node's view.
+    /// Whether all other members are down, or would be without a stall.
     pub(crate) const fn is_isolated(&self) -> bool {
         self.isolated
     }
@@ -256,6 +265,7 @@ impl Failure {
     ) {
         effects.stale.deadlines = true;
         self.discount_pause(env, members, gap);
+        self.stalls.discount_pause(env.now, gap);
         for observation in &mut self.observations {
             let interval = env.config.interval;
             observation.skip_sample(env.now, interval);

@@ -10,6 +10,7 @@
 //! - [Congestion](congestion) slows all of this down while pongs arrive late.
 //! - The [verdict] is a pure function of this evidence and the ring. [Transitions](transitions)
 //!   applies it.
+//! - During a [stall](stalls), when no member is heard at all, votes and verdicts are withheld.
 //! - A new or recovered member passes the [liveness checks](up_checks) before it is
 //!   [reported](reporting) as up.
 //!
@@ -28,6 +29,7 @@
 //! | Own pauses | Queued messages | 0 | The pauses, plus 2 | `Observation::discount_pause` |
 //! | Ping burst | Sudden loss | 0.42 s | 0.5 s | `Observation::take_step` |
 //! | Congestion | Queued pongs | 0 | 8 per ping | `Congestion::rtt` |
+//! | Stall | A silent network | 0 | 6 | `Failure::may_withhold` |
 //!
 //! Batching (`Failure::waits_for_more`) never delays a vote against a live member. A probe can
 //! cut these times short only in the cases of `Failure::keeps_own_deadline`. Without a vote against
@@ -56,6 +58,7 @@ mod probes;
 mod probing;
 mod remote_recovery;
 mod reporting;
+mod stalls;
 mod timing;
 mod transitions;
 mod up_checks;

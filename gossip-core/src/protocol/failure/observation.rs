@@ -114,6 +114,8 @@ pub(crate) struct Observation {
     is_suspected: bool,
     /// Whether the latest heartbeat was overtaken, and so proved nothing (rule F9).
     is_reordered: bool,
+    /// Whether the member has reported that it does not hear this node, since it last proved to.
+    is_deaf: bool,
     silence: Silence,
     damping: Damping,
 }
@@ -251,6 +253,7 @@ impl Observation {
             state: ObservationState::Alive,
             is_suspected: false,
             is_reordered: false,
+            is_deaf: false,
             silence: Silence::default(),
             damping: Damping::default(),
         }
@@ -320,6 +323,7 @@ impl Observation {
     /// Records a message that proves that the member hears this node.
     pub(super) fn shows_hearing(&mut self, now: Instant) -> LivenessChange {
         self.last_hearing = self.last_hearing.max(now);
+        self.is_deaf = false;
         self.mark_alive(now)
     }
 
@@ -339,6 +343,7 @@ impl Observation {
     pub(super) fn hearing_time(&self, node_loss: Loss, interval: Duration) -> Duration {
         let intervals = match self.is_reordered {
             true => MAX_HEARING_INTERVALS,
+            false if self.is_deaf => 0,
             false => self.loss.longest_run().max(node_loss.longest_run()),
         };
         interval
@@ -456,6 +461,7 @@ impl Observation {
         self.last_hearing = now;
         self.state = ObservationState::Alive;
         self.is_suspected = false;
+        self.is_deaf = false;
         self.silence = Silence::default();
         self.damping = Damping::default();
     }
@@ -515,6 +521,7 @@ impl Observation {
     /// Records that the member finds this node silent. It sends no heartbeats meanwhile, so the gap
     /// is not loss.
     pub(super) const fn suspend_sampling(&mut self) {
+        self.is_deaf = true;
         self.last_beat = None;
         self.counter = None;
     }

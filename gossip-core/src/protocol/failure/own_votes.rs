@@ -94,7 +94,9 @@ impl Failure {
         for record in silent {
             if let Some(vote) = existing(record) {
                 list.push(*vote);
-            } else if let Some(less) = free_slots.checked_sub(1) {
+            } else if let Some(less) = free_slots.checked_sub(1)
+                && !self.is_vote_withheld(env, members, record.id())
+            {
                 free_slots = less;
                 list.push(vote_against(env, record));
             }
@@ -228,6 +230,8 @@ impl Failure {
         let withdrawn = self
             .votes
             .replace(now, author, max, old, votes, counts_from);
+        // Another member's vote releases a withheld one.
+        effects.stale.own_votes |= self.stalls.is_recent();
         // Votes against members that are already down wait for the next round (rule F26).
         effects.stale.verdicts |= log_change == LogChange::Replaced || !withdrawn.is_empty();
         if log_change == LogChange::Continued {

@@ -222,6 +222,11 @@ impl Probes {
         self.0.retain(|(id, probe)| probe.is_inferred() || !of(*id));
     }
 
+    /// Discards all that is known or inferred about some members.
+    pub(super) fn forget(&mut self, of: impl Fn(NodeId) -> bool) {
+        self.0.retain(|(id, _)| !of(*id));
+    }
+
     /// Cancels a probe in progress because other evidence has marked the member up or down. A
     /// silent member stays silent.
     pub(super) fn cancel_probe(&mut self, id: NodeId) {

@@ -174,7 +174,11 @@ impl Failure {
             }
             None => members.table.get(id).is_some_and(has_shown),
         };
-        if id == env.own_id || is_clear || !members.table.reaches(env.own_id, id) {
+        if id == env.own_id
+            || is_clear
+            || self.is_verdict_withheld(id)
+            || !members.table.reaches(env.own_id, id)
+        {
             return;
         }
         self.probing.probes.start(id, env.now);

@@ -102,9 +102,15 @@ impl Failure {
     ) {
         let revivable = core::mem::take(&mut self.revivable);
         let mut has_marked_down = false;
+        let withheld = self.stalls.withheld().len();
         for (id, verdict) in verdicts {
             match verdict {
                 Verdict::Down if has_just_come_up(env, members, *id) => {}
+                Verdict::Down if self.withhold_verdict(env, members, effects, *id) => {}
+                // The observers that appear to vouch for it may be withholding their votes too.
+                Verdict::Doubtful
+                    if self.is_silent_since_stall(env, members, *id)
+                        && self.withhold_verdict(env, members, effects, *id) => {}
                 Verdict::Down => has_marked_down |= self.mark_down(env, members, effects, *id),
                 // This node's evidence may be all that keeps the member up, so refresh it before it
                 // expires.
@@ -114,7 +120,7 @@ impl Failure {
         }
         // When adjacent members die, each verdict puts the next in doubt. Waiting a round for each
         // would take seconds.
-        if has_marked_down {
+        if has_marked_down || self.stalls.withheld().len() > withheld {
             for id in self.evidence(env, members).members_that_lost_observers() {
                 self.probe_in_doubt(env, members, effects, id);
             }
@@ -128,6 +134,7 @@ impl Failure {
                 self.revive(env, members, effects, id);
             }
         }
+        self.review_withheld(env, members);
         self.review_isolation(env, members, effects);
     }
 
@@ -138,10 +145,18 @@ impl Failure {
         if members.table.state(env.own_id) == Some(MemberState::Left) {
             return;
         }
-        let is_alone = members.table.live_len() <= 1;
-        let others = || members.table.iter().filter(|it| it.id() != env.own_id);
+        let table = &members.table;
+        let others = || table.iter().filter(|it| it.id() != env.own_id);
+        let is_lost = |it: &Record| {
+            it.state() != MemberState::Live
+                || self.is_verdict_withheld(it.id())
+                || !table.reaches(env.own_id, it.id())
+        };
+        let is_cut_off = self.stalls.is_stalled(env)
+            && (self.isolated || !self.stalls.withheld().is_empty() && others().all(is_lost));
+        let is_alone = is_cut_off || table.live_len() <= 1;
         let side = || Loss::latest(others, Duration::MAX).map(|it| it.census.side());
-        if is_alone && !self.isolated && side() == Some(Side::Alone) {
+        if is_alone && !self.isolated && (is_cut_off || side() == Some(Side::Alone)) {
             self.isolated = true;
             effects.emit(Event::Isolated);
         } else if !is_alone && self.isolated {
@@ -150,10 +165,29 @@ impl Failure {
         }
     }
 
+    /// Applies the verdicts that an isolated node withholds, so that the application can forget
+    /// those members.
+    pub(crate) fn release_verdicts(
+        &mut self,
+        env: &Env,
+        members: &mut Members,
+        effects: &mut Effects,
+    ) {
+        if self.isolated {
+            for (id, _) in self.stalls.withheld().to_vec() {
+                self.mark_down(env, members, effects, id);
+            }
+            self.review_withheld(env, members);
+        }
+    }
+
     /// Ends the isolation once the application has forgotten all down members. Their removal by
     /// timeout does not end it, because a partition can last longer.
     pub(crate) fn on_forgotten(&mut self, members: &Members, effects: &mut Effects) {
-        if members.table.down_len() == 0 && core::mem::take(&mut self.isolated) {
+        let mut withheld = self.stalls.withheld().iter();
+        let has_lost =
+            members.table.down_len() > 0 || withheld.any(|(id, _)| members.table.is_live(*id));
+        if !has_lost && core::mem::take(&mut self.isolated) {
             effects.emit(Event::Rejoined);
         }
     }

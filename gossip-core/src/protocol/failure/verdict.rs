@@ -451,7 +451,7 @@ impl Evidence<'_> {
     }
 
     /// Since when this node finds a member silent, if it does.
-    fn silent_since(&self, id: NodeId) -> Option<Instant> {
+    pub(super) fn silent_since(&self, id: NodeId) -> Option<Instant> {
         let observed = self.observation(id).and_then(Observation::silent_since);
         observed.or_else(|| self.probes.silent_since(id))
     }

@@ -1,0 +1,355 @@
+//! Withholds votes and verdicts while this node hears no member at all (rule F29).
+//!
+//! If every member falls silent at once, the likely cause is this node's link or the network, and
+//! most such *stalls* end within seconds. Observations and probes run as usual meanwhile, so the
+//! node learns that it is isolated as early as it would otherwise mark its peers down.
+//!
+//! # Invariants
+//!
+//! - No vote or verdict is withheld for more than [`MAX_WITHHELD_INTERVALS`], even if stalls repeat.
+//! - Nothing is withheld about a member that was heard since the stall began, or that another
+//!   member votes against.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use super::loss::probe_timeout;
+use super::machine::Failure;
+use super::observation::{Observation, last_heard};
+use crate::base::identity::NodeId;
+use crate::base::rng::below;
+use crate::base::time::{Instant, part};
+use crate::context::{Effects, Env, Members};
+use crate::model::member_log::attribute::VOTES;
+use crate::model::member_log::log::Log;
+use crate::model::membership::{MemberState, Record, Reported};
+
+/// The maximum number of intervals for which a vote or a verdict is withheld.
+const MAX_WITHHELD_INTERVALS: u32 = 6;
+
+/// The number of intervals for which a member stays lost without a verdict. Another node behind the
+/// same cut may release its votes a little later, and appears to vouch until then.
+const MAX_LOST_INTERVALS: u32 = MAX_WITHHELD_INTERVALS + 2;
+
+/// The number of members that a stalled node pings at a time. An answer shows that the network
+/// works, and that only the neighbours have failed.
+const PINGS_PER_CHECK: usize = 20;
+
+/// What a node knows about stalls of its network.
+#[derive(Debug, Default)]
+pub(super) struct Stalls {
+    /// The last evidence that any member is alive, plus the pauses of this process since then.
+    heard_at: Instant,
+    /// The sender of the last message, which is the most likely member to answer.
+    pub(super) last_sender: Option<NodeId>,
+    /// Deadlines up to this time have been handled.
+    reviewed_at: Instant,
+    /// The stall that is in progress, or that members may still be recovering from.
+    latest: Option<Stall>,
+    /// The members that would be down without it, and since when. Sorted by id.
+    withheld: Vec<(NodeId, Instant)>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Stall {
+    began: Instant,
+    /// When the first member was heard again.
+    ended: Option<Instant>,
+    next_check: Instant,
+    /// How many members along the ring have been pinged.
+    pinged: usize,
+    /// When everything is released. `None` until something is withheld or the stall ends.
+    deadline: Option<Instant>,
+}
+
+impl Stall {
+    fn has_expired(&self, now: Instant) -> bool {
+        self.deadline.is_some_and(|at| at <= now)
+    }
+
+    fn expire_by(&mut self, at: Instant) {
+        self.deadline = Some(self.deadline.map_or(at, |deadline| deadline.min(at)));
+    }
+
+    /// Whether the first pings went unanswered, so that more than a heartbeat was lost.
+    fn is_confirmed(&self, env: &Env) -> bool {
+        self.ended.unwrap_or(env.now) - self.began > probe_timeout(env.config.interval)
+    }
+}
+
+impl Stalls {
+    /// Whether this node hears no member, and its pings to check that are unanswered.
+    pub(super) fn is_stalled(&self, env: &Env) -> bool {
+        self.ongoing().is_some_and(|it| it.is_confirmed(env))
+    }
+
+    fn ongoing(&self) -> Option<&Stall> {
+        self.latest.as_ref().filter(|it| it.ended.is_none())
+    }
+
+    /// Whether a vote or a verdict may be withheld.
+    pub(super) const fn is_recent(&self) -> bool {
+        self.latest.is_some()
+    }
+
+    /// The members whose verdicts are withheld, and since when.
+    pub(super) fn withheld(&self) -> &[(NodeId, Instant)] {
+        &self.withheld
+    }
+
+    fn position(&self, id: NodeId) -> Result<usize, usize> {
+        self.withheld.binary_search_by_key(&id, |(id, _)| *id)
+    }
+
+    /// Starts the time for which the current stall may withhold anything.
+    fn start_countdown(&mut self, env: &Env) {
+        if let Some(stall) = &mut self.latest {
+            stall.expire_by(env.in_intervals(MAX_WITHHELD_INTERVALS));
+        }
+    }
+
+    pub(super) fn discount_pause(&mut self, now: Instant, gap: Duration) {
+        self.heard_at = (self.heard_at + gap).min(now);
+    }
+}
+
+impl Failure {
+    /// Whether a member would be down if this node did not withhold the verdict.
+    pub(crate) fn is_verdict_withheld(&self, id: NodeId) -> bool {
+        self.stalls.position(id).is_ok()
+    }
+
+    /// Whether this node finds an observed member silent, but has not voted against it yet.
+    pub(super) fn is_vote_withheld(&self, env: &Env, members: &Members, id: NodeId) -> bool {
+        let since = self.observation(id).and_then(Observation::silent_since);
+        since.is_some_and(|since| self.may_withhold(env, members, id, since))
+            && self.votes.own.iter().all(|vote| vote.subject != id)
+    }
+
+    /// Whether a stall explains the silence of a member that was found to have failed at `since`.
+    fn may_withhold(&self, env: &Env, members: &Members, id: NodeId, since: Instant) -> bool {
+        let (Some(stall), Some(record)) = (&self.stalls.latest, members.table.get(id)) else {
+            return false;
+        };
+        !stall.has_expired(env.now)
+            && env.now - since < env.intervals(MAX_WITHHELD_INTERVALS)
+            && is_up(record)
+            && last_heard(&self.observations, record) < Some(stall.began)
+            && !self.votes.has_valid_against(Some(record), env.now)
+    }
+
+    /// Withholds the verdict that a member is down, if a stall explains it. Returns whether it did.
+    pub(super) fn withhold_verdict(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+        id: NodeId,
+    ) -> bool {
+        let position = self.stalls.position(id);
+        let known = position.ok().and_then(|at| self.stalls.withheld.get(at));
+        let since = known.map_or(env.now, |(_, since)| *since);
+        if !self.may_withhold(env, members, id, since) {
+            return false;
+        }
+        if let Err(at) = position {
+            self.stalls.withheld.insert(at, (id, since));
+            self.stalls.start_countdown(env);
+            self.probing.probes.cancel_probe(id);
+            effects.stale.deadlines = true;
+        }
+        true
+    }
+
+    /// Whether this node has found a member silent since the latest stall began.
+    pub(super) fn is_silent_since_stall(&self, env: &Env, members: &Members, id: NodeId) -> bool {
+        let since = || self.evidence(env, members).silent_since(id);
+        self.stalls
+            .latest
+            .is_some_and(|it| it.is_confirmed(env) && since() >= Some(it.began))
+    }
+
+    /// Drops the withheld verdicts that have been applied, or whose members are back.
+    pub(super) fn review_withheld(&mut self, env: &Env, members: &Members) {
+        let mut withheld = core::mem::take(&mut self.stalls.withheld);
+        withheld.retain(|(id, since)| {
+            let is_unheard = |it| is_up(it) && last_heard(&self.observations, it) < Some(*since);
+            members.table.get(*id).is_some_and(is_unheard)
+                && env.now - *since < env.intervals(MAX_LOST_INTERVALS)
+                && (self.finds_silent(*id) || self.may_withhold(env, members, *id, *since))
+        });
+        if !withheld.is_empty() {
+            self.stalls.withheld = withheld;
+        }
+    }
+
+    /// Begins a stall if no member was heard for an interval, checks one that lasts, and releases
+    /// what has been withheld for long enough.
+    pub(super) fn review_stall(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        self.stalls.reviewed_at = env.now;
+        let neighbours = self
+            .neighbours
+            .iter()
+            .filter_map(|id| members.table.get(*id));
+        // The silence of an only neighbour says nothing about the network.
+        if self.stall_begins_at(env).is_some_and(|at| at <= env.now)
+            && neighbours.filter(|it| is_up(it)).count() >= 2
+        {
+            self.stalls.latest = Some(Stall {
+                began: env.now,
+                ended: None,
+                next_check: env.now,
+                pinged: 0,
+                deadline: None,
+            });
+        }
+        if self.stalls.is_recent()
+            && (self.observations.iter()).any(|it| {
+                it.silent_since() == Some(env.now) && self.is_vote_withheld(env, members, it.id)
+            })
+        {
+            self.stalls.start_countdown(env);
+        }
+        let Some(stall) = &mut self.stalls.latest else {
+            return;
+        };
+        effects.stale.verdicts = true;
+        effects.stale.own_votes = true;
+        match (stall.ended, stall.has_expired(env.now)) {
+            (Some(_), true) => self.stalls.latest = None,
+            (None, false) if stall.next_check <= env.now => {
+                let interval = env.config.interval;
+                let backoff = (env.now - stall.began)
+                    .max(part(interval, 10))
+                    .min(interval);
+                stall.next_check = env.now + self.congestion.rtt().unwrap_or(backoff);
+                ping_sample(env, members, effects, stall.pinged);
+                stall.pinged = stall.pinged.saturating_add(PINGS_PER_CHECK);
+                if let Some(id) = self.stalls.last_sender
+                    && members.table.is_live(id)
+                {
+                    effects.ping(id);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// When a stall begins unless a member is heard first.
+    fn stall_begins_at(&self, env: &Env) -> Option<Instant> {
+        let may_begin = self.stalls.ongoing().is_none()
+            && self.observations.iter().any(Observation::is_overdue);
+        may_begin.then(|| self.stalls.heard_at + env.config.interval)
+    }
+
+    /// When [`Failure::review_stall`] is next due.
+    pub(super) fn next_stall_review(&self, env: &Env) -> Option<Instant> {
+        let mut next: Option<Instant> = None;
+        let mut consider = |at: Option<Instant>| {
+            if at > Some(self.stalls.reviewed_at) && (next.is_none() || at < next) {
+                next = at;
+            }
+        };
+        consider(self.stall_begins_at(env));
+        if let Some(stall) = &self.stalls.latest {
+            consider(stall.deadline);
+            consider(stall.ended.is_none().then_some(stall.next_check));
+            let max = env.intervals(MAX_WITHHELD_INTERVALS);
+            for observation in &self.observations {
+                consider(observation.silent_since().map(|since| since + max));
+            }
+            for (_, since) in &self.stalls.withheld {
+                consider(Some(*since + max));
+            }
+        }
+        next
+    }
+
+    /// Whether a message from this member would show that a stalled link works again.
+    pub(super) fn is_behind_stall(&self, env: &Env, id: NodeId) -> bool {
+        self.stalls.latest.as_ref().is_some_and(|stall| {
+            let is_unheard = |it: &Observation| it.heard() < Some(stall.began);
+            self.finds_silent(id)
+                || stall.is_confirmed(env) && self.observation(id).is_some_and(is_unheard)
+        })
+    }
+
+    /// Whether a neighbour has cast and withdrawn a vote while this node was stalled. `old` is its
+    /// previous log. If the whole network had stalled, it would not have voted (rule F19a).
+    pub(crate) fn has_missed_vote(
+        &self,
+        env: &Env,
+        members: &Members,
+        id: NodeId,
+        old: &Log,
+    ) -> bool {
+        let is_rewritten = |record: &Record| {
+            let (log, votes) = (record.log(), old.get(VOTES).unwrap_or_default());
+            log.generation() == old.generation()
+                && log
+                    .after(old.frontier())
+                    .any(|it| it.key == VOTES && it.value == Some(votes))
+        };
+        self.stalls.latest.is_some_and(|it| it.is_confirmed(env))
+            && self.neighbours.contains(&id)
+            && members.table.get(id).is_some_and(is_rewritten)
+    }
+
+    /// Discards the probes of live members, since they may have run during the stall. The next round
+    /// repeats those that are still needed.
+    pub(super) fn discard_stalled_probes(&mut self, members: &Members, effects: &mut Effects) {
+        self.probing.probes.forget(|id| members.table.is_live(id));
+        let mut withheld = core::mem::take(&mut self.stalls.withheld);
+        withheld.retain(|(id, _)| self.observes_silence(*id));
+        self.stalls.withheld = withheld;
+        effects.stale.verdicts = true;
+    }
+
+    /// Records evidence that some member is alive, which ends a stall.
+    pub(super) fn on_any_heard(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        self.stalls.heard_at = env.now;
+        let Some(stall) = self.stalls.latest.as_mut().filter(|it| it.ended.is_none()) else {
+            return;
+        };
+        stall.ended = Some(env.now);
+        // Links return one by one, and transports back off in proportion to the outage.
+        stall.expire_by(env.now + (env.now - stall.began).saturating_mul(2));
+        self.stalls.start_countdown(env);
+        self.review_stall(env, members, effects);
+        effects.stale.deadlines = true;
+        for it in &self.observations {
+            if (it.is_overdue() || it.is_silent()) && members.table.is_live(it.id) {
+                effects.ping(it.id);
+            }
+        }
+    }
+}
+
+/// Whether a verdict on a member would cause an event.
+fn is_up(record: &Record) -> bool {
+    record.state() == MemberState::Live && record.reported() == Reported::Up
+}
+
+/// Pings the members of this datacenter from `offset` places after this node, and a random bridge
+/// of another datacenter.
+fn ping_sample(env: &Env, members: &Members, effects: &mut Effects, offset: usize) {
+    let table = &members.table;
+    let local = table.local_ring(env.own_id).live();
+    let first = local
+        .partition_point(|id| *id < env.own_id)
+        .saturating_add(offset);
+    let sample = local
+        .iter()
+        .cycle()
+        .skip(first)
+        .take(local.len().min(PINGS_PER_CHECK));
+    for id in sample.filter(|id| **id != env.own_id) {
+        effects.ping(*id);
+    }
+    let bridges = table.datacenters().bridges().live();
+    if let Some(id) = bridges.get(below(&mut effects.rng, bridges.len()))
+        && !table.share_datacenter(env.own_id, *id)
+    {
+        effects.ping(*id);
+    }
+}
