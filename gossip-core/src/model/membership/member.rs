@@ -40,6 +40,7 @@ pub(crate) struct Record {
     // `FlapFields`
     flaps: u16,
     recent_flaps: u8,
+    lone_failures: u8,
 
     // `DoubtFields`
     is_doubted: bool,
@@ -123,6 +124,7 @@ impl Record {
             is_configured_bridge: false,
             flaps: 0,
             recent_flaps: 0,
+            lone_failures: 0,
             is_proven: false,
             reported: Reported::Never,
             is_doubted: false,
@@ -174,6 +176,11 @@ impl Record {
     /// How often the member went down and came up again since its last long stable period.
     pub(crate) const fn recent_flaps(&self) -> u8 {
         self.recent_flaps
+    }
+
+    /// How often the member has recently gone down while the other neighbours were heard.
+    pub(crate) const fn lone_failures(&self) -> u8 {
+        self.lone_failures
     }
 
     /// Whether the member is being probed before it is reported as up, and has not responded yet.
@@ -380,6 +387,16 @@ impl Record {
     /// Resets the count of recent down-and-up cycles.
     pub(crate) const fn forget_recent_flaps(&mut self, _: Key<FlapFields>) {
         self.recent_flaps = 0;
+        self.lone_failures = 0;
+    }
+
+    pub(crate) const fn count_lone_failure(&mut self, _: Key<FlapFields>) {
+        self.lone_failures = self.lone_failures.saturating_add(1);
+    }
+
+    /// Keeps the next recovery from raising the count of recent ones beyond the first.
+    pub(crate) const fn excuse_next_flap(&mut self, _: Key<FlapFields>) {
+        self.recent_flaps = self.recent_flaps.saturating_sub(1);
     }
 
     /// Marks the member as being probed before it is reported as up. Returns whether the mark is

@@ -1,13 +1,17 @@
 //! Maintains each member's flap history, and derives the flap damping from it (rule F43).
+//!
+//! Damping applies to the kind of silence that has caused it. Failures together with other members
+//! point to a link, and do not delay the verdict on a member that falls silent alone.
 
-use super::observation::Damping;
+use super::machine::Failure;
+use super::observation::{Damping, Observation};
 use crate::base::identity::NodeId;
 use crate::context::{Env, Members};
 use crate::model::membership::member::Record;
 use crate::model::membership::ownership::{FlapFields, Group};
 
-/// The number of heartbeat intervals for which a recovered member must stay up before its earlier
-/// failures stop extending its timeouts.
+/// The number of heartbeat intervals for which a recovered member must not need its extended
+/// timeouts before they end.
 const STEADY_INTERVALS: u32 = 300;
 
 /// The permission to write a member's flap history: how often it went down and came back up.
@@ -17,11 +21,37 @@ impl Group for FlapFields {
     type Key = FlapKey;
 }
 
-/// Resets the count of recent recoveries of a member that is about to go down, if it has been up
-/// for more than `STEADY_INTERVALS`.
-pub(super) fn on_down(env: &Env, record: &mut Record) {
-    if env.now - record.since() > env.intervals(STEADY_INTERVALS) {
-        record.forget_recent_flaps(FlapKey(()));
+impl Failure {
+    /// Updates the history of a member that is about to go down.
+    pub(super) fn record_failure(&self, env: &Env, record: &mut Record) {
+        let observation = self.observation(record.id());
+        let is_damped = observation.is_some_and(Observation::is_damped);
+        if !is_damped && env.now - record.since() > env.intervals(STEADY_INTERVALS) {
+            record.forget_recent_flaps(FlapKey(()));
+        }
+        let is_shared = match observation {
+            Some(it) if it.heard().is_some() => self.is_silence_shared(env, it),
+            _ => self.has_anybody_just_fallen_silent(env),
+        };
+        if self.stalls.is_stalled(env) {
+            // This node's own outage is no habit of the member.
+            record.excuse_next_flap(FlapKey(()));
+        } else if !is_shared {
+            record.count_lone_failure(FlapKey(()));
+        }
+    }
+
+    /// Whether another observed member stopped responding together with this one.
+    pub(super) fn is_silence_shared(&self, env: &Env, observation: &Observation) -> bool {
+        let mut others = self.observations.iter();
+        others.any(|it| it.shares_silence_of(observation, env.config.interval))
+    }
+}
+
+/// Renews the damping of a member that is heard, if it would have been suspected without it.
+pub(super) fn on_heard(env: &Env, observation: &mut Observation) {
+    if observation.relies_on_damping(env.now) {
+        observation.prolong_damping(env.in_intervals(STEADY_INTERVALS));
     }
 }
 
@@ -46,7 +76,11 @@ pub(super) fn damping(env: &Env, members: &Members, id: NodeId) -> Damping {
         .table
         .get(id)
         .map_or(Damping::default(), |record| Damping {
-            doublings: u32::from(record.recent_flaps().saturating_sub(1)),
+            doublings: record
+                .lone_failures()
+                .min(record.recent_flaps())
+                .saturating_sub(1),
+            shared_doublings: record.recent_flaps().saturating_sub(1),
             until: record.since() + env.intervals(STEADY_INTERVALS),
         })
 }

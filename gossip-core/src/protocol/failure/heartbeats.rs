@@ -74,6 +74,7 @@ impl Failure {
         let observation = self.observation_mut(sender.id);
         let observed = observation.filter(|observed| observed.generation == sender.generation);
         if let Some(observation) = observed {
+            flaps::on_heard(env, observation);
             let is_first = observation.heard().is_none();
             if sign == Sign::ReciprocalPing {
                 observation.suspend_sampling();
@@ -342,6 +343,10 @@ impl Failure {
         at: usize,
         missing: u64,
     ) -> Due {
+        // In a stall, damping would delay `Isolated` beyond the verdict of the other side.
+        let is_shared = !self.stalls.is_stalled(env)
+            && (self.observations.get(at))
+                .is_some_and(|it| it.is_overdue() && self.is_silence_shared(env, it));
         let Some(observation) = self.observations.get_mut(at) else {
             debug_assert!(false, "no observation is at this position");
             return Due::Nothing;
@@ -349,6 +354,7 @@ impl Failure {
         if observation.deadline().is_none_or(|due| due > env.now) {
             return Due::Nothing;
         }
+        observation.set_shared(is_shared);
         let id = observation.id;
         // The member's own missing heartbeats do not count as loss, since they may never have been
         // sent.

@@ -129,6 +129,8 @@ struct Silence {
     has_restarted_burst: bool,
     /// Whether messages have arrived that were no evidence.
     has_messages: bool,
+    /// Whether some other members, but not all, stopped responding at the same time.
+    is_shared: bool,
 }
 
 #[cfg(target_pointer_width = "64")]
@@ -141,7 +143,9 @@ const _: () = assert!(
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Damping {
     /// How many times the timeouts are doubled.
-    pub(super) doublings: u32,
+    pub(super) doublings: u8,
+    /// The same, if other members fall silent together with this one.
+    pub(super) shared_doublings: u8,
     /// Silences that begin at or after this time are not affected.
     pub(super) until: Instant,
 }
@@ -472,6 +476,36 @@ impl Observation {
         self.damping = damping;
     }
 
+    /// Whether the flap history still applies to the current silence.
+    pub(super) fn is_damped(&self) -> bool {
+        self.silent_from < self.damping.until
+    }
+
+    /// Whether only flap damping has kept the member from being suspected or found silent by now.
+    pub(super) fn relies_on_damping(&self, now: Instant) -> bool {
+        self.is_overdue()
+            && self.doublings() > 0
+            && now >= self.silent_from + self.thresholds.suspect + self.loss_tolerance
+    }
+
+    pub(super) const fn prolong_damping(&mut self, until: Instant) {
+        self.damping.until = until;
+    }
+
+    /// Records whether some other members, but not all, stopped responding at the same time.
+    pub(super) const fn set_shared(&mut self, is_shared: bool) {
+        self.silence.is_shared = is_shared;
+    }
+
+    /// How many times flap damping doubles the timeouts of the current silence.
+    fn doublings(&self) -> u8 {
+        match (self.is_damped(), self.silence.is_shared) {
+            (false, _) => 0,
+            (true, false) => self.damping.doublings,
+            (true, true) => self.damping.shared_doublings,
+        }
+    }
+
     /// When the observation of this generation began.
     pub(super) const fn observed_from(&self) -> Instant {
         self.observed_from
@@ -641,10 +675,8 @@ impl Observation {
     /// The detector bounds only the threshold. The loss tolerance is added to it, and damping
     /// doubles the sum up to [`MAX_FLAP_DOUBLINGS`] times.
     fn crosses(&self, threshold: Duration) -> Instant {
-        let is_damped = self.silent_from < self.damping.until;
-        let doublings = if is_damped { self.damping.doublings } else { 0 };
         let factor = 1_u32
-            .checked_shl(doublings.min(MAX_FLAP_DOUBLINGS))
+            .checked_shl(u32::from(self.doublings()).min(MAX_FLAP_DOUBLINGS))
             .unwrap_or(1);
         let silence = threshold.saturating_add(self.loss_tolerance);
         self.silent_from + silence.saturating_mul(factor)

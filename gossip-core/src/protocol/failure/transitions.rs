@@ -208,7 +208,7 @@ impl Failure {
         if record.state() != MemberState::Live {
             return false;
         }
-        flaps::on_down(env, record);
+        self.record_failure(env, record);
         members.table.set_state(id, env.now, MemberState::Down);
         count(&mut effects.metrics.verdicts);
         self.probing.probes.cancel_probe(id);

@@ -250,6 +250,7 @@ fn flapping_doubles_timeouts_temporarily() {
     let until = at(100.0);
     let damping = Damping {
         doublings: 2,
+        shared_doublings: 2,
         until,
     };
     observation.damp(damping);
@@ -258,6 +259,7 @@ fn flapping_doubles_timeouts_temporarily() {
     assert_eq!(silence(&observation), plain);
     observation.damp(Damping {
         doublings: 40,
+        shared_doublings: 40,
         until: at(1000.0),
     });
     assert_eq!(silence(&observation), plain.saturating_mul(4), "bounded");
