@@ -49,7 +49,8 @@
 //! **Deadlines.** For a given model, threshold and `n`, the quantile is a constant. Phi therefore
 //! crosses the threshold at `pause + mean + quantile * s` and never has to be polled. A deadline is
 //! at most `pause + 2.5 intervals + 5 deviations`, with the deviations capped at twelve intervals.
-//! The [observation](super::observation) extends it for packet loss and flap damping.
+//! That is for phi 8, and grows with the threshold. The [observation](super::observation) extends
+//! it for packet loss and flap damping.
 //!
 //! # Invariants
 //!
@@ -84,6 +85,8 @@ pub(super) struct Detector {
     pause: f64,
     /// The heartbeat interval, in seconds.
     interval: f64,
+    /// The factor by which `phi_convict` scales the margin in the upper bound on silence.
+    margin_scale: f64,
     suspect: Quantiles,
     convict: Quantiles,
 }
@@ -99,6 +102,9 @@ const MAX_SILENCE_INTERVALS: f64 = 2.5;
 /// The number of standard deviations in the upper bound on a member's tolerated silence: see
 /// [`MAX_SILENCE_INTERVALS`].
 const MAX_SILENCE_DEVIATIONS: f64 = 5.0;
+/// The `phi_convict` for which the upper bound has that value. Another threshold scales its
+/// *margin*: all but the first interval.
+const MAX_SILENCE_PHI: f64 = 8.0;
 
 /// Standard deviations beyond the mean at which a heartbeat is overdue. One regular heartbeat in
 /// 30,000 is that late.
@@ -171,6 +177,8 @@ impl Detector {
             deviation_floor: min_deviation * interval.as_secs_f64(),
             pause: acceptable_pause * interval.as_secs_f64(),
             interval: interval.as_secs_f64(),
+            // A quantile of the normal distribution grows with the square root of phi.
+            margin_scale: libm::sqrt(convict / MAX_SILENCE_PHI),
             suspect: Quantiles::new(model, MIN_PHI_SAMPLES, max, suspect),
             convict: Quantiles::new(model, MIN_PHI_SAMPLES, max, convict),
         }
@@ -237,7 +245,8 @@ impl Detector {
 
     /// The upper bound on silence beyond the acceptable pause, in seconds.
     fn max_silence(&self, estimate: &ArrivalEstimate) -> f64 {
-        MAX_SILENCE_INTERVALS * self.interval + self.for_jitter(estimate)
+        let margin = (MAX_SILENCE_INTERVALS - 1.0) * self.interval + self.for_jitter(estimate);
+        self.interval + margin * self.margin_scale
     }
 
     /// The part of the upper bound on silence that allows for jitter, in seconds.

@@ -233,3 +233,27 @@ proptest! {
         prop_assert!(after <= before, "{before:?} {after:?}");
     }
 }
+
+#[test]
+fn a_higher_threshold_waits_longer_in_every_model() {
+    for model in [PhiModel::StudentT, PhiModel::Normal, PhiModel::Exponential] {
+        for (samples, jitter) in [(0, 0), (64, 0), (20, 800), (64, 800)] {
+            let mut window = Window::new(64);
+            for millis in [1000 - jitter, 1000 + jitter]
+                .into_iter()
+                .cycle()
+                .take(samples)
+            {
+                window.push(Duration::from_millis(millis));
+            }
+            let waits = [6.0, 8.0, 12.0].map(|phi| {
+                let detector = Detector::new(model, 64, 6.0, phi, Duration::from_secs(1), 0.1, 1.4);
+                detector.thresholds(&window).convict
+            });
+            assert!(
+                waits.is_sorted_by(|one, next| one.mul_f64(1.02) < *next),
+                "{model:?}, {samples} samples: {waits:?}"
+            );
+        }
+    }
+}
