@@ -86,12 +86,14 @@ mod settings;
 mod shared_map;
 mod slow_links;
 mod small_buffers;
+mod stalls;
 mod stores;
 mod streams;
 mod swarm;
 #[cfg(feature = "simulate")]
 mod sweep;
 mod sync_under_writes;
+mod tolerance;
 
 use conformance::scenario::{Clock, Figure, Gauges, Outcome, Scenario, Setup};
 use conformance::testkit::{Cluster, SECOND};
