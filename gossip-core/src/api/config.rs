@@ -215,6 +215,7 @@ pub struct Config {
     ///
     /// Regardless of phi, the threshold counts as reached after a silence of `acceptable_pause`
     /// plus 2.5 intervals plus five standard deviations, extended for packet loss and flapping.
+    /// That bound is for the default, and grows with this threshold.
     pub phi_convict: f64,
     /// The number of heartbeat intervals sampled per neighbour. Range 4 to 64. Default 64: long
     /// enough for a stable variance, short enough to track changes of the link.
@@ -224,6 +225,8 @@ pub struct Config {
     pub min_deviation: f64,
     /// The silence tolerated beyond what past heartbeats predict, in intervals. Range 0 to 60.
     /// Default 1.4: one lost heartbeat never causes a suspicion, and two barely do.
+    ///
+    /// On an otherwise healthy network, a member that is silent for no longer is not marked down.
     pub acceptable_pause: f64,
     /// How far another node's timestamp may be ahead of the local wall clock. Beyond it, the
     /// timestamp does not advance the local clock, and a member that started at that time is

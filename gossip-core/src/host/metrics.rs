@@ -100,7 +100,7 @@ impl Host {
             });
             #[rustfmt::skip]
             let own = [
-                truth("gossip_isolated", "1 if all other members are down, which usually means that this node is partitioned.", node.is_isolated()),
+                truth("gossip_isolated", "1 if all other members are unreachable, which usually means that this node is partitioned.", node.is_isolated()),
                 truth("gossip_map_synced", "1 once this node has completed its initial sync of the shared map.", is_synced(node)),
                 truth("gossip_ready", "1 while this node is ready: it has joined or started a cluster and has the shared map.", is_running && node.readiness().is_ready()),
                 gauge("gossip_table_hash", "48-bit hash of the member table; equal on converged nodes.", first_48_bits(node.table_hash())),

@@ -53,7 +53,7 @@ const KEY_DESCRIPTIONS: [(&str, &str); 16] = [
     ("control.group", "A Unix group whose members may also use the control socket"),
     ("log.redact", "Whether the log omits map values, attribute values and payloads"),
     ("ready.members", "The minimum number of members up, including this agent, for it to be ready"),
-    ("ready.not_isolated", "Whether the agent is not ready while all other members are down"),
+    ("ready.not_isolated", "Whether the agent is not ready while all other members are unreachable"),
 ];
 
 /// Every key with its value, such as `protocol.fanout`.

@@ -9,6 +9,6 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct Ready {
     /// The minimum number of members up, including this agent.
     pub(crate) members: u16,
-    /// Whether the agent is not ready while all other members are down.
+    /// Whether the agent is not ready while all other members are unreachable.
     pub(crate) not_isolated: bool,
 }

@@ -262,7 +262,7 @@ impl Metrics {
             counter("gossip_events_lost_total", "Events dropped because the event queue overflowed.", events_lost),
             counter("gossip_suspicions_total", "Times this node began to suspect a neighbour.", suspicions),
             counter("gossip_heartbeats_leapt_total", "Heartbeats whose sequence number jumped by more than 64, after an outage or through forgery.", heartbeats_leapt),
-            counter("gossip_votes_cast_total", "Votes that this node cast.", votes_cast),
+            counter("gossip_votes_cast_total", "Votes that this node cast, or withheld during a stall.", votes_cast),
             counter("gossip_refutations_total", "Votes against this node that it refuted.", refutations),
             counter("gossip_verdicts_total", "Times this node marked a member down.", verdicts),
             counter("gossip_flaps_total", "Times a down member recovered without a restart.", flaps),
