@@ -228,6 +228,10 @@ pub struct Config {
     ///
     /// On an otherwise healthy network, a member that is silent for no longer is not marked down.
     pub acceptable_pause: f64,
+    /// Whether a member is suspected without waiting for `acceptable_pause` if its host refuses
+    /// traffic to its port. A dead process is then detected within two intervals, so a quick
+    /// restart is reported as a failure too. Nodes may differ in it. Default false.
+    pub trust_refusals: bool,
     /// How far another node's timestamp may be ahead of the local wall clock. Beyond it, the
     /// timestamp does not advance the local clock, and a member that started at that time is
     /// rejected. Range 1 s to 1 day. Default 1 min, well above NTP error and well below a wrong
@@ -414,6 +418,7 @@ impl Config {
             window: 64,
             min_deviation: 0.1,
             acceptable_pause: 1.4,
+            trust_refusals: false,
             max_clock_skew: Duration::from_secs(60),
             remove_after: Duration::from_secs(24 * 3600),
             gc_grace: Duration::from_secs(10 * 24 * 3600),
@@ -443,6 +448,19 @@ impl Config {
             #[cfg(feature = "encryption")]
             encryption: crate::Encryption::Require,
         }
+    }
+
+    /// The preset for virtual machines and busy hosts, which can be rolled out node by node. It
+    /// differs from [`Config::lan`] in:
+    ///
+    /// - `acceptable_pause` 3.5, which tolerates a silence of about 4.5 s;
+    /// - `trust_refusals`, so that a dead process is still detected within 2 s.
+    #[must_use]
+    pub const fn tolerant() -> Self {
+        let mut config = Self::lan();
+        config.acceptable_pause = 3.5;
+        config.trust_refusals = true;
+        config
     }
 
     /// The preset for nodes spread over the internet. It differs from [`Config::lan`] in:

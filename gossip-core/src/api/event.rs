@@ -624,6 +624,9 @@ pub enum SuspicionReason {
     /// standard deviations, extended for packet loss and flapping. Phi is still below the threshold
     /// because the samples are few or vary widely.
     LongestSilence,
+    /// A heartbeat is overdue, and the member's host refuses traffic to its port. See
+    /// [`Config::trust_refusals`](crate::Config::trust_refusals).
+    Refused,
 }
 
 /// The offset of a wall clock from its peers' clocks.

@@ -315,6 +315,7 @@ impl Node {
             self.local.emit_reported_down(env, members, effects);
         }
         if change.was != MemberState::Removed {
+            self.failure.cancel_refusal(env, id);
             self.failure.on_progress(members, effects, id);
         }
         #[cfg(feature = "queries")]

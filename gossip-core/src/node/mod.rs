@@ -125,6 +125,7 @@ mod padding;
 #[cfg(feature = "queries")]
 mod queries;
 mod receive;
+mod refusals;
 #[cfg(feature = "std")]
 mod rejection_log;
 mod settle;

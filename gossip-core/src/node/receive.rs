@@ -140,6 +140,7 @@ impl Node {
         if datagram.sender.id == self.env.own_id {
             return self.on_own_id(from, datagram);
         }
+        self.failure.cancel_refusal(&self.env, datagram.sender.id);
         if weight == Weight::Full {
             self.on_liveness(&datagram);
         }

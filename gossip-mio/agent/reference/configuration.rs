@@ -38,7 +38,7 @@ const FLAGS_BY_KEY: [(&str, &str); 18] = [
 /// The descriptions that neither a flag nor a field of `Config` provides.
 #[rustfmt::skip]
 const KEY_DESCRIPTIONS: [(&str, &str); 16] = [
-    ("preset", "The defaults for [protocol]: lan, wan, local or low_traffic"),
+    ("preset", "The defaults for [protocol]: lan, tolerant, wan, local or low_traffic"),
     ("receive_buffer", "The UDP receive buffer to request, in bytes; 0 keeps the system's default"),
     ("udp_offload", "Whether UDP uses batched system calls and segmentation offload where available"),
     ("streams.max_outbound", "The maximum number of TCP connections that the node opens, 2 to 4096"),
@@ -193,16 +193,16 @@ fn the_configuration_page_is_up_to_date() {
         );
     }
 
-    let others =
-        ["wan", "local", "low_traffic"].map(|preset| values(&format!("preset = \"{preset}\"")));
+    let others = ["tolerant", "wan", "local", "low_traffic"]
+        .map(|preset| values(&format!("preset = \"{preset}\"")));
     let presets = defaults
         .iter()
         .enumerate()
         .filter_map(|(index, (key, lan))| {
             let name = format!("`{}`", key.strip_prefix("protocol.")?);
             let values = others.each_ref().map(|preset| &preset[index].1);
-            let [wan, local, low_traffic] = values.map(shown);
-            (values != [lan; 3]).then(|| [name, shown(lan), wan, local, low_traffic])
+            let [tolerant, wan, local, low_traffic] = values.map(shown);
+            (values != [lan; 4]).then(|| [name, shown(lan), tolerant, wan, local, low_traffic])
         });
     let presets: Vec<_> = presets.collect();
     let titles = |fourth| {
@@ -221,7 +221,14 @@ fn the_configuration_page_is_up_to_date() {
         (
             "presets",
             table(
-                ["Key", "`lan`", "`wan`", "`local`", "`low_traffic`"],
+                [
+                    "Key",
+                    "`lan`",
+                    "`tolerant`",
+                    "`wan`",
+                    "`local`",
+                    "`low_traffic`",
+                ],
                 &presets,
             ),
         ),

@@ -20,6 +20,7 @@ pub(super) fn warning(given: &Table, settings: &Settings) -> Option<String> {
         ("wan", Config::wan()),
         ("local", Config::local()),
         ("low_traffic", Config::low_traffic()),
+        ("tolerant", Config::tolerant()),
     ];
     presets.iter().find_map(|(other_name, other)| {
         let (other, mut keys) = (table(other)?, Vec::new());
@@ -44,7 +45,8 @@ mod tests {
 
     #[test]
     fn changing_the_preset_of_a_printed_config_warns_but_tuning_does_not() {
-        let lines = ["lan", "wan", "local", "low_traffic"].map(|it| format!("preset = \"{it}\""));
+        let lines = ["lan", "wan", "local", "low_traffic", "tolerant"]
+            .map(|it| format!("preset = \"{it}\""));
         for old in &lines {
             let printed = Settings::parse(old).unwrap().to_string();
             for new in &lines {

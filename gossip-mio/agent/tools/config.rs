@@ -40,7 +40,7 @@ enum Task {
 const CONFIG_EXAMPLE: &str = "\
 The file is TOML and needs only the settings that differ from gossip config print:
 
-  preset = \"lan\"                    # lan, wan, local or low_traffic
+  preset = \"lan\"                    # lan, tolerant, wan, local or low_traffic
   name = \"node-1\"
   bind = \"10.0.0.1:7946\"
   seeds = [\"10.0.0.1:7946\", \"10.0.0.2:7946\", \"node-3.example:7946\"]

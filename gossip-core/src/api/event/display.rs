@@ -315,6 +315,7 @@ impl Display for SuspicionReason {
         f.pad(match self {
             Self::Phi => "missed heartbeats",
             Self::LongestSilence => "silence limit reached",
+            Self::Refused => "traffic refused",
         })
     }
 }

@@ -189,6 +189,11 @@ impl Detector {
         duration(self.pause)
     }
 
+    /// When a heartbeat is overdue on a steady link. Past pauses, which are samples, do not delay it.
+    pub(super) fn nominal_overdue(&self) -> Duration {
+        duration(self.interval + OVERDUE_DEVIATIONS * self.deviation_floor)
+    }
+
     /// Returns the estimated mean and standard deviation of the inter-arrival time.
     pub(super) fn mean_and_deviation(&self, window: &Window) -> (Duration, Duration) {
         let ArrivalEstimate { mean, s, .. } = self.estimate(window);

@@ -410,7 +410,9 @@ impl Failure {
         count(&mut effects.metrics.suspicions);
         // Samples are whole microseconds, so phi may be a little below the threshold at the
         // deadline.
-        let reason = if phi > env.config.phi_suspect - 0.01 {
+        let reason = if self.observation(id).is_some_and(Observation::is_refused) {
+            SuspicionReason::Refused
+        } else if phi > env.config.phi_suspect - 0.01 {
             SuspicionReason::Phi
         } else {
             SuspicionReason::LongestSilence

@@ -31,6 +31,8 @@
 //! | Congestion | Queued pongs | 0 | 8 per ping | `Congestion::rtt` |
 //! | Stall | A silent network | 0 | 6 | `Failure::may_withhold` |
 //!
+//! After a [refusal](refusals), 1.4 intervals replace `acceptable_pause`, phi, damping and the stall.
+//!
 //! Batching (`Failure::waits_for_more`) never delays a vote against a live member. A probe can
 //! cut these times short only in the cases of `Failure::keeps_own_deadline`. Without a vote against
 //! the member, it still waits for `acceptable_pause`.
@@ -56,6 +58,7 @@ mod phi;
 mod probe_targets;
 mod probes;
 mod probing;
+mod refusals;
 mod remote_recovery;
 mod reporting;
 mod stalls;

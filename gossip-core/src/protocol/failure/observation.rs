@@ -131,6 +131,8 @@ struct Silence {
     has_messages: bool,
     /// Whether some other members, but not all, stopped responding at the same time.
     is_shared: bool,
+    /// The silence that is still tolerated, if traffic to the member has been refused.
+    after_refusal: Option<Duration>,
 }
 
 #[cfg(target_pointer_width = "64")]
@@ -267,6 +269,48 @@ impl Observation {
     /// changes.
     pub(super) fn locate(&mut self, table: &Table) {
         self.address = table.get(self.id).and_then(Record::address);
+    }
+
+    /// Whether this is the member's address, regardless of IPv4 mapping and IPv6 scope.
+    pub(super) fn is_at(&self, address: SocketAddr) -> bool {
+        let key = |it: SocketAddr| (it.ip().to_canonical(), it.port());
+        self.address.map(key) == Some(key(address))
+    }
+
+    pub(super) const fn is_refused(&self) -> bool {
+        self.silence.after_refusal.is_some()
+    }
+
+    /// Makes the member suspect once its current silence has lasted for `overdue`.
+    pub(super) fn record_refusal(&mut self, now: Instant, overdue: Duration) {
+        self.silence.after_refusal = Some(overdue);
+        if self.is_suspect() {
+            self.expedite(now);
+        }
+    }
+
+    /// Restores the usual deadlines. A burst that the refusal has started is repeated at its usual
+    /// time.
+    pub(super) fn cancel_refusal(&mut self, now: Instant) {
+        if self.silence.after_refusal.take().is_some() && self.is_suspect() {
+            let next = self.crosses(self.thresholds.suspect);
+            if now < next {
+                self.state = ObservationState::Suspect { pinged: 0, next };
+            }
+        }
+    }
+
+    /// The thresholds of the current silence.
+    fn limits(&self) -> Thresholds {
+        let usual = self.thresholds;
+        self.silence
+            .after_refusal
+            .map_or(usual, |overdue| Thresholds {
+                overdue: usual.overdue.min(overdue),
+                suspect: usual.suspect.min(overdue),
+                // With a long interval, an RTT may exceed the ping burst.
+                convict: usual.convict.min(overdue.saturating_add(part(overdue, 4))),
+            })
     }
 
     /// The destination of heartbeats.
@@ -499,7 +543,10 @@ impl Observation {
 
     /// How many times flap damping doubles the timeouts of the current silence.
     fn doublings(&self) -> u8 {
-        match (self.is_damped(), self.silence.is_shared) {
+        match (
+            self.is_damped() && !self.is_refused(),
+            self.silence.is_shared,
+        ) {
             (false, _) => 0,
             (true, false) => self.damping.doublings,
             (true, true) => self.damping.shared_doublings,
@@ -597,7 +644,7 @@ impl Observation {
     pub(super) fn deadline(&self) -> Option<Instant> {
         match self.state {
             ObservationState::Alive => Some(self.overdue_at()),
-            ObservationState::Overdue => Some(self.crosses(self.thresholds.suspect)),
+            ObservationState::Overdue => Some(self.crosses(self.limits().suspect)),
             ObservationState::Suspect { next, .. } => Some(next),
             ObservationState::Silent { .. } => None,
         }
@@ -616,7 +663,7 @@ impl Observation {
                 self.state = ObservationState::Overdue;
                 Due::Ping
             }
-            ObservationState::Overdue if now >= self.crosses(self.thresholds.suspect) => {
+            ObservationState::Overdue if now >= self.crosses(self.limits().suspect) => {
                 self.state = ObservationState::Suspect {
                     pinged: 1,
                     next: now + spacing,
@@ -635,7 +682,7 @@ impl Observation {
                     };
                     return Due::Ping;
                 }
-                let convict_at = self.crosses(self.thresholds.convict);
+                let convict_at = self.crosses(self.limits().convict);
                 if is_down || now >= convict_at {
                     self.state = ObservationState::Silent { since: now };
                     return Due::Silent;
@@ -659,15 +706,15 @@ impl Observation {
             deviation,
             samples: self.window.moments().count(),
             silence: now - self.silent_from,
-            suspect_after: after(self.thresholds.suspect),
-            convict_after: after(self.thresholds.convict),
+            suspect_after: after(self.limits().suspect),
+            convict_after: after(self.limits().convict),
         }
     }
 
     /// When the next heartbeat is overdue. Loss tolerance and flap damping delay only the
     /// suspicion, not this first ping.
     fn overdue_at(&self) -> Instant {
-        self.silent_from + self.thresholds.overdue
+        self.silent_from + self.limits().overdue
     }
 
     /// When the current silence reaches a threshold, including loss tolerance and flap damping.

@@ -7,8 +7,8 @@
 //! # Invariants
 //!
 //! - No vote or verdict is withheld for more than [`MAX_WITHHELD_INTERVALS`], even if stalls repeat.
-//! - Nothing is withheld about a member that was heard since the stall began, or that another
-//!   member votes against.
+//! - Nothing is withheld about a member that was heard since the stall began, whose traffic is
+//!   refused, or that another member votes against.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -134,6 +134,7 @@ impl Failure {
         !stall.has_expired(env.now)
             && env.now - since < env.intervals(MAX_WITHHELD_INTERVALS)
             && is_up(record)
+            && !self.observation(id).is_some_and(Observation::is_refused)
             && last_heard(&self.observations, record) < Some(stall.began)
             && !self.votes.has_valid_against(Some(record), env.now)
     }

@@ -400,6 +400,8 @@ pub enum Preset {
     Local,
     /// [`Config::low_traffic`].
     LowTraffic,
+    /// [`Config::tolerant`].
+    Tolerant,
 }
 
 impl Preset {
@@ -411,6 +413,7 @@ impl Preset {
             Self::Wan => Config::wan(),
             Self::Local => Config::local(),
             Self::LowTraffic => Config::low_traffic(),
+            Self::Tolerant => Config::tolerant(),
         }
     }
 }
@@ -435,7 +438,7 @@ macro_rules! choices {
     };
 }
 
-choices!(Preset: Lan = "lan", Wan = "wan", Local = "local", LowTraffic = "low_traffic");
+choices!(Preset: Lan = "lan", Wan = "wan", Local = "local", LowTraffic = "low_traffic", Tolerant = "tolerant");
 choices!(Mode: Push = "push", Pull = "pull", PushPull = "push_pull");
 choices!(Dissemination: Eager = "eager", Periodic = "periodic");
 choices!(PhiModel: StudentT = "student_t", Normal = "normal", Exponential = "exponential");

@@ -181,6 +181,7 @@ settings! {
         window: u8 as Plain,
         min_deviation: f64 as Plain,
         acceptable_pause: f64 as Plain,
+        trust_refusals: bool as Plain,
         max_clock_skew: Duration as Plain,
         remove_after: Duration as Plain,
         gc_grace: Duration as Plain,
@@ -276,7 +277,7 @@ impl Serialize for Config {
 /// # Ok::<(), serde_json::Error>(())
 /// ```
 ///
-/// - A missing field has the value of `preset`: `lan` (the default), `wan`, `local` or
+/// - A missing field has the value of `preset`: `lan` (the default), `tolerant`, `wan`, `local` or
 ///   `low_traffic`. A missing `phi_suspect` is at most `phi_convict`, and a missing
 ///   `forget_after` at least `gc_grace`.
 /// - Durations need a unit: `"500ms"`, `"1m 30s"`, `"10d"`. Sizes may have one: `1400`, `"10 kB"`,

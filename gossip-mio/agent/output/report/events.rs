@@ -62,6 +62,7 @@ impl Line {
             Event::MemberSuspected { phi, reason, .. } => {
                 let why = match reason {
                     SuspicionReason::LongestSilence => "silence limit reached",
+                    SuspicionReason::Refused => "traffic refused",
                     _ => "missed heartbeats",
                 };
                 line("member_suspected", "suspected", Tone::Doubt)
