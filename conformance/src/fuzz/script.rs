@@ -59,7 +59,10 @@ pub fn script(bytes: &[u8]) {
 }
 
 fn play(bytes: &[u8]) {
-    let trial = Trial::from(read(&mut Bytes(bytes)));
+    let mut trial = Trial::from(read(&mut Bytes(bytes)));
+    // With this setting, hosts send true and false refusals. The length selects it, so that all
+    // bytes of the corpus keep their meaning.
+    trial.plan.config.trust_refusals = bytes.len() % 3 == 1;
     let outcome = trial.run(match report::is_recording() {
         true => Recording::On,
         false => Recording::Off,

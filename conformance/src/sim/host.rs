@@ -18,6 +18,19 @@ use crate::invariant::Fate;
 use crate::invariant::step::Limits;
 use crate::num::count;
 
+/// When a host answers a datagram with "port unreachable".
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Refusals {
+    /// Never, so a crash is silent, like a loss of power.
+    #[default]
+    Never,
+    /// While its process is not running, as after a kill.
+    WhileStopped,
+    /// For every datagram, although a running process still gets it. Those refusals are false.
+    Always,
+}
+
 /// A host with a name, an address, clocks, and a process that can stop and restart.
 #[derive(Debug)]
 pub struct Host {
@@ -44,6 +57,7 @@ pub struct Host {
     pub(crate) wall: WallClock,
     /// Whether a pause suspends the whole host.
     pub(crate) sleeps: bool,
+    pub(crate) refusals: Refusals,
     /// The delay with which the process handles each input.
     pub(crate) lag: Duration,
     /// The time between two turns of its event loop. Zero if it turns for every input.
@@ -227,6 +241,7 @@ impl Host {
             has_stale_seeds: false,
             origin: 0,
             sleeps: false,
+            refusals: Refusals::Never,
             wall: WallClock::default(),
             lag: Duration::ZERO,
             turn_period: Duration::ZERO,

@@ -52,7 +52,7 @@ pub use action::Action;
 pub use disk::{Disk, Durability};
 pub use drive::Sent;
 pub use forged_message::{Claimed, ForgedMessage, Number, Said};
-pub use host::{Host, Traffic, WallClock};
+pub use host::{Host, Refusals, Traffic, WallClock};
 pub use hosts::{HostId, HostSet};
 pub use inspector::{Finding, Scrutiny, Word};
 pub use meter::{Meter, Metering};

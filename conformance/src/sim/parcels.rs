@@ -22,6 +22,8 @@ pub(crate) enum Leg {
     Downlink,
     /// Arrived, and waiting for a slow process.
     Inside,
+    /// Refused, and that report is on its way back to the sender.
+    Refused,
 }
 
 /// All datagrams in flight.

@@ -18,6 +18,8 @@
 //! - **Builds.** From seed 40,000, a third of the trials omit optional features on 30 % or 90 % of
 //!   the nodes; two nodes keep all. Such a node advertises the reduced capabilities and, without
 //!   the map, ignores map traffic. The code of its other features still runs.
+//! - **Refusals.** From seed 60,000, two trials in five trust refusals. Half of their hosts refuse
+//!   datagrams while their process is dead, and a quarter send a false refusal for every datagram.
 //! - **Map steps.** A small work budget, so that small maps apply deltas in several steps.
 //!   Deadlines grow by the time that those steps take.
 //! - **Networks.** In three quarters of all trials, the network shapes of the hosts and their DNS

@@ -10,7 +10,7 @@ use super::{MILLI, key, value};
 use crate::forge::Body;
 use crate::num::count;
 use crate::sim::network::{Bandwidth, Effect, Fault, FaultId, Scope};
-use crate::sim::{Action, HostId, HostSet, Time, Traffic, WallClock, World};
+use crate::sim::{Action, HostId, HostSet, Refusals, Time, Traffic, WallClock, World};
 
 /// How often [`Cluster::until`] checks its condition.
 const POLL_PERIOD: Duration = MILLI.saturating_mul(100);
@@ -159,8 +159,17 @@ impl Cluster {
         self.act(Action::Start(host(number)));
     }
 
-    /// Crashes a process.
+    /// Kills a process on a host that lives, and so refuses its datagrams. See
+    /// [`Config::trust_refusals`].
+    pub fn kill(&mut self, number: usize) {
+        self.crash(number);
+        self.world
+            .set_refusals(host(number), Refusals::WhileStopped);
+    }
+
+    /// Crashes a process silently, as if its host had lost power.
     pub fn crash(&mut self, number: usize) {
+        self.world.set_refusals(host(number), Refusals::Never);
         self.act(Action::Crash(host(number)));
     }
 

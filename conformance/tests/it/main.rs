@@ -74,6 +74,7 @@ mod protocol;
 mod push_rate;
 mod queries;
 mod readiness;
+mod refusals;
 mod removal;
 mod repair_floods;
 #[cfg(feature = "service")]

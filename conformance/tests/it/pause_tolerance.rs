@@ -63,9 +63,7 @@ fn measure(title: &str, config: &Config) -> Duration {
 #[ignore = "long"]
 fn pauses_are_tolerated_by_acceptable_pause_rather_than_by_phi_convict() {
     let default = measure("`lan` (default)", &Config::lan());
-    let mut config = Config::lan();
-    config.acceptable_pause = 3.5;
-    assert!(measure("`lan`, `acceptable_pause = 3.5`", &config) >= default + 2 * SECOND);
+    assert!(measure("`tolerant`", &Config::tolerant()) >= default + 2 * SECOND);
     let mut config = Config::lan();
     config.phi_convict = 12.0;
     assert!(measure("`lan`, `phi_convict = 12`", &config) < default + SECOND);

@@ -11,7 +11,13 @@ use rand_chacha::ChaCha8Rng;
 /// Draws a cluster, takes some members away, and silences the others in turn.
 fn check_promise(seed: u64) -> Result<(), String> {
     let rng = &mut ChaCha8Rng::seed_from_u64(seed);
-    let presets = [Config::lan, Config::wan, Config::low_traffic, Config::local];
+    let presets = [
+        Config::lan,
+        Config::tolerant,
+        Config::wan,
+        Config::low_traffic,
+        Config::local,
+    ];
     let mut config = presets.choose(rng).unwrap()();
     config.acceptable_pause = *[config.acceptable_pause, 3.5, 10.0, 20.0]
         .choose(rng)
@@ -39,6 +45,7 @@ fn check_promise(seed: u64) -> Result<(), String> {
     for gone in live.split_off(rng.random_range(2..=nodes)) {
         match rng.random_range(0..4) {
             0 => cluster.leave(gone),
+            1 => cluster.kill(gone),
             _ => cluster.crash(gone),
         }
     }

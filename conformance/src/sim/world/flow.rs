@@ -59,6 +59,9 @@ impl World {
     /// Handles a datagram that reaches a host or leaves one of its queues.
     pub(super) fn arrive(&mut self, number: u32) -> Option<HostId> {
         let mut parcel = self.parcels.take(number)?;
+        if parcel.leg == Leg::Refused {
+            return self.on_refusal(parcel);
+        }
         let now = self.now;
         let length = self.parcels.arena().bytes(parcel.slot).len();
         let host = self.hosts.get_mut(parcel.to.host.position())?;
@@ -75,6 +78,10 @@ impl World {
                 return None;
             }
         }
+        if parcel.leg != Leg::Inside {
+            self.refuse(parcel);
+        }
+        let host = self.hosts.get_mut(parcel.to.host.position())?;
         let is_late = host.is_late();
         match &mut host.process {
             Process::Running(_) if parcel.leg != Leg::Inside && is_late => {

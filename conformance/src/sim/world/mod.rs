@@ -2,6 +2,7 @@
 
 mod acts;
 mod flow;
+mod refusals;
 mod streams;
 
 use core::time::Duration;

@@ -12,7 +12,8 @@ use crate::invariant::{Deadline, MapViolation, Timings, Violation};
 use crate::num::{count, narrow};
 use crate::sim::network::{Effect, Fault, FaultId, Links, Scope};
 use crate::sim::{
-    Action, Disk, Finding, Host, HostId, PendingDetection, Scrutiny, Seeds, Step, Time, World,
+    Action, Disk, Finding, Host, HostId, PendingDetection, Refusals, Scrutiny, Seeds, Step, Time,
+    World,
 };
 use crate::swarm::equal_reads::EqualReads;
 use crate::swarm::final_crash::FinalCrash;
@@ -115,6 +116,14 @@ impl Player {
                 world.set_large_datagrams(id, own.large_datagrams);
                 world.set_shape(id, own.shape);
                 world.set_stale_dns(id, own.stale_dns_until.unwrap_or(Time::START));
+            }
+            if plan.config.trust_refusals {
+                let refusals = match host % 4 {
+                    1 => Refusals::Always,
+                    3 => Refusals::Never,
+                    _ => Refusals::WhileStopped,
+                };
+                world.set_refusals(id, refusals);
             }
             if let Some(durability) = plan.disks {
                 world.equip(id, Disk::new(durability));

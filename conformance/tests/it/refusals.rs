@@ -1,0 +1,139 @@
+//! Refused traffic speeds up the detection of a dead process, and of nothing else (rule F13).
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use conformance::sim::Refusals;
+use conformance::sim::network::{Delay, Effect, Scope};
+use conformance::testkit::{Cluster, MILLI, Options, SECOND, host};
+use gossip_core::{Config, Event, SecretKey, SuspicionReason};
+
+use super::tolerance::detection;
+
+fn tolerant(nodes: usize) -> Options {
+    Cluster::of(nodes)
+        .config(|it| *it = Config::tolerant())
+        .seeds([0, 1])
+}
+
+/// The time until the other nodes have marked these killed members down.
+fn kill(cluster: &mut Cluster, victims: &[usize]) -> Duration {
+    victims.iter().for_each(|it| cluster.kill(*it));
+    let rest: Vec<_> = cluster
+        .numbers()
+        .filter(|it| !victims.contains(it))
+        .collect();
+    cluster.until(60 * SECOND, |it| it.is_whole(&rest))
+}
+
+fn pause(cluster: &mut Cluster, number: usize, time: Duration) {
+    cluster.pause(number);
+    cluster.pass(time);
+    cluster.resume(number);
+    cluster.pass(3 * SECOND);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_killed_process_is_known_within_two_seconds_whatever_the_tolerance() {
+    let cases: [(_, &[usize]); 5] = [(2, &[1]), (3, &[1]), (3, &[1, 2]), (10, &[1]), (30, &[1])];
+    for (nodes, victims) in cases {
+        // The pauses widen the samples, or cause flap damping.
+        for (seed, pauses) in (1..).zip([0, 0, 8, 30]) {
+            let options = tolerant(nodes).seed(seed).config(|it| {
+                it.acceptable_pause = 10.0;
+                it.keys
+                    .extend((seed % 2 == 0).then(|| SecretKey::new([7; 32])));
+            });
+            let mut cluster = options.form();
+            (0..3).for_each(|_| pause(&mut cluster, 1, pauses * SECOND));
+            let time = kill(&mut cluster, victims);
+            assert!(time <= 2 * SECOND, "{nodes} nodes, seed {seed}: {time:?}");
+            let refused = SuspicionReason::Refused;
+            let names_it = |it: &Event| matches!(it, Event::MemberSuspected { reason, .. } if *reason == refused);
+            assert!(cluster.count_events(names_it) > 0);
+        }
+    }
+}
+
+#[test]
+fn the_timeout_applies_without_the_setting_or_without_a_refusal() {
+    let mut cluster = tolerant(2).config(|it| it.trust_refusals = false).form();
+    assert!(kill(&mut cluster, &[1]) > 4 * SECOND);
+    assert!(detection(&mut tolerant(2).form(), &[1]) > 4 * SECOND);
+}
+
+#[test]
+#[ignore = "long"]
+fn false_refusals_mark_no_member_down_that_answers() {
+    for nodes in [2, 3, 10] {
+        let mut cluster = tolerant(nodes)
+            .delay(Delay::uniform(MILLI, 50 * MILLI))
+            .form();
+        cluster.disturb(Scope::Everywhere, Effect::Loss(0.1));
+        (0..nodes).for_each(|it| cluster.world.set_refusals(host(it), Refusals::Always));
+        cluster.pass(300 * SECOND);
+        assert!(cluster.node(0).metrics().suspicions > 0);
+        assert_eq!(cluster.downs(), BTreeSet::new(), "{nodes} nodes");
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn a_sign_of_life_or_a_restart_ends_a_refusal() {
+    for (restarts, moves) in [(false, false), (true, false), (true, true)] {
+        let mut cluster = tolerant(2).form();
+        let old = cluster.world.host(host(1)).address();
+        let refuse = |it: &mut Cluster| {
+            it.world
+                .call(host(0), |node, now| node.handle_refusal(now, old))
+        };
+        refuse(&mut cluster);
+        if moves {
+            cluster.relocate(1);
+        }
+        if restarts {
+            cluster.restart(1);
+        }
+        cluster.pass(1200 * MILLI);
+        if moves {
+            refuse(&mut cluster);
+        }
+        pause(&mut cluster, 1, 4 * SECOND);
+        assert_eq!(cluster.downs(), BTreeSet::new(), "{restarts}, {moves}");
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn the_tolerant_preset_survives_a_pause_and_a_cut_between_racks() {
+    for (nodes, seed) in [2, 3, 10].into_iter().cycle().zip(0..15) {
+        let mut cluster = tolerant(nodes).seed(seed).warm_up(70 * SECOND).form();
+        cluster.cut_off(0..nodes / 2);
+        cluster.pass(4 * SECOND);
+        cluster.heal();
+        cluster.pass(70 * SECOND);
+        pause(&mut cluster, 1, 4 * SECOND);
+        assert_eq!(cluster.downs(), BTreeSet::new(), "seed {seed}");
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn the_tolerant_preset_can_be_rolled_out_node_by_node() {
+    for changed in 1..5 {
+        let options = tolerant(5).each(|number, it| {
+            if number >= changed {
+                it.acceptable_pause = Config::lan().acceptable_pause;
+                it.trust_refusals = false;
+            }
+        });
+        let mut cluster = options.form();
+        let node = cluster.node(0);
+        assert!(
+            node.members()
+                .all(|it| it.settings() == node.member(node.id()).unwrap().settings())
+        );
+        assert!(kill(&mut cluster, &[2]) < 4 * SECOND, "{changed}");
+    }
+}
