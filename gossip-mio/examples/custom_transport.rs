@@ -44,6 +44,10 @@ impl<T: Transport> Transport for Metered<T> {
         self.inner.poll_receive(cx, batch)
     }
 
+    fn poll_refusal(&mut self) -> Option<SocketAddr> {
+        self.inner.poll_refusal()
+    }
+
     fn max_datagram(&self) -> Option<usize> {
         self.inner.max_datagram()
     }

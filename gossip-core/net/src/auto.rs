@@ -110,7 +110,11 @@ impl Transport for Auto {
     ) -> Poll<io::Result<()>> {
         // UDP comes first, so that the pool's timers do not mistake unread datagrams for silence.
         self.scratch.clear();
-        if self.udp.poll_receive(cx, &mut self.scratch)?.is_ready() {
+        let received = self.udp.poll_receive(cx, &mut self.scratch);
+        while let Some(to) = self.udp.poll_refusal() {
+            self.tcp.handle_udp_refusal(to);
+        }
+        if received?.is_ready() {
             let now = self.tcp.now();
             for (from, payload) in self.scratch.iter() {
                 if self.tcp.handle_udp(now, from, payload) {
@@ -125,6 +129,10 @@ impl Transport for Auto {
         let result = self.tcp.poll_receive(cx, datagrams);
         self.send_probes(cx);
         result
+    }
+
+    fn poll_refusal(&mut self) -> Option<SocketAddr> {
+        self.tcp.poll_refusal()
     }
 
     fn deadline(&self) -> Option<std::time::Instant> {

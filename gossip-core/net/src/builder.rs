@@ -122,6 +122,7 @@ impl Builder {
 
     /// Uses a UDP socket that is already bound, instead of `Config::bind` or a custom transport.
     /// The node makes it nonblocking and keeps its buffer sizes. It must not be connected.
+    /// With `trust_refusals`, nothing else may send on it, because that would take its ICMP errors.
     pub fn socket(mut self, socket: UdpSocket) -> Self {
         self.endpoint = Endpoint::Socket(socket);
         self

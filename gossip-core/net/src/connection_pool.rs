@@ -17,6 +17,7 @@ mod peer;
 mod pool;
 mod probe;
 mod queue;
+mod refusals;
 mod routing;
 mod sender;
 mod slots;

@@ -57,6 +57,7 @@ mod mapping;
 mod network;
 mod placement;
 pub mod reactor;
+mod refusals;
 mod resolver;
 mod routes;
 mod socket;

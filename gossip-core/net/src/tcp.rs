@@ -25,6 +25,7 @@ use crate::arrivals::Arrivals;
 use crate::connection_pool::{Action, ConnectionId, Mode, Options, Pool, Route};
 use crate::mapping::AddressMap;
 use crate::reactor::{Listener, Reactor};
+use crate::refusals::Refusals;
 use crate::tls::Tls;
 use connection::{Connection, Phase};
 use published::Published;
@@ -66,6 +67,8 @@ pub(crate) struct Tcp {
     tls: Option<Tls>,
     /// The pool's UDP probes, for `auto` to send.
     pub(crate) probes: Datagrams,
+    trusts_refusals: bool,
+    refusals: Refusals,
     /// Whether the output of all connections has been ended.
     is_closing: bool,
     buffer: Vec<u8>,
@@ -111,6 +114,8 @@ impl Tcp {
             reactor: Arc::clone(reactor),
             tls,
             probes: Datagrams::new(),
+            trusts_refusals: config.node.trust_refusals,
+            refusals: Refusals::default(),
             is_closing: false,
             buffer: vec![0; READ_BYTES],
             origin: std::time::Instant::now(),
@@ -134,10 +139,18 @@ impl Tcp {
         self.pool.handle_udp(now, from, payload)
     }
 
+    pub(crate) fn handle_udp_refusal(&mut self, to: SocketAddr) {
+        let now = self.now();
+        self.pool.handle_udp_refusal(now, to);
+        // The pool's timers would cancel a dial for which no datagram is waiting.
+        self.run_actions(now);
+    }
+
     /// Does what the pool asks for, and wakes the event loop if connections are left ready.
     pub(crate) fn finish_turn(&mut self, now: Instant, cx: &Context<'_>) {
         self.run_actions(now);
         self.published.update(&self.pool);
+        self.refusals.wake(cx);
         if !self.ready.is_empty() {
             cx.waker().wake_by_ref();
         }
@@ -198,6 +211,12 @@ impl Tcp {
     ) {
         log_limited!(info, self.logger, now, "socket", "connect failed",
             peer = %to, error = %error);
+        if self.trusts_refusals
+            && error.kind() == ErrorKind::ConnectionRefused
+            && self.pool.is_refusal_evidence(now, to)
+        {
+            self.refusals.push(to);
+        }
         self.remove(now, id);
     }
 
@@ -382,6 +401,10 @@ impl Transport for Tcp {
             true => Poll::Pending,
             false => Poll::Ready(Ok(())),
         }
+    }
+
+    fn poll_refusal(&mut self) -> Option<SocketAddr> {
+        self.refusals.pop()
     }
 
     fn deadline(&self) -> Option<std::time::Instant> {

@@ -3,6 +3,7 @@
 //! With offload, a run of datagrams for one destination takes one system call (GSO), and Linux
 //! returns several datagrams per call (`recvmmsg` and GRO). Without it, each datagram takes one.
 
+mod error_queue;
 mod monitor;
 mod receive;
 mod send;
@@ -22,12 +23,17 @@ use gossip_core::adapter::transport::{Datagrams, Monitor, Transport};
 use quinn_udp::UdpSocketState;
 use socket2::SockRef;
 
+use self::error_queue::ErrorQueue;
 use self::monitor::UdpMonitor;
 use self::receive::Receiver;
 use self::send::Sender;
 use self::stall::Stall;
 use crate::arrivals::Arrivals;
 use crate::reactor::{DatagramSocket, Direction, Reactor};
+
+/// How often a reactor may find a full socket writable before the transport stops relying on it.
+/// After an ICMP error, tokio takes the socket as closed for writing, and so as ready for ever.
+const MAX_BLOCKED_WRITES: u32 = 4;
 
 /// A UDP socket as a [`Transport`].
 #[derive(Debug)]
@@ -40,6 +46,7 @@ pub(crate) struct Udp {
     /// Set while the send buffer accepts nothing.
     stall: Option<Stall>,
     receiver: Receiver,
+    errors: ErrorQueue,
     monitor: Arc<UdpMonitor>,
 }
 
@@ -57,6 +64,10 @@ impl Udp {
         let receiver = Receiver::new(&socket, offload.clone());
         let sender = Sender::new(offload);
         let monitor = UdpMonitor::new(&socket, sender.offload_flag(), receiver.has_offload());
+        let mut errors = ErrorQueue::default();
+        if config.node.trust_refusals {
+            errors.enable(&SockRef::from(&socket));
+        }
         Ok(Self {
             socket: reactor.udp(socket)?,
             local,
@@ -64,6 +75,7 @@ impl Udp {
             max_datagram: config.node.max_datagram.into(),
             stall: None,
             receiver,
+            errors,
             monitor: Arc::new(monitor),
         })
     }
@@ -85,25 +97,38 @@ impl Transport for Udp {
         cx: &mut Context<'_>,
         datagrams: &Datagrams,
     ) -> Poll<io::Result<usize>> {
+        let errors = &mut self.errors;
+        let has_error_queue = errors.is_enabled;
         let send = &mut |socket: SockRef<'_>| match datagrams.get(0) {
             // No datagram of a send is longer than its first.
             Some((to, first)) if first.len() > self.max_datagram => {
-                unfragmented::send(&socket, to, || self.sender.send(&socket, datagrams))
+                unfragmented::send(&socket, to, || self.sender.send(&socket, errors, datagrams))
                     .and_then(unfragmented::drop_oversized)
             }
-            _ => self.sender.send(&socket, datagrams),
+            _ => self.sender.send(&socket, errors, datagrams),
         };
-        let result = match self.socket.poll_io(cx, Direction::Write, send) {
+        let (mut attempts, mut needs_polling) = (0..MAX_BLOCKED_WRITES, false);
+        let attempt = &mut |socket: SockRef<'_>| {
+            needs_polling = has_error_queue && attempts.next().is_none();
+            if needs_polling { Ok(0) } else { send(socket) }
+        };
+        let result = match self.socket.poll_io(cx, Direction::Write, attempt) {
+            Poll::Ready(_) if needs_polling => Err(ErrorKind::WouldBlock.into()),
             Poll::Ready(result) => result,
             // A socket becomes writable only once half of its buffer is free.
             Poll::Pending => send(self.socket.socket()),
         };
-        match (result, datagrams.get(0)) {
+        let result = match (result, datagrams.get(0)) {
             (Err(error), Some((to, payload))) if error.kind() == ErrorKind::WouldBlock => {
                 let now = Instant::now();
                 let stall = self.stall.get_or_insert_with(|| Stall::new(now));
+                stall.needs_polling = needs_polling;
                 let socket = self.socket.socket();
-                let mut send = || stall.poll_send(now, &socket, to, payload).map_ok(|()| 1);
+                let mut send = || {
+                    stall
+                        .poll_send(now, &socket, errors, to, payload)
+                        .map_ok(|()| 1)
+                };
                 match payload.len() > self.max_datagram {
                     true => {
                         unfragmented::send(&socket, to, send)?.map(unfragmented::drop_oversized)
@@ -116,7 +141,9 @@ impl Transport for Udp {
                 self.stall.take_if(|_| result.is_ok());
                 Poll::Ready(result)
             }
-        }
+        };
+        errors.refusals.wake(cx);
+        result
     }
 
     fn poll_receive(
@@ -124,11 +151,22 @@ impl Transport for Udp {
         cx: &mut Context<'_>,
         datagrams: &mut Datagrams,
     ) -> Poll<io::Result<()>> {
-        let result = self.receiver.poll_receive(cx, &mut *self.socket, datagrams);
+        let (socket, errors, mut attempts) = (&mut *self.socket, &mut self.errors, 0);
+        let result = loop {
+            match self.receiver.poll_receive(cx, socket, datagrams) {
+                Poll::Ready(Err(error))
+                    if errors.should_retry(&socket.socket(), &error, &mut attempts) => {}
+                result => break result,
+            }
+        };
         if let Some(stall) = &mut self.stall {
             stall.on_receive(Instant::now(), datagrams.iter().map(|(from, _)| from));
         }
         result
+    }
+
+    fn poll_refusal(&mut self) -> Option<SocketAddr> {
+        self.errors.refusals.pop()
     }
 
     fn deadline(&self) -> Option<Instant> {

@@ -128,6 +128,13 @@ impl Driver {
         handled
     }
 
+    /// Reports that traffic to `to` was refused. The node accepts the socket's form of the address.
+    pub fn handle_refusal(&self, to: SocketAddr) {
+        let mut state = self.host.lock();
+        let now = state.now();
+        state.node.handle_refusal(now, to);
+    }
+
     /// Counts and logs a datagram that could not be sent.
     pub fn handle_send_error(&self, to: SocketAddr, error: &io::Error) {
         let state = &mut *self.host.lock();

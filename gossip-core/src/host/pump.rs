@@ -22,6 +22,9 @@ const MAX_RECEIVE_BUDGETS: u128 = 17;
 /// flow on a LAN, so that the sender encodes one half while this node handles the other.
 pub(super) const RECEIVES_PER_REPLY: usize = 20;
 
+/// The refusals taken per receive, so that an endless supply cannot block the loop.
+const MAX_REFUSALS_PER_RECEIVE: usize = 1024;
+
 /// The batches sent per turn, so that a long backlog does not delay receiving.
 const MAX_SEND_BATCHES_PER_TURN: usize = 4;
 
@@ -151,7 +154,13 @@ impl Pump {
         let mut budget = self.receive_budget();
         while budget > 0 {
             if self.inbound.is_empty() {
-                match self.transport.poll_receive(cx, &mut self.inbound) {
+                let result = self.transport.poll_receive(cx, &mut self.inbound);
+                // Refusals come first, so that a datagram from a restarted peer cancels them.
+                let refusals = core::iter::from_fn(|| self.transport.poll_refusal());
+                for to in refusals.take(MAX_REFUSALS_PER_RECEIVE) {
+                    self.driver.handle_refusal(to);
+                }
+                match result {
                     _ if !self.inbound.is_empty() => {}
                     Poll::Ready(Err(error)) if !is_transient(&error) => {
                         if self.on_receive_error(error)? {

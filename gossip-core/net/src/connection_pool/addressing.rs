@@ -52,6 +52,7 @@ impl Pool {
         }
         if has_datagram && let Some(peer) = self.peers.get_mut(&name) {
             peer.path.on_stream_received(now);
+            peer.was_dialable &= peer.failures == 0;
         }
         self.update(now, id, |connection| {
             connection.decoder = decoder;
@@ -111,6 +112,7 @@ impl Pool {
         if let Some(peer) = self.peer(now, name) {
             if peer.dial.take_if(|dial| *dial == id).is_some() {
                 peer.failures = 0;
+                peer.was_dialable = true;
                 peer.instance = Some(preamble.instance);
             }
             if is_proven || peer.proven.is_empty() {

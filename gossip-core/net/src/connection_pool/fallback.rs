@@ -16,6 +16,9 @@ const CHECK_PROBES: u32 = 8;
 const MIN_CHECK_SPACING: Duration = Duration::from_millis(100);
 /// For how many intervals a datagram counts as recent.
 const RECENT_INTERVALS: u32 = 10;
+/// For how many intervals refused UDP is remembered. A peer behind NAT cannot cancel it, because
+/// its datagrams come from another address.
+const REFUSAL_INTERVALS: u32 = 2;
 /// For how many intervals every probe must be answered to return to UDP the first time.
 const RECOVERY_INTERVALS: u32 = 3;
 /// Each relapse doubles the time for which UDP must work.
@@ -54,6 +57,8 @@ pub(super) struct Path {
     heard: Option<Instant>,
     /// When the first datagram since then was sent.
     unanswered: Option<Instant>,
+    /// When a datagram was last refused since then.
+    pub(super) refused: Option<Instant>,
     /// When a datagram last arrived over a stream, which shows that the peer doubts UDP.
     prompted: Option<Instant>,
     /// The token of the unanswered probes.
@@ -72,6 +77,17 @@ impl Path {
     pub(super) const fn on_udp_received(&mut self, now: Instant) {
         self.heard = Some(now);
         self.unanswered = None;
+        self.refused = None;
+    }
+
+    pub(super) fn is_refused(&self, now: Instant, interval: Duration) -> bool {
+        let age = self.refused.map(|at| now.saturating_since(at));
+        age.is_some_and(|age| age < interval.saturating_mul(REFUSAL_INTERVALS))
+    }
+
+    /// Whether the path has fallen back, or the peer was last heard over a stream.
+    pub(super) fn uses_stream(&self) -> bool {
+        matches!(self.state, PathState::Stream(_)) || self.prompted > self.heard
     }
 
     pub(super) const fn on_stream_received(&mut self, now: Instant) {

@@ -45,6 +45,8 @@ pub(super) struct Peer {
     /// The number of consecutive failed connection attempts.
     pub(super) failures: u32,
     pub(super) dial_after: Instant,
+    /// Whether it has accepted a connection, and has not been heard on a stream after a failed one.
+    pub(super) was_dialable: bool,
     /// The ticket to present when dialling, or zero.
     pub(super) ticket: u64,
     /// The instance number of the latest preamble that named the address.
@@ -73,6 +75,7 @@ impl Peer {
             waiting: Queue::default(),
             failures: 0,
             dial_after: now,
+            was_dialable: false,
             ticket: 0,
             instance: None,
             alias: None,

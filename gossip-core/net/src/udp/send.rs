@@ -8,6 +8,8 @@ use gossip_core::adapter::transport::Datagrams;
 use quinn_udp::{Transmit, UdpSocketState};
 use socket2::Socket;
 
+use super::error_queue::ErrorQueue;
+
 /// A segmented send must fit one IP packet, with the headers of either IP version.
 const MAX_SEGMENTED_BYTES: usize = 65_000;
 
@@ -52,7 +54,12 @@ impl Sender {
     }
 
     /// Sends the first datagram, and as many more as fit the same call. Returns their number.
-    pub(super) fn send(&mut self, socket: &Socket, datagrams: &Datagrams) -> io::Result<usize> {
+    pub(super) fn send(
+        &mut self,
+        socket: &Socket,
+        errors: &mut ErrorQueue,
+        datagrams: &Datagrams,
+    ) -> io::Result<usize> {
         let Some((to, first)) = datagrams.get(0) else {
             return Ok(0);
         };
@@ -67,7 +74,7 @@ impl Sender {
                 segment_size: Some(first.len()),
                 src_ip: None,
             };
-            match offload.try_send(socket.into(), &transmit) {
+            match errors.send(socket, || offload.try_send(socket.into(), &transmit)) {
                 Ok(()) => {
                     self.is_offloading.store(true, Relaxed);
                     return Ok(count);
@@ -76,14 +83,14 @@ impl Sender {
                 // The driver may lack offload, or the segments may exceed the MTU. If a plain send
                 // fails too, offload is not the cause.
                 Err(_) => {
-                    socket.send_to(first, &to.into())?;
+                    errors.send(socket, || socket.send_to(first, &to.into()))?;
                     self.pause = OFFLOAD_PAUSE_DATAGRAMS;
                     self.is_offloading.store(false, Relaxed);
                     return Ok(1);
                 }
             }
         }
-        socket.send_to(first, &to.into())?;
+        errors.send(socket, || socket.send_to(first, &to.into()))?;
         self.pause = self.pause.saturating_sub(1);
         Ok(1)
     }

@@ -17,6 +17,8 @@ use std::time::{Duration, Instant};
 
 use socket2::Socket;
 
+use super::error_queue::ErrorQueue;
+
 /// How long the buffer may accept nothing before it counts as stalled. Until then a full buffer is
 /// ordinary backpressure from a slow interface.
 const STALL_TIMEOUT: Duration = Duration::from_millis(100);
@@ -46,6 +48,8 @@ pub(super) struct Stall {
     opens: Instant,
     /// Whether a datagram is waiting for that time.
     is_waiting: bool,
+    /// Whether the reactor cannot wait for the socket, so that it is tried at every timer tick.
+    pub(super) needs_polling: bool,
     hosts: HashMap<IpAddr, Host>,
     /// Tests lower this to the limit of other systems.
     pub(super) max_buffer_bytes: usize,
@@ -63,6 +67,7 @@ impl Stall {
         Self {
             opens: now + STALL_TIMEOUT,
             is_waiting: false,
+            needs_polling: false,
             hosts: HashMap::new(),
             max_buffer_bytes: MAX_SEND_BUFFER_BYTES,
         }
@@ -70,7 +75,10 @@ impl Stall {
 
     /// When to offer the waiting datagram again.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.is_waiting.then_some(self.opens)
+        self.is_waiting.then(|| match self.needs_polling {
+            true => Instant::now(),
+            false => self.opens,
+        })
     }
 
     /// Notes the sources of received datagrams. It also clears a deadline that has passed, because
@@ -90,6 +98,7 @@ impl Stall {
         &mut self,
         now: Instant,
         socket: &Socket,
+        errors: &mut ErrorQueue,
         to: SocketAddr,
         payload: &[u8],
     ) -> Poll<io::Result<()>> {
@@ -110,11 +119,11 @@ impl Stall {
             return Poll::Ready(Err(buffer_full()));
         };
         socket.set_send_buffer_size(size / GRANTED_PER_REQUESTED)?;
-        let result = socket.send_to(payload, &to.into());
+        let result = errors.send(socket, || socket.send_to(payload, &to.into()));
         socket.set_send_buffer_size(normal / GRANTED_PER_REQUESTED)?;
         Poll::Ready(match result {
             Err(error) if error.kind() == ErrorKind::WouldBlock => Err(buffer_full()),
-            result => result.map(drop),
+            result => result,
         })
     }
 

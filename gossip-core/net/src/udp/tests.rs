@@ -1,5 +1,8 @@
 //! The UDP transport on loopback, with and without offload.
 
+#[cfg(target_os = "linux")]
+mod refusals;
+
 use std::io::ErrorKind;
 use std::net::{TcpListener, TcpStream};
 use std::task::Waker;

@@ -56,6 +56,17 @@ pub trait Transport: Send {
         datagrams: &mut Datagrams,
     ) -> Poll<io::Result<()>>;
 
+    /// Takes the next destination whose port was found closed, for
+    /// [`Node::handle_refusal`](crate::Node::handle_refusal), which says what counts. By default
+    /// there is none, and a dead process is detected by its silence.
+    ///
+    /// The node asks after each [`poll_receive`](Self::poll_receive), before it handles that batch.
+    /// Wake the event loop for a refusal that is found at another time. Never report one after a
+    /// newer datagram from that peer.
+    fn poll_refusal(&mut self) -> Option<SocketAddr> {
+        None
+    }
+
     /// When to call [`poll_receive`](Self::poll_receive) even if nothing wakes the event loop. The
     /// resolution is 1 ms.
     fn deadline(&self) -> Option<Instant> {
