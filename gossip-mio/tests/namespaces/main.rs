@@ -23,6 +23,7 @@ mod fleet;
 mod harness;
 mod network;
 mod procedures;
+mod refusals;
 mod topologies;
 mod transports;
 
@@ -50,6 +51,8 @@ const NAT: &str = "nft 'add table ip nat; \
     add chain ip nat out { type nat hook postrouting priority 100; }; add rule ip nat out masquerade'";
 const FILTER: &str = "nft 'add table inet firewall; \
     add chain inet firewall inbound { type filter hook input priority 0; }'";
+const REJECT: &str = "nft 'add rule inet firewall inbound numgen inc mod 3 0 reject'";
+const CHILDREN: &str = "test -e /proc/thread-self/children";
 const SHAPING: &str = "tc qdisc add dev eth0 root tbf rate 1mbit burst 32kb latency 50ms";
 const IPV6: &str = "ip address add fd00::1/64 dev lo";
 const HOSTS: &str = "mount --bind /dev/null /etc/hosts";
@@ -71,6 +74,16 @@ const TESTS: &[Test] = &[
     ("udp_outage_of_one_node_in_ten", &[FILTER], transports::udp_outage),
     #[cfg(target_os = "linux")]
     ("smoltcp_board_beside_dead_hosts", &["ip tuntap add tap0 mode tap"], board::dead_hosts),
+    ("refusals_of_tcp_spare_a_udp_member", &[], || refusals::one_protocol("udp")),
+    ("refusals_of_udp_spare_a_tcp_member", &[], || refusals::one_protocol("tcp")),
+    ("refusals_of_udp_spare_an_auto_member", &[FILTER, REJECT], refusals::rejected_udp),
+    ("refusals_spare_a_member_that_only_dials", &[FILTER, REJECT], refusals::undialable_member),
+    ("refusals_spare_a_restarted_member", &[], refusals::restarts),
+    ("refusals_spare_a_member_that_answers", &[FILTER, REJECT], refusals::member_that_answers),
+    ("refusals_exclude_reset_connections", &[FILTER, REJECT], refusals::reset_connections),
+    ("refusals_by_one_firewall_spare_the_others", &[FILTER, REJECT], || refusals::rejecting_firewall("udp")),
+    ("refusals_by_one_firewall_spare_the_others_over_tcp", &[FILTER, REJECT], || refusals::rejecting_firewall("tcp")),
+    ("refusals_cause_no_fault_or_busy_loop", &[CHILDREN], refusals::dead_peer),
     ("low_path_mtu_over_tcp", &[FILTER], transports::low_path_mtu),
     ("large_datagrams_are_never_fragmented", &[IPV6], transports::large_datagrams),
     ("lag_behind_a_slow_link", &[SHAPING], transports::lag),

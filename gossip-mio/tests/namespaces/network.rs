@@ -92,10 +92,15 @@ impl Host {
 
     /// Drops the incoming packets that match an nftables expression. Their senders see no error.
     pub(crate) fn drop_incoming(&self, packets: &str) {
+        self.filter_incoming(&format!("{packets} drop"));
+    }
+
+    /// Adds an nftables rule for incoming packets.
+    pub(crate) fn filter_incoming(&self, rule: &str) {
         self.run(&format!(
             "nft 'add table inet firewall
             add chain inet firewall inbound {{ type filter hook input priority 0; }}
-            add rule inet firewall inbound {packets} drop'"
+            add rule inet firewall inbound {rule}'"
         ));
     }
 

@@ -13,7 +13,7 @@ const MAX_OUTBOUND: usize = 16;
 /// The gossip port 7946, as `/proc/net/tcp` prints it.
 const PORT_IN_HEX: &str = "1F0A";
 
-fn two_hosts() -> (Host, Host) {
+pub(crate) fn two_hosts() -> (Host, Host) {
     let (peers, host) = (Host::new("peers"), Host::new("host"));
     host.connect("eth0", &["10.0.0.2/24"], &peers, &["10.0.0.1/24"]);
     (peers, host)
@@ -30,7 +30,7 @@ pub(crate) fn flat_network(mode: Mode) {
     exercise(mode, &peers, &host, flags);
 }
 
-fn await_all_up(agents: &[Agent]) {
+pub(crate) fn await_all_up(agents: &[Agent]) {
     for agent in agents {
         until("all members are up", || {
             agent.json("status")["members"]["up"] == agents.len()
@@ -39,7 +39,7 @@ fn await_all_up(agents: &[Agent]) {
 }
 
 #[track_caller]
-fn assert_replicates(writer: &Agent, agents: &[Agent], key: &str) {
+pub(crate) fn assert_replicates(writer: &Agent, agents: &[Agent], key: &str) {
     assert!(writer.succeeds(&format!("put {key}=1")));
     for agent in agents {
         until(key, || agent.succeeds(&format!("get {key}")));
@@ -47,7 +47,7 @@ fn assert_replicates(writer: &Agent, agents: &[Agent], key: &str) {
 }
 
 #[track_caller]
-fn assert_nobody_was_down(agents: &[Agent]) {
+pub(crate) fn assert_nobody_was_down(agents: &[Agent]) {
     for agent in agents {
         let verdicts = agent.logged("member_down");
         assert!(verdicts.is_empty(), "{verdicts:?}");
