@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use conformance::sim::network::Delay;
-use conformance::sim::{Action, HostId, Time, WallClock, World};
+use conformance::sim::{Action, HostId, Refusals, Time, WallClock, World};
 use conformance::suite::{self, Ability, Adapter, NoEvent, Spec, StartError};
 use gossip_core::{Command, CommandError, Event, Node, Standing};
 
@@ -88,6 +88,7 @@ impl Adapter for Simulated {
     fn start(&self, spec: Spec) -> Result<(Handle, Events), StartError> {
         let mut state = self.lock();
         let host = state.world.add(&spec.name, spec.config)?;
+        state.world.set_refusals(host, Refusals::WhileStopped);
         state.perform(Action::Start(host));
         let own = |node: &Node| node.member(node.id()).map(|member| member.address());
         let address = state.node(host).and_then(own).ok_or("it did not start")?;
@@ -108,6 +109,10 @@ impl Adapter for Simulated {
             (Ability::Backlog, "the simulator drains events immediately"),
             (Ability::Ownership, "the simulator owns its nodes"),
         ]
+    }
+
+    fn reports_refusals(&self) -> bool {
+        true
     }
 
     fn hold_up(&self, handle: &Handle, time: Duration) {

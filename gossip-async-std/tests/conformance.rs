@@ -33,6 +33,10 @@ impl Adapter for AsyncStd {
         Some(&self.0)
     }
 
+    fn reports_refusals(&self) -> bool {
+        true
+    }
+
     fn calls(&self) -> Option<GetCalls<Handle>> {
         Some(|handle| handle)
     }

@@ -30,6 +30,10 @@ impl Adapter for Mio {
         Some(&self.0)
     }
 
+    fn reports_refusals(&self) -> bool {
+        true
+    }
+
     fn calls(&self) -> Option<GetCalls<Handle>> {
         Some(|handle| handle)
     }

@@ -52,6 +52,10 @@ impl Adapter for Runtime {
         Ok((Handle(handle), Events(*self, events)))
     }
 
+    fn reports_refusals(&self) -> bool {
+        true
+    }
+
     fn calls(&self) -> Option<GetCalls<Handle>> {
         Some(|handle| handle)
     }

@@ -91,6 +91,12 @@ pub trait Adapter: Send + Sync + Sized + 'static {
         None
     }
 
+    /// Whether its nodes learn of [refused traffic](Node::handle_refusal), as those with a built-in
+    /// transport do. If not, the case about refusals is skipped.
+    fn reports_refusals(&self) -> bool {
+        false
+    }
+
     /// Makes a node's socket full or writable. Called only with [`Ability::FullSocket`].
     fn set_room(&self, _handle: &Self::Handle, _room: Room) {}
 

@@ -210,12 +210,13 @@ pub fn run_each<A: Adapter, const N: usize>(adapters: [(&str, Make<A>); N]) -> !
 }
 
 /// The cases that [`run_variants`] runs by default over every transport.
-const SMOKE_CASES: [&str; 5] = [
+const SMOKE_CASES: [&str; 6] = [
     "nodes_find_each_other",
     "an_address_in_use_is_refused",
     "a_leave_is_reported_as_left_and_not_as_down",
     "every_useless_datagram_is_counted_by_reason",
     "a_blocked_write_is_resumed",
+    "a_closed_port_ends_the_pause_tolerance",
 ];
 
 /// Like [`run`], over several transports. By default it runs every case over [`Variant::Udp`] and

@@ -62,6 +62,10 @@ impl Adapter for NetAdapter {
         Some(gossip_net::Events::poll_event)
     }
 
+    fn reports_refusals(&self) -> bool {
+        true
+    }
+
     fn calls(&self) -> Option<GetCalls<NetHandle>> {
         Some(|handle| handle)
     }

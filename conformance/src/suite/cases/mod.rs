@@ -11,6 +11,7 @@ mod inputs;
 mod map;
 mod meeting;
 mod messages;
+mod refusals;
 mod requests;
 mod seeds;
 mod streams;
@@ -146,6 +147,11 @@ pub fn cases<A: Adapter>() -> Vec<Case<A>> {
         call("simple_writes_reach_other_members", basics::writes),
         call("members_have_estimated_distances", basics::distances),
         case("a_crash_is_reported_as_down", ends::crash),
+        case(
+            "a_closed_port_ends_the_pause_tolerance",
+            refusals::closed_port,
+        )
+        .unless(refusals::unsupported),
         case("a_restart_has_a_newer_generation", ends::restart),
         case("a_leave_is_reported_as_left_and_not_as_down", ends::leave),
         case("a_node_that_has_left_joins_again", ends::join_again),
