@@ -10,6 +10,7 @@ import os
 import shutil
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from functools import partial
 from math import isinf
 from statistics import median
@@ -20,8 +21,6 @@ from link_bench.base import BenchmarkError
 from link_bench.detection import SITUATIONS, Gossip, Outcome, Serf, Situation
 from link_bench.sandbox import run_isolated
 
-LONG_PAUSE_INTERVALS = 3.5
-
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
@@ -31,11 +30,16 @@ def parse_arguments() -> argparse.Namespace:
     add("rows", nargs="*", help=f"any of {rows} (default: all)")
     add("--baseline", type=executable, help="an agent to compare, with default settings")
     add("--runs", type=count, default=3, help="runs per cell (default: 3)")
+    add("--members", type=count, help="the size of every cluster, from 2 to 100")
+    add("--encrypt", action="store_true", help="give all agents a key")
     jobs = 4 * len(os.sched_getaffinity(0))
     add("--jobs", type=count, default=jobs, help="clusters at a time (default: 4 per core)")
     given = parser.parse_intermixed_args()
     if unknown := set(given.rows) - set(SITUATIONS):
         parser.error(f"unknown row {unknown.pop()}: use {rows}")
+    victims = max(SITUATIONS[row].victims for row in given.rows or SITUATIONS)
+    if given.members and not max(victims, 1) < given.members <= 100:
+        parser.error(f"these rows need --members from {max(victims, 1) + 1} to 100")
     if not shutil.which("serf"):
         parser.error("serf is not in PATH: install it")
     return given
@@ -56,14 +60,16 @@ def describe(situation: Situation, outcomes: list[Outcome]) -> str:
 
 def main() -> None:
     given = parse_arguments()
+    key = os.urandom(32) if given.encrypt else None
     sides: dict[str, Gossip | Serf] = {
-        "gossip": Gossip(given.program),
-        f"`acceptable_pause = {LONG_PAUSE_INTERVALS}`": Gossip(given.program, LONG_PAUSE_INTERVALS),
-        "Serf": Serf(),
+        "gossip": Gossip(given.program, key=key),
+        "`tolerant`": Gossip(given.program, "tolerant", key),
+        "Serf": Serf(key),
     }
     if given.baseline:
-        sides["Baseline"] = Gossip(given.baseline)
+        sides["Baseline"] = Gossip(given.baseline, key=key)
     situations = [SITUATIONS[row] for row in given.rows or SITUATIONS]
+    situations = [replace(it, members=given.members or it.members) for it in situations]
 
     def measure(situation: Situation, side: str) -> Outcome:
         outcome = run_isolated(partial(detection.measure, situation, sides[side]))

@@ -1,5 +1,6 @@
 """Failure detection in a cluster of agents whose hosts or network are in trouble."""
 
+import base64
 import json
 import os
 import random
@@ -10,6 +11,7 @@ import time
 from collections.abc import Iterable
 from dataclasses import dataclass
 from math import inf
+from pathlib import Path
 
 from .base import GOSSIP_PORT, BenchmarkError, now, run, wait_until
 from .hosts import Host, switched_hosts
@@ -28,14 +30,18 @@ FLAP_RUNNING_SECONDS = 5
 @dataclass(frozen=True)
 class Gossip:
     program: str
-    acceptable_pause: float | None = None
+    preset: str = "lan"
+    key: bytes | None = None
 
     def command(self, host: Host, seed: Host) -> list[str]:
         command = [self.program, "agent", "--json", "--name", host.name]
         command += ["--socket", f"/run/{host.name}.sock", "--bind", f"{host.ip}:{GOSSIP_PORT}"]
-        if self.acceptable_pause is not None:
-            command = ["env", f"GOSSIP_PROTOCOL_ACCEPTABLE_PAUSE={self.acceptable_pause}", *command]
-        return [*command, "--seed", f"{seed.ip}:{GOSSIP_PORT}"]
+        if self.key:
+            path = Path(f"/run/{host.name}.key")
+            path.touch(0o600)
+            path.write_text(self.key.hex())
+            command += ["--key-file", str(path)]
+        return ["env", f"GOSSIP_PRESET={self.preset}", *command, "--seed", f"{seed.ip}:{GOSSIP_PORT}"]
 
     def parse(self, line: str) -> tuple[str, bool] | None:
         """Returns the member that a log line reports, and whether it is up."""
@@ -44,9 +50,14 @@ class Gossip:
         return None if is_up is None else (event["name"], is_up)
 
 
+@dataclass(frozen=True)
 class Serf:
+    key: bytes | None = None
+
     def command(self, host: Host, seed: Host) -> list[str]:
         command = ["serf", "agent", "-node", host.name, "-bind", f"{host.ip}:{GOSSIP_PORT}"]
+        if self.key:
+            command += ["-encrypt", base64.b64encode(self.key).decode()]
         return [*command, "-retry-join", f"{seed.ip}:{GOSSIP_PORT}", "-retry-interval", "1s"]
 
     def parse(self, line: str) -> tuple[str, bool] | None:
@@ -104,10 +115,17 @@ class Situation:
     duty_cycle: tuple[float, float] | None = None
     loss_percent: int = 0
     stall_seconds: float = 0
+    # Only the link between the two halves of the cluster stalls.
+    has_racks: bool = False
+    # One member pauses once.
+    pause_seconds: float = 0
+    # The hosts of the victims stay connected, and refuse traffic.
+    host_lives: bool = False
 
 
 SITUATIONS = {
-    "crash": Situation("A crash"),
+    "kill": Situation("A process is killed", host_lives=True),
+    "crash": Situation("A host crashes"),
     "mass-crash": Situation("Seven of ten crash", victims=7),
     "loss": Situation("A crash at 20 % loss", loss_percent=20),
     "pausing": Situation("A crash; seven others pause for 2 s in every 3.5 s", duty_cycle=(2, 1.5)),
@@ -116,8 +134,11 @@ SITUATIONS = {
     "no-receive-3": Situation("One of three members cannot receive", members=3, blocked="daddr"),
     "no-send": Situation("A member cannot send", blocked="saddr"),
     "flapping": Situation("A member flaps three times, and crashes", flaps=3),
+    "pause-4": Situation("A member pauses for 4 s", victims=0, pause_seconds=4),
+    "racks-4": Situation("Two racks are cut for 4 s", victims=0, stall_seconds=4, has_racks=True),
     "stall-2": Situation("The switch stalls for 2 s", victims=0, stall_seconds=2),
     "stall-4": Situation("The switch stalls for 4 s", victims=0, stall_seconds=4),
+    "stall-6": Situation("The switch stalls for 6 s", victims=0, stall_seconds=6),
 }
 
 
@@ -177,7 +198,16 @@ def measure(situation: Situation, product: Gossip | Serf) -> Outcome:
     if situation.loss_percent:
         drop_incoming(members, f"numgen random mod 100 lt {situation.loss_percent}")
         time.sleep(LEAD_SECONDS)
-    if situation.stall_seconds:
+    if situation.pause_seconds:
+        members[0].pause(situation.pause_seconds, RECOVERY_SECONDS)
+    if situation.has_racks:
+        run("ip link add rack up type bridge")
+        rack = members[: len(members) // 2]
+        for bridge, seconds in ("rack", situation.stall_seconds), ("switch", RECOVERY_SECONDS):
+            script = "".join(f"link set {it.host.name} master {bridge}\n" for it in rack)
+            subprocess.run(["ip", "-batch", "-"], input=script, text=True, check=True)
+            time.sleep(seconds)
+    elif situation.stall_seconds:
         run("ip link set switch down")
         time.sleep(situation.stall_seconds)
         run("ip link set switch up")
@@ -189,6 +219,8 @@ def measure(situation: Situation, product: Gossip | Serf) -> Outcome:
     for victim in victims:
         if situation.blocked:
             drop_incoming(members, f"ip {situation.blocked} {victim.host.ip}")
+        elif situation.host_lives:
+            victim.process.kill()
         else:
             # A host without power sends neither ICMP errors nor TCP resets.
             run(f"ip link set {victim.host.name} nomaster")
