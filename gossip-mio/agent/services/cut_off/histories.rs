@@ -385,6 +385,17 @@ fn a_pool_fails_open_again_after_a_backend_has_returned_for_a_while() {
 }
 
 #[test]
+fn a_stall_does_not_bring_back_a_backend_that_has_just_crashed() {
+    let mut history = History::with_backends(1, 3);
+    history.cluster.crash(1);
+    history.pass(Duration::from_secs(6), |_| ());
+    history.cluster.cut_off([0]);
+    history.pass(Duration::from_secs(7), |it| {
+        assert_eq!(it.pools[0], [2, 3].into());
+    });
+}
+
+#[test]
 fn a_visitor_never_empties_a_pool() {
     let mut history = History::with_backends(3, 2);
     history.run(Step::Leave(2));

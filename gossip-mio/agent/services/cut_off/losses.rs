@@ -60,6 +60,9 @@ struct Lost {
     /// Whether its loss has yet to leave the agent in a minority.
     #[serde(skip)]
     is_pending: bool,
+    /// Whether it went down while no member answered, and the others are still to be judged.
+    #[serde(skip)]
+    is_undecided: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -113,8 +116,6 @@ pub(super) struct Losses {
     set: LostSet,
     /// The number of members that it kept at the last sample.
     last_kept: usize,
-    /// Whether members went down while none answered, and the others are still to be judged.
-    is_undecided: bool,
 }
 
 impl Losses {
@@ -129,7 +130,6 @@ impl Losses {
             last_verdict: None,
             set: LostSet::default(),
             last_kept: 0,
-            is_undecided: false,
         }
     }
 
@@ -167,7 +167,11 @@ impl Losses {
         }
         self.peak = self.peak.max(self.up.len());
         self.review_minority(node);
-        self.is_undecided = self.up.len() > 1 && node.unwitnessed_losses() > 0;
+        if self.up.len() <= 1 || node.unwitnessed_losses() == 0 {
+            for lost in self.set.lost.values_mut() {
+                lost.is_undecided = false;
+            }
+        }
     }
 
     fn refresh(&mut self, now: Instant, node: &Node) {
@@ -202,8 +206,10 @@ impl Losses {
                 state: State::Down(now),
                 is_recent: true,
                 is_pending: true,
+                is_undecided: true,
             });
             entry.is_recent = true;
+            entry.is_undecided = true;
         }
         let mut by_age = Vec::from_iter(lost.iter().map(|(id, it)| (it.is_recent, it.state, *id)));
         by_age.sort_unstable();
@@ -280,7 +286,7 @@ impl Losses {
 
     /// The members whose verdicts wait, because the remaining ones either answer or go down next.
     pub(super) fn undecided(&self) -> impl Iterator<Item = &MemberSnapshot> {
-        let waiting = (self.set.lost.values()).filter(|it| self.is_undecided && it.is_recent);
+        let waiting = (self.set.lost.values()).filter(|it| it.is_undecided && it.is_recent);
         waiting.map(|it| &it.member)
     }
 
