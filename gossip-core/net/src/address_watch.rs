@@ -40,6 +40,15 @@ const WARNING_PERIOD: Duration = Duration::from_secs(60);
 /// The time that members get to reach a new address before the first warning.
 const TRIAL_WARNING_DELAY: Duration = Duration::from_secs(10);
 
+/// The order of trials. A host that has lost only its routes may still receive at home.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Attempt {
+    First,
+    Home,
+    /// The routed address again, so that peers look for a silent node there.
+    Last,
+}
+
 #[derive(Debug)]
 pub(crate) struct AddressWatch {
     local: SocketAddr,
@@ -47,6 +56,7 @@ pub(crate) struct AddressWatch {
     state: State,
     /// Set while `state` needs one.
     trial: Option<Trial>,
+    attempt: Attempt,
     /// The inputs of the latest decision.
     peers: Peers,
     facts: Facts,
@@ -100,6 +110,7 @@ impl AddressWatch {
             interval: config.node.interval,
             state: State::new(mode, first.clone()),
             trial: None,
+            attempt: Attempt::First,
             peers: Peers::default(),
             facts: Facts::default(),
             advertised,
@@ -133,11 +144,11 @@ impl AddressWatch {
             if mem::take(&mut self.is_moving) && !self.is_overridden {
                 self.advertise(now, node, own);
             }
-            let period = self.check_period();
-            if let Some(trial) = &mut self.trial {
+            if self.trial.is_some() {
                 let is_local = |ip| self.state.is_local(ip, &self.facts);
-                let neighbours = Neighbours::of(node, self.interval, is_local);
-                trial.update(neighbours, period, self.interval);
+                let neighbours =
+                    Neighbours::of(node, self.state.address(), self.interval, is_local);
+                self.update_trial(neighbours, network);
             }
         }
         self.report(now)
@@ -149,7 +160,7 @@ impl AddressWatch {
             && self.facts.interface(self.advertised).is_some()
             && !self.state.is_local(from, &self.facts)
         {
-            trial.has_received.set(true);
+            trial.on_received(from);
         }
     }
 
@@ -208,6 +219,28 @@ impl AddressWatch {
         self.next_check = now.saturating_add(self.check_period());
     }
 
+    /// Moves on to the next address, if there is one, when the trial fails.
+    fn update_trial(&mut self, neighbours: Neighbours, network: &impl Network) {
+        let period = self.check_period();
+        let Some(trial) = &mut self.trial else {
+            return;
+        };
+        let before = trial.outcome;
+        trial.update(neighbours, period, self.interval);
+        if trial.outcome == before || self.is_overridden {
+            return;
+        }
+        let next = match (self.attempt, trial.outcome) {
+            (Attempt::First, Outcome::Failed) => Attempt::Home,
+            (Attempt::Home, Outcome::Failed) => Attempt::Last,
+            (Attempt::Last, _) => Attempt::First,
+            _ => return,
+        };
+        self.attempt = next;
+        self.decide(network);
+        self.attempt = if self.is_moving { next } else { Attempt::First };
+    }
+
     const fn check_period(&self) -> Duration {
         match self.state.is_guess() {
             true => GUESS_CHECK_PERIOD,
@@ -221,6 +254,7 @@ impl AddressWatch {
             return;
         };
         facts.is_encrypted = self.is_encrypted;
+        facts.prefers_home = self.attempt == Attempt::Home;
         if let Some(tls) = &self.tls {
             let all = facts.interfaces.iter().map(|it| it.ip);
             facts.uncertified = all.filter(|ip| !tls.covers(*ip)).collect();
@@ -231,6 +265,7 @@ impl AddressWatch {
             || next.address().ip != self.state.address().ip
         {
             self.trial = next.needs_trial().then(Trial::default);
+            self.attempt = Attempt::First;
         }
         self.state = next;
         self.facts = facts;

@@ -160,8 +160,8 @@ fn reports_loss(agent: &Agent) -> bool {
     agent.stdout("status").contains("has lost")
 }
 
-/// An encrypted host falls back to a default route through NAT. Later, its peer gets a route back.
-pub(crate) fn fallback_behind_nat(flags: &str) {
+/// A site with keys, whose host also has a default route through NAT, and the router for that.
+fn site_with_nat() -> (Site, Host) {
     let (site, router) = (Site::new(V4), Host::router("router"));
     site.start_vpn("vpn0", 1);
     (site.host).connect("wlan0", &["10.8.0.1/24"], &router, &["10.8.0.9/24"]);
@@ -175,6 +175,12 @@ pub(crate) fn fallback_behind_nat(flags: &str) {
         add rule ip nat out oifname lan0 masquerade'",
     );
     site.host.run(&format!("{GOSSIP} keygen /run/keys"));
+    (site, router)
+}
+
+/// An encrypted host falls back to a default route through NAT. Later, its peer gets a route back.
+pub(crate) fn fallback_behind_nat(flags: &str) {
+    let (site, _) = site_with_nat();
     let flags = format!("--key-file /run/keys {flags}");
     let b = Agent::start(&site.peer, "b", &format!("--bind 10.9.0.2:7946 {flags}"));
     let a = site.start(&site.host, "a", &format!("--seed 10.9.0.2 {flags}"));
@@ -192,6 +198,57 @@ pub(crate) fn fallback_behind_nat(flags: &str) {
 
     site.peer.run("ip route add default via 10.7.0.9");
     b.await_status("a", "up");
+    until("the loss is over", || !reports_loss(&a));
+}
+
+/// Two hosts fall back to one subnet behind NAT, where they reach each other.
+pub(crate) fn shared_nat() {
+    let ((site, router), other) = (site_with_nat(), Host::new("other"));
+    other.connect("vpn1", &["10.9.1.1/16"], &site.peer, &["10.9.1.2/24"]);
+    other.connect("wlan1", &["10.8.0.3/24"], &router, &["10.8.0.2/31"]);
+    other.run("ip route add default via 10.8.0.2");
+    site.host.run("ip route add 10.9.1.0/24 via 10.9.0.2");
+    for gateway in [&router, &site.peer] {
+        gateway.sysctl("ipv4/ip_forward", 1);
+        gateway.sysctl("ipv4/conf/all/proxy_arp", 1);
+    }
+    let flags = "--key-file /run/keys --seed 10.9.0.2";
+    let b = Agent::start(&site.peer, "b", &format!("--bind 10.9.0.2:7946 {flags}"));
+    let a = site.start(&site.host, "a", flags);
+    let c = site.start(&other, "c", flags);
+    site.await_contact(&a, &b, 1);
+    c.await_status("a", "up");
+
+    site.peer.run("ip link delete vpn0; ip link delete vpn1");
+    until("both are down at their new addresses", || {
+        let members = [("a", "10.8.0.1:7946"), ("c", "10.8.0.3:7946")];
+        members.into_iter().all(|(name, address)| {
+            let member = b.json(&format!("member {name}"));
+            member["address"] == address && member["status"] == "down"
+        })
+    });
+    let returns = b.logged("member_up").len();
+    a.await_rounds(60);
+    assert_eq!(b.logged("member_up").len(), returns);
+    assert!(reports_loss(&a) && reports_loss(&c));
+}
+
+/// A host loses only its route to the peer. It sends through NAT, and receives at its first address.
+pub(crate) fn lost_route_beside_nat() {
+    let (site, _) = site_with_nat();
+    for link in ["all", "vpn0"] {
+        site.host.sysctl(&format!("ipv4/conf/{link}/rp_filter"), 0);
+    }
+    let flags = "--key-file /run/keys --seed 10.9.0.2 --seed 10.9.0.1";
+    let b = Agent::start(&site.peer, "b", &format!("--bind 10.9.0.2:7946 {flags}"));
+    let a = site.start(&site.host, "a", flags);
+    site.await_contact(&a, &b, 1);
+
+    site.host.run("ip route delete 10.9.0.0/24");
+    until("a tries its other address", || {
+        b.json("member a")["address"] == "10.8.0.1:7946"
+    });
+    site.await_contact(&a, &b, 1);
     until("the loss is over", || !reports_loss(&a));
 }
 

@@ -8,6 +8,7 @@
 //!    matches peers that are not behind it, so it would show their data to a new gateway.
 //!    A gateway is not new if a member is up in its subnet, and no peer had a specific route.
 //! 3. While it is gone, a detected address follows the routes to the peers, if 2 permits them.
+//!    If peers do not reach it there, the node tries an address that it still has at home.
 //! 4. If the address is gone too, or 2 holds back a member, the node reports the loss.
 //! 5. A detected address is a guess until peers show where home is. Without seeds, home is the
 //!    earliest advertised address at which a member reaches the node, so that later members cannot
@@ -97,6 +98,7 @@ impl State {
         next.is_home_gone = next.finds_home_gone(facts);
         let address = match self.mode {
             Mode::Fixed => None,
+            Mode::Detected if facts.prefers_home => next.home_address(facts).or(next.refuge(facts)),
             Mode::Detected if next.is_home_gone => next.refuge(facts).or(next.home_address(facts)),
             Mode::Detected | Mode::Interface => next.home_address(facts),
         };

@@ -105,6 +105,8 @@ pub(super) struct Facts {
     pub(super) members: Vec<Member>,
     pub(super) witness: Option<Route>,
     pub(super) is_encrypted: bool,
+    /// Whether members have failed to reach the address that leads to them.
+    pub(super) prefers_home: bool,
     /// The addresses that the node's TLS certificate lacks.
     pub(super) uncertified: Vec<IpAddr>,
 }

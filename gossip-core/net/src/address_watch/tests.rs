@@ -96,26 +96,33 @@ impl Fixture {
         is_sent || self.watch.may_send(self.now, ip(to), host)
     }
 
-    /// Runs several checks with one neighbour. Returns whether that still hears the node.
+    /// Runs checks with one neighbour until every trial has ended. Returns whether that still hears
+    /// the node.
     fn converse(&mut self, host: &impl Network, peer: &str, contact: Contact) -> bool {
+        self.converse_for(30, host, peer, contact)
+    }
+
+    fn converse_for(
+        &mut self,
+        checks: u32,
+        host: &impl Network,
+        peer: &str,
+        contact: Contact,
+    ) -> bool {
         let id = NodeId::of(&Name::new("b").unwrap());
-        for _ in 0..6 {
+        for _ in 0..checks {
             let is_answering = self.may_send_on(host, peer) && contact != Contact::None;
             if is_answering || contact == Contact::Both {
                 self.watch.on_received(ip(peer));
             }
             self.heartbeats += u64::from(is_answering && contact == Contact::Both);
             let heartbeats = Vec::from_iter(is_answering.then_some((id, Some(self.heartbeats))));
-            if let Some(trial) = &mut self.watch.trial {
-                trial.update(
-                    Neighbours {
-                        heartbeats,
-                        is_answering,
-                    },
-                    CHECK_PERIOD,
-                    self.config.node.interval,
-                );
-            }
+            let neighbours = Neighbours {
+                heartbeats,
+                is_answering,
+                ..Neighbours::default()
+            };
+            self.watch.update_trial(neighbours, host);
         }
         self.may_send_on(host, peer) && contact != Contact::None
     }
@@ -126,6 +133,32 @@ impl Fixture {
 
     fn reports_loss(&mut self) -> bool {
         self.watch.report(self.now).is_some()
+    }
+}
+
+#[test]
+fn a_heartbeat_just_after_a_move_does_not_confirm_the_address() {
+    let (host, peer) = (&Mock(PUBLIC), "10.0.0.2");
+    let mut node = Fixture::start(BOTH, None, &[peer]);
+    node.encrypt(true);
+    node.check_on(host, &[peer]);
+    node.converse_for(2, host, peer, Contact::Both);
+    assert!(node.reports_loss());
+    assert!(!node.converse_for(2, host, peer, Contact::Outbound));
+}
+
+/// Loss and a one-way outage also stop the heartbeats of a neighbour that is still heard.
+#[test]
+fn an_address_that_was_reached_outlasts_a_gap_in_heartbeats() {
+    let (host, peer) = (&Mock(PUBLIC), "10.0.0.2");
+    for (before, is_kept) in [(Contact::None, false), (Contact::Both, true)] {
+        let mut node = Fixture::start(BOTH, None, &[peer]);
+        node.encrypt(true);
+        node.check_on(host, &[peer]);
+        node.converse(host, peer, before);
+        assert_eq!(node.converse_for(6, host, peer, Contact::Outbound), is_kept);
+        assert_eq!(node.reports_loss(), !is_kept);
+        assert!(!node.converse(host, peer, Contact::Outbound));
     }
 }
 

@@ -282,6 +282,36 @@ fn a_node_is_up_only_at_an_address_that_works() {
 }
 
 #[test]
+fn a_node_that_has_lost_only_its_route_tries_both_addresses() {
+    const HOME: &str = "10.6.0.3";
+    const ROUTED: &str = "10.8.0.3";
+    for (at_home, expected) in [(Contact::Both, HOME), (Contact::Outbound, ROUTED)] {
+        let mut host = Host::draw(&mut Random(0));
+        for (link, (address, path)) in
+            (host.links.iter_mut()).zip([(HOME, Path::Specific), (ROUTED, Path::Default)])
+        {
+            *link = Link {
+                name: address,
+                address,
+                path,
+                has_address: true,
+                has_route: true,
+                ..*link
+            };
+        }
+        let mut node = Fixture::start_on(&host, None, &[PEER]);
+        node.encrypt(true);
+        host.links[0].has_route = false;
+        assert_eq!(node.check_on(&host, &[PEER]), ip(ROUTED));
+        assert!(node.converse_for(3, &host, PEER, Contact::Outbound));
+        assert_eq!(node.check_on(&host, &[PEER]), ip(HOME));
+        assert_eq!(node.converse(&host, PEER, at_home), expected == HOME);
+        assert_eq!(node.check_on(&host, &[PEER]), ip(expected));
+        assert_eq!(node.reports_loss(), expected == ROUTED);
+    }
+}
+
+#[test]
 fn a_seedless_node_keeps_an_address_at_which_members_reach_it() {
     const HOST: &str = "wan=192.0.2.1 vpn=10.0.0.1 lab=10.0.1.1";
     const OWN: [&str; 3] = ["192.0.2.1", "10.0.0.1", "10.0.1.1"];
