@@ -17,7 +17,6 @@ use super::loss::probe_timeout;
 use super::machine::Failure;
 use super::observation::{Observation, last_heard};
 use crate::base::identity::NodeId;
-use crate::base::rng::below;
 use crate::base::time::{Instant, part};
 use crate::context::{Effects, Env, Members};
 use crate::model::member_log::attribute::VOTES;
@@ -331,7 +330,7 @@ fn is_up(record: &Record) -> bool {
     record.state() == MemberState::Live && record.reported() == Reported::Up
 }
 
-/// Pings the members of this datacenter from `offset` places after this node, and a random bridge
+/// Pings the members of this datacenter from `offset` places after this node, and the next bridge
 /// of another datacenter.
 fn ping_sample(env: &Env, members: &Members, effects: &mut Effects, offset: usize) {
     let table = &members.table;
@@ -348,9 +347,11 @@ fn ping_sample(env: &Env, members: &Members, effects: &mut Effects, offset: usiz
         effects.ping(*id);
     }
     let bridges = table.datacenters().bridges().live();
-    if let Some(id) = bridges.get(below(&mut effects.rng, bridges.len()))
-        && !table.share_datacenter(env.own_id, *id)
-    {
+    let next = bridges
+        .partition_point(|id| *id < env.own_id)
+        .saturating_add(offset / PINGS_PER_CHECK);
+    let mut in_turn = bridges.iter().cycle().skip(next).take(bridges.len());
+    if let Some(id) = in_turn.find(|id| !table.share_datacenter(env.own_id, **id)) {
         effects.ping(*id);
     }
 }
