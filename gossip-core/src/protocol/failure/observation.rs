@@ -22,16 +22,17 @@
 //! - The thresholds always correspond to the current window.
 //! - Flap damping doubles the timeouts at most [`MAX_FLAP_DOUBLINGS`] times.
 
+mod statistics;
+
 use core::net::SocketAddr;
 use core::time::Duration;
 
+pub use self::statistics::Heartbeats;
 use super::detector::{Detector, Thresholds, Window};
 use super::loss::{BURST_TIMEOUT, Loss, MAX_HEARING_INTERVALS};
 use super::timing::max_gap;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::origin::Origin;
-#[cfg(feature = "serde")]
-use crate::base::seconds;
 use crate::base::time::{Instant, nanos, part};
 use crate::context::Receiver;
 use crate::model::membership::{Record, Table};
@@ -49,30 +50,6 @@ const MAX_REORDERED_HEARTBEATS: u64 = 4;
 /// coming back up (rule F43). The first recovery has no effect, because a partition causes one for
 /// every member.
 const MAX_FLAP_DOUBLINGS: u32 = 2;
-
-/// Heartbeat statistics of an observed member, and the timeouts that follow from them.
-#[derive(Clone, Copy, Debug, PartialEq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[non_exhaustive]
-pub struct Heartbeats {
-    /// The mean inter-arrival time.
-    #[cfg_attr(feature = "serde", serde(rename = "mean_s", with = "seconds"))]
-    pub mean: Duration,
-    /// The standard deviation of the inter-arrival time, at least `min_deviation`.
-    #[cfg_attr(feature = "serde", serde(rename = "deviation_s", with = "seconds"))]
-    pub deviation: Duration,
-    /// The number of samples. Below eight, the mean and deviation also depend on `interval`.
-    pub samples: u32,
-    /// The time since the member's last message.
-    #[cfg_attr(feature = "serde", serde(rename = "silence_s", with = "seconds"))]
-    pub silence: Duration,
-    /// The silence after which the node suspects the member.
-    #[cfg_attr(feature = "serde", serde(rename = "suspect_after_s", with = "seconds"))]
-    pub suspect_after: Duration,
-    /// The silence after which the node votes against the member, unless it answers a ping.
-    #[cfg_attr(feature = "serde", serde(rename = "convict_after_s", with = "seconds"))]
-    pub convict_after: Duration,
-}
 
 /// The failure detector's state for one observed member.
 // Each heartbeat reads the id and deadline of every observation, so the fields up to the first
@@ -694,20 +671,6 @@ impl Observation {
                 Due::Nothing
             }
             _ => Due::Nothing,
-        }
-    }
-
-    /// Returns the member's heartbeat statistics and current silence.
-    pub(super) fn heartbeats(&self, detector: &Detector, now: Instant) -> Heartbeats {
-        let (mean, deviation) = detector.mean_and_deviation(&self.window);
-        let after = |threshold| self.crosses(threshold) - self.silent_from;
-        Heartbeats {
-            mean,
-            deviation,
-            samples: self.window.moments().count(),
-            silence: now - self.silent_from,
-            suspect_after: after(self.limits().suspect),
-            convict_after: after(self.limits().convict),
         }
     }
 
