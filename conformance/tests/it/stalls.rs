@@ -117,6 +117,22 @@ fn isolation_and_split_advice_do_not_wait_for_the_down_events() {
     }
 }
 
+#[test]
+#[ignore = "long"]
+fn a_flapping_neighbour_does_not_delay_isolation() {
+    for seed in 0..10 {
+        let mut cluster = Cluster::of(5).seed(seed).warm_up(70 * SECOND).form();
+        for _ in 0..4 {
+            cluster.pause(1);
+            cluster.pass(8 * SECOND);
+            cluster.resume(1);
+            cluster.pass(70 * SECOND);
+        }
+        cluster.isolate([0]);
+        cluster.until(4 * SECOND, |it| it.node(0).is_isolated());
+    }
+}
+
 /// Neither hears a neighbour, and each seems to vouch for the members that it observes.
 #[test]
 #[ignore = "long"]

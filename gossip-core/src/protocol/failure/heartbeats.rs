@@ -3,7 +3,7 @@
 use super::flaps;
 use super::loss::{Loss, MAX_HEARING_INTERVALS};
 use super::machine::{Failure, Sign};
-use super::observation::{Beat, Due, LivenessChange, Observation, position};
+use super::observation::{Beat, Due, Extent, LivenessChange, Observation, position};
 use super::verdict::finds_silent;
 use crate::api::event::{Event, SuspicionReason};
 use crate::base::identity::{Generation, NodeId};
@@ -343,18 +343,25 @@ impl Failure {
         at: usize,
         missing: u64,
     ) -> Due {
-        // In a stall, damping would delay `Isolated` beyond the verdict of the other side.
-        let is_shared = !self.stalls.is_stalled(env)
-            && (self.observations.get(at))
-                .is_some_and(|it| it.is_overdue() && self.is_silence_shared(env, it));
+        let is_shared = (self.observations.get(at))
+            .is_some_and(|it| it.is_overdue() && self.is_silence_shared(env, it));
         let Some(observation) = self.observations.get_mut(at) else {
             debug_assert!(false, "no observation is at this position");
             return Due::Nothing;
         };
-        if observation.deadline().is_none_or(|due| due > env.now) {
+        let is_due = |it: &Observation| it.deadline().is_some_and(|due| due <= env.now);
+        if self.stalls.is_stalled(env) {
+            observation.set_extent(Extent::Stall);
+        } else if is_due(observation) {
+            observation.set_extent(if is_shared {
+                Extent::Shared
+            } else {
+                Extent::Lone
+            });
+        }
+        if !is_due(observation) {
             return Due::Nothing;
         }
-        observation.set_shared(is_shared);
         let id = observation.id;
         // The member's own missing heartbeats do not count as loss, since they may never have been
         // sent.

@@ -106,10 +106,18 @@ struct Silence {
     has_restarted_burst: bool,
     /// Whether messages have arrived that were no evidence.
     has_messages: bool,
-    /// Whether some other members, but not all, stopped responding at the same time.
-    is_shared: bool,
+    extent: Extent,
     /// The silence that is still tolerated, if traffic to the member has been refused.
     after_refusal: Option<Duration>,
+}
+
+/// How many members stopped responding together, which selects the flap damping.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) enum Extent {
+    #[default]
+    Lone,
+    Shared,
+    Stall,
 }
 
 #[cfg(target_pointer_width = "64")]
@@ -513,20 +521,18 @@ impl Observation {
         self.damping.until = until;
     }
 
-    /// Records whether some other members, but not all, stopped responding at the same time.
-    pub(super) const fn set_shared(&mut self, is_shared: bool) {
-        self.silence.is_shared = is_shared;
+    pub(super) const fn set_extent(&mut self, extent: Extent) {
+        self.silence.extent = extent;
     }
 
     /// How many times flap damping doubles the timeouts of the current silence.
     fn doublings(&self) -> u8 {
-        match (
-            self.is_damped() && !self.is_refused(),
-            self.silence.is_shared,
-        ) {
-            (false, _) => 0,
-            (true, false) => self.damping.doublings,
-            (true, true) => self.damping.shared_doublings,
+        match self.silence.extent {
+            _ if !self.is_damped() || self.is_refused() => 0,
+            Extent::Lone => self.damping.doublings,
+            Extent::Shared => self.damping.shared_doublings,
+            // Damping would delay `Isolated` beyond the verdict of the other side.
+            Extent::Stall => 0,
         }
     }
 
