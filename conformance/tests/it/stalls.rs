@@ -133,6 +133,21 @@ fn a_flapping_neighbour_does_not_delay_isolation() {
     }
 }
 
+#[test]
+#[ignore = "long"]
+fn repeated_outages_stop_causing_verdicts() {
+    for nodes in [3, 6, 12] {
+        let mut cluster = Cluster::of(nodes).warm_up(70 * SECOND).form();
+        let downs = [(); 6].map(|()| {
+            stall(&mut cluster, 10 * SECOND);
+            cluster.pass(10 * SECOND);
+            cluster.count_events(|it| matches!(it, Event::MemberDown { .. }))
+        });
+        assert!(downs[0] > 0 && downs[2] == downs[5], "{downs:?}");
+        assert!(detection(&mut cluster, &[2]) < 4 * SECOND);
+    }
+}
+
 /// Neither hears a neighbour, and each seems to vouch for the members that it observes.
 #[test]
 #[ignore = "long"]

@@ -5,14 +5,11 @@
 
 use super::machine::Failure;
 use super::observation::{Damping, Observation};
+use super::timing::STEADY_INTERVALS;
 use crate::base::identity::NodeId;
 use crate::context::{Env, Members};
 use crate::model::membership::member::Record;
 use crate::model::membership::ownership::{FlapFields, Group};
-
-/// The number of heartbeat intervals for which a recovered member must not need its extended
-/// timeouts before they end.
-const STEADY_INTERVALS: u32 = 300;
 
 /// The permission to write a member's flap history: how often it went down and came back up.
 pub(crate) struct FlapKey(());

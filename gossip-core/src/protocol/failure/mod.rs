@@ -29,7 +29,7 @@
 //! | Own pauses | Queued messages | 0 | The pauses, plus 2 | `Observation::discount_pause` |
 //! | Ping burst | Sudden loss | 0.42 s | 0.5 s | `Observation::take_step` |
 //! | Congestion | Queued pongs | 0 | 8 per ping | `Congestion::rtt` |
-//! | Stall | A silent network | 0 | 6 | `Failure::may_withhold` |
+//! | Stall | A silent network | 0 | 6, or the flap damping | `Failure::may_withhold` |
 //!
 //! After a [refusal](refusals), 1.4 intervals replace `acceptable_pause`, phi, damping and the stall.
 //!

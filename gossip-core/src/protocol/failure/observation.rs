@@ -691,12 +691,19 @@ impl Observation {
     /// The detector bounds only the threshold. The loss tolerance is added to it, and damping
     /// doubles the sum up to [`MAX_FLAP_DOUBLINGS`] times.
     fn crosses(&self, threshold: Duration) -> Instant {
-        let factor = 1_u32
-            .checked_shl(u32::from(self.doublings()).min(MAX_FLAP_DOUBLINGS))
-            .unwrap_or(1);
         let silence = threshold.saturating_add(self.loss_tolerance);
-        self.silent_from + silence.saturating_mul(factor)
+        self.silent_from + damped(silence, self.doublings())
     }
+
+    /// The time by which this many doublings would delay the vote.
+    pub(super) fn damping_delay(&self, doublings: u8) -> Duration {
+        damped(self.thresholds.convict, doublings).saturating_sub(self.thresholds.convict)
+    }
+}
+
+fn damped(timeout: Duration, doublings: u8) -> Duration {
+    let factor = 1_u32.checked_shl(u32::from(doublings).min(MAX_FLAP_DOUBLINGS));
+    timeout.saturating_mul(factor.unwrap_or(1))
 }
 
 #[cfg(test)]

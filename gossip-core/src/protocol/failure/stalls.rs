@@ -6,7 +6,7 @@
 //!
 //! # Invariants
 //!
-//! - No vote or verdict is withheld for more than [`MAX_WITHHELD_INTERVALS`], even if stalls repeat.
+//! - No vote or verdict is withheld for more than [`Stalls::max_withheld`], even if stalls repeat.
 //! - Nothing is withheld about a member that was heard since the stall began, whose traffic is
 //!   refused, or that another member votes against.
 
@@ -16,6 +16,7 @@ use core::time::Duration;
 use super::loss::probe_timeout;
 use super::machine::Failure;
 use super::observation::{Observation, last_heard};
+use super::timing::STEADY_INTERVALS;
 use crate::base::identity::NodeId;
 use crate::base::time::{Instant, part};
 use crate::context::{Effects, Env, Members};
@@ -23,12 +24,12 @@ use crate::model::member_log::attribute::VOTES;
 use crate::model::member_log::log::Log;
 use crate::model::membership::{MemberState, Record, Reported};
 
-/// The maximum number of intervals for which a vote or a verdict is withheld.
-const MAX_WITHHELD_INTERVALS: u32 = 6;
+/// The number of intervals for which a vote or a verdict is withheld, without flap damping.
+const WITHHELD_INTERVALS: u32 = 6;
 
-/// The number of intervals for which a member stays lost without a verdict. Another node behind the
-/// same cut may release its votes a little later, and appears to vouch until then.
-const MAX_LOST_INTERVALS: u32 = MAX_WITHHELD_INTERVALS + 2;
+/// The number of further intervals for which a member stays lost without a verdict. Another node
+/// behind the same cut may release its votes a little later, and appears to vouch until then.
+const RELEASE_INTERVALS: u32 = 2;
 
 /// The number of members that a stalled node pings at a time. An answer shows that the network
 /// works, and that only the neighbours have failed.
@@ -47,6 +48,11 @@ pub(super) struct Stalls {
     latest: Option<Stall>,
     /// The members that would be down without it, and since when. Sorted by id.
     withheld: Vec<(NodeId, Instant)>,
+    /// For how long the latest stall may withhold anything.
+    max_withheld: Duration,
+    /// How many recent stalls have outlasted that time, and when they are forgotten (rule F43).
+    flaps: u8,
+    damped_until: Instant,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -103,7 +109,7 @@ impl Stalls {
     /// Starts the time for which the current stall may withhold anything.
     fn start_countdown(&mut self, env: &Env) {
         if let Some(stall) = &mut self.latest {
-            stall.expire_by(env.in_intervals(MAX_WITHHELD_INTERVALS));
+            stall.expire_by(env.now + self.max_withheld);
         }
     }
 
@@ -131,7 +137,7 @@ impl Failure {
             return false;
         };
         !stall.has_expired(env.now)
-            && env.now - since < env.intervals(MAX_WITHHELD_INTERVALS)
+            && env.now - since < self.stalls.max_withheld
             && is_up(record)
             && !self.observation(id).is_some_and(Observation::is_refused)
             && last_heard(&self.observations, record) < Some(stall.began)
@@ -175,7 +181,7 @@ impl Failure {
         withheld.retain(|(id, since)| {
             let is_unheard = |it| is_up(it) && last_heard(&self.observations, it) < Some(*since);
             members.table.get(*id).is_some_and(is_unheard)
-                && env.now - *since < env.intervals(MAX_LOST_INTERVALS)
+                && env.now < *since + self.stalls.max_withheld + env.intervals(RELEASE_INTERVALS)
                 && (self.finds_silent(*id) || self.may_withhold(env, members, *id, *since))
         });
         if !withheld.is_empty() {
@@ -195,6 +201,18 @@ impl Failure {
         if self.stall_begins_at(env).is_some_and(|at| at <= env.now)
             && neighbours.filter(|it| is_up(it)).count() >= 2
         {
+            if env.now >= self.stalls.damped_until {
+                self.stalls.flaps = 0;
+            }
+            let doublings = self.stalls.flaps.saturating_sub(1);
+            let delays = self
+                .observations
+                .iter()
+                .map(|it| it.damping_delay(doublings));
+            self.stalls.max_withheld = delays
+                .min()
+                .unwrap_or_default()
+                .max(env.intervals(WITHHELD_INTERVALS));
             self.stalls.latest = Some(Stall {
                 began: env.now,
                 ended: None,
@@ -254,7 +272,7 @@ impl Failure {
         if let Some(stall) = &self.stalls.latest {
             consider(stall.deadline);
             consider(stall.ended.is_none().then_some(stall.next_check));
-            let max = env.intervals(MAX_WITHHELD_INTERVALS);
+            let max = self.stalls.max_withheld;
             for observation in &self.observations {
                 consider(observation.silent_since().map(|since| since + max));
             }
@@ -312,6 +330,12 @@ impl Failure {
             return;
         };
         stall.ended = Some(env.now);
+        if stall.has_expired(env.now) {
+            self.stalls.flaps = self.stalls.flaps.saturating_add(1);
+        }
+        if env.now - stall.began > env.intervals(WITHHELD_INTERVALS) {
+            self.stalls.damped_until = env.in_intervals(STEADY_INTERVALS);
+        }
         // Links return one by one, and transports back off in proportion to the outage.
         stall.expire_by(env.now + (env.now - stall.began).saturating_mul(2));
         self.stalls.start_countdown(env);

@@ -14,6 +14,9 @@ pub(super) const UNREFUTED_INTERVALS: u32 = 12;
 /// The time after a message for which its sender counts as recently heard.
 pub(super) const HEARD_INTERVALS: u32 = 3;
 
+/// The time without a flap, actual or prevented, after which flap damping ends (rule F43).
+pub(super) const STEADY_INTERVALS: u32 = 300;
+
 /// An upper bound on the time between two heartbeats or rounds, whose timers have jitter.
 pub(super) fn max_gap(interval: Duration) -> Duration {
     interval.saturating_add(part(interval, 2))
