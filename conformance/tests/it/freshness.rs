@@ -112,11 +112,14 @@ fn delay_beside_silent_writer(interrupt: impl Fn(&mut Cluster)) -> Duration {
 #[ignore = "long"]
 fn a_silent_writer_delays_other_writes_by_one_bounded_timeout() {
     let undisturbed = delay_beside_silent_writer(|_| ());
-    let after_outage = delay_beside_silent_writer(|cluster| {
-        cluster.isolate([FAR]);
-        cluster.pass(20 * SECOND);
-        cluster.heal();
-        delay_far_member(cluster);
+    // Only the longest outage causes a verdict.
+    let after_outages = [5, 8, 20].map(|seconds| {
+        delay_beside_silent_writer(|cluster| {
+            cluster.isolate([FAR]);
+            cluster.pass(seconds * SECOND);
+            cluster.heal();
+            delay_far_member(cluster);
+        })
     });
     // The member cannot distinguish this from a slow response.
     let after_pause = delay_beside_silent_writer(|cluster| {
@@ -125,7 +128,9 @@ fn a_silent_writer_delays_other_writes_by_one_bounded_timeout() {
         cluster.resume(FAR);
     });
     assert!(undisturbed < SECOND, "{undisturbed:?}");
-    assert!(after_outage < 2 * SECOND, "{after_outage:?}");
+    for delay in after_outages {
+        assert!(delay < 2 * SECOND, "{after_outages:?}");
+    }
     assert!(after_pause < 5 * SECOND, "{after_pause:?}");
 }
 

@@ -62,6 +62,10 @@ impl Node {
             required_pings,
         );
         #[cfg(feature = "map")]
+        if self.failure.is_stalled(&self.env) {
+            self.shared_map.on_stalled_round();
+        }
+        #[cfg(feature = "map")]
         self.shared_map.renew_imports(
             &self.env,
             &self.members,

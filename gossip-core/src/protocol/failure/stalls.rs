@@ -119,6 +119,12 @@ impl Stalls {
 }
 
 impl Failure {
+    /// Whether this node hears no member, although it has pinged them.
+    #[cfg(feature = "map")]
+    pub(crate) fn is_stalled(&self, env: &Env) -> bool {
+        self.stalls.is_stalled(env)
+    }
+
     /// Whether a member would be down if this node did not withhold the verdict.
     pub(crate) fn is_verdict_withheld(&self, id: NodeId) -> bool {
         self.stalls.position(id).is_ok()

@@ -242,6 +242,11 @@ impl SharedMap {
         self.renew_pauses(env, members, effects);
     }
 
+    /// Handles a round in which this node hears no member. A response would measure the outage.
+    pub(crate) fn on_stalled_round(&mut self) {
+        self.offers.stop_timing();
+    }
+
     /// Handles the retransmission timeout of the delta in progress.
     pub(super) fn on_gap_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         self.receiving

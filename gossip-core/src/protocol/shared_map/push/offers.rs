@@ -162,6 +162,11 @@ impl Offers {
         }
     }
 
+    /// Takes no RTT sample from the requests that have been sent so far.
+    pub(crate) fn stop_timing(&mut self) {
+        self.first_requests.clear();
+    }
+
     /// Leaves the offers of a restarted member to repair and anti-entropy. It may no longer hold
     /// those versions, and each request to it would keep this node from asking others.
     pub(crate) fn on_restart(&mut self, member: NodeId) {
