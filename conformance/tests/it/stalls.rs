@@ -53,6 +53,18 @@ fn a_stall_of_up_to_six_seconds_marks_no_member_down() {
 
 #[test]
 #[ignore = "long"]
+fn a_node_whose_only_neighbour_is_its_bridge_outlasts_a_stall() {
+    for seed in 0..10 {
+        let options = Cluster::of(4).datacenters(&[2, 2]).seeds([0, 1]).seed(seed);
+        let mut cluster = options.each(|number, it| it.bridge = number < 2).form();
+        stall(&mut cluster, 6 * SECOND);
+        cluster.pass(20 * SECOND);
+        assert_eq!(cluster.downs(), BTreeSet::new(), "seed {seed}");
+    }
+}
+
+#[test]
+#[ignore = "long"]
 fn a_stall_may_begin_and_end_unevenly() {
     for (name, mut cluster) in clusters(&Config::lan()) {
         let nodes = cluster.numbers().count();

@@ -199,13 +199,10 @@ impl Failure {
     /// what has been withheld for long enough.
     pub(super) fn review_stall(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         self.stalls.reviewed_at = env.now;
-        let neighbours = self
-            .neighbours
-            .iter()
-            .filter_map(|id| members.table.get(*id));
-        // The silence of an only neighbour says nothing about the network.
+        let others = members.table.iter().filter(|it| it.id() != env.own_id);
+        // The silence of an only peer says nothing about the network.
         if self.stall_begins_at(env).is_some_and(|at| at <= env.now)
-            && neighbours.filter(|it| is_up(it)).count() >= 2
+            && others.filter(|it| is_up(it)).nth(1).is_some()
         {
             if env.now >= self.stalls.damped_until {
                 self.stalls.flaps = 0;
