@@ -231,6 +231,9 @@ pub struct Config {
     /// Whether a member is suspected without waiting for `acceptable_pause` if its host refuses
     /// traffic to its port. A dead process is then detected within two intervals, so a quick
     /// restart is reported as a failure too. Nodes may differ in it. Default false.
+    ///
+    /// A live member behind a rejecting firewall may go down as quickly, but learns that it is
+    /// isolated only after `acceptable_pause`. Delay a takeover of its work by that much more.
     pub trust_refusals: bool,
     /// How far another node's timestamp may be ahead of the local wall clock. Beyond it, the
     /// timestamp does not advance the local clock, and a member that started at that time is

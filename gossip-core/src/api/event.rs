@@ -184,7 +184,7 @@ pub enum Event {
     /// This node has lost contact with every other member. Most likely it is partitioned.
     ///
     /// The network may only have stalled, so [`Event::MemberDown`] follows up to six intervals
-    /// later, and not at all for members that return by then.
+    /// later, or more on a flapping link. It does not follow for members that return by then.
     Isolated,
     /// This node has reached another member again after [`Event::Isolated`], or the members that
     /// were down have been forgotten.
