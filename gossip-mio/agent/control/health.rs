@@ -111,8 +111,10 @@ impl ReadinessInputs {
             unsettled,
         } = *self;
         let min_up = u64::from(ready.members);
+        // An isolated node lists its peers as suspect while it withholds its verdicts.
+        let withheld = if is_isolated { suspect } else { 0 };
         let members = match wanted.max_down {
-            Some(max) if down + missing > max => Verdict::Crit,
+            Some(max) if down + withheld + missing > max => Verdict::Crit,
             _ if up < min_up => Verdict::Crit,
             _ => Verdict::unless(down + suspect + missing == 0, Verdict::Warn),
         };
@@ -121,6 +123,9 @@ impl ReadinessInputs {
             false if up == 1 => format!("1 member up, {down} down"),
             false => format!("{up} members up, {down} down"),
         };
+        if withheld > 0 {
+            members_message += &format!(", {withheld} suspect");
+        }
         if missing > 0 {
             members_message += &format!(", {missing} missing");
         }
@@ -319,6 +324,30 @@ mod tests {
             let checks = seen.checks("a", Ready::default(), wanted);
             let verdicts: Vec<_> = checks.iter().map(|check| check.verdict).collect();
             assert_eq!(verdicts, expected, "{standing:?} {is_synced} {down}");
+        }
+    }
+
+    #[test]
+    fn the_suspects_of_an_isolated_node_count_as_down() {
+        for (is_isolated, expected) in [(false, Verdict::Warn), (true, Verdict::Crit)] {
+            let seen = ReadinessInputs {
+                standing: Standing::Up,
+                readiness: Readiness::Ready,
+                is_synced: true,
+                is_isolated,
+                is_alone: false,
+                up: 1,
+                down: 0,
+                suspect: 3,
+                missing: 0,
+                unsettled: Duration::ZERO,
+            };
+            let wanted = ProbeConditions {
+                max_down: Some(1),
+                unsettled: None,
+            };
+            let checks = seen.checks("a", Ready::default(), wanted);
+            assert_eq!(checks.iter().map(|it| it.verdict).max(), Some(expected));
         }
     }
 
