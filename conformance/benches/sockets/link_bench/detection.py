@@ -41,7 +41,8 @@ class Gossip:
             path.touch(0o600)
             path.write_text(self.key.hex())
             command += ["--key-file", str(path)]
-        return ["env", f"GOSSIP_PRESET={self.preset}", *command, "--seed", f"{seed.ip}:{GOSSIP_PORT}"]
+        command += ["--seed", f"{seed.ip}:{GOSSIP_PORT}"]
+        return ["env", f"GOSSIP_PRESET={self.preset}", *command]
 
     def parse(self, line: str) -> tuple[str, bool] | None:
         """Returns the member that a log line reports, and whether it is up."""
