@@ -41,7 +41,9 @@ pub(super) struct Piped(OnceLock<(PathBuf, Zeroizing<String>)>);
 impl Piped {
     /// Reads any config file, but a pipe only once.
     fn read(&self, path: &Path) -> io::Result<Zeroizing<String>> {
-        if let Some((_, text)) = self.0.get().filter(|(pipe, _)| pipe == path) {
+        if let Some((_, text)) = self.0.get().filter(|(pipe, _)| pipe == path)
+            && !path.is_file()
+        {
             return Ok(text.clone());
         }
         let is_pipe = fs::metadata(path).is_ok_and(|it| !it.is_file());
