@@ -10,7 +10,7 @@ use super::detector::Detector;
 use super::loss::Loss;
 use super::observation::{Heartbeats, Observation, find, position, silent};
 use super::probing::Probing;
-use super::stalls::Stalls;
+use super::stall_state::Stalls;
 use super::timing::max_gap;
 use super::up_checks::UpReports;
 use super::votes::Votes;
@@ -201,7 +201,7 @@ impl Failure {
     /// answered since. Withheld verdicts count too.
     pub(crate) fn unwitnessed_losses(&self, env: &Env, members: &Members) -> usize {
         let overdue = self.answered_at.map(|at| at + max_gap(env.config.interval));
-        let withheld = self.stalls.withheld().iter();
+        let withheld = self.stalls.withheld.iter();
         let withheld = withheld.filter(|(_, since)| Some(*since) > overdue).count();
         if members.table.down_len() == 0 {
             return withheld;

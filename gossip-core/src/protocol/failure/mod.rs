@@ -61,6 +61,7 @@ mod probing;
 mod refusals;
 mod remote_recovery;
 mod reporting;
+mod stall_state;
 mod stalls;
 mod timing;
 mod transitions;

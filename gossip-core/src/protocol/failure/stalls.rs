@@ -6,16 +6,13 @@
 //!
 //! # Invariants
 //!
-//! - No vote or verdict is withheld for more than [`Stalls::max_withheld`], even if stalls repeat.
+//! - No vote or verdict is withheld for more than `Stalls::max_withheld`, even if stalls repeat.
 //! - Nothing is withheld about a member that was heard since the stall began, whose traffic is
 //!   refused, or that another member votes against.
 
-use alloc::vec::Vec;
-use core::time::Duration;
-
-use super::loss::probe_timeout;
 use super::machine::Failure;
 use super::observation::{Observation, last_heard};
+use super::stall_state::Stall;
 use super::timing::STEADY_INTERVALS;
 use crate::base::identity::NodeId;
 use crate::base::time::{Instant, part};
@@ -34,89 +31,6 @@ const RELEASE_INTERVALS: u32 = 2;
 /// The number of members that a stalled node pings at a time. An answer shows that the network
 /// works, and that only the neighbours have failed.
 const PINGS_PER_CHECK: usize = 20;
-
-/// What a node knows about stalls of its network.
-#[derive(Debug, Default)]
-pub(super) struct Stalls {
-    /// The last evidence that any member is alive, plus the pauses of this process since then.
-    heard_at: Instant,
-    /// The sender of the last message, which is the most likely member to answer.
-    pub(super) last_sender: Option<NodeId>,
-    /// Deadlines up to this time have been handled.
-    reviewed_at: Instant,
-    /// The stall that is in progress, or that members may still be recovering from.
-    latest: Option<Stall>,
-    /// The members that would be down without it, and since when. Sorted by id.
-    withheld: Vec<(NodeId, Instant)>,
-    /// For how long the latest stall may withhold anything.
-    max_withheld: Duration,
-    /// How many recent stalls have outlasted that time, and when they are forgotten (rule F43).
-    flaps: u8,
-    damped_until: Instant,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Stall {
-    began: Instant,
-    /// When the first member was heard again.
-    ended: Option<Instant>,
-    next_check: Instant,
-    /// How many members along the ring have been pinged.
-    pinged: usize,
-    /// When everything is released. `None` until something is withheld or the stall ends.
-    deadline: Option<Instant>,
-}
-
-impl Stall {
-    fn has_expired(&self, now: Instant) -> bool {
-        self.deadline.is_some_and(|at| at <= now)
-    }
-
-    fn expire_by(&mut self, at: Instant) {
-        self.deadline = Some(self.deadline.map_or(at, |deadline| deadline.min(at)));
-    }
-
-    /// Whether the first pings went unanswered, so that more than a heartbeat was lost.
-    fn is_confirmed(&self, env: &Env) -> bool {
-        self.ended.unwrap_or(env.now) - self.began > probe_timeout(env.config.interval)
-    }
-}
-
-impl Stalls {
-    /// Whether this node hears no member, and its pings to check that are unanswered.
-    pub(super) fn is_stalled(&self, env: &Env) -> bool {
-        self.ongoing().is_some_and(|it| it.is_confirmed(env))
-    }
-
-    fn ongoing(&self) -> Option<&Stall> {
-        self.latest.as_ref().filter(|it| it.ended.is_none())
-    }
-
-    /// Whether a vote or a verdict may be withheld.
-    pub(super) const fn is_recent(&self) -> bool {
-        self.latest.is_some()
-    }
-
-    /// The members whose verdicts are withheld, and since when.
-    pub(super) fn withheld(&self) -> &[(NodeId, Instant)] {
-        &self.withheld
-    }
-
-    fn position(&self, id: NodeId) -> Result<usize, usize> {
-        self.withheld.binary_search_by_key(&id, |(id, _)| *id)
-    }
-
-    /// Starts the time for which the current stall may withhold anything.
-    fn start_countdown(&mut self, env: &Env) {
-        if let Some(stall) = &mut self.latest {
-            stall.expire_by(env.now + self.max_withheld);
-        }
-    }
-
-    pub(super) fn discount_pause(&mut self, now: Instant, gap: Duration) {
-        self.heard_at = (self.heard_at + gap).min(now);
-    }
-}
 
 impl Failure {
     /// Whether this node hears no member, although it has pinged them.
