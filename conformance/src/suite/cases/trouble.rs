@@ -203,5 +203,7 @@ pub(super) fn held_up<A: Adapter>(stage: &Stage<A>) -> Check {
     ensure(paused == 0, || {
         "a paused node marked others down".to_owned()
     })?;
+    // A node that hears no member emits `Isolated` before its verdicts.
     a.check_no_failure_reported()
+        .or_else(|it| fail(format!("a paused node nearly marked others down: {it}")))
 }
