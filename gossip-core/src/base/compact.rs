@@ -1,4 +1,4 @@
-//! Sorting and an ordered map that take little flash on bare-metal targets.
+//! Sorting and collections that take little flash on bare-metal targets.
 //!
 //! The standard library's versions add 2 to 5 kB of code for each element type. A microcontroller's
 //! tables are too small to gain from their speed, so it gets simpler ones. Other targets keep the
@@ -12,6 +12,13 @@ mod sorted_map;
 pub(crate) type Map<K, V> = alloc::collections::BTreeMap<K, V>;
 #[cfg(any(target_os = "none", all(test, not(feature = "std"))))]
 pub(crate) type Map<K, V> = sorted_map::SortedMap<K, V>;
+
+/// A short list for work that an idle node does not do. Each `SmallVec` type adds about 400 bytes
+/// of code, whereas all `Vec` types share most of theirs.
+#[cfg(not(any(target_os = "none", all(test, not(feature = "std")))))]
+pub(crate) type ShortList<T, const N: usize> = smallvec::SmallVec<[T; N]>;
+#[cfg(any(target_os = "none", all(test, not(feature = "std"))))]
+pub(crate) type ShortList<T, const N: usize> = alloc::vec::Vec<T>;
 
 const IS_COMPACT: bool = cfg!(any(target_os = "none", all(test, not(feature = "std"))));
 

@@ -22,9 +22,8 @@
 
 use alloc::vec::Vec;
 
-use smallvec::SmallVec;
-
 use crate::api::event::{DownReason, Event, UpCause};
+use crate::base::compact::ShortList;
 use crate::base::identity::{Generation, Name, NodeId};
 use crate::base::key_value::{Key, Value};
 use crate::context::{Effects, Env, Members};
@@ -229,9 +228,9 @@ pub(crate) fn emit_attributes(members: &Members, effects: &mut Effects, id: Node
 
 /// Returns the application keys whose values differ between two states of a log, with their new
 /// values. O(n log n) in the total number of entries.
-fn changes(old: &Log, new: &Log) -> SmallVec<[(Key, Option<Value>); 2]> {
+fn changes(old: &Log, new: &Log) -> ShortList<(Key, Option<Value>), 2> {
     let same_generation = old.generation() == new.generation();
-    let mut changes = SmallVec::new();
+    let mut changes = ShortList::new();
     let mut emit_change = |key: &[u8], value: Option<&[u8]>| {
         let Some(Ok(key)) = user_key(key).map(Key::new) else {
             return;

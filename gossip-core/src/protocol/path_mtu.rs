@@ -28,11 +28,10 @@ use core::time::Duration;
 
 use rand_chacha::ChaCha8Rng;
 use rand_core::Rng;
-use smallvec::SmallVec;
 
 use crate::api::config::Config;
 use crate::api::event::Event;
-use crate::base::compact;
+use crate::base::compact::{self, ShortList};
 use crate::base::time::Instant;
 use crate::context::{Effects, Env, Outgoing, PathProbe};
 #[cfg(feature = "map")]
@@ -346,7 +345,7 @@ struct Search {
     /// The token of the probes of the first size. Those of the other sizes count up from it.
     token: u32,
     /// The sizes that may be probed, largest first. The last is 0, for the small probe.
-    sizes: SmallVec<[usize; 8]>,
+    sizes: ShortList<usize, 8>,
     /// The path's limit or, without one, the largest datagram sent.
     in_use: usize,
     /// Whether the sizes above the limit are tried.

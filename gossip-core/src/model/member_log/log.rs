@@ -18,12 +18,11 @@ mod content;
 
 use alloc::vec::Vec;
 
-use smallvec::SmallVec;
-
 use super::attribute::{CAPABILITIES, Declared, Fate, MEMBER_TOMBSTONE, STATUS};
 use super::broadcast;
 use super::entry::{Entries, Entry};
 use crate::base::capability::reads_folds;
+use crate::base::compact::ShortList;
 use crate::base::identity::Generation;
 use content::Content;
 
@@ -392,8 +391,8 @@ pub(crate) fn has_member_tombstone(mut entries: Entries<'_>) -> bool {
 
 /// The sorted keys and versions of some entries. They come from one datagram and are few, so
 /// insertion sort suffices.
-pub(crate) fn keys(entries: Entries<'_>) -> SmallVec<[(&[u8], u64); 8]> {
-    let mut keys = SmallVec::new();
+pub(crate) fn keys(entries: Entries<'_>) -> ShortList<(&[u8], u64), 8> {
+    let mut keys = ShortList::new();
     for entry in entries {
         let key = (entry.key, entry.version);
         let index = keys.partition_point(|known| *known < key);

@@ -23,6 +23,7 @@ use rand_core::Rng;
 use smallvec::SmallVec;
 
 use super::{Audience, Overlay, Table};
+use crate::base::compact::ShortList;
 use crate::base::identity::NodeId;
 use crate::base::rng::{below, chance};
 
@@ -212,9 +213,9 @@ pub(crate) fn handovers(
     own: NodeId,
     trees: u8,
     rng: &mut impl Rng,
-) -> SmallVec<[(u8, NodeId); 4]> {
+) -> ShortList<(u8, NodeId), 4> {
     let Overlay { table, datacenters } = overlay;
-    let mut found = SmallVec::new();
+    let mut found = ShortList::new();
     if datacenters.len() <= 1 || !overlay.may_cross(own) {
         return found;
     }

@@ -18,8 +18,8 @@ use core::hash::Hasher;
 
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher13;
-use smallvec::SmallVec;
 
+use crate::base::compact::ShortList;
 use crate::base::fixed;
 use crate::base::identity::NodeId;
 
@@ -53,7 +53,7 @@ pub(crate) struct Delegation {
 /// The result of dividing a segment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Division {
-    pub(crate) delegations: SmallVec<[Delegation; 16]>,
+    pub(crate) delegations: ShortList<Delegation, 16>,
     /// The part that the dividing node keeps.
     pub(crate) own: Option<Segment>,
 }
@@ -223,7 +223,7 @@ pub(crate) fn delegate_all(
     fanout: usize,
     tree: Tree,
     is_doubted: impl Fn(NodeId) -> bool,
-) -> SmallVec<[Delegation; 8]> {
+) -> ShortList<Delegation, 8> {
     let below = own.as_u64().checked_sub(1).map(NodeId::from_u64);
     let above = own.as_u64().checked_add(1).map(NodeId::from_u64);
     let sides = [

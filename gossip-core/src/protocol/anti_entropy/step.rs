@@ -18,6 +18,7 @@ use core::time::Duration;
 use smallvec::SmallVec;
 
 use super::staging::Sent;
+use crate::base::compact::ShortList;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::origin::Origin;
 use crate::base::time::UnixTime;
@@ -99,7 +100,7 @@ pub(crate) struct ExchangeStep {
     /// still mention another generation of them.
     unknown: SmallVec<[NodeId; 8]>,
     /// The id ranges for which the sender listed every log that it holds.
-    pub(super) complete: SmallVec<[Region; 2]>,
+    pub(super) complete: ShortList<Region, 2>,
     /// Whether the sender sent a Bloom filter of the logs that it holds, and so waits for a
     /// response.
     pub(super) is_filtered: bool,
@@ -113,7 +114,7 @@ pub(crate) struct ExchangeStep {
     /// Whether the step exceeded the memory budget of a datagram.
     pub(super) full: bool,
     /// The id ranges in which the two tables differ.
-    pub(super) differing: SmallVec<[Region; REGION_PARTS]>,
+    pub(super) differing: ShortList<Region, REGION_PARTS>,
     /// The number of id ranges whose hashes the sender sent.
     pub(super) compared: usize,
     /// Whether the response will be marked as incomplete, because something was omitted for lack of
@@ -191,13 +192,13 @@ impl ExchangeStep {
             overlay: members.table.hash(),
             mentioned: SmallVec::new(),
             unknown: SmallVec::new(),
-            complete: SmallVec::new(),
+            complete: ShortList::new(),
             is_filtered: false,
             narrows: false,
             received_bytes: 0,
             new_bytes: 0,
             full: false,
-            differing: SmallVec::new(),
+            differing: ShortList::new(),
             compared: 0,
             // The response to a truncated step is truncated too.
             truncated: head.extent == Extent::Truncated,

@@ -23,10 +23,8 @@ pub(crate) mod trees;
 
 use alloc::vec::Vec;
 
-use smallvec::SmallVec;
-
 use crate::base::bounded::Bounded;
-use crate::base::compact;
+use crate::base::compact::{self, ShortList};
 use crate::base::identity::{Generation, NodeId};
 use crate::context::{Effects, Env, Members, Outgoing, Updates};
 use crate::model::membership::Audience;
@@ -82,7 +80,7 @@ struct Early {
 #[derive(Debug, Default)]
 pub(crate) struct Arrived {
     updates: Updates,
-    early: SmallVec<[Early; 4]>,
+    early: ShortList<Early, 4>,
 }
 
 impl Arrived {
@@ -270,7 +268,7 @@ impl Push {
         votes: &Votes,
     ) {
         let is_known = |early: &mut Early| members.known(early.origin) >= early.known;
-        let known: SmallVec<[Early; 4]> = self.early.take_all(is_known).collect();
+        let known: ShortList<Early, 4> = self.early.take_all(is_known).collect();
         for early in known {
             let updates = [(early.origin, early.after)];
             self.forward(env, members, effects, votes, early.head, &updates);

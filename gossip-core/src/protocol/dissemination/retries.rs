@@ -2,10 +2,8 @@
 
 use alloc::vec::Vec;
 
-use smallvec::SmallVec;
-
 use super::timing::{RepairTiming, earliest, pick_peer};
-use crate::base::compact;
+use crate::base::compact::{self, ShortList};
 use crate::base::identity::NodeId;
 use crate::base::time::Instant;
 use crate::context::{Env, Members};
@@ -86,9 +84,9 @@ impl<K: Copy + Ord, V> RetryTable<K, V> {
     }
 
     /// The repairs that are due, oldest first.
-    pub(crate) fn due(&mut self, now: Instant) -> SmallVec<[&mut Retry<K, V>; 8]> {
+    pub(crate) fn due(&mut self, now: Instant) -> ShortList<&mut Retry<K, V>, 8> {
         let due = self.entries.iter_mut().filter(|retry| retry.is_due(now));
-        let mut due: SmallVec<[_; 8]> = due.collect();
+        let mut due: ShortList<_, 8> = due.collect();
         compact::sort_by_key(&mut due, |retry| retry.sequence);
         due
     }

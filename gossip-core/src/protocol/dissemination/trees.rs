@@ -1,9 +1,8 @@
 //! The shape of the push trees: the delegates of a segment, and the bridges to other datacenters.
 
-use smallvec::SmallVec;
-
 #[cfg(feature = "map")]
 use crate::base::capability::Capability;
+use crate::base::compact::ShortList;
 use crate::base::identity::NodeId;
 use crate::base::time::millis;
 use crate::context::{Effects, Env, Members};
@@ -81,20 +80,20 @@ pub(crate) fn bridge_delegations(
     votes: &Votes,
     origin: NodeId,
     tree: u8,
-) -> SmallVec<[Delegation; 4]> {
+) -> ShortList<Delegation, 4> {
     let (table, own) = (&members.table, env.own_id);
     let (datacenter, datacenters) = (
         table.datacenter_of(own),
         table.overlay(audience).datacenters(),
     );
     if table.datacenter_of(origin) != datacenter || datacenters.may_cross(datacenter, origin) {
-        return SmallVec::new();
+        return ShortList::new();
     }
     let bridges = datacenters.bridges_of(datacenter);
     let mut in_turn = bridges.iter().cycle().skip(tree.into()).take(bridges.len());
     // A bridge never skips itself, because the next one may not know of the votes.
     if in_turn.find(|id| **id == own || !votes.has_any_against(table, **id)) != Some(&own) {
-        return SmallVec::new();
+        return ShortList::new();
     }
     let all = remote_delegations(env, members, effects, audience).filter(|(of, _)| *of == tree);
     all.map(|(_, delegation)| delegation).collect()
@@ -164,7 +163,7 @@ pub(crate) fn offer_delegations(
     members: &Members,
     votes: &Votes,
     segment: Segment,
-) -> SmallVec<[Delegation; 8]> {
+) -> ShortList<Delegation, 8> {
     let live = members.table.overlay(Audience::Map).local(env.own_id);
     let is_doubted =
         |id| votes.has_any_against(&members.table, id) || !understands_offers(members, id);

@@ -11,11 +11,10 @@
 
 use core::time::Duration;
 
-use smallvec::SmallVec;
-
 use super::machine::Failure;
 use super::observation::silent;
 use super::votes::LATE_VOTE_INTERVALS;
+use crate::base::compact::ShortList;
 use crate::base::identity::NodeId;
 use crate::base::time::{Instant, UnixTime, millis, part};
 use crate::context::{Effects, Env, Members, Timer};
@@ -50,7 +49,7 @@ pub(crate) enum LogChange {
 }
 
 /// This node's votes against silent members, as they are to be published.
-type List = SmallVec<[PublishedVote; 8]>;
+type List = ShortList<PublishedVote, 8>;
 
 /// An author's encoded vote list before and after a change to its log.
 #[derive(Clone, Copy, Debug)]
@@ -220,7 +219,7 @@ impl Failure {
         log_change: LogChange,
         VoteLists { old, new }: VoteLists<'_>,
     ) -> List {
-        let mut against_own = SmallVec::new();
+        let mut against_own = ShortList::new();
         if old == new {
             return against_own;
         }

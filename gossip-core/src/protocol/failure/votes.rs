@@ -14,6 +14,7 @@ use alloc::vec::Vec;
 
 use smallvec::SmallVec;
 
+use crate::base::compact::ShortList;
 use crate::base::growth::reserve_more;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::time::Instant;
@@ -90,7 +91,7 @@ const _: () = assert!(
 #[derive(Debug, Default)]
 pub(crate) struct Votes {
     /// This node's votes.
-    pub(super) own: SmallVec<[PublishedVote; 8]>,
+    pub(super) own: ShortList<PublishedVote, 8>,
     /// Other members' votes, sorted by subject. A datagram can bring 32 votes against arbitrary
     /// subjects, and a flat list keeps the memory per vote constant.
     held: Vec<HeldVote>,
@@ -293,8 +294,8 @@ impl Votes {
 }
 
 /// Keeps the first vote against each subject. Only a forged list has duplicates.
-fn distinct(list: impl Iterator<Item = PublishedVote>) -> SmallVec<[PublishedVote; 8]> {
-    let mut votes: SmallVec<[PublishedVote; 8]> = SmallVec::new();
+fn distinct(list: impl Iterator<Item = PublishedVote>) -> ShortList<PublishedVote, 8> {
+    let mut votes: ShortList<PublishedVote, 8> = ShortList::new();
     for vote in list {
         if votes.iter().all(|other| other.subject != vote.subject) {
             votes.push(vote);
