@@ -376,7 +376,7 @@ mod tests {
             &context.env,
             &mut context.members,
             &mut context.effects,
-            List::from_slice(&votes[..1]),
+            List::from(&votes[..1]),
         );
         assert_eq!(lists(&context), before + 1, "others may need it still");
         context.env.now = context.env.in_intervals(1);
@@ -385,14 +385,14 @@ mod tests {
             &context.env,
             &mut context.members,
             &mut context.effects,
-            List::from_slice(&votes[..2]),
+            List::from(&votes[..2]),
         );
         context.env.now = first + context.env.config.interval / 2;
         failure.publish(
             &context.env,
             &mut context.members,
             &mut context.effects,
-            List::from_slice(&votes[..3]),
+            List::from(&votes[..3]),
         );
         assert_eq!(lists(&context), before + 1, "others may follow");
         context.env.now = first + context.env.config.interval;
@@ -406,14 +406,14 @@ mod tests {
             &context.env,
             &mut context.members,
             &mut context.effects,
-            List::from_slice(&votes[..3]),
+            List::from(&votes[..3]),
         );
         assert_eq!(lists(&context), before + 2);
         failure.publish(
             &context.env,
             &mut context.members,
             &mut context.effects,
-            List::from_slice(&votes),
+            List::from(votes.as_slice()),
         );
         assert_eq!(
             lists(&context),
@@ -435,7 +435,7 @@ mod tests {
             .collect();
         let Context { env, members, .. } = &context;
         let down = members.table.get(votes[0].subject).unwrap();
-        failure.votes.own = List::from_slice(&votes[..1]);
+        failure.votes.own = List::from(&votes[..1]);
         assert_eq!(
             failure.removal_delay(env, members, down),
             env.config.remove_after
@@ -460,7 +460,7 @@ mod tests {
             &context.env,
             &mut context.members,
             &mut context.effects,
-            List::from_slice(&votes),
+            List::from(votes.as_slice()),
         );
         let first = lists(&context);
         context.env.now = at(100);
@@ -468,14 +468,14 @@ mod tests {
             &context.env,
             &mut context.members,
             &mut context.effects,
-            List::from_slice(&votes[..2]),
+            List::from(&votes[..2]),
         );
         context.env.now = at(299);
         failure.publish(
             &context.env,
             &mut context.members,
             &mut context.effects,
-            List::from_slice(&votes[..1]),
+            List::from(&votes[..1]),
         );
         assert_eq!(lists(&context), first, "others may follow");
         assert!(!context.effects.timers.take_due(Timer::OwnVotes, at(299)));
@@ -485,21 +485,21 @@ mod tests {
             &context.env,
             &mut context.members,
             &mut context.effects,
-            List::from_slice(&votes[..1]),
+            List::from(&votes[..1]),
         );
         assert_eq!(lists(&context), first + 1);
         failure.publish(
             &context.env,
             &mut context.members,
             &mut context.effects,
-            List::from_slice(&votes[..2]),
+            List::from(&votes[..2]),
         );
         assert_eq!(lists(&context), first + 2, "a new vote does not wait");
         failure.publish(
             &context.env,
             &mut context.members,
             &mut context.effects,
-            List::from_slice(&votes[1..2]),
+            List::from(&votes[1..2]),
         );
         failure.publish(
             &context.env,
@@ -525,7 +525,7 @@ mod tests {
             &context.env,
             &mut context.members,
             &mut context.effects,
-            List::from_slice(&[vote]),
+            List::from([vote].as_slice()),
         );
         assert!(
             failure
