@@ -93,7 +93,7 @@ pub enum PhiModel {
 /// | Keep clusters apart | [`cluster`](Self::cluster) |
 /// | Encrypt, and lock outsiders out | `keys`, with the `encryption` feature |
 /// | Advertise a role or a port from the start | [`attributes`](Self::attributes) |
-/// | Tolerate longer pauses, and detect crashes later | [`acceptable_pause`](Self::acceptable_pause) |
+/// | Tolerate longer pauses | The preset [`tolerant`](Self::tolerant), or [`acceptable_pause`](Self::acceptable_pause) |
 /// | Span several sites | [`datacenter`](Self::datacenter) |
 /// | Hold more data | [`max_map`](Self::max_map) |
 ///
@@ -226,7 +226,8 @@ pub struct Config {
     /// The silence tolerated beyond what past heartbeats predict, in intervals. Range 0 to 60.
     /// Default 1.4: one lost heartbeat never causes a suspicion, and two barely do.
     ///
-    /// On an otherwise healthy network, a member that is silent for no longer is not marked down.
+    /// On an otherwise healthy network, a member that is silent for no longer is not marked down,
+    /// unless its host refuses traffic and `trust_refusals` is set.
     pub acceptable_pause: f64,
     /// Whether a member is suspected without waiting for `acceptable_pause` if its host refuses
     /// traffic to its port. A dead process is then detected within two intervals, so a quick
