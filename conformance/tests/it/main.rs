@@ -73,6 +73,7 @@ mod progress;
 mod protocol;
 mod push_rate;
 mod queries;
+mod queued_heartbeats;
 mod readiness;
 mod refusals;
 mod removal;

@@ -355,16 +355,14 @@ pub(super) const fn sign_of(datagram: &Datagram<'_>) -> Sign {
         }
         Message::Ping { token } if *token & 1 == 1 => Sign::ReciprocalPing,
         Message::Ping { .. } | Message::PathProbe { .. } => Sign::Ping,
-        Message::Exchange(_)
-        | Message::Push(_)
-        | Message::NameClaim { .. }
-        | Message::MapPull
-        | Message::MapWant => Sign::Unsolicited,
-        // An application may take a minute to respond, so this is no recent proof.
-        Message::Ask { .. } | Message::Answer { .. } => Sign::Unsolicited,
-        // Heartbeats and pings suffice to prove that a member hears this node.
-        Message::QueryRefusal { .. } | Message::Direct(_) | Message::Broadcasts(_) => {
+        // Some of these are responses, but heartbeats and pings suffice as proof.
+        Message::Push(_) | Message::Broadcasts(_) | Message::Direct(_) | Message::Ask { .. } => {
+            Sign::Data
+        }
+        Message::Exchange(_) | Message::NameClaim { .. } | Message::MapPull | Message::MapWant => {
             Sign::Unsolicited
         }
+        // An application may take a minute to respond, so this is no recent proof.
+        Message::Answer { .. } | Message::QueryRefusal { .. } => Sign::Unsolicited,
     }
 }

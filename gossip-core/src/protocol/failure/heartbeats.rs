@@ -58,7 +58,7 @@ impl Failure {
         if sign != Sign::ProofOfHearing && self.must_prove_hearing(members, sender) {
             match sign {
                 Sign::Pong => effects.confirm_pong(sender.id),
-                Sign::Unsolicited => return effects.ping_reciprocally(sender.id),
+                Sign::Data | Sign::Unsolicited => return effects.ping_reciprocally(sender.id),
                 Sign::ProofOfHearing | Sign::ReciprocalPing | Sign::Ping => return,
             }
         }
@@ -82,7 +82,8 @@ impl Failure {
             let change = if hears {
                 observation.shows_hearing(env.now)
             } else {
-                let time = match is_congested {
+                let may_be_queued = is_congested || (sign == Sign::Data && !observation.is_deaf());
+                let time = match may_be_queued {
                     true => env.intervals(MAX_HEARING_INTERVALS),
                     false => observation.hearing_time(loss, env.config.interval),
                 };

@@ -84,6 +84,9 @@ pub(crate) enum Sign {
     ReciprocalPing,
     /// An ordinary ping, which gets a response.
     Ping,
+    /// Data that the sender addresses only to members that are live in its view. Its heartbeats may
+    /// be queued behind it.
+    Data,
     /// Any other message. It proves only that the sender can send.
     Unsolicited,
 }

@@ -21,7 +21,7 @@
 //!
 //! | Part | Allows for | Default | Maximum | Computed in |
 //! |---|---|---|---|---|
-//! | Hearing time | Lost heartbeats while it still sends | 1.4 | 30 | `Observation::hearing_time` |
+//! | Hearing time | Lost or queued heartbeats while it sends | 1.4 | 30 | `Observation::hearing_time` |
 //! | `acceptable_pause` | A pause of the member | 1.4 | 60 | `Detector::deadline` |
 //! | Phi | The next heartbeat, and jitter | 1.6 | 14.5 at phi 8 | `Detector::deadline` |
 //! | Loss tolerance | A run of lost heartbeats | 0 | 12, less the jitter | `Detector::loss_tolerance` |

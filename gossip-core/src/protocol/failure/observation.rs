@@ -384,6 +384,11 @@ impl Observation {
             .max(self.thresholds.overdue)
     }
 
+    /// Whether the member has reported that it does not hear this node, since it last proved to.
+    pub(super) const fn is_deaf(&self) -> bool {
+        self.is_deaf
+    }
+
     /// Whether the member has sent messages since the last evidence of liveness.
     pub(super) const fn is_sending(&self) -> bool {
         self.silence.has_messages
