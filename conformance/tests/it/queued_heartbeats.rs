@@ -80,9 +80,16 @@ fn a_burst_on_a_slow_uplink_marks_no_member_down() {
 #[test]
 #[ignore = "long"]
 fn a_member_that_sends_data_but_cannot_receive_is_down_in_the_usual_time() {
+    // In the last cluster, most observers of node 0 are not its neighbours.
+    let clusters = [(2, 8), (3, 8), (10, 8), (7, 2)];
     for data in Data::ALL {
-        for (nodes, seed) in [2, 3, 10].into_iter().cycle().zip(0..9) {
-            let mut cluster = Cluster::of(nodes).seed(seed).warm_up(70 * SECOND).form();
+        for ((nodes, neighbours), seed) in clusters.into_iter().cycle().zip(0..12) {
+            let options = Cluster::of(nodes).seed(seed).each(|number, config| {
+                if number == 0 {
+                    config.neighbours = neighbours;
+                }
+            });
+            let mut cluster = options.warm_up(70 * SECOND).form();
             let others = Vec::from_iter(1..nodes);
             data.send(&mut cluster, 0);
             cluster.pass(SECOND);

@@ -82,9 +82,11 @@ impl Failure {
             let change = if hears {
                 observation.shows_hearing(env.now)
             } else {
-                let may_be_queued = is_congested || (sign == Sign::Data && !observation.is_deaf());
-                let time = match may_be_queued {
-                    true => env.intervals(MAX_HEARING_INTERVALS),
+                let max_time = env.intervals(MAX_HEARING_INTERVALS);
+                let may_be_queued =
+                    sign == Sign::Data && observation.has_heartbeat_since(env.now - max_time);
+                let time = match is_congested || may_be_queued {
+                    true => max_time,
                     false => observation.hearing_time(loss, env.config.interval),
                 };
                 observation.sends(env.now, env.now - time)

@@ -384,9 +384,10 @@ impl Observation {
             .max(self.thresholds.overdue)
     }
 
-    /// Whether the member has reported that it does not hear this node, since it last proved to.
-    pub(super) const fn is_deaf(&self) -> bool {
-        self.is_deaf
+    /// Whether a heartbeat has arrived since `time`, and neither a reciprocal ping nor a pause of
+    /// this process has followed it.
+    pub(super) fn has_heartbeat_since(&self, time: Instant) -> bool {
+        self.last_beat >= Some(time)
     }
 
     /// Whether the member has sent messages since the last evidence of liveness.
