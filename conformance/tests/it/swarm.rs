@@ -258,6 +258,8 @@ fn a_late_crash_detection_is_caught() {
 #[ignore = "long"]
 fn crashes_are_detected_while_observers_are_impaired() {
     assert_all_pass((50_000..50_200).step_by(10).map(Trial::draw));
+    // A node refuses the logs of the observers, and pausing members keep raising its loss estimate.
+    assert_all_pass([Trial::draw(1_798_923_560)]);
 }
 
 #[test]

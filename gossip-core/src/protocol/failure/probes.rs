@@ -71,10 +71,20 @@ pub(super) enum Inference {
 /// The state of one probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Probe {
-    /// The probe is in progress: `pings` have been sent, the last one at `last`.
-    Pinging { pings: u32, last: Instant },
-    /// The member answered none of `pings` pings.
-    Silent { pings: u32, since: Instant },
+    /// The probe is in progress: `pings` have been sent, the last one at `last`. If it was
+    /// resumed, it first found the member silent at `found_at`.
+    Pinging {
+        pings: u32,
+        last: Instant,
+        found_at: Option<Instant>,
+    },
+    /// The member answered none of `pings` pings. It was first found silent at `found_at`, and most
+    /// recently at `since`.
+    Silent {
+        pings: u32,
+        since: Instant,
+        found_at: Instant,
+    },
 }
 
 impl Probe {
@@ -83,6 +93,7 @@ impl Probe {
         Self::Pinging {
             pings: 0,
             last: now,
+            found_at: None,
         }
     }
 
@@ -150,9 +161,10 @@ impl Probes {
     /// only its last ping, since all may have been sent before the partition healed (rule F45).
     pub(super) fn start_again(&mut self, id: NodeId, now: Instant) {
         let probe = match self.get(id) {
-            Some(&Probe::Pinging { pings, last }) => Probe::Pinging {
+            Some(&Probe::Pinging { pings, last, .. }) => Probe::Pinging {
                 pings: pings.min(1),
                 last,
+                found_at: None,
             },
             _ => Probe::begin(now),
         };
@@ -166,6 +178,7 @@ impl Probes {
             let silent = Probe::Silent {
                 pings: INFERRED_PINGS,
                 since: now,
+                found_at: now,
             };
             self.set(id, silent);
         }
@@ -175,13 +188,23 @@ impl Probes {
     /// it did, which happens only once.
     #[cfg(feature = "encryption")]
     pub(super) fn extend(&mut self, id: NodeId, now: Instant, required_pings: u32) -> bool {
-        let has_sent_all =
-            matches!(self.get(id), Some(&Probe::Pinging { pings, .. }) if pings == required_pings);
-        if has_sent_all {
-            let pings = required_pings.saturating_add(1);
-            self.set(id, Probe::Pinging { pings, last: now });
+        match self.get(id) {
+            Some(&Probe::Pinging {
+                pings, found_at, ..
+            }) if pings == required_pings => {
+                let pings = pings.saturating_add(1);
+                self.set(
+                    id,
+                    Probe::Pinging {
+                        pings,
+                        last: now,
+                        found_at,
+                    },
+                );
+                true
+            }
+            _ => false,
         }
-        has_sent_all
     }
 
     /// Counts the pings of a probe in progress that are older than `timeout`.
@@ -253,6 +276,14 @@ impl Probes {
         }
     }
 
+    /// When a silent member was first found not to answer, however often its probe was resumed.
+    pub(super) fn first_found_silent(&self, id: NodeId) -> Option<Instant> {
+        match *self.get(id)? {
+            Probe::Silent { found_at, .. } => Some(found_at),
+            Probe::Pinging { .. } => None,
+        }
+    }
+
     /// The members that did not answer, in the order of their ids.
     pub(super) fn silent(&self) -> impl Iterator<Item = NodeId> + '_ {
         let silent = self.0.iter().filter(|(_, probe)| probe.is_silent());
@@ -285,7 +316,7 @@ impl Probes {
                 return false;
             }
             match probe {
-                Probe::Silent { pings, since } if now - *since >= max_age => {
+                Probe::Silent { pings, since, .. } if now - *since >= max_age => {
                     if *pings == INFERRED_PINGS || settled(*id) {
                         return false;
                     }
@@ -303,10 +334,18 @@ impl Probes {
     /// loss estimate their silence may be chance.
     pub(super) fn reopen_doubtful(&mut self, required_pings: Option<u32>) {
         for (_, probe) in &mut self.0 {
-            if let Probe::Silent { pings, since } = *probe
+            if let Probe::Silent {
+                pings,
+                since,
+                found_at,
+            } = *probe
                 && required_pings.is_none_or(|required_pings| pings < required_pings)
             {
-                *probe = Probe::Pinging { pings, last: since };
+                *probe = Probe::Pinging {
+                    pings,
+                    last: since,
+                    found_at: Some(found_at),
+                };
             }
         }
     }
@@ -355,7 +394,12 @@ impl Probes {
         let for_loss = required_pings.saturating_sub(MIN_PROBE_PINGS);
         let mut found_silent = false;
         for (id, probe) in &mut self.0 {
-            let Probe::Pinging { pings, last } = *probe else {
+            let Probe::Pinging {
+                pings,
+                last,
+                found_at,
+            } = *probe
+            else {
                 continue;
             };
             if pings < for_loss || !has_waited(now, pings, last, timeout) {
@@ -371,6 +415,7 @@ impl Probes {
                 *probe = Probe::Silent {
                     pings: inferred.map_or(pings, |_| INFERRED_PINGS),
                     since: now,
+                    found_at: found_at.unwrap_or(now),
                 };
                 found_silent = true;
             }
@@ -391,7 +436,7 @@ impl Probes {
         let max = pings_per_turn(required_pings);
         let mut first: Vec<((bool, bool, u64), NodeId), MAX_PINGS_PER_TURN> = Vec::new();
         for (id, probe) in &self.0 {
-            let Probe::Pinging { pings, last } = probe else {
+            let Probe::Pinging { pings, last, .. } = probe else {
                 continue;
             };
             let awaits_all = *pings >= required_pings || is_sampled;
@@ -422,10 +467,20 @@ impl Probes {
         }
         let chosen: Vec<NodeId, MAX_PINGS_PER_TURN> = first.iter().map(|(_, id)| *id).collect();
         for id in &chosen {
-            if let Some(&Probe::Pinging { pings, .. }) = self.get(*id) {
+            if let Some(&Probe::Pinging {
+                pings, found_at, ..
+            }) = self.get(*id)
+            {
                 debug_assert!(pings != INFERRED_PINGS, "a conclusion was due");
                 let pings = pings.saturating_add(1);
-                self.set(*id, Probe::Pinging { pings, last: now });
+                self.set(
+                    *id,
+                    Probe::Pinging {
+                        pings,
+                        last: now,
+                        found_at,
+                    },
+                );
             }
         }
         chosen

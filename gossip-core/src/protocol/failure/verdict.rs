@@ -361,12 +361,10 @@ impl Evidence<'_> {
                 tally.lacks_evidence = true;
                 continue;
             }
-            // A probe alone is too short to outlast a pause of the member.
-            let is_long_silent = silent_since.is_some_and(|it| it <= self.heard_after);
             let cannot_vouch = || {
                 vote.is_some_and(|vote| vote.is_refuted(record.log()))
                     || is_unrefuted && silent_since.is_some()
-                    || is_long_silent && self.is_oversized(observer)
+                    || self.is_oversized(observer) && self.is_long_silent(subject)
                     || self.votes.is_full(observer)
                     || self.is_new_among_dead(observer)
                     || self.is_remote_and_unrefuted(observer)
@@ -448,6 +446,14 @@ impl Evidence<'_> {
 
     fn is_oversized(&self, id: NodeId) -> bool {
         self.oversized.binary_search(&id).is_ok()
+    }
+
+    /// Whether a member has been silent for longer than a probe, which may not outlast a pause.
+    /// Resuming the probe does not restart that time, or a varying loss estimate could forever.
+    fn is_long_silent(&self, id: NodeId) -> bool {
+        let observed = self.observation(id).and_then(Observation::silent_since);
+        let since = observed.or_else(|| self.probes.first_found_silent(id));
+        since.is_some_and(|it| it <= self.heard_after)
     }
 
     /// Since when this node finds a member silent, if it does.

@@ -99,6 +99,7 @@ fn higher_loss_estimate_reopens_a_probe() {
     assert!(!probes.is_silent(id), "one ping is no longer enough");
     assert_eq!(take_turn(&mut probes, at(300), Some(2)).ping[..], [id]);
     assert!(take_turn(&mut probes, at(500), Some(2)).found_silent);
+    assert_eq!(probes.first_found_silent(id), Some(at(200)));
     probes.reopen_doubtful(None);
     assert!(
         !probes.is_silent(id),
@@ -335,7 +336,14 @@ fn pings_sent_before_healing_do_not_count() {
     let (own, member) = (NodeId::from_u64(1), NodeId::from_u64(2));
     let last = Instant::ORIGIN;
     let mut probes = Probes::default();
-    probes.set(member, Probe::Pinging { pings: 5, last });
+    probes.set(
+        member,
+        Probe::Pinging {
+            pings: 5,
+            last,
+            found_at: None,
+        },
+    );
     probes.start_again(member, last);
     let later = last + Duration::from_secs(1);
     let turn = probes.turn(later, own, Some(5), PROBE_TURN_PERIOD, |_| {
