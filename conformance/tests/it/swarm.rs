@@ -101,9 +101,13 @@ const TRIALS: [(&str, &[u64]); 4] = [
 ];
 
 /// Regression seeds of `Trial::draw`.
-const NETWORKS: [(&str, &[u64]); 2] = [
+const NETWORKS: [(&str, &[u64]); 3] = [
     ("queries are answered while a NAT rebinds quickly", &[213]),
     ("two per-peer NATs cause no storm of challenges", &[568]),
+    (
+        "dropped deltas cause no storm of requests",
+        &[1_798_940_007],
+    ),
 ];
 
 fn seeds(groups: &[(&str, &'static [u64])]) -> Vec<u64> {

@@ -334,6 +334,8 @@ pub(crate) enum MapOutgoing {
         peer: Origin,
         advertised: Vec<VectorItem>,
     },
+    /// A request for more of the delta from `peer`. It is not sent once that delta has ended.
+    Resume { to: Receiver, peer: Origin },
     /// This node's version vector, starting after the writer `after`, optionally with a request for
     /// a delta.
     Vector {
@@ -391,6 +393,7 @@ impl MapOutgoing {
         match self {
             Self::Chunks { to, .. }
             | Self::Pull { to, .. }
+            | Self::Resume { to, .. }
             | Self::Vector { to, .. }
             | Self::Cancel { to, .. }
             | Self::Check { to, .. }

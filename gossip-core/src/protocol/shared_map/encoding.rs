@@ -113,6 +113,13 @@ impl SharedMap {
                 let rest = (written < advertised.len()).then_some(whole);
                 Some((head.saturating_add(len), rest))
             }
+            MapOutgoing::Resume { peer, .. } => {
+                let fetch = self.receiving.sources.get(peer)?;
+                let pull = fetch.receiver.pull(&self.map, peer);
+                let (head, buffer) = Encoder::split(space, sender, Message::MapPull)?;
+                let (len, _) = self.write_request(buffer, |it| write_pull(&pull, &[], it))?;
+                Some((head.saturating_add(len), None))
+            }
             MapOutgoing::Vector {
                 to,
                 scope,

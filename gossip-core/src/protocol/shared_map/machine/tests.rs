@@ -534,7 +534,7 @@ fn an_unanswered_request_yields_no_rtt_sample() {
     b.wait(60);
     b.map
         .on_gap_due(&b.context.env, &b.context.members, &mut b.context.effects);
-    assert!(matches!(b.messages()[..], [MapOutgoing::Pull { .. }]));
+    assert!(matches!(b.messages()[..], [MapOutgoing::Resume { .. }]));
 }
 
 #[test]
@@ -546,7 +546,7 @@ fn a_stalled_delta_is_kept_while_its_sender_is_silent() {
     for _ in 0..20 {
         b.wait(INTERVAL_MS);
         b.maintain(Some(1));
-        assert!(matches!(b.messages()[..], [MapOutgoing::Pull { .. }]));
+        assert!(matches!(b.messages()[..], [MapOutgoing::Resume { .. }]));
     }
     assert!(!b.map.receiving.is_busy(), "it holds up no other delta");
     assert_ne!(b.map.receiving.pull(&b.map.map, a.peer().origin).session, 0);

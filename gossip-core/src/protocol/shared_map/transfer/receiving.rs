@@ -180,9 +180,8 @@ impl Receiving {
         fetch.map_or_else(|| map.pull(true), |fetch| fetch.receiver.pull(map, peer))
     }
 
-    /// Requests a delta from a peer or, if `advertised` is empty, more of the one in progress. A
-    /// request for a stalled delta may repeat the version vector entries, because the sender may
-    /// have forgotten the session.
+    /// Requests a delta from a peer, or continues the one in progress. A request for a stalled delta
+    /// may repeat the version vector entries, because the sender may have forgotten the session.
     pub(crate) fn ask(
         &mut self,
         env: &Env,
@@ -193,6 +192,16 @@ impl Receiving {
     ) {
         if self.admit_request(env, peer, purpose, &advertised) {
             self.send_request(env, effects, (to, peer), advertised, VectorScope::Active);
+        }
+    }
+
+    /// Requests more of the delta in progress from a peer. Unlike [`ask`](Self::ask), this never
+    /// starts a delta: if the node dropped each at its first chunk, it would loop (rule M12).
+    fn resume(&mut self, env: &Env, effects: &mut Effects, (to, peer): (SocketAddr, Origin)) {
+        if self.sources.get(peer).is_some() && !self.avoids(env, peer) {
+            self.record_request(env.now, peer);
+            let to = Receiver::Peer(to, peer);
+            effects.send(Outgoing::Map(MapOutgoing::Resume { to, peer }));
         }
     }
 
@@ -349,8 +358,7 @@ impl Receiving {
         let max_bytes = limits(env, members, 0).bytes;
         self.sources.put(env, fetch, max_bytes);
         if needs_request {
-            let to = (peer.address, peer.origin);
-            self.ask(env, effects, to, Purpose::AntiEntropy, Vec::new());
+            self.resume(env, effects, (peer.address, peer.origin));
         }
         self.sources.on_chunk(peer.origin, chunk.len());
         self.sources.compare(env, map);

@@ -52,3 +52,19 @@ fn a_delta_is_kept_while_rare_chunks_arrive_behind_a_gap() {
     }
     assert_eq!(b.map.receiving.progress().count(), 1);
 }
+
+#[test]
+fn a_request_for_more_of_a_delta_ends_with_that_delta() {
+    let (mut a, mut b) = pair(|_| ());
+    (0..20).for_each(|n| a.put(&format!("k{n}"), &"v".repeat(100)));
+    for is_dropped in [true, false] {
+        a.receive_summary(&b, ModeTag::Pull);
+        for (_, body) in a.datagrams() {
+            b.take(a.peer(), &body);
+        }
+        assert!(b.map.receiving.is_busy());
+        let sources = &mut b.map.receiving.sources;
+        sources.yield_to_local(&b.context.env, usize::MAX, |_| is_dropped);
+        assert_eq!(b.datagrams().len(), usize::from(!is_dropped));
+    }
+}

@@ -11,7 +11,7 @@ use crate::model::membership::{MemberState, Record};
 use crate::model::replica::{Map, VectorScope};
 use crate::protocol::shared_map::first_sync::peers::is_live;
 use crate::protocol::shared_map::transfer::fetch::{Delivery, Fetch, FetchState};
-use crate::protocol::shared_map::transfer::sources::{MIN_IGNORED_REQUESTS, Purpose};
+use crate::protocol::shared_map::transfer::sources::MIN_IGNORED_REQUESTS;
 
 /// The intervals without progress after which a delta no longer holds up others, and after which
 /// it is dropped.
@@ -56,9 +56,7 @@ impl Receiving {
                         ask: true,
                     }));
                 }
-                (Some(to), None) => {
-                    self.ask(env, effects, (to, peer), Purpose::AntiEntropy, Vec::new());
-                }
+                (Some(to), None) => self.resume(env, effects, (to, peer)),
                 (None, _) => {}
             }
         }
@@ -155,7 +153,7 @@ impl Receiving {
             let is_alive = |record: &&Record| record.state() == MemberState::Live;
             let record = members.table.get(peer.id).filter(is_alive);
             if let Some(to) = record.and_then(Record::address) {
-                self.ask(env, effects, (to, peer), Purpose::AntiEntropy, Vec::new());
+                self.resume(env, effects, (to, peer));
             }
         }
     }
