@@ -217,6 +217,23 @@ fn own_evidence_adds_one_witness_for_or_against() {
 }
 
 #[test]
+fn refused_observers_stop_vouching_even_if_the_probe_was_just_resumed() {
+    let refused: Vec<NodeId> = (1..40).map(id).collect();
+    let is_down = |mut scene: Scene| {
+        scene.probes.start(id(20), NOW);
+        (scene.probes).turn(NOW, id(0), Some(0), Duration::ZERO, |_| Inference::None);
+        assert_eq!(scene.probes.silent_since(id(20)), Some(NOW));
+        let mut evidence = scene.evidence();
+        evidence.oversized = &refused;
+        evidence.verdicts().contains(&(id(20), Verdict::Down))
+    };
+    assert!(!is_down(Scene::new(40)), "the member may only have paused");
+    let mut resumed = Scene::new(40).probes_unanswered(20);
+    resumed.probes.reopen_doubtful(Some(1));
+    assert!(is_down(resumed));
+}
+
+#[test]
 fn a_silent_observer_does_not_count_as_a_witness() {
     let scene = Scene::new(40).votes(16..20, 20).probes_unanswered(24);
     assert_eq!(scene.verdict(20), Some(Verdict::Down), "4 of 7");
