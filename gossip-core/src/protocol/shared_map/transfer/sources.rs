@@ -58,7 +58,7 @@ pub(crate) enum Purpose {
     Requested,
 }
 
-/// A delta of a flow that has ended here, and whose chunks may still arrive.
+/// A delta that has ended here, and of which a flow may still deliver chunks.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ended {
     peer: Origin,
@@ -67,20 +67,34 @@ pub(crate) struct Ended {
     pub(crate) completed_as_of: Option<u64>,
     /// When its sender was first asked for a new delta, which may reuse the session.
     asked_again_at: Option<Instant>,
+    /// Whether it arrived without a flow, so that its first chunk cannot be a retransmission.
+    was_in_windows: bool,
     until: Instant,
 }
 
 impl Ended {
-    /// Admits a chunk of a dropped delta's session only if it begins a delta that was requested
-    /// since. For `timeout` after that request, other chunks may have overtaken such a beginning.
+    fn new(env: &Env, peer: Origin, session: u32) -> Self {
+        Self {
+            peer,
+            session,
+            completed_as_of: None,
+            asked_again_at: None,
+            was_in_windows: false,
+            until: env.now + env.link_intervals(ENDED_INTERVALS),
+        }
+    }
+
+    /// Admits a chunk of a dropped delta's session only if it begins a new delta. For `timeout`
+    /// after the request for one, other chunks may have overtaken such a beginning.
     pub(crate) fn admit(
         &self,
         now: Instant,
         head: &ChunkHead,
         timeout: Duration,
     ) -> ControlFlow<Receipt> {
+        let may_begin = self.asked_again_at.is_some() || self.was_in_windows;
         match self.asked_again_at {
-            Some(_) if head.after.is_beginning() => ControlFlow::Continue(()),
+            _ if may_begin && head.after.is_beginning() => ControlFlow::Continue(()),
             Some(at) if now - at < timeout => ControlFlow::Break(Receipt::Deferred),
             _ => ControlFlow::Break(Receipt::Unwanted),
         }
@@ -349,9 +363,12 @@ impl Sources {
             {
                 fetch.receiver.discard();
                 fetch.clear();
-                if fetch.delivery == Delivery::Flow {
-                    self.record_end(env, peer, session, None);
-                }
+                // The last request for a window may have started a flow.
+                let was_in_windows = fetch.delivery == Delivery::Window;
+                self.remember(Ended {
+                    was_in_windows,
+                    ..Ended::new(env, peer, session)
+                });
             }
         }
         self.remove_freed();
@@ -430,14 +447,15 @@ impl Sources {
         session: u32,
         completed_as_of: Option<u64>,
     ) {
-        self.forget_end(peer, session);
-        self.ended.push(Ended {
-            peer,
-            session,
+        self.remember(Ended {
             completed_as_of,
-            asked_again_at: None,
-            until: env.now + env.link_intervals(ENDED_INTERVALS),
+            ..Ended::new(env, peer, session)
         });
+    }
+
+    fn remember(&mut self, ended: Ended) {
+        self.forget_end(ended.peer, ended.session);
+        self.ended.push(ended);
     }
 
     pub(crate) fn forget_end(&mut self, peer: Origin, session: u32) {

@@ -68,3 +68,26 @@ fn a_request_for_more_of_a_delta_ends_with_that_delta() {
         assert_eq!(b.datagrams().len(), usize::from(!is_dropped));
     }
 }
+
+#[test]
+fn a_flow_that_continues_a_dropped_delta_is_cancelled_but_may_begin_it_again() {
+    let (mut a, mut b) = pair(|_| ());
+    (0..20).for_each(|n| a.put(&format!("k{n}"), &"v".repeat(100)));
+    a.receive_summary(&b, ModeTag::Pull);
+    let (_, first) = a.datagrams().remove(0);
+    b.take(a.peer(), &first);
+    a.take(b.peer(), &b.datagrams()[0].1);
+    let (_, second) = a.datagrams().remove(0);
+    (b.map.receiving.sources).yield_to_local(&b.context.env, usize::MAX, |_| true);
+    let mut take_from_flow = |body: &[u8]| {
+        let (Side { context, map }, from) = (&mut b, (a.peer(), Delivery::Flow));
+        let items = Datagram::decode(body).unwrap().items;
+        let (env, members, effects) = (&context.env, &context.members, &mut context.effects);
+        map.on_chunk(env, members, effects, from, items);
+        b.messages()
+    };
+    let response = take_from_flow(&second);
+    assert!(matches!(response[..], [MapOutgoing::Cancel { .. }]));
+    take_from_flow(&first);
+    assert!(b.map.receiving.is_busy());
+}
