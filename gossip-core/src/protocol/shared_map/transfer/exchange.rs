@@ -306,15 +306,16 @@ impl SharedMap {
         } else if let Some(scope) = request.response_scope(&reply)
             && !peer.awaits_vector
         {
+            let sources = &mut self.receiving.sources;
+            let ask = may_request && sources.try_reserve(env, peer.origin, purpose);
+            if ask {
+                sources.on_request(env.now, peer.origin);
+            }
             effects.send(Outgoing::Map(MapOutgoing::Vector {
                 to: peer.receiver(),
                 scope,
                 after: None,
-                ask: may_request
-                    && self
-                        .receiving
-                        .sources
-                        .try_reserve(env, peer.origin, purpose),
+                ask,
             }));
         }
         reply.vector

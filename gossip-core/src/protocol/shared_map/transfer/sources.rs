@@ -16,7 +16,7 @@ use alloc::vec::Vec;
 use core::ops::ControlFlow;
 use core::time::Duration;
 
-use super::fetch::{Delivery, FIRST_WINDOW_BYTES, Fetch, Receipt, Trial};
+use super::fetch::{FIRST_WINDOW_BYTES, Fetch, Receipt, Trial};
 use crate::base::backoff::Backoff;
 use crate::base::bounded::Bounded;
 use crate::base::identity::NodeId;
@@ -67,34 +67,20 @@ pub(crate) struct Ended {
     pub(crate) completed_as_of: Option<u64>,
     /// When its sender was first asked for a new delta, which may reuse the session.
     asked_again_at: Option<Instant>,
-    /// Whether it arrived without a flow, so that its first chunk cannot be a retransmission.
-    was_in_windows: bool,
     until: Instant,
 }
 
 impl Ended {
-    fn new(env: &Env, peer: Origin, session: u32) -> Self {
-        Self {
-            peer,
-            session,
-            completed_as_of: None,
-            asked_again_at: None,
-            was_in_windows: false,
-            until: env.now + env.link_intervals(ENDED_INTERVALS),
-        }
-    }
-
-    /// Admits a chunk of a dropped delta's session only if it begins a new delta. For `timeout`
-    /// after the request for one, other chunks may have overtaken such a beginning.
+    /// Admits a chunk of a dropped delta's session only if it begins a delta that was requested
+    /// since. For `timeout` after that request, other chunks may have overtaken such a beginning.
     pub(crate) fn admit(
         &self,
         now: Instant,
         head: &ChunkHead,
         timeout: Duration,
     ) -> ControlFlow<Receipt> {
-        let may_begin = self.asked_again_at.is_some() || self.was_in_windows;
         match self.asked_again_at {
-            _ if may_begin && head.after.is_beginning() => ControlFlow::Continue(()),
+            Some(_) if head.after.is_beginning() => ControlFlow::Continue(()),
             Some(at) if now - at < timeout => ControlFlow::Break(Receipt::Deferred),
             _ => ControlFlow::Break(Receipt::Unwanted),
         }
@@ -363,12 +349,8 @@ impl Sources {
             {
                 fetch.receiver.discard();
                 fetch.clear();
-                // The last request for a window may have started a flow.
-                let was_in_windows = fetch.delivery == Delivery::Window;
-                self.remember(Ended {
-                    was_in_windows,
-                    ..Ended::new(env, peer, session)
-                });
+                // Even if it has arrived in windows, the last request may have started a flow.
+                self.record_end(env, peer, session, None);
             }
         }
         self.remove_freed();
@@ -439,7 +421,7 @@ impl Sources {
         })
     }
 
-    /// Remembers that a flow's delta has ended.
+    /// Remembers that a delta has ended.
     pub(crate) fn record_end(
         &mut self,
         env: &Env,
@@ -447,15 +429,14 @@ impl Sources {
         session: u32,
         completed_as_of: Option<u64>,
     ) {
-        self.remember(Ended {
+        self.forget_end(peer, session);
+        self.ended.push(Ended {
+            peer,
+            session,
             completed_as_of,
-            ..Ended::new(env, peer, session)
+            asked_again_at: None,
+            until: env.now + env.link_intervals(ENDED_INTERVALS),
         });
-    }
-
-    fn remember(&mut self, ended: Ended) {
-        self.forget_end(ended.peer, ended.session);
-        self.ended.push(ended);
     }
 
     pub(crate) fn forget_end(&mut self, peer: Origin, session: u32) {

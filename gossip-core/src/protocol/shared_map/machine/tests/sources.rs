@@ -70,7 +70,7 @@ fn a_request_for_more_of_a_delta_ends_with_that_delta() {
 }
 
 #[test]
-fn a_flow_that_continues_a_dropped_delta_is_cancelled_but_may_begin_it_again() {
+fn a_flow_that_continues_a_dropped_delta_is_cancelled_unless_requested_again() {
     let (mut a, mut b) = pair(|_| ());
     (0..20).for_each(|n| a.put(&format!("k{n}"), &"v".repeat(100)));
     a.receive_summary(&b, ModeTag::Pull);
@@ -79,15 +79,26 @@ fn a_flow_that_continues_a_dropped_delta_is_cancelled_but_may_begin_it_again() {
     a.take(b.peer(), &b.datagrams()[0].1);
     let (_, second) = a.datagrams().remove(0);
     (b.map.receiving.sources).yield_to_local(&b.context.env, usize::MAX, |_| true);
-    let mut take_from_flow = |body: &[u8]| {
-        let (Side { context, map }, from) = (&mut b, (a.peer(), Delivery::Flow));
+    let from = (a.peer(), Delivery::Flow);
+    let take_from_flow = |b: &mut Side, body: &[u8]| {
+        let Side { context, map } = b;
         let items = Datagram::decode(body).unwrap().items;
         let (env, members, effects) = (&context.env, &context.members, &mut context.effects);
         map.on_chunk(env, members, effects, from, items);
         b.messages()
     };
-    let response = take_from_flow(&second);
+    let response = take_from_flow(&mut b, &second);
     assert!(matches!(response[..], [MapOutgoing::Cancel { .. }]));
-    take_from_flow(&first);
+
+    // The digest no longer lists the log, so the request is a version vector.
+    (0..5).for_each(|_| a.maintain(None));
+    b.receive_summary(&a, ModeTag::Push);
+    let request = b.messages();
+    assert!(matches!(
+        request[..],
+        [MapOutgoing::Vector { ask: true, .. }]
+    ));
+    assert!(take_from_flow(&mut b, &second).is_empty(), "it is early");
+    take_from_flow(&mut b, &first);
     assert!(b.map.receiving.is_busy());
 }
