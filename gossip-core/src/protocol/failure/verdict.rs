@@ -449,11 +449,14 @@ impl Evidence<'_> {
     }
 
     /// Whether a member has been silent for longer than a probe, which may not outlast a pause.
-    /// Resuming the probe does not restart that time, or a varying loss estimate could forever.
+    ///
+    /// A rise of the loss estimate resumes the probe and restarts that time, because this node's
+    /// own link may have begun to fail. An estimate that keeps varying must not do so forever.
     fn is_long_silent(&self, id: NodeId) -> bool {
-        let observed = self.observation(id).and_then(Observation::silent_since);
-        let since = observed.or_else(|| self.probes.first_found_silent(id));
-        since.is_some_and(|it| it <= self.heard_after)
+        let first_found = self.probes.first_found_silent(id);
+        self.silent_since(id)
+            .is_some_and(|it| it <= self.heard_after)
+            || first_found.is_some_and(|it| it <= self.unrefuted_before)
     }
 
     /// Since when this node finds a member silent, if it does.

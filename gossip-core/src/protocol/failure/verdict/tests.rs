@@ -217,20 +217,28 @@ fn own_evidence_adds_one_witness_for_or_against() {
 }
 
 #[test]
-fn refused_observers_stop_vouching_even_if_the_probe_was_just_resumed() {
+fn a_resumed_probe_postpones_the_verdict_of_refused_observers_for_a_bounded_time() {
     let refused: Vec<NodeId> = (1..40).map(id).collect();
-    let is_down = |mut scene: Scene| {
-        scene.probes.start(id(20), NOW);
-        (scene.probes).turn(NOW, id(0), Some(0), Duration::ZERO, |_| Inference::None);
-        assert_eq!(scene.probes.silent_since(id(20)), Some(NOW));
-        let mut evidence = scene.evidence();
-        evidence.oversized = &refused;
+    let is_down = |silent_seconds: u32, is_resumed: bool| {
+        let (mut scene, found_at) = (Scene::new(40), NOW - silent_seconds * SECOND);
+        let probes = &mut scene.probes;
+        probes.start(id(20), found_at);
+        for now in [found_at, NOW] {
+            probes.reopen_doubtful(Some(is_resumed.into()));
+            probes.turn(now, id(0), Some(0), Duration::ZERO, |_| Inference::None);
+        }
+        let evidence = Evidence {
+            oversized: &refused,
+            heard_after: NOW - 3 * SECOND,
+            unrefuted_before: NOW - 12 * SECOND,
+            ..scene.evidence()
+        };
         evidence.verdicts().contains(&(id(20), Verdict::Down))
     };
-    assert!(!is_down(Scene::new(40)), "the member may only have paused");
-    let mut resumed = Scene::new(40).probes_unanswered(20);
-    resumed.probes.reopen_doubtful(Some(1));
-    assert!(is_down(resumed));
+    assert!(!is_down(2, false), "the member may only have paused");
+    assert!(is_down(3, false));
+    assert!(!is_down(11, true), "this node's link may be failing");
+    assert!(is_down(12, true));
 }
 
 #[test]
