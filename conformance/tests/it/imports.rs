@@ -138,7 +138,7 @@ fn a_backlog_crosses_once_after_a_brief_outage_of_two_members() {
     let written = sites.writes;
     sites.build_backlog();
     let before = sites.sent();
-    // Depending on the seed, the site catches up after 18 to 42 s.
+    // Depending on the seed, the site takes up to 50 s to catch up.
     sites.write(60);
     sites.assert_fresh(SECOND);
     let percent = 100 * (sites.sent() - before) / u64::from((sites.writes - written) * sites.size);
