@@ -6,7 +6,7 @@ use std::time::Duration;
 use conformance::sim::Refusals;
 use conformance::sim::network::{Delay, Effect, Scope};
 use conformance::testkit::{Cluster, MILLI, Options, SECOND, host};
-use gossip_core::{Config, Event, SecretKey, SuspicionReason};
+use gossip_core::{Config, Event, Node, SecretKey, SuspicionReason};
 
 use super::tolerance::detection;
 
@@ -31,6 +31,24 @@ fn pause(cluster: &mut Cluster, number: usize, time: Duration) {
     cluster.pass(time);
     cluster.resume(number);
     cluster.pass(3 * SECOND);
+}
+
+/// Cuts `side` off for a time, by a firewall that rejects the traffic of the given senders.
+fn reject(cluster: &mut Cluster, side: &[usize], senders: &[usize], time: Duration) {
+    cluster.cut_off(side.iter().copied());
+    let end = cluster.world.now() + time;
+    while cluster.world.now() < end {
+        cluster.pass(100 * MILLI);
+        for from in senders {
+            let is_across = |to: &usize| side.contains(to) != side.contains(from);
+            for to in cluster.numbers().filter(is_across) {
+                let address = cluster.world.host(host(to)).address();
+                let refuse = |node: &mut Node, now| node.handle_refusal(now, address);
+                cluster.world.call(host(*from), refuse);
+            }
+        }
+    }
+    cluster.heal();
 }
 
 #[test]
@@ -101,6 +119,65 @@ fn a_sign_of_life_or_a_restart_ends_a_refusal() {
         }
         pause(&mut cluster, 1, 4 * SECOND);
         assert_eq!(cluster.downs(), BTreeSet::new(), "{restarts}, {moves}");
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn rejections_do_not_delay_the_detection_of_a_later_crash() {
+    for nodes in [2, 5, 20] {
+        // One member alone, and two together.
+        for victims in [&[1][..], &[1, 2]].into_iter().take(nodes - 1) {
+            let mut cluster = tolerant(nodes).form();
+            let all = Vec::from_iter(0..nodes);
+            for _ in 0..3 {
+                reject(&mut cluster, victims, &all, 3 * SECOND);
+                cluster.pass(10 * SECOND);
+                assert!(cluster.downs().contains(&(0, 1)), "{nodes} nodes");
+                cluster.take_events();
+            }
+            let time = detection(&mut cluster, victims);
+            // One doubling would take it beyond 9 s.
+            assert!(time < 8 * SECOND, "{nodes} nodes, {victims:?}: {time:?}");
+        }
+    }
+}
+
+/// The time from the first verdict on node 0 until that node emits `Isolated`.
+fn singleton_overlap(cluster: &Cluster) -> Duration {
+    let victim = cluster.node(0).id();
+    let first = |wanted: &dyn Fn(usize, &Event) -> bool| {
+        let mut events = cluster.events().iter();
+        events.find(|it| wanted(it.by, &it.event)).unwrap().at
+    };
+    let down = first(&|_, it| matches!(it, Event::MemberDown { id, .. } if *id == victim));
+    let isolated = first(&|by, it| by == 0 && matches!(it, Event::Isolated));
+    isolated.max(down).since(down)
+}
+
+/// The margins that `docs/operations/tuning.md` advises.
+#[test]
+#[ignore = "long"]
+fn a_cut_off_singleton_is_isolated_within_the_documented_margins() {
+    let (lan, tolerant) = (Config::lan(), Config::tolerant());
+    for (own, others, margin) in [
+        (&lan, &lan, 2),
+        (&tolerant, &lan, 4),
+        (&tolerant, &tolerant, 5),
+    ] {
+        let overlaps = (0..10).map(|seed| {
+            let options = Cluster::of(5).each(|number, it| {
+                it.clone_from(if number == 0 { own } else { others });
+            });
+            let warm_up = 70 * SECOND + seed * 100 * MILLI;
+            let options = options.seeds([0, 1]).seed(seed.into());
+            let mut cluster = options.warm_up(warm_up).form();
+            reject(&mut cluster, &[0], &[1, 2, 3, 4], 10 * SECOND);
+            singleton_overlap(&cluster)
+        });
+        let longest = overlaps.max().unwrap();
+        println!("{longest:?} of {margin} s");
+        assert!(longest <= margin * SECOND, "{longest:?} of {margin} s");
     }
 }
 

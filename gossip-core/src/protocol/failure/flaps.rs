@@ -30,8 +30,9 @@ impl Failure {
             Some(it) if it.heard().is_some() => self.is_silence_shared(env, it),
             _ => self.has_anybody_just_fallen_silent(env),
         };
-        if self.stalls.is_stalled(env) {
-            // This node's own outage is no habit of the member.
+        // This node's own outage is no habit of the member. Damping does not apply after a refusal,
+        // so counting one would only delay the verdict on a real crash.
+        if self.stalls.is_stalled(env) || observation.is_some_and(Observation::is_refused) {
             record.excuse_next_flap(FlapKey(()));
         } else if !is_shared {
             record.count_lone_failure(FlapKey(()));
