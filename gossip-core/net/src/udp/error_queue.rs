@@ -53,7 +53,8 @@ impl ErrorQueue {
         error: &io::Error,
         attempts: &mut u32,
     ) -> bool {
-        if !self.is_enabled || error.kind() == io::ErrorKind::WouldBlock {
+        let is_own = error.kind() == io::ErrorKind::WouldBlock || system::is_filtered(error);
+        if !self.is_enabled || is_own {
             return false;
         }
         *attempts += 1;
@@ -68,7 +69,7 @@ impl ErrorQueue {
 mod system {
     use std::os::fd::AsRawFd;
 
-    use nix::libc::{ECONNREFUSED, ENOBUFS, SO_EE_ORIGIN_ICMP, SO_EE_ORIGIN_ICMP6};
+    use nix::libc::{ECONNREFUSED, ENOBUFS, EPERM, SO_EE_ORIGIN_ICMP, SO_EE_ORIGIN_ICMP6};
     use nix::sys::socket::ControlMessageOwned::{Ipv4RecvErr, Ipv6RecvErr};
     use nix::sys::socket::{MsgFlags, SockaddrStorage, recvmsg, setsockopt, sockopt};
 
@@ -91,6 +92,12 @@ mod system {
     /// Whether the interface's queue has dropped the datagram, which is otherwise silent.
     pub(super) fn is_congestion(error: &io::Error) -> bool {
         error.raw_os_error() == Some(ENOBUFS)
+    }
+
+    /// Whether the local firewall has stopped the datagram. No ICMP error has this number, but a
+    /// reject rule answers each attempt with one, which would justify the next attempt.
+    pub(super) fn is_filtered(error: &io::Error) -> bool {
+        error.raw_os_error() == Some(EPERM)
     }
 
     /// Empties the queue, which occupies the receive buffer. Returns whether it held an ICMP error.
@@ -131,6 +138,10 @@ mod system {
     }
 
     pub(super) const fn is_congestion(_: &io::Error) -> bool {
+        false
+    }
+
+    pub(super) const fn is_filtered(_: &io::Error) -> bool {
         false
     }
 

@@ -132,6 +132,30 @@ fn other_errors_are_no_refusals_and_keep_their_results() {
 }
 
 #[test]
+#[ignore = "requires namespaces, nft"]
+fn a_datagram_that_the_local_firewall_stops_is_not_sent_again() {
+    if std::env::var_os(MARKER).is_none() {
+        return rerun_on_a_dead_link(MARKER);
+    }
+    let (mut udp, mut live) = (trusting("127.0.0.1:0", true), loopback(false));
+    let (_reserved, to) = closed("127.0.0.1:0");
+    let port = to.port();
+    for action in ["reject", "reject with icmpx admin-prohibited", "drop"] {
+        run(&format!(
+            "nft 'flush ruleset; add table inet firewall
+            add chain inet firewall outbound {{ type filter hook output priority 0; }}
+            add rule inet firewall outbound udp dport {port} counter {action}'"
+        ));
+        for _ in 0..3 {
+            assert!(!is_sent(&mut udp, to, 40));
+            assert!(is_sent(&mut udp, live.local, 40));
+            receive(&mut live, 1);
+        }
+        run("nft list ruleset | tee /dev/stderr | grep -q 'counter packets 3 '");
+    }
+}
+
+#[test]
 #[cfg(feature = "tokio")]
 #[ignore = "requires namespaces"]
 fn a_full_socket_does_not_spin_tokio_after_a_refusal() {
