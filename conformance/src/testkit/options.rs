@@ -63,13 +63,17 @@ impl Options {
     }
 
     /// Changes the configuration of all nodes, including those added later.
+    ///
+    /// Assigning a preset such as [`Config::tolerant`] erases the seeds, so call
+    /// [`seeds`](Self::seeds) afterwards.
     pub fn config(mut self, change: impl Fn(&mut Config)) -> Self {
         change(&mut self.common);
         self.configs.iter_mut().for_each(change);
         self
     }
 
-    /// Changes the configuration of each node, given its number.
+    /// Changes the configuration of each node, given its number. As with [`config`](Self::config),
+    /// assigning a preset erases the seeds.
     pub fn each(mut self, change: impl Fn(usize, &mut Config)) -> Self {
         for (number, config) in self.configs.iter_mut().enumerate() {
             change(number, config);

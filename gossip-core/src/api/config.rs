@@ -230,8 +230,16 @@ pub struct Config {
     /// unless its host refuses traffic and `trust_refusals` is set.
     pub acceptable_pause: f64,
     /// Whether a member is suspected without waiting for `acceptable_pause` if its host refuses
-    /// traffic to its port. A dead process is then detected within two intervals, so a quick
-    /// restart is reported as a failure too. Nodes may differ in it. Default false.
+    /// traffic to its port. Nodes may differ in it. Default false.
+    ///
+    /// A dead process is then detected within two intervals, so a quick restart is reported as a
+    /// failure too. That takes both of these, or `acceptable_pause` applies as usual:
+    ///
+    /// - The refusals reach most of the member's observers, which also have this setting. A
+    ///   firewall may drop them, the host's ICMP rate limit may suppress them, and a container
+    ///   whose interface has gone sends none.
+    /// - They are reported to [`Node::handle_refusal`](crate::Node::handle_refusal). The adapters
+    ///   do that for TCP, and on Linux for UDP. A custom loop or transport must do it itself.
     ///
     /// A live member behind a rejecting firewall may go down as quickly, but learns that it is
     /// isolated only after `acceptable_pause`. Delay a takeover of its work by that much more.
@@ -454,11 +462,18 @@ impl Config {
         }
     }
 
-    /// The preset for virtual machines and busy hosts, which can be rolled out node by node. It
-    /// differs from [`Config::lan`] in:
+    /// The preset for a node that is embedded in a service, on a virtual machine or a busy host.
+    /// It can be rolled out node by node, and differs from [`Config::lan`] in:
     ///
     /// - `acceptable_pause` 3.5, which tolerates a silence of about 4.5 s;
-    /// - `trust_refusals`, so that a dead process is still detected within 2 s.
+    /// - [`trust_refusals`](Self::trust_refusals), so that a dead process is still detected within
+    ///   2 s if its host's refusals are reported.
+    ///
+    /// The adapters report them for TCP, and on Linux for UDP. A custom loop must call
+    /// [`Node::handle_refusal`](crate::Node::handle_refusal). Without refusals, detection takes
+    /// about 5 s, which is 2 s longer than with [`Config::lan`].
+    ///
+    /// Assign a preset before any other setting, because it resets the seeds, cluster and keys too.
     #[must_use]
     pub const fn tolerant() -> Self {
         let mut config = Self::lan();
