@@ -5,7 +5,7 @@
 
 use std::borrow::Borrow;
 use std::fs::File;
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, ErrorKind, Read, Seek};
 use std::path::{Path, PathBuf};
 
 use serde::{Serialize, Serializer};
@@ -18,7 +18,16 @@ pub(crate) const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// Reads a file or a pipe of at most `limit` bytes as text whose lines end in LF.
 pub(crate) fn read(path: &Path, limit: usize) -> io::Result<Zeroizing<String>> {
-    read_from(File::open(path)?, limit)
+    read_whole(&File::open(path)?, limit)
+}
+
+/// On macOS, opening `/dev/fd/N` shares the offset of that descriptor, which an earlier read has
+/// left at the end.
+fn read_whole(mut file: &File, limit: usize) -> io::Result<Zeroizing<String>> {
+    if file.metadata()?.is_file() {
+        file.rewind()?;
+    }
+    read_from(file, limit)
 }
 
 /// Like [`read`], from any source.
@@ -124,6 +133,13 @@ mod tests {
     fn text_of(bytes: &[u8]) -> Result<String, String> {
         let text = read_from(bytes, SETTINGS_LIMIT);
         text.map(|text| text.to_string()).map_err(|e| e.to_string())
+    }
+
+    #[test]
+    fn a_file_with_a_shared_offset_can_be_read_again() {
+        let mut file = tempfile::tempfile().unwrap();
+        io::Write::write_all(&mut file, b"s3cret\n").unwrap();
+        assert_eq!(*read_whole(&file, SETTINGS_LIMIT).unwrap(), "s3cret\n");
     }
 
     #[test]

@@ -1,13 +1,14 @@
 //! Key files, token files and standard input as people write them, and their size limits.
 
 use std::fs::{self, File};
+use std::io::{self, Write};
 use std::os::unix::fs::PermissionsExt;
-use std::process::{Command, Output};
+use std::process::Output;
 
 use gossip_mio::gossip_core::SecretKey;
 use tempfile::TempDir;
 
-use crate::agent::{Agent, cluster, gossip, output};
+use crate::agent::{Agent, gossip, output};
 use crate::http::{ask, readable};
 
 /// Writes a file that only its owner can read, and returns its path.
@@ -105,15 +106,17 @@ fn an_ambiguous_token_file_or_an_ineffective_opt_in_fails_only_a_strict_check() 
 
 #[test]
 fn key_and_token_files_can_be_pipes() {
+    let folder = tempfile::tempdir().unwrap();
     let digits = "0a".repeat(32);
     for flag in ["--key-file", "--http-token-file"] {
-        let mut shell = Command::new("sh");
-        // The shell passes a short here-document through a pipe.
-        let script = format!("exec \"$0\" \"$@\" 3<<END\n{digits}\nEND\n");
-        shell.args(["-c", &script, env!("CARGO_BIN_EXE_gossip")]);
-        shell.env("GOSSIP_CLUSTER", cluster());
-        let more = [flag, "/dev/fd/3", "--http", "127.0.0.1:0"];
-        let status = Agent::spawn(shell, "100ms", "a", &more).json(&["status"]);
+        let (pipe, mut writer) = io::pipe().unwrap();
+        writeln!(writer, "{digits}").unwrap();
+        drop(writer);
+        let socket = folder.path().join(format!("{flag}.sock"));
+        let mut agent = gossip(&["agent", "--name=a", "--json", "--bind=127.0.0.1:0"]);
+        agent.args([flag, "/dev/stdin", "--http=127.0.0.1:0"]);
+        agent.env("GOSSIP_SOCKET", &socket).stdin(pipe);
+        let status = Agent::launch(agent, socket).json(&["status"]);
         assert_eq!(status["encryption"] == "require", flag == "--key-file");
     }
 }
