@@ -31,8 +31,8 @@ pub(super) fn tone_of(status: &str) -> Tone {
 
 /// The width available to a table, in terminal columns.
 pub(super) fn screen() -> usize {
-    match std::io::stdout().is_terminal().then(system::terminal_width) {
-        Some(Ok(width @ 1..)) => width.into(),
+    match std::io::stdout().is_terminal().then(system::terminal_size) {
+        Some(Ok((width @ 1.., _))) => width.into(),
         Some(_) => 80,
         // Piped output is never truncated.
         None => usize::MAX,

@@ -22,34 +22,47 @@ struct Terminal {
     screen: vt100::Parser,
 }
 
+/// Opens a pseudo-terminal, and returns its keyboard and its line.
+fn open_terminal(columns: u16, rows: u16) -> (File, File) {
+    let keyboard = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
+    grantpt(&keyboard).unwrap();
+    unlockpt(&keyboard).unwrap();
+    let path = ptsname(&keyboard, Vec::new()).unwrap();
+    let flags = OFlags::RDWR | OFlags::NOCTTY;
+    let line = File::from(rustix::fs::open(path, flags, Mode::empty()).unwrap());
+    set_size(&line, columns, rows);
+    (keyboard.into(), line)
+}
+
+fn set_size(line: &File, columns: u16, rows: u16) {
+    let size = Winsize {
+        ws_row: rows,
+        ws_col: columns,
+        ws_xpixel: 0,
+        ws_ypixel: 0,
+    };
+    tcsetwinsize(line, size).unwrap();
+}
+
 impl Terminal {
     /// Runs `gossip top` for an agent on a new terminal.
     fn of(agent: &Agent) -> Self {
-        let keyboard = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
-        grantpt(&keyboard).unwrap();
-        unlockpt(&keyboard).unwrap();
-        let path = ptsname(&keyboard, Vec::new()).unwrap();
-        let flags = OFlags::RDWR | OFlags::NOCTTY;
-        let line = File::from(rustix::fs::open(path, flags, Mode::empty()).unwrap());
-        let (rows, columns) = (24, 80);
-        let size = Winsize {
-            ws_row: rows,
-            ws_col: columns,
-            ws_xpixel: 0,
-            ws_ypixel: 0,
-        };
-        tcsetwinsize(&line, size).unwrap();
-        let mut top = gossip(&["top", "--interval", "100ms"]);
+        Self::run(gossip(&[]), agent)
+    }
+
+    fn run(mut top: Command, agent: &Agent) -> Self {
+        let (columns, rows) = (80, 24);
+        let (keyboard, line) = open_terminal(columns, rows);
+        top.args(["top", "--interval", "100ms"]);
         top.env("GOSSIP_SOCKET", &agent.socket)
             .stdin(line.try_clone().unwrap())
             .stdout(line.try_clone().unwrap())
             .stderr(line.try_clone().unwrap());
-        let keyboard = File::from(keyboard);
         let mut out = keyboard.try_clone().unwrap();
         let (sender, printed) = mpsc::channel();
         thread::spawn(move || {
             let mut buffer = [0; 4096];
-            while let Ok(length) = out.read(&mut buffer) {
+            while let Ok(length @ 1..) = out.read(&mut buffer) {
                 let _ = sender.send(buffer[..length].to_vec());
             }
         });
@@ -58,7 +71,7 @@ impl Terminal {
             keyboard,
             line,
             printed,
-            screen: vt100::Parser::new(rows.try_into().unwrap(), columns.try_into().unwrap(), 0),
+            screen: vt100::Parser::new(rows, columns, 0),
         }
     }
 
@@ -125,6 +138,27 @@ fn top_reports_a_stopped_agent_and_reconnects() {
     terminal.shows("again  up for");
     // It also receives the events of the new process.
     terminal.shows("started            again");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn top_follows_the_size_of_its_output_and_not_of_the_controlling_terminal() {
+    let a = Agent::start("a", &[]);
+    let (controlling, _line) = open_terminal(40, 10);
+    let path = ptsname(&controlling, Vec::new()).unwrap();
+    // The first terminal that a session leader opens becomes its controlling terminal.
+    let mut top = Command::new("setsid");
+    top.args(["sh", "-c", r#"exec "$@" 3<>"$0""#, path.to_str().unwrap()]);
+    top.arg(crate::harness::GOSSIP);
+    let mut terminal = Terminal::run(top, &a);
+    for (columns, rows) in [(80, 24), (100, 30), (90, 20)] {
+        terminal.screen.screen_mut().set_size(rows, columns);
+        set_size(&terminal.line, columns, rows);
+        terminal.wait_for(|screen| {
+            let mut lines = screen.rows(0, columns);
+            lines.position(|line| line.contains("quit")) == Some(usize::from(rows) - 1)
+        });
+    }
 }
 
 fn signal(signal: &str, to: &Child) {

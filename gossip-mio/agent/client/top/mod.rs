@@ -16,8 +16,11 @@ use std::{panic, process, thread};
 
 use anstream::ColorChoice;
 use clap::Args;
-use ratatui::DefaultTerminal;
+use ratatui::crossterm::execute;
 use ratatui::crossterm::style::force_color_output;
+use ratatui::crossterm::terminal::EnterAlternateScreen;
+use ratatui::layout::Rect;
+use ratatui::{DefaultTerminal, TerminalOptions, Viewport};
 
 use self::board::{Act, Board};
 use self::watch::Input;
@@ -25,6 +28,7 @@ use crate::api::cluster::Status;
 use crate::base::failure::Failure;
 use crate::base::parse;
 use crate::client::options::AgentSelector;
+use crate::platform::system;
 
 /// The minimum interval between redraws.
 const MIN_REDRAW_INTERVAL: Duration = Duration::from_millis(50);
@@ -106,8 +110,10 @@ struct Screen {
 
 impl Screen {
     fn open() -> io::Result<Self> {
+        // A full-screen viewport takes its size from `/dev/tty`, which may be another terminal.
+        let viewport = Viewport::Fixed(output_area()?);
         // This installs a hook that restores the terminal before a panic is printed.
-        let terminal = ratatui::try_init()?;
+        let terminal = ratatui::try_init_with_options(TerminalOptions { viewport })?;
         let pen = Arc::new(Mutex::new(()));
         let (restore, pen_of_draw, draws) =
             (panic::take_hook(), Arc::clone(&pen), thread::current().id());
@@ -117,14 +123,26 @@ impl Screen {
             restore(info);
             process::exit(101);
         }));
-        Ok(Self { terminal, pen })
+        let screen = Self { terminal, pen };
+        execute!(io::stdout(), EnterAlternateScreen)?;
+        Ok(screen)
     }
 
     fn draw(&mut self, board: &Board) -> io::Result<()> {
         let _pen = self.pen.lock();
+        let area = output_area()?;
+        if area != self.terminal.get_frame().area() {
+            self.terminal.resize(area)?;
+        }
         let draw = |frame: &mut ratatui::Frame<'_>| frame.render_widget(board, frame.area());
         self.terminal.draw(draw).map(drop)
     }
+}
+
+/// The area of the terminal on standard output.
+fn output_area() -> io::Result<Rect> {
+    let (columns, rows) = system::terminal_size()?;
+    Ok(Rect::new(0, 0, columns, rows))
 }
 
 impl Drop for Screen {

@@ -17,9 +17,10 @@ pub(crate) fn host_name() -> Option<OsString> {
     nix::unistd::gethostname().ok()
 }
 
-/// The number of columns of the terminal on standard output.
-pub(crate) fn terminal_width() -> io::Result<u16> {
-    Ok(rustix::termios::tcgetwinsize(io::stdout())?.ws_col)
+/// The columns and rows of the terminal on standard output.
+pub(crate) fn terminal_size() -> io::Result<(u16, u16)> {
+    let size = rustix::termios::tcgetwinsize(io::stdout())?;
+    Ok((size.ws_col, size.ws_row))
 }
 
 /// Quotes a path as one shell word.

@@ -13,8 +13,8 @@ pub(crate) fn host_name() -> Option<OsString> {
     std::env::var_os("COMPUTERNAME")
 }
 
-pub(crate) fn terminal_width() -> io::Result<u16> {
-    Ok(ratatui::crossterm::terminal::size()?.0)
+pub(crate) fn terminal_size() -> io::Result<(u16, u16)> {
+    ratatui::crossterm::terminal::size()
 }
 
 pub(crate) const fn await_input(_: &Socket, _: Duration) -> bool {
