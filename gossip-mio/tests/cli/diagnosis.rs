@@ -6,7 +6,7 @@ use std::net::UdpSocket;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::agent::Agent;
+use crate::agent::{Agent, gossip};
 use crate::control::{stderr, stdout};
 use crate::harness::until;
 use crate::schema::check;
@@ -191,6 +191,23 @@ fn a_sync_that_stalls_on_the_address_of_the_only_seed_names_it() {
             text.contains(&advertised) && text.contains("correct --advertise")
         });
     }
+}
+
+#[test]
+fn a_node_beyond_max_members_is_advised_to_raise_it() {
+    let start = |name, more: &[&str]| {
+        let mut command = gossip(&[]);
+        command.env("GOSSIP_PROTOCOL_MAX_MEMBERS", "2");
+        Agent::spawn(command, "100ms", name, more)
+    };
+    let seed = start("seed", &[]);
+    let _b = start("b", &["--seed", &seed.address]);
+    seed.wait_for("member_up", |it| it["name"] == "b");
+    let c = start("c", &["--seed", &seed.address]);
+    c.wait_for("refused", |_| true);
+    until("the status names the limit", || {
+        stdout(&c.cli(&["status"])).contains("raise max_members")
+    });
 }
 
 #[test]

@@ -77,7 +77,7 @@ impl Unreachable {
     pub(crate) fn reason(&self) -> String {
         format!(
             "peers answer this node but their heartbeats do not arrive, so they probably cannot \
-             reach its advertised address {}, or do not admit it",
+             reach its advertised address {}, do not admit it, or have reached max_members",
             self.advertised
         )
     }
@@ -93,7 +93,10 @@ impl Unreachable {
                 self.local
             ),
         };
-        format!("{check}; gossip doctor on a peer shows the source address that it sees")
+        format!(
+            "if this node's log reports a full member table, raise max_members on every node; \
+             otherwise {check}; gossip doctor on a peer shows the source address that it sees"
+        )
     }
 }
 
