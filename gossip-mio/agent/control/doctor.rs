@@ -305,7 +305,7 @@ fn check_answers(
     )
 }
 
-/// Groups the agents by version. Embedded nodes report none.
+/// Groups the agents by version, oldest first. Embedded nodes report none.
 fn versions(own: &str, members: &[MemberSnapshot], replies: &[Reply]) -> Finding {
     let reports = replies.iter().map(|one| (one.from, Health::of(&one.body)));
     let reported: BTreeMap<_, _> = reports.filter(|(_, it)| it.version.is_some()).collect();
@@ -317,6 +317,8 @@ fn versions(own: &str, members: &[MemberSnapshot], replies: &[Reply]) -> Finding
             group.push(member.name.as_str());
         }
     }
+    let mut groups = Vec::from_iter(groups);
+    groups.sort_by_key(|(version, _)| version::sort_key(version));
     let is_uniform = groups.len() == 1;
     let described = groups.into_iter().map(|(version, mut group)| {
         group.sort_unstable();
