@@ -1,11 +1,11 @@
-//! The agent in a container: as process 1, and with the arguments of the Kubernetes manifest.
+//! The agent in a container: as process 1, and with the settings of the shipped deployments.
 
 use std::fs;
 use std::process::Command;
 
 use conformance::testkit::in_namespace;
 
-use crate::agent::{Agent, cluster, gossip};
+use crate::agent::{Agent, cluster, gossip, output};
 use crate::http::ask;
 
 const MANIFEST: &str = include_str!("../../ops/kubernetes.yaml");
@@ -16,6 +16,12 @@ fn argument(flag: &str) -> &'static str {
         .lines()
         .filter_map(|line| line.trim().strip_prefix("- "));
     items.find(|item| item.starts_with(flag)).expect(flag)
+}
+
+/// A page of the operations manual.
+fn page(name: &str) -> String {
+    let root = env!("CARGO_MANIFEST_DIR");
+    fs::read_to_string(format!("{root}/../docs/operations/{name}")).unwrap()
 }
 
 #[test]
@@ -42,11 +48,7 @@ fn the_manifest_limits_evictions_and_has_a_service_of_ready_pods() {
 
 #[test]
 fn each_example_has_what_the_doctor_requires_or_is_marked_as_a_trial() {
-    let path = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../docs/operations/containers.md"
-    );
-    let page = fs::read_to_string(path).unwrap();
+    let page = page("containers.md");
     let (docker, _) = page.split_once("## Kubernetes").unwrap();
     let examples = Vec::from_iter(docker.split("\n**").skip(1).chain([MANIFEST]));
     assert_eq!(examples.len(), 4);
@@ -57,6 +59,38 @@ fn each_example_has_what_the_doctor_requires_or_is_marked_as_a_trial() {
             "{example}"
         );
     }
+}
+
+/// The simulator's tests show that this tolerance outlasts a pause of 4 s.
+#[test]
+fn the_shipped_deployments_have_the_pause_tolerance_of_the_tolerant_preset() {
+    const VARIABLE: &str = "GOSSIP_PROTOCOL_ACCEPTABLE_PAUSE";
+    let pause = gossip_core::Config::tolerant().acceptable_pause;
+
+    let containers = page("containers.md");
+    let agents = containers.matches("agent --name").count();
+    let count = |setting: String| containers.matches(&setting).count();
+    let docker = count(format!("-e {VARIABLE}={pause} "));
+    let compose = count(format!("{VARIABLE}: \"{pause}\"\n"));
+    assert_eq!(docker + compose, agents);
+    let manifest = Vec::from_iter(MANIFEST.split_whitespace()).join(" ");
+    assert!(manifest.contains(&format!("- name: {VARIABLE} value: \"{pause}\"")));
+    let mut command = gossip(&[]);
+    command.env(VARIABLE, pause.to_string());
+    let config = Agent::spawn(command, "1s", "a", &[]).get("/v1/config");
+    assert_eq!(config["protocol"]["acceptable_pause"], pause);
+
+    let deployment = page("deployment.md");
+    let (_, sample) = deployment.split_once("```toml\n").unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, sample.split_once("```").unwrap().0).unwrap();
+    let printed = output(&["config", "print", file.path().to_str().unwrap()]);
+    let printed = String::from_utf8(printed.stdout).unwrap();
+    let expected = format!("acceptable_pause = {pause}\n");
+    assert!(printed.contains(&expected), "{printed}");
+
+    // A variable would override the user's file.
+    assert!(!include_str!("../../ops/gossip.service").contains(VARIABLE));
 }
 
 /// A client-side apply confuses the UDP and TCP ports, which have the same number.

@@ -52,6 +52,7 @@ const NAT: &str = "nft 'add table ip nat; \
 const FILTER: &str = "nft 'add table inet firewall; \
     add chain inet firewall inbound { type filter hook input priority 0; }'";
 const REJECT: &str = "nft 'add rule inet firewall inbound numgen inc mod 3 0 reject'";
+const CONNTRACK: &str = "nft 'add rule inet firewall inbound ct state related accept'";
 const CHILDREN: &str = "test -e /proc/thread-self/children";
 const SHAPING: &str = "tc qdisc add dev eth0 root tbf rate 1mbit burst 32kb latency 50ms";
 const IPV6: &str = "ip address add fd00::1/64 dev lo";
@@ -83,6 +84,7 @@ const TESTS: &[Test] = &[
     ("refusals_exclude_reset_connections", &[FILTER, REJECT], refusals::reset_connections),
     ("refusals_by_one_firewall_spare_the_others", &[FILTER, REJECT], || refusals::rejecting_firewall("udp")),
     ("refusals_by_one_firewall_spare_the_others_over_tcp", &[FILTER, REJECT], || refusals::rejecting_firewall("tcp")),
+    ("refusals_pass_the_documented_firewall", &[FILTER, CONNTRACK], refusals::documented_firewall),
     ("refusals_cause_no_fault_or_busy_loop", &[CHILDREN], refusals::dead_peer),
     ("low_path_mtu_over_tcp", &[FILTER], transports::low_path_mtu),
     ("large_datagrams_are_never_fragmented", &[IPV6], transports::large_datagrams),

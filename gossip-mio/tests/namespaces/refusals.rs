@@ -63,6 +63,19 @@ fn assert_kill_is_refused([a, b, c]: &mut [Agent; 3]) {
     assert_eq!(suspicions.next_back().unwrap()["reason"], "refused");
 }
 
+/// The observers' host drops all that the rules in the manual do not accept.
+pub(crate) fn documented_firewall() {
+    let root = env!("CARGO_MANIFEST_DIR");
+    let page = fs::read_to_string(format!("{root}/../docs/operations/transports.md")).unwrap();
+    let (_, section) = page.split_once("## Firewall rules").unwrap();
+    let rules = section.split("```").nth(1).unwrap().lines().skip(1);
+    let hosts = two_hosts();
+    for rule in rules.chain(["iif lo accept", "drop"]) {
+        hosts.0.filter_incoming(rule);
+    }
+    assert_kill_is_refused(&mut cluster(&hosts, "udp", "udp"));
+}
+
 /// A third of the datagrams for a live member are refused.
 pub(crate) fn member_that_answers() {
     let hosts = two_hosts();
