@@ -26,6 +26,8 @@ use crate::sim::Time;
 ///   heals it;
 /// - crashes, restarts, pauses or resumes a node, makes it leave, or steps its wall clock.
 ///
+/// These crashes are silent. If the nodes trust refusals, set [`Options::kills`].
+///
 /// Then all faults end and all nodes run again. The simulation goes on until the clients have
 /// finished and it [has converged](Simulation::is_converged). Without
 /// [disks](Options::disks), a crash loses the writes that no peer has received. A node that keeps
@@ -90,7 +92,8 @@ where
             Step::Disturb(scope, effect) => cluster.disturb(scope, effect),
             Step::Heal => cluster.heal(),
             Step::Restart(node) => cluster.restart(node),
-            Step::Crash(node) => cluster.crash(node),
+            Step::Kill(node) if options.has_kills => cluster.kill(node),
+            Step::Crash(node) | Step::Kill(node) => cluster.crash(node),
             Step::Pause(node) => cluster.pause(node),
             Step::Resume(node) => cluster.resume(node),
             Step::Leave(node) => {

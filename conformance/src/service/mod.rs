@@ -34,6 +34,8 @@ mod convergence;
 mod executor;
 mod exploring;
 mod fuzzing;
+#[cfg(test)]
+mod kill_tests;
 mod observer;
 mod options;
 mod platform;

@@ -21,6 +21,7 @@ pub struct Options {
     pub(super) settle_timeout: Duration,
     pub(super) has_continuous_writes: bool,
     pub(super) has_endless_clients: bool,
+    pub(super) has_kills: bool,
 }
 
 /// When writes reach a disk. [`Durability`] is exhaustive, so it cannot gain a variant.
@@ -40,6 +41,7 @@ impl Options {
             settle_timeout: Duration::from_secs(120),
             has_continuous_writes: false,
             has_endless_clients: false,
+            has_kills: false,
         }
     }
 
@@ -92,6 +94,14 @@ impl Options {
     /// finish, and for it to converge. The default is two minutes each.
     pub const fn settle_timeout(mut self, timeout: Duration) -> Self {
         self.settle_timeout = timeout;
+        self
+    }
+
+    /// Turns half of the crashes of [`fuzz`](super::fuzz) into [kills](super::Simulation::kill). Set
+    /// it if the nodes use [`Config::tolerant`] or [`Config::trust_refusals`]. It changes the runs
+    /// of saved inputs.
+    pub const fn kills(mut self) -> Self {
+        self.has_kills = true;
         self
     }
 

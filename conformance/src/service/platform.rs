@@ -5,7 +5,7 @@ use core::pin::Pin;
 use core::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use core::task::{Context, Poll, Waker};
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Instant, SystemTime};
@@ -19,7 +19,7 @@ use super::options::DiskMode;
 use crate::num::count;
 use crate::report::Run;
 use crate::sim::network::{Delivery, Endpoint};
-use crate::sim::{Disk, Durability, HostId, Network, Time, TraceHash, WallClock};
+use crate::sim::{Disk, Durability, HostId, Network, REFUSAL_BYTES, Time, TraceHash, WallClock};
 
 /// The datagrams that wait for a paused node. Further ones are dropped.
 const SOCKET_BUFFER_DATAGRAMS: usize = 256;
@@ -47,17 +47,22 @@ pub(super) struct State {
     agenda: BTreeMap<(Time, u64), Scheduled>,
     scheduled: u64,
     sockets: BTreeMap<HostId, Inbox>,
+    /// The hosts whose process was killed. They refuse datagrams.
+    pub(super) refusing: BTreeSet<HostId>,
 }
 
 #[derive(Debug)]
 enum Scheduled {
     Timer(Waker),
     Datagram(HostId, HostId, Vec<u8>),
+    Refusal { by: HostId, to: HostId },
 }
 
 #[derive(Debug, Default)]
 struct Inbox {
     datagrams: VecDeque<(HostId, Vec<u8>)>,
+    /// The hosts that have refused this socket's datagrams.
+    refusals: BTreeSet<HostId>,
     waker: Option<Waker>,
 }
 
@@ -89,11 +94,23 @@ impl State {
     }
 
     /// Returns the waker of the receiver.
-    fn deliver(&mut self, from: HostId, to: HostId, bytes: Vec<u8>) -> Option<Waker> {
+    fn deliver(&mut self, now: Time, from: HostId, to: HostId, bytes: Vec<u8>) -> Option<Waker> {
+        if self.refusing.contains(&to) {
+            let passage = self.network.carry(now, to, from, REFUSAL_BYTES).first()?;
+            self.schedule(passage.ends(now), Scheduled::Refusal { by: to, to: from });
+            return None;
+        }
         let inbox = self.sockets.get_mut(&to)?;
         if inbox.datagrams.len() < SOCKET_BUFFER_DATAGRAMS {
             inbox.datagrams.push_back((from, bytes));
         }
+        inbox.waker.take()
+    }
+
+    /// Returns the waker of the refused datagram's sender.
+    fn deliver_refusal(&mut self, by: HostId, to: HostId) -> Option<Waker> {
+        let inbox = self.sockets.get_mut(&to)?;
+        inbox.refusals.insert(by);
         inbox.waker.take()
     }
 }
@@ -106,6 +123,7 @@ impl Platform {
             agenda: BTreeMap::new(),
             scheduled: 0,
             sockets: BTreeMap::new(),
+            refusing: BTreeSet::new(),
         };
         Arc::new(Self {
             now: AtomicU64::new(0),
@@ -130,7 +148,8 @@ impl Platform {
         self.now.fetch_max(at.as_nanos(), Relaxed);
         let waker = match what {
             Scheduled::Timer(waker) => Some(waker),
-            Scheduled::Datagram(from, to, bytes) => state.deliver(from, to, bytes),
+            Scheduled::Datagram(from, to, bytes) => state.deliver(at, from, to, bytes),
+            Scheduled::Refusal { by, to } => state.deliver_refusal(by, to),
         };
         waker.into_iter().for_each(Waker::wake);
         true
@@ -208,6 +227,12 @@ impl Transport for Socket {
         };
         batch.push(from.address(0), &bytes);
         Poll::Ready(Ok(()))
+    }
+
+    fn poll_refusal(&mut self) -> Option<SocketAddr> {
+        let mut state = lock(&self.0.state);
+        let by = state.sockets.get_mut(&self.1)?.refusals.pop_first()?;
+        Some(by.address(0))
     }
 }
 

@@ -40,6 +40,8 @@ pub(super) enum Step {
     Heal,
     Restart(usize),
     Crash(usize),
+    /// A crash, unless [`Options::kills`] is set.
+    Kill(usize),
     Pause(usize),
     Resume(usize),
     Leave(usize),
@@ -71,12 +73,13 @@ impl Step {
             0..=2 => Self::Client(input.below(nodes), input.byte()),
             3..=5 => Self::Pass(Duration::from_millis(*input.pick(&PAUSES_MS))),
             6 => Self::read_network_fault(input, nodes),
-            _ => match (input.below(nodes), input.below(6)) {
-                (node, 0) => Self::Restart(node),
+            _ => match (input.below(nodes), input.below(12)) {
+                (node, 0 | 6) => Self::Restart(node),
                 (node, 1) => Self::Crash(node),
-                (node, 2) => Self::Pause(node),
-                (node, 3) => Self::Resume(node),
-                (node, 4) => Self::Leave(node),
+                (node, 7) => Self::Kill(node),
+                (node, 2 | 8) => Self::Pause(node),
+                (node, 3 | 9) => Self::Resume(node),
+                (node, 4 | 10) => Self::Leave(node),
                 (node, _) => Self::SetClock(node, *input.pick(&CLOCK_OFFSETS_MS)),
             },
         }

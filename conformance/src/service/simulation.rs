@@ -307,11 +307,31 @@ impl Simulation {
 
 /// Faults.
 impl Simulation {
-    /// Kills a node's process and drops its tasks. Peers are not notified.
+    /// Ends a node's process and drops its tasks, as if its host had lost power. Peers notice only
+    /// its silence. For a host that stays up, use [`kill`](Self::kill).
     #[track_caller]
     pub fn crash(&mut self, node: usize) {
+        self.end_process(node, "crashes");
+        let mut state = lock(&self.platform.state);
+        state.refusing.remove(&HostId::at(node));
+    }
+
+    /// Like [`crash`](Self::crash), but the host stays up, and refuses datagrams until the node's
+    /// next `crash` or [`restart`](Self::restart). Refusals cross the network like datagrams.
+    ///
+    /// Peers with [`trust_refusals`](gossip_core::Config::trust_refusals) then mark the node down
+    /// without waiting for a pause to end, so a quick restart causes down events too.
+    #[track_caller]
+    pub fn kill(&mut self, node: usize) {
+        self.end_process(node, "is killed");
+        let mut state = lock(&self.platform.state);
+        state.refusing.insert(HostId::at(node));
+    }
+
+    #[track_caller]
+    fn end_process(&mut self, node: usize, text: &str) {
         if self.host(node).observer.take().is_some() {
-            self.record(Some(node), Kind::Fault, "crashes");
+            self.record(Some(node), Kind::Fault, text);
         }
         let (seeds, host) = (Seeds::new(self.seed), self.host(node));
         if let Some(store) = &host.store

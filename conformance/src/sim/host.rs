@@ -18,6 +18,9 @@ use crate::invariant::Fate;
 use crate::invariant::step::Limits;
 use crate::num::count;
 
+/// The size of an ICMP error that quotes a heartbeat.
+pub(crate) const REFUSAL_BYTES: u64 = 64;
+
 /// When a host answers a datagram with "port unreachable".
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]

@@ -52,6 +52,8 @@ pub use action::Action;
 pub use disk::{Disk, Durability};
 pub use drive::Sent;
 pub use forged_message::{Claimed, ForgedMessage, Number, Said};
+#[cfg(feature = "service")]
+pub(crate) use host::REFUSAL_BYTES;
 pub use host::{Host, Refusals, Traffic, WallClock};
 pub use hosts::{HostId, HostSet};
 pub use inspector::{Finding, Scrutiny, Word};

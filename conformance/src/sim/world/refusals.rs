@@ -1,13 +1,10 @@
 //! Hosts that answer datagrams with "port unreachable".
 
 use super::World;
-use crate::sim::host::{Process, Refusals};
+use crate::sim::host::{Process, REFUSAL_BYTES, Refusals};
 use crate::sim::hosts::HostId;
 use crate::sim::parcels::{Leg, Parcel};
 use crate::sim::queue::Due;
-
-/// The size of an ICMP error that quotes a heartbeat.
-const REFUSAL_BYTES: u64 = 64;
 
 impl World {
     /// Sets when a host refuses datagrams. Refusals cross the network like datagrams, without a
