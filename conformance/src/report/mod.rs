@@ -123,5 +123,6 @@ fn replay_command(input: &[u8]) -> String {
             Vec::from_iter(words.map(|word| format!("'{word}'"))).join(" ")
         }
     };
-    format!("{REPLAY}={digits:0>2} {command}")
+    let offset = crate::sim::seed_offset::assignment();
+    format!("{offset}{REPLAY}={digits:0>2} {command}")
 }

@@ -21,6 +21,7 @@ const REPEATS: usize = 8;
 /// |---|---|
 /// | `SIMULATION_RUNS` | Overrides `runs` |
 /// | `SIMULATION_SEED` | The seed of the first schedule, by default 0. Each run adds 1 |
+/// | `GOSSIP_SEED_OFFSET` | Runs the same schedules with [other draws](crate::sim::seed_offset()) |
 /// | `SIMULATION_REPLAY` | Runs only this input, from a failure report |
 /// | `SIMULATION_SVG` | Writes the timeline of a failure or a replay to this file |
 ///

@@ -7,7 +7,7 @@
 //!
 //! One seed determines the whole run. Every node, the network, every fault and the plan have
 //! separate random streams, and [`trace_hash`](World::trace_hash) shows whether two runs were
-//! identical.
+//! identical. A [`seed_offset()`] repeats the same plan with other draws.
 //!
 //! ```
 //! use core::time::Duration;
@@ -43,6 +43,7 @@ pub mod network;
 mod parcels;
 mod pending_detection;
 mod queue;
+pub(crate) mod seed_offset;
 mod seeds;
 mod time;
 mod trace;
@@ -60,6 +61,7 @@ pub use inspector::{Finding, Scrutiny, Word};
 pub use meter::{Meter, Metering};
 pub use network::Network;
 pub use pending_detection::PendingDetection;
+pub use seed_offset::{seed_offset, with_seed_offset};
 pub use seeds::{Seeds, Stream};
 pub(crate) use seeds::{TrialStream, between, chance, pick, unit};
 pub use time::Time;

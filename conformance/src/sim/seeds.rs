@@ -6,6 +6,7 @@
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
+use super::seed_offset;
 use crate::num::count;
 
 /// The purpose of a random stream.
@@ -61,6 +62,21 @@ pub enum Stream {
     Disks,
 }
 
+impl Stream {
+    /// Whether the stream decides how a run unfolds, rather than what its scenario is.
+    const fn takes_offset(self) -> bool {
+        matches!(
+            self,
+            Self::Node { .. }
+                | Self::Network
+                | Self::Fault(_)
+                | Self::Damage
+                | Self::Hosts
+                | Self::Disk { .. }
+        )
+    }
+}
+
 /// The random streams of the dimensions that a trial adds to a plan. [`Stream`] is exhaustive.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum TrialStream {
@@ -95,7 +111,8 @@ impl Seeds {
         Self(seed)
     }
 
-    /// The generator for one purpose.
+    /// The generator for one purpose. Unless that is part of a plan, it also depends on the
+    /// [offset](super::seed_offset()).
     #[must_use]
     pub fn rng(self, stream: Stream) -> ChaCha8Rng {
         let (purpose, first, second) = match stream {
@@ -119,7 +136,11 @@ impl Seeds {
             Stream::Clocks => (18, 0, 0),
             Stream::Limits => (19, 0, 0),
         };
-        self.keyed(purpose, first, second)
+        let seeds = match stream.takes_offset() {
+            true => Self(seed_offset::apply(self.0)),
+            false => self,
+        };
+        seeds.keyed(purpose, first, second)
     }
 
     pub(crate) fn trial_rng(self, stream: TrialStream) -> ChaCha8Rng {
@@ -202,6 +223,21 @@ mod tests {
         let mut network = seeds.rng(Stream::Network);
         let mut fault = seeds.rng(Stream::Fault(0));
         assert_ne!(network.next_u64(), fault.next_u64());
+    }
+
+    #[test]
+    fn an_offset_changes_the_draws_of_a_run_but_not_its_plan() {
+        let is_changed = |stream| {
+            let draw = || Seeds::new(7).rng(stream).next_u64();
+            seed_offset::with_seed_offset(0, draw) != seed_offset::with_seed_offset(1, draw)
+        };
+        let (host, life) = (1, 2);
+        let of_hosts = [Stream::Node { host, life }, Stream::Disk { host, life }];
+        let of_network = [Stream::Network, Stream::Fault(0), Stream::Damage];
+        assert!(of_hosts.into_iter().chain(of_network).all(is_changed));
+        assert!(is_changed(Stream::Hosts));
+        let of_plans = [Stream::Plan, Stream::Map, Stream::Links, Stream::Disks];
+        assert!(!of_plans.into_iter().any(is_changed));
     }
 
     #[test]

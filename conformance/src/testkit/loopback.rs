@@ -210,7 +210,8 @@ impl Loopback {
 
     fn seed(&mut self) -> [u8; 32] {
         let mut seed = [1; 32];
-        for (byte, from) in seed.iter_mut().zip(self.starts.to_le_bytes()) {
+        let varied = crate::sim::seed_offset::apply(self.starts.into());
+        for (byte, from) in seed.iter_mut().zip(varied.to_le_bytes()) {
             *byte ^= from;
         }
         self.starts = self.starts.saturating_add(1);

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use conformance::sim::seed_offset;
 use gossip_core::Instant;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
@@ -79,7 +80,7 @@ impl Network {
             now: Instant::ORIGIN,
             links: Vec::new(),
             udp_loss_percent: 0,
-            rng: ChaCha8Rng::seed_from_u64(seed),
+            rng: ChaCha8Rng::seed_from_u64(seed ^ seed_offset().rotate_left(32)),
             sockets: Vec::new(),
             events: BTreeMap::new(),
             sequence: 0,
