@@ -77,6 +77,8 @@ struct Model {
     is_minority: bool,
     /// Whether each pool has had a live member since the last of them was lost.
     has_survivor: [bool; 2],
+    /// The same since the latest loss of any member, which is all that a restart keeps.
+    has_saved_survivor: [bool; 2],
     has_removed: bool,
     /// The lost members that the member table has dropped.
     removed: Set,
@@ -95,14 +97,18 @@ impl Model {
         self.near.retain(|it| !members.contains(it));
         if self.is_outnumbered(members.len() + (&self.lost - &self.removed).len()) {
             self.lost.extend(members);
-            self.has_survivor = [false; 2];
+            for (has_survivor, role) in self.has_survivor.iter_mut().zip(&self.roles) {
+                *has_survivor &= members.is_disjoint(role);
+            }
+            self.has_saved_survivor = [false; 2];
             self.note_survivors(&self.near.clone());
         }
     }
 
     fn note_survivors(&mut self, members: &Set) {
-        for (has_survivor, role) in self.has_survivor.iter_mut().zip(&self.roles) {
-            *has_survivor |= !members.is_disjoint(role);
+        for (index, role) in self.roles.iter().enumerate() {
+            self.has_survivor[index] |= !members.is_disjoint(role);
+            self.has_saved_survivor[index] |= !members.is_disjoint(role);
         }
     }
 
@@ -119,7 +125,7 @@ impl Model {
     }
 
     fn settle(&mut self) {
-        self.is_minority &= !self.lost.is_subset(&self.removed);
+        self.is_minority &= !self.lost.is_subset(&self.removed) && self.near.len() <= self.size;
         self.is_minority |= self.is_outnumbered(self.lost.len());
         if !self.is_minority {
             self.lost = &self.lost - &self.removed;
@@ -128,8 +134,10 @@ impl Model {
 
     fn pools(&self) -> impl Iterator<Item = Set> {
         (self.roles.iter().zip(self.has_survivor)).map(|(role, has_survivor)| {
+            let lost = role & &self.lost;
             match self.is_minority && !has_survivor && role.is_disjoint(&self.near) {
-                true => role & &self.lost,
+                true if lost.is_subset(&self.removed) => lost,
+                true => &lost - &self.removed,
                 false => role & &self.near,
             }
         })
@@ -190,7 +198,7 @@ impl History {
             .form();
         let started = Instant::now();
         let mut history = Self {
-            judge: Judge::new(started + cluster.now(), cluster.config().interval),
+            judge: Judge::new(started + cluster.now(), cluster.config()),
             model: Model {
                 near: cluster.numbers().collect(),
                 ..Model::default()
@@ -297,9 +305,10 @@ impl History {
                 self.cluster.crash(0);
                 self.start(0);
                 let now = self.started + self.cluster.now();
-                self.judge = Judge::new(now, self.cluster.config().interval);
+                self.judge = Judge::new(now, self.cluster.config());
                 let saved = serde_json::from_str(&saved.unwrap()).unwrap();
                 self.judge.restore(saved, false);
+                self.model.has_survivor = self.model.has_saved_survivor;
                 self.model.note_survivors(&self.model.near.clone());
                 if !self.model.is_minority {
                     self.model.lost.clear();
@@ -382,6 +391,101 @@ fn a_pool_fails_open_again_after_a_backend_has_returned_for_a_while() {
         history.run(Step::Crash([2].into()));
         assert_eq!(history.pools[0].len(), backends);
     }
+}
+
+#[test]
+fn removed_backends_are_listed_only_if_the_pool_has_no_other_lost_member() {
+    let mut history = History::with_backends(2, 6);
+    history.run(Step::Crash((4..8).collect()));
+    history.run(Step::PassRemoveAfter);
+    history.run(Step::Cut([2, 3].into()));
+    assert_eq!(history.pools[0], [2, 3].into());
+    history.apply(&Step::Heal);
+    history.pass(STEP_TIME, |it| assert_eq!(it.pools[0], [2, 3].into()));
+
+    let mut history = History::with_backends(2, 3);
+    history.run(Step::Cut((2..5).collect()));
+    history.run(Step::PassRemoveAfter);
+    history.run(Step::Crash([1].into()));
+    assert_eq!(history.pools[0], (2..5).collect());
+}
+
+#[test]
+fn a_pool_that_was_emptied_on_purpose_ignores_the_loss_of_other_members() {
+    for (step, other) in [
+        (Step::Leave(3), 2),
+        (Step::SetRole(3, None), 2),
+        (Step::SetRole(3, None), 3),
+    ] {
+        let mut history = History::with_backends(3, 6);
+        history.run(Step::Crash((4..9).collect()));
+        history.run(step);
+        history.run(Step::Crash([other].into()));
+        assert_eq!(history.pools[0], Set::new());
+    }
+}
+
+#[test]
+fn a_backend_that_left_earlier_does_not_keep_a_pool_from_failing_open() {
+    let mut history = History::with_backends(3, 7);
+    history.run(Step::Cut((5..10).collect()));
+    for step in [
+        Step::Leave(3),
+        Step::Crash([4].into()),
+        Step::Crash([2].into()),
+        Step::RestartBalancer,
+    ] {
+        history.run(step);
+        assert!(history.pools[0].contains(&4));
+    }
+}
+
+#[test]
+fn a_pool_stays_open_when_its_latest_loss_is_forgotten_or_returns_drained() {
+    for steps in [
+        vec![Step::Forget(4)],
+        vec![Step::SetRole(4, None), Step::Start(4)],
+    ] {
+        let mut history = History::with_backends(3, 9);
+        history.run(Step::Cut((5..12).collect()));
+        history.run(Step::Leave(3));
+        history.run(Step::Crash([4].into()));
+        for step in steps {
+            match step {
+                // The member is stopped, so only the model can take its role.
+                Step::SetRole(member, _) => history.model.roles[0].retain(|it| *it != member),
+                step => history.run(step),
+            }
+        }
+        assert_eq!(history.pools[0], (5..12).collect());
+    }
+}
+
+#[test]
+fn a_minority_ends_once_more_members_are_up_than_before_it() {
+    let mut history = History::with_backends(5, 2);
+    (1..5).for_each(|it| history.run(Step::Leave(it)));
+    history.run(Step::Crash([5, 6].into()));
+    history.run(Step::Start(1));
+    history.run(Step::Start(2));
+    assert_eq!(history.pools[0], [5, 6].into());
+    // A rolling restart of the larger cluster does not bring the minority back.
+    for step in [Step::Start(3), Step::Leave(3)] {
+        history.run(step);
+        assert_eq!(history.pools[0], Set::new());
+    }
+}
+
+/// Earlier releases keep a list closed if any saved survivor matches it.
+#[test]
+fn no_lost_member_is_saved_as_a_survivor() {
+    let mut history = History::with_backends(2, 6);
+    history.run(Step::Cut((4..8).collect()));
+    history.run(Step::Leave(3));
+    history.run(Step::Crash([2].into()));
+    let saved = json!(history.judge.to_save());
+    let survivors = saved["losses"][0]["survivors"].as_array().unwrap();
+    assert_eq!(survivors.len(), 2, "{survivors:?}");
 }
 
 #[test]

@@ -6,7 +6,7 @@
 use std::fmt::{self, Display, Formatter};
 use std::time::{Duration, Instant};
 
-use gossip_mio::gossip_core::{Member, MemberSnapshot, Node, Readiness, Status};
+use gossip_mio::gossip_core::{Config, Member, MemberSnapshot, Node, Readiness, Status};
 use serde::{Deserialize, Serialize};
 
 use super::losses::{Filter, Losses, LostSet};
@@ -114,14 +114,14 @@ pub(super) struct Judge {
 }
 
 impl Judge {
-    pub(super) fn new(now: Instant, interval: Duration) -> Self {
+    pub(super) fn new(now: Instant, config: &Config) -> Self {
         Self {
             phase: Phase::Starting,
             started: now,
-            contact_time: interval * CONTACT_INTERVALS,
+            contact_time: config.interval * CONTACT_INTERVALS,
             has_stored_map: false,
             is_confirmed: false,
-            losses: Losses::new(interval),
+            losses: Losses::new(config),
         }
     }
 
@@ -268,7 +268,7 @@ impl Judge {
         live.sort_unstable();
         let is_open = self.losses.fails_open(filter, &live);
         if is_open {
-            members.extend(self.losses.kept().filter(|it| filter(it)).cloned());
+            members.extend(self.losses.kept(filter).cloned());
         }
         members.extend(self.losses.undecided().filter(|it| filter(it)).cloned());
         // The sort is stable, so the live copy of a member that has returned comes first.
@@ -320,7 +320,7 @@ mod tests {
                 has_live_peer: false,
                 is_unanswered: false,
             };
-            let mut judge = Judge::new(facts.now, INTERVAL);
+            let mut judge = Judge::new(facts.now, &Config::default());
             judge.has_stored_map = facts.has_keys;
             Self(judge, facts)
         }

@@ -8,9 +8,10 @@
 //!
 //! - Only a verdict is ever ignored. Leaves, attribute changes and `forget` always apply.
 //! - A list fails open only while the agent is in a minority, and only if a loss emptied it. It
-//!   then has every matching member that the minority has lost, also after `remove_after`.
+//!   then has every matching member that the minority has lost, also after `remove_after`, except
+//!   those that were removed before its latest loss.
 //! - A member is dropped for good once a live member advertises its address.
-//! - A list that has gained another member does not fail open again until the next loss.
+//! - A list that has gained another member does not fail open again until a loss takes one.
 //! - A list does not shrink while no member answers, or while the lost members return. If another
 //!   member answers, each verdict applies at once, so the list shrinks before it fails open.
 
@@ -18,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::time::{Duration, Instant};
 
-use gossip_mio::gossip_core::{Member, MemberSnapshot, Name, Node, NodeId, Status};
+use gossip_mio::gossip_core::{Config, Member, MemberSnapshot, Name, Node, NodeId, Status};
 use serde::{Deserialize, Serialize};
 
 /// The longest gap between two verdicts of one loss, in gossip intervals. It covers the later
@@ -41,8 +42,8 @@ pub(crate) type Filter = dyn Fn(&MemberSnapshot) -> bool + Send + Sync;
 #[serde(default)]
 pub(super) struct LostSet {
     lost: BTreeMap<NodeId, Lost>,
-    /// The members that outlasted the latest loss or came up later, as they were then. No loss is
-    /// the reason that a list with one of them is empty, even if it has left or changed since.
+    /// The members of each loss, followed by those that outlasted it or came up later, as they were
+    /// then. If a list's last member here is not down, no loss is the reason that it is empty.
     survivors: Vec<MemberSnapshot>,
     /// The number of members that were up before the minority began.
     cluster_size: usize,
@@ -75,6 +76,13 @@ enum State {
 }
 
 impl Lost {
+    const fn changed_at(&self) -> Option<Instant> {
+        match self.state {
+            State::Restored => None,
+            State::Down(at) | State::Returned(at) => Some(at),
+        }
+    }
+
     /// Applies what the member table says now. Returns whether the member is still a candidate.
     fn refresh(&mut self, now: Instant, member: &Member<'_>) -> bool {
         self.state = match (self.state, is_up(member)) {
@@ -104,10 +112,15 @@ fn has_failed(member: &Member<'_>) -> bool {
     member.status() == Status::Down && member.up_since().is_some()
 }
 
+fn was_lost(member: &MemberSnapshot) -> bool {
+    member.status == Status::Down
+}
+
 #[derive(Debug)]
 pub(super) struct Losses {
     max_gap: Duration,
     return_time: Duration,
+    remove_after: Duration,
     /// The members that were up at the last sample, in id order.
     up: Vec<NodeId>,
     /// The most members that were up at once since just before the latest loss.
@@ -119,12 +132,13 @@ pub(super) struct Losses {
 }
 
 impl Losses {
-    pub(super) fn new(interval: Duration) -> Self {
+    pub(super) fn new(config: &Config) -> Self {
         // Pause tolerance and sampling do not shrink with the interval.
-        let interval = interval.max(Duration::from_secs(1));
+        let interval = config.interval.max(Duration::from_secs(1));
         Self {
             max_gap: interval * LOSS_GAP_INTERVALS,
             return_time: interval * RETURN_INTERVALS,
+            remove_after: config.remove_after,
             up: Vec::new(),
             peak: 0,
             last_verdict: None,
@@ -151,7 +165,8 @@ impl Losses {
                 .iter()
                 .filter(is_new)
                 .filter_map(|id| node.member(*id));
-            let capacity = (self.up.len() + MAX_NEWCOMERS).saturating_sub(set.survivors.len());
+            let limit = self.up.len() + set.lost.len() + MAX_NEWCOMERS;
+            let capacity = limit.saturating_sub(set.survivors.len());
             set.survivors
                 .extend(arrived.take(capacity).map(|it| it.snapshot()));
         }
@@ -188,7 +203,7 @@ impl Losses {
         (set.lost).retain(|id, it| node.member(*id).is_none_or(|seen| it.refresh(now, &seen)));
         set.lost.retain(|_, it| match it.state {
             State::Returned(at) if now >= at + self.return_time => {
-                set.survivors.retain(|known| known.id != it.member.id);
+                (set.survivors).retain(|known| known.id != it.member.id || was_lost(known));
                 set.survivors.push(it.member.clone());
                 false
             }
@@ -242,16 +257,19 @@ impl Losses {
             .filter(|it| it.is_recent || is_down(it.member.id));
         if outnumber(absent.count(), up, set.cluster_size) {
             set.lost.values_mut().for_each(|it| it.is_pending = false);
-            set.survivors = node
-                .members()
-                .filter(is_up)
-                .map(|it| it.snapshot())
-                .collect();
+            let taken = set.kept().filter(|it| it.is_recent && was_lost(&it.member));
+            let mut latest = Vec::from_iter(taken.map(|it| it.member.clone()));
+            latest.extend(node.members().filter(is_up).map(|it| it.snapshot()));
+            let attributes = BTreeMap::from_iter(latest.iter().map(|it| (it.id, &it.attributes)));
+            (set.survivors).retain(|it| attributes.get(&it.id) != Some(&&it.attributes));
+            let surplus = set.survivors.len().saturating_sub(MAX_NEWCOMERS / 2);
+            set.survivors.drain(..surplus);
+            set.survivors.append(&mut latest);
         }
     }
 
     /// Newcomers say nothing about the other side of a partition, so they alone end a minority only
-    /// after `remove_after`. Until then it can also resume.
+    /// after `remove_after`, or once the cluster is larger than before. It can also resume.
     fn review_minority(&mut self, node: &Node) {
         let set = &mut self.set;
         let is_known =
@@ -262,8 +280,9 @@ impl Losses {
         let present = self.up.len().saturating_sub(returning.count());
         let kept = set.kept().count();
         let has_shrunk = kept < mem::replace(&mut self.last_kept, kept);
-        set.is_minority = outnumber(kept, present, set.cluster_size)
-            || set.is_minority && !has_shrunk && set.kept().any(is_known);
+        let lasts = set.is_minority && !has_shrunk && present <= set.cluster_size;
+        set.is_minority =
+            outnumber(kept, present, set.cluster_size) || (lasts && set.kept().any(is_known));
         if !set.is_minority {
             set.lost.retain(|_, it| it.is_pending || is_known(it));
         }
@@ -275,13 +294,19 @@ impl Losses {
         let set = &self.set;
         set.is_minority
             && set.kept().any(|it| filter(&it.member))
-            && !set.survivors.iter().any(filter)
+            && (set.survivors.iter().rfind(|it| filter(it))).is_none_or(was_lost)
             && live.iter().all(|id| set.lost.contains_key(id))
     }
 
-    /// The candidates for a list that fails open.
-    pub(super) fn kept(&self) -> impl Iterator<Item = &MemberSnapshot> {
-        self.set.kept().map(|it| &it.member)
+    /// The members of a list that fails open.
+    pub(super) fn kept(&self, filter: &Filter) -> impl Iterator<Item = &MemberSnapshot> {
+        let matching = move || self.set.kept().filter(move |it| filter(&it.member));
+        let latest = matching().filter_map(Lost::changed_at).max();
+        let was_removed = move |it: &Lost| {
+            let times = it.changed_at().zip(latest);
+            !it.is_recent && times.is_some_and(|(at, latest)| latest - at >= self.remove_after)
+        };
+        (matching().filter(move |it| !was_removed(it))).map(|it| &it.member)
     }
 
     /// The members whose verdicts wait, because the remaining ones either answer or go down next.
@@ -310,6 +335,9 @@ impl Losses {
     pub(super) fn to_save(&self) -> Option<LostSet> {
         let mut set = self.set.is_minority.then(|| self.set.clone())?;
         set.lost.retain(|_, it| !it.is_pending);
+        // Releases up to 0.9.0 take every entry for a survivor of the latest loss.
+        let last_lost = set.survivors.iter().rposition(was_lost);
+        set.survivors.drain(..last_lost.map_or(0, |it| it + 1));
         Some(set)
     }
 
