@@ -54,8 +54,10 @@ pub(crate) struct AddressWatch {
     local: SocketAddr,
     interval: Duration,
     state: State,
-    /// Set while `state` needs one.
+    /// Set while `state` needs one, unless `home_trial` has failed.
     trial: Option<Trial>,
+    /// Whether members have ever reached the node at home. It never silences the node.
+    home_trial: Trial,
     attempt: Attempt,
     /// The inputs of the latest decision.
     peers: Peers,
@@ -110,6 +112,7 @@ impl AddressWatch {
             interval: config.node.interval,
             state: State::new(mode, first.clone()),
             trial: None,
+            home_trial: Trial::default(),
             attempt: Attempt::First,
             peers: Peers::default(),
             facts: Facts::default(),
@@ -144,7 +147,7 @@ impl AddressWatch {
             if mem::take(&mut self.is_moving) && !self.is_overridden {
                 self.advertise(now, node, own);
             }
-            if self.trial.is_some() {
+            if self.trial.is_some() || self.home_trial.outcome != Outcome::Reached {
                 let is_local = |ip| self.state.is_local(ip, &self.facts);
                 let neighbours =
                     Neighbours::of(node, self.state.address(), self.interval, is_local);
@@ -223,6 +226,11 @@ impl AddressWatch {
     fn update_trial(&mut self, neighbours: Neighbours, network: &impl Network) {
         let period = self.check_period();
         let Some(trial) = &mut self.trial else {
+            if self.state.needs_trial() {
+                self.home_trial.pause();
+            } else if self.home_trial.outcome != Outcome::Reached {
+                self.home_trial.update(neighbours, period, self.interval);
+            }
             return;
         };
         let before = trial.outcome;
@@ -260,11 +268,10 @@ impl AddressWatch {
             facts.uncertified = all.filter(|ip| !tls.covers(*ip)).collect();
         }
         let next = self.state.next(&facts);
-        if self.trial.is_none()
-            || !next.needs_trial()
-            || next.address().ip != self.state.address().ip
-        {
-            self.trial = next.needs_trial().then(Trial::default);
+        // Silence protects nothing if members did not reach the first address either.
+        let needs_trial = next.needs_trial() && self.home_trial.outcome != Outcome::Failed;
+        if self.trial.is_none() || !needs_trial || next.address().ip != self.state.address().ip {
+            self.trial = needs_trial.then(Trial::default);
             self.attempt = Attempt::First;
         }
         self.state = next;
@@ -317,8 +324,8 @@ impl AddressWatch {
         if now >= *self.next_warning.get_or_insert(first_warning) {
             self.next_warning = Some(now.saturating_add(WARNING_PERIOD));
             log_limited!(warn, self.logger, now, "socket",
-                "the host has lost the network of this address; restore it, or restart the node to \
-                 use another one",
+                "the host has lost the network of this address; restore it, or restart the node \
+                 with another advertised address",
                 address = %lost.ip, interface = %lost.name);
         }
         Some(lost.ip)

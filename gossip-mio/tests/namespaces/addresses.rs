@@ -201,6 +201,28 @@ pub(crate) fn fallback_behind_nat(flags: &str) {
     until("the loss is over", || !reports_loss(&a));
 }
 
+/// An encrypted host that has always been behind NAT moves to another subnet there.
+pub(crate) fn follower_behind_nat() {
+    let (site, router) = site_with_nat();
+    site.host.run("ip link delete vpn0");
+    let flags = "--key-file /run/keys --seed 10.9.0.2";
+    let b = Agent::start(&site.peer, "b", &format!("--bind 10.9.0.2:7946 {flags}"));
+    let a = site.start(&site.host, "a", flags);
+    b.await_status("a", "up");
+    a.await_rounds(60);
+
+    site.host.run("ip link delete wlan0");
+    (site.host).connect("wlan1", &["10.6.0.1/24"], &router, &["10.6.0.9/24"]);
+    site.host.run("ip route replace default via 10.6.0.9");
+    until("a has moved", || {
+        b.json("member a")["address"] == "10.6.0.1:7946"
+    });
+    a.await_rounds(60);
+    b.run("put moved=v");
+    until("the write arrives", || a.succeeds("get moved"));
+    assert!(!reports_loss(&a));
+}
+
 /// Two hosts fall back to one subnet behind NAT, where they reach each other.
 pub(crate) fn shared_nat() {
     let ((site, router), other) = (site_with_nat(), Host::new("other"));

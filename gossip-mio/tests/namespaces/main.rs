@@ -110,6 +110,7 @@ const TESTS: &[Test] = &[
     ("address_behind_nat_is_down", &[NAT], || addresses::fallback_behind_nat("")),
     ("address_behind_nat_is_down_over_tcp", &[NAT], || addresses::fallback_behind_nat("--transport tcp")),
     ("address_behind_nat_is_down_beside_another", &[NAT], addresses::shared_nat),
+    ("address_behind_nat_from_the_start_may_move", &[NAT], addresses::follower_behind_nat),
     ("address_behind_nat_yields_to_the_first", &[NAT], addresses::lost_route_beside_nat),
     ("address_stays_where_members_arrive", &[], || addresses::first_member_through_a_tunnel(V4, "")),
     ("address_stays_where_members_arrive_on_ipv6", &[IPV6], || addresses::first_member_through_a_tunnel(V6, "")),

@@ -14,7 +14,7 @@
 //!    earliest advertised address at which a member reaches the node, so that later members cannot
 //!    take it away.
 //! 6. A node is silent while its host lacks a configured address. Away from home, any address is on
-//!    [trial](super::trial).
+//!    [trial](super::trial), unless members failed to reach the node at home too.
 
 use std::net::IpAddr;
 

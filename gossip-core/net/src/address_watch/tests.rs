@@ -163,6 +163,49 @@ fn an_address_that_was_reached_outlasts_a_gap_in_heartbeats() {
 }
 
 #[test]
+fn a_node_is_silenced_after_a_move_unless_members_failed_to_reach_it_at_home() {
+    const PEER: &str = "198.51.100.2";
+    for advertise in [None, Some("wan")] {
+        for (at_home, is_heard) in [
+            (&[Contact::Outbound][..], true),
+            (&[Contact::Outbound, Contact::None], true),
+            (&[Contact::None], false),
+            (&[Contact::Outbound, Contact::Both], false),
+            (&[Contact::Both, Contact::Outbound], false),
+        ] {
+            let mut node = Fixture::start(PUBLIC, advertise, &[PEER]);
+            node.encrypt(true);
+            node.check(PUBLIC, &[PEER]);
+            for contact in at_home {
+                node.converse(&Mock(PUBLIC), PEER, *contact);
+            }
+            for host in ["wan=10.0.1.1", "wan=10.0.2.1"] {
+                assert!(host.ends_with(&node.check(host, &[PEER])));
+                let outcome = node.converse(&Mock(host), PEER, Contact::Outbound);
+                assert_eq!(outcome, is_heard, "{advertise:?}, {at_home:?}");
+                assert_eq!(node.reports_loss(), !is_heard, "{advertise:?}, {at_home:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn heartbeats_on_another_network_do_not_count_for_home() {
+    const PEER: &str = "198.51.100.2";
+    let mut node = Fixture::start(PUBLIC, None, &[PEER]);
+    node.encrypt(true);
+    for (host, contact) in [
+        (PUBLIC, Contact::Outbound),
+        ("wan=10.0.1.1", Contact::Both),
+        (PUBLIC, Contact::Outbound),
+        ("wan=10.0.2.1", Contact::Outbound),
+    ] {
+        node.check(host, &[PEER]);
+        assert!(node.converse(&Mock(host), PEER, contact), "{host}");
+    }
+}
+
+#[test]
 fn a_lost_address_is_replaced_only_by_one_that_leads_to_the_peers() {
     // The address if it was detected, and if the settings name the interface.
     for (host, detected, named) in [

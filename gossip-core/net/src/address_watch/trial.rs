@@ -106,6 +106,11 @@ impl Trial {
             .is_none_or(|it| !it.heartbeats.is_empty())
     }
 
+    /// Keeps heartbeats that arrive before the next sample from counting.
+    pub(super) fn pause(&mut self) {
+        self.last = None;
+    }
+
     /// Takes a sample, at least `elapsed` after the previous one.
     pub(super) fn update(&mut self, sample: Neighbours, elapsed: Duration, interval: Duration) {
         let has_received = self.has_received.take();
