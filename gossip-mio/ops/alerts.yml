@@ -103,7 +103,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The host of {{ $labels.instance }} has lost the advertised address"
-          description: "Restore the address, or restart the agent to advertise another one."
+          description: "Restore the address. To use another one, correct --advertise if it is set, then restart the agent."
 
       - alert: GossipSettingsDiffer
         expr: gossip_condition{condition="settings"} == 1
@@ -132,13 +132,25 @@ groups:
           summary: "Members not seen since {{ $labels.instance }} started: {{ $value }}"
           description: "They did not return after a cluster restart. gossip status lists them: start them, or remove them with gossip forget."
 
+      # A rolling restart may have a member absent at every scrape. Each agent that has started in
+      # the last five minutes excuses one, except the first, so that a crash loop hides no loss.
+      - record: job:members_excused:count
+        expr: |
+          count by(job) (
+            resets(gossip_datagrams_sent_total[5m]) > 0
+              or (gossip_datagrams_sent_total unless last_over_time(gossip_datagrams_sent_total[5m] offset 5m))
+                and on(job) gossip_datagrams_sent_total offset 5m
+          ) - 1
+            or 0 * group by(job) (gossip_members)
+
       # Only this rule notices members that have left. Record the size of each cluster as
       # job:cluster_size:wanted (see docs/operations/monitoring.md). `expect` counts too.
       - alert: GossipMembersMissing
         expr: |
-          gossip_members{status="live"} < ignoring(status) gossip_members_expected
+          gossip_members{status="live"}
+              < ignoring(status) (gossip_members_expected - on(job) group_left job:members_excused:count)
             or sum without(status) (gossip_members{status="live"})
-              < on(job) group_left max by(job) (job:cluster_size:wanted)
+              < on(job) group_left() (max by(job) (job:cluster_size:wanted) - on(job) job:members_excused:count)
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -158,7 +170,7 @@ groups:
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} sees all other members down"
+          summary: "{{ $labels.instance }} cannot reach any other member"
           description: "The node is probably partitioned. Check its network and firewall."
 
       - alert: GossipNotUp
@@ -179,18 +191,32 @@ groups:
 
   - name: gossip agreement
     rules:
-      # Nodes are scraped at different times, so one change looks like two views until the next scrape.
+      # Nodes are scraped at different times, so every restart or attribute change looks like two
+      # views. The first term therefore compares only hashes that have lasted for a minute.
+      #
+      # The second term counts the clusters, and works while the hashes keep changing: each of n
+      # nodes that see n members adds 1/n. It skips nodes that have just appeared or gone. Three
+      # nodes that restart in turn can add up to 1.5.
+      - record: job:member_views:count
+        expr: |
+          count by(job) (count_values by(job) ("hash", gossip_table_hash == gossip_table_hash offset 1m)) > 1
+            or round(sum by(job) (
+              1 / max_over_time(gossip_members{status="live"}[2m])
+                and last_over_time(gossip_members{status="live"}[1m])
+                and last_over_time(gossip_members{status="live"}[1m] offset 1m)
+            ) > 1.6)
+
       - alert: GossipViewsDiffer
-        expr: count by(job) (count_values by(job) ("hash", gossip_table_hash)) > 1
-        for: 2m
+        expr: job:member_views:count > 1
+        for: 1m
         labels: { severity: warning }
         annotations:
           summary: "The nodes of {{ $labels.job }} have {{ $value }} different views of the cluster"
-          description: "Check connectivity with gossip reach. If attributes change constantly, this is expected: raise the duration of this alert."
+          description: "Check connectivity with gossip reach."
 
       - alert: GossipViewsDifferLong
-        expr: count by(job) (count_values by(job) ("hash", gossip_table_hash)) > 1
-        for: 5m
+        expr: job:member_views:count > 1
+        for: 4m
         labels: { severity: critical }
         annotations:
           summary: "The nodes of {{ $labels.job }} have had {{ $value }} different views of the cluster for 5 minutes"

@@ -78,7 +78,7 @@ tests:
         exp_alerts:
           - exp_labels: { job: g, instance: a, severity: critical }
             exp_annotations:
-              summary: "a sees all other members down"
+              summary: "a cannot reach any other member"
               description: "The node is probably partitioned. Check its network and firewall."
       - { eval_time: 2m, alertname: GossipViewsDiffer }
       - eval_time: 3m
@@ -87,7 +87,7 @@ tests:
           - exp_labels: { job: g, severity: warning }
             exp_annotations:
               summary: "The nodes of g have 2 different views of the cluster"
-              description: "Check connectivity with gossip reach. If attributes change constantly, this is expected: raise the duration of this alert."
+              description: "Check connectivity with gossip reach."
       - { eval_time: 5m, alertname: GossipViewsDifferLong }
       - eval_time: 7m
         alertname: GossipViewsDifferLong
@@ -105,6 +105,115 @@ tests:
               summary: "The nodes of g have 2 different shared maps that are not converging"
               description: "Check connectivity with gossip reach, compare gossip ls on several nodes, and check that max_map matches on all of them."
       - { eval_time: 10m, alertname: GossipNotUp }
+
+  - name: in a rolling restart, every scrape finds another hash and one member absent
+    interval: 1m
+    input_series:
+      - { series: 'job:cluster_size:wanted{job="g"}', values: "4x9" }
+      - { series: 'gossip_members_expected{job="g", instance="d"}', values: "4x7 stale 4" }
+      - { series: 'gossip_table_hash{job="g", instance="a"}', values: "0 10 stale 30 40 50 60 70 80 90" }
+      - { series: 'gossip_members{job="g", instance="a", status="live"}', values: "4 3 stale 1 3 3 3 3 3 3" }
+      - { series: 'gossip_datagrams_sent_total{job="g", instance="a"}', values: "900 900 stale 5 5 5 5 5 5 5" }
+      - { series: 'gossip_table_hash{job="g", instance="b"}', values: "1 11 21 31 stale 51 61 71 81 91" }
+      - { series: 'gossip_members{job="g", instance="b", status="live"}', values: "4 3 3 3 stale 1 3 3 3 3" }
+      - { series: 'gossip_datagrams_sent_total{job="g", instance="b"}', values: "900 900 900 900 stale 5 5 5 5 5" }
+      - { series: 'gossip_table_hash{job="g", instance="c"}', values: "2 12 22 32 42 52 stale 72 82 92" }
+      - { series: 'gossip_members{job="g", instance="c", status="live"}', values: "4 3 3 3 3 3 stale 1 3 3" }
+      - { series: 'gossip_datagrams_sent_total{job="g", instance="c"}', values: "900 900 900 900 900 900 stale 5 5 5" }
+      - { series: 'gossip_table_hash{job="g", instance="d"}', values: "3 13 23 33 43 53 63 73 stale 93" }
+      - { series: 'gossip_members{job="g", instance="d", status="live"}', values: "4 3 3 3 3 3 3 3 stale 1" }
+      - { series: 'gossip_datagrams_sent_total{job="g", instance="d"}', values: "900 900 900 900 900 900 900 900 stale 5" }
+    promql_expr_test:
+      - { expr: 'max_over_time(ALERTS{alertstate="firing", alertname!="GossipNoAgents"}[1h])', eval_time: 9m, exp_samples: [] }
+
+  - name: a deploy replaces an agent every two minutes, under a new name
+    interval: 1m
+    input_series:
+      - { series: 'job:cluster_size:wanted{job="g"}', values: "4x9" }
+      - { series: 'gossip_table_hash{job="g", instance="a"}', values: "0+10x9" }
+      - { series: 'gossip_members{job="g", instance="a", status="live"}', values: "4 3x8" }
+      - { series: 'gossip_datagrams_sent_total{job="g", instance="a"}', values: "900x9" }
+      - { series: 'gossip_members{job="g", instance="b", status="live"}', values: "3x1 stale" }
+      - { series: 'gossip_members{job="g", instance="c", status="live"}', values: "3x3 stale" }
+      - { series: 'gossip_members{job="g", instance="d", status="live"}', values: "3x5 stale" }
+      - { series: 'gossip_table_hash{job="g", instance="e"}', values: "_x3 31+10x6" }
+      - { series: 'gossip_members{job="g", instance="e", status="live"}', values: "_x3 1 3x5" }
+      - { series: 'gossip_datagrams_sent_total{job="g", instance="e"}', values: "_x3 5x6" }
+      - { series: 'gossip_table_hash{job="g", instance="f"}', values: "_x5 52+10x4" }
+      - { series: 'gossip_members{job="g", instance="f", status="live"}', values: "_x5 1 3x3" }
+      - { series: 'gossip_datagrams_sent_total{job="g", instance="f"}', values: "_x5 5x4" }
+      - { series: 'gossip_table_hash{job="g", instance="g"}', values: "_x7 73+10x2" }
+      - { series: 'gossip_members{job="g", instance="g", status="live"}', values: "_x7 1 3x1" }
+      - { series: 'gossip_datagrams_sent_total{job="g", instance="g"}', values: "_x7 5x2" }
+    promql_expr_test:
+      - { expr: 'max_over_time(ALERTS{alertstate="firing", alertname!="GossipNoAgents"}[1h])', eval_time: 9m, exp_samples: [] }
+
+  - name: attributes change constantly, in a whole cluster and in two split ones
+    interval: 15s
+    input_series:
+      - { series: 'gossip_table_hash{job="whole", instance="a"}', values: "0+10x40" }
+      - { series: 'gossip_members{job="whole", instance="a", status="live"}', values: "3x40" }
+      - { series: 'gossip_table_hash{job="whole", instance="b"}', values: "1+10x40" }
+      - { series: 'gossip_members{job="whole", instance="b", status="live"}', values: "3x40" }
+      - { series: 'gossip_table_hash{job="whole", instance="c"}', values: "2+10x40" }
+      - { series: 'gossip_members{job="whole", instance="c", status="live"}', values: "3x40" }
+      - { series: 'gossip_table_hash{job="lone", instance="a"}', values: "0+10x40" }
+      - { series: 'gossip_members{job="lone", instance="a", status="live"}', values: "3x3 1x36" }
+      - { series: 'gossip_table_hash{job="lone", instance="b"}', values: "1+10x40" }
+      - { series: 'gossip_members{job="lone", instance="b", status="live"}', values: "3x3 2x36" }
+      - { series: 'gossip_table_hash{job="lone", instance="c"}', values: "2+10x40" }
+      - { series: 'gossip_members{job="lone", instance="c", status="live"}', values: "3x3 2x36" }
+      # One of these agents also keeps restarting.
+      - { series: 'gossip_table_hash{job="halves", instance="a"}', values: "0+10x40" }
+      - { series: 'gossip_members{job="halves", instance="a", status="live"}', values: "4x3 2x36" }
+      - { series: 'gossip_table_hash{job="halves", instance="b"}', values: "1+10x40" }
+      - { series: 'gossip_members{job="halves", instance="b", status="live"}', values: "4x3 2x36" }
+      - { series: 'gossip_table_hash{job="halves", instance="c"}', values: "2+10x40" }
+      - { series: 'gossip_members{job="halves", instance="c", status="live"}', values: "4x3 2x36" }
+      - { series: 'gossip_members{job="halves", instance="d", status="live"}', values: "4x3 2x3 stale stale 2x3 stale stale 2x3 stale stale 2x3 stale stale 2x3 stale stale 2x3 stale stale" }
+    promql_expr_test:
+      - expr: count by(alertname, job) (ALERTS{alertstate="firing", alertname!="GossipNoAgents"})
+        eval_time: 4m
+        exp_samples:
+          - { labels: '{alertname="GossipViewsDiffer", job="lone"}', value: 1 }
+          - { labels: '{alertname="GossipViewsDiffer", job="halves"}', value: 1 }
+      - expr: count by(alertname, job) (ALERTS{alertstate="firing", alertname!="GossipNoAgents"})
+        eval_time: 7m
+        exp_samples:
+          - { labels: '{alertname="GossipViewsDiffer", job="lone"}', value: 1 }
+          - { labels: '{alertname="GossipViewsDiffer", job="halves"}', value: 1 }
+          - { labels: '{alertname="GossipViewsDifferLong", job="lone"}', value: 1 }
+          - { labels: '{alertname="GossipViewsDifferLong", job="halves"}', value: 1 }
+
+  - name: two views stay apart with equal member counts, while a third agent keeps restarting
+    interval: 15s
+    input_series:
+      - { series: 'gossip_table_hash{job="g", instance="a"}', values: "1x24" }
+      - { series: 'gossip_table_hash{job="g", instance="b"}', values: "2x24" }
+      - { series: 'gossip_table_hash{job="g", instance="c"}', values: "3+1x24" }
+    promql_expr_test:
+      - expr: count by(alertname, job) (ALERTS{alertstate="firing", alertname!="GossipNoAgents"})
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="GossipViewsDiffer", job="g"}', value: 1 }
+          - { labels: '{alertname="GossipViewsDifferLong", job="g"}', value: 1 }
+
+  - name: restarts excuse fewer missing members than have restarted
+    interval: 1m
+    input_series:
+      - { series: 'job:cluster_size:wanted{job="one"}', values: "5x6" }
+      - { series: 'gossip_members{job="one", instance="a", status="live"}', values: "4x6" }
+      - { series: 'gossip_datagrams_sent_total{job="one", instance="b"}', values: "9-1x6" }
+      - { series: 'job:cluster_size:wanted{job="two"}', values: "5x6" }
+      - { series: 'gossip_members{job="two", instance="a", status="live"}', values: "3x6" }
+      - { series: 'gossip_datagrams_sent_total{job="two", instance="b"}', values: "9-1x6" }
+      - { series: 'gossip_datagrams_sent_total{job="two", instance="c"}', values: "9-1x6" }
+    promql_expr_test:
+      - expr: count by(alertname, job) (ALERTS{alertstate="firing", alertname!="GossipNoAgents"})
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="GossipMembersMissing", job="one"}', value: 1 }
+          - { labels: '{alertname="GossipMembersMissing", job="two"}', value: 1 }
 
   - name: member state changes constantly
     interval: 15s
@@ -517,7 +626,7 @@ tests:
           - exp_labels: { job: g, instance: a, condition: address_lost, severity: critical }
             exp_annotations:
               summary: "The host of a has lost the advertised address"
-              description: "Restore the address, or restart the agent to advertise another one."
+              description: "Restore the address. To use another one, correct --advertise if it is set, then restart the agent."
       - { eval_time: 33m, alertname: GossipAddressLost }
       - eval_time: 30m
         alertname: GossipSettingsDiffer
