@@ -22,7 +22,8 @@ pub struct Faults {
     #[cfg_attr(feature = "serde", serde(default))]
     pub withheld: u64,
     /// The address of a network that the host has lost, while the node cannot use another one.
-    /// Restore that network, or restart the node.
+    /// Restore that network. To use another one, correct the advertised address if it is
+    /// configured, and restart the node.
     #[cfg_attr(feature = "serde", serde(default))]
     pub lost_address: Option<IpAddr>,
 }

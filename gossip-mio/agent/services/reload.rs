@@ -189,7 +189,7 @@ impl Reload {
         if has_new_list && !self.admits_anyone(&admit) {
             return Err(ReloadError {
                 problem: "nothing was reloaded because the list under [admit] excludes this agent and every live member".to_owned(),
-                remedy: Some("add this agent's exact name, or a range with its address".to_owned()),
+                remedy: Some("list every member by its exact name, or by a range with its address".to_owned()),
             });
         }
         if let Some(tls) = self.handle.tls() {

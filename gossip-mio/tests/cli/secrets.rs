@@ -225,6 +225,7 @@ fn a_reload_changes_the_admission_list_unless_the_new_one_is_invalid() {
     ] {
         reload(&format!("[admit]\n{typo}")).is(1, "excludes this agent and every live member");
     }
+    reload("[admit]\nnames = ['*']").is(1, "list every member");
     reload("[admit]\nnames = ['b']").is(0, "");
     let is_b_listed = || {
         Outcome::from(a.cli(&["members", "--json"]))

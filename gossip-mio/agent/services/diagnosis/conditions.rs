@@ -109,7 +109,7 @@ impl Condition {
         name: "address_lost",
         check: "network",
         summary: "the host has lost the network that leads to the peers",
-        remedy: "restore that network, or restart the agent to use another one",
+        remedy: "restore that network; to use another one, correct --advertise if it is set, then restart the agent",
     };
     pub(crate) const SETTINGS: Self = Self {
         name: "settings",
