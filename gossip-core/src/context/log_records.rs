@@ -114,7 +114,7 @@ fn log_member(env: &Env, logger: &mut Logger, event: &Event) {
             log_limited!(warn, logger, now, "member", "a member has different settings",
                 member = %id, theirs = ?theirs, ours = ?ours);
         }
-        Event::Isolated => log_limited!(warn, logger, now, "member", "all other members are down"),
+        Event::Isolated => log_limited!(warn, logger, now, "member", "all other members are unreachable"),
         Event::Rejoined => log_limited!(info, logger, now, "member", "no longer isolated"),
         _ => {}
     }

@@ -111,7 +111,7 @@ fn members(status: &cluster::Status, lines: &mut Summary) {
         false => lines.add("members", Plain, counts),
     }
     if status.isolated {
-        let message = "all other members are down: this node is probably partitioned";
+        let message = "all other members are unreachable: this node is probably partitioned";
         lines.add("isolated", Bad, message);
     }
     for one in &status.unreachable {

@@ -138,7 +138,7 @@ impl ReadinessInputs {
             name: "isolated",
             verdict: Verdict::unless(!is_isolated, Verdict::Crit),
             message: match is_isolated {
-                true => format!("{name} sees all other members down"),
+                true => format!("{name} cannot reach any other member"),
                 false => format!("{name} is not isolated"),
             },
         });

@@ -153,6 +153,8 @@ fn an_isolated_node_lists_its_dead_seed_but_not_itself() {
     a.wait_for("member_up", |line| line["name"] == "b");
     b.signal("-STOP");
     a.wait_for("isolated", |_| true);
+    let status = stdout(&a.cli(&["status"]));
+    assert_contains(&status, &["all other members are unreachable"]);
     let silent = &a.json(&["status"])["silent_seeds"];
     assert_eq!(silent.as_array().unwrap().len(), 1, "{silent}");
     assert_eq!(silent[0]["seed"], b.address);

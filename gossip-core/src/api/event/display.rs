@@ -147,7 +147,9 @@ fn describe(event: &Event, f: &mut Escaping<'_, '_>) -> fmt::Result {
                 "{count} unlisted map values were dropped: peers have pruned their writers"
             )
         }
-        Event::Isolated => f.write_str("all other members are down: this node may be partitioned"),
+        Event::Isolated => {
+            f.write_str("all other members are unreachable: this node may be partitioned")
+        }
         Event::ReportedDown => f.write_str("members may have marked this node down"),
         Event::Rejoined => f.write_str("other members are reachable again, or were forgotten"),
         Event::IdentityConflict { address } => {

@@ -18,7 +18,7 @@ const REPORTED_AS_EVENTS: &[&str] = &[
     "a message failed",
     "a newer node claims this name",
     "a peer's map does not fit; raise max_map",
-    "all other members are down",
+    "all other members are unreachable",
     "an older node has this name; stopping",
     "an overloaded member refused a query",
     "cannot resolve a seed; retrying",

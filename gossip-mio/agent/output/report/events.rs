@@ -147,7 +147,7 @@ impl Line {
             Event::MapDroppedSummary { count, .. } => line("map_dropped_summary", "dropped", Tone::Bad)
                 .with_details(format!("{count} unlisted map values: peers have pruned their writers")),
             Event::Isolated => line("isolated", "isolated", Tone::Bad)
-                .with_details("all other members are down: this node is probably partitioned"),
+                .with_details("all other members are unreachable: this node is probably partitioned"),
             Event::ReportedDown => line("reported_down", "was down", Tone::Doubt)
                 .with_details("members may have marked this node down, and taken over its work"),
             Event::Rejoined => {
