@@ -28,6 +28,8 @@ mod since_0_5;
 mod since_0_6;
 mod since_0_7;
 mod since_0_8;
+#[cfg(target_os = "linux")]
+mod since_0_9;
 mod state;
 mod transfer;
 mod version;

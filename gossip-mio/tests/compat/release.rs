@@ -42,6 +42,12 @@ fn releases() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compat/releases")
 }
 
+/// The version of a directory of recordings. As text, 0.10.0 would sort before 0.9.0.
+fn numbers(dir: &Path) -> Vec<u32> {
+    let version = dir.file_name().unwrap().to_str().unwrap();
+    version.split('.').map(|it| it.parse().unwrap()).collect()
+}
+
 /// An agent, and the releases whose recordings it has to satisfy.
 pub(crate) struct Subject {
     pub(crate) program: PathBuf,
@@ -49,12 +55,12 @@ pub(crate) struct Subject {
 }
 
 impl Subject {
-    /// The current agent, with all releases.
+    /// The current agent, with all releases, oldest first.
     pub(crate) fn current() -> Self {
         let entries = fs::read_dir(releases()).unwrap();
         let mut releases: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
         assert!(!releases.is_empty(), "no release is recorded");
-        releases.sort();
+        releases.sort_by_key(|dir| numbers(dir));
         let program = current_agent();
         Self { program, releases }
     }
