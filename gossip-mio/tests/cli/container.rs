@@ -77,7 +77,9 @@ fn the_shipped_deployments_have_the_pause_tolerance_of_the_tolerant_preset() {
     assert!(manifest.contains(&format!("- name: {VARIABLE} value: \"{pause}\"")));
     let mut command = gossip(&[]);
     command.env(VARIABLE, pause.to_string());
-    let config = Agent::spawn(command, "1s", "a", &[]).get("/v1/config");
+    let config = Agent::spawn(command, "1s", "a", &[])
+        .control
+        .get("/v1/config");
     assert_eq!(config["protocol"]["acceptable_pause"], pause);
 
     let deployment = page("deployment.md");

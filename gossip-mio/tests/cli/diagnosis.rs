@@ -244,7 +244,7 @@ fn a_join_through_an_address_that_no_peer_advertises_is_unconfirmed() {
         "--interval",
         "100ms",
     ];
-    let seed = Agent::run(crate::agent::gossip(&[]), "seed", &flags);
+    let seed = Agent::run(gossip(&[]), "seed", &flags);
     let alias = seed.address.replace("0.0.0.0", "127.0.0.2");
     let joined = Agent::start("b", &[]).cli(&["join", "--wait", "--timeout", "40s", &alias]);
     assert_eq!(joined.status.code(), Some(4));

@@ -71,7 +71,7 @@ impl Terminal {
             keyboard,
             line,
             printed,
-            screen: vt100::Parser::new(rows, columns, 0),
+            screen: vt100::Parser::new(rows.try_into().unwrap(), columns.try_into().unwrap(), 0),
         }
     }
 
@@ -151,8 +151,9 @@ fn top_follows_the_size_of_its_output_and_not_of_the_controlling_terminal() {
     top.args(["sh", "-c", r#"exec "$@" 3<>"$0""#, path.to_str().unwrap()]);
     top.arg(crate::harness::GOSSIP);
     let mut terminal = Terminal::run(top, &a);
-    for (columns, rows) in [(80, 24), (100, 30), (90, 20)] {
-        terminal.screen.screen_mut().set_size(rows, columns);
+    for (columns, rows) in [(80_u16, 24_u16), (100, 30), (90, 20)] {
+        let screen = terminal.screen.screen_mut();
+        screen.set_size(rows.try_into().unwrap(), columns.try_into().unwrap());
         set_size(&terminal.line, columns, rows);
         terminal.wait_for(|screen| {
             let mut lines = screen.rows(0, columns);

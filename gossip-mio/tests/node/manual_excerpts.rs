@@ -8,6 +8,10 @@ use gossip_net::{AtomicBatch, Config, Handle, Key, MapCopy, MemberFilter, Value}
 
 type Outcome = Result<(), Box<dyn Error + Send + Sync>>;
 
+#[expect(
+    unused_qualifications,
+    reason = "a reader may depend on gossip-net alone"
+)]
 async fn start(name: &str) -> Result<Handle, Box<dyn Error + Send + Sync>> {
     let mut config = Config::new(name, "127.0.0.1:0".parse()?);
     config.node = gossip_net::gossip_core::Config::tolerant();
