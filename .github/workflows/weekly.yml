@@ -79,13 +79,25 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/rust
       - run: cargo build --locked --profile checked -p gossip-conformance --bin map
-      # Each range of seeds adds features of the map: see docs/internals/testing.md.
+      # Each run draws new seeds. They stay below 2^40, because the higher bits select the kind.
       - run: |
-          target/checked/map --schedules 10000
-          target/checked/map --schedules 10000 --seed 1099511627776
-          target/checked/map --schedules 10000 --seed 17592186044416
-          target/checked/map --schedules 2000 --seed 35184372088832
-          target/checked/map --schedules 20000 --seed 140737488355328
-          target/checked/map --schedules 20000 --seed 281474976710656
-          target/checked/map --schedules 10000 --seed 1125899906842624
-          target/checked/map --schedules 20000 --seed 2251799813685248
+          first=$((GITHUB_RUN_NUMBER * 100000))
+          map() { target/checked/map --seed "$first" --schedules "$@"; }
+          map 10000
+          map 10000 --kind repair
+          map 10000 --kind steps
+          map 2000 --kind batches
+          map 20000 --kind member-state
+          map 20000 --kind relay
+          map 10000 --kind folds
+          map 20000 --kind reverts
+  seeds:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/rust
+      # Each run repeats the simulated tests with other draws. A failed test prints the offset.
+      - run: GOSSIP_SEED_OFFSET=$GITHUB_RUN_ID .ci/run --keep-going quick-tests simulations swarm
