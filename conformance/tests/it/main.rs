@@ -30,6 +30,7 @@ mod devices;
 mod documents;
 #[cfg(feature = "service")]
 mod draining;
+mod draws;
 mod eviction;
 mod exchange;
 mod expiry;

@@ -161,7 +161,6 @@ impl Map {
         if !is_forked || self.tail(self.own).is_none() {
             return None;
         }
-        self.unconfirm_if_forged(self.own, merge.live_set.known(self.own));
         self.abort(merge);
         Some(ChunkOutcome::Applied {
             latest: merge.latest,
@@ -188,6 +187,7 @@ impl Map {
         let delta_frontier = frontiers.get(&own).map_or(0, |own| own.frontier);
         let listed = merge.live_set.known(own);
         merge.is_contested = merge.own_known < delta_frontier.max(listed);
+        self.unconfirm_if_forged(own, delta_frontier.max(listed));
         // Writes replaced by a rejected log are dead at the peer but may be live elsewhere. This
         // replica adopts those deaths without the log, so it owes a prune marker.
         let is_refused = |origin: Origin| self.rejects_origin(origin) || merge.is_forgotten(origin);
