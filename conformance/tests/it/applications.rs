@@ -8,6 +8,8 @@ use gossip_core::placement::{AgreedRing, Ring};
 use gossip_core::split::{Advice, Split, Strategy, oldest};
 use gossip_core::{Event, Instant, NodeId, Status};
 
+use super::draws::each_draw;
+
 /// The oldest member in each node's view.
 fn oldest_for_all(cluster: &Cluster) -> Vec<Option<NodeId>> {
     let view = |number| oldest(cluster.node(number).members()).map(|member| member.id());
@@ -16,7 +18,13 @@ fn oldest_for_all(cluster: &Cluster) -> Vec<Option<NodeId>> {
 
 /// A restarted node whose clock is 30 s behind appears, by that clock, to have started first.
 #[test]
+#[ignore = "long"]
 fn all_agree_on_the_oldest_member_despite_clock_skew() {
+    // The draws decide how many clock samples the node has when it comes up.
+    each_draw(10, restart_with_a_late_clock).for_each(drop);
+}
+
+fn restart_with_a_late_clock() {
     let mut cluster = Cluster::of(6).form();
     cluster.crash(5);
     cluster.pass(10 * SECOND);

@@ -148,9 +148,11 @@ impl<'a> Member<'a> {
     /// up.
     ///
     /// The value is the same on all nodes, and does not change when the member [raises its
-    /// generation](Generation) without a restart. It is based on the clocks of the members that it
-    /// knew then, not on its own. All nodes therefore agree that the oldest member is the one with
-    /// the earliest time, with ties broken by id: see [`split::oldest`](crate::split::oldest).
+    /// generation](Generation) without a restart. It is later than that of the members that it
+    /// knew then, even if its clock is behind by up to
+    /// [`max_clock_skew`](crate::Config::max_clock_skew). All nodes therefore agree that the
+    /// oldest member is the one with the earliest time, with ties broken by id: see
+    /// [`split::oldest`](crate::split::oldest).
     #[must_use]
     pub fn up_since(&self) -> Option<UnixTime> {
         self.record.up_since()

@@ -10,13 +10,13 @@ use crate::api::event::{Event, JoinCause};
 use crate::api::hand_over::HandOver;
 use crate::base::identity::Generation;
 use crate::base::logging::{log, log_limited};
-use crate::base::time::{Instant, part};
+use crate::base::time::{Instant, UnixTime, part};
 use crate::context::{Effects, Env, Members, Timer, count};
 use crate::model::member_log::attribute::{
     Declared, PublishedVote, STATUS, encode_draining, encode_up,
 };
 use crate::model::member_log::log::Log;
-use crate::model::membership::MemberState;
+use crate::model::membership::{MemberState, Record};
 use crate::protocol::clock_skew::ClockSkew;
 
 /// Intervals after which a joining node declares itself up even if new information still arrives.
@@ -173,7 +173,7 @@ impl Local {
         }
         self.standing = Standing::Up;
         self.joining.is_joined_pending = true;
-        self.up_since = clocks.cluster_time(env, members);
+        self.up_since = time_of_coming_up(env, members, clocks);
         effects.timers.set(Timer::Announce, None);
         self.declare(env, members, effects);
     }
@@ -419,4 +419,17 @@ pub(crate) fn raise_generation(env: &mut Env, members: &mut Members, effects: &m
     effects.stale.own_votes = true;
     members.recent_changes.record(env.own_id, env.now);
     effects.flush_soon(env);
+}
+
+/// The time that a node publishes when it comes up (rule N1a). It follows those of the live members,
+/// because a node with a late clock may have too few samples yet to correct it.
+fn time_of_coming_up(env: &Env, members: &Members, clocks: &ClockSkew) -> UnixTime {
+    let now = clocks.cluster_time(env, members);
+    // Otherwise one time from the far future would pass to every later member.
+    let limit = now.saturating_add(env.config.max_clock_skew);
+    let live = (members.table.iter()).filter(|it| it.state() == MemberState::Live);
+    live.filter_map(Record::up_since)
+        .map(|since| since.saturating_add(Duration::from_millis(1)))
+        .filter(|after| *after <= limit)
+        .fold(now, UnixTime::max)
 }
