@@ -134,7 +134,7 @@ fn a_member_that_cannot_receive_is_down_soon_and_alarms_no_other() {
 
 #[test]
 fn a_member_that_cannot_send_learns_that_it_is_down() {
-    for count in [3, 5] {
+    for count in [5, 10] {
         let mut cluster = members(count).form();
         cluster.disturb(Scope::From(hosts([VICTIM])), Effect::Cut);
         cluster.until(10 * SECOND, is_detected);
@@ -142,5 +142,18 @@ fn a_member_that_cannot_send_learns_that_it_is_down() {
         cluster.pass(5 * SECOND);
         let is_alarmed = cluster.has_emitted(VICTIM, |it| matches!(it, Event::ReportedDown));
         assert!(is_alarmed, "{count} members");
+    }
+}
+
+/// The deciding vote is published after the verdict, so it is no longer pushed to its subject. The
+/// limit is the margin that `docs/operations/tuning.md` advises.
+#[test]
+fn one_of_up_to_three_members_that_cannot_send_is_alarmed_within_the_documented_margin() {
+    for count in [2, 3] {
+        let mut cluster = members(count).form();
+        cluster.disturb(Scope::From(hosts([VICTIM])), Effect::Cut);
+        cluster.until(10 * SECOND, is_detected);
+        let is_alarm = |it: &Event| matches!(it, Event::ReportedDown | Event::Isolated);
+        cluster.until(6 * SECOND, |it| it.has_emitted(VICTIM, is_alarm));
     }
 }
