@@ -43,6 +43,8 @@ fn a_stall_of_up_to_six_seconds_marks_no_member_down() {
             for (time, gap) in [(2500, 70), (3000, 70), (6000, 2), (6000, 1), (4000, 20)] {
                 stall(&mut cluster, time * MILLI);
                 cluster.pass(gap * config.interval);
+                // Stalls add up for a member that is not heard between them.
+                cluster.until(3 * config.interval, |it| it.show(|_, _| Status::Up).is_ok());
                 assert_eq!(cluster.downs(), BTreeSet::new(), "{name}: {time} ms");
             }
             assert!(cluster.numbers().all(|it| !cluster.node(it).is_isolated()));
