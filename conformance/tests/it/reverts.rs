@@ -22,10 +22,12 @@ fn snapshot(is_encrypted: bool) -> Cluster {
 fn write(cluster: &mut Cluster, branch: &str, keys: usize) {
     cluster.set(VM, "branch", branch);
     cluster.put_state(VM, "branch", branch);
+    // Peers cannot distinguish two branches that end with the same write, under the same version
+    // and in the same millisecond. The last write therefore names its branch.
     for n in 0..keys {
-        cluster.put(VM, &format!("key/{branch}/{n}"), "v");
         let key = key("count");
         cluster.command(VM, Command::Add { key, by: 1 });
+        cluster.put(VM, &format!("key/{branch}/{n}"), "v");
     }
 }
 
