@@ -12,6 +12,8 @@ fn broken_pipe() -> Stdio {
 fn run(program: &str, arguments: &str, stdout: Stdio, stderr: Stdio) -> Output {
     let mut command = Command::new(program);
     command.args(arguments.split(' '));
+    // An offset is reported on standard error.
+    command.env_remove("GOSSIP_SEED_OFFSET");
     command.stdout(stdout).stderr(stderr).output().unwrap()
 }
 

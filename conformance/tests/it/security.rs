@@ -1,9 +1,11 @@
-//! The amplification figures in the threat model match the simulator.
+//! The amplification figures in the threat model match the simulator. They record one particular run,
+//! so their tests ignore the seed offset.
 
 use std::fs;
 use std::path::Path;
 
 use conformance::attack::figures::{self, ROWS, Row};
+use conformance::sim::with_seed_offset;
 
 fn page() -> String {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/internals/security.md");
@@ -12,7 +14,7 @@ fn page() -> String {
 
 #[track_caller]
 fn assert_documented(row: &Row) {
-    let (page, measured) = (page(), row.to_string());
+    let (page, measured) = (page(), with_seed_offset(0, || row.to_string()));
     assert!(
         page.lines().any(|line| line == measured),
         "missing row {measured}: run `attack --write docs/internals/security.md`"
@@ -36,7 +38,7 @@ mod long {
         let page = page();
         let (_, rest) = page.split_once(begins).unwrap();
         let (table, _) = rest.split_once(ends).unwrap();
-        assert_eq!(table.trim_start(), figures::table());
+        assert_eq!(table.trim_start(), with_seed_offset(0, figures::table));
     }
 }
 
