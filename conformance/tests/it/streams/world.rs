@@ -392,7 +392,10 @@ impl World {
                     host.peak_outbound = host.peak_outbound.max(outbound.count());
                     assert!(host.peak_outbound <= host.limits.max_outbound);
                 }
-                Action::Write(id) => flush(&mut self.network, pool, id, host.sockets[&id].0),
+                Action::Write(id) => match host.sockets.get(&id) {
+                    Some((socket, _)) => flush(&mut self.network, pool, id, *socket),
+                    None => assert!(pool.output(id).is_empty(), "output without a connection"),
+                },
                 Action::Close { id, reason, .. } => {
                     let (socket, _) = host.sockets.remove(&id).unwrap();
                     self.connections.remove(&socket);

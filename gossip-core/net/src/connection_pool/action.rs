@@ -28,7 +28,8 @@ pub enum Action {
         /// The destination, in the form in which it was passed to the pool.
         to: SocketAddr,
     },
-    /// The output of this connection was empty and no longer is.
+    /// The output of this connection was empty and no longer is. Ignore it if you have meanwhile
+    /// reported that the connection is closed.
     Write(ConnectionId),
     /// Close the socket.
     Close {
