@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use conformance::testkit::Cluster;
 use gossip_mio::gossip_core::adapter::MemberFilter;
-use gossip_mio::gossip_core::{Admission, Command, MemberSnapshot};
+use gossip_mio::gossip_core::{Admission, Command, MemberSnapshot, Status};
 use serde_json::json;
 
 use super::judge::Judge;
@@ -198,7 +198,7 @@ impl History {
             .form();
         let started = Instant::now();
         let mut history = Self {
-            judge: Judge::new(started + cluster.now(), cluster.config()),
+            judge: Judge::new(started + cluster.now(), cluster.config().interval),
             model: Model {
                 near: cluster.numbers().collect(),
                 ..Model::default()
@@ -305,7 +305,7 @@ impl History {
                 self.cluster.crash(0);
                 self.start(0);
                 let now = self.started + self.cluster.now();
-                self.judge = Judge::new(now, self.cluster.config());
+                self.judge = Judge::new(now, self.cluster.config().interval);
                 let saved = serde_json::from_str(&saved.unwrap()).unwrap();
                 self.judge.restore(saved, false);
                 self.model.has_survivor = self.model.has_saved_survivor;
@@ -408,6 +408,34 @@ fn removed_backends_are_listed_only_if_the_pool_has_no_other_lost_member() {
     history.run(Step::PassRemoveAfter);
     history.run(Step::Crash([1].into()));
     assert_eq!(history.pools[0], (2..5).collect());
+}
+
+#[test]
+fn a_restart_before_the_removal_brings_no_removed_backend_back() {
+    let mut history = History::with_backends(2, 6);
+    history.run(Step::Crash((4..8).collect()));
+    history.pass(REMOVE_AFTER / 2, |_| ());
+    history.run(Step::RestartBalancer);
+    history.pass(REMOVE_AFTER / 2, |_| ());
+    history.apply(&Step::Cut([2, 3].into()));
+    history.pass(STEP_TIME, |_| ());
+    assert_eq!(history.pools[0], [2, 3].into());
+}
+
+#[test]
+fn a_pool_of_removed_backends_does_not_shrink_while_they_return() {
+    let mut history = History::with_backends(3, 4);
+    history.run(Step::Cut((3..7).collect()));
+    history.run(Step::PassRemoveAfter);
+    history.run(Step::Crash([1].into()));
+    history.cluster.heal();
+    (4..7).for_each(|it| history.cluster.pause(it));
+    while history.cluster.status(0, 3) != Some(Status::Up) {
+        history.pass(SAMPLE_PERIOD, |it| {
+            assert_eq!(it.pools[0], (3..7).collect())
+        });
+        assert!(history.cluster.now() < 2 * REMOVE_AFTER);
+    }
 }
 
 #[test]

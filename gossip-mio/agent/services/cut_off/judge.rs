@@ -6,7 +6,7 @@
 use std::fmt::{self, Display, Formatter};
 use std::time::{Duration, Instant};
 
-use gossip_mio::gossip_core::{Config, Member, MemberSnapshot, Node, Readiness, Status};
+use gossip_mio::gossip_core::{Member, MemberSnapshot, Node, Readiness, Status};
 use serde::{Deserialize, Serialize};
 
 use super::losses::{Filter, Losses, LostSet};
@@ -114,14 +114,14 @@ pub(super) struct Judge {
 }
 
 impl Judge {
-    pub(super) fn new(now: Instant, config: &Config) -> Self {
+    pub(super) fn new(now: Instant, interval: Duration) -> Self {
         Self {
             phase: Phase::Starting,
             started: now,
-            contact_time: config.interval * CONTACT_INTERVALS,
+            contact_time: interval * CONTACT_INTERVALS,
             has_stored_map: false,
             is_confirmed: false,
-            losses: Losses::new(config),
+            losses: Losses::new(interval),
         }
     }
 
@@ -320,7 +320,7 @@ mod tests {
                 has_live_peer: false,
                 is_unanswered: false,
             };
-            let mut judge = Judge::new(facts.now, &Config::default());
+            let mut judge = Judge::new(facts.now, INTERVAL);
             judge.has_stored_map = facts.has_keys;
             Self(judge, facts)
         }

@@ -8,8 +8,8 @@
 //!
 //! - Only a verdict is ever ignored. Leaves, attribute changes and `forget` always apply.
 //! - A list fails open only while the agent is in a minority, and only if a loss emptied it. It
-//!   then has every matching member that the minority has lost, also after `remove_after`, except
-//!   those that were removed before its latest loss.
+//!   then has every matching member that the minority has lost, also after `remove_after`. Those
+//!   that were removed before the latest loss count only if it has no other.
 //! - A member is dropped for good once a live member advertises its address.
 //! - A list that has gained another member does not fail open again until a loss takes one.
 //! - A list does not shrink while no member answers, or while the lost members return. If another
@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::time::{Duration, Instant};
 
-use gossip_mio::gossip_core::{Config, Member, MemberSnapshot, Name, Node, NodeId, Status};
+use gossip_mio::gossip_core::{Member, MemberSnapshot, Name, Node, NodeId, Status};
 use serde::{Deserialize, Serialize};
 
 /// The longest gap between two verdicts of one loss, in gossip intervals. It covers the later
@@ -53,6 +53,9 @@ pub(super) struct LostSet {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Lost {
     member: MemberSnapshot,
+    /// Whether the member table had removed it when the latest loss began.
+    #[serde(default)]
+    was_removed: bool,
     #[serde(skip)]
     state: State,
     /// Whether it belongs to the latest loss.
@@ -76,13 +79,6 @@ enum State {
 }
 
 impl Lost {
-    const fn changed_at(&self) -> Option<Instant> {
-        match self.state {
-            State::Restored => None,
-            State::Down(at) | State::Returned(at) => Some(at),
-        }
-    }
-
     /// Applies what the member table says now. Returns whether the member is still a candidate.
     fn refresh(&mut self, now: Instant, member: &Member<'_>) -> bool {
         self.state = match (self.state, is_up(member)) {
@@ -120,7 +116,6 @@ fn was_lost(member: &MemberSnapshot) -> bool {
 pub(super) struct Losses {
     max_gap: Duration,
     return_time: Duration,
-    remove_after: Duration,
     /// The members that were up at the last sample, in id order.
     up: Vec<NodeId>,
     /// The most members that were up at once since just before the latest loss.
@@ -132,13 +127,12 @@ pub(super) struct Losses {
 }
 
 impl Losses {
-    pub(super) fn new(config: &Config) -> Self {
+    pub(super) fn new(interval: Duration) -> Self {
         // Pause tolerance and sampling do not shrink with the interval.
-        let interval = config.interval.max(Duration::from_secs(1));
+        let interval = interval.max(Duration::from_secs(1));
         Self {
             max_gap: interval * LOSS_GAP_INTERVALS,
             return_time: interval * RETURN_INTERVALS,
-            remove_after: config.remove_after,
             up: Vec::new(),
             peak: 0,
             last_verdict: None,
@@ -174,7 +168,10 @@ impl Losses {
         let failed: Vec<_> = failed.filter(has_failed).collect();
         if !failed.is_empty() {
             if !is_in_progress || set.lost.is_empty() {
-                set.lost.values_mut().for_each(|it| it.is_recent = false);
+                for (id, it) in &mut set.lost {
+                    it.is_recent = false;
+                    it.was_removed |= it.state != State::Restored && node.member(*id).is_none();
+                }
                 self.peak = before.len();
             }
             self.record(now, &failed);
@@ -218,11 +215,13 @@ impl Losses {
         for member in failed {
             let entry = lost.entry(member.id()).or_insert_with(|| Lost {
                 member: member.snapshot(),
+                was_removed: false,
                 state: State::Down(now),
                 is_recent: true,
                 is_pending: true,
                 is_undecided: true,
             });
+            entry.was_removed = false;
             entry.is_recent = true;
             entry.is_undecided = true;
         }
@@ -301,12 +300,9 @@ impl Losses {
     /// The members of a list that fails open.
     pub(super) fn kept(&self, filter: &Filter) -> impl Iterator<Item = &MemberSnapshot> {
         let matching = move || self.set.kept().filter(move |it| filter(&it.member));
-        let latest = matching().filter_map(Lost::changed_at).max();
-        let was_removed = move |it: &Lost| {
-            let times = it.changed_at().zip(latest);
-            !it.is_recent && times.is_some_and(|(at, latest)| latest - at >= self.remove_after)
-        };
-        (matching().filter(move |it| !was_removed(it))).map(|it| &it.member)
+        let has_only_removed = matching().all(|it| it.was_removed);
+        let listed = matching().filter(move |it| has_only_removed || !it.was_removed);
+        listed.map(|it| &it.member)
     }
 
     /// The members whose verdicts wait, because the remaining ones either answer or go down next.

@@ -62,7 +62,7 @@ impl CutOff {
             handle,
             bootstraps: config.node.bootstrap,
             state: Mutex::new(State {
-                judge: Judge::new(Instant::now(), &config.node),
+                judge: Judge::new(Instant::now(), config.node.interval),
                 missing_members: 0,
                 affected: None,
             }),
