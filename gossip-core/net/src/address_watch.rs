@@ -58,6 +58,8 @@ pub(crate) struct AddressWatch {
     trial: Option<Trial>,
     /// Whether members have ever reached the node at home. It never silences the node.
     home_trial: Trial,
+    /// Whether that trial has begun with members outside the node's subnet.
+    has_remote_members: bool,
     attempt: Attempt,
     /// The inputs of the latest decision.
     peers: Peers,
@@ -113,6 +115,7 @@ impl AddressWatch {
             state: State::new(mode, first.clone()),
             trial: None,
             home_trial: Trial::default(),
+            has_remote_members: false,
             attempt: Attempt::First,
             peers: Peers::default(),
             facts: Facts::default(),
@@ -147,7 +150,8 @@ impl AddressWatch {
             if mem::take(&mut self.is_moving) && !self.is_overridden {
                 self.advertise(now, node, own);
             }
-            if self.trial.is_some() || self.home_trial.outcome != Outcome::Reached {
+            let is_settled = self.has_remote_members && self.home_trial.outcome == Outcome::Reached;
+            if self.trial.is_some() || !is_settled {
                 let is_local = |ip| self.state.is_local(ip, &self.facts);
                 let neighbours =
                     Neighbours::of(node, self.state.address(), self.interval, is_local);
@@ -223,12 +227,20 @@ impl AddressWatch {
     }
 
     /// Moves on to the next address, if there is one, when the trial fails.
-    fn update_trial(&mut self, neighbours: Neighbours, network: &impl Network) {
+    fn update_trial(&mut self, mut neighbours: Neighbours, network: &impl Network) {
         let period = self.check_period();
         let Some(trial) = &mut self.trial else {
             if self.state.needs_trial() {
-                self.home_trial.pause();
-            } else if self.home_trial.outcome != Outcome::Reached {
+                return self.home_trial.pause();
+            }
+            // Until now, only members behind the same NAT may have reached the node.
+            if !neighbours.on_link.is_empty() && !mem::replace(&mut self.has_remote_members, true) {
+                self.home_trial = Trial::default();
+            }
+            // A node that finds no member at all is not reached either.
+            neighbours.is_answering |=
+                neighbours.heartbeats.is_empty() && neighbours.on_link.is_empty();
+            if self.home_trial.outcome != Outcome::Reached {
                 self.home_trial.update(neighbours, period, self.interval);
             }
             return;

@@ -169,7 +169,8 @@ fn a_node_is_silenced_after_a_move_unless_members_failed_to_reach_it_at_home() {
         for (at_home, is_heard) in [
             (&[Contact::Outbound][..], true),
             (&[Contact::Outbound, Contact::None], true),
-            (&[Contact::None], false),
+            (&[Contact::None], true),
+            (&[], false),
             (&[Contact::Outbound, Contact::Both], false),
             (&[Contact::Both, Contact::Outbound], false),
         ] {
@@ -187,6 +188,25 @@ fn a_node_is_silenced_after_a_move_unless_members_failed_to_reach_it_at_home() {
             }
         }
     }
+}
+
+#[test]
+fn a_member_behind_the_same_nat_does_not_count_once_others_appear() {
+    const PEER: &str = "198.51.100.2";
+    let mut node = Fixture::start(PUBLIC, None, &[PEER]);
+    node.encrypt(true);
+    node.check(PUBLIC, &[PEER]);
+    node.converse(&Mock(PUBLIC), PEER, Contact::Both);
+    for _ in 0..10 {
+        let neighbours = Neighbours {
+            heartbeats: vec![(NodeId::of(&Name::new("far").unwrap()), None)],
+            is_answering: true,
+            on_link: [ip("192.0.2.9")].into(),
+        };
+        node.watch.update_trial(neighbours, &Mock(PUBLIC));
+    }
+    node.check("wan=10.0.1.1", &[PEER]);
+    assert!(node.converse(&Mock("wan=10.0.1.1"), PEER, Contact::Outbound));
 }
 
 #[test]
