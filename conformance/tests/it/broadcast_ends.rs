@@ -199,12 +199,20 @@ fn all_receivers_account_for_the_same_broadcasts_under_random_restarts_and_parti
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let mut below = |n: u32| rng.next_u32() % n;
         let mut cluster = Cluster::of(5).config(brief).form();
-        let mut restarts = 0;
+        let (mut restarts, mut is_lossy) = (0, false);
         for _ in 0..40 {
             match below(10) {
                 0 | 1 => cluster.cut_off([usize::try_from(below(5)).unwrap()]),
-                2 => cluster.disturb(Scope::Everywhere, Effect::Loss(0.3)),
-                3 => cluster.heal(),
+                // Losses add up, and near total loss can hide a miss, as the manual states.
+                2 if is_lossy => {}
+                2 => {
+                    is_lossy = true;
+                    cluster.disturb(Scope::Everywhere, Effect::Loss(0.3));
+                }
+                3 => {
+                    is_lossy = false;
+                    cluster.heal();
+                }
                 4 | 5 if restarts < 16 => {
                     restarts += 1;
                     cluster.restart(0);
