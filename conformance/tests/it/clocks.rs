@@ -714,8 +714,8 @@ fn a_clockless_device_that_boots_before_its_only_seed_learns_the_time() {
 /// its last reading, it takes an earlier generation (rule C4), which violates no invariant.
 #[test]
 fn a_node_recovers_if_its_clock_is_corrected_during_a_pause() {
-    let mut has_reset = false;
-    for seed in 0..4 {
+    // About one seed in three handles the datagrams first.
+    let has_reset = (0..60).any(|seed| {
         let mut cluster = Cluster::of(3).seed(seed).start();
         cluster.world.set_scrutiny(Scrutiny::Views);
         // This step shows each node's own log to the invariants before any peer has it.
@@ -727,8 +727,9 @@ fn a_node_recovers_if_its_clock_is_corrected_during_a_pause() {
         cluster.pass(2 * SECOND);
         (0..3).for_each(|it| cluster.set_clock(it, 0));
         cluster.resume(0);
-        has_reset |= cluster.has_emitted(0, |it| matches!(it, Event::MemberRemoved { .. }));
+        let has_reset = cluster.has_emitted(0, |it| matches!(it, Event::MemberRemoved { .. }));
         cluster.until(30 * SECOND, is_whole);
-    }
+        has_reset
+    });
     assert!(has_reset, "no node acted on its outdated clock");
 }

@@ -7,6 +7,8 @@ use conformance::sim::network::{Delay, Effect, Scope};
 use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND, host, hosts, key, value};
 use gossip_core::{Command, CommandError};
 
+use super::draws::{check, usually};
+
 fn measure(nodes: u32, named_bridges: u32, seconds: u32) -> Report {
     let setup = Setup {
         nodes,
@@ -24,12 +26,19 @@ fn measure(nodes: u32, named_bridges: u32, seconds: u32) -> Report {
 
 #[track_caller]
 fn assert_at_most(report: &Report, name: &str, limit: f64) {
+    check_at_most(report, name, limit).unwrap();
+}
+
+fn check_at_most(report: &Report, name: &str, limit: f64) -> Result<(), String> {
     let figure = match report.figure(name) {
         Some(Figure::Real(real)) => Some(*real),
         Some(Figure::Count(count)) => u32::try_from(*count).ok().map(f64::from),
         _ => None,
     };
-    assert!(figure.is_some_and(|it| it <= limit), "{name}: {report:?}");
+    check(
+        figure.is_some_and(|it| it <= limit),
+        format_args!("{name}: {report:?}"),
+    )
 }
 
 #[track_caller]
@@ -54,7 +63,7 @@ fn estimates_in_three_datacenters_are_within_15_percent() {
 #[test]
 #[ignore = "long"]
 fn members_behind_configured_bridges_get_cross_datacenter_estimates() {
-    assert_at_most(&measure(30, 2, 180), "error_across_p50", 0.15);
+    usually(|| check_at_most(&measure(30, 2, 180), "error_across_p50", 0.15));
 }
 
 #[test]

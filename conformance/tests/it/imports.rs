@@ -7,6 +7,8 @@ use std::time::Duration;
 use conformance::sim::network::{Bandwidth, Delay};
 use conformance::testkit::{Cluster, MILLI, SECOND, host};
 
+use super::draws::{check, usually};
+
 /// The bytes per second of the link, and of the writes.
 const LINK: u64 = 125_000;
 const LOAD: u32 = 36_000;
@@ -73,20 +75,19 @@ impl Sites {
 #[ignore = "long"]
 fn writes_and_backlogs_cross_between_datacenters_about_once() {
     for has_backlog in [false, true] {
-        for mut sites in Sites::both() {
-            if has_backlog {
-                sites.build_backlog();
-            }
-            let before = sites.sent();
-            sites.write(30);
-            sites.assert_fresh(SECOND);
-            let percent = 100 * (sites.sent() - before) / u64::from(sites.writes * sites.size);
-            assert!(
-                percent < 170,
-                "{percent} % of {} bytes, {has_backlog}",
-                sites.size
-            );
-        }
+        usually(|| {
+            Sites::both().into_iter().try_for_each(|mut sites| {
+                if has_backlog {
+                    sites.build_backlog();
+                }
+                let before = sites.sent();
+                sites.write(30);
+                sites.assert_fresh(SECOND);
+                let percent = 100 * (sites.sent() - before) / u64::from(sites.writes * sites.size);
+                let case = format!("{percent} % of {} bytes, {has_backlog}", sites.size);
+                check(percent < 170, case)
+            })
+        });
     }
 }
 

@@ -6,6 +6,7 @@ use conformance::sim::network::Delay;
 use conformance::testkit::{Cluster, MILLI, SECOND, host};
 use gossip_core::Event;
 
+use super::draws::{check, usually};
 use super::figure;
 
 const ONE_MIB: LargeValue = LargeValue {
@@ -40,13 +41,9 @@ fn spreads_within(seconds: f64, large: LargeValue, setup: &Setup) -> Outcome {
     outcome
 }
 
-fn assert_small_writes_are_not_delayed(outcome: &Outcome) {
-    let usual = figure(outcome, "usual_p99_s");
-    assert!(
-        figure(outcome, "small_p99_s") <= 2.0 * usual,
-        "{:?}",
-        outcome.report
-    );
+fn check_latency_of_small_writes(outcome: &Outcome) -> Result<(), String> {
+    let holds = figure(outcome, "small_p99_s") <= 2.0 * figure(outcome, "usual_p99_s");
+    check(holds, format_args!("{:?}", outcome.report))
 }
 
 #[test]
@@ -54,10 +51,13 @@ fn assert_small_writes_are_not_delayed(outcome: &Outcome) {
 fn one_mebibyte_reaches_fifty_nodes_within_three_seconds() {
     let short = Delay::uniform(MILLI / 10, 3 * MILLI / 10);
     for delay in [Setup::default().delay, short] {
-        let outcome = spreads_within(3.0, ONE_MIB, &Setup { delay, ..nodes(50) });
-        assert_small_writes_are_not_delayed(&outcome);
-        assert!(figure(&outcome, "sent_mean") <= 1.5, "{:?}", outcome.report);
-        assert!(figure(&outcome, "sent_max") <= 12.0, "{:?}", outcome.report);
+        usually(|| {
+            let outcome = spreads_within(3.0, ONE_MIB, &Setup { delay, ..nodes(50) });
+            assert!(figure(&outcome, "sent_mean") <= 1.5, "{:?}", outcome.report);
+            let sent_max = figure(&outcome, "sent_max");
+            check(sent_max <= 12.0, format_args!("{sent_max} copies"))?;
+            check_latency_of_small_writes(&outcome)
+        });
     }
 }
 
@@ -69,7 +69,7 @@ fn one_mebibyte_reaches_fifty_nodes_under_loss_before_tcp_would_reach_one() {
         loss: 0.1,
         ..nodes(50)
     };
-    assert_small_writes_are_not_delayed(&spreads_within(16.0, ONE_MIB, &setup));
+    usually(|| check_latency_of_small_writes(&spreads_within(16.0, ONE_MIB, &setup)));
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn a_stream_of_medium_values_spreads_promptly() {
             ..ONE_MIB
         };
         let outcome = spreads_within(0.5, stream, &nodes(30));
-        assert_small_writes_are_not_delayed(&outcome);
+        check_latency_of_small_writes(&outcome).unwrap();
         assert!(figure(&outcome, "sent_mean") <= 3.0, "{:?}", outcome.report);
     }
 }

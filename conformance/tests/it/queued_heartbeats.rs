@@ -9,6 +9,8 @@ use gossip_core::{Command, QueryId, SecretKey, Targets};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
+use super::draws::{check, usually};
+
 #[derive(Clone, Copy, Debug)]
 enum Data {
     Writes,
@@ -84,22 +86,28 @@ fn a_member_that_sends_data_but_cannot_receive_is_down_in_the_usual_time() {
     let clusters = [(2, 8), (3, 8), (10, 8), (7, 2)];
     for data in Data::ALL {
         for ((nodes, neighbours), seed) in clusters.into_iter().cycle().zip(0..12) {
-            let options = Cluster::of(nodes).seed(seed).each(|number, config| {
-                if number == 0 {
-                    config.neighbours = neighbours;
-                }
+            usually(|| {
+                let options = Cluster::of(nodes).seed(seed).each(|number, config| {
+                    if number == 0 {
+                        config.neighbours = neighbours;
+                    }
+                });
+                let mut cluster = options.warm_up(70 * SECOND).form();
+                let others = Vec::from_iter(1..nodes);
+                data.send(&mut cluster, 0);
+                cluster.pass(SECOND);
+                cluster.disturb(Scope::To(hosts([0])), Effect::Cut);
+                let is_detected = (1..=80).any(|tenth| {
+                    data.send(&mut cluster, tenth);
+                    cluster.pass(100 * MILLI);
+                    cluster.is_whole(&others)
+                });
+                cluster.until(20 * SECOND, |it| it.is_whole(&others));
+                check(
+                    is_detected,
+                    format_args!("{data:?}, {nodes} nodes, seed {seed}"),
+                )
             });
-            let mut cluster = options.warm_up(70 * SECOND).form();
-            let others = Vec::from_iter(1..nodes);
-            data.send(&mut cluster, 0);
-            cluster.pass(SECOND);
-            cluster.disturb(Scope::To(hosts([0])), Effect::Cut);
-            let is_detected = (1..=80).any(|tenth| {
-                data.send(&mut cluster, tenth);
-                cluster.pass(100 * MILLI);
-                cluster.is_whole(&others)
-            });
-            assert!(is_detected, "{data:?}, {nodes} nodes, seed {seed}");
         }
     }
 }

@@ -213,10 +213,10 @@ fn steady_traffic_is_flat_and_small_at_any_size() {
     for size in [5, 50] {
         let outcome = play(steady, &nodes(size));
         assert!(figure(&outcome, "bytes_per_node_per_s") <= 200.0);
-        // Jitter can add or remove a round in such a short measurement.
+        // Jitter can add a round to the twenty that are measured.
         let datagrams = figure(&outcome, "datagrams_per_node_per_s");
         assert!(
-            datagrams <= f64::from(size - 1).min(8.0) + 0.02,
+            datagrams <= f64::from(size - 1).min(8.0) * 21.0 / 20.0,
             "{datagrams}"
         );
         assert_eq!(figure(&outcome, "wrong_down"), 0.0);

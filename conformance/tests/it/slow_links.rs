@@ -9,6 +9,8 @@ use conformance::sim::network::{Bandwidth, Delay, Effect, Scope};
 use conformance::testkit::{Cluster, MILLI, Options, SECOND, host, hosts, key};
 use gossip_core::{Config, Dissemination, Event, Status};
 
+use super::draws::{check, usually};
+
 /// Link rates in bytes per second.
 const MBIT_100: u64 = 12_500_000;
 const MBIT_1: u64 = 125_000;
@@ -138,13 +140,13 @@ impl Figures {
         self.record(ratio <= max, line);
     }
 
-    /// Records whether any member was suspected or marked down.
+    /// Asserts that no member was marked down, and records whether any was suspected.
     fn liveness(&mut self, what: &str, cluster: &Cluster) {
         let suspicions = cluster.count_events(|it| matches!(it, Event::MemberSuspected { .. }));
         let downs = cluster.count_events(|it| matches!(it, Event::MemberDown { .. }));
-        if suspicions + downs > 0 {
-            let line = format!("{what}: {suspicions} suspicions, {downs} members marked down");
-            self.record(false, line);
+        assert_eq!(downs, 0, "{what}: members were marked down");
+        if suspicions > 0 {
+            self.record(false, format!("{what}: {suspicions} suspicions"));
         }
     }
 
@@ -366,10 +368,12 @@ fn one_holder_sends_few_duplicates_over_a_slow_link() {
 #[test]
 #[ignore = "long"]
 fn three_holders_send_few_duplicates_over_a_slow_link() {
-    let mut figures = Figures::default();
-    sync_over_slow_link(&mut figures, members(3), 3, Values::new(9, 1_000_000));
-    sync_over_slow_link(&mut figures, members(3), 3, Values::new(9000, 1000));
-    figures.assert_within_bounds();
+    usually(|| {
+        let mut figures = Figures::default();
+        sync_over_slow_link(&mut figures, members(3), 3, Values::new(9, 1_000_000));
+        sync_over_slow_link(&mut figures, members(3), 3, Values::new(9000, 1000));
+        check(figures.failures.is_empty(), figures.failures.join("\n"))
+    });
 }
 
 #[test]

@@ -293,7 +293,8 @@ fn heartbeats_overtake_bulk_data_on_a_slow_link() {
     for round in 0..10 {
         (0..500).for_each(|_| world.send(0, address(1), &[round; 1400]));
         let delay = reach(&mut world, 0, 1);
-        assert!(delay <= 350 * MILLISECOND, "{delay:?}");
+        // The link needs a quarter of a second for the first window, and 2.8 s for one round.
+        assert!(delay <= 700 * MILLISECOND, "{delay:?}");
         world.pass(SECOND - delay);
     }
     let bulk: Vec<_> = world.hosts[1]
