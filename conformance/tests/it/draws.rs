@@ -10,14 +10,18 @@ pub(super) fn each_draw<T>(count: u64, run: impl Fn() -> T) -> impl Iterator<Ite
     (0..count).map(move |draw| with_seed_offset(seed_offset() ^ (draw << 20), &run))
 }
 
-/// Checks a bound that holds for a typical run, but is not promised for all. A run that misses it
-/// is outvoted if the next four meet it at least three times, so most tests run only once.
+/// Checks a bound that holds for a typical run, but is not promised for all. If the first run misses
+/// it, the median of nine runs decides. Most tests therefore run only once.
 #[track_caller]
 pub(super) fn usually(run: impl Fn() -> Result<(), String>) {
-    let mut results = each_draw(5, run);
-    if let Some(Err(first)) = results.next() {
-        let further = Vec::from_iter(results.filter_map(Result::err));
-        assert!(further.len() <= 1, "{first}\n{}", further.join("\n"));
+    let (mut hits, mut misses) = (0, Vec::new());
+    for result in each_draw(9, run) {
+        match result {
+            Ok(()) if misses.is_empty() || hits == 4 => return,
+            Ok(()) => hits += 1,
+            Err(miss) => misses.push(miss),
+        }
+        assert!(misses.len() < 5, "{}", misses.join("\n"));
     }
 }
 

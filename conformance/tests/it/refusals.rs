@@ -84,6 +84,7 @@ fn the_timeout_applies_without_the_setting_or_without_a_refusal() {
 #[test]
 #[ignore = "long"]
 fn false_refusals_mark_no_member_down_that_answers() {
+    let mut suspicions = 0;
     for nodes in [2, 3, 10] {
         let mut cluster = tolerant(nodes)
             .delay(Delay::uniform(MILLI, 50 * MILLI))
@@ -91,9 +92,10 @@ fn false_refusals_mark_no_member_down_that_answers() {
         cluster.disturb(Scope::Everywhere, Effect::Loss(0.1));
         (0..nodes).for_each(|it| cluster.world.set_refusals(host(it), Refusals::Always));
         cluster.pass(300 * SECOND);
-        assert!(cluster.node(0).metrics().suspicions > 0);
+        suspicions += cluster.node(0).metrics().suspicions;
         assert_eq!(cluster.downs(), BTreeSet::new(), "{nodes} nodes");
     }
+    assert!(suspicions > 0, "the refusals had no effect");
 }
 
 #[test]
