@@ -5,6 +5,7 @@
 //! including lost datagrams.
 
 mod ageing;
+mod backlog;
 mod broadcasts;
 mod churn;
 mod cluster;
@@ -36,6 +37,7 @@ mod tally;
 mod unanimity;
 
 pub use ageing::Ageing;
+pub use backlog::{Backlog, BacklogCause};
 pub use broadcasts::Broadcasts;
 pub use churn::Churn;
 pub use cluster::{Clock, Setup, Subject, Unplayable};
@@ -75,8 +77,8 @@ use crate::sim::{Finding, TraceHash};
 
 /// An experiment and its parameters.
 ///
-/// This enum is exhaustive, so [`Ageing`], [`Broadcasts`], [`Coordinates`], [`LargeValue`],
-/// [`Lifecycle`] and [`Publishing`] are not part of it. Call their `play` methods.
+/// This enum is exhaustive, so [`Ageing`], [`Backlog`], [`Broadcasts`], [`Coordinates`],
+/// [`LargeValue`], [`Lifecycle`] and [`Publishing`] are not part of it. Call their `play` methods.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Scenario {
     /// All nodes start at once.

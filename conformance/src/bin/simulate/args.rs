@@ -10,6 +10,7 @@ use conformance::sim::network::Delay;
 use gossip_core::{Dissemination, Mode};
 
 use super::ageing::AgeingArgs;
+use super::backlog::BacklogArgs;
 use super::choices::{CheckArg, ModeArg, PlaceArg, PolicyArg, Switch};
 use super::help;
 use super::large_value::LargeValueArgs;
@@ -112,6 +113,14 @@ pub(crate) enum Command {
         /// Background writes per second across the cluster [default: none]
         #[arg(long, value_parser = parse::rate)]
         rate: Option<f64>,
+    },
+    /// Time until data that one node holds has reached all, and the copies that each sends
+    #[command(after_help = help::BACKLOG, mut_arg("nodes", |arg| arg.default_value("21")))]
+    Backlog {
+        #[command(flatten)]
+        common: Common,
+        #[command(flatten)]
+        args: BacklogArgs,
     },
     /// Propagation latency and cost of map values that do not fit a datagram
     #[command(after_help = help::LARGE_VALUE, mut_arg("nodes", |arg| arg.default_value("50")))]

@@ -1,8 +1,8 @@
 //! Everything that the command line can run and report on.
 
 use conformance::scenario::{
-    Ageing, Broadcasts, Clock, Coordinates, Gauges, LargeValue, Lifecycle, Outcome, Publishing,
-    Report, Scenario, Setup, Unplayable, play_hosting,
+    Ageing, Backlog, Broadcasts, Clock, Coordinates, Gauges, LargeValue, Lifecycle, Outcome,
+    Publishing, Report, Scenario, Setup, Unplayable, play_hosting,
 };
 
 /// A [`Scenario`], or one of the experiments that it does not list.
@@ -10,6 +10,7 @@ use conformance::scenario::{
 pub(crate) enum Experiment {
     Scenario(Scenario),
     Ageing(Ageing),
+    Backlog(Backlog),
     Broadcasts(Broadcasts),
     Coordinates(Coordinates),
     Hosting,
@@ -23,6 +24,7 @@ impl Experiment {
         match self {
             Self::Scenario(scenario) => scenario.name(),
             Self::Ageing(_) => "ageing",
+            Self::Backlog(_) => "backlog",
             Self::Broadcasts(_) => "broadcasts",
             Self::Coordinates(_) => "coordinates",
             Self::Hosting => "hosting",
@@ -58,6 +60,7 @@ impl Experiment {
         match self {
             Self::Scenario(scenario) => scenario.play(setup, clock, gauges),
             Self::Ageing(ageing) => ageing.play(setup, clock, gauges),
+            Self::Backlog(backlog) => backlog.play(setup, clock),
             Self::Broadcasts(broadcasts) => broadcasts.play(setup, clock),
             Self::Coordinates(coordinates) => coordinates.play(setup, clock),
             Self::Hosting => play_hosting(setup, clock),

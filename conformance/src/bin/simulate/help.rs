@@ -170,6 +170,19 @@ Other results:
   wrong_down  times that a running node was marked down
   cpu_s       real CPU time of the run";
 
+pub(crate) const BACKLOG: &str = "\
+The first node holds --keys random values that all others lack. --seconds (default 300) is the time \
+limit.
+
+Results:
+  copy_s                     T, the time that the values take to leave the holder once
+  all_s                      time until every node has them
+  first_t, all_t             time until the first and the last node has them, in units of T
+  copies_holder, copies_max  bytes sent per byte of values, by the holder and by the busiest node,
+                             including those that its link drops
+  wrong_down                 times that a running node was marked down
+  refused                    writes rejected by the holder";
+
 pub(crate) const LARGE_VALUE: &str = "\
 --writers nodes take turns to write --values large values, while the others write small ones. Every \
 node sends at most --link bytes per second. --seconds (default 60) is the time limit.

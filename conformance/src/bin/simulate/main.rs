@@ -2,6 +2,7 @@
 
 mod ageing;
 mod args;
+mod backlog;
 mod book;
 mod choices;
 mod experiment;

@@ -138,6 +138,10 @@ impl Command {
                     args.scenario(common.warm_up(DETECTOR_WARM_UP), common.seconds(120));
                 return Task::Play(Experiment::Lifecycle(lifecycle), common);
             }
+            Self::Backlog { common, args } => {
+                let backlog = args.scenario(common.warm_up(JOIN_WARM_UP), common.seconds(300));
+                return Task::Play(Experiment::Backlog(backlog), common);
+            }
             Self::LargeValue { common, args } => {
                 let large = args.scenario(common.warm_up(JOIN_WARM_UP), common.seconds(60));
                 return Task::Play(Experiment::LargeValue(large), common);
