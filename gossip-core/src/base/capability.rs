@@ -69,6 +69,15 @@ pub(crate) fn reads_lateness(set: &[u8]) -> bool {
     set.get(1).is_some_and(|byte| byte & LATENESS_BIT != 0)
 }
 
+/// The bit of the second byte by which a member declares that it waits for its turn for a delta.
+const TURNS_BIT: u8 = 0x10;
+
+/// Whether a member with this advertised set can be told to wait for a delta (rule M6f).
+#[cfg(feature = "map")]
+pub(crate) fn takes_turns(set: &[u8]) -> bool {
+    set.get(1).is_some_and(|byte| byte & TURNS_BIT != 0)
+}
+
 /// The bit of the second byte by which a member declares that it takes part in compression. Unlike
 /// the others, it depends on the member's settings.
 #[cfg(feature = "compression")]
@@ -200,8 +209,11 @@ impl Capability {
             0
         };
         let first = built.fold(declared | ends, |byte, it| byte | it.bit());
-        let second =
-            FOLDS_BIT | STEPS_BIT | LATENESS_BIT | if CHECKS_LOGS { CHECKS_BIT } else { 0 };
+        let second = FOLDS_BIT
+            | STEPS_BIT
+            | LATENESS_BIT
+            | TURNS_BIT
+            | if CHECKS_LOGS { CHECKS_BIT } else { 0 };
         core::array::from_fn(|at| if at == 0 { first } else { second })
     }
 }

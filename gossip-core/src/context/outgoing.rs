@@ -357,6 +357,11 @@ pub(crate) enum MapOutgoing {
         delegation: Delegation,
         notice: crate::wire::message::ImportNotice,
     },
+    /// Tells a member to wait for a long delta, or whom to ask for it.
+    Turn {
+        to: NodeId,
+        turn: crate::wire::message::Turn,
+    },
     /// A check of the receiver's log, or the request for a check of this node's log (rule M28).
     Check { to: Receiver, log: Origin },
     /// A request to stop sending a delta.
@@ -400,7 +405,7 @@ impl MapOutgoing {
             | Self::VectorRequest { to }
             | Self::Want { to, .. }
             | Self::Batches { to, .. } => *to,
-            Self::PausePushes { to, .. } => Receiver::Member(*to),
+            Self::PausePushes { to, .. } | Self::Turn { to, .. } => Receiver::Member(*to),
             Self::Push { delegation, .. }
             | Self::Advertise { delegation, .. }
             | Self::Importing { delegation, .. } => Receiver::Member(delegation.to),

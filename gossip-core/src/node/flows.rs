@@ -217,15 +217,26 @@ impl Node {
         let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
         self.flows.expire(env, peer);
         let streams = self.flows.streams();
+        self.shared_map.set_streams(streams);
         let Some(flow) = self.flows.get_mut(peer) else {
             return self.flows.after_ack(env.now, peer);
         };
         let delta = flow.delta;
+        let acked_before = flow.acked_bytes();
         let has_loss = flow.on_ack(env.now, ack, lateness);
+        let timeout = flow.probe_timeout().saturating_mul(2);
+        let progress = (
+            flow.acked_bytes().wrapping_sub(acked_before),
+            flow.base_rtt(),
+        );
+        if delta.is_some()
+            && (self.shared_map).on_delta_progress(env, effects, peer, progress, timeout)
+        {
+            flow.resume_slow_start();
+        }
         if let Some(FlowDelta { began, session, .. }) = flow.delta {
             (self.shared_map).release_acked((peer, session), flow.unacked_bytes());
             self.shared_map.on_forwarding(env, members, peer.id, began);
-            let timeout = flow.probe_timeout().saturating_mul(2);
             let share = (self.shared_map).on_delta_ack(env, members, peer, has_loss, timeout);
             let is_independent = |preferred| self.flows.is_independent(peer, preferred);
             let (limit, priority) = match share {
@@ -242,7 +253,7 @@ impl Node {
             }
         } else if let Some(delta) = delta {
             self.shared_map
-                .on_delta_delivered(env, members, peer, delta);
+                .on_delta_delivered(env, members, effects, peer, delta);
         }
         self.flows.after_ack(env.now, peer);
         self.flows.set_timer(env.now, env, effects);

@@ -3,7 +3,7 @@
 use super::machine::Node;
 use crate::api::command::{Command, CommandError};
 use crate::api::forecast::CapacityForecast;
-use crate::base::capability::{Capability, accepts_steps};
+use crate::base::capability::{Capability, accepts_steps, takes_turns};
 use crate::base::key_value::{Key, Value};
 use crate::base::memory_budget::MemoryBudget;
 use crate::base::origin::Origin;
@@ -61,6 +61,7 @@ impl Node {
             return;
         }
         self.flows.expire(&self.env, source.sender);
+        self.shared_map.set_streams(self.flows.streams());
         self.on_checks(source, datagram);
         let (map, table) = (self.shared_map.map(), &self.members.table);
         let lacks = |capability| {
@@ -75,6 +76,10 @@ impl Node {
             accepts_steps: log
                 .and_then(|it| it.get(CAPABILITIES))
                 .is_some_and(accepts_steps),
+            takes_turns: table.share_datacenter(source.sender.id, self.env.own_id)
+                && log
+                    .and_then(|it| it.get(CAPABILITIES))
+                    .is_some_and(takes_turns),
             is_outdated: map.has_extended_writes() && lacks(Capability::LargeWrites)
                 || map.state_bytes() > 0 && lacks(Capability::MemberState),
             origin: source.sender,

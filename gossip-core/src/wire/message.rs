@@ -191,6 +191,35 @@ pub(crate) struct ImportNotice {
     pub(crate) lag_ms: Option<u64>,
 }
 
+/// The payload of [`Item::MapBusy`] in an offer to a peer that has requested a long delta (rule M6f).
+/// It is shorter than any [`ImportNotice`].
+#[cfg(feature = "map")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Turn {
+    /// The sender's link is full. The payload is empty.
+    Wait,
+    /// This member may have capacity now. The payload is its id.
+    Ask(NodeId),
+}
+
+#[cfg(feature = "map")]
+impl Turn {
+    pub(crate) fn read(payload: &[u8]) -> Option<Self> {
+        if payload.is_empty() {
+            return Some(Self::Wait);
+        }
+        let id = u64::from_le_bytes(payload.try_into().ok()?);
+        Some(Self::Ask(NodeId::from_u64(id)))
+    }
+
+    pub(crate) fn payload(self) -> heapless::Vec<u8, 8> {
+        match self {
+            Self::Wait => heapless::Vec::new(),
+            Self::Ask(id) => heapless::Vec::from_array(id.as_u64().to_le_bytes()),
+        }
+    }
+}
+
 /// The header of a push. The receiver forwards the deltas to the members in the id range `segment`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PushHead {
@@ -244,7 +273,7 @@ pub(crate) enum Item<'a> {
     /// A heartbeat piggybacked on a SYN: its little-endian counter, without trailing zero bytes.
     Beat(#[serde(serialize_with = "codec::bytes")] &'a [u8]),
     /// The sender is receiving a map delta. In a SYN, it wants no other; in a push, it wants no
-    /// pushes of the writers that follow. In an offer, the payload is an `ImportNotice`.
+    /// pushes of the writers that follow. In an offer, the payload is an `ImportNotice` or a `Turn`.
     MapBusy(#[serde(serialize_with = "codec::bytes")] &'a [u8]),
     /// What the sender holds of one of the receiver's logs, or a request for that (rule M28).
     Check(#[serde(serialize_with = "codec::bytes")] &'a [u8]),

@@ -26,4 +26,4 @@ mod table;
 pub(crate) use delay::Priority;
 pub(crate) use receiver::Acknowledgements;
 pub(crate) use sender::{FlowDelta, Lane, MAX_UNACKED_DATAGRAMS, Payload};
-pub(crate) use table::{Flows, MAX_FLOWS, capabilities_of, has_flows};
+pub(crate) use table::{Flows, MAX_FLOWS, MAX_STREAMS, capabilities_of, has_flows};

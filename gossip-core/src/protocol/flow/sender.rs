@@ -131,6 +131,8 @@ pub(crate) struct Flow {
     unsent: VecDeque<Payload>,
     sent: VecDeque<Sent>,
     sent_bytes: usize,
+    /// The size of all datagrams that have been acknowledged.
+    acked_bytes: usize,
     in_flight: u32,
     lost: u32,
     congestion: Congestion,
@@ -181,6 +183,7 @@ impl Flow {
             unsent: VecDeque::new(),
             sent: VecDeque::new(),
             sent_bytes: 0,
+            acked_bytes: 0,
             in_flight: 0,
             lost: 0,
             congestion,
@@ -269,6 +272,24 @@ impl Flow {
     pub(crate) fn unacked_bytes(&self) -> usize {
         let unsent = self.unsent.iter().map(|payload| payload.body.len());
         unsent.fold(self.sent_bytes, usize::saturating_add)
+    }
+
+    /// The size of all acknowledged datagrams. It wraps around.
+    pub(crate) const fn acked_bytes(&self) -> usize {
+        self.acked_bytes
+    }
+
+    /// The RTT without queueing, or zero until that is known.
+    pub(crate) fn base_rtt(&self) -> Duration {
+        match self.has_rtt() {
+            true => self.congestion.base_rtt(),
+            false => Duration::ZERO,
+        }
+    }
+
+    /// Probes for the bandwidth that other flows of this node have given up.
+    pub(crate) const fn resume_slow_start(&mut self) {
+        self.congestion.cubic.resume_slow_start();
     }
 
     /// Whether a response of this kind is being delivered.
@@ -451,6 +472,7 @@ impl Flow {
             if let Some(delta) = &mut self.delta {
                 delta.has_ack |= sent.payload.lane == Lane::Delta;
             }
+            self.acked_bytes = self.acked_bytes.wrapping_add(sent.payload.body.len());
             let counter = match core::mem::replace(&mut sent.fate, Fate::Acked) {
                 Fate::Lost => &mut self.lost,
                 _ => &mut self.in_flight,

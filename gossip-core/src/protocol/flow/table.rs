@@ -16,7 +16,7 @@ use crate::model::member_log::attribute::CAPABILITIES;
 /// The maximum number of flows, and of those that carry a delta. Further responses are sent
 /// without a flow.
 pub(crate) const MAX_FLOWS: usize = 32;
-const MAX_STREAMS: u32 = 8;
+pub(crate) const MAX_STREAMS: u32 = 8;
 
 /// Whether this generation of a member acknowledges numbered datagrams.
 pub(crate) fn has_flows(members: &Members, peer: Origin) -> bool {

@@ -228,6 +228,15 @@ impl SharedMap {
                 encoder.item(&Item::MapBusy(&payload));
                 Some((encoder.len(), None))
             }
+            MapOutgoing::Turn { to, turn } => {
+                let push = PushHead {
+                    tree: OFFER_TREE,
+                    segment: Segment::only(to),
+                };
+                let mut encoder = Encoder::new(space, sender, Message::Push(push))?;
+                encoder.item(&Item::MapBusy(&turn.payload()));
+                Some((encoder.len(), None))
+            }
             MapOutgoing::PausePushes {
                 to,
                 writer,

@@ -24,6 +24,7 @@ use super::suspicion::Suspicion;
 use super::transfer::imports::Imports;
 use super::transfer::receiving::Receiving;
 use super::transfer::sending::Sending;
+use super::transfer::uplink::Uplink;
 use super::work_schedule::{WorkSchedule, settle_allocator};
 use crate::api::config::Config;
 #[cfg(feature = "store")]
@@ -48,6 +49,7 @@ pub(crate) struct SharedMap {
     pub(super) own_state: OwnState,
     pub(super) orphans: Orphans,
     pub(super) sending: Sending,
+    pub(super) uplink: Uplink,
     pub(super) receiving: Receiving,
     pub(super) imports: Imports,
     pub(super) repair: Repair,
@@ -82,6 +84,7 @@ impl SharedMap {
             own_state: OwnState::default(),
             orphans: Orphans::default(),
             sending: Sending::default(),
+            uplink: Uplink::default(),
             receiving: Receiving::default(),
             imports: Imports::default(),
             repair: Repair::default(),
@@ -201,6 +204,7 @@ impl SharedMap {
         max_retries: Option<u32>,
     ) {
         self.sending.begin_round(&self.map);
+        self.review_uplink(env, effects);
         self.map.age_logs();
         (self.map).defer_compaction(env.now < self.sending.transfers_until);
         self.repair.begin_round(&mut self.map);
@@ -313,7 +317,7 @@ impl SharedMap {
     pub(crate) fn on_member_change(&mut self, members: &Members, change: &MemberChange) {
         self.reclaim.count_members(members);
         if change.restarted {
-            self.offers.on_restart(change.id);
+            self.offers.on_unavailable(change.id);
         }
     }
 
@@ -359,6 +363,7 @@ impl SharedMap {
         if was_busy && !self.map.is_busy() {
             self.repair.batches.release_all(&mut self.map);
             self.spread_soon(env, effects);
+            self.review_uplink(env, effects);
             self.reclaim.work(env, effects, &mut self.map);
         }
     }

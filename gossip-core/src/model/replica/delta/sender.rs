@@ -210,6 +210,24 @@ impl DeltaSender {
         self.protected.retain(|(other, _)| *other != peer);
     }
 
+    /// Drops all sessions of a peer.
+    pub(crate) fn drop_peer(&mut self, peer: Origin) {
+        self.release(peer);
+        let sessions = self.sessions.extract_if(.., |it| it.peer == peer);
+        self.dropped.extend(sessions.map(|it| it.live_set));
+    }
+
+    /// Whether a session has more than `bytes` of writes left to send.
+    pub(crate) fn lacks_more_than(
+        &self,
+        map: &Map,
+        (peer, number): (Origin, u32),
+        bytes: usize,
+    ) -> bool {
+        let session = self.sessions.iter().rfind(|it| it.serves(peer, number));
+        session.is_some_and(|it| it.lacks_more_than(map, bytes))
+    }
+
     /// Drops a session whose peer has acknowledged every chunk, if it keeps a live set in memory.
     /// Otherwise lets a new request restart its step, which a late one may still resume.
     pub(crate) fn on_delivered(&mut self, (peer, number): (Origin, u32)) {

@@ -15,6 +15,7 @@ use crate::base::origin::Origin;
 use crate::model::replica::budget::{Budget, SCAN_COST};
 use crate::model::replica::map::Map;
 use crate::model::replica::overhead;
+use crate::model::replica::storage::write_bytes::WriteBytes;
 
 /// One outgoing transfer.
 #[derive(Clone, Debug)]
@@ -85,6 +86,9 @@ const MAX_DEATHS_PER_STEP: u16 = 1024;
 /// write is likely to be overwritten before its last fragment is sent.
 const RECENT_POSITIONS: u64 = 4096;
 
+/// The entries of the apply order that are examined to tell whether a delta is long.
+const MAX_MEASURED_ENTRIES: usize = 8192;
+
 impl Session {
     /// Whether the delta ends at a checkpoint.
     pub(super) fn is_step(&self) -> bool {
@@ -106,6 +110,18 @@ impl Session {
         let logs = map.ahead_of(&self.vector);
         let missing = logs.map(|(log, known)| log.frontier.saturating_sub(known));
         missing.fold(0, u64::saturating_add)
+    }
+
+    /// Whether the writes that are left to send exceed `bytes`. The scan is bounded, and stops there.
+    pub(super) fn lacks_more_than(&self, map: &Map, bytes: usize) -> bool {
+        let start = map.start_for(&self.vector).max(self.cursor.position);
+        let mut entries = entries(map, None, &self.vector, start).take(MAX_MEASURED_ENTRIES);
+        let subtract =
+            |left: usize, (_, entry): (u64, Option<StreamEntry<&WriteBytes>>)| match entry {
+                Some(StreamEntry::Write(_, write)) => left.checked_sub(write.len()),
+                _ => Some(left),
+            };
+        entries.try_fold(bytes, subtract).is_none()
     }
 
     /// Keeps the snapshot intact, or drops it if that is no longer possible. The stream then

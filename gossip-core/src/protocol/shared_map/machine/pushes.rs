@@ -280,6 +280,8 @@ impl SharedMap {
                     .on_want(env, members, effects, peer.origin.id, unpushed);
             }
             self.detect_lag(env, members, peer, wanted.clone());
+            let referred = self.refer_to_delta(env, effects, peer, &wanted);
+            let wanted = wanted.filter(|it| Some(it.origin) != referred);
             self.repair.on_want(env, effects, peer.receiver(), wanted);
         }
     }

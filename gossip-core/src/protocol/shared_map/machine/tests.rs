@@ -131,6 +131,7 @@ impl Side {
             awaits_vector: false,
             is_outdated: false,
             accepts_steps: true,
+            takes_turns: false,
             flow_delta: None,
         }
     }

@@ -167,9 +167,10 @@ impl Offers {
         self.first_requests.clear();
     }
 
-    /// Leaves the offers of a restarted member to repair and anti-entropy. It may no longer hold
-    /// those versions, and each request to it would keep this node from asking others.
-    pub(crate) fn on_restart(&mut self, member: NodeId) {
+    /// Leaves a member's offers to repair and anti-entropy, because it has restarted or has told
+    /// this node to wait. Each request to it would keep this node from asking others.
+    pub(crate) fn on_unavailable(&mut self, member: NodeId) {
+        self.first_requests.retain(|(to, _)| *to != member);
         self.request.take_if(|request| request.to == member);
         for offer in self.offers.iter_mut().filter(|it| it.source == member) {
             offer.tries = MAX_OFFER_REQUESTS;

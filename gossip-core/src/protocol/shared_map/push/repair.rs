@@ -191,11 +191,14 @@ impl Repair {
 
     /// Whether the batches in these ranges exceed one response.
     pub(crate) fn exceeds_response(&self, wanted: impl Iterator<Item = Wanted>) -> bool {
+        self.exceeds(wanted, MAX_REPAIR_RESPONSE_BYTES)
+    }
+
+    /// Whether the batches in these ranges exceed a size.
+    pub(crate) fn exceeds(&self, wanted: impl Iterator<Item = Wanted>, bytes: usize) -> bool {
         let mut batches = wanted.flat_map(|wanted| self.batches.holding(wanted));
         let subtract = |left: usize, batch: Run<'_>| left.checked_sub(batch.writes.len());
-        batches
-            .try_fold(MAX_REPAIR_RESPONSE_BYTES, subtract)
-            .is_none()
+        batches.try_fold(bytes, subtract).is_none()
     }
 
     /// Starts a round.

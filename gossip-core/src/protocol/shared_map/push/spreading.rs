@@ -12,7 +12,7 @@ use crate::protocol::shared_map::dispatch::Incoming;
 use crate::protocol::shared_map::machine::SharedMap;
 use crate::protocol::shared_map::transfer::receiving::MAX_PULL_FRONTIERS;
 use crate::protocol::shared_map::transfer::sources::Purpose;
-use crate::wire::message::Item;
+use crate::wire::message::{Item, Turn};
 
 impl SharedMap {
     /// Offers the local log to all members if a write has been left out of the pushes.
@@ -46,6 +46,10 @@ impl SharedMap {
             {
                 self.offers.record(env, (origin, upto), source, segment);
                 self.announce_import(env, members, effects, votes, incoming.peer.origin);
+            } else if let Item::MapBusy(payload) = item
+                && let Some(turn) = Turn::read(payload)
+            {
+                return self.on_turn(env, incoming.peer.origin, turn);
             } else if let Item::MapBusy(payload) = item
                 && is_local(env, members, source)
                 && let Some((notice, _)) = codec::take(payload)

@@ -145,13 +145,15 @@ impl SharedMap {
         let action = match peer.flow_delta {
             Some(delta) if is_cancellation(&pull) && delta.session == pull.session => {
                 self.sending.sessions.release(peer.origin);
+                self.uplink.end(peer.origin);
+                self.review_uplink(env, effects);
                 return FlowAction::StopDelta;
             }
             _ if is_cancellation(&pull) => return FlowAction::Nothing,
             Some(_) if pull.session != 0 => return FlowAction::KeepDelta,
             // The request for the next delta may overtake the last acknowledgement.
             Some(delta) if pull.ask != Ask::Nothing && delta.is_encoded && delta.has_ack => {
-                self.on_delta_delivered(env, members, peer.origin, delta);
+                self.on_delta_delivered(env, members, effects, peer.origin, delta);
                 peer.flow_delta = None;
                 FlowAction::StopDelta
             }
@@ -266,7 +268,12 @@ impl SharedMap {
             // A peer that fetches an offer requests no batches, so lost chunks are its only signal.
             self.push_budget.on_congestion(env.now);
         }
-        if let Some(number) = reply.serve {
+        let is_request = matches!(window, Window::Adaptive(_));
+        let is_new_request = is_request && pull.session == 0 && pull.ask != Ask::Nothing;
+        if is_new_request && self.takes_turns(peer) && self.map.is_busy() {
+            // The peer may have been sent here for the delta that is being merged.
+            self.make_wait(effects, peer.origin.id);
+        } else if let Some(number) = reply.serve {
             // An initial sync and a hand-over wait for the current state.
             if peer.accepts_steps
                 && pull.ask == Ask::News
@@ -284,7 +291,14 @@ impl SharedMap {
                         .window(env.now, peer.origin, reply.resumed, share)
                 }
             };
-            self.send_missing(env, effects, peer, number, pull, window);
+            let session = (peer.origin, number);
+            if !self.send_batches(env, effects, peer, number, pull, window)
+                && !peer.is_outdated
+                && self.admit_delta(env, effects, (peer, number), is_request)
+            {
+                let (to, left) = (peer.receiver(), window);
+                effects.send(Outgoing::Map(MapOutgoing::Chunks { to, session, left }));
+            }
         }
         let purpose = match self.map.has_basis() {
             true => Purpose::AntiEntropy,
@@ -321,9 +335,9 @@ impl SharedMap {
         reply.vector
     }
 
-    /// Sends a peer what it lacks, in at most `window` datagrams: batches if it missed only recent
-    /// writes, otherwise a delta.
-    fn send_missing(
+    /// Sends a peer at most `window` datagrams of batches, if it has missed only recent writes.
+    /// Returns whether it did.
+    fn send_batches(
         &self,
         env: &Env,
         effects: &mut Effects,
@@ -331,27 +345,22 @@ impl SharedMap {
         number: u32,
         pull: &Pull,
         window: u32,
-    ) {
+    ) -> bool {
         let session = (peer.origin, number);
         // Only a delta shows its receiver that nothing else is missing.
-        let is_delta = pull.ask == Ask::Delta && self.map.serves_initial_sync();
+        let is_initial = pull.ask == Ask::Delta && self.map.serves_initial_sync();
+        // Batches would hold the turn of an upload, and bring only one window per request.
+        let is_delta = is_initial || self.uplink.serves(peer.origin);
         let lacking = (pull.session == 0 && !is_delta)
             .then(|| self.sending.sessions.lacking(&self.map, session))
             .flatten();
         let datagrams = usize::try_from(window).unwrap_or(usize::MAX);
         let bytes = env.max_batch_bytes().saturating_mul(datagrams);
-        let is_served = lacking.is_some_and(|lacking| {
+        lacking.is_some_and(|lacking| {
             let to = peer.receiver();
             self.repair
                 .send_missing(effects, &self.map, to, &lacking, bytes)
-        });
-        if !is_served && !peer.is_outdated {
-            effects.send(Outgoing::Map(MapOutgoing::Chunks {
-                to: peer.receiver(),
-                session,
-                left: window,
-            }));
-        }
+        })
     }
 
     /// Handles a chunk of a delta.

@@ -5,7 +5,7 @@ use core::time::Duration;
 use super::sending::Peer;
 use crate::base::origin::Origin;
 use crate::base::time::part;
-use crate::context::{Env, Members};
+use crate::context::{Effects, Env, Members};
 use crate::model::replica::{Ask, ChunkEnd, Pull};
 use crate::protocol::flow::{FlowDelta, Lane, Payload};
 use crate::protocol::shared_map::confirm::hand_over::Share;
@@ -31,7 +31,7 @@ impl SharedMap {
         delta: &mut FlowDelta,
         mut space: Space<'_>,
     ) -> Option<Payload> {
-        if delta.is_encoded {
+        if delta.is_encoded || self.uplink.is_held(peer) {
             return None;
         }
         let (session, sessions) = ((peer, delta.session), &mut self.sending.sessions);
@@ -90,6 +90,21 @@ impl SharedMap {
             .on_window_request(env, members, peer, timeout)
     }
 
+    /// Counts the newly acknowledged bytes of a delta. Returns whether its flow should probe for
+    /// more bandwidth.
+    pub(crate) fn on_delta_progress(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        peer: Origin,
+        progress: (usize, Duration),
+        timeout: Duration,
+    ) -> bool {
+        let may_claim = self.uplink.on_ack(env, peer, progress, timeout);
+        self.review_uplink(env, effects);
+        may_claim
+    }
+
     /// Frees what a session has kept for all of its chunks but the last `unacked_bytes`.
     pub(crate) fn release_acked(&mut self, session: (Origin, u32), unacked_bytes: usize) {
         self.sending.sessions.on_acked(session, unacked_bytes);
@@ -100,9 +115,13 @@ impl SharedMap {
         &mut self,
         env: &Env,
         members: &Members,
+        effects: &mut Effects,
         peer: Origin,
         delta: FlowDelta,
     ) {
+        if !delta.is_step || !self.uplink.keeps_turn(env, peer) {
+            self.on_upload_delivered(env, effects, peer);
+        }
         if !delta.is_step && env.now - delta.began < part(env.config.interval, 4) {
             self.pauses.lift(peer.id);
             self.breaker.is_open = false;

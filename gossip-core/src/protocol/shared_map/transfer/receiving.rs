@@ -48,6 +48,8 @@ struct EarlyChunk {
 #[derive(Debug, Default)]
 pub(crate) struct Receiving {
     pub(crate) sources: Sources,
+    /// The member that this node has last been told to ask for a long delta (rule M6f).
+    pub(crate) invitation: Option<NodeId>,
     early: Vec<EarlyChunk>,
     /// The receiver and the time of the outstanding request.
     requested: Option<(Origin, Instant)>,
@@ -263,6 +265,12 @@ impl Receiving {
             Some(fetch) => fetch.is_stalled() || advertised.is_empty(),
             None => self.sources.try_reserve(env, peer, purpose),
         }
+    }
+
+    /// Handles a peer's refusal to send a delta now.
+    pub(crate) fn on_wait(&mut self, env: &Env, peer: Origin) {
+        self.requested.take_if(|(to, _)| *to == peer);
+        self.sources.on_wait(env, peer);
     }
 
     /// Whether a peer is currently avoided because its delta was too large.

@@ -51,10 +51,11 @@ impl SharedMap {
         }
     }
 
-    /// Takes checkpoints for peers, and requests this node's next step. Call this at the end of
-    /// each input.
+    /// Takes checkpoints for peers, and requests this node's next step or turn. Call this at the
+    /// end of each input.
     pub(crate) fn review_steps(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         (self.sending.backlog).checkpoint(env, &mut self.sending.sessions, &mut self.map);
+        self.follow_invitation(env, members, effects);
         if self.map.is_busy() || !self.receiving.sources.has_sequel() {
             return;
         }

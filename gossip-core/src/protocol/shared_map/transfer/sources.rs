@@ -373,6 +373,20 @@ impl Sources {
         });
     }
 
+    /// Stops expecting a delta from a peer that has told this node to wait. One that has run for
+    /// longer than a trial stays, and is requested again in each round (rule M8).
+    pub(crate) fn on_wait(&mut self, env: &Env, peer: Origin) {
+        self.candidate.take_if(|(asked, _)| *asked == peer);
+        self.sequel.take_if(|it| it.peer == peer);
+        let time = self.trial_time(env);
+        self.discard(env, |it| {
+            it.peer() == Some(peer) && it.progress - it.began < time
+        });
+        if let Some(fetch) = self.get_mut(peer) {
+            fetch.ignored.count = 0;
+        }
+    }
+
     /// Drops all deltas, which were built for an earlier generation of this node.
     pub(crate) fn discard_all(&mut self) {
         for fetch in &mut self.fetches {

@@ -169,7 +169,7 @@ fn a_source_that_has_restarted_no_longer_delays_requests_to_others() {
     let (other, now) = (b.context.learn(3), b.context.env.now);
     assert_eq!(b.messages().len(), 1);
     assert!(b.map.offers.awaits_other_than(now, other));
-    b.map.offers.on_restart(OWN);
+    b.map.offers.on_unavailable(OWN);
     for _ in 0..100 {
         assert!(!b.map.offers.awaits_other_than(b.context.env.now, other));
         b.wait(20);

@@ -1,0 +1,117 @@
+//! A holder whose link is full serves one peer at a time, and those that have finished serve the
+//! rest (rule M6f).
+
+use std::time::Duration;
+
+use conformance::scenario::{Backlog, BacklogCause, Clock, Setup};
+use conformance::sim::network::Bandwidth;
+use conformance::testkit::{Cluster, MILLI, SECOND};
+
+use super::draws::{check, usually};
+use super::figure;
+
+const KEYS: usize = 1000;
+/// The time in which the holder's link carries the values once.
+const COPY_TIME: Duration = SECOND.saturating_mul(2);
+
+/// Node 0 holds 500 kB that all others lack.
+fn after_an_outage(nodes: usize) -> Cluster {
+    let options = Cluster::of(nodes).bandwidth([0], Bandwidth::symmetric(250_000));
+    let mut cluster = options.form();
+    cluster.cut_off([0]);
+    fill(&mut cluster);
+    cluster.heal();
+    cluster
+}
+
+fn fill(cluster: &mut Cluster) {
+    (0..KEYS).for_each(|it| cluster.put(0, &format!("k{it}"), [0; 500]));
+    cluster.pass(10 * SECOND);
+}
+
+fn has_all(cluster: &Cluster, node: usize) -> bool {
+    cluster.node(node).map().keys() == KEYS
+}
+
+fn received(cluster: &Cluster, node: usize) -> usize {
+    cluster.node(node).map_transfers().map(|it| it.bytes).sum()
+}
+
+/// If the holder served all of them at once, they would take 12 T or more.
+#[test]
+#[ignore = "long"]
+fn a_backlog_reaches_sixteen_nodes_in_a_logarithmic_number_of_copy_times() {
+    let setup = Setup {
+        nodes: 16,
+        ..Setup::default()
+    };
+    for cause in [
+        BacklogCause::Import,
+        BacklogCause::Outage,
+        BacklogCause::Newcomers,
+    ] {
+        let mut backlog = Backlog::default();
+        (backlog.cause, backlog.keys, backlog.value) = (cause, 2500, 800);
+        usually(|| {
+            let outcome = backlog.play(&setup, &Clock::default()).unwrap();
+            assert_eq!(outcome.findings, []);
+            assert_eq!(figure(&outcome, "wrong_down"), 0.0);
+            let bound = 1.25 * (4.0 + 2.0) * figure(&outcome, "copy_s") + 3.0;
+            let report = format!("{cause:?}: {:?}", outcome.report);
+            check(figure(&outcome, "all_s") <= bound, report)
+        });
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn slow_receivers_hold_up_neither_each_other_nor_a_fast_one() {
+    usually(|| {
+        let mut cluster = after_an_outage(8);
+        // Each takes 25 s, and together they use half of the holder's link.
+        (1..7).for_each(|it| cluster.set_bandwidth(it, Bandwidth::symmetric(20_000)));
+        cluster.pause(7);
+        cluster.pass(6 * SECOND);
+        cluster.resume(7);
+        let fast = cluster.until(120 * SECOND, |it| has_all(it, 7));
+        let rest = cluster.until(240 * SECOND, |it| (1..7).all(|node| has_all(it, node)));
+        // In turns, the slow ones would take at least twice as long.
+        let holds = fast <= 3 * COPY_TIME + 3 * SECOND && fast + rest <= 40 * SECOND;
+        check(holds, format_args!("{fast:?}, and then {rest:?}"))
+    });
+}
+
+#[test]
+#[ignore = "long"]
+fn a_receiver_that_stops_during_its_turn_holds_up_no_other() {
+    for stop in [Cluster::crash, Cluster::pause] {
+        usually(|| {
+            let mut cluster = after_an_outage(6);
+            let leader = |it: &Cluster| (1..6).find(|node| received(it, *node) > 350_000);
+            cluster.until(60 * SECOND, |it| leader(it).is_some());
+            let leader = leader(&cluster).unwrap();
+            stop(&mut cluster, leader);
+            let all_have = |it: &Cluster| (1..6).all(|node| node == leader || has_all(it, node));
+            let time = cluster.until(60 * SECOND, all_have);
+            check(time <= 2 * COPY_TIME + 3 * SECOND, format_args!("{time:?}"))
+        });
+    }
+}
+
+/// The wait outlasts every timeout of the initial sync.
+#[test]
+#[ignore = "long"]
+fn a_newcomer_that_waits_for_its_turn_is_not_ready_without_the_data() {
+    let options = Cluster::of(1).spare(4).seeds([0]);
+    let mut cluster = options.bandwidth([0], Bandwidth::symmetric(12_500)).form();
+    fill(&mut cluster);
+    (1..5).for_each(|it| cluster.start(it));
+    let end = cluster.now() + 240 * SECOND;
+    while !(1..5).all(|it| cluster.node(it).readiness().is_ready()) {
+        assert!(cluster.now() < end, "a newcomer has given up");
+        cluster.pass(100 * MILLI);
+        for node in 1..5 {
+            assert!(has_all(&cluster, node) || !cluster.node(node).readiness().is_ready());
+        }
+    }
+}

@@ -1,0 +1,157 @@
+//! Connects the [uplink](super::uplink) to requests and flows, and tells peers when it is their turn
+//! (rule M6f).
+
+use super::sending::Peer;
+use super::sources::Purpose;
+use crate::base::identity::NodeId;
+use crate::base::origin::Origin;
+use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, Receiver};
+use crate::model::replica::Wanted;
+use crate::protocol::shared_map::machine::SharedMap;
+use crate::protocol::shared_map::transfer::uplink::LONG_DELTA_BYTES;
+use crate::wire::message::Turn;
+
+fn send(effects: &mut Effects, to: NodeId, turn: Turn) {
+    effects.send(Outgoing::Map(MapOutgoing::Turn { to, turn }));
+}
+
+/// The source.
+impl SharedMap {
+    /// Whether a session's delta may be sent now. Otherwise its peer is told to wait. `is_request`
+    /// is false for the single chunk that answers a digest.
+    pub(super) fn admit_delta(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        (peer, number): (Peer, u32),
+        is_request: bool,
+    ) -> bool {
+        if !self.takes_turns(peer) {
+            return true;
+        }
+        self.review_uplink(env, effects);
+        let (sessions, session) = (&self.sending.sessions, (peer.origin, number));
+        if self.uplink.serves(peer.origin)
+            || !sessions.lacks_more_than(&self.map, session, LONG_DELTA_BYTES)
+        {
+            return true;
+        }
+        if !self.uplink.has_capacity(env.now) {
+            self.make_wait(effects, peer.origin.id);
+            return false;
+        }
+        if is_request {
+            self.uplink.begin(env, peer.origin);
+        }
+        true
+    }
+
+    /// Answers a repair request for a long backlog with a turn instead of batches, if its first
+    /// batch is gone. The later ones would only compete with the delta that the peer needs.
+    /// Returns the writer of that backlog.
+    pub(in super::super) fn refer_to_delta(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        peer: Peer,
+        wanted: &(impl Iterator<Item = Wanted> + Clone),
+    ) -> Option<Origin> {
+        if !self.takes_turns(peer) {
+            return None;
+        }
+        let needs_delta = |writer: &Origin| {
+            let ranges = wanted.clone().filter(|it| it.origin == *writer);
+            let first = ranges.clone().min_by_key(|it| it.after);
+            let is_kept = |range: Wanted| {
+                let batch = self.repair.batches.holding(range).next();
+                batch.is_some_and(|it| it.after <= range.after)
+            };
+            !first.is_some_and(is_kept) && self.repair.exceeds(ranges, LONG_DELTA_BYTES)
+        };
+        let writer = wanted.clone().map(|it| it.origin).find(needs_delta)?;
+        if peer.flow_delta.is_none() && !self.uplink.serves(peer.origin) {
+            match self.uplink.has_capacity(env.now) {
+                true => send(effects, peer.origin.id, Turn::Ask(env.own_id)),
+                false => self.make_wait(effects, peer.origin.id),
+            }
+        }
+        Some(writer)
+    }
+
+    /// Whether a peer may be told to wait. A hand-over divides the link itself (rule M25a).
+    pub(super) const fn takes_turns(&self, peer: Peer) -> bool {
+        peer.takes_turns && !self.hand_over.has_begun()
+    }
+
+    /// Records how many flows carry a delta. Call this before each input that may admit one.
+    pub(crate) const fn set_streams(&mut self, streams: u32) {
+        self.uplink.set_streams(streams);
+    }
+
+    /// Tells a peer to wait, and remembers to invite it.
+    pub(super) fn make_wait(&mut self, effects: &mut Effects, peer: NodeId) {
+        self.uplink.add_waiting(peer);
+        send(effects, peer, Turn::Wait);
+    }
+
+    /// Dismisses the uploads that a trial has found surplus, and invites the waiting peers once the
+    /// link has capacity.
+    pub(crate) fn review_uplink(&mut self, env: &Env, effects: &mut Effects) {
+        for peer in self.uplink.review(env) {
+            // Its flow ends with its session.
+            self.sending.sessions.drop_peer(peer);
+            self.make_wait(effects, peer.id);
+        }
+        if self.uplink.has_waiting() && self.uplink.has_capacity(env.now) && !self.map.is_busy() {
+            for peer in self.uplink.take_waiting() {
+                send(effects, peer, Turn::Ask(env.own_id));
+            }
+        }
+    }
+
+    /// Ends an upload that is delivered. Its receiver takes over half of the waiting peers.
+    pub(super) fn on_upload_delivered(&mut self, env: &Env, effects: &mut Effects, peer: Origin) {
+        if self.uplink.end(peer) {
+            let sources = [env.own_id, peer.id].into_iter().cycle();
+            for (waiting, source) in self.uplink.take_waiting().zip(sources) {
+                send(effects, waiting, Turn::Ask(source));
+            }
+        }
+    }
+}
+
+/// The receiver.
+impl SharedMap {
+    /// Handles a member's response to this node's request for a long delta.
+    pub(in super::super) fn on_turn(&mut self, env: &Env, from: Origin, turn: Turn) {
+        match turn {
+            Turn::Wait => {
+                self.receiving.on_wait(env, from);
+                self.offers.on_unavailable(from.id);
+                self.first_sync.on_transfer(from);
+            }
+            Turn::Ask(source) => self.receiving.invitation = Some(source),
+        }
+    }
+
+    /// Follows the latest invitation, once no other delta is in progress.
+    pub(super) fn follow_invitation(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+    ) {
+        if self.receiving.invitation.is_some()
+            && !self.map.is_busy()
+            && self.receiving.admits(env, Purpose::AntiEntropy)
+            && let Some(source) = self.receiving.invitation.take()
+            && source != env.own_id
+            && members.table.is_live(source)
+            && members.table.share_datacenter(source, env.own_id)
+            && let Some((to, Some(peer))) = members.locate(Receiver::Member(source))
+        {
+            let frontiers = self.frontiers_for(false);
+            (self.receiving).ask(env, effects, (to, peer), Purpose::AntiEntropy, frontiers);
+        }
+    }
+}

@@ -1,0 +1,369 @@
+//! How many long deltas this node sends at once (rule M6f).
+//!
+//! A delta can be passed on only when it is complete. If this node's own link is the bottleneck,
+//! it therefore finishes one before it starts the next. If the receivers are the bottleneck, it
+//! serves them all at once. A *trial* distinguishes the two cases: it holds the new uploads for a
+//! moment, and the link is full if the others then speed up.
+//!
+//! Invariants:
+//! - An upload is dismissed only by its first trial, so little of it is lost.
+//! - An upload that is not acknowledged stops counting, and so holds up no other.
+//! - Some upload runs while others are held.
+
+use core::mem;
+use core::time::Duration;
+
+use smallvec::SmallVec;
+
+use crate::base::bounded::Bounded;
+use crate::base::identity::NodeId;
+use crate::base::origin::Origin;
+use crate::base::time::{Instant, part};
+use crate::context::Env;
+use crate::protocol::flow::MAX_STREAMS;
+
+/// The size from which a delta is long. A rate is measured over as many bytes, so a shorter delta
+/// would end before its trial.
+pub(crate) const LONG_DELTA_BYTES: usize = 64 * 1024;
+
+/// The bounds of the period over which a rate is measured. It lasts at least `PERIOD_RTTS` too.
+const MIN_PERIOD: Duration = Duration::from_millis(20);
+const MAX_PERIOD: Duration = Duration::from_millis(500);
+const PERIOD_RTTS: u32 = 4;
+
+/// A rate that differs from another by less than this share of it counts as the same.
+const RATE_TOLERANCE: f64 = 0.25;
+
+/// The intervals between two trials on a full link, whose capacity may have changed.
+const RETRIAL_INTERVALS: u32 = 4;
+/// The intervals after which a peer that is sent steps passes them on to those that wait.
+const TURN_INTERVALS: u32 = 8;
+
+/// The maximum number of uploads, each of which has a flow.
+const MAX_UPLOADS: usize = 8;
+/// The maximum number of waiting peers that are remembered. Others find a source by anti-entropy.
+const MAX_WAITING: usize = 64;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// It has had no trial yet.
+    New,
+    /// It sends nothing during the current trial.
+    Held,
+    Accepted,
+}
+
+/// A long delta, or a series of steps, to one peer.
+#[derive(Clone, Copy, Debug)]
+struct Upload {
+    peer: Origin,
+    stage: Stage,
+    began: Instant,
+    /// When it stops counting, unless an acknowledgement arrives.
+    expires_at: Instant,
+    /// The base RTT of its flow, or zero until that is known.
+    rtt: Duration,
+    /// The bytes that were acknowledged in the current period.
+    bytes: usize,
+    /// Its bytes per second in the last period.
+    rate: f64,
+    /// Whether that rate has stopped rising.
+    is_steady: bool,
+    /// Whether its flow has yet to claim the bandwidth that a trial has freed.
+    may_claim: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Trial {
+    /// The total rate just before it.
+    total: f64,
+    /// Whether this is its first period, in which the running uploads are still speeding up.
+    is_first: bool,
+}
+
+/// See the [module](self).
+#[derive(Debug, Default)]
+pub(crate) struct Uplink {
+    uploads: Bounded<Upload, MAX_UPLOADS>,
+    period_began: Instant,
+    /// The total rate in the last period.
+    rate: f64,
+    trial: Option<Trial>,
+    /// The rate at which a trial has found the link full.
+    capacity: Option<f64>,
+    /// When a further upload is tried although the link is full.
+    next_trial: Instant,
+    /// The number of flows that carry a delta of any size.
+    streams: u32,
+    /// The peers that have been told to wait. Oldest first.
+    waiting: Bounded<NodeId, MAX_WAITING>,
+}
+
+fn has_risen(from: f64, to: f64) -> bool {
+    to > from * (1.0 + RATE_TOLERANCE)
+}
+
+/// Views.
+impl Uplink {
+    fn get(&self, peer: Origin) -> Option<&Upload> {
+        self.uploads.iter().find(|it| it.peer == peer)
+    }
+
+    pub(crate) fn serves(&self, peer: Origin) -> bool {
+        self.get(peer).is_some()
+    }
+
+    pub(crate) fn is_held(&self, peer: Origin) -> bool {
+        self.get(peer).is_some_and(|it| it.stage == Stage::Held)
+    }
+
+    /// Whether another long delta may begin.
+    pub(crate) fn has_capacity(&self, now: Instant) -> bool {
+        if self.trial.is_some() {
+            return false;
+        }
+        let is_decided = self.uploads.iter().all(|it| it.stage == Stage::Accepted);
+        let Some(capacity) = self.capacity else {
+            // A further delta would get no flow, so a trial could not hold it.
+            return is_decided || self.has_free_flow();
+        };
+        // An upload that is still speeding up may yet take the whole link.
+        let expected = |it: &Upload| if it.is_steady { it.rate } else { capacity };
+        let used: f64 = self.uploads.iter().map(expected).sum();
+        has_risen(used, capacity) || is_decided && self.next_trial <= now
+    }
+
+    /// An upload gets its flow only when its first chunk is sent.
+    fn has_free_flow(&self) -> bool {
+        let uploads = u32::try_from(self.uploads.len()).unwrap_or(u32::MAX);
+        uploads.max(self.streams) < MAX_STREAMS
+    }
+
+    fn rate_of(&self, is_wanted: impl Fn(Stage) -> bool) -> f64 {
+        let wanted = self.uploads.iter().filter(|it| is_wanted(it.stage));
+        wanted.map(|it| it.rate).sum()
+    }
+}
+
+/// Uploads.
+impl Uplink {
+    pub(crate) const fn set_streams(&mut self, streams: u32) {
+        self.streams = streams;
+    }
+
+    /// Records that a long delta begins. One without a flow is not tracked.
+    pub(crate) fn begin(&mut self, env: &Env, peer: Origin) {
+        if !self.has_free_flow() {
+            return;
+        }
+        if self.uploads.is_empty() {
+            (self.period_began, self.rate) = (env.now, 0.0);
+            self.next_trial = env.now + env.link_intervals(RETRIAL_INTERVALS);
+        }
+        self.waiting.retain(|id| *id != peer.id);
+        self.uploads.push(Upload {
+            peer,
+            stage: Stage::New,
+            began: env.now,
+            expires_at: env.now + part(env.link_intervals(1), 4),
+            rtt: Duration::ZERO,
+            bytes: 0,
+            rate: 0.0,
+            is_steady: false,
+            may_claim: false,
+        });
+    }
+
+    /// Counts the bytes of an acknowledgement, whose next one is due within `timeout`. Returns
+    /// whether the flow should probe for more bandwidth.
+    pub(crate) fn on_ack(
+        &mut self,
+        env: &Env,
+        peer: Origin,
+        (bytes, rtt): (usize, Duration),
+        timeout: Duration,
+    ) -> bool {
+        let Some(upload) = self.uploads.iter_mut().find(|it| it.peer == peer) else {
+            return false;
+        };
+        upload.bytes = upload.bytes.saturating_add(bytes);
+        upload.rtt = rtt;
+        upload.expires_at = env.now + timeout.max(part(env.link_intervals(1), 4));
+        mem::take(&mut upload.may_claim)
+    }
+
+    /// Whether an upload continues after a step.
+    pub(crate) fn keeps_turn(&self, env: &Env, peer: Origin) -> bool {
+        let is_recent = |it: &Upload| env.now - it.began < env.link_intervals(TURN_INTERVALS);
+        self.waiting.is_empty() || self.get(peer).is_some_and(is_recent)
+    }
+
+    /// Ends an upload. Returns whether there was one.
+    pub(crate) fn end(&mut self, peer: Origin) -> bool {
+        let has_ended = self.uploads.take_first(|it| it.peer == peer).is_some();
+        // Without it, the rates of a trial can no longer be compared.
+        if has_ended && self.trial.take().is_some() {
+            self.release_held(Stage::New);
+        }
+        has_ended
+    }
+
+    fn release_held(&mut self, stage: Stage) {
+        for upload in self.uploads.iter_mut().filter(|it| it.stage == Stage::Held) {
+            upload.stage = stage;
+        }
+    }
+
+    /// Drops the silent uploads, and ends a period that is over. Returns the dismissed peers.
+    pub(crate) fn review(&mut self, env: &Env) -> SmallVec<[Origin; 8]> {
+        let is_silent = |it: &&Upload| it.stage != Stage::Held && it.expires_at <= env.now;
+        while let Some(silent) = self.uploads.iter().find(is_silent) {
+            self.end(silent.peer);
+        }
+        if self.uploads.is_empty() {
+            if self.next_trial <= env.now && self.waiting.is_empty() {
+                // The link may have changed by the next upload.
+                let streams = self.streams;
+                *self = Self {
+                    streams,
+                    ..Self::default()
+                };
+            }
+            return SmallVec::new();
+        }
+        let Some(previous) = self.end_period(env.now) else {
+            return SmallVec::new();
+        };
+        let is_steady = !has_risen(previous, self.rate);
+        match self.trial.take() {
+            Some(trial) => return self.judge(env, trial, is_steady),
+            None if is_steady => self.begin_trial(env),
+            None => {}
+        }
+        SmallVec::new()
+    }
+
+    /// Updates the rates if the period is over. Returns the total rate of the one before.
+    #[expect(clippy::as_conversions, reason = "a rate needs no precision")]
+    fn end_period(&mut self, now: Instant) -> Option<f64> {
+        let elapsed = now - self.period_began;
+        let bytes: usize = self.uploads.iter().map(|it| it.bytes).sum();
+        let rtt = self.uploads.iter().map(|it| it.rtt).max()?;
+        let min_period = MIN_PERIOD.max(rtt.saturating_mul(PERIOD_RTTS));
+        if elapsed < min_period || bytes < LONG_DELTA_BYTES && elapsed < MAX_PERIOD {
+            return None;
+        }
+        for upload in self.uploads.iter_mut().filter(|it| it.stage != Stage::Held) {
+            let rate = mem::take(&mut upload.bytes) as f64 / elapsed.as_secs_f64();
+            upload.is_steady = rate > 0.0 && !has_risen(upload.rate, rate);
+            upload.rate = rate;
+        }
+        self.uploads.iter_mut().for_each(|it| it.bytes = 0);
+        self.period_began = now;
+        let rate = self.rate_of(|stage| stage != Stage::Held);
+        Some(mem::replace(&mut self.rate, rate))
+    }
+}
+
+/// Trials.
+impl Uplink {
+    /// Holds the new uploads, if they take enough of the link for that to show.
+    fn begin_trial(&mut self, env: &Env) {
+        let accepted = self.uploads.iter().filter(|it| it.stage == Stage::Accepted);
+        let accepted = accepted.map(|it| it.rate).fold(0.0, f64::max);
+        let new = self.uploads.iter_mut().filter(|it| it.stage == Stage::New);
+        let Some(fastest) = new.max_by(|one, other| one.rate.total_cmp(&other.rate)) else {
+            return;
+        };
+        // Slow receivers could not take the bandwidth that the trial frees.
+        if fastest.rate > 2.0 * accepted {
+            fastest.stage = Stage::Accepted;
+        }
+        let running = self.rate_of(|stage| stage == Stage::Accepted);
+        let held = self.rate_of(|stage| stage == Stage::New);
+        // On a long path, a receiver would take the pause for a stall.
+        let is_near = |it: &Upload| it.rtt.saturating_mul(PERIOD_RTTS) <= env.link_intervals(1);
+        let is_useful = has_risen(running, running + held) && self.uploads.iter().all(is_near);
+        for upload in self.uploads.iter_mut() {
+            match upload.stage {
+                Stage::New if is_useful => upload.stage = Stage::Held,
+                Stage::New if upload.is_steady => upload.stage = Stage::Accepted,
+                _ => upload.may_claim = is_useful,
+            }
+        }
+        self.trial = is_useful.then_some(Trial {
+            total: running + held,
+            is_first: true,
+        });
+    }
+
+    /// Ends a period of a trial. Returns the dismissed peers.
+    fn judge(&mut self, env: &Env, trial: Trial, is_steady: bool) -> SmallVec<[Origin; 8]> {
+        let held = self.rate_of(|stage| stage == Stage::Held);
+        let running = trial.total - held;
+        let has_gained = 2.0 * (self.rate - running) >= held;
+        // The others have taken over the bandwidth of the held uploads, and fill the link alone.
+        if has_gained && !has_risen(self.rate, trial.total) {
+            self.capacity = Some(trial.total.max(self.rate));
+            self.next_trial = env.now + env.link_intervals(RETRIAL_INTERVALS);
+            let dismissed = self.uploads.take_all(|it| it.stage == Stage::Held);
+            return dismissed.map(|it| it.peer).collect();
+        }
+        let is_rising = trial.is_first || has_risen(running, self.rate) && !is_steady;
+        if !is_rising {
+            // One more may fill the link. If no upload has sped up, the receivers are slow.
+            let count = self
+                .uploads
+                .iter()
+                .filter(|it| it.stage == Stage::Held)
+                .count();
+            let count = if has_risen(running, self.rate) {
+                1
+            } else {
+                count.div_ceil(2)
+            };
+            self.accept_held(env, count);
+        }
+        let held = self.rate_of(|stage| stage == Stage::Held);
+        // The gain from holding less than this would not stand out from noise.
+        if has_risen(trial.total - held, trial.total) {
+            self.trial = Some(Trial {
+                is_first: false,
+                ..trial
+            });
+        } else {
+            self.accept_held(env, usize::MAX);
+            // A rate that is far from the known capacity says that it no longer limits the uploads.
+            let is_far =
+                |it: &mut f64| has_risen(*it, trial.total) || has_risen(2.0 * trial.total, *it);
+            self.capacity.take_if(is_far);
+        }
+        SmallVec::new()
+    }
+
+    fn accept_held(&mut self, env: &Env, count: usize) {
+        let held = self.uploads.iter_mut().filter(|it| it.stage == Stage::Held);
+        for upload in held.take(count) {
+            upload.stage = Stage::Accepted;
+            upload.expires_at = env.now + env.link_intervals(1);
+        }
+    }
+}
+
+/// Waiting peers.
+impl Uplink {
+    /// Records that a peer has been told to wait.
+    pub(crate) fn add_waiting(&mut self, peer: NodeId) {
+        self.waiting.retain(|id| *id != peer);
+        self.waiting.push(peer);
+    }
+
+    pub(crate) fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// Removes and returns the waiting peers.
+    pub(crate) fn take_waiting(&mut self) -> impl Iterator<Item = NodeId> {
+        self.waiting.take_all(|_| true)
+    }
+}
