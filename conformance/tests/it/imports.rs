@@ -59,15 +59,16 @@ impl Sites {
 
     #[track_caller]
     fn assert_fresh(&self, max_age: Duration) {
-        for reader in &self.readers {
+        self.check_fresh(max_age).unwrap();
+    }
+
+    fn check_fresh(&self, max_age: Duration) -> Result<(), String> {
+        self.readers.iter().try_for_each(|reader| {
             let held = u32::try_from(self.cluster.node(*reader).metrics().map_keys).unwrap();
             let age = (self.writes - held) * self.size * SECOND / LOAD;
-            assert!(
-                age <= max_age,
-                "values of {} bytes: {age:?} at {reader}",
-                self.size
-            );
-        }
+            let case = format!("values of {} bytes: {age:?} at {reader}", self.size);
+            check(age <= max_age, case)
+        })
     }
 }
 
@@ -82,7 +83,7 @@ fn writes_and_backlogs_cross_between_datacenters_about_once() {
                 }
                 let before = sites.sent();
                 sites.write(30);
-                sites.assert_fresh(SECOND);
+                sites.check_fresh(SECOND)?;
                 let percent = 100 * (sites.sent() - before) / u64::from(sites.writes * sites.size);
                 let case = format!("{percent} % of {} bytes, {has_backlog}", sites.size);
                 check(percent < 170, case)
