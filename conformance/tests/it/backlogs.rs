@@ -115,3 +115,23 @@ fn a_newcomer_that_waits_for_its_turn_is_not_ready_without_the_data() {
         }
     }
 }
+
+#[test]
+#[ignore = "long"]
+fn a_new_value_does_not_wait_for_a_long_initial_sync() {
+    usually(|| {
+        let options = Cluster::of(2).spare(3).seeds([0]);
+        let mut cluster = options.bandwidth([0], Bandwidth::symmetric(250_000)).form();
+        (0..10).for_each(|it| cluster.put(0, &format!("old{it}"), vec![0; 1_000_000]));
+        cluster.until(120 * SECOND, |it| it.node(1).map().keys() == 10);
+        // The newcomers can fetch only from the holder, which takes 40 s for each.
+        for newcomer in 2..5 {
+            cluster.break_link(1, newcomer);
+            cluster.start(newcomer);
+        }
+        cluster.pass(6 * SECOND);
+        cluster.put(0, "new", vec![0; 200_000]);
+        let time = cluster.until(120 * SECOND, |it| it.node(1).map().keys() == 11);
+        check(time <= 10 * SECOND, format_args!("{time:?}"))
+    });
+}

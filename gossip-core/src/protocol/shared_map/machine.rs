@@ -363,7 +363,7 @@ impl SharedMap {
         if was_busy && !self.map.is_busy() {
             self.repair.batches.release_all(&mut self.map);
             self.spread_soon(env, effects);
-            self.review_uplink(env, effects);
+            self.invite_waiting(env, effects);
             self.reclaim.work(env, effects, &mut self.map);
         }
     }

@@ -19,7 +19,7 @@ use core::cmp::Reverse;
 use super::chunk::ChunkEnd;
 use super::live_set_builder::LiveSetBuilder;
 use super::pull::{Ask, Pull, VectorItem};
-use super::session::{DeathEvidence, Session};
+use super::session::{DeathEvidence, DeltaSize, Session};
 use super::step::StepLimit;
 use super::version_vector::VersionVector;
 use crate::base::bounded::Bounded;
@@ -217,15 +217,16 @@ impl DeltaSender {
         self.dropped.extend(sessions.map(|it| it.live_set));
     }
 
-    /// Whether a session has more than `bytes` of writes left to send.
-    pub(crate) fn lacks_more_than(
-        &self,
-        map: &Map,
-        (peer, number): (Origin, u32),
-        bytes: usize,
-    ) -> bool {
+    /// The size of a session's delta, or zero if the session is gone.
+    pub(crate) fn size(&self, map: &Map, (peer, number): (Origin, u32)) -> DeltaSize {
         let session = self.sessions.iter().rfind(|it| it.serves(peer, number));
-        session.is_some_and(|it| it.lacks_more_than(map, bytes))
+        session.map(|it| it.size(map)).unwrap_or_default()
+    }
+
+    /// The size of the delta that is being streamed to a peer.
+    pub(crate) fn streamed_size(&self, map: &Map, peer: Origin) -> DeltaSize {
+        let session = self.protected.iter().find(|(other, _)| *other == peer);
+        session.map(|it| self.size(map, *it)).unwrap_or_default()
     }
 
     /// Drops a session whose peer has acknowledged every chunk, if it keeps a live set in memory.

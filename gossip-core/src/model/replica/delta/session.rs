@@ -15,7 +15,6 @@ use crate::base::origin::Origin;
 use crate::model::replica::budget::{Budget, SCAN_COST};
 use crate::model::replica::map::Map;
 use crate::model::replica::overhead;
-use crate::model::replica::storage::write_bytes::WriteBytes;
 
 /// One outgoing transfer.
 #[derive(Clone, Debug)]
@@ -86,8 +85,15 @@ const MAX_DEATHS_PER_STEP: u16 = 1024;
 /// write is likely to be overwritten before its last fragment is sent.
 const RECENT_POSITIONS: u64 = 4096;
 
-/// The entries of the apply order that are examined to tell whether a delta is long.
-const MAX_MEASURED_ENTRIES: usize = 8192;
+/// The entries of the apply order that are examined to estimate the size of a delta.
+const MAX_MEASURED_ENTRIES: usize = 2048;
+
+/// The estimated bytes of a delta's writes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct DeltaSize {
+    pub(crate) sent: usize,
+    pub(crate) left: usize,
+}
 
 impl Session {
     /// Whether the delta ends at a checkpoint.
@@ -112,16 +118,37 @@ impl Session {
         missing.fold(0, u64::saturating_add)
     }
 
-    /// Whether the writes that are left to send exceed `bytes`. The scan is bounded, and stops there.
-    pub(super) fn lacks_more_than(&self, map: &Map, bytes: usize) -> bool {
-        let start = map.start_for(&self.vector).max(self.cursor.position);
-        let mut entries = entries(map, None, &self.vector, start).take(MAX_MEASURED_ENTRIES);
-        let subtract =
-            |left: usize, (_, entry): (u64, Option<StreamEntry<&WriteBytes>>)| match entry {
-                Some(StreamEntry::Write(_, write)) => left.checked_sub(write.len()),
-                _ => Some(left),
-            };
-        entries.try_fold(bytes, subtract).is_none()
+    /// Estimates the size of the writes that the peer lacks, before and after the cursor.
+    pub(super) fn size(&self, map: &Map) -> DeltaSize {
+        let start = map.start_for(&self.vector);
+        let offset = usize::try_from(self.cursor.offset).unwrap_or(usize::MAX);
+        let (cursor, end) = (start.max(self.cursor.position), map.apply_order.latest());
+        DeltaSize {
+            sent: self
+                .bytes_between(map, start, cursor)
+                .saturating_add(offset),
+            left: self.bytes_between(map, cursor, end).saturating_sub(offset),
+        }
+    }
+
+    /// The bytes that the peer lacks between two positions, extrapolated from a bounded scan.
+    fn bytes_between(&self, map: &Map, start: u64, end: u64) -> usize {
+        let all = entries(map, None, &self.vector, start).take_while(|(it, _)| *it <= end);
+        let (mut bytes, mut count, mut last) = (0_usize, 0_usize, start);
+        for (position, entry) in all.take(MAX_MEASURED_ENTRIES) {
+            if let Some(StreamEntry::Write(_, write)) = entry {
+                bytes = bytes.saturating_add(write.len());
+            }
+            count = count.saturating_add(1);
+            last = position;
+        }
+        if count < MAX_MEASURED_ENTRIES {
+            return bytes;
+        }
+        let factor = end
+            .saturating_sub(start)
+            .div_ceil(last.saturating_sub(start).max(1));
+        bytes.saturating_mul(usize::try_from(factor).unwrap_or(usize::MAX))
     }
 
     /// Keeps the snapshot intact, or drops it if that is no longer possible. The stream then

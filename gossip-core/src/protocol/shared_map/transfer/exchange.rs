@@ -145,7 +145,7 @@ impl SharedMap {
         let action = match peer.flow_delta {
             Some(delta) if is_cancellation(&pull) && delta.session == pull.session => {
                 self.sending.sessions.release(peer.origin);
-                self.uplink.end(peer.origin);
+                self.uplink.end(env, peer.origin);
                 self.review_uplink(env, effects);
                 return FlowAction::StopDelta;
             }
@@ -294,9 +294,9 @@ impl SharedMap {
             let session = (peer.origin, number);
             if !self.send_batches(env, effects, peer, number, pull, window)
                 && !peer.is_outdated
-                && self.admit_delta(env, effects, (peer, number), is_request)
+                && let left @ 1.. = self.admit_delta(env, effects, (peer, number), pull, window)
             {
-                let (to, left) = (peer.receiver(), window);
+                let to = peer.receiver();
                 effects.send(Outgoing::Map(MapOutgoing::Chunks { to, session, left }));
             }
         }

@@ -120,7 +120,7 @@ impl SharedMap {
         delta: FlowDelta,
     ) {
         if !delta.is_step || !self.uplink.keeps_turn(env, peer) {
-            self.on_upload_delivered(env, effects, peer);
+            self.on_upload_delivered(env, effects, peer, delta);
         }
         if !delta.is_step && env.now - delta.began < part(env.config.interval, 4) {
             self.pauses.lift(peer.id);

@@ -6,44 +6,62 @@ use super::sources::Purpose;
 use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
 use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, Receiver};
-use crate::model::replica::Wanted;
+use crate::model::replica::{Ask, Pull, Wanted};
+use crate::protocol::flow::FlowDelta;
 use crate::protocol::shared_map::machine::SharedMap;
-use crate::protocol::shared_map::transfer::uplink::LONG_DELTA_BYTES;
+use crate::protocol::shared_map::transfer::uplink::{LONG_DELTA_BYTES, SIZE_RATIO};
 use crate::wire::message::Turn;
 
 fn send(effects: &mut Effects, to: NodeId, turn: Turn) {
     effects.send(Outgoing::Map(MapOutgoing::Turn { to, turn }));
 }
 
+/// Whether so much of a delta has been sent that starting it again would be a real loss.
+const fn is_advanced(sent: usize, left: usize) -> bool {
+    sent.saturating_mul(SIZE_RATIO) > sent.saturating_add(left)
+}
+
 /// The source.
 impl SharedMap {
-    /// Whether a session's delta may be sent now. Otherwise its peer is told to wait. `is_request`
-    /// is false for the single chunk that answers a digest.
+    /// Returns how many of `window` chunks of a session may be sent now. If that is none, its peer is
+    /// told to wait.
     pub(super) fn admit_delta(
         &mut self,
         env: &Env,
         effects: &mut Effects,
         (peer, number): (Peer, u32),
-        is_request: bool,
-    ) -> bool {
+        pull: &Pull,
+        window: u32,
+    ) -> u32 {
         if !self.takes_turns(peer) {
-            return true;
+            return window;
         }
         self.review_uplink(env, effects);
-        let (sessions, session) = (&self.sending.sessions, (peer.origin, number));
-        if self.uplink.serves(peer.origin)
-            || !sessions.lacks_more_than(&self.map, session, LONG_DELTA_BYTES)
-        {
-            return true;
+        if self.uplink.serves(peer.origin) {
+            return window;
         }
-        if !self.uplink.has_capacity(env.now) {
-            self.make_wait(effects, peer.origin.id);
-            return false;
+        let size = self.sending.sessions.size(&self.map, (peer.origin, number));
+        if size.left <= LONG_DELTA_BYTES {
+            return window;
         }
-        if is_request {
-            self.uplink.begin(env, peer.origin);
+        let is_exempt = is_advanced(size.sent, size.left) || self.uplink.may_overtake(size.left);
+        if is_exempt || self.uplink.has_capacity(env.now) {
+            // A digest draws a single chunk, which its sender may not continue.
+            if window > 1 {
+                self.uplink.begin(env, peer.origin, size.left);
+            }
+            if is_exempt {
+                self.uplink.accept(peer.origin);
+            }
+            return window;
         }
-        true
+        // The first chunk shows a newcomer that there are keys to wait for, even if this node then
+        // fails (rule M12f). Its request for the next one is refused.
+        if pull.session == 0 && pull.ask == Ask::Delta {
+            return 1;
+        }
+        self.make_wait(effects, peer.origin.id);
+        0
     }
 
     /// Answers a repair request for a long backlog with a turn instead of batches, if its first
@@ -66,7 +84,9 @@ impl SharedMap {
                 let batch = self.repair.batches.holding(range).next();
                 batch.is_some_and(|it| it.after <= range.after)
             };
-            !first.is_some_and(is_kept) && self.repair.exceeds(ranges, LONG_DELTA_BYTES)
+            let is_held = |range: Wanted| range.after < self.map.frontier(*writer);
+            first.is_some_and(|it| is_held(it) && !is_kept(it))
+                && self.repair.exceeds(ranges, LONG_DELTA_BYTES)
         };
         let writer = wanted.clone().map(|it| it.origin).find(needs_delta)?;
         if peer.flow_delta.is_none() && !self.uplink.serves(peer.origin) {
@@ -97,22 +117,44 @@ impl SharedMap {
     /// Dismisses the uploads that a trial has found surplus, and invites the waiting peers once the
     /// link has capacity.
     pub(crate) fn review_uplink(&mut self, env: &Env, effects: &mut Effects) {
+        if self.hand_over.has_begun() {
+            self.uplink.clear();
+        }
         for peer in self.uplink.review(env) {
-            // Its flow ends with its session.
-            self.sending.sessions.drop_peer(peer);
-            self.make_wait(effects, peer.id);
+            let size = self.sending.sessions.streamed_size(&self.map, peer);
+            if size.left <= LONG_DELTA_BYTES || is_advanced(size.sent, size.left) {
+                self.uplink.begin(env, peer, size.left);
+                self.uplink.accept(peer);
+            } else {
+                // Its flow ends with its session.
+                self.sending.sessions.drop_peer(peer);
+                self.make_wait(effects, peer.id);
+            }
         }
         if self.uplink.has_waiting() && self.uplink.has_capacity(env.now) && !self.map.is_busy() {
-            for peer in self.uplink.take_waiting() {
-                send(effects, peer, Turn::Ask(env.own_id));
-            }
+            self.invite_waiting(env, effects);
         }
     }
 
-    /// Ends an upload that is delivered. Its receiver takes over half of the waiting peers.
-    pub(super) fn on_upload_delivered(&mut self, env: &Env, effects: &mut Effects, peer: Origin) {
-        if self.uplink.end(peer) {
+    /// Tells the waiting peers to ask this node again.
+    pub(in super::super) fn invite_waiting(&mut self, env: &Env, effects: &mut Effects) {
+        for peer in self.uplink.take_waiting() {
+            send(effects, peer, Turn::Ask(env.own_id));
+        }
+    }
+
+    /// Ends an upload that is delivered. Its receiver takes over half of the waiting peers. After a
+    /// step it takes the first, because its own next request will claim this node's link again.
+    pub(super) fn on_upload_delivered(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        peer: Origin,
+        delta: FlowDelta,
+    ) {
+        if self.uplink.end(env, peer) {
             let sources = [env.own_id, peer.id].into_iter().cycle();
+            let sources = sources.skip(delta.is_step.into());
             for (waiting, source) in self.uplink.take_waiting().zip(sources) {
                 send(effects, waiting, Turn::Ask(source));
             }

@@ -6,7 +6,7 @@
 //! moment, and the link is full if the others then speed up.
 //!
 //! Invariants:
-//! - An upload is dismissed only by its first trial, so little of it is lost.
+//! - An upload is dismissed only by its first trial.
 //! - An upload that is not acknowledged stops counting, and so holds up no other.
 //! - Some upload runs while others are held.
 
@@ -25,6 +25,9 @@ use crate::protocol::flow::MAX_STREAMS;
 /// The size from which a delta is long. A rate is measured over as many bytes, so a shorter delta
 /// would end before its trial.
 pub(crate) const LONG_DELTA_BYTES: usize = 64 * 1024;
+
+/// The ratio from which one amount of data is small beside another.
+pub(crate) const SIZE_RATIO: usize = 4;
 
 /// The bounds of the period over which a rate is measured. It lasts at least `PERIOD_RTTS` too.
 const MIN_PERIOD: Duration = Duration::from_millis(20);
@@ -59,6 +62,8 @@ struct Upload {
     peer: Origin,
     stage: Stage,
     began: Instant,
+    /// The bytes that it had left then.
+    size: usize,
     /// When it stops counting, unless an acknowledgement arrives.
     expires_at: Instant,
     /// The base RTT of its flow, or zero until that is known.
@@ -133,6 +138,12 @@ impl Uplink {
         has_risen(used, capacity) || is_decided && self.next_trial <= now
     }
 
+    /// Whether a delta is so much shorter than an upload that it need not wait for that. It
+    /// probably has other writes, which could otherwise wait for minutes behind an initial sync.
+    pub(crate) fn may_overtake(&self, size: usize) -> bool {
+        (self.uploads.iter()).any(|it| it.size > size.saturating_mul(SIZE_RATIO))
+    }
+
     /// An upload gets its flow only when its first chunk is sent.
     fn has_free_flow(&self) -> bool {
         let uploads = u32::try_from(self.uploads.len()).unwrap_or(u32::MAX);
@@ -152,7 +163,7 @@ impl Uplink {
     }
 
     /// Records that a long delta begins. One without a flow is not tracked.
-    pub(crate) fn begin(&mut self, env: &Env, peer: Origin) {
+    pub(crate) fn begin(&mut self, env: &Env, peer: Origin, size: usize) {
         if !self.has_free_flow() {
             return;
         }
@@ -165,13 +176,30 @@ impl Uplink {
             peer,
             stage: Stage::New,
             began: env.now,
-            expires_at: env.now + part(env.link_intervals(1), 4),
+            size,
+            expires_at: env.now + env.link_intervals(1),
             rtt: Duration::ZERO,
             bytes: 0,
             rate: 0.0,
             is_steady: false,
             may_claim: false,
         });
+    }
+
+    /// Exempts an upload from its trial.
+    pub(crate) fn accept(&mut self, peer: Origin) {
+        for upload in self.uploads.iter_mut().filter(|it| it.peer == peer) {
+            upload.stage = Stage::Accepted;
+        }
+    }
+
+    /// Forgets all uploads, so that none is held or dismissed.
+    pub(crate) fn clear(&mut self) {
+        let waiting = mem::take(&mut self.waiting);
+        *self = Self {
+            waiting,
+            ..Self::default()
+        };
     }
 
     /// Counts the bytes of an acknowledgement, whose next one is due within `timeout`. Returns
@@ -199,18 +227,21 @@ impl Uplink {
     }
 
     /// Ends an upload. Returns whether there was one.
-    pub(crate) fn end(&mut self, peer: Origin) -> bool {
+    pub(crate) fn end(&mut self, env: &Env, peer: Origin) -> bool {
         let has_ended = self.uploads.take_first(|it| it.peer == peer).is_some();
         // Without it, the rates of a trial can no longer be compared.
         if has_ended && self.trial.take().is_some() {
-            self.release_held(Stage::New);
+            self.release_held(env, usize::MAX, Stage::New);
         }
         has_ended
     }
 
-    fn release_held(&mut self, stage: Stage) {
-        for upload in self.uploads.iter_mut().filter(|it| it.stage == Stage::Held) {
+    /// Lets up to `count` held uploads continue.
+    fn release_held(&mut self, env: &Env, count: usize, stage: Stage) {
+        let held = self.uploads.iter_mut().filter(|it| it.stage == Stage::Held);
+        for upload in held.take(count) {
             upload.stage = stage;
+            upload.expires_at = env.now + env.link_intervals(1);
         }
     }
 
@@ -218,7 +249,7 @@ impl Uplink {
     pub(crate) fn review(&mut self, env: &Env) -> SmallVec<[Origin; 8]> {
         let is_silent = |it: &&Upload| it.stage != Stage::Held && it.expires_at <= env.now;
         while let Some(silent) = self.uploads.iter().find(is_silent) {
-            self.end(silent.peer);
+            self.end(env, silent.peer);
         }
         if self.uploads.is_empty() {
             if self.next_trial <= env.now && self.waiting.is_empty() {
@@ -322,7 +353,7 @@ impl Uplink {
             } else {
                 count.div_ceil(2)
             };
-            self.accept_held(env, count);
+            self.release_held(env, count, Stage::Accepted);
         }
         let held = self.rate_of(|stage| stage == Stage::Held);
         // The gain from holding less than this would not stand out from noise.
@@ -332,21 +363,13 @@ impl Uplink {
                 ..trial
             });
         } else {
-            self.accept_held(env, usize::MAX);
+            self.release_held(env, usize::MAX, Stage::Accepted);
             // A rate that is far from the known capacity says that it no longer limits the uploads.
             let is_far =
                 |it: &mut f64| has_risen(*it, trial.total) || has_risen(2.0 * trial.total, *it);
             self.capacity.take_if(is_far);
         }
         SmallVec::new()
-    }
-
-    fn accept_held(&mut self, env: &Env, count: usize) {
-        let held = self.uploads.iter_mut().filter(|it| it.stage == Stage::Held);
-        for upload in held.take(count) {
-            upload.stage = Stage::Accepted;
-            upload.expires_at = env.now + env.link_intervals(1);
-        }
     }
 }
 
