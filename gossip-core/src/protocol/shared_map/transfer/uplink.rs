@@ -40,7 +40,7 @@ const RATE_TOLERANCE: f64 = 0.25;
 /// The intervals between two trials on a full link, whose capacity may have changed.
 const RETRIAL_INTERVALS: u32 = 4;
 /// The intervals after which a peer that is sent steps passes them on to those that wait.
-const TURN_INTERVALS: u32 = 8;
+const UPLOAD_TURN_INTERVALS: u32 = 8;
 
 /// The maximum number of uploads, each of which has a flow.
 const MAX_UPLOADS: usize = 8;
@@ -222,7 +222,8 @@ impl Uplink {
 
     /// Whether an upload continues after a step.
     pub(crate) fn keeps_turn(&self, env: &Env, peer: Origin) -> bool {
-        let is_recent = |it: &Upload| env.now - it.began < env.link_intervals(TURN_INTERVALS);
+        let is_recent =
+            |it: &Upload| env.now - it.began < env.link_intervals(UPLOAD_TURN_INTERVALS);
         self.waiting.is_empty() || self.get(peer).is_some_and(is_recent)
     }
 
