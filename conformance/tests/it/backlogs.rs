@@ -14,19 +14,16 @@ const KEYS: usize = 1000;
 /// The time in which the holder's link carries the values once.
 const COPY_TIME: Duration = SECOND.saturating_mul(2);
 
-/// Node 0 holds 500 kB that all others lack.
-fn after_an_outage(nodes: usize) -> Cluster {
-    let options = Cluster::of(nodes).bandwidth([0], Bandwidth::symmetric(250_000));
+/// Node 0 holds values of this size that all others lack, and sends them once in [`COPY_TIME`].
+fn after_an_outage(nodes: usize, size: usize) -> Cluster {
+    let link = u64::try_from(KEYS * size).unwrap() / COPY_TIME.as_secs();
+    let options = Cluster::of(nodes).bandwidth([0], Bandwidth::symmetric(link));
     let mut cluster = options.form();
     cluster.cut_off([0]);
-    fill(&mut cluster);
+    (0..KEYS).for_each(|it| cluster.put(0, &format!("k{it}"), vec![0; size]));
+    cluster.pass(10 * SECOND);
     cluster.heal();
     cluster
-}
-
-fn fill(cluster: &mut Cluster) {
-    (0..KEYS).for_each(|it| cluster.put(0, &format!("k{it}"), [0; 500]));
-    cluster.pass(10 * SECOND);
 }
 
 fn has_all(cluster: &Cluster, node: usize) -> bool {
@@ -67,7 +64,7 @@ fn a_backlog_reaches_sixteen_nodes_in_a_logarithmic_number_of_copy_times() {
 #[ignore = "long"]
 fn slow_receivers_hold_up_neither_each_other_nor_a_fast_one() {
     usually(|| {
-        let mut cluster = after_an_outage(8);
+        let mut cluster = after_an_outage(8, 500);
         // Each takes 25 s, and together they use half of the holder's link.
         (1..7).for_each(|it| cluster.set_bandwidth(it, Bandwidth::symmetric(20_000)));
         cluster.pause(7);
@@ -86,8 +83,8 @@ fn slow_receivers_hold_up_neither_each_other_nor_a_fast_one() {
 fn a_receiver_that_stops_during_its_turn_holds_up_no_other() {
     for stop in [Cluster::crash, Cluster::pause] {
         usually(|| {
-            let mut cluster = after_an_outage(6);
-            let leader = |it: &Cluster| (1..6).find(|node| received(it, *node) > 350_000);
+            let mut cluster = after_an_outage(6, 4000);
+            let leader = |it: &Cluster| (1..6).find(|node| received(it, *node) > 1_500_000);
             cluster.until(60 * SECOND, |it| leader(it).is_some());
             let leader = leader(&cluster).unwrap();
             stop(&mut cluster, leader);
@@ -98,13 +95,13 @@ fn a_receiver_that_stops_during_its_turn_holds_up_no_other() {
     }
 }
 
-/// The wait outlasts every timeout of the initial sync.
+/// The first copy takes 40 s, which outlasts every timeout of the initial sync.
 #[test]
 #[ignore = "long"]
 fn a_newcomer_that_waits_for_its_turn_is_not_ready_without_the_data() {
     let options = Cluster::of(1).spare(4).seeds([0]);
-    let mut cluster = options.bandwidth([0], Bandwidth::symmetric(12_500)).form();
-    fill(&mut cluster);
+    let mut cluster = options.bandwidth([0], Bandwidth::symmetric(250_000)).form();
+    (0..KEYS).for_each(|it| cluster.put(0, &format!("k{it}"), vec![0; 10_000]));
     (1..5).for_each(|it| cluster.start(it));
     let end = cluster.now() + 240 * SECOND;
     while !(1..5).all(|it| cluster.node(it).readiness().is_ready()) {
