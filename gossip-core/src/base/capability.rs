@@ -72,7 +72,7 @@ pub(crate) fn reads_lateness(set: &[u8]) -> bool {
 /// The bit of the second byte by which a member declares that it waits for its turn for a delta.
 const TURNS_BIT: u8 = 0x10;
 
-/// Whether a member with this advertised set can be told to wait for a delta (rule M6f).
+/// Whether a member with this advertised set accepts `Turn::Wait` for a delta (rule M6f).
 #[cfg(feature = "map")]
 pub(crate) fn takes_turns(set: &[u8]) -> bool {
     set.get(1).is_some_and(|byte| byte & TURNS_BIT != 0)

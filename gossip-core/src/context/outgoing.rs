@@ -357,7 +357,7 @@ pub(crate) enum MapOutgoing {
         delegation: Delegation,
         notice: crate::wire::message::ImportNotice,
     },
-    /// Tells a member to wait for a long delta, or whom to ask for it.
+    /// Defers a request for a long delta, or redirects it to another source.
     Turn {
         to: NodeId,
         turn: crate::wire::message::Turn,

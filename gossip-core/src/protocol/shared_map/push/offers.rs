@@ -167,8 +167,8 @@ impl Offers {
         self.first_requests.clear();
     }
 
-    /// Leaves a member's offers to repair and anti-entropy, because it has restarted or has told
-    /// this node to wait. Each request to it would keep this node from asking others.
+    /// Leaves a member's offers to repair and anti-entropy, because it has restarted or has
+    /// deferred a request. Each request to it would keep this node from asking others.
     pub(crate) fn on_unavailable(&mut self, member: NodeId) {
         self.first_requests.retain(|(to, _)| *to != member);
         self.request.take_if(|request| request.to == member);

@@ -48,7 +48,7 @@ struct EarlyChunk {
 #[derive(Debug, Default)]
 pub(crate) struct Receiving {
     pub(crate) sources: Sources,
-    /// The member that this node has last been told to ask for a long delta (rule M6f).
+    /// The source that the latest invitation named for a long delta (rule M6f).
     pub(crate) invitation: Option<NodeId>,
     early: Vec<EarlyChunk>,
     /// The receiver and the time of the outstanding request.

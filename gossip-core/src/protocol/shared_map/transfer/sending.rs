@@ -38,7 +38,7 @@ pub(crate) struct Peer {
     pub(crate) is_outdated: bool,
     /// Whether it accepts a delta that ends at a checkpoint (rule M6e).
     pub(crate) accepts_steps: bool,
-    /// Whether it is in this datacenter, and can be told to wait for a delta (rule M6f).
+    /// Whether it is in this datacenter, and accepts `Turn::Wait` for a delta (rule M6f).
     pub(crate) takes_turns: bool,
     /// The delta that a flow is delivering to it.
     pub(crate) flow_delta: Option<FlowDelta>,

@@ -373,7 +373,7 @@ impl Sources {
         });
     }
 
-    /// Stops expecting a delta from a peer that has told this node to wait. One that has run for
+    /// Stops expecting a delta from a peer that has deferred the request. One that has run for
     /// longer than a trial stays, and is requested again in each round (rule M8).
     pub(crate) fn on_wait(&mut self, env: &Env, peer: Origin) {
         self.candidate.take_if(|(asked, _)| *asked == peer);

@@ -1,4 +1,4 @@
-//! Connects the [uplink](super::uplink) to requests and flows, and tells peers when it is their turn
+//! Connects the [uplink](super::uplink) to requests and flows, and schedules the turns of peers
 //! (rule M6f).
 
 use super::sending::Peer;
@@ -23,8 +23,8 @@ const fn is_advanced(sent: usize, left: usize) -> bool {
 
 /// The source.
 impl SharedMap {
-    /// Returns how many of `window` chunks of a session may be sent now. If that is none, its peer is
-    /// told to wait.
+    /// Returns how many of `window` chunks of a session may be sent now. If that is none, the
+    /// request is deferred.
     pub(super) fn admit_delta(
         &mut self,
         env: &Env,
@@ -98,7 +98,7 @@ impl SharedMap {
         Some(writer)
     }
 
-    /// Whether a peer may be told to wait. A hand-over divides the link itself (rule M25a).
+    /// Whether a peer's request may be deferred. A hand-over divides the link itself (rule M25a).
     pub(super) const fn takes_turns(&self, peer: Peer) -> bool {
         peer.takes_turns && !self.hand_over.has_begun()
     }
@@ -108,7 +108,7 @@ impl SharedMap {
         self.uplink.set_streams(streams);
     }
 
-    /// Tells a peer to wait, and remembers to invite it.
+    /// Defers a peer's request, and remembers to invite it.
     pub(super) fn make_wait(&mut self, effects: &mut Effects, peer: NodeId) {
         self.uplink.add_waiting(peer);
         send(effects, peer, Turn::Wait);
@@ -136,7 +136,7 @@ impl SharedMap {
         }
     }
 
-    /// Tells the waiting peers to ask this node again.
+    /// Invites the waiting peers to ask this node again.
     pub(in super::super) fn invite_waiting(&mut self, env: &Env, effects: &mut Effects) {
         for peer in self.uplink.take_waiting() {
             send(effects, peer, Turn::Ask(env.own_id));

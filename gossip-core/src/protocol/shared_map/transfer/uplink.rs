@@ -100,7 +100,7 @@ pub(crate) struct Uplink {
     next_trial: Instant,
     /// The number of flows that carry a delta of any size.
     streams: u32,
-    /// The peers that have been told to wait. Oldest first.
+    /// The peers whose requests were deferred. Oldest first.
     waiting: Bounded<NodeId, MAX_WAITING>,
 }
 
@@ -376,7 +376,7 @@ impl Uplink {
 
 /// Waiting peers.
 impl Uplink {
-    /// Records that a peer has been told to wait.
+    /// Records that a peer's request was deferred.
     pub(crate) fn add_waiting(&mut self, peer: NodeId) {
         self.waiting.retain(|id| *id != peer);
         self.waiting.push(peer);
