@@ -61,7 +61,7 @@ def build(version: str) -> Path:
     return work / "release/gossip-compare"
 
 
-def measure(version: str, names: list[str]) -> list[Report]:
+def measure(version: str, names: list[str], jobs: int) -> list[Report]:
     """Runs situations. They are deterministic, so each build runs each of them only once."""
     program = build(version)
     cache = WORK / version / "reports" / hashlib.sha256(program.read_bytes()).hexdigest()
@@ -73,7 +73,7 @@ def measure(version: str, names: list[str]) -> list[Report]:
             path.write_bytes(subprocess.check_output([program, *name.split()], timeout=600))
         return {"name": name, **json.loads(path.read_text())}
 
-    with ThreadPoolExecutor(os.cpu_count()) as pool:
+    with ThreadPoolExecutor(jobs) as pool:
         return list(pool.map(run, names))
 
 
@@ -135,13 +135,17 @@ def main() -> int:
     add("--seed", type=int, default=int(time.time()), help="the first seed; default: the time")
     add("--seeds", type=int, default=200, help="the number of seeds; default: 200")
     add("--family", choices=FAMILIES, help="default: all")
+    add("--jobs", type=int, default=os.cpu_count() or 1, help="runs at a time; default: the cores")
     options = parser.parse_args()
+    if options.jobs < 1:
+        parser.error("use --jobs of 1 or more")
     if not (0 <= options.seed < 2**63 and 1 <= options.seeds <= 100_000):
         parser.error("use a --seed from 0 to 2^63 - 1, and --seeds from 1 to 100000")
     families = [options.family] if options.family else FAMILIES
     names = [f"{it} {options.seed + at}" for it in families for at in range(options.seeds)]
     print(f"{options.release} > {options.candidate}: --seed {options.seed} --seeds {options.seeds}")
-    pairs = list(zip(measure(options.release, names), measure(options.candidate, names)))
+    sides = [measure(it, names, options.jobs) for it in (options.release, options.candidate)]
+    pairs = list(zip(*sides))
 
     for old, new in pairs:
         for metric in TOLERANCES:
