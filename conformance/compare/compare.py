@@ -23,12 +23,15 @@ HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 WORK = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "compare"
 TREE = "tree"
-FAMILIES = ["link", "fleet", "replicas", "loops", "stalls"]
+FAMILIES = ["link", "fleet", "replicas", "loops", "stalls", "backlog", "lossy-backlog"]
 MIN_PERCENT_IN_BOUND = 95
+# No backlog without loss may take longer than this multiple of its bound.
+MAX_SHARE_OF_BOUND = 2
 COUNTS = ["false_verdicts", "among_healthy", "by_degraded"]
 # A figure is worse if it has grown both by this factor and by this amount.
 TOLERANCES = {
     "staleness": (1.5, 1.0),
+    "spread_time": (1.3, 1.0),
     "copies": (1.3, 0.3),
     "detection": (1.3, 1.0),
     "isolation": (1.0, 0.5),
@@ -97,6 +100,44 @@ def summary(metric: str, reports: list[Report]) -> str:
     return f"{statistics.median(values):.1f}" if values else "-"
 
 
+def describe_backlog(situation: dict[str, Any]) -> str:
+    backlog, data, holder = situation["backlog"], situation["streams"][0], situation["slow"][0]
+    near, far = situation["near"], situation["nodes"] - situation["near"]
+    parts = [
+        backlog["cause"],
+        f"{near}+{far} members" if far else f"{near} members",
+        f"holders {backlog['holders']}",
+        f"writers {situation['writers']}",
+        f"{data['preloaded']} x {data['batch']} x {data['value']} B",
+        "member state" if situation["is_member_state"] else "map",
+        f"{holder['uplink'] / 1e3:.0f} kB/s {backlog['links']}",
+        f"queue {holder['queue']:.2f} s",
+        f"WAN {situation['rate'] / 1e3:.0f} kB/s" if far else "",
+        f"load {situation['load']:.0%}" if situation["load"] else "",
+        f"loss {holder['loss']:.1%}" if holder["loss"] else "",
+        "encrypted" if situation["is_encrypted"] else "",
+        f"T {backlog['copy_time']:.2f} s",
+        f"bound {situation['bound']:.1f} s",
+    ]
+    return ", ".join(filter(None, parts))
+
+
+def describe_spread(report: Report) -> str:
+    outcome, spread = report["outcome"], report["outcome"]["spread"]
+    worst = spread["worst_node"]
+    time, bound = spread["times"][worst], report["situation"]["slow"][worst]["bound"]
+    parts = [
+        f"{outcome['spread_time']:.1f} s",
+        f"{outcome['share_of_bound']:.2f} of bound (n{worst}: {time:.1f} of {bound:.1f} s)",
+        f"{outcome['copies']:.1f} copies (n{spread['busiest_node']})",
+        f"{spread['offered_copies']:.1f} offered",
+        "" if outcome["staleness"] is None else f"staleness {outcome['staleness']:.1f} s",
+        f"{spread['unfinished']} unfinished" if spread["unfinished"] else "",
+        "" if is_in_bound(report) else "MISSED",
+    ]
+    return ", ".join(filter(None, parts))
+
+
 def print_kind(kind: str, metrics: list[str], pairs: list[Pair]) -> list[str]:
     """Prints a row of the table. Returns what has become worse."""
     sides = [old for old, _ in pairs], [new for _, new in pairs]
@@ -119,9 +160,15 @@ def print_family(family: str, pairs: list[Pair]) -> list[str]:
     before = 100 * sum(is_in_bound(old) for old, _ in pairs) / len(pairs)
     after = 100 * sum(is_in_bound(new) for _, new in pairs) / len(pairs)
     print(f"{family}: {before:.1f} % > {after:.1f} % in bound")
-    if after < MIN_PERCENT_IN_BOUND:
-        return [f"{family}: fewer than {MIN_PERCENT_IN_BOUND} % in bound"]
-    return []
+    found = []
+    # The bound of a backlog does not apply under loss.
+    if after < MIN_PERCENT_IN_BOUND and family != "lossy-backlog":
+        found.append(f"{family}: fewer than {MIN_PERCENT_IN_BOUND} % in bound")
+    if family == "backlog":
+        late = sum(new["outcome"]["share_of_bound"] > MAX_SHARE_OF_BOUND for _, new in pairs)
+        if late:
+            found.append(f"{family}: {late} above {MAX_SHARE_OF_BOUND} times the bound")
+    return found
 
 
 def main() -> int:
@@ -148,6 +195,11 @@ def main() -> int:
     pairs = list(zip(*sides))
 
     for old, new in pairs:
+        if new["situation"]["backlog"]:
+            print(f"{new['name']}: {describe_backlog(new['situation'])}")
+            print(f"  {options.release:6} {describe_spread(old)}")
+            print(f"  {options.candidate:6} {describe_spread(new)}")
+            continue
         for metric in TOLERANCES:
             if is_worse(metric, old, new):
                 change = f"{summary(metric, [old])} > {summary(metric, [new])}"

@@ -1,6 +1,8 @@
 //! Sorts situations into the rows of the report.
 
-use crate::situation::{Download, Failure, Layout, Situation, Stalls, Stream, Stress};
+use crate::situation::{
+    Backlog, Cause, Download, Failure, Layout, Links, Situation, Stalls, Stream, Stress,
+};
 
 /// The memory that a sender of 0.7.0 has for the snapshots of all its transfers.
 const SNAPSHOT_BUDGET: f64 = (16 << 20) as f64;
@@ -8,6 +10,9 @@ const SNAPSHOT_BUDGET: f64 = (16 << 20) as f64;
 impl Situation {
     /// The rows of the report that count this situation.
     pub fn kinds(&self) -> Vec<&'static str> {
+        if let Some(backlog) = &self.backlog {
+            return self.kinds_of_backlog(backlog);
+        }
         if !self.streams.is_empty() {
             return self.kinds_of_replicas();
         }
@@ -82,6 +87,37 @@ impl Situation {
         };
         let repeats = (stalls.times.len() > 1).then_some("with repeats");
         repeats.into_iter().chain([end, main]).collect()
+    }
+
+    fn kinds_of_backlog(&self, backlog: &Backlog) -> Vec<&'static str> {
+        let cause = match backlog.cause {
+            Cause::Import => "import",
+            Cause::Outage => "outage",
+            Cause::Newcomers => "newcomers",
+        };
+        let links = match backlog.links {
+            Links::Equal => "with equal links",
+            Links::FastPeers => "with fast peers",
+            Links::Unequal => "with unequal links",
+        };
+        let size = match self.nodes {
+            ..=6 => "with 2 to 6 members",
+            7..=21 => "with 7 to 21 members",
+            _ => "with over 21 members",
+        };
+        let has_large_values = self.streams.iter().any(|it| it.value > 1400);
+        let others = [
+            (self.is_encrypted, "with encryption"),
+            (self.is_member_state, "with member state"),
+            (has_large_values, "with large values"),
+            (backlog.holders > 1, "with several holders"),
+            (self.near < self.nodes, "with two datacenters"),
+            (self.load > 0.0, "with a sustained load"),
+        ];
+        let others = others
+            .into_iter()
+            .filter_map(|(applies, kind)| applies.then_some(kind));
+        others.chain([links, size, cause]).collect()
     }
 
     fn kinds_of_replicas(&self) -> Vec<&'static str> {

@@ -1,6 +1,7 @@
 //! Runs one situation on bare nodes in virtual time, and prints it with its outcome as JSON.
 //! `compare.py` compares the outcomes of two versions.
 
+mod backlog;
 mod cut_off;
 mod draw;
 mod kinds;
@@ -10,6 +11,7 @@ mod nodes;
 mod replicas;
 mod run;
 mod situation;
+mod spread;
 mod workload;
 
 use std::process::ExitCode;
@@ -20,6 +22,7 @@ use situation::Situation;
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 const USAGE: &str = "usage: gossip-compare link|fleet|replicas|loops|stalls SEED [--trace|--draw]
+       gossip-compare backlog|lossy-backlog SEED [--trace|--draw]
        gossip-compare --file PATH [SEED] [--trace|--draw]";
 
 fn main() -> ExitCode {
@@ -52,6 +55,8 @@ fn report() -> Result<serde_json::Value> {
         ["loops", _] => Situation::in_late_loops(&mut rng),
         ["stalls", _] => Situation::with_stalls(&mut rng),
         ["replicas", _] => replicas::draw(&mut rng),
+        ["backlog", _] => backlog::draw(&mut rng),
+        ["lossy-backlog", _] => backlog::draw_lossy(&mut rng),
         _ => return Err(USAGE.into()),
     };
     let mut report = serde_json::json!({ "kinds": situation.kinds(), "situation": situation });

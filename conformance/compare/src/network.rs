@@ -79,7 +79,10 @@ impl<'a> Network<'a> {
             if let Some(rate) = member.downlink {
                 add(
                     LinkId::Downlink(member.node),
-                    shape(rate),
+                    Shape {
+                        loss: member.loss,
+                        ..shape(rate)
+                    },
                     member.has_download,
                 );
             }

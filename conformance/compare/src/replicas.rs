@@ -76,6 +76,7 @@ fn new_keys(rate: f64, value: usize) -> Stream {
         keys: None,
         ttl: None,
         preloaded: 0,
+        preloaded_at: None,
     }
 }
 
@@ -87,7 +88,7 @@ fn table(bytes: f64, rate: f64, value: usize) -> Stream {
     it
 }
 
-fn one_network(nodes: usize) -> Situation {
+pub fn one_network(nodes: usize) -> Situation {
     Situation {
         near: nodes,
         nodes,
@@ -95,7 +96,7 @@ fn one_network(nodes: usize) -> Situation {
     }
 }
 
-fn sites(rng: &mut Rng, near: usize, far: usize, rate: f64) -> Situation {
+pub fn sites(rng: &mut Rng, near: usize, far: usize, rate: f64) -> Situation {
     Situation {
         layout: Layout::FarSite,
         near,
@@ -117,6 +118,7 @@ fn add_slow_member(it: &mut Situation, rng: &mut Rng, node: usize, rate: f64) {
         downlink: Some(rate),
         uplink: rng.bool().then_some(rate),
         queue: queue(rng, rate),
+        loss: 0.0,
         has_download: false,
         bound: Some(following_bound(it, rate)),
     });

@@ -8,9 +8,10 @@ use serde::Serialize;
 
 use crate::Result;
 use crate::cut_off::CutOff;
-use crate::network::{LAN_LATENCY, Network};
+use crate::network::{LAN_LATENCY, LinkId, Network};
 use crate::nodes::{address, create, far_names};
-use crate::situation::{Failure, LOAD_FROM, Situation, Stress};
+use crate::situation::{Cause, Failure, LOAD_FROM, Situation, Stress};
+use crate::spread::{Figures, Spread};
 use crate::workload::Workload;
 
 const UDP_HEADERS: usize = 28;
@@ -20,6 +21,8 @@ const SAMPLE_PERIOD: f64 = 0.37;
 const DOWNTIME: f64 = 2.0;
 /// The time after an outage in which a down verdict still counts as its result.
 const OUTAGE_AFTERMATH: f64 = 10.0;
+/// The minimum time for which the staleness of a sustained load is sampled after a backlog.
+const MIN_SAMPLING_TIME: f64 = 10.0;
 
 #[derive(Debug, Serialize)]
 pub struct Outcome {
@@ -32,7 +35,11 @@ pub struct Outcome {
     /// The time until the node was synced, or else until it stopped, for each of the starts.
     sync_times: Vec<f64>,
     /// The bytes that reach the far side, or else the average slow member, per byte written.
+    /// With a backlog, the bytes that leave the busiest node while it spreads.
     copies: Option<f64>,
+    /// The time until all nodes have the backlog, or else until the run ends.
+    spread_time: Option<f64>,
+    spread: Option<Figures>,
     /// The time until all healthy nodes have marked the victim down, or else until the run ends.
     detection: Option<f64>,
     /// The time until a host behind a lasting cut is isolated.
@@ -115,6 +122,7 @@ pub struct Run<'a> {
     shares_of_bound: Vec<f64>,
     sync_times: Vec<f64>,
     verdicts: FalseVerdicts,
+    spread: Option<Spread<'a>>,
 }
 
 fn nanos(seconds: f64) -> u64 {
@@ -172,6 +180,10 @@ impl<'a> Run<'a> {
                 .map(|start| it.judged.end - start.at)
                 .collect(),
             verdicts: FalseVerdicts::default(),
+            spread: it
+                .backlog
+                .as_ref()
+                .map(|backlog| Spread::new(backlog, it.nodes)),
         })
     }
 
@@ -199,7 +211,7 @@ impl<'a> Run<'a> {
             }
         }
         let mut now = 0;
-        while now < nanos(self.it.judged.end) {
+        while now < nanos(self.it.judged.end) && !self.is_backlog_judged(seconds(now)) {
             let timers = self.processes.iter().map(|it| it.wakes_at).zip(0..);
             let (due, node) = timers.min().ok_or("a situation has nodes")?;
             let Some(input) = self.inputs.first_entry().filter(|it| it.key().0 < due) else {
@@ -240,6 +252,14 @@ impl<'a> Run<'a> {
             }
         }
         Ok(self.outcome())
+    }
+
+    /// Whether the situation has a backlog, and the rest of the run would change no figure of it.
+    fn is_backlog_judged(&self, now: f64) -> bool {
+        let needs_samples = self.it.load > 0.0 && now < self.it.judged.start + MIN_SAMPLING_TIME;
+        self.spread.as_ref().is_some_and(Spread::is_finished)
+            && !needs_samples
+            && self.processes.iter().all(|it| it.syncing.is_none())
     }
 
     fn schedule(&mut self, at: u64, input: Input) {
@@ -311,7 +331,11 @@ impl<'a> Run<'a> {
         let link = self.network.path(from, to).nth(hop);
         let mut arrival = Some(now + LAN_LATENCY);
         if let Some(link) = link {
-            arrival = self.network.send(now, link, bytes.len() + UDP_HEADERS);
+            let size = bytes.len() + UDP_HEADERS;
+            arrival = self.network.send(now, link, size);
+            if let (Some(spread), LinkId::Uplink(_)) = (&mut self.spread, link) {
+                spread.handle_packet(now, from, size, arrival);
+            }
             if self.is_traced {
                 let text = Dissection::of(&bytes).map(|it| it.to_string().replace('\n', " "));
                 let (len, text) = (bytes.len(), text.unwrap_or_default());
@@ -369,10 +393,24 @@ impl<'a> Run<'a> {
         while let Some(event) = self.processes[from].node.poll_event() {
             self.on_event(now, from, &event);
         }
+        self.review_backlog(now, from);
         let due = self.processes[from].node.poll_timeout();
         let due = due.map_or(u64::MAX, |due| self.runs_at(due.as_nanos().max(at), from));
         // A turn handles its datagrams before its timers.
         self.processes[from].wakes_at = due.saturating_add(self.turn_period(from).is_some().into());
+    }
+
+    fn review_backlog(&mut self, now: f64, node: usize) {
+        if !self.spread.as_ref().is_some_and(|it| it.awaits(now, node)) {
+            return;
+        }
+        let age = self.age(now, node);
+        if let Some(spread) = &mut self.spread {
+            let has_backlog = spread.handle_age(now, node, age);
+            if has_backlog && self.is_traced {
+                eprintln!("{now:.3} n{node} has the backlog");
+            }
+        }
     }
 
     fn on_event(&mut self, now: f64, observer: usize, event: &Event) {
@@ -404,6 +442,11 @@ impl<'a> Run<'a> {
                 .any(|node| !self.processes[*node].is_running)
             || self.it.lasting_cut().is_some_and(|(rack, cut)| {
                 now >= cut && rack.contains(&observer) != rack.contains(&subject)
+            })
+            || self.it.backlog.as_ref().is_some_and(|it| {
+                it.cause == Cause::Outage
+                    && now < it.from + OUTAGE_AFTERMATH
+                    && (observer < it.holders) != (subject < it.holders)
             })
             || !outage.is_empty() && (outage.start..outage.end + OUTAGE_AFTERMATH).contains(&now);
         if is_down && !is_excused {
@@ -546,7 +589,7 @@ impl<'a> Run<'a> {
             .map(|it| it.cut_off.advised_after)
             .reduce(f64::max);
         let isolation = (cut_off.len() == 1).then(|| cut_off[0].cut_off.isolated_after);
-        Outcome {
+        let mut outcome = Outcome {
             staleness: p95(&mut self.ages).map(|age| syncs().fold(age, f64::max)),
             share_of_bound: p95(&mut self.shares_of_bound).map(|it| sync_shares.fold(it, f64::max)),
             staleness_by_node: self
@@ -556,10 +599,26 @@ impl<'a> Run<'a> {
                 .collect(),
             sync_times: self.sync_times,
             copies: (written > 0.0).then(|| self.network.crossed() / written),
+            spread_time: None,
+            spread: None,
             detection,
             isolation,
             advice,
             verdicts: self.verdicts,
+        };
+        if let Some(spread) = self.spread {
+            let figures = spread.figures(it);
+            // Without a sustained load, the staleness would only repeat the spread time.
+            outcome.staleness = if it.load > 0.0 {
+                p95(&mut self.ages)
+            } else {
+                None
+            };
+            outcome.share_of_bound = Some(figures.share_of_bound);
+            outcome.copies = Some(figures.copies);
+            outcome.spread_time = Some(figures.time);
+            outcome.spread = Some(figures);
         }
+        outcome
     }
 }

@@ -70,6 +70,8 @@ pub struct SlowMember {
     pub downlink: Option<f64>,
     pub uplink: Option<f64>,
     pub queue: f64,
+    /// The share of packets that the downlink loses.
+    pub loss: f64,
     /// Whether a TCP connection fills the downlink's queue.
     pub has_download: bool,
     /// Replaces the situation's bound for this member.
@@ -90,6 +92,8 @@ pub struct Stream {
     /// The number of writes before [`LOAD_FROM`], while all links are still fast.
     #[serde(default)]
     pub preloaded: usize,
+    /// If set, the preloaded writes are all made at this time instead.
+    pub preloaded_at: Option<f64>,
 }
 
 impl Stream {
@@ -116,6 +120,38 @@ pub struct Start {
     pub is_restart: bool,
     /// The time until it is synced that a user would accept.
     pub bound: f64,
+}
+
+/// How a backlog arises.
+#[derive(Clone, Copy, Debug, PartialEq, Deserialize, Serialize)]
+pub enum Cause {
+    Import,
+    Outage,
+    Newcomers,
+}
+
+/// The links of the other nodes, relative to those of the holders.
+#[derive(Clone, Copy, Debug, PartialEq, Deserialize, Serialize)]
+pub enum Links {
+    Equal,
+    FastPeers,
+    Unequal,
+}
+
+/// Data that only a few nodes have. This says how to judge the run. The situation's streams, links,
+/// stalls and starts create the backlog.
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct Backlog {
+    pub cause: Cause,
+    /// Nodes `0..holders` have the data. In an import, each of them writes a part.
+    pub holders: usize,
+    pub links: Links,
+    /// When it starts to spread. It consists of all writes up to this time.
+    pub from: f64,
+    pub bytes: f64,
+    /// The time in which it leaves a holder once, at the rate that the sustained load leaves.
+    pub copy_time: f64,
 }
 
 /// Nodes `0..near` are on the writers' side of the bottleneck, and `near..nodes` on the other.
@@ -168,6 +204,8 @@ pub struct Situation {
     /// Whether each turn comes at a random time within its period.
     pub has_irregular_turns: bool,
     pub stalls: Option<Stalls>,
+    /// With a backlog, the bounds apply to its spread, and the run may end once all nodes have it.
+    pub backlog: Option<Backlog>,
 }
 
 impl Situation {
@@ -179,6 +217,7 @@ impl Situation {
             keys: self.keys,
             ttl: None,
             preloaded: 0,
+            preloaded_at: None,
         });
         first.into_iter().chain(self.streams.clone()).collect()
     }
@@ -223,6 +262,9 @@ impl Situation {
                 && (0.0..=1e4).contains(&it.per_second)
                 && it.ttl.is_none_or(|ttl| (1.0..1e6).contains(&ttl))
         };
+        let is_invalid_backlog = |it: &Backlog| {
+            !(1..self.nodes).contains(&it.holders) || it.bytes <= 0.0 || it.from >= self.judged.end
+        };
         if !(1..=250).contains(&self.nodes) || !(1..=self.nodes).contains(&self.near) {
             Err("set nodes to 1 to 250, and near to 1 to nodes")
         } else if self.stressed.end > self.nodes || named.any(|node| node >= self.nodes) {
@@ -241,6 +283,8 @@ impl Situation {
             .any(|it| it.node < self.writers || it.at < LOAD_FROM)
         {
             Err("start only nodes that do not write, and from 15 s on")
+        } else if self.backlog.as_ref().is_some_and(is_invalid_backlog) {
+            Err("give a backlog 1 to nodes - 1 holders, some bytes, and a start before judged.end")
         } else if !streams.iter().all(is_valid) {
             Err(
                 "use values of 8 bytes or more, 1 key or more, at most 10000 writes a second, and TTLs of 1 s or more",

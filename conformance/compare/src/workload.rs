@@ -48,7 +48,8 @@ impl<'a> Workload<'a> {
         let it = &self.streams[stream];
         let Some(later) = write.checked_sub(it.preloaded) else {
             let share = write as f64 / it.preloaded as f64;
-            return Some(PRELOAD.start + share * (PRELOAD.end - PRELOAD.start));
+            let gradual = PRELOAD.start + share * (PRELOAD.end - PRELOAD.start);
+            return Some(it.preloaded_at.unwrap_or(gradual));
         };
         (it.per_second > 0.0).then(|| LOAD_FROM + later as f64 / it.per_second)
     }
