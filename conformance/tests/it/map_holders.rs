@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use conformance::sim::Durability;
 use conformance::sim::network::{Bandwidth, Delay, Effect, Scope};
-use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND};
+use conformance::testkit::{Cluster, MILLI, MINUTE, SECOND, hosts};
 use gossip_core::{Command, Event, Readiness, Status};
 
 /// Enough keys that a transfer takes many round trips.
@@ -317,6 +317,27 @@ fn a_newcomer_waits_for_writes_that_its_source_has_not_received() {
         write(&mut cluster, 1, "recent");
         cluster.start(2);
         assert_eq!(keys_when_ready(&mut cluster, 2, 1), 2 * KEYS, "seed {seed}");
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn a_newcomer_waits_for_a_live_member_whose_chunks_are_lost() {
+    for (members, seed) in [(2, 1), (8, 1), (8, 6)] {
+        println!("{members} members, seed {seed}");
+        let mut cluster = cluster(members, seed, None);
+        // The holder's digests begin with a write that the newcomer can get elsewhere.
+        cluster.put(1, "first", "value");
+        cluster.pass(10 * SECOND);
+        cluster.disturb(Scope::From(hosts([1])), Effect::Longer(400));
+        cluster.put(1, "last", vec![7; 20_000]);
+        cluster.start(members);
+        for _ in 0..30 {
+            cluster.put(0, "busy", "value");
+            assert_unready_for(&mut cluster, SECOND, &[members]);
+        }
+        cluster.heal();
+        assert_eq!(keys_when_ready(&mut cluster, members, 1), KEYS + 3);
     }
 }
 

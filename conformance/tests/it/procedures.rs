@@ -81,6 +81,13 @@ fn a_restarted_node_exchanges_deltas_with_peers_whose_maps_no_longer_change() {
     run(&Procedure::draw(1380).encrypted());
 }
 
+/// The only holder of a write has a full uplink, and its delta stalls for more than ten rounds.
+#[test]
+#[ignore = "long"]
+fn a_replacement_waits_for_a_member_whose_delta_stalls() {
+    run(&Procedure::draw(1_798_965_118));
+}
+
 #[test]
 fn a_procedure_is_deterministic_with_and_without_recording() {
     let procedure = Procedure::draw(2);

@@ -107,6 +107,11 @@ impl Evidence {
         }
     }
 
+    /// Whether the target of any peer has yet to be reached.
+    pub(crate) fn has_targets(&self) -> bool {
+        self.targets.iter().next().is_some()
+    }
+
     /// Requires all peers to be covered again.
     pub(crate) fn forget_covered(&mut self) {
         self.covered.clear();
@@ -138,11 +143,16 @@ impl Evidence {
         }
     }
 
-    /// The holders, each with what it has shown.
+    /// The holders, each with what it has shown, and the peers whose targets `map` has not reached.
     pub(crate) fn holders(&self, map: &Map) -> impl Iterator<Item = (Origin, Reason)> {
-        self.holders.iter().map(|it| match it.is_ahead_of(map) {
+        let holders = self.holders.iter().map(|it| match it.is_ahead_of(map) {
             true => (it.peer, Reason::Ahead),
             false => (it.peer, Reason::Differs),
-        })
+        });
+        // A covered peer may still list writes that this node rejects for their timestamps.
+        let unreached = self.targets.iter().filter(|(peer, dots)| {
+            !self.covers_origin(*peer) && dots.iter().any(|dot| map.lacks(*dot))
+        });
+        holders.chain(unreached.map(|(peer, _)| (*peer, Reason::Ahead)))
     }
 }

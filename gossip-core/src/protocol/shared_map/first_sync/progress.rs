@@ -212,6 +212,10 @@ impl FirstSync {
             Phase::Joining | Phase::Syncing => {
                 // The member may have handed its map over to a peer that is already covered.
                 if record.state() == MemberState::Left && !self.evidence.covers(record) {
+                    // A target outlasts the timeout, so the peers need time to send new ones.
+                    if self.evidence.has_targets() {
+                        self.idle_rounds = 0;
+                    }
                     self.evidence.forget_covered();
                 }
                 self.witnesses.read(&members.table, map, record);
@@ -483,7 +487,8 @@ impl FirstSync {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::testing::{Context, context, generation};
+    use crate::model::member_log::attribute::Declared;
+    use crate::protocol::testing::{Context, context, generation, log_of};
 
     /// A node that has just joined. Its members advertise no capabilities, as in release 0.2.0, and
     /// those with smaller numbers count as older.
@@ -545,6 +550,50 @@ mod tests {
         for _ in 0..300 {
             assert_eq!(node.round()[..], [holder]);
         }
+    }
+
+    #[test]
+    fn the_sync_does_not_time_out_while_it_lacks_writes_of_a_version_vector() {
+        let (mut node, holder) = (Syncing::among([1]), origin(NodeId::from_u64(1)));
+        node.map.set_basis();
+        node.sync
+            .evidence
+            .record_target(holder, [(holder, 1)].into());
+        for _ in 0..300 {
+            assert_eq!(node.round()[..], [holder.id]);
+        }
+        node.sync.on_delta(holder);
+        assert!(node.round().is_empty() && node.sync.is_synced());
+    }
+
+    #[test]
+    fn the_version_vector_of_a_covered_or_absent_member_does_not_block_the_sync() {
+        let mut node = Syncing::among([1]);
+        let [covered, absent] = [1, 2].map(|number| origin(NodeId::from_u64(number)));
+        node.map.set_basis();
+        node.sync.on_covered(covered);
+        for peer in [covered, absent] {
+            node.sync.evidence.record_target(peer, [(peer, 1)].into());
+        }
+        assert!(node.round().is_empty() && node.sync.is_synced());
+    }
+
+    #[test]
+    fn a_leave_does_not_end_the_wait_for_a_version_vector() {
+        let (mut node, holder) = (Syncing::among([1]), origin(NodeId::from_u64(1)));
+        node.map.set_basis();
+        node.sync
+            .evidence
+            .record_target(holder, [(holder, 1)].into());
+        for _ in 0..=SILENT_ROUNDS_WITH_BASIS {
+            node.round();
+        }
+        let (members, leaver) = (&mut node.context.members, NodeId::from_u64(2));
+        let log = log_of(generation(), 2, Declared::Left);
+        (members.table).apply(leaver, node.context.env.now, &log.delta_after(0));
+        let record = members.table.get(leaver).unwrap();
+        node.sync.on_member(members, record, &mut node.map);
+        assert_eq!(node.round()[..], [holder.id]);
     }
 
     #[test]

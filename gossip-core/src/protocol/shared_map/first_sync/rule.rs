@@ -34,7 +34,8 @@ pub(crate) enum Reason {
     Sampled,
     /// Its digest differs, which does not prove that it has more.
     Differs,
-    /// It has shown a write that the node lacks. That may be member state.
+    /// It has shown a write that the node lacks, or a version vector that includes one. That may be
+    /// member state.
     Ahead,
     /// It is known to have held a shared key that the node lacks.
     HeldKeys,
