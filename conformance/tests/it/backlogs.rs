@@ -1,5 +1,5 @@
 //! A holder whose link is full serves one peer at a time, and those that have finished serve the
-//! rest (rule M6f).
+//! rest (rule M6f). A writer whose pushes overload its link offers its writes instead (rule M10k).
 
 use std::time::Duration;
 
@@ -130,5 +130,70 @@ fn a_new_value_does_not_wait_for_a_long_initial_sync() {
         cluster.put(0, "new", vec![0; 200_000]);
         let time = cluster.until(120 * SECOND, |it| it.node(1).map().keys() == 11);
         check(time <= 10 * SECOND, format_args!("{time:?}"))
+    });
+}
+
+/// Eight flows overflow this queue, so that their acknowledgements pause.
+#[test]
+#[ignore = "long"]
+fn newcomers_take_turns_behind_a_short_queue() {
+    usually(|| {
+        let link = Bandwidth::symmetric(125_000).with_queue(50 * MILLI);
+        let options = Cluster::of(1).spare(20).seeds([0]);
+        let mut cluster = options.bandwidth([0], link).form();
+        (0..KEYS).for_each(|it| cluster.put(0, &format!("k{it}"), vec![0; 210]));
+        (1..=20).for_each(|it| cluster.start(it));
+        let time = cluster.until(120 * SECOND, |it| (1..=20).all(|node| has_all(it, node)));
+        check(time <= 4 * COPY_TIME + 3 * SECOND, format_args!("{time:?}"))
+    });
+}
+
+/// Node 0 writes this share of its uplink for so many seconds. Returns the longest lag of a reader.
+fn write_steadily(cluster: &mut Cluster, percent: u32, seconds: u32) -> Duration {
+    let per_second = 125_000 * percent / 100 / 900;
+    let lags = (0..seconds * per_second).map(|_| {
+        let written = cluster.node(0).map().keys();
+        cluster.put(0, &format!("k{written}"), [0; 900]);
+        cluster.pass(SECOND / per_second);
+        let held = cluster.numbers().map(|it| cluster.node(it).map().keys());
+        u32::try_from(written + 1 - held.min().unwrap()).unwrap() * SECOND / per_second
+    });
+    lags.max().unwrap()
+}
+
+fn behind_a_slow_writer() -> Cluster {
+    let link = Bandwidth::symmetric(125_000);
+    Cluster::of(17).bandwidth([0], link).form()
+}
+
+/// Pushes to ten children would need four times the link.
+#[test]
+#[ignore = "long"]
+fn readers_keep_up_with_a_writer_that_uses_two_fifths_of_its_uplink() {
+    usually(|| {
+        let mut cluster = behind_a_slow_writer();
+        write_steadily(&mut cluster, 40, 30);
+        let lag = write_steadily(&mut cluster, 40, 30);
+        check(lag <= 5 * SECOND, format_args!("{lag:?}"))
+    });
+}
+
+#[test]
+#[ignore = "long"]
+fn readers_catch_up_after_an_outage_of_a_busy_writer_which_then_pushes_again() {
+    usually(|| {
+        let mut cluster = behind_a_slow_writer();
+        write_steadily(&mut cluster, 28, 5);
+        cluster.cut_off([0]);
+        write_steadily(&mut cluster, 28, 20);
+        cluster.heal();
+        write_steadily(&mut cluster, 28, 40);
+        let lag = write_steadily(&mut cluster, 28, 10);
+        cluster.pass(5 * SECOND);
+        let skipped = |it: &Cluster| it.node(0).metrics().map_pushes_skipped;
+        let before = skipped(&cluster);
+        write_steadily(&mut cluster, 2, 5);
+        assert_eq!(skipped(&cluster), before);
+        check(lag <= 10 * SECOND, format_args!("{lag:?}"))
     });
 }

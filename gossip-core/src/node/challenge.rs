@@ -212,7 +212,8 @@ impl Node {
     pub(super) fn on_pong(&mut self, source: Source, token: u32) {
         self.failure.on_pong(&self.env, source.sender.id, token);
         #[cfg(feature = "map")]
-        self.shared_map.on_pong(&self.env, &mut self.effects, token);
+        self.shared_map
+            .on_pong(&self.env, &mut self.effects, source.sender.id, token);
         #[cfg(feature = "map")]
         if let Some(paths) = &mut self.large_paths {
             paths.on_pong(source.sender, token);

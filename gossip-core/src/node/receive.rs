@@ -206,7 +206,8 @@ impl Node {
         // A member that has contacted this node, typically as its seed, answers a ping with a SYN.
         #[cfg(feature = "map")]
         if let Some(token) = datagram.found.echo {
-            self.shared_map.on_pong(&self.env, &mut self.effects, token);
+            self.shared_map
+                .on_pong(&self.env, &mut self.effects, sender.id, token);
         }
         #[cfg(feature = "coordinates")]
         self.sample_rtt(&datagram);

@@ -82,7 +82,7 @@ impl SharedMap {
         match timer {
             Timer::AdvertiseBatches => self.on_advertise_due(env, members, effects),
             Timer::Gap => self.on_gap_due(env, members, effects),
-            Timer::PushCheck => self.breaker.on_due(env, members, effects),
+            Timer::PushCheck => self.uplink.on_check_due(env, members, effects),
             Timer::Repair => self.on_repair_due(env, members, effects),
             _ => debug_assert!(false, "the timer belongs to another component"),
         }

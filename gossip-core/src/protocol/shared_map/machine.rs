@@ -11,7 +11,6 @@ use super::first_sync::peers::is_live;
 use super::first_sync::progress::FirstSync;
 use super::lag::Lag;
 use super::push::batches::Pushing;
-use super::push::breaker::PushBreaker;
 use super::push::budget::PushBudget;
 use super::push::offers::Offers;
 use super::push::pauses::PushPauses;
@@ -24,7 +23,7 @@ use super::suspicion::Suspicion;
 use super::transfer::imports::Imports;
 use super::transfer::receiving::Receiving;
 use super::transfer::sending::Sending;
-use super::transfer::uplink::Uplink;
+use super::uplink::Uplink;
 use super::work_schedule::{WorkSchedule, settle_allocator};
 use crate::api::config::Config;
 #[cfg(feature = "store")]
@@ -56,7 +55,6 @@ pub(crate) struct SharedMap {
     pub(super) pushing: Pushing,
     pub(super) push_budget: PushBudget,
     pub(super) pauses: PushPauses,
-    pub(super) breaker: PushBreaker,
     pub(super) offers: Offers,
     /// The count of writes that were left out of the pushes, as of the last offer.
     pub(super) offered_skips: u64,
@@ -91,7 +89,6 @@ impl SharedMap {
             pushing: Pushing::default(),
             push_budget: PushBudget::default(),
             pauses: PushPauses::default(),
-            breaker: PushBreaker::default(),
             offers: Offers::default(),
             offered_skips: 0,
             upkeep: Upkeep::default(),
@@ -204,6 +201,7 @@ impl SharedMap {
         max_retries: Option<u32>,
     ) {
         self.sending.begin_round(&self.map);
+        self.uplink.on_round(env);
         self.review_uplink(env, effects);
         self.map.age_logs();
         (self.map).defer_compaction(env.now < self.sending.transfers_until);

@@ -11,6 +11,7 @@
 //! - `dispatch` is the entry point for messages and timers, and `encoding` encodes messages;
 //! - `commands` and `member_state` execute the application's commands;
 //! - `forks` and `suspicion` keep the branches of a reverted node's log apart;
+//! - `uplink` knows whether this node's own link is full;
 //! - `lag` measures how far this node is behind;
 //! - `work_schedule` schedules the slices of long operations, such as merging a large delta;
 //! - `limits` derives the size limits from the configuration.
@@ -26,7 +27,7 @@
 //! | Collected batch | Many members write, so their batches share datagrams | `push::collecting` |
 //! | Requested batch | The peer sees a gap, because a push was lost | `push::repair` |
 //! | Batch for a digest | A SYN shows that the peer lacks only recent writes | `transfer::exchange` |
-//! | Offered delta | The write is too large to push, or the push queue overflowed | `push::offers` |
+//! | Offered delta | The write is too large to push, or pushes overload the queue or the link | `push::offers` |
 //! | Delta for a digest | A SYN shows that the peer lacks older writes | `transfer::exchange` |
 //! | Step | That backlog is long, and writes continue | `transfer::backlog` |
 //! | Imported delta | The write is in another datacenter, and one bridge fetches it for all | `transfer::imports` |
@@ -54,6 +55,7 @@ mod push;
 mod reclaim;
 mod suspicion;
 mod transfer;
+mod uplink;
 mod work_schedule;
 
 pub(crate) use commands::NewValue;

@@ -117,6 +117,11 @@ impl Map {
         self.unpushed.clear();
     }
 
+    /// Clears the push queue, and counts its writes as skipped, so that they are offered.
+    pub(crate) fn skip_unpushed(&mut self) {
+        self.unpushed.skip(usize::MAX);
+    }
+
     /// Sets the number of writes at which the push queue overflows. It is at least 4,096.
     pub const fn limit_unpushed(&mut self, writes: usize) {
         self.unpushed.set_limit(writes);

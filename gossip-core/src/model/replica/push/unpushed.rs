@@ -203,7 +203,7 @@ impl Unpushed {
     }
 
     /// Removes the first `count` writes without pushing them. Peers get them through anti-entropy.
-    fn skip(&mut self, count: usize) {
+    pub(crate) fn skip(&mut self, count: usize) {
         let skipped = count.min(self.writes.len());
         self.remove(skipped);
         self.skipped = (self.skipped).saturating_add(u64::try_from(skipped).unwrap_or(u64::MAX));

@@ -3,12 +3,15 @@
 use alloc::vec::Vec;
 
 use super::{SharedMap, is_fresh, stamps};
+use crate::base::capability::Capability;
 use crate::base::origin::Origin;
+use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members, SharedBatch, Timer, count};
 use crate::model::membership::segment::Segment;
 use crate::model::replica::{
     BatchOutcome, Map, OwnLog, Pushed, Run, VectorItem, Wanted, read_wanted,
 };
+use crate::protocol::capabilities::all_have;
 use crate::protocol::dissemination::trees::served;
 use crate::protocol::failure::votes::Votes;
 use crate::protocol::shared_map::dispatch::Incoming;
@@ -20,6 +23,7 @@ use crate::protocol::shared_map::push::offers::is_local;
 use crate::protocol::shared_map::push::repair::RepairRoute;
 use crate::protocol::shared_map::reclaim::upkeep::keep_own_log_open;
 use crate::protocol::shared_map::transfer::sending::Peer;
+use crate::protocol::shared_map::uplink::Delivery;
 use crate::wire::datagram::Items;
 use crate::wire::message::{Item, PushHead};
 
@@ -38,7 +42,7 @@ impl SharedMap {
             self.map.drop_unpushed();
             return self.spread(env, members, effects, votes);
         }
-        let batches = self.take_unpushed(env, effects);
+        let (batches, next_flush) = self.take_writes(env, members, effects);
         let route = match self.repair.is_lossy() {
             true => Route::Direct(env.config.push_trees),
             false if self.has_replication_waits() || self.hand_over.has_begun() => Route::Direct(1),
@@ -53,9 +57,30 @@ impl SharedMap {
         self.offer_skipped(env);
         self.spread(env, members, effects, votes);
         if self.map.has_unpushed() {
-            let next = env.now + PUSH_PERIOD;
-            effects.timers.advance(Timer::Flush, next);
+            effects.timers.advance(Timer::Flush, next_flush);
         }
+    }
+
+    /// Returns the local writes to push now, and when the remaining ones are due. On an overloaded
+    /// link it skips them instead, so that they are offered (rule M10k).
+    fn take_writes(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+    ) -> (Vec<SharedBatch>, Instant) {
+        // Release 0.2.0 ignores offers.
+        let may_offer = self.map.has_unpushed() && all_have(members, Capability::LargeWrites);
+        let delivery = match may_offer {
+            true => self.uplink.on_writes(env, members, effects),
+            false => Delivery::Push,
+        };
+        match delivery {
+            Delivery::Push => {}
+            Delivery::OfferAt(at) if !self.hand_over.has_begun() => return (Vec::new(), at),
+            Delivery::Offer | Delivery::OfferAt(_) => self.map.skip_unpushed(),
+        }
+        (self.take_unpushed(env, effects), env.now + PUSH_PERIOD)
     }
 
     /// Whether batches pass through a collector, and arrive without loss (rule M10l).
@@ -273,6 +298,7 @@ impl SharedMap {
         if let Some(wanted) = read_wanted(items.bytes()) {
             let own = wanted.clone().filter(|it| it.origin == self.map.own());
             self.push_budget.on_wanted(env.now, own);
+            (self.uplink).on_wanted(env, self.repair.response_size(wanted.clone()));
             let is_unpushed = |wanted: &Wanted| !self.repair.batches.cover(&self.map, *wanted);
             let unpushed = wanted.clone().filter(is_unpushed);
             if self.sending.count_large_transfers(env.now) == 0 {

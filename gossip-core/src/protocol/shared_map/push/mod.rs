@@ -8,17 +8,15 @@
 //! 3. A receiver that sees a gap requests the missing versions through `repair`.
 //!
 //! A write that cannot be pushed is announced by `offers`, and `spreading` has its receivers fetch
-//! it. `pauses` stops pushes to a member that cannot use them, and `breaker` stops those that
-//! overload this node's own link; `throttling` applies both.
+//! it. `pauses` stops pushes to a member that cannot use them, and the [uplink](super::uplink)
+//! stops those that overload this node's own link; `throttling` applies both.
 //! [`transfer`](super::transfer) delivers whatever pushes miss.
 
 pub(super) mod batches;
-pub(super) mod breaker;
 pub(super) mod budget;
 pub(super) mod collecting;
 #[cfg(feature = "compression")]
 pub(super) mod compressing;
-mod inbound_delay;
 pub(super) mod offers;
 pub(super) mod pauses;
 pub(super) mod repair;

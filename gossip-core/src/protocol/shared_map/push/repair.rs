@@ -191,14 +191,19 @@ impl Repair {
 
     /// Whether the batches in these ranges exceed one response.
     pub(crate) fn exceeds_response(&self, wanted: impl Iterator<Item = Wanted>) -> bool {
-        self.exceeds(wanted, MAX_REPAIR_RESPONSE_BYTES)
+        self.space_left(wanted).is_none()
     }
 
-    /// Whether the batches in these ranges exceed a size.
-    pub(crate) fn exceeds(&self, wanted: impl Iterator<Item = Wanted>, bytes: usize) -> bool {
+    /// The size of the writes in the response to a request for these ranges.
+    pub(crate) fn response_size(&self, wanted: impl Iterator<Item = Wanted>) -> usize {
+        MAX_REPAIR_RESPONSE_BYTES.saturating_sub(self.space_left(wanted).unwrap_or(0))
+    }
+
+    /// The unused bytes of that response, or `None` if the batches do not fit.
+    fn space_left(&self, wanted: impl Iterator<Item = Wanted>) -> Option<usize> {
         let mut batches = wanted.flat_map(|wanted| self.batches.holding(wanted));
         let subtract = |left: usize, batch: Run<'_>| left.checked_sub(batch.writes.len());
-        batches.try_fold(bytes, subtract).is_none()
+        batches.try_fold(MAX_REPAIR_RESPONSE_BYTES, subtract)
     }
 
     /// Starts a round.

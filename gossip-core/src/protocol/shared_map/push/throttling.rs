@@ -1,4 +1,4 @@
-//! Connects [pauses](super::pauses) and the [breaker](super::breaker) to pushes and their repair.
+//! Connects [pauses](super::pauses) and the [uplink](super::super::uplink) to pushes and their repair.
 
 use super::offers::is_local;
 use super::pauses::LONG_PAUSE_INTERVALS;
@@ -109,19 +109,19 @@ impl SharedMap {
 
     /// Counts a datagram of pushes.
     pub(crate) fn on_pushed(&mut self, env: &Env, effects: &mut Effects, len: usize) {
-        self.breaker.on_pushed(env, effects, len);
+        self.uplink.on_pushed(env, effects, len);
     }
 
     pub(crate) fn on_heartbeat(&mut self, env: &Env, peer: NodeId, counter: u64) {
         // If writes to this node go missing, the queue is probably full of the cluster's pushes.
         match self.repair.has_pending() {
-            true => self.breaker.forget_inbound_delay(),
-            false => self.breaker.on_heartbeat(env, peer, counter),
+            true => self.uplink.forget_inbound_delay(),
+            false => self.uplink.on_heartbeat(env, peer, counter),
         }
     }
 
-    pub(crate) fn on_pong(&mut self, env: &Env, effects: &mut Effects, token: u32) {
-        self.breaker.on_pong(env, effects, token);
+    pub(crate) fn on_pong(&mut self, env: &Env, effects: &mut Effects, from: NodeId, token: u32) {
+        self.uplink.on_pong(env, effects, from, token);
     }
 
     /// Redirects or drops a push that its receiver or this node's link cannot take.
@@ -137,7 +137,7 @@ impl SharedMap {
             ..
         }) = &mut message
         {
-            if self.breaker.is_open {
+            if self.uplink.withholds_pushes() {
                 return None;
             }
             let writers = batches.iter().map(|batch| batch.batch().origin);

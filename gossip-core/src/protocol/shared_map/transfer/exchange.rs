@@ -145,7 +145,7 @@ impl SharedMap {
         let action = match peer.flow_delta {
             Some(delta) if is_cancellation(&pull) && delta.session == pull.session => {
                 self.sending.sessions.release(peer.origin);
-                self.uplink.end(env, peer.origin);
+                self.uplink.uploads.end(env, peer.origin);
                 self.review_uplink(env, effects);
                 return FlowAction::StopDelta;
             }
@@ -258,7 +258,10 @@ impl SharedMap {
         }
         let may_request = may_request && self.wants_delta_from(env, peer);
         let pull = self.defer_to_flow(peer, *pull);
-        let pull = &self.sending.admit(env.now, pull);
+        let pull = &match self.takes_turns(peer) && self.uplink.uploads.has_free_flow() {
+            true => pull,
+            false => self.sending.admit(env.now, pull),
+        };
         let sessions = &mut self.sending.sessions;
         let reply = sessions.on_pull(&self.map, peer.origin, pull, advertised.iter().copied());
         if let Some(vector) = &reply.vector {
@@ -350,7 +353,7 @@ impl SharedMap {
         // Only a delta shows its receiver that nothing else is missing.
         let is_initial = pull.ask == Ask::Delta && self.map.serves_initial_sync();
         // Batches would hold the turn of an upload, and bring only one window per request.
-        let is_delta = is_initial || self.uplink.serves(peer.origin);
+        let is_delta = is_initial || self.uplink.uploads.serves(peer.origin);
         let lacking = (pull.session == 0 && !is_delta)
             .then(|| self.sending.sessions.lacking(&self.map, session))
             .flatten();
@@ -358,8 +361,12 @@ impl SharedMap {
         let bytes = env.max_batch_bytes().saturating_mul(datagrams);
         lacking.is_some_and(|lacking| {
             let to = peer.receiver();
-            self.repair
-                .send_missing(effects, &self.map, to, &lacking, bytes)
+            // Batches would bring a backlog one window at a time, and without taking turns.
+            let is_backlog = self.repair.exceeds_response(lacking.iter().copied());
+            !(is_backlog && self.takes_turns(peer))
+                && self
+                    .repair
+                    .send_missing(effects, &self.map, to, &lacking, bytes)
         })
     }
 

@@ -31,7 +31,7 @@ impl SharedMap {
         delta: &mut FlowDelta,
         mut space: Space<'_>,
     ) -> Option<Payload> {
-        if delta.is_encoded || self.uplink.is_held(peer) {
+        if delta.is_encoded || self.uplink.uploads.is_held(peer) {
             return None;
         }
         let (session, sessions) = ((peer, delta.session), &mut self.sending.sessions);
@@ -85,6 +85,7 @@ impl SharedMap {
         if has_loss {
             // A peer requests no batches that a delta carries, so lost chunks are its only signal.
             self.push_budget.on_congestion(env.now);
+            self.uplink.on_lost_chunk(env.now);
         }
         self.hand_over
             .on_window_request(env, members, peer, timeout)
@@ -100,7 +101,7 @@ impl SharedMap {
         progress: (usize, Duration),
         timeout: Duration,
     ) -> bool {
-        let may_claim = self.uplink.on_ack(env, peer, progress, timeout);
+        let may_claim = self.uplink.uploads.on_ack(env, peer, progress, timeout);
         self.review_uplink(env, effects);
         may_claim
     }
@@ -119,12 +120,12 @@ impl SharedMap {
         peer: Origin,
         delta: FlowDelta,
     ) {
-        if !delta.is_step || !self.uplink.keeps_turn(env, peer) {
+        if !delta.is_step || !self.uplink.uploads.keeps_turn(env, peer) {
             self.on_upload_delivered(env, effects, peer, delta);
         }
         if !delta.is_step && env.now - delta.began < part(env.config.interval, 4) {
             self.pauses.lift(peer.id);
-            self.breaker.is_open = false;
+            self.uplink.on_quick_delta();
         }
         let as_of = self.sending.sessions.as_of((peer, delta.session));
         let as_of = as_of.unwrap_or_else(|| self.map.latest_position());

@@ -5,7 +5,7 @@
 //! 1. `exchange` compares digests, and requests a delta. `requesting` makes the requests that no
 //!    digest prompts. Both first ask `sources` whether another delta is worthwhile.
 //! 2. On the source, `sending` answers the request, and `backlog` chooses where the delta ends.
-//!    If `uplink` finds its link full, `turns` makes the peer wait, or sends it to another source.
+//!    If the [uplink](super::uplink) is full, `turns` makes the peer wait or ask another source.
 //! 3. `flow_deltas` hands its chunks to a flow, which paces and retransmits them.
 //! 4. On the receiver, `receiving` collects the chunks in a `fetch`, and merges the complete delta.
 //!
@@ -26,5 +26,4 @@ pub(super) mod requesting;
 pub(super) mod sending;
 pub(super) mod sources;
 mod turns;
-pub(super) mod uplink;
 mod window_recovery;

@@ -1,4 +1,4 @@
-//! Connects the [uplink](super::uplink) to requests and flows, and schedules the turns of peers
+//! Connects the [uplink](super::super::uplink) to requests and flows, and schedules the turns of peers
 //! (rule M6f).
 
 use super::sending::Peer;
@@ -9,7 +9,7 @@ use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, Receiver};
 use crate::model::replica::{Ask, Pull, Wanted};
 use crate::protocol::flow::FlowDelta;
 use crate::protocol::shared_map::machine::SharedMap;
-use crate::protocol::shared_map::transfer::uplink::{LONG_DELTA_BYTES, SIZE_RATIO};
+use crate::protocol::shared_map::uplink::{LONG_DELTA_BYTES, SIZE_RATIO};
 use crate::wire::message::Turn;
 
 fn send(effects: &mut Effects, to: NodeId, turn: Turn) {
@@ -37,21 +37,24 @@ impl SharedMap {
             return window;
         }
         self.review_uplink(env, effects);
-        if self.uplink.serves(peer.origin) {
+        let size = self.sending.sessions.size(&self.map, (peer.origin, number));
+        if self.uplink.uploads.serves(peer.origin) {
+            self.uplink.uploads.resize(peer.origin, size.left);
             return window;
         }
-        let size = self.sending.sessions.size(&self.map, (peer.origin, number));
         if size.left <= LONG_DELTA_BYTES {
             return window;
         }
-        let is_exempt = is_advanced(size.sent, size.left) || self.uplink.may_overtake(size.left);
-        if is_exempt || self.uplink.has_capacity(env.now) {
+        let has_flow = !self.uplink.is_out_of_flows(env.now);
+        let uploads = &mut self.uplink.uploads;
+        let is_exempt =
+            is_advanced(size.sent, size.left) || uploads.may_overtake(env.now, size.left);
+        if has_flow && (is_exempt || uploads.has_capacity(env.now)) {
             // A digest draws a single chunk, which its sender may not continue.
-            if window > 1 {
-                self.uplink.begin(env, peer.origin, size.left);
-            }
-            if is_exempt {
-                self.uplink.accept(peer.origin);
+            match is_exempt {
+                _ if window == 1 => {}
+                true => uploads.accept(env, peer.origin, size.left),
+                false => uploads.begin(env, peer.origin, size.left),
             }
             return window;
         }
@@ -64,9 +67,9 @@ impl SharedMap {
         0
     }
 
-    /// Answers a repair request for a long backlog with a turn instead of batches, if its first
-    /// batch is gone. The later ones would only compete with the delta that the peer needs.
-    /// Returns the writer of that backlog.
+    /// Refers a peer to a delta if it requests more of a log than one repair response holds. Returns
+    /// the writer whose batches it does not get: either the first is gone, so that the later ones
+    /// could not be applied, or the peer has to wait for its turn.
     pub(in super::super) fn refer_to_delta(
         &mut self,
         env: &Env,
@@ -77,25 +80,23 @@ impl SharedMap {
         if !self.takes_turns(peer) {
             return None;
         }
-        let needs_delta = |writer: &Origin| {
-            let ranges = wanted.clone().filter(|it| it.origin == *writer);
-            let first = ranges.clone().min_by_key(|it| it.after);
-            let is_kept = |range: Wanted| {
-                let batch = self.repair.batches.holding(range).next();
-                batch.is_some_and(|it| it.after <= range.after)
-            };
-            let is_held = |range: Wanted| range.after < self.map.frontier(*writer);
-            first.is_some_and(|it| is_held(it) && !is_kept(it))
-                && self.repair.exceeds(ranges, LONG_DELTA_BYTES)
+        let first_of_backlog = |writer: Origin| {
+            let ranges = wanted.clone().filter(|it| it.origin == writer);
+            let first = ranges.clone().min_by_key(|it| it.after)?;
+            let is_held = first.after < self.map.frontier(writer);
+            (is_held && self.repair.exceeds_response(ranges)).then_some(first)
         };
-        let writer = wanted.clone().map(|it| it.origin).find(needs_delta)?;
-        if peer.flow_delta.is_none() && !self.uplink.serves(peer.origin) {
-            match self.uplink.has_capacity(env.now) {
-                true => send(effects, peer.origin.id, Turn::Ask(env.own_id)),
-                false => self.make_wait(effects, peer.origin.id),
+        let first = wanted.clone().find_map(|it| first_of_backlog(it.origin))?;
+        let batch = self.repair.batches.holding(first).next();
+        let is_kept = batch.is_some_and(|it| it.after <= first.after);
+        if peer.flow_delta.is_none() && !self.uplink.uploads.serves(peer.origin) {
+            if !self.uplink.has_capacity(env.now) {
+                self.make_wait(effects, peer.origin.id);
+                return Some(first.origin);
             }
+            send(effects, peer.origin.id, Turn::Ask(env.own_id));
         }
-        Some(writer)
+        (!is_kept).then_some(first.origin)
     }
 
     /// Whether a peer's request may be deferred. A hand-over divides the link itself (rule M25a).
@@ -105,12 +106,12 @@ impl SharedMap {
 
     /// Records how many flows carry a delta. Call this before each input that may admit one.
     pub(crate) const fn set_streams(&mut self, streams: u32) {
-        self.uplink.set_streams(streams);
+        self.uplink.uploads.set_streams(streams);
     }
 
     /// Defers a peer's request, and remembers to invite it.
     pub(super) fn make_wait(&mut self, effects: &mut Effects, peer: NodeId) {
-        self.uplink.add_waiting(peer);
+        self.uplink.uploads.add_waiting(peer);
         send(effects, peer, Turn::Wait);
     }
 
@@ -118,27 +119,29 @@ impl SharedMap {
     /// link has capacity.
     pub(crate) fn review_uplink(&mut self, env: &Env, effects: &mut Effects) {
         if self.hand_over.has_begun() {
-            self.uplink.clear();
+            self.uplink.uploads.clear();
         }
-        for peer in self.uplink.review(env) {
+        for peer in self.uplink.uploads.review(env) {
             let size = self.sending.sessions.streamed_size(&self.map, peer);
             if size.left <= LONG_DELTA_BYTES || is_advanced(size.sent, size.left) {
-                self.uplink.begin(env, peer, size.left);
-                self.uplink.accept(peer);
+                self.uplink.uploads.accept(env, peer, size.left);
             } else {
                 // Its flow ends with its session.
                 self.sending.sessions.drop_peer(peer);
                 self.make_wait(effects, peer.id);
             }
         }
-        if self.uplink.has_waiting() && self.uplink.has_capacity(env.now) && !self.map.is_busy() {
+        if self.uplink.uploads.has_waiting()
+            && self.uplink.has_capacity(env.now)
+            && !self.map.is_busy()
+        {
             self.invite_waiting(env, effects);
         }
     }
 
     /// Invites the waiting peers to ask this node again.
     pub(in super::super) fn invite_waiting(&mut self, env: &Env, effects: &mut Effects) {
-        for peer in self.uplink.take_waiting() {
+        for peer in self.uplink.uploads.take_waiting() {
             send(effects, peer, Turn::Ask(env.own_id));
         }
     }
@@ -152,10 +155,10 @@ impl SharedMap {
         peer: Origin,
         delta: FlowDelta,
     ) {
-        if self.uplink.end(env, peer) {
+        if self.uplink.uploads.end(env, peer) {
             let sources = [env.own_id, peer.id].into_iter().cycle();
             let sources = sources.skip(delta.is_step.into());
-            for (waiting, source) in self.uplink.take_waiting().zip(sources) {
+            for (waiting, source) in self.uplink.uploads.take_waiting().zip(sources) {
                 send(effects, waiting, Turn::Ask(source));
             }
         }

@@ -17,9 +17,9 @@ use crate::base::time::{Instant, part};
 use crate::context::{Effects, Env, Members, Outgoing, Timer};
 use crate::model::membership::Audience;
 use crate::protocol::dissemination::timing::any_other;
+use crate::protocol::shared_map::push::pauses::LONG_PAUSE_INTERVALS;
 
 use super::inbound_delay::InboundDelay;
-use super::pauses::LONG_PAUSE_INTERVALS;
 
 /// The bytes of pushes within an interval that start a check.
 const CHECKED_BYTES: usize = 8 * 1024;
@@ -37,9 +37,39 @@ struct LinkCheck {
     is_unloaded: bool,
 }
 
+/// The RTT of a ping, without the inbound delay.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum RttSample {
+    /// The ping left before the pushes.
+    Unloaded(Duration),
+    Loaded(Duration),
+}
+
+impl LinkCheck {
+    /// The token of a ping. It stays even, as [`Effects::ping`] requires.
+    const fn token_of(&self, ping: u32) -> u32 {
+        self.token.wrapping_add(ping.wrapping_mul(2))
+    }
+
+    /// The number of the ping that a pong answers.
+    fn ping_of(&self, token: u32) -> Option<u32> {
+        (0..self.pings).find(|ping| self.token_of(*ping) == token)
+    }
+
+    /// The RTT of a ping that is answered now, or a lower bound if the timers were late.
+    fn rtt(&self, env: &Env, ping: u32) -> Duration {
+        if ping == 0 {
+            return env.now - self.began;
+        }
+        let later = self.pings.saturating_sub(ping).saturating_sub(1);
+        let gaps = part(env.link_intervals(1), 32).saturating_mul(later);
+        (env.now - self.pinged_at).saturating_add(gaps)
+    }
+}
+
 /// See the [module](self).
 #[derive(Debug, Default)]
-pub(crate) struct PushBreaker {
+pub(super) struct PushBreaker {
     /// The bytes pushed in the current period, and its end.
     period: (usize, Instant),
     check: Option<LinkCheck>,
@@ -48,14 +78,16 @@ pub(crate) struct PushBreaker {
     /// The part of the RTT that pushes do not cause.
     base_rtt: Duration,
     inbound: InboundDelay,
+    /// The token and the time of a ping that precedes the pushes.
+    unloaded_ping: Option<(u32, Instant)>,
     next_check: Instant,
     /// Whether pushes are withheld. Only a pong ends this, because the queue of a
     /// stream transport can take any time to drain.
-    pub(crate) is_open: bool,
+    pub(super) is_open: bool,
 }
 
 impl PushBreaker {
-    pub(crate) fn on_pushed(&mut self, env: &Env, effects: &mut Effects, len: usize) {
+    pub(super) fn on_pushed(&mut self, env: &Env, effects: &mut Effects, len: usize) {
         if self.period.1 <= env.now {
             self.period = (0, env.now + env.link_intervals(1));
         }
@@ -67,23 +99,45 @@ impl PushBreaker {
         }
     }
 
-    pub(crate) fn on_heartbeat(&mut self, env: &Env, peer: NodeId, counter: u64) {
+    pub(super) fn on_heartbeat(&mut self, env: &Env, peer: NodeId, counter: u64) {
         self.inbound.on_heartbeat(env, peer, counter);
     }
 
-    pub(crate) fn forget_inbound_delay(&mut self) {
+    pub(super) fn forget_inbound_delay(&mut self) {
         self.inbound = InboundDelay::default();
     }
 
-    pub(crate) fn on_pong(&mut self, env: &Env, effects: &mut Effects, token: u32) {
-        if let Some(check) = self.check.take_if(|it| it.token == token) {
+    /// Sends a single ping ahead of the pushes, at most once per interval.
+    pub(super) fn measure_unloaded(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        let is_overdue = |(_, at)| env.now - at >= env.link_intervals(1);
+        if self.unloaded_ping.is_none_or(is_overdue)
+            && let Some(to) = any_other(env, members, effects, Audience::All)
+        {
+            self.unloaded_ping = Some((effects.ping_with_token(to), env.now));
+        }
+    }
+
+    pub(super) fn on_pong(
+        &mut self,
+        env: &Env,
+        effects: &mut Effects,
+        token: u32,
+    ) -> Option<RttSample> {
+        if let Some((_, at)) = self.unloaded_ping.take_if(|(it, _)| *it == token) {
+            return Some(RttSample::Unloaded(env.now - at));
+        }
+        let ping = self.check.and_then(|it| it.ping_of(token));
+        if let Some((ping, check)) = ping.and_then(|ping| Some((ping, self.check.take()?))) {
+            let rtt = check.rtt(env, ping).saturating_sub(self.inbound.latest());
             // The inbound delay forgets a queue that stays, so the base RTT takes it over.
             self.base_rtt = self.allowance().min(env.now - check.began);
             // This spaces the checks of a healthy link.
             self.next_check = check.began + part(env.link_intervals(1), 4);
             (self.is_open, self.overdue) = (false, None);
             effects.timers.set(Timer::PushCheck, None);
-        } else if let Some(check) = self.overdue.take_if(|it| it.token == token) {
+            return Some(RttSample::Loaded(rtt));
+        }
+        if let Some(check) = self.overdue.take_if(|it| it.ping_of(token).is_some()) {
             if check.is_unloaded {
                 (self.base_rtt, self.is_open) = (env.now - check.began, false);
             }
@@ -94,6 +148,7 @@ impl PushBreaker {
                 .timers
                 .set(Timer::PushCheck, Some(env.next_instant()));
         }
+        None
     }
 
     /// The delay of a pong that pushes do not explain.
@@ -108,7 +163,7 @@ impl PushBreaker {
     }
 
     /// Sends the next ping, or opens the breaker after the last one.
-    pub(crate) fn on_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+    pub(super) fn on_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         if let Some(check) = self.check.filter(|it| it.pings == PINGS) {
             // The inbound delay may have grown since the last ping.
             let deadline = self.deadline(env, check);
@@ -132,20 +187,14 @@ impl PushBreaker {
                 pinged_at: env.now,
                 is_unloaded: self.is_open,
             },
-            Some(
-                check @ LinkCheck {
-                    token,
-                    pings: ..PINGS,
-                    ..
-                },
-            ) => {
+            Some(check) if check.pings < PINGS => {
+                let token = check.token_of(check.pings);
                 effects.send(Outgoing::Ping { to, token });
                 check
             }
             Some(_) => {
                 let pause = env.link_intervals(LONG_PAUSE_INTERVALS.into());
                 (self.is_open, self.overdue) = (true, check);
-
                 return effects.timers.set(Timer::PushCheck, Some(env.now + pause));
             }
         };

@@ -6,8 +6,8 @@
 //! moment, and the link is full if the others then speed up.
 //!
 //! Invariants:
-//! - An upload is dismissed only by its first trial.
-//! - An upload that is not acknowledged stops counting, and so holds up no other.
+//! - An upload is dismissed only by its first trial. Otherwise it loses its turn only after a step.
+//! - An upload that is not acknowledged counts as using no bandwidth, and so holds up no other.
 //! - Some upload runs while others are held.
 
 use core::mem;
@@ -22,9 +22,12 @@ use crate::base::time::{Instant, part};
 use crate::context::Env;
 use crate::protocol::flow::MAX_STREAMS;
 
-/// The size from which a delta is long. A rate is measured over as many bytes, so a shorter delta
-/// would end before its trial.
-pub(crate) const LONG_DELTA_BYTES: usize = 64 * 1024;
+/// The size from which a delta is long. A shorter one leaves in about one initial window, so there
+/// is nothing to schedule.
+pub(crate) const LONG_DELTA_BYTES: usize = 16 * 1024;
+
+/// The bytes over which a rate is measured, unless they take longer than `MAX_PERIOD`.
+const PERIOD_BYTES: usize = 64 * 1024;
 
 /// The ratio from which one amount of data is small beside another.
 pub(crate) const SIZE_RATIO: usize = 4;
@@ -37,13 +40,21 @@ const PERIOD_RTTS: u32 = 4;
 /// A rate that differs from another by less than this share of it counts as the same.
 const RATE_TOLERANCE: f64 = 0.25;
 
+/// The share of an upload's peak rate that remains after a period.
+const PEAK_DECAY: f64 = 0.9;
+
 /// The intervals between two trials on a full link, whose capacity may have changed.
 const RETRIAL_INTERVALS: u32 = 4;
 /// The intervals after which a peer that is sent steps passes them on to those that wait.
 const UPLOAD_TURN_INTERVALS: u32 = 8;
 
+/// The intervals after which a silent upload is forgotten. Its flow ends about then (rule J3).
+const SILENT_INTERVALS: u32 = 4;
+
 /// The maximum number of uploads, each of which has a flow.
 const MAX_UPLOADS: usize = 8;
+/// The maximum number of uploads that wait for their first trial, which may find them all wasted.
+const MAX_UNDECIDED: usize = 3;
 /// The maximum number of waiting peers that are remembered. Others find a source by anti-entropy.
 const MAX_WAITING: usize = 64;
 
@@ -62,20 +73,28 @@ struct Upload {
     peer: Origin,
     stage: Stage,
     began: Instant,
-    /// The bytes that it had left then.
+    /// The bytes that its peer lacked at its last request.
     size: usize,
-    /// When it stops counting, unless an acknowledgement arrives.
-    expires_at: Instant,
+    /// When it counts as silent, unless an acknowledgement arrives.
+    silent_at: Instant,
     /// The base RTT of its flow, or zero until that is known.
     rtt: Duration,
     /// The bytes that were acknowledged in the current period.
     bytes: usize,
     /// Its bytes per second in the last period.
     rate: f64,
-    /// Whether that rate has stopped rising.
+    /// The highest recent one. The link is idle between two steps, so one period may understate it.
+    peak_rate: f64,
+    /// Whether its rate has stopped rising.
     is_steady: bool,
     /// Whether its flow has yet to claim the bandwidth that a trial has freed.
     may_claim: bool,
+}
+
+impl Upload {
+    fn is_silent(&self, now: Instant) -> bool {
+        self.stage != Stage::Held && self.silent_at <= now
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -88,8 +107,8 @@ struct Trial {
 
 /// See the [module](self).
 #[derive(Debug, Default)]
-pub(crate) struct Uplink {
-    uploads: Bounded<Upload, MAX_UPLOADS>,
+pub(crate) struct Uploads {
+    list: Bounded<Upload, MAX_UPLOADS>,
     period_began: Instant,
     /// The total rate in the last period.
     rate: f64,
@@ -109,9 +128,9 @@ fn has_risen(from: f64, to: f64) -> bool {
 }
 
 /// Views.
-impl Uplink {
+impl Uploads {
     fn get(&self, peer: Origin) -> Option<&Upload> {
-        self.uploads.iter().find(|it| it.peer == peer)
+        self.list.iter().find(|it| it.peer == peer)
     }
 
     pub(crate) fn serves(&self, peer: Origin) -> bool {
@@ -127,69 +146,129 @@ impl Uplink {
         if self.trial.is_some() {
             return false;
         }
-        let is_decided = self.uploads.iter().all(|it| it.stage == Stage::Accepted);
+        let active = || self.list.iter().filter(|it| !it.is_silent(now));
+        let undecided = active().filter(|it| it.stage != Stage::Accepted).count();
+        let is_decided = undecided == 0;
         let Some(capacity) = self.capacity else {
             // A further delta would get no flow, so a trial could not hold it.
-            return is_decided || self.has_free_flow();
+            return is_decided || self.has_free_flow() && undecided < MAX_UNDECIDED;
         };
         // An upload that is still speeding up may yet take the whole link.
-        let expected = |it: &Upload| if it.is_steady { it.rate } else { capacity };
-        let used: f64 = self.uploads.iter().map(expected).sum();
-        has_risen(used, capacity) || is_decided && self.next_trial <= now
+        let expected = |it: &Upload| if it.is_steady { it.peak_rate } else { capacity };
+        let used: f64 = active().map(expected).sum();
+        has_risen(used, capacity) || is_decided && self.is_trial_due(now)
     }
 
     /// Whether a delta is so much shorter than an upload that it need not wait for that. It
     /// probably has other writes, which could otherwise wait for minutes behind an initial sync.
-    pub(crate) fn may_overtake(&self, size: usize) -> bool {
-        (self.uploads.iter()).any(|it| it.size > size.saturating_mul(SIZE_RATIO))
+    pub(crate) fn may_overtake(&self, now: Instant, size: usize) -> bool {
+        let is_longer = |it: &Upload| it.size > size.saturating_mul(SIZE_RATIO);
+        (self.list.iter()).any(|it| is_longer(it) && !it.is_silent(now))
+    }
+
+    /// Whether peers wait, or the uploads fill the link.
+    pub(super) fn is_contended(&self, now: Instant) -> bool {
+        self.has_waiting() || self.is_filled_by(now, |_| true)
+    }
+
+    /// Whether some of the uploads would use the known capacity.
+    fn is_filled_by(&self, now: Instant, is_counted: impl Fn(Origin) -> bool) -> bool {
+        let counted = (self.list.iter()).filter(|it| is_counted(it.peer) && !it.is_silent(now));
+        let used = counted.map(|it| it.peak_rate).sum();
+        self.capacity.is_some_and(|it| !has_risen(used, it))
+    }
+
+    pub(super) fn is_trial_due(&self, now: Instant) -> bool {
+        self.next_trial <= now
+    }
+
+    /// Whether a trial has found the link to be the bottleneck.
+    pub(super) const fn is_bottleneck(&self) -> bool {
+        self.capacity.is_some()
     }
 
     /// An upload gets its flow only when its first chunk is sent.
-    fn has_free_flow(&self) -> bool {
-        let uploads = u32::try_from(self.uploads.len()).unwrap_or(u32::MAX);
+    pub(crate) fn has_free_flow(&self) -> bool {
+        let uploads = u32::try_from(self.list.len()).unwrap_or(u32::MAX);
         uploads.max(self.streams) < MAX_STREAMS
     }
 
+    /// The bytes that the uploads send in this time.
+    #[expect(
+        clippy::as_conversions,
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        reason = "an estimate"
+    )]
+    pub(super) fn bytes_in(&self, time: Duration) -> usize {
+        (self.rate_of(|stage| stage != Stage::Held) * time.as_secs_f64()) as usize
+    }
+
+    /// A later flow measures its base RTT through the queue of the earlier ones.
+    fn min_rtt(&self) -> Duration {
+        let known = self.list.iter().map(|it| it.rtt).filter(|it| !it.is_zero());
+        known.min().unwrap_or_default()
+    }
+
     fn rate_of(&self, is_wanted: impl Fn(Stage) -> bool) -> f64 {
-        let wanted = self.uploads.iter().filter(|it| is_wanted(it.stage));
+        let wanted = self.list.iter().filter(|it| is_wanted(it.stage));
         wanted.map(|it| it.rate).sum()
     }
 }
 
 /// Uploads.
-impl Uplink {
+impl Uploads {
     pub(crate) const fn set_streams(&mut self, streams: u32) {
         self.streams = streams;
     }
 
-    /// Records that a long delta begins. One without a flow is not tracked.
+    /// Records that a long delta begins, which has to pass a trial.
     pub(crate) fn begin(&mut self, env: &Env, peer: Origin, size: usize) {
+        self.next_trial = env.now + env.link_intervals(RETRIAL_INTERVALS);
+        self.track(env, peer, size, Stage::New);
+    }
+
+    /// Records that a long delta begins or continues without a trial.
+    pub(crate) fn accept(&mut self, env: &Env, peer: Origin, size: usize) {
+        self.track(env, peer, size, Stage::Accepted);
+    }
+
+    /// A delta without a flow is not tracked.
+    fn track(&mut self, env: &Env, peer: Origin, size: usize, stage: Stage) {
         if !self.has_free_flow() {
             return;
         }
-        if self.uploads.is_empty() {
+        if self.list.is_empty() {
             (self.period_began, self.rate) = (env.now, 0.0);
-            self.next_trial = env.now + env.link_intervals(RETRIAL_INTERVALS);
         }
         self.waiting.retain(|id| *id != peer.id);
-        self.uploads.push(Upload {
+        self.list.push(Upload {
             peer,
-            stage: Stage::New,
+            stage,
             began: env.now,
             size,
-            expires_at: env.now + env.link_intervals(1),
+            silent_at: env.now + env.link_intervals(1),
             rtt: Duration::ZERO,
             bytes: 0,
             rate: 0.0,
+            peak_rate: 0.0,
             is_steady: false,
             may_claim: false,
         });
     }
 
-    /// Exempts an upload from its trial.
-    pub(crate) fn accept(&mut self, peer: Origin) {
-        for upload in self.uploads.iter_mut().filter(|it| it.peer == peer) {
-            upload.stage = Stage::Accepted;
+    /// Takes the current rate as the capacity, because other evidence shows that the link is full.
+    pub(super) fn on_full_link(&mut self) {
+        // A single receiver may lose chunks on its own link.
+        if self.list.len() > 1 && self.rate > 0.0 {
+            self.capacity = Some(self.capacity.map_or(self.rate, |it| it.max(self.rate)));
+        }
+    }
+
+    /// Records a further request of an upload's peer, which still lacks `size` bytes.
+    pub(crate) fn resize(&mut self, peer: Origin, size: usize) {
+        for upload in self.list.iter_mut().filter(|it| it.peer == peer) {
+            upload.size = size;
         }
     }
 
@@ -211,12 +290,12 @@ impl Uplink {
         (bytes, rtt): (usize, Duration),
         timeout: Duration,
     ) -> bool {
-        let Some(upload) = self.uploads.iter_mut().find(|it| it.peer == peer) else {
+        let Some(upload) = self.list.iter_mut().find(|it| it.peer == peer) else {
             return false;
         };
         upload.bytes = upload.bytes.saturating_add(bytes);
         upload.rtt = rtt;
-        upload.expires_at = env.now + timeout.max(part(env.link_intervals(1), 4));
+        upload.silent_at = env.now + timeout.max(part(env.link_intervals(1), 4));
         mem::take(&mut upload.may_claim)
     }
 
@@ -224,12 +303,13 @@ impl Uplink {
     pub(crate) fn keeps_turn(&self, env: &Env, peer: Origin) -> bool {
         let is_recent =
             |it: &Upload| env.now - it.began < env.link_intervals(UPLOAD_TURN_INTERVALS);
-        self.waiting.is_empty() || self.get(peer).is_some_and(is_recent)
+        let is_surplus = self.is_filled_by(env.now, |other| other != peer);
+        !is_surplus && (self.waiting.is_empty() || self.get(peer).is_some_and(is_recent))
     }
 
     /// Ends an upload. Returns whether there was one.
     pub(crate) fn end(&mut self, env: &Env, peer: Origin) -> bool {
-        let has_ended = self.uploads.take_first(|it| it.peer == peer).is_some();
+        let has_ended = self.list.take_first(|it| it.peer == peer).is_some();
         // Without it, the rates of a trial can no longer be compared.
         if has_ended && self.trial.take().is_some() {
             self.release_held(env, usize::MAX, Stage::New);
@@ -239,20 +319,24 @@ impl Uplink {
 
     /// Lets up to `count` held uploads continue.
     fn release_held(&mut self, env: &Env, count: usize, stage: Stage) {
-        let held = self.uploads.iter_mut().filter(|it| it.stage == Stage::Held);
+        let held = self.list.iter_mut().filter(|it| it.stage == Stage::Held);
         for upload in held.take(count) {
             upload.stage = stage;
-            upload.expires_at = env.now + env.link_intervals(1);
+            upload.silent_at = env.now + env.link_intervals(1);
         }
     }
 
     /// Drops the silent uploads, and ends a period that is over. Returns the dismissed peers.
     pub(crate) fn review(&mut self, env: &Env) -> SmallVec<[Origin; 8]> {
-        let is_silent = |it: &&Upload| it.stage != Stage::Held && it.expires_at <= env.now;
-        while let Some(silent) = self.uploads.iter().find(is_silent) {
-            self.end(env, silent.peer);
+        let expiry = env.now - env.link_intervals(SILENT_INTERVALS);
+        while let Some(expired) = self.list.iter().find(|it| it.is_silent(expiry)) {
+            self.end(env, expired.peer);
         }
-        if self.uploads.is_empty() {
+        let is_running = |it: &Upload| it.stage != Stage::Held && !it.is_silent(env.now);
+        if !self.list.iter().any(is_running) && self.trial.take().is_some() {
+            self.release_held(env, usize::MAX, Stage::New);
+        }
+        if self.list.is_empty() {
             if self.next_trial <= env.now && self.waiting.is_empty() {
                 // The link may have changed by the next upload.
                 let streams = self.streams;
@@ -279,18 +363,20 @@ impl Uplink {
     #[expect(clippy::as_conversions, reason = "a rate needs no precision")]
     fn end_period(&mut self, now: Instant) -> Option<f64> {
         let elapsed = now - self.period_began;
-        let bytes: usize = self.uploads.iter().map(|it| it.bytes).sum();
-        let rtt = self.uploads.iter().map(|it| it.rtt).max()?;
+        let bytes: usize = self.list.iter().map(|it| it.bytes).sum();
+        let rtt = self.list.iter().map(|it| it.rtt).max()?;
         let min_period = MIN_PERIOD.max(rtt.saturating_mul(PERIOD_RTTS));
-        if elapsed < min_period || bytes < LONG_DELTA_BYTES && elapsed < MAX_PERIOD {
+        let min_period = min_period.min(MAX_PERIOD.max(self.min_rtt().saturating_mul(PERIOD_RTTS)));
+        if elapsed < min_period || bytes < PERIOD_BYTES && elapsed < MAX_PERIOD {
             return None;
         }
-        for upload in self.uploads.iter_mut().filter(|it| it.stage != Stage::Held) {
+        for upload in self.list.iter_mut().filter(|it| it.stage != Stage::Held) {
             let rate = mem::take(&mut upload.bytes) as f64 / elapsed.as_secs_f64();
             upload.is_steady = rate > 0.0 && !has_risen(upload.rate, rate);
             upload.rate = rate;
+            upload.peak_rate = rate.max(upload.peak_rate * PEAK_DECAY);
         }
-        self.uploads.iter_mut().for_each(|it| it.bytes = 0);
+        self.list.iter_mut().for_each(|it| it.bytes = 0);
         self.period_began = now;
         let rate = self.rate_of(|stage| stage != Stage::Held);
         Some(mem::replace(&mut self.rate, rate))
@@ -298,12 +384,12 @@ impl Uplink {
 }
 
 /// Trials.
-impl Uplink {
+impl Uploads {
     /// Holds the new uploads, if they take enough of the link for that to show.
     fn begin_trial(&mut self, env: &Env) {
-        let accepted = self.uploads.iter().filter(|it| it.stage == Stage::Accepted);
+        let accepted = self.list.iter().filter(|it| it.stage == Stage::Accepted);
         let accepted = accepted.map(|it| it.rate).fold(0.0, f64::max);
-        let new = self.uploads.iter_mut().filter(|it| it.stage == Stage::New);
+        let new = self.list.iter_mut().filter(|it| it.stage == Stage::New);
         let Some(fastest) = new.max_by(|one, other| one.rate.total_cmp(&other.rate)) else {
             return;
         };
@@ -314,9 +400,9 @@ impl Uplink {
         let running = self.rate_of(|stage| stage == Stage::Accepted);
         let held = self.rate_of(|stage| stage == Stage::New);
         // On a long path, a receiver would take the pause for a stall.
-        let is_near = |it: &Upload| it.rtt.saturating_mul(PERIOD_RTTS) <= env.link_intervals(1);
-        let is_useful = has_risen(running, running + held) && self.uploads.iter().all(is_near);
-        for upload in self.uploads.iter_mut() {
+        let is_near = self.min_rtt().saturating_mul(PERIOD_RTTS) <= env.link_intervals(1);
+        let is_useful = has_risen(running, running + held) && is_near;
+        for upload in self.list.iter_mut() {
             match upload.stage {
                 Stage::New if is_useful => upload.stage = Stage::Held,
                 Stage::New if upload.is_steady => upload.stage = Stage::Accepted,
@@ -338,14 +424,14 @@ impl Uplink {
         if has_gained && !has_risen(self.rate, trial.total) {
             self.capacity = Some(trial.total.max(self.rate));
             self.next_trial = env.now + env.link_intervals(RETRIAL_INTERVALS);
-            let dismissed = self.uploads.take_all(|it| it.stage == Stage::Held);
+            let dismissed = self.list.take_all(|it| it.stage == Stage::Held);
             return dismissed.map(|it| it.peer).collect();
         }
         let is_rising = trial.is_first || has_risen(running, self.rate) && !is_steady;
         if !is_rising {
             // One more may fill the link. If no upload has sped up, the receivers are slow.
             let count = self
-                .uploads
+                .list
                 .iter()
                 .filter(|it| it.stage == Stage::Held)
                 .count();
@@ -375,7 +461,7 @@ impl Uplink {
 }
 
 /// Waiting peers.
-impl Uplink {
+impl Uploads {
     /// Records that a peer's request was deferred.
     pub(crate) fn add_waiting(&mut self, peer: NodeId) {
         self.waiting.retain(|id| *id != peer);

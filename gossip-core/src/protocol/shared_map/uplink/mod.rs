@@ -1,0 +1,160 @@
+//! The one owner of whether this node's own link is full. Transfers and pushes both ask it.
+//!
+//! | Question | Evidence | Module |
+//! |---|---|---|
+//! | May another long delta begin? | The rates of the deltas that are running | `uploads` |
+//! | Should local writes be offered instead of pushed? | Late pongs, and lost pushes | `overload` |
+//! | Must all pushes be withheld? | Pings without a pong | `breaker` |
+
+mod breaker;
+mod inbound_delay;
+mod overload;
+mod uploads;
+
+use core::time::Duration;
+
+use breaker::{PushBreaker, RttSample};
+use overload::Overload;
+use uploads::Uploads;
+pub(super) use uploads::{LONG_DELTA_BYTES, SIZE_RATIO};
+
+use crate::base::identity::NodeId;
+use crate::base::time::Instant;
+use crate::context::{Effects, Env, Members};
+
+/// The minimum time between two offers on an overloaded link. Each goes to several members.
+const OFFER_SPACING: Duration = Duration::from_millis(250);
+
+/// How local writes leave this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Delivery {
+    Push,
+    Offer,
+    /// They wait, so that one offer covers many.
+    OfferAt(Instant),
+}
+
+/// See the [module](self).
+#[derive(Debug, Default)]
+pub(crate) struct Uplink {
+    pub(super) uploads: Uploads,
+    breaker: PushBreaker,
+    overload: Overload,
+    last_write: Instant,
+    next_offer: Instant,
+}
+
+/// Views.
+impl Uplink {
+    /// Whether pushes overload the link, so that only flows should use it.
+    pub(super) fn is_overloaded(&self, now: Instant) -> bool {
+        self.breaker.is_open || self.overload.is_active(now)
+    }
+
+    /// Whether another long delta may begin.
+    pub(super) fn has_capacity(&self, now: Instant) -> bool {
+        self.uploads.has_capacity(now) && !self.is_out_of_flows(now)
+    }
+
+    /// Whether a further delta would have to go without a flow, and so without congestion control,
+    /// on a link that is known to be full. Peers that never wait may hold all flows, so one such
+    /// delta is admitted whenever a trial is due.
+    pub(super) fn is_out_of_flows(&self, now: Instant) -> bool {
+        let is_full = self.uploads.is_bottleneck() || self.is_overloaded(now);
+        is_full && !self.uploads.has_free_flow() && !self.uploads.is_trial_due(now)
+    }
+
+    /// Whether the link seems to carry nothing in time, so that even forwarded pushes are dropped.
+    pub(super) const fn withholds_pushes(&self) -> bool {
+        self.breaker.is_open
+    }
+}
+
+/// Traffic.
+impl Uplink {
+    /// Decides how the queued local writes leave.
+    pub(super) fn on_writes(
+        &mut self,
+        env: &Env,
+        members: &Members,
+        effects: &mut Effects,
+    ) -> Delivery {
+        if env.now - core::mem::replace(&mut self.last_write, env.now) > env.link_intervals(1) {
+            self.overload.end(env.now);
+        }
+        if self.overload.needs_unloaded_rtt() {
+            self.breaker.measure_unloaded(env, members, effects);
+        }
+        if self.uploads.is_contended(env.now) {
+            // Pushes would starve the deltas that lagging members need.
+            self.overload.prolong(env);
+        }
+        if !self.is_overloaded(env.now) {
+            return Delivery::Push;
+        }
+        if env.now < self.next_offer {
+            return Delivery::OfferAt(self.next_offer);
+        }
+        self.next_offer = env.now + OFFER_SPACING;
+        Delivery::Offer
+    }
+
+    /// Counts a datagram of pushes.
+    pub(super) fn on_pushed(&mut self, env: &Env, effects: &mut Effects, bytes: usize) {
+        self.breaker.on_pushed(env, effects, bytes);
+        self.overload.on_pushed(bytes);
+    }
+
+    /// Counts the bytes of recent batches that a peer requests.
+    pub(super) fn on_wanted(&mut self, env: &Env, bytes: usize) {
+        self.overload.on_wanted(bytes);
+        self.review_overload(env);
+    }
+
+    /// Handles the loss of a delta's chunk. During an overload, that loss is not random.
+    pub(super) fn on_lost_chunk(&mut self, now: Instant) {
+        if self.overload.is_active(now) {
+            self.uploads.on_full_link();
+        }
+    }
+
+    /// Handles a delta that was delivered quickly, which shows that the link works.
+    pub(super) const fn on_quick_delta(&mut self) {
+        self.breaker.is_open = false;
+    }
+
+    pub(super) fn on_round(&mut self, env: &Env) {
+        self.overload.on_round(env);
+    }
+
+    fn review_overload(&mut self, env: &Env) {
+        let uploaded = self.uploads.bytes_in(env.config.interval);
+        self.overload.review(env, uploaded);
+    }
+}
+
+/// Pings and heartbeats.
+impl Uplink {
+    pub(super) fn on_check_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        self.breaker.on_due(env, members, effects);
+    }
+
+    pub(super) fn on_pong(&mut self, env: &Env, effects: &mut Effects, from: NodeId, token: u32) {
+        match self.breaker.on_pong(env, effects, token) {
+            Some(RttSample::Unloaded(rtt)) => self.overload.on_unloaded_rtt(rtt),
+            Some(RttSample::Loaded(rtt)) => {
+                (self.overload).on_rtt(env.now, from, rtt.saturating_sub(env.lateness.get()));
+                self.review_overload(env);
+            }
+            None => {}
+        }
+    }
+
+    pub(super) fn on_heartbeat(&mut self, env: &Env, peer: NodeId, counter: u64) {
+        self.breaker.on_heartbeat(env, peer, counter);
+    }
+
+    pub(super) fn forget_inbound_delay(&mut self) {
+        self.breaker.forget_inbound_delay();
+    }
+}
