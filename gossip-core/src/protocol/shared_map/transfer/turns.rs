@@ -49,7 +49,7 @@ impl SharedMap {
         let uploads = &mut self.uplink.uploads;
         let is_exempt =
             is_advanced(size.sent, size.left) || uploads.may_overtake(env.now, size.left);
-        if has_flow && (is_exempt || uploads.has_capacity(env.now)) {
+        if has_flow && (is_exempt || uploads.admits(env.now, size.left)) {
             // A digest draws a single chunk, which its sender may not continue.
             match is_exempt {
                 _ if window == 1 => {}

@@ -26,7 +26,7 @@ const CHECKED_BYTES: usize = 8 * 1024;
 /// The pings of a check. At 30 % random loss, all of them fail once in a million checks.
 const PINGS: u32 = 21;
 
-/// Pings that share a token, none of which has been answered.
+/// A series of pings with consecutive tokens.
 #[derive(Clone, Copy, Debug)]
 struct LinkCheck {
     token: u32,
@@ -75,6 +75,8 @@ pub(super) struct PushBreaker {
     check: Option<LinkCheck>,
     /// The last check that timed out. Its pong may still arrive.
     overdue: Option<LinkCheck>,
+    /// The last check that was answered. Its further pongs give the RTTs of other members.
+    answered: Option<LinkCheck>,
     /// The part of the RTT that pushes do not cause.
     base_rtt: Duration,
     inbound: InboundDelay,
@@ -126,29 +128,35 @@ impl PushBreaker {
         if let Some((_, at)) = self.unloaded_ping.take_if(|(it, _)| *it == token) {
             return Some(RttSample::Unloaded(env.now - at));
         }
-        let ping = self.check.and_then(|it| it.ping_of(token));
-        if let Some((ping, check)) = ping.and_then(|ping| Some((ping, self.check.take()?))) {
-            let rtt = check.rtt(env, ping).saturating_sub(self.inbound.latest());
+        let mut checks = [self.check, self.overdue, self.answered]
+            .into_iter()
+            .flatten();
+        let rtt = checks.find_map(|it| Some(it.rtt(env, it.ping_of(token)?)))?;
+        self.on_checked_pong(env, effects, token);
+        Some(RttSample::Loaded(rtt.saturating_sub(self.inbound.latest())))
+    }
+
+    /// Ends the check that a pong answers first.
+    fn on_checked_pong(&mut self, env: &Env, effects: &mut Effects, token: u32) {
+        let is_answered = |check: &mut LinkCheck| check.ping_of(token).is_some();
+        if let Some(check) = self.check.take_if(is_answered) {
             // The inbound delay forgets a queue that stays, so the base RTT takes it over.
             self.base_rtt = self.allowance().min(env.now - check.began);
             // This spaces the checks of a healthy link.
             self.next_check = check.began + part(env.link_intervals(1), 4);
-            (self.is_open, self.overdue) = (false, None);
+            (self.is_open, self.overdue, self.answered) = (false, None, Some(check));
             effects.timers.set(Timer::PushCheck, None);
-            return Some(RttSample::Loaded(rtt));
-        }
-        if let Some(check) = self.overdue.take_if(|it| it.ping_of(token).is_some()) {
+        } else if let Some(check) = self.overdue.take_if(is_answered) {
             if check.is_unloaded {
                 (self.base_rtt, self.is_open) = (env.now - check.began, false);
             }
             // After a loaded check, the next one measures the path alone. After an unloaded one,
             // it corrects an RTT that still included the queue of earlier pushes.
-            self.check = None;
+            (self.check, self.answered) = (None, Some(check));
             effects
                 .timers
                 .set(Timer::PushCheck, Some(env.next_instant()));
         }
-        None
     }
 
     /// The delay of a pong that pushes do not explain.

@@ -48,7 +48,7 @@ pub(crate) struct Uplink {
 impl Uplink {
     /// Whether pushes overload the link, so that only flows should use it.
     pub(super) fn is_overloaded(&self, now: Instant) -> bool {
-        self.breaker.is_open || self.overload.is_active(now)
+        self.overload.is_active(now)
     }
 
     /// Whether another long delta may begin.
@@ -64,7 +64,7 @@ impl Uplink {
         is_full && !self.uploads.has_free_flow() && !self.uploads.is_trial_due(now)
     }
 
-    /// Whether the link seems to carry nothing in time, so that even forwarded pushes are dropped.
+    /// Whether the link seems to carry nothing in time, so that all pushes are dropped.
     pub(super) const fn withholds_pushes(&self) -> bool {
         self.breaker.is_open
     }
@@ -113,7 +113,7 @@ impl Uplink {
 
     /// Handles the loss of a delta's chunk. During an overload, that loss is not random.
     pub(super) fn on_lost_chunk(&mut self, now: Instant) {
-        if self.overload.is_active(now) {
+        if self.is_overloaded(now) {
             self.uploads.on_full_link();
         }
     }

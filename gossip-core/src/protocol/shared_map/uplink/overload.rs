@@ -2,7 +2,7 @@
 //!
 //! That takes two signs at once: the pongs of several members wait in a standing queue, and peers ask
 //! for much of what was pushed. A queue alone may belong to another program, and loss alone may be
-//! random.
+//! random. Only a queue of more than an interval suffices alone.
 
 use core::time::Duration;
 
@@ -46,6 +46,7 @@ pub(super) struct Overload {
     /// The RTT without a queue.
     usual: Option<RttEstimator>,
     samples: u32,
+    latest_rtt: Duration,
     late: LatePongs,
     last_sample: Instant,
     /// The bytes that were pushed, and that peers have requested. Both halve in every round.
@@ -73,6 +74,7 @@ impl Overload {
     pub(super) fn on_rtt(&mut self, now: Instant, from: NodeId, rtt: Duration) {
         let Some(usual) = &mut self.usual else { return };
         self.last_sample = now;
+        self.latest_rtt = rtt;
         if rtt > usual.timeout().saturating_add(MIN_QUEUE_DELAY) {
             self.late = match self.late {
                 LatePongs::None => LatePongs::From(from),
@@ -110,7 +112,9 @@ impl Overload {
     pub(super) fn review(&mut self, env: &Env, uploaded: usize) {
         let has_queue = self.late == LatePongs::FromSeveral;
         let has_loss = self.wanted >= self.pushed.div_euclid(TOLERATED_LOSS_DIVISOR);
-        if !has_queue || !has_loss || self.pushed <= uploaded || self.is_active(env.now) {
+        // A stream transport delays pushes for seconds before it drops any.
+        let is_useless = has_loss || self.latest_rtt > env.link_intervals(1);
+        if !has_queue || !is_useless || self.pushed <= uploaded || self.is_active(env.now) {
             return;
         }
         if env.now - self.until > env.link_intervals(RELAPSE_INTERVALS) {
@@ -163,6 +167,7 @@ mod tests {
     fn an_overload_needs_a_queue_towards_several_members_and_lost_pushes() {
         let late = [(2, 200), (3, 200)];
         assert!(is_overloaded(&late, 5000, 0));
+        assert!(is_overloaded(&[(2, 3000), (3, 3000)], 0, 0), "a stream");
         assert!(!is_overloaded(&late, 500, 0), "another program's queue");
         assert!(!is_overloaded(&late, 5000, 50_000), "the uploads' queue");
         assert!(!is_overloaded(&[(2, 4), (3, 5)], 5000, 0), "random loss");

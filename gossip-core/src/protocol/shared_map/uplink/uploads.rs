@@ -141,7 +141,14 @@ impl Uploads {
         self.get(peer).is_some_and(|it| it.stage == Stage::Held)
     }
 
-    /// Whether another long delta may begin.
+    /// Whether a long delta of this size may begin. One that ends within a period wastes little, so
+    /// it waits only for a link that is known to be full.
+    pub(crate) fn admits(&self, now: Instant, size: usize) -> bool {
+        let is_brief = size <= PERIOD_BYTES && self.capacity.is_none() && self.trial.is_none();
+        is_brief && self.has_free_flow() || self.has_capacity(now)
+    }
+
+    /// Whether another long delta of any size may begin.
     pub(crate) fn has_capacity(&self, now: Instant) -> bool {
         if self.trial.is_some() {
             return false;
