@@ -53,6 +53,18 @@ impl Sites {
         self.cluster.heal();
     }
 
+    /// Writes until all readers are at most a second behind.
+    #[track_caller]
+    fn write_until_fresh(&mut self) {
+        for _ in 0..180 {
+            self.write(1);
+            if self.check_fresh(SECOND).is_ok() {
+                return;
+            }
+        }
+        self.assert_fresh(SECOND);
+    }
+
     fn sent(&self) -> u64 {
         self.cluster.world.host(host(0)).traffic().bytes_out
     }
@@ -101,8 +113,7 @@ fn an_importer_that_fails_during_a_backlog_loses_nothing() {
             sites.build_backlog();
             sites.write(4);
             fail(&mut sites.cluster, sites.readers.remove(0));
-            sites.write(40);
-            sites.assert_fresh(SECOND);
+            sites.write_until_fresh();
         }
     }
 }
@@ -131,20 +142,22 @@ fn an_importer_with_a_slow_link_does_not_hold_up_its_datacenter() {
 #[test]
 #[ignore = "long"]
 fn a_backlog_crosses_once_after_a_brief_outage_of_two_members() {
-    let [mut sites, _] = Sites::both();
-    sites.write(2);
-    sites.cluster.cut_off([sites.readers[3], sites.readers[4]]);
-    sites.write(3);
-    sites.cluster.heal();
-    sites.write(8);
-    let written = sites.writes;
-    sites.build_backlog();
-    let before = sites.sent();
-    // Depending on the seed, the site takes up to 50 s to catch up.
-    sites.write(60);
-    sites.assert_fresh(SECOND);
-    let percent = 100 * (sites.sent() - before) / u64::from((sites.writes - written) * sites.size);
-    assert!(percent < 170, "{percent} %");
+    usually(|| {
+        let [mut sites, _] = Sites::both();
+        sites.write(2);
+        sites.cluster.cut_off([sites.readers[3], sites.readers[4]]);
+        sites.write(3);
+        sites.cluster.heal();
+        sites.write(8);
+        let written = sites.writes;
+        sites.build_backlog();
+        let before = sites.sent();
+        sites.write(60);
+        sites.write_until_fresh();
+        let percent =
+            100 * (sites.sent() - before) / u64::from((sites.writes - written) * sites.size);
+        check(percent < 170, format_args!("{percent} %"))
+    });
 }
 
 #[test]

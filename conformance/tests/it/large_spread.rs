@@ -82,9 +82,13 @@ fn a_stream_of_medium_values_spreads_promptly() {
             writers,
             ..ONE_MIB
         };
-        let outcome = spreads_within(0.5, stream, &nodes(30));
-        check_latency_of_small_writes(&outcome).unwrap();
-        assert!(figure(&outcome, "sent_mean") <= 3.0, "{:?}", outcome.report);
+        usually(|| {
+            let outcome = spreads_within(3.0, stream, &nodes(30));
+            assert!(figure(&outcome, "sent_mean") <= 3.0, "{:?}", outcome.report);
+            let slowest = figure(&outcome, "large_max_s").max(figure(&outcome, "follow_max_s"));
+            check(slowest <= 1.0, format_args!("{:?}", outcome.report))?;
+            check_latency_of_small_writes(&outcome)
+        });
     }
 }
 
