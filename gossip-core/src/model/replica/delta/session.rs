@@ -85,8 +85,9 @@ const MAX_DEATHS_PER_STEP: u16 = 1024;
 /// write is likely to be overwritten before its last fragment is sent.
 const RECENT_POSITIONS: u64 = 4096;
 
-/// The entries of the apply order that are examined to estimate the size of a delta.
-const MAX_MEASURED_ENTRIES: usize = 2048;
+/// The number of samples from which the size of a delta is estimated, and the entries of each.
+const SIZE_SAMPLES: u64 = 32;
+const SAMPLE_ENTRIES: usize = 64;
 
 /// The estimated bytes of a delta's writes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -131,24 +132,34 @@ impl Session {
         }
     }
 
-    /// The bytes that the peer lacks between two positions, extrapolated from a bounded scan.
+    /// The bytes that the peer lacks between two positions, extrapolated from evenly spaced samples.
+    /// A single sample would not do, because the peer may hold thousands of entries after `start`.
     fn bytes_between(&self, map: &Map, start: u64, end: u64) -> usize {
+        let span = end.saturating_sub(start);
+        let stride = span.div_ceil(SIZE_SAMPLES).max(1);
+        let starts = (0..SIZE_SAMPLES).map(|it| start.saturating_add(stride.saturating_mul(it)));
+        (starts.take_while(|from| *from < end))
+            .map(|from| self.sample_bytes(map, from, from.saturating_add(stride).min(end)))
+            .fold(0, usize::saturating_add)
+    }
+
+    /// The same for one part of the apply order, extrapolated from its first entries.
+    fn sample_bytes(&self, map: &Map, start: u64, end: u64) -> usize {
         let all = entries(map, None, &self.vector, start).take_while(|(it, _)| *it <= end);
         let (mut bytes, mut count, mut last) = (0_usize, 0_usize, start);
-        for (position, entry) in all.take(MAX_MEASURED_ENTRIES) {
+        for (position, entry) in all.take(SAMPLE_ENTRIES) {
             if let Some(StreamEntry::Write(_, write)) = entry {
                 bytes = bytes.saturating_add(write.len());
             }
             count = count.saturating_add(1);
             last = position;
         }
-        if count < MAX_MEASURED_ENTRIES {
+        if count < SAMPLE_ENTRIES {
             return bytes;
         }
-        let factor = end
-            .saturating_sub(start)
-            .div_ceil(last.saturating_sub(start).max(1));
-        bytes.saturating_mul(usize::try_from(factor).unwrap_or(usize::MAX))
+        let positions = |to: u64| usize::try_from(to.saturating_sub(start)).unwrap_or(usize::MAX);
+        let scaled = bytes.saturating_mul(positions(end));
+        scaled.checked_div(positions(last)).unwrap_or(bytes)
     }
 
     /// Keeps the snapshot intact, or drops it if that is no longer possible. The stream then

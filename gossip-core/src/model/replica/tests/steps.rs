@@ -396,3 +396,28 @@ fn a_live_set_is_finished_although_its_receiver_keeps_opening_sessions() {
     });
     assert!(requests > Some(3), "{requests:?}");
 }
+
+#[test]
+fn the_size_of_a_delta_is_estimated_wherever_the_peer_stands() {
+    const KEYS: usize = 12_000;
+    let (mut source, mut peers) = (map(1), Vec::new());
+    for index in 0..KEYS {
+        put(&mut source, 100, &format!("k{index:05}"), &"v".repeat(100));
+        source.drop_unpushed();
+        if index % 1500 == 1499 && index + 1 < KEYS {
+            let mut peer = map(2);
+            sync_from(&mut peer, &source);
+            peers.push(peer);
+        }
+    }
+    for peer in peers {
+        let mut sender = DeltaSender::default();
+        let vector = peer.frontiers_after(None);
+        let vector = Vec::from_iter(vector.chain([VectorItem::Complete(None, None)]));
+        let reply = sender.on_pull(&source, peer.own(), &peer.pull(true), vector.into_iter());
+        let size = sender.size(&source, (peer.own(), reply.serve.unwrap()));
+        let lacking = 100 * (KEYS - peer.keys());
+        let range = lacking / 2..2 * lacking;
+        assert!(range.contains(&size.left), "{} of {lacking}", size.left);
+    }
+}
