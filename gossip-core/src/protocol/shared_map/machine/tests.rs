@@ -139,10 +139,12 @@ impl Side {
     fn messages(&mut self) -> Vec<MapOutgoing> {
         let messages = self.context.effects.drain_messages();
         let of_map = |message| match message {
-            Outgoing::Map(message) => message,
+            Outgoing::Map(message) => Some(message),
+            // A writer measures the RTT before its first write.
+            Outgoing::Ping { .. } => None,
             other => panic!("{other:?}"),
         };
-        messages.map(of_map).collect()
+        messages.filter_map(of_map).collect()
     }
 
     fn events(&mut self) -> Vec<Event> {

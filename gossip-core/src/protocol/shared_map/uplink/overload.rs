@@ -17,7 +17,7 @@ const MIN_QUEUE_DELAY: Duration = Duration::from_millis(20);
 /// The number of samples that may raise the usual RTT. Later ones could be a queue that grows slowly.
 const LEARNING_SAMPLES: u32 = 8;
 /// Pushes count as lost if peers request at least their bytes divided by this.
-const TOLERATED_LOSS_DIVISOR: usize = 4;
+const WANTED_SHARE_DIVISOR: usize = 4;
 
 /// The intervals for which an overload lasts, and their backoff if pushes cause the next one.
 const OVERLOAD_INTERVALS: u32 = 8;
@@ -111,7 +111,7 @@ impl Overload {
     /// send `uploaded` bytes per interval, take more of the link.
     pub(super) fn review(&mut self, env: &Env, uploaded: usize) {
         let has_queue = self.late == LatePongs::FromSeveral;
-        let has_loss = self.wanted >= self.pushed.div_euclid(TOLERATED_LOSS_DIVISOR);
+        let has_loss = self.wanted >= self.pushed.div_euclid(WANTED_SHARE_DIVISOR);
         // A stream transport delays pushes for seconds before it drops any.
         let is_useless = has_loss || self.latest_rtt > env.link_intervals(1);
         if !has_queue || !is_useless || self.pushed <= uploaded || self.is_active(env.now) {
