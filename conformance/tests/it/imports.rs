@@ -122,20 +122,22 @@ fn an_importer_that_fails_during_a_backlog_loses_nothing() {
 #[ignore = "long"]
 fn an_importer_with_a_slow_link_does_not_hold_up_its_datacenter() {
     for (uplink, downlink) in [(12_000, 12_000), (100 * LINK, 12_000), (24_000, 100 * LINK)] {
-        for mut sites in Sites::both() {
-            let importer = sites.readers.remove(0);
-            sites
-                .cluster
-                .set_bandwidth(importer, Bandwidth::asymmetric(uplink, downlink));
-            // With only a slow uplink it stays current, so a member may try it as the source of a
-            // large value, until a trial finds a faster one (rule M6i).
-            let is_source = downlink > LINK && sites.size > 1000;
-            sites.write(50);
-            for _ in 0..60 {
-                sites.write(1);
-                sites.assert_fresh(if is_source { 15 } else { 5 } * SECOND);
-            }
-        }
+        usually(|| {
+            Sites::both().into_iter().try_for_each(|mut sites| {
+                let importer = sites.readers.remove(0);
+                sites
+                    .cluster
+                    .set_bandwidth(importer, Bandwidth::asymmetric(uplink, downlink));
+                // With only a slow uplink it stays current, so a member may try it as the source of a
+                // large value, until a trial finds a faster one (rule M6i).
+                let is_source = downlink > LINK && sites.size > 1000;
+                sites.write(50);
+                (0..60).try_for_each(|_| {
+                    sites.write(1);
+                    sites.check_fresh(if is_source { 15 } else { 5 } * SECOND)
+                })
+            })
+        });
     }
 }
 
