@@ -148,7 +148,7 @@ fn newcomers_take_turns_behind_a_short_queue() {
     });
 }
 
-/// Node 0 writes this share of its uplink for so many seconds. Returns the longest lag of a reader.
+/// Node 0 writes at `percent` of its uplink for `seconds`. Returns the maximum lag of a reader.
 fn write_steadily(cluster: &mut Cluster, percent: u32, seconds: u32) -> Duration {
     let per_second = 125_000 * percent / 100 / 900;
     let lags = (0..seconds * per_second).map(|_| {
