@@ -39,7 +39,7 @@ fn write_steadily(operator: &mut Operator<'_>, load: SteadyWrites) -> Result<(),
         host: HostId::at(host),
         has_read: vec![true; operator.ledger.next_number()],
         advanced_at: operator.world.now(),
-        max_pending: (load.pattern != Pattern::NewKeys).then_some(0),
+        transit: (load.pattern != Pattern::NewKeys).then(Transit::default),
         is_reported: false,
     });
     let mut readers: Vec<Reader> = readers.collect();
@@ -77,10 +77,31 @@ struct Reader {
     /// Whether it has read each write, by number.
     has_read: Vec<bool>,
     advanced_at: Time,
-    /// Under overwrites, the most bytes that were in transit since it last read a new value. A replica
-    /// then skips to the current state (rule M6e), so a delta that grows counts as progress.
-    max_pending: Option<u64>,
+    /// Under overwrites, a replica skips to the current state (rule M6e), so a delta that grows counts
+    /// as progress.
+    transit: Option<Transit>,
     is_reported: bool,
+}
+
+/// The bytes of a replica's deltas in progress, since it last read a new value.
+#[derive(Default)]
+struct Transit {
+    max: u64,
+    /// What remained when a delta was last dropped.
+    remainder: u64,
+}
+
+impl Transit {
+    /// Returns whether the deltas have grown. The sum falls when a second source is dropped after
+    /// its trial (rule M6i). Growth then counts from the remainder, if that has risen itself.
+    fn update(&mut self, bytes: u64) -> bool {
+        if bytes < self.max && bytes > self.remainder && bytes >= self.max / 2 {
+            (self.max, self.remainder) = (bytes, bytes);
+        }
+        let has_grown = bytes > self.max;
+        self.max = self.max.max(bytes);
+        has_grown
+    }
 }
 
 impl Reader {
@@ -90,9 +111,12 @@ impl Reader {
         self.has_read.resize(operator.ledger.next_number(), false);
         let (new, pending) = (self.read(node), node.metrics().map_transfer_bytes);
         operator.note(|| format!("progress of {host}: {new} new values, {pending} bytes pending"));
-        if new > 0 || self.max_pending.is_some_and(|max| pending > max) {
+        let has_grown = self.transit.as_mut().is_some_and(|it| it.update(pending));
+        if new > 0 || has_grown {
             self.advanced_at = now;
-            self.max_pending = self.max_pending.map(|_| if new > 0 { 0 } else { pending });
+        }
+        if let Some(transit) = self.transit.as_mut().filter(|_| new > 0) {
+            *transit = Transit::default();
         }
         let standstill = now.since(self.advanced_at);
         operator.longest_standstill = operator.longest_standstill.max(Some(standstill));
@@ -165,6 +189,19 @@ mod tests {
         let found = |seconds| run(Pattern::NewKeys, seconds, Effect::Longer(300), |_| {});
         assert_eq!(found(24), []);
         assert_eq!(found(25), vec![ProcedureFailure::Standstill; 2]);
+    }
+
+    #[test]
+    fn a_delta_that_restarts_or_stalls_beside_trials_is_no_progress() {
+        let last_growth = |sizes: &[u64]| {
+            let mut transit = Transit::default();
+            let grown = Vec::from_iter(sizes.iter().map(|it| transit.update(*it)));
+            grown.iter().rposition(|it| *it)
+        };
+        assert_eq!(last_growth(&[60, 90, 65, 70]), Some(3), "a dropped trial");
+        assert_eq!(last_growth(&[30, 60, 0, 30, 60]), Some(1), "a restart");
+        let stalled = [60, 90, 60, 90, 60, 90, 60, 90];
+        assert_eq!(last_growth(&stalled), Some(3));
     }
 
     #[test]
