@@ -7,7 +7,7 @@ use conformance::scenario::{Backlog, BacklogCause, Clock, Setup};
 use conformance::sim::network::Bandwidth;
 use conformance::testkit::{Cluster, MILLI, SECOND};
 
-use super::draws::{check, usually};
+use super::draws::{check, each_draw, usually};
 use super::figure;
 
 const KEYS: usize = 1000;
@@ -146,6 +146,30 @@ fn newcomers_take_turns_behind_a_short_queue() {
         let time = cluster.until(120 * SECOND, |it| (1..=20).all(|node| has_all(it, node)));
         check(time <= 4 * COPY_TIME + 3 * SECOND, format_args!("{time:?}"))
     });
+}
+
+/// Slow members of other datacenters hold all flows. If every newcomer were then sent windows of
+/// chunks, which have no congestion control, they would starve each other in some runs.
+#[test]
+#[ignore = "long"]
+fn newcomers_that_get_no_flow_do_not_collapse_the_link_of_their_seed() {
+    let times = each_draw(6, || {
+        let link = Bandwidth::symmetric(125_000).with_queue(500 * MILLI);
+        let options = Cluster::of(1).spare(88).seeds([0]);
+        let options = options.datacenters(&[81, 1, 1, 1, 1, 1, 1, 1, 1]);
+        let mut cluster = options.bandwidth([0], link).form();
+        (0..KEYS).for_each(|it| cluster.put(0, &format!("k{it}"), vec![0; 210]));
+        for remote in 1..=8 {
+            cluster.set_bandwidth(remote, Bandwidth::symmetric(4000));
+            cluster.start(remote);
+        }
+        cluster.pass(8 * SECOND);
+        (9..=88).for_each(|it| cluster.start(it));
+        cluster.until(240 * SECOND, |it| (9..=88).all(|node| has_all(it, node)))
+    });
+    let times = Vec::from_iter(times);
+    // A collapse lasts a minute or more.
+    assert!(times.iter().all(|it| *it <= 40 * SECOND), "{times:.1?}");
 }
 
 /// Node 0 writes at `percent` of its uplink for `seconds`. Returns the maximum lag of a reader.

@@ -76,10 +76,10 @@ impl Node {
             accepts_steps: log
                 .and_then(|it| it.get(CAPABILITIES))
                 .is_some_and(accepts_steps),
-            takes_turns: table.share_datacenter(source.sender.id, self.env.own_id)
-                && log
-                    .and_then(|it| it.get(CAPABILITIES))
-                    .is_some_and(takes_turns),
+            is_local: table.share_datacenter(source.sender.id, self.env.own_id),
+            can_wait: log
+                .and_then(|it| it.get(CAPABILITIES))
+                .is_some_and(takes_turns),
             is_outdated: map.has_extended_writes() && lacks(Capability::LargeWrites)
                 || map.state_bytes() > 0 && lacks(Capability::MemberState),
             origin: source.sender,

@@ -131,7 +131,8 @@ impl Side {
             awaits_vector: false,
             is_outdated: false,
             accepts_steps: true,
-            takes_turns: false,
+            can_wait: false,
+            is_local: true,
             flow_delta: None,
         }
     }

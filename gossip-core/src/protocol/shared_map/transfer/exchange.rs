@@ -271,6 +271,9 @@ impl SharedMap {
             // A peer that fetches an offer requests no batches, so lost chunks are its only signal.
             self.push_budget.on_congestion(env.now);
         }
+        if pull.session != 0 && reply.resumed != Some(true) {
+            self.uplink.on_lost_window(env, peer.origin.id);
+        }
         let is_request = matches!(window, Window::Adaptive(_));
         let is_new_request = is_request && pull.session == 0 && pull.ask != Ask::Nothing;
         if is_new_request && self.takes_turns(peer) && self.map.is_busy() {

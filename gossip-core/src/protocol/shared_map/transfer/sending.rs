@@ -38,8 +38,10 @@ pub(crate) struct Peer {
     pub(crate) is_outdated: bool,
     /// Whether it accepts a delta that ends at a checkpoint (rule M6e).
     pub(crate) accepts_steps: bool,
-    /// Whether it is in this datacenter, and accepts `Turn::Wait` for a delta (rule M6f).
-    pub(crate) takes_turns: bool,
+    /// Whether it accepts `Turn::Wait` for a delta (rule M6f).
+    pub(crate) can_wait: bool,
+    /// Whether it is in this node's datacenter.
+    pub(crate) is_local: bool,
     /// The delta that a flow is delivering to it.
     pub(crate) flow_delta: Option<FlowDelta>,
 }

@@ -33,7 +33,7 @@ impl SharedMap {
         pull: &Pull,
         window: u32,
     ) -> u32 {
-        if !self.takes_turns(peer) {
+        if !peer.can_wait || self.hand_over.has_begun() {
             return window;
         }
         self.review_uplink(env, effects);
@@ -43,13 +43,20 @@ impl SharedMap {
             return window;
         }
         if size.left <= LONG_DELTA_BYTES {
+            if size.sent == 0 {
+                self.uplink.on_current_peer(env);
+            }
             return window;
         }
-        let has_flow = !self.uplink.is_out_of_flows(env.now);
+        let has_transport = self.uplink.admit_transport(env, peer.origin.id, window);
+        // The link between two datacenters is not this node's own, so trials cannot judge it.
+        if has_transport && !peer.is_local {
+            return window;
+        }
         let uploads = &mut self.uplink.uploads;
         let is_exempt =
             is_advanced(size.sent, size.left) || uploads.may_overtake(env.now, size.left);
-        if has_flow && (is_exempt || uploads.admits(env.now, size.left)) {
+        if has_transport && (is_exempt || uploads.admits(env.now, size.left)) {
             // A digest draws a single chunk, which its sender may not continue.
             match is_exempt {
                 _ if window == 1 => {}
@@ -63,7 +70,10 @@ impl SharedMap {
         if pull.session == 0 && pull.ask == Ask::Delta {
             return 1;
         }
-        self.make_wait(effects, peer.origin.id);
+        match peer.is_local {
+            true => self.make_wait(effects, peer.origin.id),
+            false => send(effects, peer.origin.id, Turn::Wait),
+        }
         0
     }
 
@@ -101,7 +111,7 @@ impl SharedMap {
 
     /// Whether a peer's request may be deferred. A hand-over divides the link itself (rule M25a).
     pub(super) const fn takes_turns(&self, peer: Peer) -> bool {
-        peer.takes_turns && !self.hand_over.has_begun()
+        peer.can_wait && peer.is_local && !self.hand_over.has_begun()
     }
 
     /// Records how many flows carry a delta. Call this before each input that may admit one.

@@ -3,6 +3,7 @@
 //! | Question | Evidence | Module |
 //! |---|---|---|
 //! | May another long delta begin? | The rates of the deltas that are running | `uploads` |
+//! | May it begin without a flow? | Lost chunks of several such deltas | `window_loss` |
 //! | Should local writes be offered instead of pushed? | Late pongs, and lost pushes | `overload` |
 //! | Must all pushes be withheld? | Pings without a pong | `breaker` |
 
@@ -10,6 +11,7 @@ mod breaker;
 mod inbound_delay;
 mod overload;
 mod uploads;
+mod window_loss;
 
 use core::time::Duration;
 
@@ -17,6 +19,7 @@ use breaker::{PushBreaker, RttSample};
 use overload::Overload;
 use uploads::Uploads;
 pub(super) use uploads::{LONG_DELTA_BYTES, SIZE_RATIO};
+use window_loss::WindowLoss;
 
 use crate::base::identity::NodeId;
 use crate::base::time::Instant;
@@ -24,6 +27,9 @@ use crate::context::{Effects, Env, Members};
 
 /// The minimum time between two offers on an overloaded link. Each goes to several members.
 const OFFER_SPACING: Duration = Duration::from_millis(250);
+
+/// The intervals for which a member counts as current after a short delta.
+const CURRENT_INTERVALS: u32 = 2;
 
 /// How local writes leave this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +48,9 @@ pub(crate) struct Uplink {
     overload: Overload,
     last_write: Instant,
     next_offer: Instant,
+    /// Until when some member that fetches from this node counts as current.
+    current_until: Instant,
+    window_loss: WindowLoss,
 }
 
 /// Views.
@@ -53,13 +62,14 @@ impl Uplink {
 
     /// Whether another long delta may begin.
     pub(super) fn has_capacity(&self, now: Instant) -> bool {
-        self.uploads.has_capacity(now) && !self.is_out_of_flows(now)
+        let has_flow = self.uploads.has_free_flow() || !self.window_loss.is_shared(now);
+        self.uploads.has_capacity(now) && has_flow && !self.is_out_of_flows(now)
     }
 
     /// Whether a further delta would have to go without a flow, and so without congestion control,
     /// on a link that is known to be full. Peers that never wait may hold all flows, so one such
     /// delta is admitted whenever a trial is due.
-    pub(super) fn is_out_of_flows(&self, now: Instant) -> bool {
+    fn is_out_of_flows(&self, now: Instant) -> bool {
         let is_full = self.uploads.is_bottleneck() || self.is_overloaded(now);
         is_full && !self.uploads.has_free_flow() && !self.uploads.is_trial_due(now)
     }
@@ -85,7 +95,9 @@ impl Uplink {
         if self.overload.needs_unloaded_rtt() {
             self.breaker.measure_unloaded(env, members, effects);
         }
-        if self.uploads.is_contended(env.now) {
+        // Only a member that is current can apply a push.
+        let has_none_current = self.uploads.is_running() && self.current_until <= env.now;
+        if has_none_current || self.uploads.is_contended(env.now) {
             // Pushes would starve the deltas that lagging members need.
             self.overload.prolong(env);
         }
@@ -119,8 +131,30 @@ impl Uplink {
     }
 
     /// Handles a delta that was delivered quickly, which shows that the link works.
-    pub(super) const fn on_quick_delta(&mut self) {
+    pub(super) fn on_quick_delta(&mut self, env: &Env) {
         self.breaker.is_open = false;
+        self.on_current_peer(env);
+    }
+
+    /// Records that a member lacks little or nothing.
+    pub(super) fn on_current_peer(&mut self, env: &Env) {
+        self.current_until = env.now + env.link_intervals(CURRENT_INTERVALS);
+    }
+
+    /// Returns whether a peer's long delta gets a flow, or may go without one.
+    pub(super) fn admit_transport(&mut self, env: &Env, peer: NodeId, window: u32) -> bool {
+        if self.uploads.has_free_flow() {
+            return true;
+        }
+        // A digest draws a single chunk, which must not take the turn.
+        !self.is_out_of_flows(env.now) && (window == 1 || self.window_loss.admit(env, peer))
+    }
+
+    /// Handles a request that shows the loss of chunks that were sent without a flow.
+    pub(super) fn on_lost_window(&mut self, env: &Env, peer: NodeId) {
+        if !self.uploads.has_free_flow() {
+            self.window_loss.on_loss(env, peer);
+        }
     }
 
     pub(super) fn on_round(&mut self, env: &Env) {

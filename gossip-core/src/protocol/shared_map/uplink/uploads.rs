@@ -133,6 +133,10 @@ impl Uploads {
         self.list.iter().find(|it| it.peer == peer)
     }
 
+    pub(super) fn is_running(&self) -> bool {
+        !self.list.is_empty()
+    }
+
     pub(crate) fn serves(&self, peer: Origin) -> bool {
         self.get(peer).is_some()
     }
