@@ -16,14 +16,27 @@ const CREATION_MARKER: &[u8] = b"gossip store: creation in progress\n";
 /// whole number of pages long, so it never ends within the marker.
 const MARKER_OFFSET: u64 = 1 << 20;
 
-const PAGE_SIZE: u64 = 4096;
+pub(crate) const PAGE_SIZE: u64 = 4096;
 
-/// The offset of the field "region header pages" in redb's file header.
+/// The offsets of the fields "page size" and "region header pages" in redb's file header.
+const PAGE_SIZE_FIELD: u64 = 12;
 const REGION_HEADER_FIELD: u64 = 16;
 /// The value of that field in stores that release 0.2.0 creates. Current redb accepts any value and
-/// writes 0, but release 0.2.0 (redb 2.6) panics when it grows such a file. The pages are unused,
-/// and stay sparse.
-const REGION_HEADER_PAGES: u32 = 130;
+/// writes 0, but release 0.2.0 (redb 2.6) panics when it grows such a file. redb does not use
+/// the pages, so they hold the journal.
+pub(crate) const REGION_HEADER_PAGES: u32 = 130;
+
+/// Whether `REGION_HEADER_PAGES` pages follow the file header, as in every store that a release has
+/// created.
+pub(crate) fn has_unused_pages(file: &Shared) -> Result<bool, BackendError> {
+    let field = |offset| -> Result<u64, BackendError> {
+        let mut bytes = [0; 4];
+        file.read(offset, &mut bytes)?;
+        Ok(u32::from_le_bytes(bytes).into())
+    };
+    Ok(field(PAGE_SIZE_FIELD)? == PAGE_SIZE
+        && field(REGION_HEADER_FIELD)? == u64::from(REGION_HEADER_PAGES))
+}
 
 /// Whether the file is empty, or the remains of an interrupted [`create`].
 pub(crate) fn is_pending(file: &Shared) -> Result<bool, BackendError> {

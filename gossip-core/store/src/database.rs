@@ -7,7 +7,7 @@ use redb::{
     StorageBackend, TableDefinition, TableError,
 };
 
-use crate::backend::{Overlay, Shared};
+use crate::backend::Shared;
 use crate::loaded::Loaded;
 use crate::{bulk, creation};
 
@@ -84,16 +84,14 @@ impl Database {
         })
     }
 
-    /// As [`load`](Self::load), with the records in a vector.
-    pub(crate) fn open(backend: Shared) -> Result<(Self, Vec<Record>), Error> {
-        let (database, records) = Self::load(backend)?;
-        Ok((database, records.into_records().collect()))
-    }
-
-    /// Returns what [`open`](Self::open) would, without writing to the backend.
-    pub(crate) fn read(backend: Shared) -> Result<Vec<Record>, Error> {
-        let (_, records) = Self::open(Shared::new(Overlay::new(backend)?))?;
-        Ok(records)
+    /// The value of a key.
+    pub(crate) fn get(&mut self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+        self.modify(|redb, _| {
+            let Some(table) = read_table(redb)? else {
+                return Ok(None);
+            };
+            Ok(table.get(key)?.map(|value| value.value().to_vec()))
+        })
     }
 
     /// The size of the records.

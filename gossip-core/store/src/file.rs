@@ -9,8 +9,9 @@ use gossip_core::logging::{Logger, escape, log};
 use redb::backends::FileBackend;
 
 use crate::backend::Shared;
-use crate::database::{Database, Record};
+use crate::database::Record;
 use crate::error::OpenError;
+use crate::journal::{self, Journaled};
 use crate::loaded::Loaded;
 use crate::reserve::ReserveFile;
 use crate::space::Space;
@@ -20,7 +21,7 @@ use crate::space::Space;
 pub(crate) struct File {
     path: PathBuf,
     id: FileId,
-    space: Space,
+    store: Journaled,
     /// Declared last, so that the database is closed before the lock is released.
     _lock: Lock,
 }
@@ -37,11 +38,12 @@ impl File {
             // died before this.
             let real_path = fs::canonicalize(path)?;
             real_path.ancestors().try_for_each(sync_parent)?;
-            let (database, records) = Database::load(lock.backend()?)?;
+            let reserve = ReserveFile::beside(&real_path);
+            let (store, records) = Journaled::load(lock.backend()?, reserve)?;
             let mut file = Self {
                 path: path.to_owned(),
                 id: FileId::of(&lock.0.metadata()?),
-                space: Space::new(database, ReserveFile::beside(&real_path)),
+                store,
                 _lock: lock,
             };
             file.compact(Space::prepare);
@@ -57,7 +59,16 @@ impl File {
     /// Commits a settled batch atomically and durably.
     pub(crate) fn write(&mut self, batch: &StoreBatch) -> Result<(), redb::Error> {
         self.check_path()?;
-        self.space.write(|| batch.iter())
+        self.store.write(|| batch.iter())
+    }
+
+    /// Closes the file in a form that earlier releases can open.
+    pub(crate) fn close(self) {
+        let checked = self.check_path().map_err(redb::Error::from);
+        if let Err(error) = checked.and_then(|()| self.store.close()) {
+            log!(warn, Logger::default(), "store", "the journal was not emptied",
+                path = ?self.path, error = escape(&error.to_string()));
+        }
     }
 
     /// Returns unused space to the file system, if that is due.
@@ -68,7 +79,7 @@ impl File {
     /// Compaction needs free space, and its failure must not stop the node. If the error persists,
     /// the next write reports it.
     fn compact(&mut self, how: fn(&mut Space) -> Result<(), redb::Error>) {
-        if let Err(error) = how(&mut self.space) {
+        if let Err(error) = how(self.store.space()) {
             log!(warn, Logger::default(), "store", "compaction failed",
                 path = ?self.path, error = escape(&error.to_string()));
         }
@@ -93,7 +104,7 @@ impl File {
 pub(crate) fn read(path: &Path) -> Result<Vec<Record>, OpenError> {
     with_path(path, || {
         let lock = Lock::acquire(path, Access::Read)?;
-        Database::read(lock.backend()?)
+        journal::read(lock.backend()?)
     })
 }
 
@@ -224,7 +235,7 @@ mod tests {
             let is_commit = passes.replace(1) == 1;
             std::iter::from_fn(move || is_commit.then(|| panic!("makes the write fail")))
         };
-        file.space.write(failing).unwrap_err();
+        file.store.space().write(failing).unwrap_err();
         let again = File::open(&path).unwrap_err();
         assert!(matches!(again, OpenError::Locked(_)), "{again}");
         file.write(&StoreBatch::default()).unwrap();

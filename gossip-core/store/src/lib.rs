@@ -3,7 +3,7 @@
 //! A [`Store`] takes a node's batches ([`Node::poll_store`](gossip_core::Node::poll_store)) and
 //! commits them on a background thread. The node never blocks on the disk: a slow disk only delays
 //! the moment at which a write becomes durable. Batches that arrive during a commit are merged into
-//! the next one.
+//! the next one. A small commit costs one page and one sync, in a journal inside the file.
 //!
 //! `gossip-mio` and `gossip-async-std` use this crate behind their `store` feature. With a custom
 //! event loop:
@@ -38,8 +38,9 @@
 //!   every acknowledged batch. This assumes that the disk honours `fsync`.
 //! - Corruption that affects an acknowledged batch is reported as [`OpenError::Damaged`], never
 //!   rolled back silently. A missing or empty file, or an intact older copy, cannot be detected.
+//!   Neither can some damage to the latest page of the journal, in a store that was not closed.
 //! - Deleting keys frees disk space, even if the disk is full. For that, an open store holds a
-//!   reserve in an unnamed file in its directory: up to 1,280 bytes per key, and up to 5 MiB more.
+//!   reserve in an unnamed file in its directory: up to 1,280 bytes per key, and up to 7 MiB more.
 //! - The memory of pending batches is proportional to the node's state.
 //!
 //! The manual (`docs/guarantees.md`, under Durability) lists what survives each kind of restart.
@@ -47,6 +48,7 @@
 //! # Features
 //!
 //! - `tracing`: logs failed commits under the target `gossip::store`.
+//! - `unstable`: internals for fuzzing, exempt from the compatibility promise.
 
 mod backend;
 mod bulk;
@@ -57,6 +59,7 @@ mod database;
 mod error;
 mod file;
 mod host;
+mod journal;
 mod loaded;
 mod reserve;
 mod space;
@@ -72,6 +75,9 @@ use gossip_core::{Node, StoreBatch};
 
 pub use error::{NotStored, OpenError};
 use file::File;
+#[cfg(feature = "unstable")]
+#[doc(hidden)]
+pub use journal::fuzz;
 use loaded::Loaded;
 use writer::Writer;
 

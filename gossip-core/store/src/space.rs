@@ -3,6 +3,9 @@
 //! redb is copy-on-write, so a delete needs free space before it returns any. The store therefore
 //! holds a [`Reserve`], and grows only while that is whole. A batch that does not grow the store
 //! may borrow it. Every step is an ordinary commit or compaction, so crash safety is unaffected.
+//!
+//! Changes in the journal are *deferred*: they are acknowledged, but have yet to grow the tree. The
+//! reserve covers them in advance, and they may borrow it too.
 
 use std::io::ErrorKind;
 
@@ -36,6 +39,8 @@ pub(crate) struct Space {
     database: Database,
     reserve: Box<dyn Reserve>,
     reserved: u64,
+    /// The size of the deferred changes. The next write includes them.
+    deferred: u64,
     /// The smallest size of the records since the last commit that did not need the reserve.
     covered: u64,
     /// The largest size of the records since the last compaction.
@@ -49,6 +54,15 @@ fn is_full(error: &Error) -> bool {
     matches!(error, Error::Io(error) if is_full(error.kind()))
 }
 
+/// A store works without a reserve, for example on a file system that cannot allocate one.
+fn ignore_unless_full(result: Result<(), Error>) -> Result<(), Error> {
+    result.or_else(|error| if is_full(&error) { Err(error) } else { Ok(()) })
+}
+
+fn to_u64(bytes: usize) -> u64 {
+    bytes.try_into().unwrap_or(u64::MAX)
+}
+
 impl Space {
     pub(crate) fn new(database: Database, reserve: impl Reserve + 'static) -> Self {
         let bytes = database.usage().bytes;
@@ -56,6 +70,7 @@ impl Space {
             database,
             reserve: Box::new(reserve),
             reserved: 0,
+            deferred: 0,
             covered: bytes,
             peak: bytes,
             is_squeezed: false,
@@ -67,6 +82,38 @@ impl Space {
         let compacted = self.database.compact(MIN_COMPACTION_LEN);
         self.refill();
         compacted
+    }
+
+    /// The value of a key in the tree.
+    pub(crate) fn get(&mut self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+        self.database.get(key)
+    }
+
+    /// By how many bytes changes to distinct keys would shrink the records.
+    pub(crate) fn freed_by<'a>(
+        &mut self,
+        changes: impl Iterator<Item = Change<'a>>,
+    ) -> Result<usize, Error> {
+        let after = self.database.usage_after(changes)?.bytes;
+        let freed = self.database.usage().bytes.saturating_sub(after);
+        Ok(freed.try_into().unwrap_or(usize::MAX))
+    }
+
+    pub(crate) fn set_deferred(&mut self, bytes: usize) {
+        self.deferred = to_u64(bytes);
+    }
+
+    /// Sizes the reserve for this many deferred bytes in total. Fails only if the disk is full.
+    pub(crate) fn reserve_deferred(&mut self, bytes: usize) -> Result<(), Error> {
+        self.reserve_for(self.database.usage(), to_u64(bytes))
+    }
+
+    /// Fails if the disk does not have this many bytes beside the reserve.
+    pub(crate) fn check_free(&mut self, bytes: usize) -> Result<(), Error> {
+        self.reserve_for(self.database.usage(), self.deferred)?;
+        let reserved = self.reserved;
+        ignore_unless_full(self.resize(reserved + to_u64(bytes)))?;
+        ignore_unless_full(self.resize(reserved))
     }
 
     /// Applies changes to distinct keys atomically and durably.
@@ -88,7 +135,7 @@ impl Space {
     ) -> Result<(), Error> {
         let mut max_usage = self.database.usage();
         changes().for_each(|(key, value)| max_usage.replace(key, None, value));
-        let reserved = self.reserve_for(max_usage);
+        let reserved = self.reserve_for(max_usage, 0);
         let written = match reserved.and_then(|()| self.database.write(changes())) {
             Ok(()) => {
                 self.covered = self.database.usage().bytes;
@@ -99,7 +146,9 @@ impl Space {
         };
         let bytes = self.database.usage().bytes;
         (self.covered, self.peak) = (self.covered.min(bytes), self.peak.max(bytes));
-        self.is_squeezed &= written.is_err();
+        if written.is_ok() {
+            (self.is_squeezed, self.deferred) = (false, 0);
+        }
         self.refill();
         written
     }
@@ -115,17 +164,24 @@ impl Space {
         let after = self.database.usage_after(changes())?.bytes;
         let removals = changes().filter(|(_, value)| value.is_none());
         let tombstones: u64 = removals.map(|_| TOMBSTONE_ALLOWANCE).sum();
-        if after > (self.covered + GROWTH_ALLOWANCE).max(self.database.usage().bytes + tombstones) {
+        let max = (self.covered + GROWTH_ALLOWANCE).max(self.database.usage().bytes + tombstones);
+        if after > max + self.deferred {
             return Err(full);
         }
         self.database.write(changes())
+    }
+
+    /// Compacts the file if it consists mostly of unused space, however short it is.
+    #[cfg(test)]
+    pub(crate) fn compact(&mut self) -> Result<(), Error> {
+        self.database.compact(0)
     }
 
     /// Returns unused space to the file system, if the disk is full or the records have halved.
     /// Call it after a successful [`write`](Self::write).
     pub(crate) fn reclaim(&mut self) -> Result<(), Error> {
         let usage = self.database.usage();
-        if self.reserve_for(usage).is_err() {
+        if self.reserve_for(usage, self.deferred).is_err() {
             self.squeeze()
         } else if usage.bytes < self.peak / 2 && self.database.len()? > MIN_COMPACTION_LEN {
             self.peak = usage.bytes;
@@ -147,16 +203,21 @@ impl Space {
 
     /// Fits the reserve to the records. If the disk is full, the next write finds out.
     fn refill(&mut self) {
-        let _ = self.reserve_for(self.database.usage());
+        let usage = self.database.usage();
+        if self.reserve_for(usage, self.deferred).is_err() {
+            // A failed write has moved the share of the deferred changes into the file.
+            let _ = self.reserve_for(usage, 0);
+        }
     }
 
     /// Sizes the reserve so that all keys could be deleted. Fails only if the disk is full.
-    fn reserve_for(&mut self, usage: Usage) -> Result<(), Error> {
+    fn reserve_for(&mut self, usage: Usage, deferred: u64) -> Result<(), Error> {
         // A page is a power of two long. Any change may copy the largest, and so may compaction.
         let pages = usage.key_bytes + (usage.max_record + PAGE_HEADER_BYTES).next_power_of_two();
+        // Deferred changes have to be stored, and then deleted.
+        let pages = pages + 2 * deferred;
         let needed = (pages * RESERVE_FACTOR).next_multiple_of(RESERVE_STEP) + RESERVE_STEP;
-        let resized = self.resize(self.reserved.clamp(needed, needed + RESERVE_STEP));
-        resized.or_else(|error| if is_full(&error) { Err(error) } else { Ok(()) })
+        ignore_unless_full(self.resize(self.reserved.clamp(needed, needed + RESERVE_STEP)))
     }
 
     fn resize(&mut self, len: u64) -> Result<(), Error> {

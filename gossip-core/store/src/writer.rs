@@ -147,13 +147,14 @@ impl Writer {
 
     /// Commits batches until the store is closed and either all are durable or the last attempt has
     /// failed.
-    pub(crate) fn run(&self, file: File) {
+    pub(crate) fn run(&self, mut file: File) {
         thread::scope(|scope| {
             // If spawning fails, batches are still compacted before each commit attempt.
             let settler = thread::Builder::new().name("gossip-settle".to_owned());
             let _ = settler.spawn_scoped(scope, || self.settle_waiting());
             let _ending = ShutdownGuard(self);
-            self.write_waiting(file);
+            self.write_waiting(&mut file);
+            file.close();
         });
     }
 
@@ -179,7 +180,7 @@ impl Writer {
         }
     }
 
-    fn write_waiting(&self, mut file: File) {
+    fn write_waiting(&self, file: &mut File) {
         #[cfg(feature = "tracing")]
         let mut log = crate::commit_log::CommitLog::new();
         while let Some((mut batch, number)) = self.take() {

@@ -38,7 +38,7 @@ const STORE_MAGIC: [u8; 9] = *b"redb\x1A\x0A\xA9\x0D\x0A";
 /// directory holds the lock for a moment, to find unused stores.
 const LOCK_RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// The time between commits while no flush is pending. Even the smallest writes about 40 kB.
+/// The time between commits while no flush is pending. Even the smallest costs a page and a sync.
 const COMMIT_PACE: Duration = Duration::from_secs(1);
 
 /// The warning after a leave that was asked to remove the store, and did not.

@@ -6,13 +6,13 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 
 use super::disk::{Disk, below};
-use crate::database::Database;
+use super::open_tree;
 
 #[test]
 fn runs_of_changes_are_applied_exactly_and_stay_whole_in_a_crash() {
     let (mut rng, mut disk) = (ChaCha8Rng::seed_from_u64(1), Disk::default());
     let (mut stored, mut lost) = (BTreeMap::new(), 0);
-    let (mut database, _) = Database::open(disk.backend()).unwrap();
+    let (mut database, _) = open_tree(&disk).unwrap();
     for round in 0..30 {
         let mut changes = Vec::new();
         for _ in 0..4 {
@@ -34,7 +34,7 @@ fn runs_of_changes_are_applied_exactly_and_stay_whole_in_a_crash() {
         drop(database);
         disk = disk.after_power_loss(&mut rng);
         let found;
-        (database, found) = Database::open(disk.backend()).unwrap();
+        (database, found) = open_tree(&disk).unwrap();
         let found = BTreeMap::from_iter(found);
         assert!(
             found == next || written.is_err() && found == stored,

@@ -1,6 +1,7 @@
 //! Crashes, I/O errors and corruption below the level of a batch, on a simulated disk.
 //!
-//! `GOSSIP_CRASHES` sets the number of random crashes (default 200):
+//! `GOSSIP_CRASHES` sets the number of random crashes (default 400), and `GOSSIP_SEED_OFFSET` selects
+//! other ones:
 //!
 //! ```sh
 //! GOSSIP_CRASHES=1000 cargo test -p gossip-store --lib random_crashes -- --ignored --nocapture
@@ -13,13 +14,14 @@ use rand_core::{Rng, SeedableRng};
 use redb::StorageBackend;
 
 use super::disk::{Disk, below};
+use super::{Batch, commit, open_store, open_tree, read_tree};
 use crate::backend::Overlay;
 use crate::database::{Database, Record};
+use crate::journal::{self, Journaled};
 
 const PAGE_BYTES: usize = 4096;
 
 type Contents = BTreeMap<Vec<u8>, Vec<u8>>;
-type Batch = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
 fn write(database: &mut Database, batch: &Batch) -> Result<(), redb::Error> {
     database.write(batch.iter().map(|(key, value)| (&**key, value.as_deref())))
@@ -39,8 +41,11 @@ enum Phase {
     Creation,
     Recovery,
     Compaction,
-    Commit,
+    Frame,
+    Checkpoint,
     Growth,
+    Closing,
+    Closed,
     Idle,
 }
 
@@ -52,8 +57,8 @@ struct History {
     is_created: bool,
     /// What was acknowledged, or loaded by a successful open.
     acknowledged: Contents,
-    /// The contents if the batch in flight took effect.
-    in_flight: Option<Contents>,
+    /// The contents if one of the attempts since then took effect.
+    in_flight: Vec<Contents>,
 }
 
 impl History {
@@ -64,24 +69,31 @@ impl History {
             disk: Disk::default(),
             is_created: false,
             acknowledged: Contents::new(),
-            in_flight: None,
+            in_flight: Vec::new(),
         }
     }
 
-    /// Mostly a few changes; sometimes enough to grow the file, or to leave it mostly unused.
+    /// Mostly a few changes. Sometimes enough to fill the journal soon, to bypass it and grow the file,
+    /// or to leave the file mostly unused.
     fn batch(&mut self) -> Batch {
         let rng = &mut self.rng;
-        let (count, max_len, removal_percent) = match below(rng, 6) {
-            0 | 1 => (40, 6000, 0),
-            2 => (200, 1, 100),
+        let (count, max_len, removal_percent) = match below(rng, 16) {
+            0 => (60, 9000, 0),
+            1..=3 => (40, 6000, 0),
+            4 => (200, 1, 100),
             _ => (1 + below(rng, 5), 300, 30),
         };
         let change = |_| {
-            let key = below(rng, 64).to_be_bytes().to_vec();
-            let value = rng.next_u64().to_be_bytes().repeat(below(rng, max_len) / 8);
+            let key = match below(rng, 65) {
+                // The marker wraps this record.
+                64 => vec![0],
+                number => number.to_be_bytes().to_vec(),
+            };
+            let mut value = rng.next_u64().to_be_bytes().repeat(below(rng, max_len) / 8);
+            value.insert(0, 1);
             (key, (below(rng, 100) >= removal_percent).then_some(value))
         };
-        (0..count).map(change).collect()
+        Vec::from_iter((0..count).map(change).collect::<BTreeMap<_, _>>())
     }
 
     /// With a chance of 1 in `odds`, makes the disk fail within the next `span` operations.
@@ -89,6 +101,9 @@ impl History {
         let fails = below(&mut self.rng, odds) == 0;
         let count = below(&mut self.rng, span);
         self.disk.fail_after(fails.then_some(count));
+        if below(&mut self.rng, 4) == 0 {
+            self.disk.fail_once();
+        }
     }
 
     fn check(&self, found: &[Record]) {
@@ -106,48 +121,66 @@ impl History {
             true => self.arm(6, 8),
             false => self.arm(1, 14),
         }
-        let (mut database, found) = match Database::open(self.disk.backend()) {
+        let (mut store, found) = match open_store(&self.disk) {
             Ok(opened) => opened,
             Err(_) if self.is_created => return Phase::Recovery,
             Err(_) => return Phase::Creation,
         };
         self.check(&found);
-        (self.is_created, self.in_flight) = (true, None);
+        (self.is_created, self.in_flight) = (true, Vec::new());
         self.acknowledged = found.iter().cloned().collect();
 
-        self.arm(2, 60);
-        if database.compact(0).is_err() {
-            return Phase::Compaction;
+        let mut failure = None;
+        for _ in 0..below(&mut self.rng, 40) {
+            if below(&mut self.rng, 12) == 0 {
+                self.arm(2, 60);
+                if store.space().compact().is_err() {
+                    return Phase::Compaction;
+                }
+            }
+            failure = self.write(&mut store).err();
+            if failure.is_some() {
+                break;
+            }
         }
-        for _ in 0..below(&mut self.rng, 6) {
-            let batch = self.batch();
-            let mut next = self.acknowledged.clone();
-            for (key, value) in batch.clone() {
+        if below(&mut self.rng, 3) > 0 {
+            return failure.unwrap_or(Phase::Idle);
+        }
+        self.arm(2, 20);
+        if store.close().is_err() {
+            return Phase::Closing;
+        }
+        self.check(&read_tree(&self.disk).unwrap());
+        Phase::Closed
+    }
+
+    /// Writes a batch. After an error, it may retry with further changes, as the writer thread does.
+    fn write(&mut self, store: &mut Journaled) -> Result<(), Phase> {
+        let (mut merged, mut next) = (BTreeMap::new(), self.acknowledged.clone());
+        loop {
+            for (key, value) in self.batch() {
+                merged.insert(key.clone(), value.clone());
                 match value {
                     Some(value) => next.insert(key, value),
                     None => next.remove(&key),
                 };
             }
-            self.in_flight = Some(next);
-            let len = self.disk.len().unwrap();
-            self.arm(2, 14 + batch.len().min(30));
-            let mut result = write(&mut database, &batch);
-            if result.is_err() && below(&mut self.rng, 4) == 0 {
-                // The error was transient, and the writer thread retries.
-                self.arm(3, 30);
-                result = write(&mut database, &batch);
+            self.in_flight.push(next.clone());
+            let (len, operations) = (self.disk.len().unwrap(), self.disk.operations());
+            let span = [4, 14 + merged.len().min(30), 200][below(&mut self.rng, 3)];
+            self.arm(8, span);
+            if commit(store, &Vec::from_iter(merged.clone())).is_ok() {
+                (self.acknowledged, self.in_flight) = (next, Vec::new());
+                return Ok(());
             }
-            match result {
-                Ok(()) => self.acknowledged = self.in_flight.take().unwrap(),
-                Err(_) if self.disk.len().unwrap() > len => return Phase::Growth,
-                Err(_) => return Phase::Commit,
+            if below(&mut self.rng, 3) > 0 {
+                return Err(match self.disk.operations() - operations {
+                    _ if self.disk.len().unwrap() > len => Phase::Growth,
+                    0..4 => Phase::Frame,
+                    _ => Phase::Checkpoint,
+                });
             }
         }
-        self.disk.fail_after(None);
-        let operations = self.disk.operations();
-        drop(database);
-        assert_eq!(self.disk.operations(), operations, "closing never writes");
-        Phase::Idle
     }
 
     /// Runs until a crash, and checks what is left.
@@ -159,7 +192,7 @@ impl History {
         };
         // Reading leaves recovery to the next run, which may crash during it.
         let operations = self.disk.operations();
-        match Database::read(self.disk.backend()) {
+        match journal::read(self.disk.backend()) {
             Ok(found) => self.check(&found),
             Err(error) => panic!("seed {}: after a crash in {phase:?}: {error}", self.seed),
         }
@@ -172,16 +205,18 @@ impl History {
 #[ignore = "long"]
 fn random_crashes_lose_no_acknowledged_write() {
     const CRASHES_PER_STORE: u64 = 10;
-    let crashes: u64 = std::env::var("GOSSIP_CRASHES").map_or(200, |n| n.parse().unwrap());
+    let number = |name, default| std::env::var(name).map_or(default, |n| n.parse().unwrap());
+    let crashes: u64 = number("GOSSIP_CRASHES", 400);
+    let first = number("GOSSIP_SEED_OFFSET", 0) << 32;
     let mut phases = BTreeMap::<Phase, u64>::new();
     for seed in 0..crashes.div_ceil(CRASHES_PER_STORE) {
-        let mut history = History::new(seed);
+        let mut history = History::new(first + seed);
         for _ in 0..CRASHES_PER_STORE {
             *phases.entry(history.crash()).or_default() += 1;
         }
     }
     println!("crashes by phase: {phases:?}");
-    assert_eq!(phases.len(), 6, "every phase is hit: {phases:?}");
+    assert_eq!(phases.len(), 9, "every phase is hit: {phases:?}");
 }
 
 /// Reads a copy of a store the way release 0.2.0 does, and checks that it can write to it.
@@ -209,10 +244,10 @@ fn read_with_redb_2(bytes: &[u8]) -> Vec<Record> {
 fn release_0_2_0_opens_a_closed_store_that_is_new_grown_or_compacted() {
     let disk = Disk::default();
     let reopen = |work: &dyn Fn(&mut Database)| {
-        let (mut database, _) = Database::open(disk.backend()).unwrap();
+        let (mut database, _) = open_tree(&disk).unwrap();
         work(&mut database);
         drop(database);
-        let expected = Database::read(disk.backend()).unwrap();
+        let expected = read_tree(&disk).unwrap();
         assert!(read_with_redb_2(&disk.bytes()) == expected);
         disk.len().unwrap()
     };
@@ -232,13 +267,13 @@ fn a_store_opens_empty_after_a_crash_at_any_point_of_its_creation() {
     for count in 0.. {
         let disk = Disk::default();
         disk.fail_after(Some(count));
-        if Database::open(disk.backend()).is_ok() {
+        if open_tree(&disk).is_ok() {
             assert!(count >= 5, "creation takes only {count} operations");
             return;
         }
         let rebooted = (0..12).map(|_| disk.after_power_loss(&mut rng));
         for disk in rebooted.chain([disk.after_kill()]) {
-            let opened = Database::open(disk.backend());
+            let opened = open_tree(&disk);
             let (_, found) = opened.unwrap_or_else(|e| panic!("after {count} operations: {e}"));
             assert_eq!(found, []);
         }
@@ -249,12 +284,12 @@ fn a_store_opens_empty_after_a_crash_at_any_point_of_its_creation() {
 #[ignore = "long"]
 fn a_flipped_bit_never_rolls_back_an_acknowledged_write_silently() {
     let disk = Disk::default();
-    let (mut database, _) = Database::open(disk.backend()).unwrap();
+    let (mut database, _) = open_tree(&disk).unwrap();
     write(&mut database, &put("first", "1")).unwrap();
     let before = disk.bytes();
     write(&mut database, &put("second", "2")).unwrap();
     let killed = disk.bytes();
-    let expected = Database::read(disk.backend()).unwrap();
+    let expected = read_tree(&disk).unwrap();
     assert_eq!(expected.len(), 2);
 
     // Every bit of the flags that select the commit, a bit of every other byte of the header, and
@@ -267,7 +302,7 @@ fn a_flipped_bit_never_rolls_back_an_acknowledged_write_silently() {
     for (at, bit) in flags.chain(others) {
         let mut flipped = killed.clone();
         flipped[at] ^= 1 << bit;
-        match Database::read(Disk::with(flipped).backend()) {
+        match read_tree(&Disk::with(flipped)) {
             Ok(found) => assert_eq!(found, expected, "bit {bit} of byte {at}"),
             Err(_) => reported += 1,
         }
@@ -278,14 +313,14 @@ fn a_flipped_bit_never_rolls_back_an_acknowledged_write_silently() {
 #[test]
 fn a_zeroed_store_is_reported_as_damaged() {
     let disk = Disk::default();
-    let (mut database, _) = Database::open(disk.backend()).unwrap();
+    let (mut database, _) = open_tree(&disk).unwrap();
     write(&mut database, &put("key", "value")).unwrap();
     let sound = disk.bytes();
     for zeroed in [1, PAGE_BYTES, sound.len()] {
         let mut bytes = sound.clone();
         bytes[..zeroed].fill(0);
         let disk = Disk::with(bytes);
-        Database::open(disk.backend()).unwrap_err();
+        open_tree(&disk).unwrap_err();
         assert_eq!(disk.operations(), 0, "the evidence is left as it is");
     }
 }

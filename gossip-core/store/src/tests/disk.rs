@@ -32,6 +32,10 @@ struct State {
     operations: usize,
     /// Once `operations` has reached this, every further one fails.
     limit: Option<usize>,
+    /// Whether only the first of those fails.
+    is_transient: bool,
+    /// The syncs so far, and the blocks that they have written.
+    cost: (usize, usize),
     /// The size of the disk in bytes, if it is limited.
     capacity: Option<usize>,
     /// The blocks that have been written. The others are holes, and take no space.
@@ -182,6 +186,18 @@ impl Disk {
     pub(super) fn fail_after(&self, count: Option<usize>) {
         let mut state = self.state();
         state.limit = count.map(|count| state.operations + count);
+        state.is_transient = false;
+    }
+
+    /// Makes the failure that is due end after one operation.
+    pub(super) fn fail_once(&self) {
+        self.state().is_transient = true;
+    }
+
+    /// The syncs so far, and the bytes that they have written.
+    pub(super) fn cost(&self) -> (usize, usize) {
+        let (syncs, blocks) = self.state().cost;
+        (syncs, blocks * BLOCK_BYTES)
     }
 
     /// The file that a restarted process finds. Unsynced writes are visible, and still at risk.
@@ -213,6 +229,9 @@ impl Disk {
     fn begin_operation(&self) -> io::Result<MutexGuard<'_, State>> {
         let mut state = self.state();
         if state.limit == Some(state.operations) {
+            if state.is_transient {
+                state.limit = None;
+            }
             return Err(io::Error::other("injected failure"));
         }
         state.operations += 1;
@@ -255,9 +274,14 @@ impl StorageBackend for Disk {
 
     fn sync_data(&self) -> Result<(), BackendError> {
         let mut state = self.begin_operation()?;
+        let mut dirty = BTreeSet::new();
         for operation in std::mem::take(&mut state.unsynced) {
             operation.apply(&mut state.durable);
+            if let Operation::Write { offset, data, .. } = operation {
+                dirty.extend(offset / BLOCK_BYTES..(offset + data.len()).div_ceil(BLOCK_BYTES));
+            }
         }
+        state.cost = (state.cost.0 + 1, state.cost.1 + dirty.len());
         Ok(())
     }
 

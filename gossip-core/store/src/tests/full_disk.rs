@@ -7,8 +7,8 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 
 use super::disk::Disk;
-use crate::database::Database;
-use crate::space::Space;
+use super::open_store;
+use crate::journal::Journaled;
 
 const MIB: usize = 1 << 20;
 
@@ -17,7 +17,7 @@ type Contents = BTreeMap<Vec<u8>, Vec<u8>>;
 /// A store as the writer thread uses it: changes stay pending until they are committed.
 struct Writer {
     disk: Disk,
-    space: Space,
+    store: Journaled,
     stored: Contents,
     pending: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
 }
@@ -29,12 +29,11 @@ fn version(number: usize) -> Vec<u8> {
 
 impl Writer {
     fn open(disk: Disk) -> Self {
-        let (database, records) = Database::open(disk.backend()).unwrap();
-        let mut space = Space::new(database, disk.clone());
-        let _ = space.prepare();
+        let (mut store, records) = open_store(&disk).unwrap();
+        let _ = store.space().prepare();
         Self {
             disk,
-            space,
+            store,
             stored: records.into_iter().collect(),
             pending: BTreeMap::new(),
         }
@@ -60,11 +59,11 @@ impl Writer {
 
     fn commit(&mut self) -> bool {
         let changes = || (self.pending.iter()).map(|(key, value)| (&**key, value.as_deref()));
-        let is_stored = self.space.write(changes).is_ok();
+        let is_stored = self.store.write(changes).is_ok();
         if is_stored {
             self.stored = self.with_pending();
             self.pending.clear();
-            let _ = self.space.reclaim();
+            let _ = self.store.space().reclaim();
         }
         is_stored
     }
@@ -76,7 +75,8 @@ impl Writer {
         loop {
             self.put(first + count..first + count + step, len);
             count += step;
-            if !self.commit() {
+            // A refusal may release a step of the reserve, which can be enough for the retry.
+            if !self.commit() && !self.commit() {
                 return count;
             }
         }
@@ -149,6 +149,28 @@ fn a_full_disk_takes_deletes_one_by_one_but_no_growth_in_small_steps() {
 }
 
 #[test]
+fn deleting_frees_a_disk_that_another_program_fills_while_the_journal_holds_writes() {
+    for restarts in [false, true] {
+        let mut writer = Writer::open(Disk::default());
+        for batch in 0..50 {
+            writer.put(batch * 10..batch * 10 + 10, 900);
+            assert!(writer.commit());
+        }
+        writer.disk.exhaust();
+        if restarts {
+            writer = Writer::open(writer.disk.after_kill());
+        }
+        writer.fill(1000, 900);
+        writer.pending.clear();
+        // This frees less than the journal adds to the tree.
+        writer.delete(0..20, 60);
+        assert!(writer.commit(), "restart {restarts}");
+        writer.store.close().unwrap();
+        assert!(Writer::open(writer.disk.after_kill()).stored == writer.stored);
+    }
+}
+
+#[test]
 fn deleting_shrinks_the_file_of_a_running_store() {
     let mut writer = Writer::open(Disk::default());
     writer.put(0..48, 100_000);
@@ -178,7 +200,7 @@ fn a_crash_at_any_point_of_freeing_a_full_disk_loses_nothing_and_can_be_resumed(
         writer.commit();
         // The refusal of this write compacts the file.
         let _ = writer
-            .space
+            .store
             .write(|| [(&b"too large"[..], Some(&large[..]))].into_iter());
         for disk in [
             writer.disk.after_kill(),

@@ -2,10 +2,36 @@ mod bulk;
 mod crash;
 mod disk;
 mod full_disk;
+mod journal;
 mod node_crash;
 
 use super::*;
 use gossip_core::{Command, Config, Identity, Instant, Key, Node, RestoreError, UnixTime, Value};
+
+use crate::database::{Database, Record};
+use crate::journal::Journaled;
+use disk::Disk;
+
+type Batch = Vec<(Vec<u8>, Option<Vec<u8>>)>;
+
+/// Opens only the tree, as a release without the journal does.
+fn open_tree(disk: &Disk) -> Result<(Database, Vec<Record>), redb::Error> {
+    let (database, records) = Database::load(disk.backend())?;
+    Ok((database, records.into_records().collect()))
+}
+
+fn read_tree(disk: &Disk) -> Result<Vec<Record>, redb::Error> {
+    Ok(open_tree(&disk.after_kill())?.1)
+}
+
+fn open_store(disk: &Disk) -> Result<(Journaled, Vec<Record>), redb::Error> {
+    let (store, records) = Journaled::load(disk.backend(), disk.clone())?;
+    Ok((store, records.into_records().collect()))
+}
+
+fn commit(store: &mut Journaled, batch: &Batch) -> Result<(), redb::Error> {
+    store.write(|| batch.iter().map(|(key, value)| (&**key, value.as_deref())))
+}
 
 const WALL: UnixTime = UnixTime::from_millis(1_767_225_600_000);
 

@@ -4,9 +4,8 @@ use gossip_core::{AtomicBatch, MAX_MAP_KEY, MAX_MAP_VALUE};
 use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 
-use super::disk::{Disk, below};
+use super::disk::below;
 use super::*;
-use crate::database::{Database, Record};
 
 fn restore(records: Vec<Record>) -> Node {
     let identity = Identity::new("a", "127.0.0.1:1".parse().unwrap()).unwrap();
@@ -61,7 +60,7 @@ fn a_crash_tears_no_large_value_and_no_atomic_batch() {
         let (mut rng, mut disk) = (ChaCha8Rng::seed_from_u64(seed), Disk::default());
         let (mut acknowledged, mut attempted) = (0, 0);
         for _ in 0..6 {
-            let (mut database, records) = Database::open(disk.backend()).unwrap();
+            let (mut store, records) = open_store(&disk).unwrap();
             let (mut node, revision) = recover(records);
             assert!(
                 (acknowledged..=attempted).contains(&revision),
@@ -70,15 +69,17 @@ fn a_crash_tears_no_large_value_and_no_atomic_batch() {
             lost += usize::from(revision < attempted);
             survived += usize::from(revision > acknowledged);
             (acknowledged, attempted) = (revision, revision);
-            disk.fail_after(Some(below(&mut rng, 40)));
+            disk.fail_after(Some(below(&mut rng, 200)));
             while acknowledged == attempted {
                 attempted += 1;
                 write_revision(&mut node, attempted);
-                if database.write(node.poll_store().unwrap().iter()).is_ok() {
+                let mut batch = node.poll_store().unwrap();
+                batch.settle();
+                if store.write(|| batch.iter()).is_ok() {
                     acknowledged = attempted;
                 }
             }
-            drop(database);
+            drop(store);
             disk = disk.after_power_loss(&mut rng);
         }
     }

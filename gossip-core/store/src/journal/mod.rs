@@ -1,0 +1,228 @@
+//! A journal in front of the tree, so that a small batch costs one page and one sync (rule K8).
+//!
+//! The records of the store are those of the tree, changed by the frames of the *epoch* that the
+//! tree's [marker] names. A *checkpoint* moves those changes into the tree. The same commit stores a
+//! new epoch, which retires all frames.
+//!
+//! Invariants:
+//! - Frames are appended only to an epoch that this process has committed, and only while no write
+//!   has failed since. No frame of an epoch is therefore overwritten, and none follows a torn one.
+//! - A failed checkpoint may have taken effect. The next write then includes its batch.
+
+mod area;
+mod frame;
+#[cfg(feature = "unstable")]
+pub mod fuzz;
+mod marker;
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
+
+use redb::Error;
+
+pub(crate) use area::AREA_BYTES;
+use area::{Area, Tail};
+use frame::Epoch;
+
+use crate::backend::{Overlay, Shared};
+use crate::database::{Change, Database, Record};
+use crate::loaded::Loaded;
+use crate::reserve::Reserve;
+use crate::space::Space;
+
+/// A larger batch goes straight to the tree, because it would soon be written a second time.
+const MAX_FRAME_BYTES: usize = AREA_BYTES / 4;
+
+/// The changes that are in the journal, but not in the tree.
+#[derive(Debug, Default)]
+struct Pending {
+    epoch: Option<Epoch>,
+    /// As encoded in the frames, oldest first.
+    changes: Vec<u8>,
+    /// The size of the tree's records that they remove.
+    freed_bytes: usize,
+}
+
+/// A tree and its journal. See the [module](self).
+#[derive(Debug)]
+pub(crate) struct Journaled {
+    space: Space,
+    area: Option<Area>,
+    pending: Pending,
+    /// `None` if the next write has to be a checkpoint.
+    tail: Option<Tail>,
+    /// The node's `Format` record as of the last checkpoint.
+    format: Option<Vec<u8>>,
+}
+
+/// What a store holds, as read at opening.
+struct Recovered {
+    database: Database,
+    records: Loaded,
+    area: Option<Area>,
+    pending: Pending,
+    format: Option<Vec<u8>>,
+}
+
+fn recover(backend: Shared) -> Result<Recovered, Error> {
+    let (mut database, mut records) = Database::load(backend.clone())?;
+    let area = Area::find(backend)?;
+    let stored = database.get(marker::KEY)?;
+    let (epoch, format) = marker::unwrap(stored.as_deref());
+    let mut pending = Pending {
+        epoch,
+        ..Pending::default()
+    };
+    if let Some(epoch) = epoch {
+        let damaged = || Error::Corrupted("the journal lacks acknowledged writes".to_owned());
+        let bytes = area.as_ref().ok_or_else(damaged)?.read()?;
+        pending.changes = frame::recover(&bytes, epoch).map_err(|frame::Damaged| damaged())?;
+        let changes = frame::decode_changes(&pending.changes);
+        records.amend([(marker::KEY, format)].into_iter().chain(changes));
+    }
+    Ok(Recovered {
+        database,
+        records,
+        area,
+        pending,
+        format: format.map(<[u8]>::to_vec),
+    })
+}
+
+/// Returns the records that [`Journaled::load`] would, without writing to the backend.
+pub(crate) fn read(backend: Shared) -> Result<Vec<Record>, Error> {
+    let recovered = recover(Shared::new(Overlay::new(backend)?))?;
+    Ok(recovered.records.into_records().collect())
+}
+
+impl Journaled {
+    /// Creates or recovers a store, verifies it, and returns its records.
+    pub(crate) fn load(
+        backend: Shared,
+        reserve: impl Reserve + 'static,
+    ) -> Result<(Self, Loaded), Error> {
+        let recovered = recover(backend)?;
+        let mut space = Space::new(recovered.database, reserve);
+        space.set_deferred(recovered.pending.changes.len());
+        let store = Self {
+            space,
+            area: recovered.area,
+            pending: recovered.pending,
+            tail: None,
+            format: recovered.format,
+        };
+        Ok((store, recovered.records))
+    }
+
+    /// The tree, for compaction.
+    pub(crate) const fn space(&mut self) -> &mut Space {
+        &mut self.space
+    }
+
+    /// Applies changes to distinct keys atomically and durably. After an error, they may or may not
+    /// have been applied, and the next call has to include them.
+    pub(crate) fn write<'a, I: Iterator<Item = Change<'a>>>(
+        &mut self,
+        changes: impl Fn() -> I,
+    ) -> Result<(), Error> {
+        if let Some(tail) = self.tail.take() {
+            // The checkpoint reports an error that persists.
+            self.tail = self.append(tail, &changes).ok().flatten();
+        }
+        if self.tail.is_none() {
+            let epoch = self.prepare_epoch();
+            self.checkpoint(changes, epoch)?;
+            self.tail = epoch.map(Tail::new);
+        }
+        Ok(())
+    }
+
+    /// Stores changes in a frame. `None` if they need a checkpoint instead.
+    fn append<'a, I: Iterator<Item = Change<'a>>>(
+        &mut self,
+        tail: Tail,
+        changes: &impl Fn() -> I,
+    ) -> Result<Option<Tail>, Error> {
+        let encoded = frame::encode_changes(changes(), MAX_FRAME_BYTES);
+        let (Some(area), Some(encoded)) = (&self.area, encoded.filter(|it| tail.fits(it.len())))
+        else {
+            return Ok(None);
+        };
+        // A frame without changes would be a seal.
+        if encoded.is_empty() {
+            return Ok(Some(tail));
+        }
+        let removals = changes().filter(|(_, value)| value.is_none());
+        let freed_bytes = self.pending.freed_bytes + self.space.freed_by(removals)?;
+        // Only a checkpoint returns space to the disk.
+        if freed_bytes > AREA_BYTES {
+            return Ok(None);
+        }
+        (self.space).reserve_deferred(self.pending.changes.len() + encoded.len())?;
+        let tail = area.append(tail, &encoded)?;
+        // A vector that doubles would take up to twice the journal's size.
+        (self.pending.changes).reserve_exact(AREA_BYTES - self.pending.changes.len());
+        self.pending.changes.extend_from_slice(&encoded);
+        self.pending.freed_bytes = freed_bytes;
+        self.space.set_deferred(self.pending.changes.len());
+        Ok(Some(tail))
+    }
+
+    /// Returns a new epoch, unless the file has no journal or the disk has no space for it.
+    fn prepare_epoch(&mut self) -> Option<Epoch> {
+        let area = self.area.as_mut()?;
+        if !area.is_allocated() {
+            self.space.check_free(AREA_BYTES).ok()?;
+            area.allocate().ok()?;
+        }
+        Some(Epoch(RandomState::new().hash_one(0_u8).to_le_bytes()))
+    }
+
+    /// Commits the pending changes and then `changes` to the tree, with the marker for `epoch`.
+    fn checkpoint<'a, I: Iterator<Item = Change<'a>>>(
+        &mut self,
+        changes: impl Fn() -> I,
+        epoch: Option<Epoch>,
+    ) -> Result<(), Error> {
+        let mut earlier = BTreeMap::from_iter(frame::decode_changes(&self.pending.changes));
+        let mut format = (earlier.remove(marker::KEY)).unwrap_or(self.format.as_deref());
+        for (key, value) in changes() {
+            earlier.remove(key);
+            if key == marker::KEY {
+                format = value;
+            }
+        }
+        let format = format.map(<[u8]>::to_vec);
+        let wrapped = epoch.map(|epoch| marker::wrap(epoch, format.as_deref()));
+        let first = (marker::KEY, wrapped.as_deref().or(format.as_deref()));
+        self.space.write(|| {
+            let earlier = earlier.iter().map(|(key, value)| (*key, *value));
+            let later = changes().filter(|(key, _)| *key != marker::KEY);
+            // The closure shortens the lifetime of the changes.
+            let later = later.map(|(key, value)| -> Change<'_> { (key, value) });
+            [first].into_iter().chain(earlier).chain(later)
+        })?;
+        self.format = format;
+        self.pending = Pending {
+            epoch,
+            ..Pending::default()
+        };
+        Ok(())
+    }
+
+    /// Empties the journal and removes the marker, so that earlier releases can open the store. An
+    /// error loses nothing.
+    pub(crate) fn close(mut self) -> Result<(), Error> {
+        let stored = self.space.get(marker::KEY)?;
+        let (epoch, format) = marker::unwrap(stored.as_deref());
+        if epoch.is_none() {
+            return Ok(());
+        }
+        if epoch != self.pending.epoch {
+            // A checkpoint has taken effect despite its error. The pending changes would undo a part.
+            self.pending = Pending::default();
+            self.format = format.map(<[u8]>::to_vec);
+        }
+        self.checkpoint(std::iter::empty, None)
+    }
+}
