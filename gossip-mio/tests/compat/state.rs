@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::ops::RangeInclusive;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -92,10 +92,49 @@ fn state_directories_that_the_release_writes_now_open() {
     for format in formats(&released_version()) {
         for shutdown in [Shutdown::Closed, Shutdown::Killed] {
             let archive = into.join(shutdown.archive(format));
-            write(&released_agent(), format, shutdown, &archive);
+            let is_capable = has_capabilities(&released_version());
+            write(&released_agent(), (format, is_capable), shutdown, &archive);
             check(&archive, format);
         }
     }
+}
+
+/// The directory of a killed agent, whose latest writes are only in the journal of its store.
+fn journal_fixture() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compat/killed-format-4.tar.gz")
+}
+
+/// Format 4 is only a marker, so the records have format 3.
+#[test]
+fn a_store_whose_journal_is_in_use_opens_with_all_its_contents() {
+    check(&journal_fixture(), 3);
+}
+
+#[test]
+#[ignore = "needs the agent of a release: run .ci/compat"]
+fn the_release_refuses_a_journal_until_the_current_agent_has_stopped_cleanly() {
+    let dir = tempfile::tempdir().unwrap();
+    let (dir, args) = (dir.path(), ["--state", "state"]);
+    let mut agent = Agent::start(&current_agent(), dir, "a", &args);
+    for value in ["first", "last"] {
+        let put = json!({ "key": "key", "value": value });
+        agent.control.post("/v1/put", &put);
+    }
+    agent.kill();
+    let mut dump = command(&released_agent(), dir);
+    let refused = dump
+        .args(["store", "dump", "state/a.redb"])
+        .output()
+        .unwrap();
+    let error = String::from_utf8_lossy(&refused.stderr);
+    assert!(
+        !refused.status.success() && error.contains("format 4"),
+        "{refused:?}"
+    );
+
+    Agent::start(&current_agent(), dir, "a", &args).stop();
+    let agent = Agent::start(&released_agent(), dir, "a", &args);
+    assert_eq!(agent.control.entries("key")[0]["value"], "last");
 }
 
 /// The keys with a single value and no TTL.
@@ -135,7 +174,7 @@ fn key(text: &str) -> Key {
 }
 
 /// Has `program` write a state directory with every kind of record, and packs it.
-fn write(program: &Path, format: u8, shutdown: Shutdown, archive: &Path) {
+fn write(program: &Path, (format, is_capable): (u8, bool), shutdown: Shutdown, archive: &Path) {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     let mut a = Agent::start(
@@ -161,7 +200,6 @@ fn write(program: &Path, format: u8, shutdown: Shutdown, archive: &Path) {
     config.seeds = vec![a.address.clone()];
     let (c, _events) = gossip_mio::spawn(config).unwrap();
     a.wait_for_member("c", "up");
-    let is_capable = has_capabilities(&released_version());
     for (agent, by) in [(&b, 50), (&a, -8)] {
         if is_capable {
             let add = json!({ "key": "counter", "by": by });
