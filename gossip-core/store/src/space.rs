@@ -11,6 +11,7 @@ use std::io::ErrorKind;
 
 use redb::{CompactionMode, Error};
 
+use crate::creation::PAGE_SIZE;
 use crate::database::{Change, Database, Usage};
 use crate::reserve::Reserve;
 
@@ -49,7 +50,7 @@ pub(crate) struct Space {
     is_squeezed: bool,
 }
 
-fn is_full(error: &Error) -> bool {
+pub(crate) fn is_full(error: &Error) -> bool {
     let is_full = |kind| matches!(kind, ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
     matches!(error, Error::Io(error) if is_full(error.kind()))
 }
@@ -57,6 +58,14 @@ fn is_full(error: &Error) -> bool {
 /// A store works without a reserve, for example on a file system that cannot allocate one.
 fn ignore_unless_full(result: Result<(), Error>) -> Result<(), Error> {
     result.or_else(|error| if is_full(&error) { Err(error) } else { Ok(()) })
+}
+
+fn needed_reserve(usage: Usage, deferred: u64) -> u64 {
+    // A page is a power of two long. Any change may copy the largest, and so may compaction.
+    let pages = usage.key_bytes + (usage.max_record + PAGE_HEADER_BYTES).next_power_of_two();
+    // Deferred changes have to be stored, and then deleted.
+    let pages = pages + 2 * deferred;
+    (pages * RESERVE_FACTOR).next_multiple_of(RESERVE_STEP) + RESERVE_STEP
 }
 
 fn to_u64(bytes: usize) -> u64 {
@@ -86,7 +95,15 @@ impl Space {
 
     /// The value of a key in the tree.
     pub(crate) fn get(&mut self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
-        self.database.get(key)
+        let value = self.database.get(key);
+        if !value.as_ref().is_err_and(is_full) {
+            return value;
+        }
+        // Reopening after a failed write may need space.
+        self.resize(0)?;
+        let value = self.database.get(key);
+        self.refill();
+        value
     }
 
     /// By how many bytes changes to distinct keys would shrink the records.
@@ -201,22 +218,23 @@ impl Space {
         compacted
     }
 
-    /// Fits the reserve to the records. If the disk is full, the next write finds out.
+    /// Fits the reserve to the records. On a full disk it takes what there is, before another program
+    /// does, and the next write finds out.
     fn refill(&mut self) {
         let usage = self.database.usage();
-        if self.reserve_for(usage, self.deferred).is_err() {
-            // A failed write has moved the share of the deferred changes into the file.
-            let _ = self.reserve_for(usage, 0);
+        if self.reserve_for(usage, self.deferred).is_ok() {
+            return;
+        }
+        let mut step = needed_reserve(usage, self.deferred).saturating_sub(self.reserved);
+        while step >= PAGE_SIZE {
+            step = step.div_ceil(2);
+            let _ = self.resize((self.reserved + step) / PAGE_SIZE * PAGE_SIZE);
         }
     }
 
     /// Sizes the reserve so that all keys could be deleted. Fails only if the disk is full.
     fn reserve_for(&mut self, usage: Usage, deferred: u64) -> Result<(), Error> {
-        // A page is a power of two long. Any change may copy the largest, and so may compaction.
-        let pages = usage.key_bytes + (usage.max_record + PAGE_HEADER_BYTES).next_power_of_two();
-        // Deferred changes have to be stored, and then deleted.
-        let pages = pages + 2 * deferred;
-        let needed = (pages * RESERVE_FACTOR).next_multiple_of(RESERVE_STEP) + RESERVE_STEP;
+        let needed = needed_reserve(usage, deferred);
         ignore_unless_full(self.resize(self.reserved.clamp(needed, needed + RESERVE_STEP)))
     }
 

@@ -71,13 +71,16 @@ impl Area {
         let area = self.read()?;
         // Frames begin at offset 0 and end before the last sector, whose content shows that the
         // area has been filled. Without that, no epoch has begun, and nothing needs to stay.
-        if area.get(FAR_SEAL_OFFSET) != Some(&MAGIC) {
+        let mut last_sector = area.get(FAR_SEAL_OFFSET..).unwrap_or_default();
+        if last_sector.first() != Some(&MAGIC) {
+            last_sector = &[MAGIC; SECTOR_BYTES];
             // A larger write could get one large folio in the page cache, which any frame would dirty.
             for page in (0..AREA_BYTES).step_by(PAGE_BYTES) {
                 self.write(page, &[MAGIC; PAGE_BYTES])?;
             }
         }
-        // An earlier process may have ended before this sync.
+        // After a failed sync, the page cache may hold a last sector that the disk lacks.
+        self.write(FAR_SEAL_OFFSET, last_sector)?;
         self.backend.sync_data()?;
         self.is_allocated = true;
         Ok(())

@@ -28,10 +28,13 @@ use crate::backend::{Overlay, Shared};
 use crate::database::{Change, Database, Record};
 use crate::loaded::Loaded;
 use crate::reserve::Reserve;
-use crate::space::Space;
+use crate::space::{Space, is_full};
 
 /// A larger batch goes straight to the tree, because it would soon be written a second time.
 const MAX_FRAME_BYTES: usize = AREA_BYTES / 4;
+
+/// The changes per commit on a full disk. The minimum reserve holds a copy of their pages.
+const DRAINED_CHANGES: usize = 16;
 
 /// The changes that are in the journal, but not in the tree.
 #[derive(Debug, Default)]
@@ -184,6 +187,51 @@ impl Journaled {
         changes: impl Fn() -> I,
         epoch: Option<Epoch>,
     ) -> Result<(), Error> {
+        match self.commit(&changes, epoch) {
+            Err(error) if is_full(&error) && !self.pending.changes.is_empty() => {
+                self.drain()?;
+                self.commit(&changes, epoch)
+            }
+            result => result,
+        }
+    }
+
+    /// Moves the pending changes to the tree in small commits. Each change may copy a page, and a full
+    /// disk may not hold all of those at once. The epoch stays, so a restart replays every frame.
+    fn drain(&mut self) -> Result<(), Error> {
+        self.reread_marker()?;
+        let mut changes = BTreeMap::from_iter(frame::decode_changes(&self.pending.changes));
+        let format = (changes.remove(marker::KEY)).unwrap_or(self.format.as_deref());
+        let format = format.map(<[u8]>::to_vec);
+        for part in Vec::from_iter(changes).chunks(DRAINED_CHANGES) {
+            self.space.write(|| part.iter().copied())?;
+            self.space.set_deferred(self.pending.changes.len());
+        }
+        (self.format, self.pending.changes) = (format, Vec::new());
+        self.space.set_deferred(0);
+        Ok(())
+    }
+
+    /// Drops the pending changes if a checkpoint has taken effect despite its error. They would undo a
+    /// part of its batch.
+    fn reread_marker(&mut self) -> Result<(), Error> {
+        let stored = self.space.get(marker::KEY)?;
+        let (epoch, format) = marker::unwrap(stored.as_deref());
+        if epoch != self.pending.epoch {
+            self.format = format.map(<[u8]>::to_vec);
+            self.pending = Pending {
+                epoch,
+                ..Pending::default()
+            };
+        }
+        Ok(())
+    }
+
+    fn commit<'a, I: Iterator<Item = Change<'a>>>(
+        &mut self,
+        changes: &impl Fn() -> I,
+        epoch: Option<Epoch>,
+    ) -> Result<(), Error> {
         let mut earlier = BTreeMap::from_iter(frame::decode_changes(&self.pending.changes));
         let mut format = (earlier.remove(marker::KEY)).unwrap_or(self.format.as_deref());
         for (key, value) in changes() {
@@ -213,16 +261,10 @@ impl Journaled {
     /// Empties the journal and removes the marker, so that earlier releases can open the store. An
     /// error loses nothing.
     pub(crate) fn close(mut self) -> Result<(), Error> {
-        let stored = self.space.get(marker::KEY)?;
-        let (epoch, format) = marker::unwrap(stored.as_deref());
-        if epoch.is_none() {
-            return Ok(());
+        self.reread_marker()?;
+        match self.pending.epoch {
+            Some(_) => self.checkpoint(std::iter::empty, None),
+            None => Ok(()),
         }
-        if epoch != self.pending.epoch {
-            // A checkpoint has taken effect despite its error. The pending changes would undo a part.
-            self.pending = Pending::default();
-            self.format = format.map(<[u8]>::to_vec);
-        }
-        self.checkpoint(std::iter::empty, None)
     }
 }

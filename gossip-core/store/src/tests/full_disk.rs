@@ -170,6 +170,68 @@ fn deleting_frees_a_disk_that_another_program_fills_while_the_journal_holds_writ
     }
 }
 
+/// The journal removes a small record from every page, which takes far more space than its frames.
+fn with_scattered_changes(pages: usize) -> Writer {
+    let mut writer = Writer::open(Disk::default());
+    for page in 0..pages {
+        writer.put(2 * page..2 * page + 1, 3700);
+        writer.put(2 * page + 1..2 * page + 2, 1);
+    }
+    assert!(writer.commit());
+    writer.pending = (0..pages).map(|it| (version(2 * it + 1), None)).collect();
+    assert!(writer.commit());
+    writer.disk.exhaust();
+    writer
+}
+
+#[test]
+#[ignore = "long"]
+fn a_full_disk_takes_a_checkpoint_that_changes_every_page() {
+    let mut writer = with_scattered_changes(950);
+    writer.put(5000..5001, 2 * MIB);
+    assert!(!writer.commit());
+    writer.pending.clear();
+    writer.delete(0..1, 60);
+    assert!(writer.commit());
+    writer.store.close().unwrap();
+    with_scattered_changes(950).store.close().unwrap();
+}
+
+#[test]
+#[ignore = "long"]
+fn a_crash_during_a_checkpoint_in_several_commits_loses_nothing() {
+    let mut rng = ChaCha8Rng::seed_from_u64(1);
+    let full = with_scattered_changes(600);
+    for operations in (0..).step_by(97) {
+        let writer = Writer::open(full.disk.after_kill());
+        writer.disk.fail_after(Some(operations));
+        let is_closed = writer.store.close().is_ok();
+        let next = Writer::open(writer.disk.after_power_loss(&mut rng));
+        assert!(next.stored == full.stored, "after {operations}");
+        if is_closed {
+            return assert!(writer.disk.cost().0 > full.disk.cost().0 + 50);
+        }
+    }
+}
+
+#[test]
+fn a_store_keeps_as_much_of_its_reserve_as_fits() {
+    let mut writer = Writer::open(Disk::default());
+    writer.put(0..900, 100);
+    assert!(writer.commit());
+    writer.disk.exhaust();
+    for number in 0..20 {
+        // Another program takes whatever becomes free. A large value forces a checkpoint.
+        writer.put(5000..5001, MIB);
+        assert!(!writer.commit());
+        writer.pending.clear();
+        writer.disk.exhaust();
+        writer.delete(number * 40..number * 40 + 40, 160);
+        assert!(writer.commit(), "delete {number}");
+        writer.disk.exhaust();
+    }
+}
+
 #[test]
 fn deleting_shrinks_the_file_of_a_running_store() {
     let mut writer = Writer::open(Disk::default());
