@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use conformance::scenario::{Backlog, BacklogCause, Clock, Setup};
 use conformance::sim::network::Bandwidth;
-use conformance::testkit::{Cluster, MILLI, SECOND};
+use conformance::testkit::{Cluster, MILLI, SECOND, host};
 
 use super::draws::{check, each_draw, usually};
 use super::figure;
@@ -170,6 +170,48 @@ fn newcomers_that_get_no_flow_do_not_collapse_the_link_of_their_seed() {
     let times = Vec::from_iter(times);
     // A collapse lasts a minute or more.
     assert!(times.iter().all(|it| *it <= 40 * SECOND), "{times:.1?}");
+}
+
+/// Eight of the slow ones hold all flows, and the others lose chunks on their own links.
+#[test]
+#[ignore = "long"]
+fn a_fast_newcomer_does_not_wait_for_slow_ones_that_get_no_flow() {
+    usually(|| {
+        let options = Cluster::of(1).spare(12).seeds([0]);
+        let mut cluster = options.datacenters(&[1; 13]).form();
+        (0..KEYS).for_each(|it| cluster.put(0, &format!("k{it}"), vec![0; 2000]));
+        for slow in 1..12 {
+            cluster.set_bandwidth(slow, Bandwidth::symmetric(64_000).with_queue(100 * MILLI));
+            cluster.start(slow);
+        }
+        cluster.pass(3 * SECOND);
+        cluster.start(12);
+        let time = cluster.until(120 * SECOND, |it| has_all(it, 12));
+        check(time <= 3 * SECOND, format_args!("{time:?}"))
+    });
+}
+
+/// Through a chain of slow replicas, the lag would be a multiple of one replica's own.
+#[test]
+#[ignore = "long"]
+fn slow_replicas_of_an_idle_link_fetch_from_the_writer() {
+    usually(|| {
+        let mut cluster = Cluster::of(5).form();
+        let link = Bandwidth::symmetric(64_000).with_queue(200 * MILLI);
+        (1..5).for_each(|it| cluster.set_bandwidth(it, link));
+        let rewrite = |cluster: &mut Cluster, seconds| {
+            for number in 0..seconds * 100 {
+                cluster.put(0, &format!("k{}", number % 200), [0; 900]);
+                cluster.pass(10 * MILLI);
+            }
+            let sent = |it| cluster.world.host(host(it)).traffic().bytes_out;
+            (sent(0), (1..5).map(sent).sum::<u64>())
+        };
+        let (before, after) = (rewrite(&mut cluster, 40), rewrite(&mut cluster, 30));
+        let (by_writer, by_replicas) = (after.0 - before.0, after.1 - before.1);
+        let case = format!("{by_writer} bytes by the writer, {by_replicas} by the replicas");
+        check(by_replicas * 3 < by_writer, case)
+    });
 }
 
 /// Node 0 writes at `percent` of its uplink for `seconds`. Returns the maximum lag of a reader.

@@ -21,6 +21,7 @@ use crate::model::replica::{
 use crate::protocol::shared_map::confirm::hand_over::Share;
 use crate::protocol::shared_map::confirm::routing::{is_vector_request, leaving_mark};
 use crate::protocol::shared_map::machine::SharedMap;
+use crate::protocol::shared_map::uplink::WindowRequest;
 use crate::wire::datagram::{Encoder, Items};
 use crate::wire::message::{Item, MapSummary, ModeTag};
 
@@ -271,9 +272,6 @@ impl SharedMap {
             // A peer that fetches an offer requests no batches, so lost chunks are its only signal.
             self.push_budget.on_congestion(env.now);
         }
-        if pull.session != 0 && reply.resumed != Some(true) {
-            self.uplink.on_lost_window(env, peer.origin.id);
-        }
         let is_request = matches!(window, Window::Adaptive(_));
         let is_new_request = is_request && pull.session == 0 && pull.ask != Ask::Nothing;
         if is_new_request && self.takes_turns(peer) && self.map.is_busy() {
@@ -298,9 +296,15 @@ impl SharedMap {
                 }
             };
             let session = (peer.origin, number);
+            let request = WindowRequest {
+                peer: peer.origin.id,
+                chunks: window,
+                // A session is evicted if too many peers fetch at once.
+                has_loss: pull.session != 0 && reply.resumed != Some(true),
+            };
             if !self.send_batches(env, effects, peer, number, pull, window)
                 && !peer.is_outdated
-                && let left @ 1.. = self.admit_delta(env, effects, (peer, number), pull, window)
+                && let left @ 1.. = self.admit_delta(env, effects, (peer, number), pull, request)
             {
                 let to = peer.receiver();
                 effects.send(Outgoing::Map(MapOutgoing::Chunks { to, session, left }));

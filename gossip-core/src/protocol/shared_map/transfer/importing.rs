@@ -67,6 +67,10 @@ impl SharedMap {
         // An importer that lags itself is passed by the trials, which need its notices.
         if forwards_slowly(env, members, to, began) && self.is_current(env) {
             self.imports.on_slow_peer(env, to);
+            // A member that waits for its turn falls behind as well.
+            if let Some(waiting) = self.uplink.uploads.waits_for_bandwidth() {
+                self.imports.on_slow_peer(env, waiting);
+            }
         }
     }
 

@@ -9,7 +9,7 @@ use crate::context::{Effects, Env, MapOutgoing, Members, Outgoing, Receiver};
 use crate::model::replica::{Ask, Pull, Wanted};
 use crate::protocol::flow::FlowDelta;
 use crate::protocol::shared_map::machine::SharedMap;
-use crate::protocol::shared_map::uplink::{LONG_DELTA_BYTES, SIZE_RATIO};
+use crate::protocol::shared_map::uplink::{LONG_DELTA_BYTES, SIZE_RATIO, WindowRequest};
 use crate::wire::message::Turn;
 
 fn send(effects: &mut Effects, to: NodeId, turn: Turn) {
@@ -23,7 +23,7 @@ const fn is_advanced(sent: usize, left: usize) -> bool {
 
 /// The source.
 impl SharedMap {
-    /// Returns how many of `window` chunks of a session may be sent now. If that is none, the
+    /// Returns how many of the requested chunks of a session may be sent now. If that is none, the
     /// request is deferred.
     pub(super) fn admit_delta(
         &mut self,
@@ -31,8 +31,9 @@ impl SharedMap {
         effects: &mut Effects,
         (peer, number): (Peer, u32),
         pull: &Pull,
-        window: u32,
+        request: WindowRequest,
     ) -> u32 {
+        let window = request.chunks;
         if !peer.can_wait || self.hand_over.has_begun() {
             return window;
         }
@@ -48,18 +49,17 @@ impl SharedMap {
             }
             return window;
         }
-        let has_transport = self.uplink.admit_transport(env, peer.origin.id, window);
+        let uploads = &self.uplink.uploads;
+        let is_exempt = is_advanced(size.sent, size.left)
+            || uploads.may_overtake(env.now, size.left)
+            || uploads.has_passed(env.now, peer.origin);
         // The link between two datacenters is not this node's own, so trials cannot judge it.
-        if has_transport && !peer.is_local {
-            return window;
-        }
-        let uploads = &mut self.uplink.uploads;
-        let is_exempt =
-            is_advanced(size.sent, size.left) || uploads.may_overtake(env.now, size.left);
-        if has_transport && (is_exempt || uploads.admits(env.now, size.left)) {
+        let has_turn = !peer.is_local || is_exempt || uploads.admits(env.now, size.left);
+        if has_turn && let window @ 1.. = self.uplink.limit_window(env, request, size.sent) {
+            let uploads = &mut self.uplink.uploads;
             // A digest draws a single chunk, which its sender may not continue.
             match is_exempt {
-                _ if window == 1 => {}
+                _ if window == 1 || !peer.is_local => {}
                 true => uploads.accept(env, peer.origin, size.left),
                 false => uploads.begin(env, peer.origin, size.left),
             }
@@ -131,7 +131,7 @@ impl SharedMap {
         if self.hand_over.has_begun() {
             self.uplink.uploads.clear();
         }
-        for peer in self.uplink.uploads.review(env) {
+        for peer in self.uplink.review_uploads(env) {
             let size = self.sending.sessions.streamed_size(&self.map, peer);
             if size.left <= LONG_DELTA_BYTES || is_advanced(size.sent, size.left) {
                 self.uplink.uploads.accept(env, peer, size.left);

@@ -15,13 +15,17 @@ mod window_loss;
 
 use core::time::Duration;
 
+use smallvec::SmallVec;
+
 use breaker::{PushBreaker, RttSample};
 use overload::Overload;
 use uploads::Uploads;
 pub(super) use uploads::{LONG_DELTA_BYTES, SIZE_RATIO};
 use window_loss::WindowLoss;
+pub(super) use window_loss::WindowRequest;
 
 use crate::base::identity::NodeId;
+use crate::base::origin::Origin;
 use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members};
 
@@ -62,8 +66,7 @@ impl Uplink {
 
     /// Whether another long delta may begin.
     pub(super) fn has_capacity(&self, now: Instant) -> bool {
-        let has_flow = self.uploads.has_free_flow() || !self.window_loss.is_shared(now);
-        self.uploads.has_capacity(now) && has_flow && !self.is_out_of_flows(now)
+        self.uploads.has_capacity(now) && !self.is_out_of_flows(now)
     }
 
     /// Whether a further delta would have to go without a flow, and so without congestion control,
@@ -141,20 +144,24 @@ impl Uplink {
         self.current_until = env.now + env.link_intervals(CURRENT_INTERVALS);
     }
 
-    /// Returns whether a peer's long delta gets a flow, or may go without one.
-    pub(super) fn admit_transport(&mut self, env: &Env, peer: NodeId, window: u32) -> bool {
+    /// Returns how many chunks of a long delta may be sent, as far as flows are concerned.
+    pub(super) fn limit_window(&mut self, env: &Env, request: WindowRequest, sent: usize) -> u32 {
         if self.uploads.has_free_flow() {
-            return true;
+            return request.chunks;
         }
-        // A digest draws a single chunk, which must not take the turn.
-        !self.is_out_of_flows(env.now) && (window == 1 || self.window_loss.admit(env, peer))
+        if self.is_out_of_flows(env.now) {
+            return 0;
+        }
+        self.window_loss.admit(env, request, sent)
     }
 
-    /// Handles a request that shows the loss of chunks that were sent without a flow.
-    pub(super) fn on_lost_window(&mut self, env: &Env, peer: NodeId) {
-        if !self.uploads.has_free_flow() {
-            self.window_loss.on_loss(env, peer);
+    /// Returns the peers whose uploads a trial has dismissed.
+    pub(super) fn review_uploads(&mut self, env: &Env) -> SmallVec<[Origin; 8]> {
+        // The pushes in the queue of a stream prevent a trial, and also make one unnecessary.
+        if self.is_overloaded(env.now) && !self.uploads.is_near(env) {
+            self.uploads.on_full_link();
         }
+        self.uploads.review(env)
     }
 
     pub(super) fn on_round(&mut self, env: &Env) {

@@ -89,6 +89,8 @@ struct Upload {
     is_steady: bool,
     /// Whether its flow has yet to claim the bandwidth that a trial has freed.
     may_claim: bool,
+    /// Whether a trial has held it, or an upload that it continues.
+    is_tried: bool,
 }
 
 impl Upload {
@@ -119,6 +121,8 @@ pub(crate) struct Uploads {
     next_trial: Instant,
     /// The number of flows that carry a delta of any size.
     streams: u32,
+    /// The peers whose uploads have outlasted a trial, and until when their next one needs none.
+    passed: Bounded<(Origin, Instant), MAX_UPLOADS>,
     /// The peers whose requests were deferred. Oldest first.
     waiting: Bounded<NodeId, MAX_WAITING>,
 }
@@ -177,6 +181,13 @@ impl Uploads {
         (self.list.iter()).any(|it| is_longer(it) && !it.is_silent(now))
     }
 
+    /// Whether a peer's next delta needs no trial. A slow replica fetches one after another, and would
+    /// turn to a lagging source if each were held.
+    pub(crate) fn has_passed(&self, now: Instant, peer: Origin) -> bool {
+        let mut passed = self.passed.iter();
+        self.capacity.is_none() && passed.any(|(it, until)| *it == peer && now < *until)
+    }
+
     /// Whether peers wait, or the uploads fill the link.
     pub(super) fn is_contended(&self, now: Instant) -> bool {
         self.has_waiting() || self.is_filled_by(now, |_| true)
@@ -213,6 +224,11 @@ impl Uploads {
     )]
     pub(super) fn bytes_in(&self, time: Duration) -> usize {
         (self.rate_of(|stage| stage != Stage::Held) * time.as_secs_f64()) as usize
+    }
+
+    /// Whether a trial is possible. On a long path, a receiver would take the pause for a stall.
+    pub(super) fn is_near(&self, env: &Env) -> bool {
+        self.min_rtt().saturating_mul(PERIOD_RTTS) <= env.link_intervals(1)
     }
 
     /// A later flow measures its base RTT through the queue of the earlier ones.
@@ -253,6 +269,7 @@ impl Uploads {
             (self.period_began, self.rate) = (env.now, 0.0);
         }
         self.waiting.retain(|id| *id != peer.id);
+        let is_tried = self.has_passed(env.now, peer);
         self.list.push(Upload {
             peer,
             stage,
@@ -265,6 +282,7 @@ impl Uploads {
             peak_rate: 0.0,
             is_steady: false,
             may_claim: false,
+            is_tried,
         });
     }
 
@@ -320,7 +338,12 @@ impl Uploads {
 
     /// Ends an upload. Returns whether there was one.
     pub(crate) fn end(&mut self, env: &Env, peer: Origin) -> bool {
-        let has_ended = self.list.take_first(|it| it.peer == peer).is_some();
+        let ended = self.list.take_first(|it| it.peer == peer);
+        self.passed.retain(|(other, _)| *other != peer);
+        if ended.is_some_and(|it| it.is_tried) {
+            (self.passed).push((peer, env.now + env.link_intervals(RETRIAL_INTERVALS)));
+        }
+        let has_ended = ended.is_some();
         // Without it, the rates of a trial can no longer be compared.
         if has_ended && self.trial.take().is_some() {
             self.release_held(env, usize::MAX, Stage::New);
@@ -350,9 +373,9 @@ impl Uploads {
         if self.list.is_empty() {
             if self.next_trial <= env.now && self.waiting.is_empty() {
                 // The link may have changed by the next upload.
-                let streams = self.streams;
                 *self = Self {
-                    streams,
+                    streams: self.streams,
+                    passed: mem::take(&mut self.passed),
                     ..Self::default()
                 };
             }
@@ -410,12 +433,10 @@ impl Uploads {
         }
         let running = self.rate_of(|stage| stage == Stage::Accepted);
         let held = self.rate_of(|stage| stage == Stage::New);
-        // On a long path, a receiver would take the pause for a stall.
-        let is_near = self.min_rtt().saturating_mul(PERIOD_RTTS) <= env.link_intervals(1);
-        let is_useful = has_risen(running, running + held) && is_near;
+        let is_useful = has_risen(running, running + held) && self.is_near(env);
         for upload in self.list.iter_mut() {
             match upload.stage {
-                Stage::New if is_useful => upload.stage = Stage::Held,
+                Stage::New if is_useful => (upload.stage, upload.is_tried) = (Stage::Held, true),
                 Stage::New if upload.is_steady => upload.stage = Stage::Accepted,
                 _ => upload.may_claim = is_useful,
             }
@@ -477,6 +498,11 @@ impl Uploads {
     pub(crate) fn add_waiting(&mut self, peer: NodeId) {
         self.waiting.retain(|id| *id != peer);
         self.waiting.push(peer);
+    }
+
+    /// A peer that waits, if the link is known to be full.
+    pub(crate) fn waits_for_bandwidth(&self) -> Option<NodeId> {
+        self.capacity.and(self.waiting.first().copied())
     }
 
     pub(crate) fn has_waiting(&self) -> bool {

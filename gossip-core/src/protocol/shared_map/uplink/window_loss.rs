@@ -1,7 +1,8 @@
 //! Detects that the deltas which have no flow overload this node's own link (rule M6f).
 //!
 //! They have no congestion control, and no trial can hold them. Many of them would starve each other
-//! and the flows, so that no delta ever ends. Once several lose chunks, only one continues.
+//! and the flows, so that no delta ever ends. Once several lose chunks, only one of those continues.
+//! The loss may be on their own links, so a peer that loses nothing is never refused.
 
 use crate::base::identity::NodeId;
 use crate::base::time::Instant;
@@ -9,9 +10,11 @@ use crate::context::Env;
 
 /// The intervals for which the link counts as full after a shared loss.
 const SHARED_LOSS_INTERVALS: u32 = 8;
-
 /// The intervals without a request after which the served peer loses its turn.
 const WINDOW_TURN_INTERVALS: u32 = 2;
+/// The window of the other peers meanwhile, until they have received `PROBED_BYTES`.
+const PROBING_CHUNKS: u32 = 2;
+const PROBED_BYTES: usize = 64 * 1024;
 
 /// See the [module](self).
 #[derive(Debug, Default)]
@@ -23,27 +26,46 @@ pub(super) struct WindowLoss {
     served: Option<(NodeId, Instant)>,
 }
 
-impl WindowLoss {
-    /// Whether several peers have recently lost chunks. One alone may lose them on its own link.
-    pub(super) fn is_shared(&self, now: Instant) -> bool {
-        now < self.shared_until
-    }
+/// A request for chunks that would go without a flow.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WindowRequest {
+    pub(crate) peer: NodeId,
+    pub(crate) chunks: u32,
+    /// Whether it shows that a part of the previous window was lost.
+    pub(crate) has_loss: bool,
+}
 
-    /// Returns whether a peer may be sent a window of chunks.
-    pub(super) fn admit(&mut self, env: &Env, peer: NodeId) -> bool {
+impl WindowLoss {
+    /// Returns how many chunks may be sent to a peer that has received `sent` bytes of its delta.
+    pub(super) fn admit(&mut self, env: &Env, request: WindowRequest, sent: usize) -> u32 {
+        let WindowRequest {
+            peer,
+            chunks,
+            has_loss,
+        } = request;
+        if has_loss {
+            self.on_loss(env, peer);
+        }
         let is_taken = (self.served).is_some_and(|(other, until)| other != peer && env.now < until);
-        if !is_taken {
+        // A digest draws a single chunk, which must not take the turn.
+        if !is_taken && chunks > 1 {
             self.served = Some((peer, env.now + env.link_intervals(WINDOW_TURN_INTERVALS)));
         }
-        !is_taken || !self.is_shared(env.now)
+        if !is_taken || self.shared_until <= env.now {
+            return chunks;
+        }
+        match (sent >= PROBED_BYTES, has_loss) {
+            (false, true) => 0,
+            (false, false) | (true, true) => chunks.min(PROBING_CHUNKS),
+            (true, false) => chunks,
+        }
     }
 
-    pub(super) fn on_loss(&mut self, env: &Env, peer: NodeId) {
+    /// One peer alone may lose chunks on its own link.
+    fn on_loss(&mut self, env: &Env, peer: NodeId) {
         let earlier = self.latest.replace((peer, env.now));
-        let is_shared = earlier
-            .is_some_and(|(other, at)| other != peer && env.now - at < env.link_intervals(1));
-        // The requests of the deferred peers must not prolong their own wait.
-        if is_shared && !self.is_shared(env.now) {
+        let is_other = |(other, at)| other != peer && env.now - at < env.link_intervals(1);
+        if earlier.is_some_and(is_other) {
             self.shared_until = env.now + env.link_intervals(SHARED_LOSS_INTERVALS);
         }
     }
