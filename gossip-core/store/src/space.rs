@@ -210,7 +210,7 @@ impl Space {
 
     /// Compacts the file with the help of the reserve. It only moves pages towards the start,
     /// because packing them may grow the file first.
-    fn squeeze(&mut self) -> Result<(), Error> {
+    pub(crate) fn squeeze(&mut self) -> Result<(), Error> {
         self.is_squeezed = true;
         self.resize(0)?;
         let compacted = self.database.shrink(CompactionMode::Balanced);

@@ -86,6 +86,15 @@ impl Area {
         Ok(())
     }
 
+    /// Makes everything durable that a read returns.
+    pub(super) fn rewrite(&self) -> Result<(), BackendError> {
+        let area = self.read()?;
+        for (offset, page) in (0..).step_by(PAGE_BYTES).zip(area.chunks(PAGE_BYTES)) {
+            self.write(offset, page)?;
+        }
+        self.backend.sync_data()
+    }
+
     /// Durably appends a frame that [fits](Tail::fits). After an error, it may or may not be durable.
     pub(super) fn append(&self, tail: Tail, changes: &[u8]) -> Result<Tail, BackendError> {
         let Tail { epoch, offset } = tail;

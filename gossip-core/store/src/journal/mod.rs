@@ -200,6 +200,16 @@ impl Journaled {
     /// disk may not hold all of those at once. The epoch stays, so a restart replays every frame.
     fn drain(&mut self) -> Result<(), Error> {
         self.reread_marker()?;
+        if let Some(area) = &self.area {
+            // A frame whose sync had failed may have been recovered from the page cache alone.
+            match area.rewrite().map_err(Error::from) {
+                // A copy-on-write file system must still be able to delete.
+                Err(error) if is_full(&error) => {}
+                result => result?,
+            }
+        }
+        // The failed commit has left the reserve in unused pages. The next write reports an error.
+        let _ = self.space.squeeze();
         let mut changes = BTreeMap::from_iter(frame::decode_changes(&self.pending.changes));
         let format = (changes.remove(marker::KEY)).unwrap_or(self.format.as_deref());
         let format = format.map(<[u8]>::to_vec);

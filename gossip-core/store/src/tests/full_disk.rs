@@ -178,7 +178,12 @@ fn with_scattered_changes(pages: usize) -> Writer {
         writer.put(2 * page + 1..2 * page + 2, 1);
     }
     assert!(writer.commit());
-    writer.pending = (0..pages).map(|it| (version(2 * it + 1), None)).collect();
+    writer.store.close().unwrap();
+    let mut writer = Writer::open(writer.disk.after_kill());
+    assert!(writer.commit());
+    for page in 0..pages {
+        writer.delete(2 * page + 1..2 * page + 2, 1);
+    }
     assert!(writer.commit());
     writer.disk.exhaust();
     writer
