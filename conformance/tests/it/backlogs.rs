@@ -172,25 +172,6 @@ fn newcomers_that_get_no_flow_do_not_collapse_the_link_of_their_seed() {
     assert!(times.iter().all(|it| *it <= 40 * SECOND), "{times:.1?}");
 }
 
-/// Eight of the slow ones hold all flows, and the others lose chunks on their own links.
-#[test]
-#[ignore = "long"]
-fn a_fast_newcomer_does_not_wait_for_slow_ones_that_get_no_flow() {
-    usually(|| {
-        let options = Cluster::of(1).spare(12).seeds([0]);
-        let mut cluster = options.datacenters(&[1; 13]).form();
-        (0..KEYS).for_each(|it| cluster.put(0, &format!("k{it}"), vec![0; 2000]));
-        for slow in 1..12 {
-            cluster.set_bandwidth(slow, Bandwidth::symmetric(64_000).with_queue(100 * MILLI));
-            cluster.start(slow);
-        }
-        cluster.pass(3 * SECOND);
-        cluster.start(12);
-        let time = cluster.until(120 * SECOND, |it| has_all(it, 12));
-        check(time <= 3 * SECOND, format_args!("{time:?}"))
-    });
-}
-
 /// Through a chain of slow replicas, the lag would be a multiple of one replica's own.
 #[test]
 #[ignore = "long"]

@@ -131,7 +131,7 @@ impl SharedMap {
         if self.hand_over.has_begun() {
             self.uplink.uploads.clear();
         }
-        for peer in self.uplink.review_uploads(env) {
+        for peer in self.uplink.uploads.review(env) {
             let size = self.sending.sessions.streamed_size(&self.map, peer);
             if size.left <= LONG_DELTA_BYTES || is_advanced(size.sent, size.left) {
                 self.uplink.uploads.accept(env, peer, size.left);

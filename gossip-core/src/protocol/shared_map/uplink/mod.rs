@@ -15,8 +15,6 @@ mod window_loss;
 
 use core::time::Duration;
 
-use smallvec::SmallVec;
-
 use breaker::{PushBreaker, RttSample};
 use overload::Overload;
 use uploads::Uploads;
@@ -25,7 +23,6 @@ use window_loss::WindowLoss;
 pub(super) use window_loss::WindowRequest;
 
 use crate::base::identity::NodeId;
-use crate::base::origin::Origin;
 use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members};
 
@@ -129,7 +126,7 @@ impl Uplink {
     /// Handles the loss of a delta's chunk. During an overload, that loss is not random.
     pub(super) fn on_lost_chunk(&mut self, now: Instant) {
         if self.is_overloaded(now) {
-            self.uploads.on_full_link();
+            self.uploads.on_full_link(now);
         }
     }
 
@@ -153,15 +150,6 @@ impl Uplink {
             return 0;
         }
         self.window_loss.admit(env, request, sent)
-    }
-
-    /// Returns the peers whose uploads a trial has dismissed.
-    pub(super) fn review_uploads(&mut self, env: &Env) -> SmallVec<[Origin; 8]> {
-        // The pushes in the queue of a stream prevent a trial, and also make one unnecessary.
-        if self.is_overloaded(env.now) && !self.uploads.is_near(env) {
-            self.uploads.on_full_link();
-        }
-        self.uploads.review(env)
     }
 
     pub(super) fn on_round(&mut self, env: &Env) {

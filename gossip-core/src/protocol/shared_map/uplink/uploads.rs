@@ -48,6 +48,9 @@ const RETRIAL_INTERVALS: u32 = 4;
 /// The intervals after which a peer that is sent steps passes them on to those that wait.
 const UPLOAD_TURN_INTERVALS: u32 = 8;
 
+/// The intervals for which no peer waits after a trial has shown that the receivers are slow.
+const SPARE_INTERVALS: u32 = 16;
+
 /// The intervals after which a silent upload is forgotten. Its flow ends about then (rule J3).
 const SILENT_INTERVALS: u32 = 4;
 
@@ -117,6 +120,8 @@ pub(crate) struct Uploads {
     trial: Option<Trial>,
     /// The rate at which a trial has found the link full.
     capacity: Option<f64>,
+    /// Until when the link counts as having spare capacity, because a trial has sped no upload up.
+    spare_until: Instant,
     /// When a further upload is tried although the link is full.
     next_trial: Instant,
     /// The number of flows that carry a delta of any size.
@@ -158,6 +163,9 @@ impl Uploads {
 
     /// Whether another long delta of any size may begin.
     pub(crate) fn has_capacity(&self, now: Instant) -> bool {
+        if now < self.spare_until {
+            return true;
+        }
         if self.trial.is_some() {
             return false;
         }
@@ -227,7 +235,7 @@ impl Uploads {
     }
 
     /// Whether a trial is possible. On a long path, a receiver would take the pause for a stall.
-    pub(super) fn is_near(&self, env: &Env) -> bool {
+    fn is_near(&self, env: &Env) -> bool {
         self.min_rtt().saturating_mul(PERIOD_RTTS) <= env.link_intervals(1)
     }
 
@@ -287,9 +295,9 @@ impl Uploads {
     }
 
     /// Takes the current rate as the capacity, because other evidence shows that the link is full.
-    pub(super) fn on_full_link(&mut self) {
+    pub(super) fn on_full_link(&mut self, now: Instant) {
         // A single receiver may lose chunks on its own link.
-        if self.list.len() > 1 && self.rate > 0.0 {
+        if self.list.len() > 1 && self.rate > 0.0 && self.spare_until <= now {
             self.capacity = Some(self.capacity.map_or(self.rate, |it| it.max(self.rate)));
         }
     }
@@ -455,6 +463,7 @@ impl Uploads {
         // The others have taken over the bandwidth of the held uploads, and fill the link alone.
         if has_gained && !has_risen(self.rate, trial.total) {
             self.capacity = Some(trial.total.max(self.rate));
+            self.spare_until = env.now;
             self.next_trial = env.now + env.link_intervals(RETRIAL_INTERVALS);
             let dismissed = self.list.take_all(|it| it.stage == Stage::Held);
             return dismissed.map(|it| it.peer).collect();
@@ -470,6 +479,8 @@ impl Uploads {
             let count = if has_risen(running, self.rate) {
                 1
             } else {
+                self.capacity = None;
+                self.spare_until = env.now + env.link_intervals(SPARE_INTERVALS);
                 count.div_ceil(2)
             };
             self.release_held(env, count, Stage::Accepted);
