@@ -86,6 +86,7 @@ struct Reader {
 /// The bytes of a replica's deltas in progress, since it last read a new value.
 #[derive(Default)]
 struct Transit {
+    latest: u64,
     max: u64,
     /// What remained when a delta was last dropped.
     remainder: u64,
@@ -95,7 +96,8 @@ impl Transit {
     /// Returns whether the deltas have grown. The sum falls when a second source is dropped after
     /// its trial (rule M6i). Growth then counts from the remainder, if that has risen itself.
     fn update(&mut self, bytes: u64) -> bool {
-        if bytes < self.max && bytes > self.remainder && bytes >= self.max / 2 {
+        let has_fallen = bytes < mem::replace(&mut self.latest, bytes);
+        if has_fallen && bytes > self.remainder && bytes >= self.max / 2 {
             (self.max, self.remainder) = (bytes, bytes);
         }
         let has_grown = bytes > self.max;
