@@ -137,6 +137,12 @@ fn the_release_refuses_a_journal_until_the_current_agent_has_stopped_cleanly() {
     assert_eq!(agent.control.entries("key")[0]["value"], "last");
 }
 
+/// Closes the store of agent `a` as a clean stop would, which a rollback requires after a kill.
+pub(crate) fn empty_journal(dir: &Path) {
+    let store = Store::open(dir.join("state/a.redb"), Duration::ZERO).unwrap();
+    assert_eq!(store.close(), None);
+}
+
 /// The keys with a single value and no TTL.
 fn plain_values(format: u8) -> BTreeMap<String, Value> {
     let bulk = (0..BULK_KEYS).map(|n| (format!("bulk/{n:03}"), json!(format!("{n:0100}"))));
