@@ -54,7 +54,7 @@ impl Failure {
         sign: Sign,
     ) {
         self.up_reports.record_heard(env);
-        self.stalls.last_sender = Some(sender.id);
+        self.stalls.record_sender(sender.id);
         if sign != Sign::ProofOfHearing && self.must_prove_hearing(members, sender) {
             match sign {
                 Sign::Pong => effects.confirm_pong(sender.id),

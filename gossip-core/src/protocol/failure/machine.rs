@@ -204,7 +204,7 @@ impl Failure {
     /// answered since. Withheld verdicts count too.
     pub(crate) fn unwitnessed_losses(&self, env: &Env, members: &Members) -> usize {
         let overdue = self.answered_at.map(|at| at + max_gap(env.config.interval));
-        let withheld = self.stalls.withheld.iter();
+        let withheld = self.stalls.withheld().iter();
         let withheld = withheld.filter(|(_, since)| Some(*since) > overdue).count();
         if members.table.down_len() == 0 {
             return withheld;

@@ -12,25 +12,17 @@
 
 use super::machine::Failure;
 use super::observation::{Observation, last_heard};
-use super::stall_state::Stall;
-use super::timing::STEADY_INTERVALS;
+use super::stall_state::PINGS_PER_CHECK;
 use crate::base::identity::NodeId;
-use crate::base::time::{Instant, part};
+use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members};
 use crate::model::member_log::attribute::VOTES;
 use crate::model::member_log::log::Log;
 use crate::model::membership::{MemberState, Record, Reported};
 
-/// The number of intervals for which a vote or a verdict is withheld, without flap damping.
-const WITHHELD_INTERVALS: u32 = 6;
-
 /// The number of further intervals for which a member stays lost without a verdict. Another node
 /// behind the same cut may release its votes a little later, and appears to vouch until then.
 const RELEASE_INTERVALS: u32 = 2;
-
-/// The number of members that a stalled node pings at a time. An answer shows that the network
-/// works, and that only the neighbours have failed.
-const PINGS_PER_CHECK: usize = 20;
 
 impl Failure {
     /// Whether this node hears no member, although it has pinged them.
@@ -41,7 +33,7 @@ impl Failure {
 
     /// Whether a member would be down if this node did not withhold the verdict.
     pub(crate) fn is_verdict_withheld(&self, id: NodeId) -> bool {
-        self.stalls.position(id).is_ok()
+        self.stalls.withheld_since(id).is_some()
     }
 
     /// Whether this node finds an observed member silent, but has not voted against it yet.
@@ -53,14 +45,14 @@ impl Failure {
 
     /// Whether a stall explains the silence of a member that was found to have failed at `since`.
     fn may_withhold(&self, env: &Env, members: &Members, id: NodeId, since: Instant) -> bool {
-        let (Some(stall), Some(record)) = (&self.stalls.latest, members.table.get(id)) else {
+        let (Some(stall), Some(record)) = (self.stalls.latest(), members.table.get(id)) else {
             return false;
         };
         !stall.has_expired(env.now)
-            && env.now - since < self.stalls.max_withheld
+            && env.now - since < self.stalls.max_withheld()
             && is_up(record)
             && !self.observation(id).is_some_and(Observation::is_refused)
-            && last_heard(&self.observations, record) < Some(stall.began)
+            && last_heard(&self.observations, record).is_none_or(|at| at < stall.began())
             && !self.votes.has_valid_against(Some(record), env.now)
     }
 
@@ -72,15 +64,11 @@ impl Failure {
         effects: &mut Effects,
         id: NodeId,
     ) -> bool {
-        let position = self.stalls.position(id);
-        let known = position.ok().and_then(|at| self.stalls.withheld.get(at));
-        let since = known.map_or(env.now, |(_, since)| *since);
+        let since = self.stalls.withheld_since(id).unwrap_or(env.now);
         if !self.may_withhold(env, members, id, since) {
             return false;
         }
-        if let Err(at) = position {
-            self.stalls.withheld.insert(at, (id, since));
-            self.stalls.start_countdown(env);
+        if self.stalls.withhold(env, id) {
             self.probing.probes.cancel_probe(id);
             effects.stale.deadlines = true;
         }
@@ -91,51 +79,45 @@ impl Failure {
     pub(super) fn is_silent_since_stall(&self, env: &Env, members: &Members, id: NodeId) -> bool {
         let since = || self.evidence(env, members).silent_since(id);
         self.stalls
-            .latest
-            .is_some_and(|it| it.is_confirmed(env) && since() >= Some(it.began))
+            .latest()
+            .is_some_and(|it| it.is_confirmed(env) && since() >= Some(it.began()))
     }
 
     /// Drops the withheld verdicts that have been applied, or whose members are back.
     pub(super) fn review_withheld(&mut self, env: &Env, members: &Members) {
-        let mut withheld = core::mem::take(&mut self.stalls.withheld);
-        withheld.retain(|(id, since)| {
-            let is_unheard = |it| is_up(it) && last_heard(&self.observations, it) < Some(*since);
-            members.table.get(*id).is_some_and(is_unheard)
-                && env.now < *since + self.stalls.max_withheld + env.intervals(RELEASE_INTERVALS)
-                && (self.finds_silent(*id) || self.may_withhold(env, members, *id, *since))
+        self.retain_withheld(|this, id, since| {
+            let is_unheard =
+                |it| is_up(it) && last_heard(&this.observations, it).is_none_or(|at| at < since);
+            members.table.get(id).is_some_and(is_unheard)
+                && env.now < since + this.stalls.max_withheld() + env.intervals(RELEASE_INTERVALS)
+                && (this.finds_silent(id) || this.may_withhold(env, members, id, since))
         });
-        if !withheld.is_empty() {
-            self.stalls.withheld = withheld;
+    }
+
+    fn retain_withheld(&mut self, keeps: impl Fn(&Self, NodeId, Instant) -> bool) {
+        for index in (0..self.stalls.withheld().len()).rev() {
+            if let Some(&(id, since)) = self.stalls.withheld().get(index)
+                && !keeps(self, id, since)
+            {
+                self.stalls.release(index);
+            }
         }
     }
 
     /// Begins a stall if no member was heard for an interval, checks one that lasts, and releases
     /// what has been withheld for long enough.
     pub(super) fn review_stall(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
-        self.stalls.reviewed_at = env.now;
         let others = members.table.iter().filter(|it| it.id() != env.own_id);
         // The silence of an only peer says nothing about the network.
         if self.stall_begins_at(env).is_some_and(|at| at <= env.now)
             && others.filter(|it| is_up(it)).nth(1).is_some()
         {
-            if env.now >= self.stalls.damped_until {
-                self.stalls.flaps = 0;
-            }
-            let doublings = self.stalls.flaps.saturating_sub(1);
-            let delays = self
-                .observations
-                .iter()
-                .map(|it| it.damping_delay(doublings));
-            self.stalls.max_withheld = delays
-                .min()
-                .unwrap_or_default()
-                .max(env.intervals(WITHHELD_INTERVALS));
-            self.stalls.latest = Some(Stall {
-                began: env.now,
-                ended: None,
-                next_check: env.now,
-                pinged: 0,
-                deadline: None,
+            self.stalls.begin(env, |doublings| {
+                let delays = self
+                    .observations
+                    .iter()
+                    .map(|it| it.damping_delay(doublings));
+                delays.min().unwrap_or_default()
             });
         }
         if self.stalls.is_recent()
@@ -145,65 +127,42 @@ impl Failure {
         {
             self.stalls.start_countdown(env);
         }
-        let Some(stall) = &mut self.stalls.latest else {
-            return;
-        };
-        effects.stale.verdicts = true;
-        effects.stale.own_votes = true;
-        match (stall.ended, stall.has_expired(env.now)) {
-            (Some(_), true) => self.stalls.latest = None,
-            (None, false) if stall.next_check <= env.now => {
-                let interval = env.config.interval;
-                let backoff = (env.now - stall.began)
-                    .max(part(interval, 10))
-                    .min(interval);
-                stall.next_check = env.now + self.congestion.rtt().unwrap_or(backoff);
-                ping_sample(env, members, effects, stall.pinged);
-                stall.pinged = stall.pinged.saturating_add(PINGS_PER_CHECK);
-                if let Some(id) = self.stalls.last_sender
-                    && members.table.is_live(id)
-                {
-                    effects.ping(id);
-                }
+        if self.stalls.is_recent() {
+            effects.stale.verdicts = true;
+            effects.stale.own_votes = true;
+        }
+        if let Some(check) = self.stalls.review(env, self.congestion.rtt()) {
+            ping_sample(env, members, effects, check.offset);
+            if let Some(id) = check.last_sender
+                && members.table.is_live(id)
+            {
+                effects.ping(id);
             }
-            _ => {}
         }
     }
 
     /// When a stall begins unless a member is heard first.
     fn stall_begins_at(&self, env: &Env) -> Option<Instant> {
-        let may_begin = self.stalls.ongoing().is_none()
-            && self.observations.iter().any(Observation::is_overdue);
-        may_begin.then(|| self.stalls.heard_at + env.config.interval)
+        if self.observations.iter().any(Observation::is_overdue) {
+            self.stalls.earliest_begin(env)
+        } else {
+            None
+        }
     }
 
     /// When [`Failure::review_stall`] is next due.
     pub(super) fn next_stall_review(&self, env: &Env) -> Option<Instant> {
-        let mut next: Option<Instant> = None;
-        let mut consider = |at: Option<Instant>| {
-            if at > Some(self.stalls.reviewed_at) && (next.is_none() || at < next) {
-                next = at;
-            }
-        };
-        consider(self.stall_begins_at(env));
-        if let Some(stall) = &self.stalls.latest {
-            consider(stall.deadline);
-            consider(stall.ended.is_none().then_some(stall.next_check));
-            let max = self.stalls.max_withheld;
-            for observation in &self.observations {
-                consider(observation.silent_since().map(|since| since + max));
-            }
-            for (_, since) in &self.stalls.withheld {
-                consider(Some(*since + max));
-            }
-        }
-        next
+        let silences = self
+            .observations
+            .iter()
+            .filter_map(Observation::silent_since);
+        self.stalls.next_review(self.stall_begins_at(env), silences)
     }
 
     /// Whether a message from this member would show that a stalled link works again.
     pub(super) fn is_behind_stall(&self, env: &Env, id: NodeId) -> bool {
-        self.stalls.latest.as_ref().is_some_and(|stall| {
-            let is_unheard = |it: &Observation| it.heard() < Some(stall.began);
+        self.stalls.latest().is_some_and(|stall| {
+            let is_unheard = |it: &Observation| it.heard() < Some(stall.began());
             self.finds_silent(id)
                 || stall.is_confirmed(env) && self.observation(id).is_some_and(is_unheard)
         })
@@ -225,7 +184,7 @@ impl Failure {
                     .after(old.frontier())
                     .any(|it| it.key == VOTES && it.value == Some(votes))
         };
-        self.stalls.latest.is_some_and(|it| it.is_confirmed(env))
+        self.stalls.latest().is_some_and(|it| it.is_confirmed(env))
             && self.neighbours.contains(&id)
             && members.table.get(id).is_some_and(is_rewritten)
     }
@@ -234,28 +193,16 @@ impl Failure {
     /// repeats those that are still needed.
     pub(super) fn discard_stalled_probes(&mut self, members: &Members, effects: &mut Effects) {
         self.probing.probes.forget(|id| members.table.is_live(id));
-        let mut withheld = core::mem::take(&mut self.stalls.withheld);
-        withheld.retain(|(id, _)| self.observes_silence(*id));
-        self.stalls.withheld = withheld;
+        self.retain_withheld(|this, id, _| this.observes_silence(id));
         effects.stale.verdicts = true;
     }
 
     /// Records evidence that some member is alive, which ends a stall.
     pub(super) fn on_any_heard(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
-        self.stalls.heard_at = env.now;
-        let Some(stall) = self.stalls.latest.as_mut().filter(|it| it.ended.is_none()) else {
+        let has_ended_stall = self.stalls.on_heard(env);
+        if !has_ended_stall {
             return;
-        };
-        stall.ended = Some(env.now);
-        if stall.has_expired(env.now) {
-            self.stalls.flaps = self.stalls.flaps.saturating_add(1);
         }
-        if env.now - stall.began > env.intervals(WITHHELD_INTERVALS) {
-            self.stalls.damped_until = env.in_intervals(STEADY_INTERVALS);
-        }
-        // Links return one by one, and transports back off in proportion to the outage.
-        stall.expire_by(env.now + (env.now - stall.began).saturating_mul(2));
-        self.stalls.start_countdown(env);
         self.review_stall(env, members, effects);
         effects.stale.deadlines = true;
         for it in &self.observations {

@@ -102,7 +102,7 @@ impl Failure {
     ) {
         let revivable = core::mem::take(&mut self.revivable);
         let mut has_marked_down = false;
-        let withheld = self.stalls.withheld.len();
+        let withheld = self.stalls.withheld().len();
         for (id, verdict) in verdicts {
             match verdict {
                 Verdict::Down if has_just_come_up(env, members, *id) => {}
@@ -120,7 +120,7 @@ impl Failure {
         }
         // When adjacent members die, each verdict puts the next in doubt. Waiting a round for each
         // would take seconds.
-        if has_marked_down || self.stalls.withheld.len() > withheld {
+        if has_marked_down || self.stalls.withheld().len() > withheld {
             for id in self.evidence(env, members).members_that_lost_observers() {
                 self.probe_in_doubt(env, members, effects, id);
             }
@@ -153,7 +153,7 @@ impl Failure {
                 || !table.reaches(env.own_id, it.id())
         };
         let is_cut_off = self.stalls.is_stalled(env)
-            && (self.isolated || !self.stalls.withheld.is_empty() && others().all(is_lost));
+            && (self.isolated || !self.stalls.withheld().is_empty() && others().all(is_lost));
         let is_alone = is_cut_off || table.live_len() <= 1;
         let side = || Loss::latest(others, Duration::MAX).map(|it| it.census.side());
         if is_alone && !self.isolated && (is_cut_off || side() == Some(Side::Alone)) {
@@ -174,7 +174,8 @@ impl Failure {
         effects: &mut Effects,
     ) {
         if self.isolated {
-            for (id, _) in self.stalls.withheld.clone() {
+            let withheld = self.stalls.withheld().to_vec();
+            for (id, _) in withheld {
                 self.mark_down(env, members, effects, id);
             }
             self.review_withheld(env, members);
@@ -184,7 +185,7 @@ impl Failure {
     /// Ends the isolation once the application has forgotten all down members. Their removal by
     /// timeout does not end it, because a partition can last longer.
     pub(crate) fn on_forgotten(&mut self, members: &Members, effects: &mut Effects) {
-        let mut withheld = self.stalls.withheld.iter();
+        let mut withheld = self.stalls.withheld().iter();
         let has_lost =
             members.table.down_len() > 0 || withheld.any(|(id, _)| members.table.is_live(*id));
         if !has_lost && core::mem::take(&mut self.isolated) {
