@@ -74,7 +74,7 @@ impl Census {
 
 /// The members that were marked down last, and those that outlasted them.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Loss {
+pub(crate) struct MemberLoss {
     /// When the last of them was marked down.
     pub(crate) at: Instant,
     /// The members that have left since count as present.
@@ -83,7 +83,7 @@ pub(crate) struct Loss {
     has_met_any: bool,
 }
 
-impl Loss {
+impl MemberLoss {
     /// Finds the latest loss among the other members. It includes those that were marked down up to
     /// `span` before the last one. O(members).
     pub(crate) fn latest<'a, I>(others: impl Fn() -> I, span: Duration) -> Option<Self>

@@ -14,7 +14,7 @@ use crate::base::identity::NodeId;
 use crate::base::time::{Instant, UnixTime, part};
 use crate::context::{Effects, Env, Members, count};
 use crate::model::member_log::attribute::{VOTES, decode_votes};
-use crate::model::membership::loss::{Census, Loss, Side};
+use crate::model::membership::loss::{Census, MemberLoss, Side};
 use crate::model::membership::ring::Neighbours;
 use crate::model::membership::{MemberState, Record};
 use crate::protocol::member_events::emit_down;
@@ -155,7 +155,7 @@ impl Failure {
         let is_cut_off = self.stalls.is_stalled(env)
             && (self.isolated || !self.stalls.withheld().is_empty() && others().all(is_lost));
         let is_alone = is_cut_off || table.live_len() <= 1;
-        let side = || Loss::latest(others, Duration::MAX).map(|it| it.census.side());
+        let side = || MemberLoss::latest(others, Duration::MAX).map(|it| it.census.side());
         if is_alone && !self.isolated && (is_cut_off || side() == Some(Side::Alone)) {
             self.isolated = true;
             effects.emit(Event::Isolated);

@@ -8,7 +8,7 @@ use crate::base::identity::NodeId;
 use crate::base::time::Instant;
 use crate::base::time::part;
 use crate::context::{Env, Members};
-use crate::model::membership::loss::Loss;
+use crate::model::membership::loss::MemberLoss;
 use crate::model::membership::{MemberState, Record};
 
 /// Intervals for which a loss of members is recent. Members that are marked down within this time
@@ -96,7 +96,7 @@ impl Departure {
         let others = || members.table.iter().filter(|it| it.id() != env.own_id);
         let able = || others().filter(|it| (holding.accepts)(it));
         let recent = env.intervals(RECENT_LOSS_INTERVALS);
-        let loss = Loss::latest(able, recent).map(|loss| LossFacts {
+        let loss = MemberLoss::latest(able, recent).map(|loss| LossFacts {
             age: match loss.at {
                 at if at > self.began => LossAge::DuringLeave,
                 at if self.began - at < recent => LossAge::Recent,
