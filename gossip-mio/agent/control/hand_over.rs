@@ -26,12 +26,12 @@ impl Control {
     /// Makes the agent leave. With `forget`, it removes its store after a complete hand-over. With
     /// `wait_s`, the response waits that long for the outcome of the hand-over.
     pub(super) fn leave(&self, request: &LeaveRequest) -> Result<Timed<Departure>, Refusal> {
-        let forgets = request.forget;
         let wait = request.wait_s.map_or(Duration::ZERO, |it| it.0);
         let begun = Instant::now();
-        self.forgets.fetch_or(forgets, Ordering::Relaxed);
+        self.is_asked_to_forget
+            .fetch_or(request.forget, Ordering::Relaxed);
         self.handle.leave()?;
-        if !forgets {
+        if !request.forget {
             self.flush()?;
         }
         let outcome = || self.handle.read(Node::hand_over);
@@ -46,7 +46,7 @@ impl Control {
         };
         // An agent has a roster exactly if it has a store.
         let store_kept =
-            forgets && hand_over == HandOverOutcome::NoPeer && self.peers.roster().is_some();
+            request.forget && hand_over == HandOverOutcome::NoPeer && self.peers.roster().is_some();
         Ok(Timed::now(Departure {
             hand_over,
             store_kept,

@@ -69,7 +69,7 @@ pub(crate) struct Control {
     /// Reloads the configuration file.
     reload: Option<Arc<Reload>>,
     /// Whether a leave request has asked for the removal of the store.
-    forgets: AtomicBool,
+    is_asked_to_forget: AtomicBool,
     state_use: StateUse,
     shared_values: map_watch::SharedValues,
 }
@@ -100,7 +100,7 @@ impl Control {
             importing: Mutex::new(()),
             http: None,
             reload: None,
-            forgets: AtomicBool::new(false),
+            is_asked_to_forget: AtomicBool::new(false),
             state_use: StateUse::default(),
             shared_values: map_watch::SharedValues::default(),
         }
@@ -108,12 +108,12 @@ impl Control {
 
     /// Whether the agent removes its store after leaving. Only a confirmation shows that another
     /// copy exists: a node that finds no peer, or stops before its hand-over ends, may hold the last.
-    pub(crate) fn forgets(&self) -> bool {
+    pub(crate) fn will_remove_store(&self) -> bool {
         self.is_asked_to_forget() && self.handle.read(Node::hand_over) == Some(HandOver::Complete)
     }
 
     pub(crate) fn is_asked_to_forget(&self) -> bool {
-        self.forgets.load(Ordering::Relaxed)
+        self.is_asked_to_forget.load(Ordering::Relaxed)
     }
 
     pub(crate) fn reloading(self, reload: Arc<Reload>) -> Self {

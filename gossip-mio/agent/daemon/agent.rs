@@ -199,7 +199,7 @@ fn live(
         let control = Arc::clone(server.control());
         let services = services.clone();
         move || match store_file {
-            Some(file) if control.forgets() => {
+            Some(file) if control.will_remove_store() => {
                 close_saved_files(&services);
                 store::remove(&file)
             }
