@@ -37,6 +37,26 @@
 //! cut these times short only in the cases of `Failure::keeps_own_deadline`. Without a vote against
 //! the member, it still waits for `acceptable_pause`.
 //!
+//! # From silence to a verdict
+//!
+//! A verdict normally follows as soon as most observers have voted. These mechanisms delay or
+//! hasten it.
+//!
+//! | Mechanism | Effect | How | Computed in |
+//! |---|---|---|---|
+//! | Loss | Delays | A probe takes up to 200 pings instead of 5 | `Failure::required_pings` |
+//! | Possible replay | Delays | Such a pong adds an RTT to the probe | `Failure::on_unproven_pong` |
+//! | Late vote | Delays | If over 2 intervals old, it waits for 1 more | `LATE_VOTE_INTERVALS` |
+//! | Recovery | Delays | The member stays up for an interval | `has_just_come_up` |
+//! | Evaluation rate | Delays | At most 50 per interval | `Failure::evaluate_verdicts` |
+//! | Differing admission lists | Delays | This node must confirm a vote | `Evidence::may_ignore` |
+//! | Verdict before the own vote | Hastens | The ping burst starts now | `Observation::expedite` |
+//! | Sweep | Hastens | A possible minority probes without votes | `Failure::sweep` |
+//! | Sampling | Hastens | After 64 silent members, fewer pings suffice | `Probes::conclude` |
+//! | Remote silence | Hastens | It is inferred without a probe | `Evidence::unreachable_members` |
+//! | Unrefuted vote | Hastens | Vouching ends after 12 intervals | `Evidence::is_long_unrefuted` |
+//! | Observer that cannot vouch | Hastens | Fewer votes are a majority | `Evidence::tally` |
+//!
 //! # Invariants
 //!
 //! - Observations are sorted by id, with at most one per member.
