@@ -418,6 +418,19 @@ pub(crate) fn check_small(key: Option<&Key>, value: Option<&Value>) -> Result<()
     }
 }
 
+impl CommandError {
+    /// The remedy for [`Self::MissingCapability`], which the agent reports in a field of its own.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn capability_remedy(capability: Capability, others: usize) -> alloc::string::String {
+        let alternatives = other_remedies(capability);
+        match others {
+            0 => alloc::format!("upgrade it{alternatives}"),
+            _ => alloc::format!("upgrade it and {others} more{alternatives}"),
+        }
+    }
+}
+
 /// What helps if a member of the current release was built without a capability.
 const fn other_remedies(capability: Capability) -> &'static str {
     match capability {
@@ -533,9 +546,8 @@ pub enum CommandError {
     /// For a capability of the map, the member may also have left, or not have been seen since a
     /// restart of the cluster. If it is gone for good, [`Command::Forget`] it.
     #[error(
-        "member {name} does not support {capability}: upgrade it{}{}",
-        if *others == 0 { alloc::string::String::new() } else { alloc::format!(" and {others} more") },
-        other_remedies(*capability)
+        "member {name} does not support {capability}: {}",
+        CommandError::capability_remedy(*capability, *others)
     )]
     #[non_exhaustive]
     MissingCapability {

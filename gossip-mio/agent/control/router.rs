@@ -127,12 +127,15 @@ impl From<CommandError> for Refusal {
         // The library's messages for these errors refer to its API, so use CLI terms.
         let sentence = match error {
             CommandError::UnknownMember(id) => return unknown_member(id),
-            // The member's name may contain a colon, but the remedy has none.
-            CommandError::MissingCapability { capability, .. } => {
-                let mut refusal = match error.to_string().rsplit_once(": ") {
-                    Some((problem, remedy)) => Self::with_remedy(status, problem, remedy),
-                    None => Self::new(status, error.to_string()),
-                };
+            CommandError::MissingCapability {
+                capability,
+                name,
+                others,
+                ..
+            } => {
+                let problem = format!("member {name} does not support {capability}");
+                let remedy = CommandError::capability_remedy(capability, others);
+                let mut refusal = Self::with_remedy(status, problem, remedy);
                 refusal.missing_capability = Some(capability);
                 return refusal;
             }
