@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
-use gossip_mio::gossip_core::{Command, Key, NodeId, Policy};
+use gossip_mio::gossip_core::{Command, Key, Node, NodeId, Policy};
 
 use super::peer::Peer;
 use super::step::{CONTESTED_KEY, EARLIER_VALUE, LATER_VALUE, SIBLING_KEY, STALE_NODE};
@@ -115,7 +115,8 @@ impl Demo {
         Ok(self.story.print_message(Tone::Strong, message)?)
     }
 
-    /// Waits until every node has marked exactly the other side down.
+    /// Waits until every node has marked exactly the other side down. A node that is alone
+    /// withholds its verdicts for six more intervals, so it only has to know that it is isolated.
     fn wait_for_verdicts(
         &mut self,
         begun: Instant,
@@ -124,14 +125,19 @@ impl Demo {
     ) -> StepResult {
         let all = self.peers.iter().map(|peer| peer.id);
         let rest: HashSet<NodeId> = all.filter(|id| !side.contains(id)).collect();
+        let is_alone = side.len() == 1;
         let took = self.wait(begun, limit, StepMonitor::Partition, |peer| {
             match side.contains(&peer.id) {
+                true if is_alone => peer.handle.read(Node::is_isolated),
                 true => peer.marked_down == rest,
                 false => peer.marked_down == *side,
             }
         })?;
         if took.is_some() {
-            let message = "each side has marked the other DOWN";
+            let message = match is_alone {
+                true => "the others have marked it DOWN",
+                false => "each side has marked the other DOWN",
+            };
             self.story.print_message(Tone::Bad, message)?;
         }
         Ok(took)
@@ -159,9 +165,12 @@ fn view(peer: &Peer, nodes: usize, contested: &Key, shared: &Key) -> String {
         Some(value) => format!("{CONTESTED_KEY}={value}"),
         None => format!("no {CONTESTED_KEY}"),
     };
+    let contact = match peer.handle.read(Node::is_isolated) {
+        true => "is isolated".to_owned(),
+        false => format!("sees {} of {nodes} members", peer.live_members()),
+    };
     format!(
-        "sees {} of {nodes} members, and reads {value}, {SIBLING_KEY}=[{}]",
-        peer.live_members(),
+        "{contact}, and reads {value}, {SIBLING_KEY}=[{}]",
         peer.siblings(shared).join(", ")
     )
 }
