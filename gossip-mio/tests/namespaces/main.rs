@@ -27,6 +27,7 @@ mod refusals;
 mod topologies;
 mod transports;
 
+use std::collections::BTreeMap;
 use std::num::NonZero;
 use std::process::{Command, ExitCode};
 use std::{env, thread};
@@ -158,12 +159,21 @@ fn main() -> ExitCode {
     }
     let mut arguments = Arguments::from_args();
     let is_listing = arguments.list;
-    let trials = tests.iter().map(|&(name, needs, _)| match probe(needs) {
-        Ok(()) => Trial::test(name, move || run(name)),
-        // Only a result can carry a reason, and a listing shows only the flag.
-        Err(reason) => Trial::ignorable_test(name, move || Ok(Completion::ignored_with(reason)))
-            .with_ignored_flag(is_listing),
-    });
+    // Most tests have the same needs, and each probe creates a network.
+    let mut probes = BTreeMap::new();
+    for &(_, needs, _) in &tests {
+        probes.entry(needs).or_insert_with(|| probe(needs));
+    }
+    let trials = tests
+        .iter()
+        .map(|&(name, needs, _)| match probes[needs].clone() {
+            Ok(()) => Trial::test(name, move || run(name)),
+            // Only a result can carry a reason, and a listing shows only the flag.
+            Err(reason) => {
+                Trial::ignorable_test(name, move || Ok(Completion::ignored_with(reason)))
+                    .with_ignored_flag(is_listing)
+            }
+        });
     let cores = thread::available_parallelism().map_or(1, NonZero::get);
     arguments.test_threads.get_or_insert(cores * TESTS_PER_CORE);
     libtest_mimic::run(&arguments, trials.collect()).exit_code()
