@@ -11,6 +11,7 @@ use gossip_core::{Dissemination, Mode};
 
 use super::ageing::AgeingArgs;
 use super::backlog::BacklogArgs;
+use super::book::Part;
 use super::choices::{CheckArg, ModeArg, PlaceArg, PolicyArg, Switch};
 use super::help;
 use super::large_value::LargeValueArgs;
@@ -308,6 +309,9 @@ pub(crate) enum Command {
     Book {
         #[arg(default_value = "docs/figures")]
         folder: PathBuf,
+        /// Write only these figures [default: all]
+        #[arg(long, value_enum, value_delimiter = ',')]
+        only: Vec<Part>,
     },
 }
 

@@ -442,4 +442,4 @@ Results per seed, with --json:
 
 pub(crate) const BOOK: &str = "\
 phi.svg is drawn from the trace phi.csv in the same directory. The other figures are simulated, \
-which takes a few minutes in a release build.";
+which takes over ten minutes in a release build.";

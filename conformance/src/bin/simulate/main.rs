@@ -59,7 +59,7 @@ fn main() -> ExitCode {
             runs::play(&scenario, common, gauges)
         }
         Task::Explore(swarm) => explore::explore(swarm),
-        Task::Book(folder) => match book::write(folder) {
+        Task::Book(folder, only) => match book::write(folder, only) {
             Ok(()) => true,
             Err(error) => {
                 eprintln!("error: {error}");

@@ -10,6 +10,7 @@ use conformance::scenario::{
 };
 
 use super::args::{Command, Common, Swarm};
+use super::book::Part;
 use super::choices::{PlaceArg, PolicyArg};
 use super::experiment::Experiment;
 use super::parse;
@@ -20,8 +21,8 @@ pub(crate) enum Task<'a> {
     Play(Experiment, &'a Common),
     /// Run the swarm.
     Explore(&'a Swarm),
-    /// Write the figures of the manual to this folder.
-    Book(&'a Path),
+    /// Write these figures of the manual to this folder, or all if none is given.
+    Book(&'a Path, &'a [Part]),
 }
 
 /// The intervals until the failure detector's sample windows are full.
@@ -36,7 +37,7 @@ impl Command {
     pub(crate) fn task(&self) -> Task<'_> {
         let (scenario, common) = match self {
             Self::Swarm(swarm) => return Task::Explore(swarm),
-            Self::Book { folder } => return Task::Book(folder),
+            Self::Book { folder, only } => return Task::Book(folder, only),
             Self::Join(common) => {
                 let limit = common.seconds(300);
                 (Scenario::Join(Join { limit }), common)
