@@ -68,6 +68,11 @@ impl<T> SendQueue<T> {
         self.fill_socket(now, &mut discard);
     }
 
+    /// The length of the next datagram to transmit.
+    pub(crate) fn next_length(&self) -> Option<usize> {
+        self.socket.entries.front().map(|entry| entry.length)
+    }
+
     /// Takes the next datagram to transmit, and passes those that have expired to `discard`.
     pub(crate) fn pop(&mut self, now: Time, mut discard: impl FnMut(T)) -> Option<T> {
         let entry = self.socket.pop()?;

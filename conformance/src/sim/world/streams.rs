@@ -1,6 +1,6 @@
 //! Stream links: datagrams between two hosts wait in a queue and arrive in order.
 //!
-//! Congestion control is ideal. A connection transmits its next datagram when the previous one has
+//! Congestion control is ideal. A connection transmits its next segment when the previous one has
 //! passed both access links, so connections share a link equally and never overflow its queue.
 
 use core::time::Duration;
@@ -20,6 +20,10 @@ const PAUSE_POLL_PERIOD: Duration = Duration::from_millis(100);
 
 /// The transmissions of one datagram after which it is lost, as in a reset of its connection.
 const MAX_TRANSMISSIONS: u32 = 8;
+
+/// The payload of a TCP segment. Short datagrams share one, so the share of a link that their
+/// connection gets does not depend on their size.
+const SEGMENT_BYTES: usize = 1448;
 
 /// All connections, one for each direction between two hosts.
 #[derive(Debug, Default)]
@@ -75,7 +79,7 @@ impl World {
         }
     }
 
-    /// Transmits the next datagram of a connection.
+    /// Transmits the next segment of a connection.
     pub(super) fn on_stream_ready(&mut self, number: u32) -> Option<()> {
         let now = self.now;
         let connection = self.connections.as_mut()?.all.get_mut(position(number))?;
@@ -89,12 +93,32 @@ impl World {
             return None;
         }
         let arena = self.parcels.arena_mut();
-        let next = connection.queue.pop(now, |it| arena.free(it.slot));
-        connection.is_scheduled = next.is_some();
-        let mut parcel = next?;
+        let mut segment = Vec::new();
+        let mut bytes = 0;
+        while let Some(length) = connection.queue.next_length()
+            && (segment.is_empty() || bytes + length <= SEGMENT_BYTES)
+        {
+            bytes += length;
+            segment.extend(connection.queue.pop(now, |it| arena.free(it.slot)));
+        }
+        connection.is_scheduled = !segment.is_empty();
+        let mut ready_at = None;
+        for parcel in segment {
+            let (done, arrival) = self.transmit(from, parcel)?;
+            ready_at = Some(done);
+            self.post_in_order(number, parcel, arrival);
+        }
+        self.queue.push(ready_at?, Due::Stream(number));
+        Some(())
+    }
 
-        let (done, arrival) = self.transmit(from, parcel)?;
-        self.queue.push(done, Due::Stream(number));
+    /// Schedules the arrival of a datagram behind the earlier ones of its connection.
+    fn post_in_order(
+        &mut self,
+        number: u32,
+        mut parcel: Parcel,
+        arrival: Option<Time>,
+    ) -> Option<()> {
         let Some(arrival) = arrival else {
             self.parcels.arena_mut().free(parcel.slot);
             return None;

@@ -289,3 +289,27 @@ fn a_stream_delivers_in_order_at_the_link_rate_what_a_datagram_link_drops() {
     assert_eq!(numbers, Vec::from_iter(0..100));
     assert!((1100 * MILLI..1400 * MILLI).contains(&took), "{took:?}");
 }
+
+#[test]
+fn a_stream_of_short_datagrams_gets_its_share_of_a_link() {
+    let mut world = formed(1, 3);
+    world.use_streams();
+    world.set_bandwidth(host(0), Bandwidth::symmetric(100_000));
+    for (to, size) in [(1, 1000), (2, 100)] {
+        for _ in 0..100 {
+            let message = Command::send(host(to).node_id(), key("topic"), value(vec![0; size]));
+            assert_eq!(world.ask(host(0), message), Some(Ok(())));
+        }
+    }
+    // The short ones take a third of a second at half the rate.
+    let (mut arrived, until) = (0, world.now() + 600 * MILLI);
+    while let Some(step) = world.step(until) {
+        if step.host == host(2) {
+            let events = world.events().iter();
+            arrived += events
+                .filter(|it| matches!(it, Event::Message { .. }))
+                .count();
+        }
+    }
+    assert_eq!(arrived, 100);
+}
