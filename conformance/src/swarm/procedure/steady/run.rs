@@ -83,23 +83,16 @@ struct Reader {
     is_reported: bool,
 }
 
-/// The bytes of a replica's deltas in progress, since it last read a new value.
+/// The largest delta that a replica has had in progress since it last read a new value. The sum of
+/// all deltas would fall whenever a second source is dropped (rule M6i).
 #[derive(Default)]
 struct Transit {
-    latest: u64,
-    max: u64,
-    /// What remained when a delta was last dropped.
-    remainder: u64,
+    max: usize,
 }
 
 impl Transit {
-    /// Returns whether the deltas have grown. The sum falls when a second source is dropped after
-    /// its trial (rule M6i). Growth then counts from the remainder, if that has risen itself.
-    fn update(&mut self, bytes: u64) -> bool {
-        let has_fallen = bytes < mem::replace(&mut self.latest, bytes);
-        if has_fallen && bytes > self.remainder && bytes >= self.max / 2 {
-            (self.max, self.remainder) = (bytes, bytes);
-        }
+    /// Takes the size of the largest delta in progress. Returns whether it exceeds all earlier ones.
+    fn update(&mut self, bytes: usize) -> bool {
         let has_grown = bytes > self.max;
         self.max = self.max.max(bytes);
         has_grown
@@ -111,7 +104,8 @@ impl Reader {
         let (host, now) = (self.host, operator.world.now());
         let node = operator.world.host(host).node().expect("no node stops");
         self.has_read.resize(operator.ledger.next_number(), false);
-        let (new, pending) = (self.read(node), node.metrics().map_transfer_bytes);
+        let new = self.read(node);
+        let pending = node.map_transfers().map(|it| it.bytes).max().unwrap_or(0);
         operator.note(|| format!("progress of {host}: {new} new values, {pending} bytes pending"));
         let has_grown = self.transit.as_mut().is_some_and(|it| it.update(pending));
         if new > 0 || has_grown {
@@ -195,15 +189,14 @@ mod tests {
 
     #[test]
     fn a_delta_that_restarts_or_stalls_beside_trials_is_no_progress() {
-        let last_growth = |sizes: &[u64]| {
+        let last_growth = |sizes: &[usize]| {
             let mut transit = Transit::default();
             let grown = Vec::from_iter(sizes.iter().map(|it| transit.update(*it)));
             grown.iter().rposition(|it| *it)
         };
-        assert_eq!(last_growth(&[60, 90, 65, 70]), Some(3), "a dropped trial");
         assert_eq!(last_growth(&[30, 60, 0, 30, 60]), Some(1), "a restart");
         let stalled = [60, 90, 60, 90, 60, 90, 60, 90];
-        assert_eq!(last_growth(&stalled), Some(3));
+        assert_eq!(last_growth(&stalled), Some(1));
     }
 
     #[test]
