@@ -142,8 +142,9 @@ impl Uploads {
         self.list.iter().find(|it| it.peer == peer)
     }
 
+    /// Whether any delta is being sent. A flow behind a long queue outlasts its entry in the list.
     pub(super) fn is_running(&self) -> bool {
-        !self.list.is_empty()
+        !self.list.is_empty() || self.streams > 0
     }
 
     pub(crate) fn serves(&self, peer: Origin) -> bool {
