@@ -162,7 +162,7 @@ impl Fetch {
     /// Whether it yields to another delta that its sender has begun in a flow, which would otherwise
     /// be cancelled after a whole window.
     pub(crate) fn is_tentative(&self) -> bool {
-        self.is_stalled() && self.delivery == Delivery::Window && self.bytes() < FIRST_WINDOW_BYTES
+        self.delivery == Delivery::Window && self.bytes() < FIRST_WINDOW_BYTES
     }
 
     /// Drops the buffered chunks of a delta that has ended.
