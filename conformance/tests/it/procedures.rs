@@ -131,6 +131,17 @@ fn a_writer_that_floods_its_uplink_stays_up_and_its_replicas_advance() {
     }
 }
 
+/// Two writers fetch from each other through stream queues of several seconds.
+#[cfg(feature = "encryption")]
+#[test]
+#[ignore = "long"]
+fn writers_that_flood_their_streams_read_each_others_writes() {
+    let procedure = Procedure::draw_steady_writes(1_798_720_084).encrypted();
+    for offset in [210, 212, 216, 225] {
+        conformance::sim::with_seed_offset(offset, || run(&procedure));
+    }
+}
+
 /// Replay a seed with `simulate swarm --steady --seeds 1 --seed N --trace`.
 #[test]
 #[ignore = "long"]

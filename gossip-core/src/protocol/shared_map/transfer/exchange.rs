@@ -267,6 +267,9 @@ impl SharedMap {
         let reply = sessions.on_pull(&self.map, peer.origin, pull, advertised.iter().copied());
         if let Some(vector) = &reply.vector {
             self.first_sync.on_vector(&self.map, peer.origin, vector);
+            if reply.ask.is_none() {
+                self.receiving.sources.on_caught_up(peer.origin);
+            }
         }
         if reply.resumed == Some(false) && !self.offers.is_empty() {
             // A peer that fetches an offer requests no batches, so lost chunks are its only signal.

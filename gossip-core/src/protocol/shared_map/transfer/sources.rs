@@ -266,6 +266,12 @@ impl Sources {
         }
     }
 
+    /// Stops waiting for a sequel from a peer whose version vector shows nothing new. It would answer
+    /// no request, and the wait keeps all other sources out.
+    pub(crate) fn on_caught_up(&mut self, peer: Origin) {
+        (self.sequel).take_if(|it| it.peer == peer && it.fallback.is_none());
+    }
+
     pub(crate) const fn has_sequel(&self) -> bool {
         self.sequel.is_some()
     }
