@@ -244,3 +244,40 @@ fn readers_catch_up_after_an_outage_of_a_busy_writer_which_then_pushes_again() {
         check(lag <= 10 * SECOND, format_args!("{lag:?}"))
     });
 }
+
+/// Node 0 writes 400 kB/s for 4 s. Returns how long the readers take afterwards.
+fn write_burst(cluster: &mut Cluster, readers: std::ops::Range<usize>) -> Duration {
+    for number in 0..1760 {
+        cluster.put(0, &format!("k{number}"), [0; 900]);
+        cluster.pass(SECOND / 440);
+    }
+    cluster.until(60 * SECOND, |it| {
+        readers
+            .clone()
+            .all(|node| it.node(node).map().keys() == 1760)
+    })
+}
+
+/// If the writer pushed until the end, its queues alone would take 3 s to drain.
+#[test]
+#[ignore = "long"]
+fn a_writer_stops_pushing_before_its_stream_queues_drop_anything() {
+    usually(|| {
+        let link = Bandwidth::symmetric(1_000_000);
+        let mut cluster = Cluster::of(8).streams().bandwidth([0], link).form();
+        let time = write_burst(&mut cluster, 1..8);
+        check(time <= 3 * SECOND, format_args!("{time:?}"))
+    });
+}
+
+#[test]
+#[ignore = "long"]
+fn the_stream_queues_of_two_slow_readers_stop_no_push_to_the_others() {
+    usually(|| {
+        let link = Bandwidth::symmetric(100_000);
+        let mut cluster = Cluster::of(5).streams().bandwidth([3, 4], link).form();
+        write_burst(&mut cluster, 1..3);
+        let skipped = cluster.node(0).metrics().map_pushes_skipped;
+        check(skipped == 0, skipped)
+    });
+}

@@ -39,6 +39,9 @@ pub(crate) enum Outgoing {
     Heartbeat { to: Receiver },
     /// A liveness probe.
     Ping { to: NodeId, token: u32 },
+    /// A ping that is too long to overtake other datagrams on a stream (rule L13).
+    #[cfg(feature = "map")]
+    PaddedPing { to: NodeId, token: u32 },
     /// A path MTU probe.
     PathProbe(PathProbe),
     /// The response to a ping or a path probe.
@@ -108,7 +111,7 @@ impl Outgoing {
             | Self::PathProbe(_)
             | Self::Push { .. } => false,
             #[cfg(feature = "map")]
-            Self::Map(_) | Self::FlowAck { .. } => false,
+            Self::Map(_) | Self::FlowAck { .. } | Self::PaddedPing { .. } => false,
             #[cfg(feature = "queries")]
             Self::Query(_) => false,
             #[cfg(feature = "messages")]
@@ -130,6 +133,8 @@ impl Outgoing {
             | Self::SynWithBeat { to }
             | Self::Answer(Answer { to, .. }) => *to,
             Self::Ping { to, .. } => Receiver::Member(*to),
+            #[cfg(feature = "map")]
+            Self::PaddedPing { to, .. } => Receiver::Member(*to),
             Self::PathProbe(PathProbe { to, .. }) => Receiver::Address(*to),
             Self::Push { delegation, .. } => Receiver::Member(delegation.to),
             #[cfg(feature = "map")]
@@ -169,6 +174,8 @@ impl Outgoing {
             | Self::NameClaim { .. }
             | Self::PathProbe(_)
             | Self::Push { .. } => false,
+            #[cfg(feature = "map")]
+            Self::PaddedPing { .. } => false,
         }
     }
 
@@ -178,7 +185,7 @@ impl Outgoing {
         match self {
             Self::Answer(_) | Self::PathProbe(_) => true,
             #[cfg(feature = "map")]
-            Self::Map(_) | Self::FlowAck { .. } => true,
+            Self::Map(_) | Self::FlowAck { .. } | Self::PaddedPing { .. } => true,
             #[cfg(feature = "queries")]
             Self::Query(_) => true,
             #[cfg(feature = "messages")]

@@ -21,6 +21,10 @@ use crate::protocol::path_mtu::Lengths;
 use crate::wire::datagram::{Encoder, Space, write_heartbeat};
 use crate::wire::message::{Item, Message, PushHead, write_beat};
 
+/// The size of a padded ping. Datagrams of up to 96 bytes overtake others on a stream (rule L13).
+#[cfg(feature = "map")]
+const PADDED_PING_BYTES: usize = 97;
+
 /// A datagram to send.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Transmit<'b> {
@@ -139,7 +143,8 @@ impl Node {
                 if !self.flows.admit_push(now, to, len, full) {
                     continue;
                 }
-                self.shared_map.on_pushed(&self.env, &mut self.effects, len);
+                self.shared_map
+                    .on_pushed(&self.env, &mut self.effects, to, len);
                 self.on_bulk_sent(now, receiver, len);
             }
             let Some(rest) = rest else {
@@ -188,6 +193,11 @@ impl Node {
                 fill: *len,
                 max: self.max_frame(),
             },
+            #[cfg(feature = "map")]
+            Outgoing::PaddedPing { .. } => Lengths {
+                fill: PADDED_PING_BYTES,
+                max: self.max_frame(),
+            },
             _ => self.path_mtu.limits(&self.env, to),
         }
     }
@@ -203,16 +213,19 @@ impl Node {
         let counter = self.failure.beats();
         let since = self.env.incarnation_start;
         let bare = |message, space| Some(Encoder::new(space, sender, message)?.len());
+        let padded = |token, space| {
+            let mut encoder = Encoder::new(space, sender, Message::PathProbe { token })?;
+            encoder.pad();
+            Some(encoder.len())
+        };
         let len = match message {
             Outgoing::Heartbeat { .. } => write_heartbeat(space.buffer, sender, counter)?,
             Outgoing::Ping { token, .. } | Outgoing::Challenge { token, .. } => {
                 bare(Message::Ping { token }, space)?
             }
-            Outgoing::PathProbe(PathProbe { token, .. }) => {
-                let mut encoder = Encoder::new(space, sender, Message::PathProbe { token })?;
-                encoder.pad();
-                encoder.len()
-            }
+            Outgoing::PathProbe(PathProbe { token, .. }) => padded(token, space)?,
+            #[cfg(feature = "map")]
+            Outgoing::PaddedPing { token, .. } => padded(token, space)?,
             Outgoing::Pong { token, .. } => bare(Message::Pong { token }, space)?,
             Outgoing::NameClaim { .. } => bare(Message::NameClaim { since }, space)?,
             Outgoing::Syn { to } => self.write_syn(now, to, None, space)?,

@@ -108,8 +108,8 @@ impl SharedMap {
     }
 
     /// Counts a datagram of pushes.
-    pub(crate) fn on_pushed(&mut self, env: &Env, effects: &mut Effects, len: usize) {
-        self.uplink.on_pushed(env, effects, len);
+    pub(crate) fn on_pushed(&mut self, env: &Env, effects: &mut Effects, to: NodeId, len: usize) {
+        self.uplink.on_pushed(env, effects, to, len);
     }
 
     pub(crate) fn on_heartbeat(&mut self, env: &Env, peer: NodeId, counter: u64) {

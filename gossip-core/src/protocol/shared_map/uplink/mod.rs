@@ -5,11 +5,13 @@
 //! | May another long delta begin? | The rates of the deltas that are running | `uploads` |
 //! | May it begin without a flow? | Lost chunks of several such deltas | `window_loss` |
 //! | Should local writes be offered instead of pushed? | Late pongs, and lost pushes | `overload` |
+//! | Do pushes wait in a stream transport? | Pings that overtake longer ones | `stream_backlog` |
 //! | Must all pushes be withheld? | Pings without a pong | `breaker` |
 
 mod breaker;
 mod inbound_delay;
 mod overload;
+mod stream_backlog;
 mod uploads;
 mod window_loss;
 
@@ -17,6 +19,7 @@ use core::time::Duration;
 
 use breaker::{PushBreaker, RttSample};
 use overload::Overload;
+use stream_backlog::StreamBacklog;
 use uploads::Uploads;
 pub(super) use uploads::{LONG_DELTA_BYTES, SIZE_RATIO};
 use window_loss::WindowLoss;
@@ -47,6 +50,7 @@ pub(crate) struct Uplink {
     pub(super) uploads: Uploads,
     breaker: PushBreaker,
     overload: Overload,
+    stream_backlog: StreamBacklog,
     last_write: Instant,
     next_offer: Instant,
     /// Until when some member that fetches from this node counts as current.
@@ -95,6 +99,7 @@ impl Uplink {
         if self.overload.needs_unloaded_rtt() {
             self.breaker.measure_unloaded(env, members, effects);
         }
+        self.review_stream_backlog(env, effects);
         // Only a member that is current can apply a push.
         let has_none_current = self.uploads.is_running() && self.current_until <= env.now;
         if has_none_current || self.uploads.is_contended(env.now) {
@@ -112,7 +117,8 @@ impl Uplink {
     }
 
     /// Counts a datagram of pushes.
-    pub(super) fn on_pushed(&mut self, env: &Env, effects: &mut Effects, bytes: usize) {
+    pub(super) fn on_pushed(&mut self, env: &Env, effects: &mut Effects, to: NodeId, bytes: usize) {
+        self.stream_backlog.on_pushed(to);
         self.breaker.on_pushed(env, effects, bytes);
         self.overload.on_pushed(bytes);
     }
@@ -156,6 +162,15 @@ impl Uplink {
         self.overload.on_round(env);
     }
 
+    fn review_stream_backlog(&mut self, env: &Env, effects: &mut Effects) {
+        if self.stream_backlog.is_detected(env.now) {
+            let uploaded = self.uploads.bytes_in(env.config.interval);
+            self.overload.begin(env, uploaded);
+        } else if self.overload.is_suspected(env.now) {
+            self.stream_backlog.probe(env, effects);
+        }
+    }
+
     fn review_overload(&mut self, env: &Env) {
         let uploaded = self.uploads.bytes_in(env.config.interval);
         self.overload.review(env, uploaded);
@@ -169,6 +184,7 @@ impl Uplink {
     }
 
     pub(super) fn on_pong(&mut self, env: &Env, effects: &mut Effects, from: NodeId, token: u32) {
+        self.stream_backlog.on_pong(env.now, token);
         match self.breaker.on_pong(env, effects, token) {
             Some(RttSample::Unloaded(rtt)) => self.overload.on_unloaded_rtt(rtt),
             Some(RttSample::Loaded(rtt)) => {

@@ -2,7 +2,8 @@
 //!
 //! That takes two signs at once: the pongs of several members wait in a standing queue, and peers ask
 //! for much of what was pushed. A queue alone may belong to another program, and loss alone may be
-//! random. Only a queue of more than an interval suffices alone.
+//! random. Only a queue of more than an interval suffices alone, as does a
+//! [backlog in a stream transport](super::stream_backlog).
 
 use core::time::Duration;
 
@@ -61,6 +62,11 @@ impl Overload {
         now < self.until
     }
 
+    /// Whether the latest pong was late, although no overload is active.
+    pub(super) fn is_suspected(&self, now: Instant) -> bool {
+        self.late != LatePongs::None && !self.is_active(now)
+    }
+
     pub(super) const fn needs_unloaded_rtt(&self) -> bool {
         self.usual.is_none()
     }
@@ -107,14 +113,21 @@ impl Overload {
         self.wanted = self.wanted.div_euclid(2);
     }
 
-    /// Begins an overload if both signs are present. Pushes do not cause it if the uploads, which
-    /// send `uploaded` bytes per interval, take more of the link.
+    /// Begins an overload if both signs are present.
     pub(super) fn review(&mut self, env: &Env, uploaded: usize) {
         let has_queue = self.late == LatePongs::FromSeveral;
         let has_loss = self.wanted >= self.pushed.div_euclid(WANTED_SHARE_DIVISOR);
         // A stream transport delays pushes for seconds before it drops any.
         let is_useless = has_loss || self.latest_rtt > env.link_intervals(1);
-        if !has_queue || !is_useless || self.pushed <= uploaded || self.is_active(env.now) {
+        if has_queue && is_useless {
+            self.begin(env, uploaded);
+        }
+    }
+
+    /// Begins an overload. Pushes do not cause it if the uploads, which send `uploaded` bytes per
+    /// interval, take more of the link.
+    pub(super) fn begin(&mut self, env: &Env, uploaded: usize) {
+        if self.pushed <= uploaded || self.is_active(env.now) {
             return;
         }
         if env.now - self.until > env.link_intervals(RELAPSE_INTERVALS) {
