@@ -229,9 +229,7 @@ impl Node {
             flow.acked_bytes().wrapping_sub(acked_before),
             flow.base_rtt(),
         );
-        if delta.is_some()
-            && (self.shared_map).on_delta_progress(env, effects, peer, progress, timeout)
-        {
+        if (self.shared_map).on_flow_progress(env, effects, peer, progress, timeout) {
             flow.resume_slow_start();
         }
         if let Some(FlowDelta { began, session, .. }) = flow.delta {

@@ -91,9 +91,9 @@ impl SharedMap {
             .on_window_request(env, members, peer, timeout)
     }
 
-    /// Counts the newly acknowledged bytes of a delta. Returns whether its flow should probe for
-    /// more bandwidth.
-    pub(crate) fn on_delta_progress(
+    /// Counts the newly acknowledged bytes of a flow. Returns whether it should probe for more
+    /// bandwidth.
+    pub(crate) fn on_flow_progress(
         &mut self,
         env: &Env,
         effects: &mut Effects,

@@ -2,7 +2,7 @@
 //!
 //! | Question | Evidence | Module |
 //! |---|---|---|
-//! | May another long delta begin? | The rates of the deltas that are running | `uploads` |
+//! | May another long delta begin? | The rates of the deltas that are running | `uploads`, `trial` |
 //! | May it begin without a flow? | Lost chunks of several such deltas | `window_loss` |
 //! | Should local writes be offered instead of pushed? | Late pongs, and lost pushes | `overload` |
 //! | Do pushes wait in a stream transport? | Pings that overtake longer ones | `stream_backlog` |
@@ -12,6 +12,7 @@ mod breaker;
 mod inbound_delay;
 mod overload;
 mod stream_backlog;
+mod trial;
 mod uploads;
 mod window_loss;
 

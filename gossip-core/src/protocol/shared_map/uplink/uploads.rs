@@ -15,6 +15,7 @@ use core::time::Duration;
 
 use smallvec::SmallVec;
 
+use super::trial::{Rates, Trial, Verdict, has_risen};
 use crate::base::bounded::Bounded;
 use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
@@ -36,9 +37,6 @@ pub(crate) const SIZE_RATIO: usize = 4;
 const MIN_PERIOD: Duration = Duration::from_millis(20);
 const MAX_PERIOD: Duration = Duration::from_millis(500);
 const PERIOD_RTTS: u32 = 4;
-
-/// A rate that differs from another by less than this share of it counts as the same.
-const RATE_TOLERANCE: f64 = 0.25;
 
 /// The share of an upload's peak rate that remains after a period.
 const PEAK_DECAY: f64 = 0.9;
@@ -102,14 +100,6 @@ impl Upload {
     }
 }
 
-#[derive(Clone, Copy, Debug)]
-struct Trial {
-    /// The total rate just before it.
-    total: f64,
-    /// Whether this is its first period, in which the running uploads are still speeding up.
-    is_first: bool,
-}
-
 /// See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct Uploads {
@@ -117,6 +107,9 @@ pub(crate) struct Uploads {
     period_began: Instant,
     /// The total rate in the last period.
     rate: f64,
+    /// The acknowledged bytes of all other flows in the current period, and their rate in the last.
+    other_bytes: usize,
+    other_rate: f64,
     trial: Option<Trial>,
     /// The rate at which a trial has found the link full.
     capacity: Option<f64>,
@@ -130,10 +123,6 @@ pub(crate) struct Uploads {
     passed: Bounded<(Origin, Instant), MAX_UPLOADS>,
     /// The peers whose requests were deferred. Oldest first.
     waiting: Bounded<NodeId, MAX_WAITING>,
-}
-
-fn has_risen(from: f64, to: f64) -> bool {
-    to > from * (1.0 + RATE_TOLERANCE)
 }
 
 /// Views.
@@ -275,7 +264,9 @@ impl Uploads {
             return;
         }
         if self.list.is_empty() {
-            (self.period_began, self.rate) = (env.now, 0.0);
+            self.period_began = env.now;
+            self.rate = 0.0;
+            self.other_bytes = 0;
         }
         self.waiting.retain(|id| *id != peer.id);
         let is_tried = self.has_passed(env.now, peer);
@@ -329,6 +320,7 @@ impl Uploads {
         timeout: Duration,
     ) -> bool {
         let Some(upload) = self.list.iter_mut().find(|it| it.peer == peer) else {
+            self.other_bytes = self.other_bytes.saturating_add(bytes);
             return false;
         };
         upload.bytes = upload.bytes.saturating_add(bytes);
@@ -420,6 +412,7 @@ impl Uploads {
             upload.peak_rate = rate.max(upload.peak_rate * PEAK_DECAY);
         }
         self.list.iter_mut().for_each(|it| it.bytes = 0);
+        self.other_rate = mem::take(&mut self.other_bytes) as f64 / elapsed.as_secs_f64();
         self.period_began = now;
         let rate = self.rate_of(|stage| stage != Stage::Held);
         Some(mem::replace(&mut self.rate, rate))
@@ -431,7 +424,7 @@ impl Uploads {
     /// Holds the new uploads, if they take enough of the link for that to show.
     fn begin_trial(&mut self, env: &Env) {
         let accepted = self.list.iter().filter(|it| it.stage == Stage::Accepted);
-        let accepted = accepted.map(|it| it.rate).fold(0.0, f64::max);
+        let accepted = accepted.map(|it| it.peak_rate).fold(0.0, f64::max);
         let new = self.list.iter_mut().filter(|it| it.stage == Stage::New);
         let Some(fastest) = new.max_by(|one, other| one.rate.total_cmp(&other.rate)) else {
             return;
@@ -450,54 +443,49 @@ impl Uploads {
                 _ => upload.may_claim = is_useful,
             }
         }
-        self.trial = is_useful.then_some(Trial {
-            total: running + held,
-            is_first: true,
-        });
+        let rates = Rates {
+            running,
+            held,
+            others: self.other_rate,
+        };
+        self.trial = is_useful.then(|| Trial::new(env.now, rates));
     }
 
     /// Ends a period of a trial. Returns the dismissed peers.
-    fn judge(&mut self, env: &Env, trial: Trial, is_steady: bool) -> SmallVec<[Origin; 8]> {
-        let held = self.rate_of(|stage| stage == Stage::Held);
-        let running = trial.total - held;
-        let has_gained = 2.0 * (self.rate - running) >= held;
-        // The others have taken over the bandwidth of the held uploads, and fill the link alone.
-        if has_gained && !has_risen(self.rate, trial.total) {
-            self.capacity = Some(trial.total.max(self.rate));
-            self.spare_until = env.now;
-            self.next_trial = env.now + env.link_intervals(RETRIAL_INTERVALS);
-            let dismissed = self.list.take_all(|it| it.stage == Stage::Held);
-            return dismissed.map(|it| it.peer).collect();
-        }
-        let is_rising = trial.is_first || has_risen(running, self.rate) && !is_steady;
-        if !is_rising {
-            // One more may fill the link. If no upload has sped up, the receivers are slow.
-            let count = self
-                .list
-                .iter()
-                .filter(|it| it.stage == Stage::Held)
-                .count();
-            let count = if has_risen(running, self.rate) {
-                1
-            } else {
+    fn judge(&mut self, env: &Env, mut trial: Trial, is_steady: bool) -> SmallVec<[Origin; 8]> {
+        // An upload that has begun since would pass for a gain of the others.
+        let is_compared = |it: &&Upload| it.stage != Stage::Held && it.began < trial.began();
+        let rates = Rates {
+            running: self.list.iter().filter(is_compared).map(|it| it.rate).sum(),
+            held: self.rate_of(|stage| stage == Stage::Held),
+            others: self.other_rate,
+        };
+        match trial.judge(rates) {
+            Verdict::Full(capacity) => {
+                self.capacity = Some(capacity.max(self.rate));
+                self.spare_until = env.now;
+                self.next_trial = env.now + env.link_intervals(RETRIAL_INTERVALS);
+                let dismissed = self.list.take_all(|it| it.stage == Stage::Held);
+                return dismissed.map(|it| it.peer).collect();
+            }
+            Verdict::Unfilled if is_steady => self.release_held(env, 1, Stage::Accepted),
+            Verdict::Unfilled | Verdict::Pending => {}
+            verdict @ (Verdict::Inconclusive | Verdict::Spare) => {
                 self.capacity = None;
-                self.spare_until = env.now + env.link_intervals(SPARE_INTERVALS);
-                count.div_ceil(2)
-            };
-            self.release_held(env, count, Stage::Accepted);
+                self.release_held(env, usize::MAX, Stage::Accepted);
+                if verdict == Verdict::Spare {
+                    self.spare_until = env.now + env.link_intervals(SPARE_INTERVALS);
+                }
+            }
         }
-        let held = self.rate_of(|stage| stage == Stage::Held);
+        let total = trial.total();
         // The gain from holding less than this would not stand out from noise.
-        if has_risen(trial.total - held, trial.total) {
-            self.trial = Some(Trial {
-                is_first: false,
-                ..trial
-            });
+        if has_risen(total - self.rate_of(|stage| stage == Stage::Held), total) {
+            self.trial = Some(trial);
         } else {
             self.release_held(env, usize::MAX, Stage::Accepted);
             // A rate that is far from the known capacity says that it no longer limits the uploads.
-            let is_far =
-                |it: &mut f64| has_risen(*it, trial.total) || has_risen(2.0 * trial.total, *it);
+            let is_far = |it: &mut f64| has_risen(*it, total) || has_risen(2.0 * total, *it);
             self.capacity.take_if(is_far);
         }
         SmallVec::new()
