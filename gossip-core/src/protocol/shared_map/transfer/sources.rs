@@ -254,10 +254,7 @@ impl Sources {
     /// Directs the first request for a sequel to the writer. Any other source adds its own lag, which
     /// a trial does not show. If the writer's link is full, it refuses.
     pub(crate) fn redirect_sequel(&mut self, env: &Env, writer: Origin) {
-        // Behind a long queue, the writer's response would arrive beside that of the fallback.
-        let is_prompt = self.rtt.smoothed() <= part(env.link_intervals(1), 4);
         if let Some(sequel) = self.sequel.as_mut().filter(|it| it.requests == 0)
-            && is_prompt
             && sequel.peer != writer
             && self.next_redirection <= env.now
         {

@@ -50,9 +50,8 @@ impl SharedMap {
             return window;
         }
         let uploads = &self.uplink.uploads;
-        let is_exempt = is_advanced(size.sent, size.left)
-            || uploads.may_overtake(env.now, size.left)
-            || uploads.has_passed(env.now, peer.origin);
+        let is_exempt =
+            is_advanced(size.sent, size.left) || uploads.may_overtake(env.now, size.left);
         // The link between two datacenters is not this node's own, so trials cannot judge it.
         let has_turn = !peer.is_local || is_exempt || uploads.admits(env.now, size.left);
         if has_turn && let window @ 1.. = self.uplink.limit_window(env, request, size.sent) {
@@ -100,7 +99,7 @@ impl SharedMap {
         let batch = self.repair.batches.holding(first).next();
         let is_kept = batch.is_some_and(|it| it.after <= first.after);
         if peer.flow_delta.is_none() && !self.uplink.uploads.serves(peer.origin) {
-            if !self.uplink.has_capacity(env.now) {
+            if !self.uplink.uploads.has_capacity(env.now) {
                 self.make_wait(effects, peer.origin.id);
                 return Some(first.origin);
             }
@@ -142,7 +141,7 @@ impl SharedMap {
             }
         }
         if self.uplink.uploads.has_waiting()
-            && self.uplink.has_capacity(env.now)
+            && self.uplink.uploads.has_capacity(env.now)
             && !self.map.is_busy()
         {
             self.invite_waiting(env, effects);

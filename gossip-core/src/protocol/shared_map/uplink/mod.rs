@@ -66,19 +66,6 @@ impl Uplink {
         self.overload.is_active(now)
     }
 
-    /// Whether another long delta may begin.
-    pub(super) fn has_capacity(&self, now: Instant) -> bool {
-        self.uploads.has_capacity(now) && !self.is_out_of_flows(now)
-    }
-
-    /// Whether a further delta would have to go without a flow, and so without congestion control,
-    /// on a link that is known to be full. Peers that never wait may hold all flows, so one such
-    /// delta is admitted whenever a trial is due.
-    fn is_out_of_flows(&self, now: Instant) -> bool {
-        let is_full = self.uploads.is_bottleneck() || self.is_overloaded(now);
-        is_full && !self.uploads.has_free_flow() && !self.uploads.is_trial_due(now)
-    }
-
     /// Whether the link seems to carry nothing in time, so that all pushes are dropped.
     pub(super) const fn withholds_pushes(&self) -> bool {
         self.breaker.is_open
@@ -130,13 +117,6 @@ impl Uplink {
         self.review_overload(env);
     }
 
-    /// Handles the loss of a delta's chunk. During an overload, that loss is not random.
-    pub(super) fn on_lost_chunk(&mut self, now: Instant) {
-        if self.is_overloaded(now) {
-            self.uploads.on_full_link(now);
-        }
-    }
-
     /// Handles a delta that was delivered quickly, which shows that the link works.
     pub(super) fn on_quick_delta(&mut self, env: &Env) {
         self.breaker.is_open = false;
@@ -152,9 +132,6 @@ impl Uplink {
     pub(super) fn limit_window(&mut self, env: &Env, request: WindowRequest, sent: usize) -> u32 {
         if self.uploads.has_free_flow() {
             return request.chunks;
-        }
-        if self.is_out_of_flows(env.now) {
-            return 0;
         }
         self.window_loss.admit(env, request, sent)
     }

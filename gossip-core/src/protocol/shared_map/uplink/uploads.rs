@@ -90,8 +90,6 @@ struct Upload {
     is_steady: bool,
     /// Whether its flow has yet to claim the bandwidth that a trial has freed.
     may_claim: bool,
-    /// Whether a trial has held it, or an upload that it continues.
-    is_tried: bool,
 }
 
 impl Upload {
@@ -119,8 +117,6 @@ pub(crate) struct Uploads {
     next_trial: Instant,
     /// The number of flows that carry a delta of any size.
     streams: u32,
-    /// The peers whose uploads have outlasted a trial, and until when their next one needs none.
-    passed: Bounded<(Origin, Instant), MAX_UPLOADS>,
     /// The peers whose requests were deferred. Oldest first.
     waiting: Bounded<NodeId, MAX_WAITING>,
 }
@@ -169,7 +165,7 @@ impl Uploads {
         // An upload that is still speeding up may yet take the whole link.
         let expected = |it: &Upload| if it.is_steady { it.peak_rate } else { capacity };
         let used: f64 = active().map(expected).sum();
-        has_risen(used, capacity) || is_decided && self.is_trial_due(now)
+        has_risen(used, capacity) || is_decided && self.next_trial <= now
     }
 
     /// Whether a delta is so much shorter than an upload that it need not wait for that. It
@@ -177,13 +173,6 @@ impl Uploads {
     pub(crate) fn may_overtake(&self, now: Instant, size: usize) -> bool {
         let is_longer = |it: &Upload| it.size > size.saturating_mul(SIZE_RATIO);
         (self.list.iter()).any(|it| is_longer(it) && !it.is_silent(now))
-    }
-
-    /// Whether a peer's next delta needs no trial. A slow replica fetches one after another, and would
-    /// turn to a lagging source if each were held.
-    pub(crate) fn has_passed(&self, now: Instant, peer: Origin) -> bool {
-        let mut passed = self.passed.iter();
-        self.capacity.is_none() && passed.any(|(it, until)| *it == peer && now < *until)
     }
 
     /// Whether peers wait, or the uploads fill the link.
@@ -196,15 +185,6 @@ impl Uploads {
         let counted = (self.list.iter()).filter(|it| is_counted(it.peer) && !it.is_silent(now));
         let used = counted.map(|it| it.peak_rate).sum();
         self.capacity.is_some_and(|it| !has_risen(used, it))
-    }
-
-    pub(super) fn is_trial_due(&self, now: Instant) -> bool {
-        self.next_trial <= now
-    }
-
-    /// Whether a trial has found the link to be the bottleneck.
-    pub(super) const fn is_bottleneck(&self) -> bool {
-        self.capacity.is_some()
     }
 
     /// An upload gets its flow only when its first chunk is sent.
@@ -250,6 +230,10 @@ impl Uploads {
     /// Records that a long delta begins, which has to pass a trial.
     pub(crate) fn begin(&mut self, env: &Env, peer: Origin, size: usize) {
         self.next_trial = env.now + env.link_intervals(RETRIAL_INTERVALS);
+        if !self.has_free_flow() {
+            // No trial can confirm the capacity now, and it would refuse this delta's next window.
+            self.capacity = None;
+        }
         self.track(env, peer, size, Stage::New);
     }
 
@@ -269,7 +253,6 @@ impl Uploads {
             self.other_bytes = 0;
         }
         self.waiting.retain(|id| *id != peer.id);
-        let is_tried = self.has_passed(env.now, peer);
         self.list.push(Upload {
             peer,
             stage,
@@ -282,16 +265,7 @@ impl Uploads {
             peak_rate: 0.0,
             is_steady: false,
             may_claim: false,
-            is_tried,
         });
-    }
-
-    /// Takes the current rate as the capacity, because other evidence shows that the link is full.
-    pub(super) fn on_full_link(&mut self, now: Instant) {
-        // A single receiver may lose chunks on its own link.
-        if self.list.len() > 1 && self.rate > 0.0 && self.spare_until <= now {
-            self.capacity = Some(self.capacity.map_or(self.rate, |it| it.max(self.rate)));
-        }
     }
 
     /// Records a further request of an upload's peer, which still lacks `size` bytes.
@@ -339,12 +313,7 @@ impl Uploads {
 
     /// Ends an upload. Returns whether there was one.
     pub(crate) fn end(&mut self, env: &Env, peer: Origin) -> bool {
-        let ended = self.list.take_first(|it| it.peer == peer);
-        self.passed.retain(|(other, _)| *other != peer);
-        if ended.is_some_and(|it| it.is_tried) {
-            (self.passed).push((peer, env.now + env.link_intervals(RETRIAL_INTERVALS)));
-        }
-        let has_ended = ended.is_some();
+        let has_ended = self.list.take_first(|it| it.peer == peer).is_some();
         // Without it, the rates of a trial can no longer be compared.
         if has_ended && self.trial.take().is_some() {
             self.release_held(env, usize::MAX, Stage::New);
@@ -376,7 +345,6 @@ impl Uploads {
                 // The link may have changed by the next upload.
                 *self = Self {
                     streams: self.streams,
-                    passed: mem::take(&mut self.passed),
                     ..Self::default()
                 };
             }
@@ -438,7 +406,7 @@ impl Uploads {
         let is_useful = has_risen(running, running + held) && self.is_near(env);
         for upload in self.list.iter_mut() {
             match upload.stage {
-                Stage::New if is_useful => (upload.stage, upload.is_tried) = (Stage::Held, true),
+                Stage::New if is_useful => upload.stage = Stage::Held,
                 Stage::New if upload.is_steady => upload.stage = Stage::Accepted,
                 _ => upload.may_claim = is_useful,
             }
