@@ -72,11 +72,15 @@ impl Node {
         let log = table.get(source.sender.id).map(|it| it.log());
         // A member that has restarted may run an earlier release.
         let log = log.filter(|it| it.generation() == source.sender.generation);
+        let is_local = table.share_datacenter(source.sender.id, self.env.own_id);
+        let is_neighbour =
+            |id| id != source.sender.id && table.share_datacenter(id, source.sender.id);
         let peer = Peer {
             accepts_steps: log
                 .and_then(|it| it.get(CAPABILITIES))
                 .is_some_and(accepts_steps),
-            is_local: table.share_datacenter(source.sender.id, self.env.own_id),
+            is_local,
+            has_served_neighbour: !is_local && self.flows.delta_receivers().any(is_neighbour),
             can_wait: log
                 .and_then(|it| it.get(CAPABILITIES))
                 .is_some_and(takes_turns),

@@ -60,8 +60,13 @@ impl Flows {
             .sum()
     }
 
+    pub(crate) fn delta_receivers(&self) -> impl Iterator<Item = NodeId> {
+        let streams = self.list.iter().filter(|flow| flow.delta.is_some());
+        streams.map(|flow| flow.peer.id)
+    }
+
     pub(crate) fn has_delta_for(&self, peer: NodeId) -> bool {
-        (self.list.iter()).any(|flow| flow.peer.id == peer && flow.delta.is_some())
+        self.delta_receivers().any(|id| id == peer)
     }
 
     /// Whether a push of `len` bytes may be sent to a member now, where a full datagram has `fill`.

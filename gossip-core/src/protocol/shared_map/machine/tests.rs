@@ -132,6 +132,7 @@ impl Side {
             is_outdated: false,
             accepts_steps: true,
             can_wait: false,
+            has_served_neighbour: false,
             is_local: true,
             flow_delta: None,
         }

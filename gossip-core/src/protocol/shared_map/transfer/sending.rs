@@ -42,6 +42,8 @@ pub(crate) struct Peer {
     pub(crate) can_wait: bool,
     /// Whether it is in this node's datacenter.
     pub(crate) is_local: bool,
+    /// Whether it is remote, and a flow is delivering a delta to another member of its datacenter.
+    pub(crate) has_served_neighbour: bool,
     /// The delta that a flow is delivering to it.
     pub(crate) flow_delta: Option<FlowDelta>,
 }

@@ -52,8 +52,10 @@ impl SharedMap {
         let uploads = &self.uplink.uploads;
         let is_exempt =
             is_advanced(size.sent, size.left) || uploads.may_overtake(env.now, size.left);
-        // The link between two datacenters is not this node's own, so trials cannot judge it.
-        let has_turn = !peer.is_local || is_exempt || uploads.admits(env.now, size.left);
+        // The link to another datacenter is not this node's own, so trials cannot judge it. One copy
+        // suffices there.
+        let is_first_remote = !peer.is_local && !peer.has_served_neighbour;
+        let has_turn = is_first_remote || is_exempt || uploads.admits(env.now, size.left);
         if has_turn && let window @ 1.. = self.uplink.limit_window(env, request, size.sent) {
             let uploads = &mut self.uplink.uploads;
             // A digest draws a single chunk, which its sender may not continue.
