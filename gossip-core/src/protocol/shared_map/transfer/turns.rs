@@ -55,7 +55,9 @@ impl SharedMap {
         // The link to another datacenter is not this node's own, so trials cannot judge it. One copy
         // suffices there.
         let is_first_remote = !peer.is_local && !peer.has_served_neighbour;
-        let has_turn = is_first_remote || is_exempt || uploads.admits(env.now, size.left);
+        let may_follow_offer = !self.offers.is_empty() && pull.ask != Ask::Delta;
+        let is_brief = may_follow_offer && uploads.admits_offered(size.left);
+        let has_turn = is_first_remote || is_exempt || is_brief || uploads.has_capacity(env.now);
         if has_turn && let window @ 1.. = self.uplink.limit_window(env, request, size.sent) {
             let uploads = &mut self.uplink.uploads;
             // A digest draws a single chunk, which its sender may not continue.

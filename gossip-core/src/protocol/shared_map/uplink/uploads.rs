@@ -140,11 +140,13 @@ impl Uploads {
         self.get(peer).is_some_and(|it| it.stage == Stage::Held)
     }
 
-    /// Whether a long delta of this size may begin. One that ends within a period wastes little, so
-    /// it waits only for a link that is known to be full.
-    pub(crate) fn admits(&self, now: Instant, size: usize) -> bool {
-        let is_brief = size <= PERIOD_BYTES && self.capacity.is_none() && self.trial.is_none();
-        is_brief && self.has_free_flow() || self.has_capacity(now)
+    /// Whether an offered delta may begin at once. An offer goes to few peers, so one that ends
+    /// within a period wastes little, and waits only for a link that is known to be full.
+    pub(crate) fn admits_offered(&self, size: usize) -> bool {
+        size <= PERIOD_BYTES
+            && self.capacity.is_none()
+            && self.trial.is_none()
+            && self.has_free_flow()
     }
 
     /// Whether another long delta of any size may begin.
