@@ -62,11 +62,16 @@ impl Backlog {
         self.lagging_until = env.now + env.link_intervals(LAG_TIMEOUT);
     }
 
+    /// Whether writes continue.
+    pub(crate) fn is_growing(&self, now: Instant) -> bool {
+        now < self.latest.1
+    }
+
     /// The size of the next delta to a peer. `None` once writes have paused: the current state then
     /// takes fewer bytes than the steps that lead to it.
     pub(crate) fn step_limit(&self, now: Instant, peer: Origin) -> Option<StepLimit> {
         let known = (self.followers.iter()).find(|it| it.peer == peer && now < it.until);
-        (now < self.latest.1).then(|| StepLimit {
+        self.is_growing(now).then(|| StepLimit {
             max_bytes: known.map_or(MIN_STEP_BYTES, |it| it.step_bytes),
             load: known.map_or(0.0, Follower::load),
         })
@@ -124,7 +129,7 @@ impl Backlog {
             0
         } else if env.now < self.lagging_until {
             max_map.div_euclid(4)
-        } else if env.now < self.latest.1 {
+        } else if self.is_growing(env.now) {
             // These bridge the time until a peer's lag shows.
             max_map.div_euclid(64)
         } else {

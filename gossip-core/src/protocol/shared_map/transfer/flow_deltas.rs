@@ -119,9 +119,7 @@ impl SharedMap {
         peer: Origin,
         delta: FlowDelta,
     ) {
-        if !delta.is_step || !self.uplink.uploads.keeps_turn(env, peer) {
-            self.on_upload_delivered(env, effects, peer, delta);
-        }
+        self.on_upload_delivered(env, effects, peer, delta);
         if !delta.is_step && env.now - delta.began < part(env.config.interval, 4) {
             self.pauses.lift(peer.id);
             self.uplink.on_quick_delta(env);

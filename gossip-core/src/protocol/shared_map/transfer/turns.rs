@@ -174,8 +174,7 @@ impl SharedMap {
         }
     }
 
-    /// Ends an upload that is delivered. Its receiver takes over half of the waiting peers. After a
-    /// step it takes the first, because its own next request will claim this node's link again.
+    /// Divides the waiting peers between this node and the receiver of a delivered upload.
     pub(super) fn on_upload_delivered(
         &mut self,
         env: &Env,
@@ -183,12 +182,22 @@ impl SharedMap {
         peer: Origin,
         delta: FlowDelta,
     ) {
-        if self.uplink.uploads.end(env, peer) {
-            let sources = [env.own_id, peer.id].into_iter().cycle();
-            let sources = sources.skip(delta.is_step.into());
-            for (waiting, source) in self.uplink.uploads.take_waiting().zip(sources) {
-                send(effects, waiting, Turn::Ask(source));
+        let uploads = &mut self.uplink.uploads;
+        if !uploads.serves(peer) {
+            return;
+        }
+        let sources = if delta.is_step && uploads.keeps_turn(env, peer) {
+            [peer.id, peer.id]
+        } else {
+            uploads.end(env, peer);
+            // While writes continue, the receiver's next request will claim this node's link again.
+            match delta.is_step || self.sending.backlog.is_growing(env.now) {
+                true => [peer.id, env.own_id],
+                false => [env.own_id, peer.id],
             }
+        };
+        for (waiting, source) in uploads.take_waiting().zip(sources.into_iter().cycle()) {
+            send(effects, waiting, Turn::Ask(source));
         }
     }
 }
