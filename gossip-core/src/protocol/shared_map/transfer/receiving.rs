@@ -50,6 +50,8 @@ pub(crate) struct Receiving {
     pub(crate) sources: Sources,
     /// The source that the latest invitation named for a long delta (rule M6f).
     pub(crate) invitation: Option<NodeId>,
+    /// Whether a source has deferred a request since a delta was last applied.
+    is_deferred: bool,
     early: Vec<EarlyChunk>,
     /// The receiver and the time of the outstanding request.
     requested: Option<(Origin, Instant)>,
@@ -105,6 +107,11 @@ impl Receiving {
         let since = env.now - part(env.config.interval, 2);
         let mut slow = self.sources.active().filter(|fetch| fetch.began <= since);
         slow.any(|fetch| fetch.needed_writers(map).any(|origin| origin == writer))
+    }
+
+    /// Whether this is a newcomer that waits for its turn. Its delta will include all writes so far.
+    pub(crate) fn awaits_first_turn(&self, map: &Map) -> bool {
+        self.is_deferred && !self.is_busy() && !map.has_basis()
     }
 
     /// Whether a delta in progress comes from this peer and carries a large write.
@@ -270,6 +277,7 @@ impl Receiving {
     /// Handles a peer's refusal to send a delta now.
     pub(crate) fn on_wait(&mut self, env: &Env, peer: Origin) {
         self.requested.take_if(|(to, _)| *to == peer);
+        self.is_deferred = true;
         self.sources.on_wait(env, peer);
     }
 
@@ -549,6 +557,7 @@ impl Receiving {
         self.abandoned = 0;
         self.counter_requested_at = None;
         self.applied_at = env.now;
+        self.is_deferred = false;
         self.requested.take_if(|(to, _)| *to == peer);
         // A delta that contests the own log may have been abandoned. A step does not cover its
         // sender, which matters if the initial sync starts again (rule M12e).
