@@ -88,6 +88,11 @@ impl Uplink {
             self.breaker.measure_unloaded(env, members, effects);
         }
         self.review_stream_backlog(env, effects);
+        if self.uploads.waits_for_bandwidth().is_some() {
+            // A trial has found the link full, which a short queue hides from the pings.
+            let uploaded = self.uploads.bytes_in(env.config.interval);
+            self.overload.begin(env, uploaded);
+        }
         // Only a member that is current can apply a push.
         let has_none_current = self.uploads.is_running() && self.current_until <= env.now;
         if has_none_current || self.uploads.is_contended(env.now) {

@@ -195,7 +195,7 @@ impl Uploads {
         uploads.max(self.streams) < MAX_STREAMS
     }
 
-    /// The bytes that the uploads send in this time.
+    /// The bytes that the uploads send in this time, or that a full link leaves to them.
     #[expect(
         clippy::as_conversions,
         clippy::cast_possible_truncation,
@@ -203,7 +203,8 @@ impl Uploads {
         reason = "an estimate"
     )]
     pub(super) fn bytes_in(&self, time: Duration) -> usize {
-        (self.rate_of(|stage| stage != Stage::Held) * time.as_secs_f64()) as usize
+        let rate = self.rate_of(|stage| stage != Stage::Held);
+        (rate.max(self.capacity.unwrap_or(0.0)) * time.as_secs_f64()) as usize
     }
 
     /// Whether a trial is possible. On a long path, a receiver would take the pause for a stall.
