@@ -116,6 +116,8 @@ pub(crate) struct Sources {
     failed_trials: u32,
     next_trial: Instant,
     last_challenger: Option<NodeId>,
+    /// The bytes that the latest delta without a rival delivered, and in what time.
+    unrivalled: (usize, Duration),
     /// The peer that has been asked for a new delta, and until when no other is.
     candidate: Option<(Origin, Instant)>,
     sequel: Option<Sequel>,
@@ -332,6 +334,7 @@ impl Sources {
     pub(crate) fn begin(&mut self, env: &Env, peer: Origin) -> Fetch {
         if self.active().next().is_none() && self.sequel.is_none() {
             (self.next_trial, self.failed_trials) = (env.now, 0);
+            self.unrivalled = (0, Duration::ZERO);
         }
         self.continue_sequel(env.now, peer)
     }
@@ -437,11 +440,19 @@ impl Sources {
             ..Trial::default()
         };
         let due = due.and_then(|it| Some((core::mem::replace(&mut it.trial, next), it.peer()?)));
-        let Some((trial, peer)) = due.filter(|(_, peer)| self.is_duplicate(map, *peer)) else {
+        let Some((trial, peer)) = due else { return };
+        let elapsed = began - trial.began;
+        if trial.is_unrivalled() && self.active().count() == 1 {
+            self.unrivalled = (trial.own_bytes, elapsed);
+        }
+        if !self.is_duplicate(map, peer) {
             return;
-        };
+        }
+        let is_link_full = trial.has_displaced_rivals(elapsed, self.unrivalled);
+        // No source can be faster then, so this counts as a second failure.
+        self.failed_trials = self.failed_trials.saturating_add(is_link_full.into());
         self.next_trial = began + TRIAL_BACKOFF.delay(time, self.failed_trials);
-        if trial.own_bytes <= trial.rival_bytes.saturating_mul(TRIAL_SPEEDUP) {
+        if is_link_full || trial.own_bytes <= trial.rival_bytes.saturating_mul(TRIAL_SPEEDUP) {
             self.discard(env, |fetch| fetch.peer() == Some(peer));
             self.failed_trials = self.failed_trials.saturating_add(1);
         }
