@@ -86,6 +86,8 @@ impl SharedMap {
         // Without a basis, the response would be a second copy of the whole map.
         let awaits_basis = self.map.serves_initial_sync() && !self.map.has_basis();
         if awaits_basis && self.receiving.is_busy()
+            // Each request would draw a first chunk from a full link.
+            || self.receiving.awaits_first_turn(&self.map)
             || !self.receiving.admits(env, Purpose::Requested)
         {
             return;
