@@ -280,11 +280,20 @@ impl DeltaSender {
         Some(self.sessions.remove(found))
     }
 
+    /// Whether a flow takes its chunks from this session. Repeated requests may leave several under
+    /// one number, which would otherwise all be exempt from the limits.
+    fn is_protected(&self, session: &Session) -> bool {
+        let (peer, number) = (session.peer, session.number);
+        let latest = || self.sessions.iter().rfind(|it| it.serves(peer, number));
+        self.protected.contains(&(peer, number))
+            && latest().is_some_and(|it| core::ptr::eq(it, session))
+    }
+
     /// Inserts a session as the most recently used, evicting another if necessary.
     fn keep(&mut self, map: &Map, mut session: Session) {
         session.idle_rounds = 0;
         // Requests for other deltas must not evict a large transfer, so each kind has its own limits.
-        let is_free = |other: &Session| !self.protected.contains(&(other.peer, other.number));
+        let is_free = |other: &Session| !self.is_protected(other);
         let is_of_kind = |other: &Session| {
             other.is_large_transfer() == session.is_large_transfer() && is_free(other)
         };

@@ -208,6 +208,22 @@ fn an_evicted_session_does_not_resume_at_an_earlier_state() {
 }
 
 #[test]
+fn repeated_requests_of_one_peer_do_not_evict_the_streamed_session_of_another() {
+    let (mut source, served, waiting) = (Source::with_keys(20), synced(2), synced(3));
+    let streamed = source.answer(&served, served.pull(true), 1).unwrap();
+    source.sender.protect(streamed);
+    source.sender.protect((waiting.own(), 7));
+    let pull = Pull {
+        session: 7,
+        ..waiting.pull(true)
+    };
+    for _ in 0..40 {
+        source.answer(&waiting, pull, 1).unwrap();
+    }
+    assert!(source.chunk(streamed).is_some());
+}
+
+#[test]
 fn a_peer_that_keeps_opening_sessions_gets_a_live_set() {
     let (mut source, mut to) = (Source::with_keys(1), synced(2));
     delete(&mut source.map, 20, "0");
