@@ -281,3 +281,101 @@ fn the_stream_queues_of_two_slow_readers_stop_no_push_to_the_others() {
         check(skipped == 0, skipped)
     });
 }
+
+/// The link of the seed is unlimited, so no trial may find it full.
+#[test]
+#[ignore = "long"]
+fn a_fast_newcomer_does_not_wait_behind_sixteen_slow_ones() {
+    let times = each_draw(12, || {
+        let mut cluster = Cluster::of(1).spare(17).seeds([0]).form();
+        (0..KEYS).for_each(|it| cluster.put(0, &format!("k{it}"), vec![0; 900]));
+        for slow in 1..=16 {
+            cluster.set_bandwidth(slow, Bandwidth::symmetric(25_000).with_queue(200 * MILLI));
+            cluster.start(slow);
+        }
+        cluster.pass(8 * SECOND);
+        cluster.start(17);
+        cluster.until(120 * SECOND, |it| has_all(it, 17))
+    });
+    let times = Vec::from_iter(times);
+    // A link that seems full admits one more peer only every four intervals.
+    assert!(times.iter().all(|it| *it < 4 * SECOND), "{times:.1?}");
+}
+
+/// Each member has a gap that fits one repair response, but together those would fill the link.
+#[test]
+#[ignore = "long"]
+fn repairs_for_a_hundred_members_do_not_starve_the_first_copy_of_an_import() {
+    usually(|| {
+        let link = Bandwidth::symmetric(125_000).with_queue(500 * MILLI);
+        let mut cluster = Cluster::of(100).bandwidth([0], link).form();
+        (0..KEYS).for_each(|it| cluster.put(0, &format!("k{it}"), vec![0; 210]));
+        let time = cluster.until(120 * SECOND, |it| (1..100).all(|node| has_all(it, node)));
+        check(time <= 4 * COPY_TIME + 3 * SECOND, format_args!("{time:?}"))
+    });
+}
+
+/// The map leaves its seed once in half a second.
+#[test]
+#[ignore = "long"]
+fn newcomers_take_turns_for_a_small_map_on_a_slow_link() {
+    usually(|| {
+        let link = Bandwidth::symmetric(125_000).with_queue(500 * MILLI);
+        let options = Cluster::of(1).spare(13).seeds([0]);
+        let mut cluster = options.bandwidth([0], link).form();
+        (0..KEYS).for_each(|it| cluster.put(0, &format!("k{it}"), vec![0; 30]));
+        (1..=13).for_each(|it| cluster.start(it));
+        let time = cluster.until(120 * SECOND, |it| (1..=13).all(|node| has_all(it, node)));
+        check(time <= COPY_TIME + 3 * SECOND, format_args!("{time:?}"))
+    });
+}
+
+/// If each remote newcomer drew its own copy, some runs would take a minute.
+#[test]
+#[ignore = "long"]
+fn newcomers_of_another_datacenter_do_not_crowd_out_the_local_ones() {
+    let times = each_draw(3, || {
+        let link = Bandwidth::symmetric(125_000).with_queue(500 * MILLI);
+        let options = Cluster::of(1).spare(39).seeds([0]).datacenters(&[10, 30]);
+        let mut cluster = options.bandwidth([0], link).form();
+        (0..KEYS).for_each(|it| cluster.put(0, &format!("k{it}"), vec![0; 460]));
+        (1..40).for_each(|it| cluster.start(it));
+        cluster.until(240 * SECOND, |it| (1..40).all(|node| has_all(it, node)))
+    });
+    let times = Vec::from_iter(times);
+    assert!(times.iter().all(|it| *it <= 40 * SECOND), "{times:.1?}");
+}
+
+/// Checks that waiting newcomers draw less than a datagram for every fourth write of this size.
+fn check_traffic_to_waiting_newcomers(size: usize) {
+    const WRITES: u64 = 150;
+    usually(|| {
+        let options = Cluster::of(1).spare(5).seeds([0]);
+        let link = Bandwidth::symmetric(1_000_000);
+        let mut cluster = options.bandwidth([0], link).form();
+        (0..KEYS).for_each(|it| cluster.put(0, &format!("k{it}"), vec![0; 10_000]));
+        (1..=5).for_each(|it| cluster.start(it));
+        cluster.pass(2 * SECOND);
+        let bytes_in = |it: &Cluster, node| it.world.host(host(node)).traffic().bytes_in;
+        let before = [1, 2, 3, 4, 5].map(|node| (node, bytes_in(&cluster, node)));
+        for number in 0..WRITES {
+            cluster.put(0, &format!("new{number}"), vec![0; size]);
+            cluster.pass(20 * MILLI);
+        }
+        let mut bytes = before.map(|(node, earlier)| bytes_in(&cluster, node) - earlier);
+        bytes.sort_unstable();
+        check(bytes[1] < WRITES * 300, format_args!("{bytes:?}"))
+    });
+}
+
+#[test]
+#[ignore = "long"]
+fn a_waiting_newcomer_pauses_pushes() {
+    check_traffic_to_waiting_newcomers(900);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_waiting_newcomer_follows_no_offers() {
+    check_traffic_to_waiting_newcomers(3000);
+}
