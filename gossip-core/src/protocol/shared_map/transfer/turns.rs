@@ -50,8 +50,9 @@ impl SharedMap {
             return window;
         }
         let uploads = &self.uplink.uploads;
-        let is_exempt =
-            is_advanced(size.sent, size.left) || uploads.may_overtake(env.now, size.left);
+        let is_exempt = is_advanced(size.sent, size.left)
+            || uploads.may_overtake(env.now, size.left)
+            || uploads.has_passed(env.now, peer.origin);
         // The link to another datacenter is not this node's own, so trials cannot judge it. One copy
         // suffices there.
         let is_first_remote = !peer.is_local && !peer.has_served_neighbour;

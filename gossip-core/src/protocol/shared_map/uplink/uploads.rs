@@ -93,6 +93,8 @@ struct Upload {
     is_steady: bool,
     /// Whether its flow has yet to claim the bandwidth that a trial has freed.
     may_claim: bool,
+    /// Whether a trial has held it, or an upload that it continues.
+    is_tried: bool,
 }
 
 impl Upload {
@@ -120,6 +122,8 @@ pub(crate) struct Uploads {
     next_trial: Instant,
     /// The number of flows that carry a delta of any size.
     streams: u32,
+    /// The peers whose uploads have outlasted a trial, and until when their next one needs none.
+    passed: Bounded<(Origin, Instant), MAX_UPLOADS>,
     /// The peers whose requests were deferred. Oldest first.
     waiting: Bounded<NodeId, MAX_WAITING>,
 }
@@ -178,6 +182,13 @@ impl Uploads {
     pub(crate) fn may_overtake(&self, now: Instant, size: usize) -> bool {
         let is_longer = |it: &Upload| it.size > size.saturating_mul(SIZE_RATIO);
         (self.list.iter()).any(|it| is_longer(it) && !it.is_silent(now))
+    }
+
+    /// Whether a peer's next delta needs no trial. A slow replica fetches one after another, and would
+    /// turn to a lagging source if each were held.
+    pub(crate) fn has_passed(&self, now: Instant, peer: Origin) -> bool {
+        let mut passed = self.passed.iter();
+        self.capacity.is_none() && passed.any(|(it, until)| *it == peer && now < *until)
     }
 
     /// Whether peers wait, or the uploads fill the link.
@@ -259,6 +270,7 @@ impl Uploads {
             self.other_bytes = 0;
         }
         self.waiting.retain(|id| *id != peer.id);
+        let is_tried = self.has_passed(env.now, peer);
         self.list.push(Upload {
             peer,
             stage,
@@ -271,6 +283,7 @@ impl Uploads {
             peak_rate: 0.0,
             is_steady: false,
             may_claim: false,
+            is_tried,
         });
     }
 
@@ -319,7 +332,12 @@ impl Uploads {
 
     /// Ends an upload. Returns whether there was one.
     pub(crate) fn end(&mut self, env: &Env, peer: Origin) -> bool {
-        let has_ended = self.list.take_first(|it| it.peer == peer).is_some();
+        let ended = self.list.take_first(|it| it.peer == peer);
+        self.passed.retain(|(other, _)| *other != peer);
+        if ended.is_some_and(|it| it.is_tried) {
+            (self.passed).push((peer, env.now + env.link_intervals(RETRIAL_INTERVALS)));
+        }
+        let has_ended = ended.is_some();
         // Without it, the rates of a trial can no longer be compared.
         if has_ended && self.trial.take().is_some() {
             self.release_held(env, usize::MAX, Stage::New);
@@ -351,6 +369,7 @@ impl Uploads {
                 // The link may have changed by the next upload.
                 *self = Self {
                     streams: self.streams,
+                    passed: mem::take(&mut self.passed),
                     ..Self::default()
                 };
             }
@@ -415,7 +434,10 @@ impl Uploads {
         let is_useful = has_risen(running, running + held) && self.is_near(env);
         for upload in self.list.iter_mut() {
             match upload.stage {
-                Stage::New if is_useful => upload.stage = Stage::Held,
+                Stage::New if is_useful => {
+                    upload.stage = Stage::Held;
+                    upload.is_tried = true;
+                }
                 Stage::New if upload.is_steady => upload.stage = Stage::Accepted,
                 _ => upload.may_claim = is_useful,
             }
