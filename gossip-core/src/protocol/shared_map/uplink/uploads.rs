@@ -116,6 +116,8 @@ pub(crate) struct Uploads {
     trial: Option<Trial>,
     /// The rate at which a trial has found the link full.
     capacity: Option<f64>,
+    /// Until when that verdict is recent enough for a single upload to postpone the next trial.
+    confirmed_until: Instant,
     /// Until when the link counts as having spare capacity, because a trial has sped no upload up.
     spare_until: Instant,
     /// When a further upload is tried although the link is full.
@@ -246,7 +248,10 @@ impl Uploads {
 
     /// Records that a long delta begins, which has to pass a trial.
     pub(crate) fn begin(&mut self, env: &Env, peer: Origin, size: usize) {
-        self.next_trial = env.now + env.link_intervals(RETRIAL_INTERVALS);
+        // An upload that runs alone tests nothing. A series of them must not preserve a wrong capacity.
+        if !self.list.is_empty() || self.capacity.is_none() || env.now < self.confirmed_until {
+            self.next_trial = env.now + env.link_intervals(RETRIAL_INTERVALS);
+        }
         if !self.has_free_flow() {
             // No trial can confirm the capacity now, and it would refuse this delta's next window.
             self.capacity = None;
@@ -481,6 +486,7 @@ impl Uploads {
                 self.capacity = Some(capacity.max(self.rate));
                 self.spare_until = env.now;
                 self.next_trial = env.now + env.link_intervals(RETRIAL_INTERVALS);
+                self.confirmed_until = self.next_trial;
                 let dismissed = self.list.take_all(|it| it.stage == Stage::Held);
                 return dismissed.map(|it| it.peer).collect();
             }
