@@ -184,6 +184,7 @@ impl SharedMap {
         delta: FlowDelta,
     ) {
         let uploads = &mut self.uplink.uploads;
+        uploads.on_delivered(delta.bytes, env.now - delta.began);
         if !uploads.serves(peer) {
             return;
         }

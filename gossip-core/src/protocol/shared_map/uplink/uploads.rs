@@ -327,6 +327,13 @@ impl Uploads {
         mem::take(&mut upload.may_claim)
     }
 
+    /// Forgets the capacity if a long delta was delivered far faster than it allows.
+    pub(crate) fn on_delivered(&mut self, bytes: usize, time: Duration) {
+        if bytes > LONG_DELTA_BYTES.max(self.bytes_in(time).saturating_mul(SIZE_RATIO)) {
+            self.capacity = None;
+        }
+    }
+
     /// Whether an upload continues after a step.
     pub(crate) fn keeps_turn(&self, env: &Env, peer: Origin) -> bool {
         let is_recent =
@@ -380,13 +387,16 @@ impl Uploads {
             }
             return SmallVec::new();
         }
+        // The rate of a partial period is too low, so its rise would pass for the gain of a trial.
+        let is_measured = (self.list.iter())
+            .all(|it| it.stage != Stage::Accepted || it.began <= self.period_began);
         let Some(previous) = self.end_period(env.now) else {
             return SmallVec::new();
         };
         let is_steady = !has_risen(previous, self.rate);
         match self.trial.take() {
             Some(trial) => return self.judge(env, trial, is_steady),
-            None if is_steady => self.begin_trial(env),
+            None if is_steady && is_measured => self.begin_trial(env),
             None => {}
         }
         SmallVec::new()
@@ -536,3 +546,6 @@ impl Uploads {
         self.waiting.take_all(|_| true)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,106 @@
+use alloc::vec::Vec;
+
+use super::*;
+use crate::base::identity::Generation;
+use crate::protocol::testing::context;
+
+const SIZE: usize = 1 << 20;
+
+fn peer(id: u64) -> Origin {
+    Origin {
+        id: NodeId::from_u64(id),
+        generation: Generation::ZERO,
+    }
+}
+
+struct Link {
+    env: Env,
+    uploads: Uploads,
+}
+
+impl Link {
+    fn serving(peers: &[u64]) -> Self {
+        let (env, mut uploads) = (context(|_| ()).env, Uploads::default());
+        for id in peers {
+            uploads.begin(&env, peer(*id), SIZE);
+        }
+        Self { env, uploads }
+    }
+
+    /// A link that a trial has found full with one upload, which then ends.
+    fn full() -> Self {
+        let mut link = Self::serving(&[1, 2]);
+        assert_eq!(link.share(3).len(), 1);
+        link.uploads.add_waiting(peer(9).id);
+        link.uploads.end(&link.env, peer(1));
+        link.uploads.end(&link.env, peer(2));
+        link
+    }
+
+    /// Passes a period, in which each running upload delivers `bytes`. Returns the dismissed peers.
+    fn period(&mut self, bytes: impl Fn(Origin) -> usize) -> Vec<Origin> {
+        self.env.now = self.env.now + MAX_PERIOD;
+        for peer in self.running() {
+            let progress = (bytes(peer), Duration::from_millis(1));
+            self.uploads.on_ack(&self.env, peer, progress, MAX_PERIOD);
+        }
+        self.uploads.review(&self.env).into_vec()
+    }
+
+    /// Passes periods in which the running uploads share 120 kB/s.
+    fn share(&mut self, periods: usize) -> Vec<Origin> {
+        let dismissed = (0..periods).flat_map(|_| {
+            let bytes = 60_000 / self.running().len();
+            self.period(|_| bytes)
+        });
+        dismissed.collect()
+    }
+
+    fn running(&self) -> Vec<Origin> {
+        let peers = self.uploads.list.iter().map(|it| it.peer);
+        peers.filter(|it| !self.uploads.is_held(*it)).collect()
+    }
+}
+
+#[test]
+fn a_series_of_single_uploads_does_not_postpone_the_next_trial_for_ever() {
+    let mut link = Link::full();
+    assert!((0..8).any(|_| {
+        link.uploads.end(&link.env, peer(1));
+        link.uploads.begin(&link.env, peer(1), SIZE);
+        link.share(3);
+        link.uploads.has_capacity(link.env.now)
+    }));
+}
+
+#[test]
+fn only_a_delta_far_above_the_capacity_refutes_it() {
+    let mut link = Link::full();
+    link.uploads.on_delivered(100_000, MAX_PERIOD);
+    assert!(link.uploads.waits_for_bandwidth().is_some());
+    link.uploads.on_delivered(100_000, MIN_PERIOD);
+    assert!(link.uploads.waits_for_bandwidth().is_none());
+}
+
+#[test]
+fn a_trial_on_a_full_link_also_dismisses_uploads_that_were_accepted() {
+    let mut link = Link::full();
+    (1..=5).for_each(|id| link.uploads.accept(&link.env, peer(id), SIZE));
+    link.uploads.begin(&link.env, peer(6), SIZE);
+    assert_eq!(link.share(4), [4, 5, 6].map(peer));
+}
+
+#[test]
+fn an_upload_that_begins_around_a_trial_is_not_taken_for_a_gain() {
+    for periods_before in [1, 2] {
+        let mut link = Link::serving(&[1, 2]);
+        for _ in 0..periods_before {
+            link.period(|_| 10_000);
+        }
+        link.env.now = link.env.now + MIN_PERIOD;
+        link.uploads.accept(&link.env, peer(3), SIZE);
+        let mut dismissed = link.period(|it| if it == peer(3) { 1000 } else { 10_000 });
+        dismissed.extend((0..6).flat_map(|_| link.period(|_| 10_000)));
+        assert_eq!(dismissed, []);
+    }
+}
