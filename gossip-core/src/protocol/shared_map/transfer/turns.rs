@@ -49,7 +49,12 @@ impl SharedMap {
             }
             return window;
         }
+        let first_rtt = match pull.session {
+            0 => None,
+            _ => (self.uplink.first_chunks).on_response(env.now, peer.origin.id),
+        };
         let uploads = &self.uplink.uploads;
+        let is_fast = first_rtt.is_some_and(|rtt| uploads.are_outrun(env, rtt));
         let is_exempt = is_advanced(size.sent, size.left)
             || uploads.may_overtake(env.now, size.left)
             || uploads.has_passed(env.now, peer.origin);
@@ -58,7 +63,8 @@ impl SharedMap {
         let is_first_remote = !peer.is_local && !peer.has_served_neighbour;
         let may_follow_offer = !self.offers.is_empty() && pull.ask != Ask::Delta;
         let is_brief = may_follow_offer && uploads.admits_offered(size.left);
-        let has_turn = is_first_remote || is_exempt || is_brief || uploads.has_capacity(env.now);
+        let has_turn =
+            is_first_remote || is_exempt || is_brief || is_fast || uploads.has_capacity(env.now);
         if has_turn && let window @ 1.. = self.uplink.limit_window(env, request, size.sent) {
             let uploads = &mut self.uplink.uploads;
             // A digest draws a single chunk, which its sender may not continue.
@@ -72,6 +78,7 @@ impl SharedMap {
         // The first chunk shows a newcomer that there are keys to wait for, even if this node then
         // fails (rule M12f). Its request for the next one is refused.
         if pull.session == 0 && pull.ask == Ask::Delta {
+            self.uplink.first_chunks.on_sent(env.now, peer.origin.id);
             return 1;
         }
         match peer.is_local {

@@ -3,12 +3,14 @@
 //! | Question | Evidence | Module |
 //! |---|---|---|
 //! | May another long delta begin? | The rates of the deltas that are running | `uploads`, `trial` |
+//! | May a newcomer pass slow receivers? | The RTT of its first chunk | `first_chunks` |
 //! | May it begin without a flow? | Lost chunks of several such deltas | `window_loss` |
 //! | Should local writes be offered instead of pushed? | Late pongs, and lost pushes | `overload` |
 //! | Do pushes wait in a stream transport? | Pings that overtake longer ones | `stream_backlog` |
 //! | Must all pushes be withheld? | Pings without a pong | `breaker` |
 
 mod breaker;
+mod first_chunks;
 mod inbound_delay;
 mod overload;
 mod stream_backlog;
@@ -19,6 +21,7 @@ mod window_loss;
 use core::time::Duration;
 
 use breaker::{PushBreaker, RttSample};
+use first_chunks::FirstChunks;
 use overload::Overload;
 use stream_backlog::StreamBacklog;
 use uploads::Uploads;
@@ -49,6 +52,7 @@ pub(super) enum Delivery {
 #[derive(Debug, Default)]
 pub(crate) struct Uplink {
     pub(super) uploads: Uploads,
+    pub(super) first_chunks: FirstChunks,
     breaker: PushBreaker,
     overload: Overload,
     stream_backlog: StreamBacklog,

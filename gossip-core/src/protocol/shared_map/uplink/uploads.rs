@@ -158,6 +158,13 @@ impl Uploads {
             && self.has_free_flow()
     }
 
+    /// Whether a chunk with this RTT has crossed the link far faster than all uploads together. The
+    /// burst allowance of a shaper looks the same, so this does not overrule a trial.
+    pub(crate) fn are_outrun(&self, env: &Env, rtt: Duration) -> bool {
+        let is_faster = self.bytes_in(rtt).saturating_mul(SIZE_RATIO) < env.max_batch_bytes();
+        self.rate > 0.0 && is_faster && self.capacity.is_none() && self.has_free_flow()
+    }
+
     /// Whether another long delta of any size may begin.
     pub(crate) fn has_capacity(&self, now: Instant) -> bool {
         if now < self.spare_until {
