@@ -110,7 +110,7 @@ pub(crate) struct Uploads {
     period_began: Instant,
     /// The total rate in the last period.
     rate: f64,
-    /// The acknowledged bytes of all other flows in the current period, and their rate in the last.
+    /// The bytes of all other flows and deltas in the current period, and their rate in the last.
     other_bytes: usize,
     other_rate: f64,
     trial: Option<Trial>,
@@ -325,13 +325,18 @@ impl Uploads {
         timeout: Duration,
     ) -> bool {
         let Some(upload) = self.list.iter_mut().find(|it| it.peer == peer) else {
-            self.other_bytes = self.other_bytes.saturating_add(bytes);
+            self.on_other_traffic(bytes);
             return false;
         };
         upload.bytes = upload.bytes.saturating_add(bytes);
         upload.rtt = rtt;
         upload.silent_at = env.now + timeout.max(part(env.link_intervals(1), 4));
         mem::take(&mut upload.may_claim)
+    }
+
+    /// Counts bytes that no trial can hold.
+    pub(crate) const fn on_other_traffic(&mut self, bytes: usize) {
+        self.other_bytes = self.other_bytes.saturating_add(bytes);
     }
 
     /// Forgets the capacity if a long delta was delivered far faster than it allows.
