@@ -202,6 +202,7 @@ impl SharedMap {
     ) {
         self.sending.begin_round(&self.map);
         self.uplink.on_round(env);
+        self.recall_referred(env, effects);
         self.review_uplink(env, effects);
         self.map.age_logs();
         (self.map).defer_compaction(env.now < self.sending.transfers_until);

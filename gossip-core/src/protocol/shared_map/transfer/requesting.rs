@@ -34,7 +34,8 @@ impl SharedMap {
         }
     }
 
-    /// Asks the next member in rotation, if the deltas in progress are slow (rule M6i).
+    /// Asks another member if the deltas in progress are slow (rule M6i). Most members may lack the
+    /// backlog, so one that an invitation has named goes first.
     pub(in super::super) fn try_next_source(
         &mut self,
         env: &Env,
@@ -44,11 +45,16 @@ impl SharedMap {
         let sources = &mut self.receiving.sources;
         sources.compare(env, &self.map);
         if sources.is_trial_due(env) {
-            let peers = candidates(env, members).map(|it| Origin {
-                id: it.id(),
-                generation: it.log().generation(),
-            });
-            if let Some(peer) = sources.choose_challenger(env, peers) {
+            let peers = || {
+                candidates(env, members).map(|it| Origin {
+                    id: it.id(),
+                    generation: it.log().generation(),
+                })
+            };
+            let invitation = self.receiving.invitation.take();
+            let invited = peers().filter(|it| Some(it.id) == invitation);
+            let challenger = sources.choose_challenger(env, invited);
+            if let Some(peer) = challenger.or_else(|| sources.choose_challenger(env, peers())) {
                 self.request_delta(env, members, effects, peer.id);
             }
         }

@@ -1,6 +1,8 @@
 //! Connects the [uplink](super::super::uplink) to requests and flows, and schedules the turns of peers
 //! (rule M6f).
 
+use alloc::vec::Vec;
+
 use super::sending::Peer;
 use super::sources::Purpose;
 use crate::base::identity::NodeId;
@@ -205,8 +207,19 @@ impl SharedMap {
                 false => [env.own_id, peer.id],
             }
         };
-        for (waiting, source) in uploads.take_waiting().zip(sources.into_iter().cycle()) {
-            send(effects, waiting, Turn::Ask(source));
+        let waiting = Vec::from_iter(uploads.take_waiting());
+        for (to, source) in waiting.into_iter().zip(sources.into_iter().cycle()) {
+            send(effects, to, Turn::Ask(source));
+            if source != env.own_id {
+                self.uplink.on_referred(to);
+            }
+        }
+    }
+
+    /// Offers an idle link to the peers that were sent to another source. Call this once per round.
+    pub(in super::super) fn recall_referred(&mut self, env: &Env, effects: &mut Effects) {
+        for peer in self.uplink.take_recalled() {
+            send(effects, peer, Turn::Ask(env.own_id));
         }
     }
 }

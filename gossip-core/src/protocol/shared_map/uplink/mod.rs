@@ -24,11 +24,12 @@ use breaker::{PushBreaker, RttSample};
 use first_chunks::FirstChunks;
 use overload::Overload;
 use stream_backlog::StreamBacklog;
-use uploads::Uploads;
 pub(super) use uploads::{LONG_DELTA_BYTES, SIZE_RATIO};
+use uploads::{MAX_WAITING, Uploads};
 use window_loss::WindowLoss;
 pub(super) use window_loss::WindowRequest;
 
+use crate::base::bounded::Bounded;
 use crate::base::identity::NodeId;
 use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members};
@@ -61,6 +62,8 @@ pub(crate) struct Uplink {
     /// Until when some member that fetches from this node counts as current.
     current_until: Instant,
     window_loss: WindowLoss,
+    /// The peers that were sent to another source, whose uplink may be slow.
+    referred: Bounded<NodeId, MAX_WAITING>,
 }
 
 /// Views.
@@ -143,6 +146,17 @@ impl Uplink {
             return request.chunks;
         }
         self.window_loss.admit(env, request, sent)
+    }
+
+    pub(super) fn on_referred(&mut self, peer: NodeId) {
+        self.referred.retain(|it| *it != peer);
+        self.referred.push(peer);
+    }
+
+    /// Removes and returns the peers that were sent to another source, if the link is idle.
+    pub(super) fn take_recalled(&mut self) -> impl Iterator<Item = NodeId> {
+        let is_idle = self.uploads.is_idle();
+        self.referred.take_all(move |_| is_idle)
     }
 
     pub(super) fn on_round(&mut self, env: &Env) {

@@ -60,7 +60,7 @@ const MAX_UPLOADS: usize = 8;
 /// The maximum number of uploads that wait for their first trial, which may find them all wasted.
 const MAX_UNDECIDED: usize = 3;
 /// The maximum number of waiting peers that are remembered. Others find a source by anti-entropy.
-const MAX_WAITING: usize = 64;
+pub(super) const MAX_WAITING: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
@@ -139,6 +139,10 @@ impl Uploads {
     /// Whether any delta is being sent. A flow behind a long queue outlasts its entry in the list.
     pub(super) fn is_running(&self) -> bool {
         !self.list.is_empty() || self.streams > 0
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.list.is_empty() && self.waiting.is_empty()
     }
 
     pub(crate) fn serves(&self, peer: Origin) -> bool {
