@@ -87,7 +87,7 @@ impl SharedMap {
         let awaits_basis = self.map.serves_initial_sync() && !self.map.has_basis();
         if awaits_basis && self.receiving.is_busy()
             // Each request would draw a first chunk from a full link.
-            || self.receiving.awaits_first_turn(&self.map)
+            || self.receiving.awaits_first_turn(env.now, &self.map)
             || !self.receiving.admits(env, Purpose::Requested)
         {
             return;

@@ -19,7 +19,7 @@ impl SharedMap {
     /// link, and a pause would only leave the next gap for the next delta.
     pub(in super::super) fn can_use_early(&self, env: &Env, batch: &Run<'_>) -> bool {
         is_fresh(env, batch, MAX_PUSH_AGE_INTERVALS)
-            && !self.receiving.awaits_first_turn(&self.map)
+            && !self.receiving.awaits_first_turn(env.now, &self.map)
             && self.lag.current < env.intervals(EARLY_BATCH_ROUNDS)
             && self.repair.batches.is_buffering(batch.origin)
     }
@@ -42,7 +42,7 @@ impl SharedMap {
             .imports
             .is_running(env.now, members.table.datacenter_of(by));
         let expects_delta = is_imported
-            || self.receiving.awaits_first_turn(&self.map)
+            || self.receiving.awaits_first_turn(env.now, &self.map)
             || self.receiving.is_catching_up(env, &self.map, writer);
         if !self.pauses.has_requested(env.now, by, writer) && (is_long || expects_delta) {
             // A lag behind several writers points to this node's own link. Releases without steps

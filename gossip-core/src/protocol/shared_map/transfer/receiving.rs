@@ -34,6 +34,9 @@ const AVOID_PEER_INTERVALS: u32 = 10;
 /// The maximum number of peers that are avoided at once.
 const MAX_AVOIDED_PEERS: usize = 16;
 
+/// The intervals within which a source that has deferred a request sends an invitation, if it runs.
+const DEFERRED_INTERVALS: u32 = 8;
+
 /// A chunk that has overtaken the first chunk of its delta.
 #[derive(Debug)]
 struct EarlyChunk {
@@ -50,8 +53,8 @@ pub(crate) struct Receiving {
     pub(crate) sources: Sources,
     /// The source that the latest invitation named for a long delta (rule M6f).
     pub(crate) invitation: Option<NodeId>,
-    /// Whether a source has deferred a request since a delta was last applied.
-    is_deferred: bool,
+    /// Until when a source's refusal counts, unless a delta is applied sooner.
+    deferred_until: Instant,
     early: Vec<EarlyChunk>,
     /// The receiver and the time of the outstanding request.
     requested: Option<(Origin, Instant)>,
@@ -110,8 +113,8 @@ impl Receiving {
     }
 
     /// Whether this is a newcomer that waits for its turn. Its delta will include all writes so far.
-    pub(crate) fn awaits_first_turn(&self, map: &Map) -> bool {
-        self.is_deferred && !self.is_busy() && !map.has_basis()
+    pub(crate) fn awaits_first_turn(&self, now: Instant, map: &Map) -> bool {
+        now < self.deferred_until && !self.is_busy() && !map.has_basis()
     }
 
     /// Whether a delta in progress comes from this peer and carries a large write.
@@ -277,7 +280,7 @@ impl Receiving {
     /// Handles a peer's refusal to send a delta now.
     pub(crate) fn on_wait(&mut self, env: &Env, peer: Origin) {
         self.requested.take_if(|(to, _)| *to == peer);
-        self.is_deferred = true;
+        self.deferred_until = env.now + env.link_intervals(DEFERRED_INTERVALS);
         self.sources.on_wait(env, peer);
     }
 
@@ -557,7 +560,7 @@ impl Receiving {
         self.abandoned = 0;
         self.counter_requested_at = None;
         self.applied_at = env.now;
-        self.is_deferred = false;
+        self.deferred_until = env.now;
         self.requested.take_if(|(to, _)| *to == peer);
         // A delta that contests the own log may have been abandoned. A step does not cover its
         // sender, which matters if the initial sync starts again (rule M12e).
