@@ -179,7 +179,8 @@ impl SharedMap {
 
     /// Invites the waiting peers to ask this node again.
     pub(in super::super) fn invite_waiting(&mut self, env: &Env, effects: &mut Effects) {
-        for peer in self.uplink.uploads.take_waiting() {
+        for peer in Vec::from_iter(self.uplink.uploads.take_waiting()) {
+            self.uplink.on_referred(peer);
             send(effects, peer, Turn::Ask(env.own_id));
         }
     }
@@ -208,15 +209,14 @@ impl SharedMap {
             }
         };
         let waiting = Vec::from_iter(uploads.take_waiting());
+        self.uplink.on_served(peer.id);
         for (to, source) in waiting.into_iter().zip(sources.into_iter().cycle()) {
             send(effects, to, Turn::Ask(source));
-            if source != env.own_id {
-                self.uplink.on_referred(to);
-            }
+            self.uplink.on_referred(to);
         }
     }
 
-    /// Offers an idle link to the peers that were sent to another source. Call this once per round.
+    /// Offers an idle link to the peers that have waited for it in vain. Call this once per round.
     pub(in super::super) fn recall_referred(&mut self, env: &Env, effects: &mut Effects) {
         for peer in self.uplink.take_recalled() {
             send(effects, peer, Turn::Ask(env.own_id));
@@ -234,20 +234,26 @@ impl SharedMap {
                 self.offers.on_unavailable(from.id);
                 self.first_sync.on_transfer(from);
             }
-            Turn::Ask(source) => self.receiving.invitation = Some(source),
+            Turn::Ask(source) => {
+                self.receiving.invitation = Some(source);
+                if source == from.id {
+                    self.receiving.sources.on_free_source(env, from);
+                }
+            }
         }
     }
 
-    /// Follows the latest invitation, once no other delta is in progress.
+    /// Follows the latest invitation, once no other delta is in progress or as a trial.
     pub(super) fn follow_invitation(
         &mut self,
         env: &Env,
         members: &Members,
         effects: &mut Effects,
     ) {
+        let is_trial = self.receiving.invitation == self.receiving.sources.challenger(env.now);
         if self.receiving.invitation.is_some()
             && !self.map.is_busy()
-            && self.receiving.admits(env, Purpose::AntiEntropy)
+            && (is_trial || self.receiving.admits(env, Purpose::AntiEntropy))
             && let Some(source) = self.receiving.invitation.take()
             && source != env.own_id
             && members.table.is_live(source)

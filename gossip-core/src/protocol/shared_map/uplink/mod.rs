@@ -62,7 +62,7 @@ pub(crate) struct Uplink {
     /// Until when some member that fetches from this node counts as current.
     current_until: Instant,
     window_loss: WindowLoss,
-    /// The peers that were sent to another source, whose uplink may be slow.
+    /// The peers that have waited, and may since have turned to a source with a slow uplink.
     referred: Bounded<NodeId, MAX_WAITING>,
 }
 
@@ -149,11 +149,15 @@ impl Uplink {
     }
 
     pub(super) fn on_referred(&mut self, peer: NodeId) {
-        self.referred.retain(|it| *it != peer);
+        self.on_served(peer);
         self.referred.push(peer);
     }
 
-    /// Removes and returns the peers that were sent to another source, if the link is idle.
+    pub(super) fn on_served(&mut self, peer: NodeId) {
+        self.referred.retain(|it| *it != peer);
+    }
+
+    /// Removes and returns the peers that have waited in vain, if the link is idle.
     pub(super) fn take_recalled(&mut self) -> impl Iterator<Item = NodeId> {
         let is_idle = self.uploads.is_idle();
         self.referred.take_all(move |_| is_idle)
