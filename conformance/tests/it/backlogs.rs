@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use conformance::scenario::{Backlog, BacklogCause, Clock, Setup};
-use conformance::sim::network::Bandwidth;
+use conformance::sim::network::{Bandwidth, Delay};
 use conformance::testkit::{Cluster, MILLI, SECOND, host};
 
 use super::draws::{check, each_draw, usually};
@@ -378,4 +378,68 @@ fn a_waiting_newcomer_pauses_pushes() {
 #[ignore = "long"]
 fn a_waiting_newcomer_follows_no_offers() {
     check_traffic_to_waiting_newcomers(3000);
+}
+
+/// Node 0 holds 500 kB, which its link carries once in [`COPY_TIME`]. The others have not started.
+fn seed_of(newcomers: usize) -> Cluster {
+    let options = Cluster::of(1).spare(newcomers).seeds([0]);
+    let mut cluster = options.bandwidth([0], Bandwidth::symmetric(250_000)).form();
+    (0..KEYS).for_each(|it| cluster.put(0, &format!("k{it}"), vec![0; 460]));
+    cluster
+}
+
+/// The slow ones have shown spare capacity, so all are admitted, and most get no flow.
+#[test]
+#[ignore = "long"]
+fn fast_newcomers_take_turns_although_slow_ones_came_first() {
+    let times = each_draw(9, || {
+        let mut cluster = seed_of(19);
+        for slow in 1..=3 {
+            cluster.set_bandwidth(slow, Bandwidth::symmetric(12_500).with_queue(500 * MILLI));
+            cluster.start(slow);
+        }
+        cluster.pass(5 * SECOND);
+        (4..=19).for_each(|it| cluster.start(it));
+        cluster.until(120 * SECOND, |it| (4..=19).all(|node| has_all(it, node)))
+    });
+    let times = Vec::from_iter(times);
+    let served_at_once = times.iter().filter(|it| **it >= 7 * COPY_TIME).count();
+    assert!(served_at_once <= 4, "{times:.1?}");
+}
+
+/// Only the seed can send a copy in less than 40 s.
+#[test]
+#[ignore = "long"]
+fn newcomers_return_to_their_seed_from_receivers_with_slow_uplinks() {
+    usually(|| {
+        let mut cluster = seed_of(12);
+        let mut link = Bandwidth::UNLIMITED;
+        link.uplink = Some(12_500);
+        for newcomer in 1..=12 {
+            cluster.set_bandwidth(newcomer, link);
+            cluster.start(newcomer);
+        }
+        let time = cluster.until(240 * SECOND, |it| (1..=12).all(|node| has_all(it, node)));
+        // Twelve copies take half a minute.
+        check(time <= 50 * SECOND, format_args!("{time:?}"))
+    });
+}
+
+#[test]
+#[ignore = "long"]
+fn a_fast_newcomer_does_not_wait_for_the_trial_of_slow_ones() {
+    usually(|| {
+        let options = Cluster::of(1).spare(11).seeds([0]);
+        let mut cluster = options.delay(Delay::constant(MILLI)).form();
+        (0..KEYS).for_each(|it| cluster.put(0, &format!("k{it}"), vec![0; 460]));
+        for slow in 1..=10 {
+            cluster.set_bandwidth(slow, Bandwidth::symmetric(12_500).with_queue(500 * MILLI));
+            cluster.start(slow);
+        }
+        cluster.pass(SECOND);
+        cluster.start(11);
+        let time = cluster.until(120 * SECOND, |it| has_all(it, 11));
+        // After their trials, it would take three seconds or more.
+        check(time < 2500 * MILLI, format_args!("{time:?}"))
+    });
 }
