@@ -277,6 +277,9 @@ impl SharedMap {
         }
         let is_request = matches!(window, Window::Adaptive(_));
         let is_new_request = is_request && pull.session == 0 && pull.ask != Ask::Nothing;
+        if is_new_request {
+            self.uplink.recalls.remove(peer.origin.id);
+        }
         if is_new_request && self.takes_turns(peer) && self.map.is_busy() {
             // The peer may have been sent here for the delta that is being merged.
             self.make_wait(effects, peer.origin.id);

@@ -1,8 +1,6 @@
 //! Connects the [uplink](super::super::uplink) to requests and flows, and schedules the turns of peers
 //! (rule M6f).
 
-use alloc::vec::Vec;
-
 use super::sending::Peer;
 use super::sources::Purpose;
 use crate::base::identity::NodeId;
@@ -179,8 +177,8 @@ impl SharedMap {
 
     /// Invites the waiting peers to ask this node again.
     pub(in super::super) fn invite_waiting(&mut self, env: &Env, effects: &mut Effects) {
-        for peer in Vec::from_iter(self.uplink.uploads.take_waiting()) {
-            self.uplink.on_referred(peer);
+        for peer in self.uplink.uploads.take_waiting() {
+            self.uplink.recalls.add(peer);
             send(effects, peer, Turn::Ask(env.own_id));
         }
     }
@@ -208,17 +206,18 @@ impl SharedMap {
                 false => [env.own_id, peer.id],
             }
         };
-        let waiting = Vec::from_iter(uploads.take_waiting());
-        self.uplink.on_served(peer.id);
-        for (to, source) in waiting.into_iter().zip(sources.into_iter().cycle()) {
+        for (to, source) in uploads.take_waiting().zip(sources.into_iter().cycle()) {
             send(effects, to, Turn::Ask(source));
-            self.uplink.on_referred(to);
+            self.uplink.recalls.add(to);
         }
     }
 
     /// Offers an idle link to the peers that have waited for it in vain. Call this once per round.
     pub(in super::super) fn recall_referred(&mut self, env: &Env, effects: &mut Effects) {
-        for peer in self.uplink.take_recalled() {
+        if !self.uplink.uploads.is_idle() {
+            return;
+        }
+        for peer in self.uplink.recalls.poll() {
             send(effects, peer, Turn::Ask(env.own_id));
         }
     }

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | May another long delta begin? | The rates of the deltas that are running | `uploads`, `trial` |
 //! | May a newcomer pass slow receivers? | The RTT of its first chunk | `first_chunks` |
+//! | Who may need an idle link? | The peers that have waited | `recalls` |
 //! | May it begin without a flow? | Lost chunks of several such deltas | `window_loss` |
 //! | Should local writes be offered instead of pushed? | Late pongs, and lost pushes | `overload` |
 //! | Do pushes wait in a stream transport? | Pings that overtake longer ones | `stream_backlog` |
@@ -13,6 +14,7 @@ mod breaker;
 mod first_chunks;
 mod inbound_delay;
 mod overload;
+mod recalls;
 mod stream_backlog;
 mod trial;
 mod uploads;
@@ -23,13 +25,13 @@ use core::time::Duration;
 use breaker::{PushBreaker, RttSample};
 use first_chunks::FirstChunks;
 use overload::Overload;
+use recalls::Recalls;
 use stream_backlog::StreamBacklog;
+use uploads::Uploads;
 pub(super) use uploads::{LONG_DELTA_BYTES, SIZE_RATIO};
-use uploads::{MAX_WAITING, Uploads};
 use window_loss::WindowLoss;
 pub(super) use window_loss::WindowRequest;
 
-use crate::base::bounded::Bounded;
 use crate::base::identity::NodeId;
 use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members};
@@ -62,8 +64,7 @@ pub(crate) struct Uplink {
     /// Until when some member that fetches from this node counts as current.
     current_until: Instant,
     window_loss: WindowLoss,
-    /// The peers that have waited, and may since have turned to a source with a slow uplink.
-    referred: Bounded<NodeId, MAX_WAITING>,
+    pub(super) recalls: Recalls,
 }
 
 /// Views.
@@ -146,21 +147,6 @@ impl Uplink {
             return request.chunks;
         }
         self.window_loss.admit(env, request, sent)
-    }
-
-    pub(super) fn on_referred(&mut self, peer: NodeId) {
-        self.on_served(peer);
-        self.referred.push(peer);
-    }
-
-    pub(super) fn on_served(&mut self, peer: NodeId) {
-        self.referred.retain(|it| *it != peer);
-    }
-
-    /// Removes and returns the peers that have waited in vain, if the link is idle.
-    pub(super) fn take_recalled(&mut self) -> impl Iterator<Item = NodeId> {
-        let is_idle = self.uploads.is_idle();
-        self.referred.take_all(move |_| is_idle)
     }
 
     pub(super) fn on_round(&mut self, env: &Env) {

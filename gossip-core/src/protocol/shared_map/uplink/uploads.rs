@@ -141,7 +141,7 @@ impl Uploads {
         !self.list.is_empty() || self.streams > 0
     }
 
-    pub(super) fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.list.is_empty() && self.waiting.is_empty()
     }
 
