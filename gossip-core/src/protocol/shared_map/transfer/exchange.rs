@@ -277,7 +277,7 @@ impl SharedMap {
         }
         let is_request = matches!(window, Window::Adaptive(_));
         let is_new_request = is_request && pull.session == 0 && pull.ask != Ask::Nothing;
-        if is_new_request {
+        if is_request && pull.ask != Ask::Nothing {
             self.uplink.recalls.remove(peer.origin.id);
         }
         if is_new_request && self.takes_turns(peer) && self.map.is_busy() {

@@ -79,6 +79,10 @@ impl SharedMap {
         // fails (rule M12f). Its request for the next one is refused.
         if pull.session == 0 && pull.ask == Ask::Delta {
             self.uplink.first_chunks.on_sent(env.now, peer.origin.id);
+            if peer.is_local {
+                // If the chunk is lost, no request follows that would make the peer wait.
+                self.uplink.recalls.add(peer.origin.id);
+            }
             return 1;
         }
         match peer.is_local {
