@@ -39,7 +39,7 @@ impl Link {
 
     /// Passes a period, in which each running upload delivers `bytes`. Returns the dismissed peers.
     fn period(&mut self, bytes: impl Fn(Origin) -> usize) -> Vec<Origin> {
-        self.env.now = self.env.now + MAX_PERIOD;
+        self.env.now += MAX_PERIOD;
         for peer in self.running() {
             let progress = (bytes(peer), Duration::from_millis(1));
             self.uploads.on_ack(&self.env, peer, progress, MAX_PERIOD);
@@ -97,7 +97,7 @@ fn an_upload_that_begins_around_a_trial_is_not_taken_for_a_gain() {
         for _ in 0..periods_before {
             link.period(|_| 10_000);
         }
-        link.env.now = link.env.now + MIN_PERIOD;
+        link.env.now += MIN_PERIOD;
         link.uploads.accept(&link.env, peer(3), SIZE);
         let mut dismissed = link.period(|it| if it == peer(3) { 1000 } else { 10_000 });
         dismissed.extend((0..6).flat_map(|_| link.period(|_| 10_000)));
