@@ -130,6 +130,13 @@ impl Uplink {
         self.review_overload(env);
     }
 
+    /// Handles the loss of a delta's chunk. During an overload, that loss is not random.
+    pub(super) fn on_lost_chunk(&mut self, now: Instant) {
+        if self.is_overloaded(now) {
+            self.uploads.on_full_link(now);
+        }
+    }
+
     /// Handles a delta that was delivered quickly, which shows that the link works.
     pub(super) fn on_quick_delta(&mut self, env: &Env) {
         self.breaker.is_open = false;

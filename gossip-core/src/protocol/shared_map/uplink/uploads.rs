@@ -303,6 +303,15 @@ impl Uploads {
         });
     }
 
+    /// Takes the current rate as the capacity, because other evidence shows that the link is full.
+    /// Under steady writes, uploads may end too often for any trial to finish.
+    pub(super) fn on_full_link(&mut self, now: Instant) {
+        // A single receiver may lose chunks on its own link.
+        if self.list.len() > 1 && self.rate > 0.0 && self.spare_until <= now {
+            self.capacity = Some(self.capacity.map_or(self.rate, |it| it.max(self.rate)));
+        }
+    }
+
     /// Records a further request of an upload's peer, which still lacks `size` bytes.
     pub(crate) fn resize(&mut self, peer: Origin, size: usize) {
         for upload in self.list.iter_mut().filter(|it| it.peer == peer) {
