@@ -151,6 +151,30 @@ fn a_sender_with_six_large_transfers_starts_only_initial_syncs() {
 }
 
 #[test]
+fn a_contended_link_sends_one_copy_to_another_datacenter() {
+    let (mut a, mut b) = offered();
+    let [(_, request)] = &b.datagrams()[..] else {
+        panic!("one request")
+    };
+    let mut is_served = |id, is_local, has_served_neighbour| {
+        let mut peer = Peer {
+            can_wait: true,
+            is_local,
+            has_served_neighbour,
+            ..b.peer()
+        };
+        peer.origin.id = a.context.learn(id);
+        a.take(peer, request);
+        let messages = a.messages();
+        (messages.iter()).any(|it| matches!(it, MapOutgoing::Chunks { left: 2.., .. }))
+    };
+    assert!(is_served(10, false, true), "the link is idle");
+    assert!((11..20).any(|id| !is_served(id, true, false)));
+    assert!(!is_served(20, false, true));
+    assert!(is_served(21, false, false));
+}
+
+#[test]
 fn a_source_that_is_down_no_longer_delays_requests_to_others() {
     let (_, mut b) = offered();
     let (other, now) = (b.context.learn(3), b.context.env.now);
