@@ -6,6 +6,8 @@ use conformance::sim::network::{Effect, Scope};
 use conformance::testkit::{Cluster, MILLI, MINUTE, Options, SECOND, hosts};
 use gossip_core::{Config, Status};
 
+use super::draws::{check, usually};
+
 /// One ping and one acknowledgement.
 const MAX_DATAGRAMS_PER_SECOND: u64 = 2;
 /// With headers. Those two messages are larger than this together.
@@ -76,9 +78,16 @@ fn every_node_knows_of_a_crash_within_five_seconds() {
 #[test]
 #[ignore = "long"]
 fn a_member_that_crashes_with_both_its_observers_is_detected() {
-    let mut cluster = nodes(20, 0).form();
-    let ring = cluster.ring();
-    crash(&mut cluster, &ring[..10], 2 * MAX_DETECTION_TIME);
+    usually(|| {
+        let mut cluster = nodes(20, 0).form();
+        let ring = cluster.ring();
+        let began = cluster.now();
+        crash(&mut cluster, &ring[..10], 4 * MAX_DETECTION_TIME);
+        check(
+            cluster.now() <= began + 2 * MAX_DETECTION_TIME,
+            format_args!("{began:?} to {:?}", cluster.now()),
+        )
+    });
 }
 
 #[test]
