@@ -6,7 +6,7 @@
 //!
 //! Invariants:
 //! - Frames are appended only to an epoch that this process has committed, and only while no write
-//!   has failed since. No frame of an epoch is therefore overwritten, and none follows a torn one.
+//!   has failed since. No frame of an epoch therefore changes, and none follows a torn one.
 //! - A failed checkpoint may have taken effect. The next write then includes its batch.
 
 mod area;
