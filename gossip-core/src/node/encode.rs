@@ -51,6 +51,8 @@ impl Node {
     ) -> Option<Transmit<'b>> {
         let now = now.max(self.env.now);
         let body = self.poll_outbox(now, buffer);
+        #[cfg(feature = "map")]
+        self.outbox.on_polled(now);
         // Bulk data goes last, so that it delays no heartbeat.
         #[cfg(feature = "map")]
         let body = body.or_else(|| self.poll_flows(now, buffer));
@@ -81,6 +83,10 @@ impl Node {
         // A message produces no datagram if its receiver is gone or it has become obsolete.
         loop {
             let message = self.outbox.pop()?;
+            #[cfg(feature = "map")]
+            let Some(message) = self.outbox.thin(now, &self.env, message) else {
+                continue;
+            };
             #[cfg(feature = "map")]
             let Some(message) = self
                 .shared_map

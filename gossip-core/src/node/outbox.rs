@@ -9,7 +9,13 @@
 use alloc::collections::VecDeque;
 
 #[cfg(feature = "map")]
-use crate::context::MapOutgoing;
+use crate::base::{
+    identity::NodeId,
+    origin::Origin,
+    time::{Instant, part},
+};
+#[cfg(feature = "map")]
+use crate::context::{Env, MapOutgoing};
 use crate::context::{Outgoing, Receiver};
 #[cfg(feature = "map")]
 use core::net::SocketAddr;
@@ -25,12 +31,30 @@ pub(super) struct Body {
     pub(super) is_repeated: bool,
 }
 
+/// The receiver of a map push with the writer of its last batch, and that batch's last version.
+#[cfg(feature = "map")]
+fn end_of_push(message: &Outgoing) -> Option<((NodeId, Origin), u64)> {
+    let Outgoing::Map(MapOutgoing::Push {
+        delegation,
+        batches,
+        ..
+    }) = message
+    else {
+        return None;
+    };
+    let last = batches.last()?.batch();
+    Some(((delegation.to, last.origin), last.upto))
+}
+
 /// The queue.
 #[derive(Debug)]
 pub(crate) struct Outbox {
     queue: VecDeque<Outgoing>,
     capacity: usize,
     dropped: u64,
+    /// Since when every poll has left messages in the queue.
+    #[cfg(feature = "map")]
+    backlogged_since: Option<Instant>,
 }
 
 impl Outbox {
@@ -40,6 +64,8 @@ impl Outbox {
             queue: VecDeque::new(),
             capacity,
             dropped: 0,
+            #[cfg(feature = "map")]
+            backlogged_since: None,
         }
     }
 
@@ -75,6 +101,32 @@ impl Outbox {
             Outgoing::Map(MapOutgoing::Vector { to, .. }) => to.address() == Some(address),
             _ => false,
         })
+    }
+
+    /// Records the end of a poll.
+    #[cfg(feature = "map")]
+    pub(crate) fn on_polled(&mut self, now: Instant) {
+        let since = self.backlogged_since.unwrap_or(now);
+        self.backlogged_since = (!self.queue.is_empty()).then_some(since);
+    }
+
+    /// Reduces the pushes in a standing queue to the latest batch for each receiver. A socket on a
+    /// full link may block instead of dropping them. The receiver sees the gap, and fetches the rest
+    /// in its turn.
+    #[cfg(feature = "map")]
+    pub(crate) fn thin(&self, now: Instant, env: &Env, mut message: Outgoing) -> Option<Outgoing> {
+        let max_wait = part(env.link_intervals(1), 4);
+        let is_standing = (self.backlogged_since).is_some_and(|since| now - since > max_wait);
+        if is_standing && let Some((stream, upto)) = end_of_push(&message) {
+            let mut queued = self.queue.iter().filter_map(end_of_push);
+            if queued.any(|(other, end)| other == stream && end > upto) {
+                return None;
+            }
+            if let Outgoing::Map(MapOutgoing::Push { batches, sent, .. }) = &mut message {
+                *sent = batches.len().saturating_sub(1);
+            }
+        }
+        Some(message)
     }
 
     /// Releases spare capacity, except for `messages` messages.

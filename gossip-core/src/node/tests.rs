@@ -4,6 +4,8 @@
 //! loss; the simulator covers everything else.
 
 #[cfg(feature = "map")]
+mod backpressure;
+#[cfg(feature = "map")]
 mod batches;
 mod broadcasts;
 #[cfg(all(feature = "std", feature = "unstable"))]
