@@ -85,7 +85,7 @@ impl SharedMap {
         if has_loss {
             // A peer requests no batches that a delta carries, so lost chunks are its only signal.
             self.push_budget.on_congestion(env.now);
-            self.uplink.on_lost_chunk(env.now);
+            self.uplink.on_lost_chunk(env, peer);
         }
         self.hand_over
             .on_window_request(env, members, peer, timeout)

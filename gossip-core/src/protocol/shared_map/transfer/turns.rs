@@ -164,7 +164,7 @@ impl SharedMap {
         for peer in self.uplink.uploads.review(env) {
             let size = self.sending.sessions.streamed_size(&self.map, peer);
             if size.left <= LONG_DELTA_BYTES || is_advanced(size.sent, size.left) {
-                self.uplink.uploads.accept(env, peer, size.left);
+                self.uplink.uploads.readmit(env, peer, size.left);
             } else {
                 // Its flow ends with its session.
                 self.sending.sessions.drop_peer(peer);
@@ -216,9 +216,9 @@ impl SharedMap {
         }
     }
 
-    /// Offers an idle link to the peers that have waited for it in vain. Call this once per round.
+    /// Offers a free link to the peers that have waited for it in vain. Call this once per round.
     pub(in super::super) fn recall_referred(&mut self, env: &Env, effects: &mut Effects) {
-        if !self.uplink.uploads.is_idle() {
+        if !self.uplink.uploads.is_free(env.now) {
             return;
         }
         for peer in self.uplink.recalls.poll() {

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | May another long delta begin? | The rates of the deltas that are running | `uploads`, `trial` |
 //! | May a newcomer pass slow receivers? | The RTT of its first chunk | `first_chunks` |
-//! | Who may need an idle link? | The peers that have waited | `recalls` |
+//! | Who may need a free link? | The peers that have waited | `recalls` |
 //! | May it begin without a flow? | Lost chunks of several such deltas | `window_loss` |
 //! | Should local writes be offered instead of pushed? | Late pongs, and lost pushes | `overload` |
 //! | Do pushes wait in a stream transport? | Pings that overtake longer ones | `stream_backlog` |
@@ -15,6 +15,7 @@ mod first_chunks;
 mod inbound_delay;
 mod overload;
 mod recalls;
+mod shared_loss;
 mod stream_backlog;
 mod trial;
 mod uploads;
@@ -33,6 +34,7 @@ use window_loss::WindowLoss;
 pub(super) use window_loss::WindowRequest;
 
 use crate::base::identity::NodeId;
+use crate::base::origin::Origin;
 use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members};
 
@@ -131,9 +133,9 @@ impl Uplink {
     }
 
     /// Handles the loss of a delta's chunk. During an overload, that loss is not random.
-    pub(super) fn on_lost_chunk(&mut self, now: Instant) {
-        if self.is_overloaded(now) {
-            self.uploads.on_full_link(now);
+    pub(super) fn on_lost_chunk(&mut self, env: &Env, peer: Origin) {
+        if self.is_overloaded(env.now) {
+            self.uploads.on_lost_chunk(env, peer);
         }
     }
 

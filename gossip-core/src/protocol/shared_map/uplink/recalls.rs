@@ -1,6 +1,6 @@
 //! The peers that have waited for this node's link in vain (rule M6f).
 //!
-//! They may have turned to a source with a slow uplink, so they are invited back to an idle link.
+//! They may have turned to a source with a slow uplink, so they are invited back to a free link.
 
 use alloc::vec::Vec;
 

@@ -15,6 +15,7 @@ use core::time::Duration;
 
 use smallvec::SmallVec;
 
+use super::shared_loss::SharedLoss;
 use super::trial::{Rates, Trial, Verdict, has_risen};
 use crate::base::bounded::Bounded;
 use crate::base::identity::NodeId;
@@ -93,7 +94,7 @@ struct Upload {
     is_steady: bool,
     /// Whether its flow has yet to claim the bandwidth that a trial has freed.
     may_claim: bool,
-    /// Whether a trial has held it, or an upload that it continues.
+    /// Whether it has outlasted a trial, or continues an upload that has.
     is_tried: bool,
 }
 
@@ -116,7 +117,9 @@ pub(crate) struct Uploads {
     trial: Option<Trial>,
     /// The rate at which a trial has found the link full.
     capacity: Option<f64>,
-    /// Until when that verdict is recent enough for a single upload to postpone the next trial.
+    /// The lost chunks of uploads during an overload.
+    loss: SharedLoss,
+    /// Until when a single upload may postpone the next trial, because the last verdict is recent.
     confirmed_until: Instant,
     /// Until when the link counts as having spare capacity, because a trial has sped no upload up.
     spare_until: Instant,
@@ -141,8 +144,9 @@ impl Uploads {
         !self.list.is_empty() || self.streams > 0
     }
 
-    pub(crate) fn is_idle(&self) -> bool {
-        self.list.is_empty() && self.waiting.is_empty()
+    /// Whether the link may have bandwidth that no peer waits for.
+    pub(crate) fn is_free(&self, now: Instant) -> bool {
+        !self.is_contended(now) && self.has_capacity(now) && self.has_free_flow()
     }
 
     pub(crate) fn serves(&self, peer: Origin) -> bool {
@@ -275,11 +279,19 @@ impl Uploads {
         self.track(env, peer, size, Stage::Accepted);
     }
 
+    /// Lets a dismissed upload continue. It still has its flow.
+    pub(crate) fn readmit(&mut self, env: &Env, peer: Origin, size: usize) {
+        self.insert(env, peer, size, Stage::Accepted);
+    }
+
     /// A delta without a flow is not tracked.
     fn track(&mut self, env: &Env, peer: Origin, size: usize, stage: Stage) {
-        if !self.has_free_flow() {
-            return;
+        if self.has_free_flow() {
+            self.insert(env, peer, size, stage);
         }
+    }
+
+    fn insert(&mut self, env: &Env, peer: Origin, size: usize, stage: Stage) {
         if self.list.is_empty() {
             self.period_began = env.now;
             self.rate = 0.0;
@@ -303,11 +315,11 @@ impl Uploads {
         });
     }
 
-    /// Takes the current rate as the capacity, because other evidence shows that the link is full.
-    /// Under steady writes, uploads may end too often for any trial to finish.
-    pub(super) fn on_full_link(&mut self, now: Instant) {
-        // A single receiver may lose chunks on its own link.
-        if self.list.len() > 1 && self.rate > 0.0 && self.spare_until <= now {
+    /// Takes the current rate as the capacity once two uploads have lost chunks in an overload. Under
+    /// steady writes, uploads may end too often for any trial to finish.
+    pub(super) fn on_lost_chunk(&mut self, env: &Env, peer: Origin) {
+        let is_shared = self.serves(peer) && self.loss.record(env, peer.id);
+        if is_shared && self.list.len() > 1 && self.rate > 0.0 && self.spare_until <= env.now {
             self.capacity = Some(self.capacity.map_or(self.rate, |it| it.max(self.rate)));
         }
     }
@@ -387,6 +399,7 @@ impl Uploads {
         let held = self.list.iter_mut().filter(|it| it.stage == Stage::Held);
         for upload in held.take(count) {
             upload.stage = stage;
+            upload.is_tried |= stage == Stage::Accepted;
             upload.silent_at = env.now + env.link_intervals(1);
         }
     }
@@ -456,7 +469,8 @@ impl Uploads {
 impl Uploads {
     /// Holds the new uploads, if they take enough of the link for that to show.
     fn begin_trial(&mut self, env: &Env) {
-        let accepted = self.list.iter().filter(|it| it.stage == Stage::Accepted);
+        let is_running = |it: &&Upload| it.stage == Stage::Accepted && !it.is_silent(env.now);
+        let accepted = self.list.iter().filter(is_running);
         let accepted = accepted.map(|it| it.peak_rate).fold(0.0, f64::max);
         let new = self.list.iter_mut().filter(|it| it.stage == Stage::New);
         let Some(fastest) = new.max_by(|one, other| one.rate.total_cmp(&other.rate)) else {
@@ -474,10 +488,7 @@ impl Uploads {
         let is_useful = has_risen(running, running + held) && self.is_near(env);
         for upload in self.list.iter_mut() {
             match upload.stage {
-                Stage::New if is_useful => {
-                    upload.stage = Stage::Held;
-                    upload.is_tried = true;
-                }
+                Stage::New if is_useful => upload.stage = Stage::Held,
                 Stage::New if upload.is_steady => upload.stage = Stage::Accepted,
                 _ => upload.may_claim = is_useful,
             }

@@ -4,6 +4,7 @@
 //! and the flows, so that no delta ever ends. Once several lose chunks, only one of those continues.
 //! The loss may be on their own links, so a peer that loses nothing is never refused.
 
+use super::shared_loss::SharedLoss;
 use crate::base::identity::NodeId;
 use crate::base::time::Instant;
 use crate::context::Env;
@@ -19,8 +20,7 @@ const PROBED_BYTES: usize = 64 * 1024;
 /// See the [module](self).
 #[derive(Debug, Default)]
 pub(super) struct WindowLoss {
-    /// The last peer that has lost chunks, and when.
-    latest: Option<(NodeId, Instant)>,
+    loss: SharedLoss,
     shared_until: Instant,
     /// The peer whose delta continues, and until when its next request is awaited.
     served: Option<(NodeId, Instant)>,
@@ -43,8 +43,8 @@ impl WindowLoss {
             chunks,
             has_loss,
         } = request;
-        if has_loss {
-            self.on_loss(env, peer);
+        if has_loss && self.loss.record(env, peer) {
+            self.shared_until = env.now + env.link_intervals(SHARED_LOSS_INTERVALS);
         }
         let is_taken = (self.served).is_some_and(|(other, until)| other != peer && env.now < until);
         // A digest draws a single chunk, which must not take the turn.
@@ -58,15 +58,6 @@ impl WindowLoss {
             (false, true) => 0,
             (false, false) | (true, true) => chunks.min(PROBING_CHUNKS),
             (true, false) => chunks,
-        }
-    }
-
-    /// One peer alone may lose chunks on its own link.
-    fn on_loss(&mut self, env: &Env, peer: NodeId) {
-        let earlier = self.latest.replace((peer, env.now));
-        let is_other = |(other, at)| other != peer && env.now - at < env.link_intervals(1);
-        if earlier.is_some_and(is_other) {
-            self.shared_until = env.now + env.link_intervals(SHARED_LOSS_INTERVALS);
         }
     }
 }

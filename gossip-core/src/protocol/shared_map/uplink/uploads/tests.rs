@@ -104,3 +104,62 @@ fn an_upload_that_begins_around_a_trial_is_not_taken_for_a_gain() {
         assert_eq!(dismissed, []);
     }
 }
+
+#[test]
+fn one_slow_upload_leaves_a_link_free_but_one_that_fills_it_does_not() {
+    let mut link = Link::serving(&[1]);
+    (0..3).for_each(|_| _ = link.period(|_| 1000));
+    assert!(link.uploads.is_free(link.env.now));
+    let mut link = Link::serving(&[1, 2]);
+    link.share(20);
+    assert!(!link.uploads.is_free(link.env.now));
+}
+
+#[test]
+fn a_trial_without_a_verdict_exempts_no_peer() {
+    let mut link = Link::serving(&[1, 2]);
+    link.share(2);
+    let [running] = link.running()[..] else {
+        panic!("no trial has begun");
+    };
+    for peer in [running, peer(1), peer(2)] {
+        link.uploads.end(&link.env, peer);
+        assert!(!link.uploads.has_passed(link.env.now, peer));
+    }
+}
+
+#[test]
+fn only_the_losses_of_two_uploads_reveal_the_capacity() {
+    let mut link = Link::serving(&[1, 2]);
+    link.share(1);
+    for loser in [1, 1, 7] {
+        link.uploads.on_lost_chunk(&link.env, peer(loser));
+        assert_eq!(link.uploads.capacity, None);
+    }
+    link.uploads.on_lost_chunk(&link.env, peer(2));
+    assert_eq!(link.uploads.capacity, Some(120_000.0));
+}
+
+#[test]
+fn a_trial_does_not_hold_all_uploads_for_a_paused_one() {
+    let mut link = Link::serving(&[1]);
+    link.share(3);
+    (2..=3).for_each(|id| link.uploads.begin(&link.env, peer(id), SIZE));
+    for _ in 0..3 {
+        link.env.now += MAX_PERIOD;
+        for id in [2, 3] {
+            let progress = (10_000, Duration::from_millis(1));
+            (link.uploads).on_ack(&link.env, peer(id), progress, MAX_PERIOD);
+        }
+        link.uploads.review(&link.env);
+        assert!([2, 3].iter().any(|id| !link.uploads.is_held(peer(*id))));
+    }
+}
+
+#[test]
+fn a_dismissed_upload_can_continue_while_all_flows_are_taken() {
+    let mut link = Link::serving(&[1]);
+    link.uploads.set_streams(MAX_STREAMS);
+    link.uploads.readmit(&link.env, peer(2), SIZE);
+    assert!(link.uploads.serves(peer(2)));
+}
