@@ -142,6 +142,16 @@ fn writers_that_flood_their_streams_read_each_others_writes() {
     }
 }
 
+/// At 30 % loss, trials dismiss replicas in the middle of a step.
+#[test]
+#[ignore = "long"]
+fn a_dismissed_replica_is_not_sent_its_whole_backlog_at_once() {
+    let procedure = Procedure::draw_steady_writes(5);
+    for offset in [2, 5, 6, 8] {
+        conformance::sim::with_seed_offset(offset, || run(&procedure));
+    }
+}
+
 /// Replay a seed with `simulate swarm --steady --seeds 1 --seed N --trace`.
 #[test]
 #[ignore = "long"]

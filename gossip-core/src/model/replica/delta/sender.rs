@@ -213,8 +213,19 @@ impl DeltaSender {
     /// Drops all sessions of a peer.
     pub(crate) fn drop_peer(&mut self, peer: Origin) {
         self.release(peer);
-        let sessions = self.sessions.extract_if(.., |it| it.peer == peer);
-        self.dropped.extend(sessions.map(|it| it.live_set));
+        while let Some(at) = self.sessions.iter().position(|it| it.peer == peer) {
+            self.evict(at);
+        }
+    }
+
+    /// Removes a session that its peer may resume. Without a record, a limited delta would then grow
+    /// to the whole backlog.
+    fn evict(&mut self, at: usize) {
+        let it = self.sessions.remove(at);
+        if it.is_step() || it.snapshot_after == 0 && it.as_of > 0 {
+            self.evicted.push(((it.peer, it.number), it.as_of));
+        }
+        self.dropped.push(it.live_set);
     }
 
     /// The size of a session's delta, or zero if the session is gone.
@@ -314,11 +325,7 @@ impl DeltaSender {
         let oldest = || self.sessions.iter().position(is_free).unwrap_or(0);
         let evicted = evicted.or_else(|| is_full.then(oldest));
         if let Some(evicted) = evicted {
-            let it = self.sessions.remove(evicted);
-            if it.is_step() || it.snapshot_after == 0 && it.as_of > 0 {
-                self.evicted.push(((it.peer, it.number), it.as_of));
-            }
-            self.dropped.push(it.live_set);
+            self.evict(evicted);
             self.free_dropped(&mut map.budget());
         }
         self.sessions.push(session);

@@ -208,6 +208,22 @@ fn an_evicted_session_does_not_resume_at_an_earlier_state() {
 }
 
 #[test]
+fn a_step_whose_peer_was_dismissed_resumes_as_a_step() {
+    let (mut source, to) = (Source::with_keys(20), synced(2));
+    let session = source.answer(&to, to.pull(true), 600).unwrap();
+    let (first, _) = read_chunk(&source.chunk(session).unwrap()).unwrap();
+    source.sender.drop_peer(to.own());
+    let pull = Pull {
+        session: session.1,
+        cursor: first.upto,
+        ..to.pull(true)
+    };
+    let session = source.answer(&to, pull, 600).unwrap();
+    let (next, _) = read_chunk(&source.chunk(session).unwrap()).unwrap();
+    assert!((first.as_of..source.map.latest_position()).contains(&next.as_of));
+}
+
+#[test]
 fn repeated_requests_of_one_peer_do_not_evict_the_streamed_session_of_another() {
     let (mut source, served, waiting) = (Source::with_keys(20), synced(2), synced(3));
     let streamed = source.answer(&served, served.pull(true), 1).unwrap();
