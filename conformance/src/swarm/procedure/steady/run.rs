@@ -14,6 +14,8 @@ use crate::swarm::procedure::operator::{LOSS, Operator, Stalled};
 use crate::swarm::procedure::workload::number;
 
 const SECOND: Duration = Duration::from_secs(1);
+/// A delta that takes this long is no step, which takes about 4 s (rule M6e).
+const MAX_STEP_TIME: Duration = Duration::from_secs(12);
 
 pub(in crate::swarm::procedure) fn play(
     operator: &mut Operator<'_>,
@@ -39,6 +41,7 @@ fn write_steadily(operator: &mut Operator<'_>, load: SteadyWrites) -> Result<(),
         host: HostId::at(host),
         has_read: vec![true; operator.ledger.next_number()],
         advanced_at: operator.world.now(),
+        read_at: operator.world.now(),
         transit: (load.pattern != Pattern::NewKeys).then(Transit::default),
         is_reported: false,
     });
@@ -49,7 +52,13 @@ fn write_steadily(operator: &mut Operator<'_>, load: SteadyWrites) -> Result<(),
             writers.rotate_left(1);
             operator.sleep(SECOND / load.rate);
         }
+        let now = operator.world.now();
+        // If steps are skipped, a replica may wait for the end of another's long delta (rule M6f).
+        let is_writer_busy = load.writers == 1 && readers.iter().any(|it| it.skips_steps(now));
         for reader in &mut readers {
+            if is_writer_busy {
+                reader.advanced_at = now;
+            }
             reader.check(operator);
         }
     }
@@ -77,6 +86,8 @@ struct Reader {
     /// Whether it has read each write, by number.
     has_read: Vec<bool>,
     advanced_at: Time,
+    /// When it last read a new value.
+    read_at: Time,
     /// Under overwrites, a replica skips to the current state (rule M6e), so a delta that grows counts
     /// as progress.
     transit: Option<Transit>,
@@ -88,18 +99,25 @@ struct Reader {
 #[derive(Default)]
 struct Transit {
     max: usize,
+    has_grown: bool,
 }
 
 impl Transit {
     /// Takes the size of the largest delta in progress. Returns whether it exceeds all earlier ones.
     fn update(&mut self, bytes: usize) -> bool {
-        let has_grown = bytes > self.max;
+        self.has_grown = bytes > self.max;
         self.max = self.max.max(bytes);
-        has_grown
+        self.has_grown
     }
 }
 
 impl Reader {
+    /// Whether it is receiving a long delta under overwrites.
+    fn skips_steps(&self, now: Time) -> bool {
+        let is_receiving = self.transit.as_ref().is_some_and(|it| it.has_grown);
+        is_receiving && now.since(self.read_at) > MAX_STEP_TIME
+    }
+
     fn check(&mut self, operator: &mut Operator<'_>) {
         let (host, now) = (self.host, operator.world.now());
         let node = operator.world.host(host).node().expect("no node stops");
@@ -108,6 +126,9 @@ impl Reader {
         let pending = node.map_transfers().map(|it| it.bytes).max().unwrap_or(0);
         operator.note(|| format!("progress of {host}: {new} new values, {pending} bytes pending"));
         let has_grown = self.transit.as_mut().is_some_and(|it| it.update(pending));
+        if new > 0 {
+            self.read_at = now;
+        }
         if new > 0 || has_grown {
             self.advanced_at = now;
         }
