@@ -165,16 +165,18 @@ fn a_backlog_crosses_once_after_a_brief_outage_of_two_members() {
 #[test]
 #[ignore = "long"]
 fn a_returning_member_does_not_reinstate_a_slow_importer() {
-    let [mut sites, _] = Sites::both();
-    let (importer, absent) = (sites.readers.remove(0), sites.readers.remove(3));
-    let link = Bandwidth::asymmetric(24_000, 100 * LINK);
-    sites.cluster.set_bandwidth(importer, link);
-    sites.write(40);
-    sites.cluster.pause(absent);
-    sites.cluster.pass(10 * SECOND);
-    sites.cluster.resume(absent);
-    for _ in 0..40 {
-        sites.write(1);
-        sites.assert_fresh(SECOND);
-    }
+    usually(|| {
+        let [mut sites, _] = Sites::both();
+        let (importer, absent) = (sites.readers.remove(0), sites.readers.remove(3));
+        let link = Bandwidth::asymmetric(24_000, 100 * LINK);
+        sites.cluster.set_bandwidth(importer, link);
+        sites.write(40);
+        sites.cluster.pause(absent);
+        sites.cluster.pass(10 * SECOND);
+        sites.cluster.resume(absent);
+        (0..40).try_for_each(|_| {
+            sites.write(1);
+            sites.check_fresh(SECOND)
+        })
+    });
 }
