@@ -46,6 +46,8 @@ fn write_steadily(operator: &mut Operator<'_>, load: SteadyWrites) -> Result<(),
         is_reported: false,
     });
     let mut readers: Vec<Reader> = readers.collect();
+    let link = operator.procedure.links.bandwidths.first();
+    let takes_turns = load.writers == 1 && link.is_some_and(|it| it.uplink.is_some());
     for _ in 0..load.seconds {
         for _ in 0..load.rate {
             submit(operator, writers.first_mut().expect("a load has a writer"))?;
@@ -54,7 +56,7 @@ fn write_steadily(operator: &mut Operator<'_>, load: SteadyWrites) -> Result<(),
         }
         let now = operator.world.now();
         // If steps are skipped, a replica may wait for the end of another's long delta (rule M6f).
-        let is_writer_busy = load.writers == 1 && readers.iter().any(|it| it.skips_steps(now));
+        let is_writer_busy = takes_turns && readers.iter().any(|it| it.skips_steps(now));
         for reader in &mut readers {
             if is_writer_busy {
                 reader.advanced_at = now;
