@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Prints the heap that one board needs on a Cortex-M3 in QEMU. See src/sizing.rs for the method."""
 
+import argparse
 import math
 import os
 import shutil
@@ -15,6 +16,7 @@ TIMEOUT_S = 1800
 
 
 def main() -> None:
+    argparse.ArgumentParser(description=__doc__).parse_args()
     if not shutil.which("qemu-system-arm"):
         sys.exit("error: install qemu-system-arm")
     os.chdir(Path(__file__).parent)
