@@ -43,10 +43,10 @@ const BACKLOG_NODES: [u32; 7] = [2, 5, 10, 21, 50, 200, 1000];
 /// The events of `phi.csv`, each at its time and phi. Update them with the trace.
 const PHI_EVENTS: [((f64, f64), &str); 5] = [
     ((15.0, 0.0), "paused"),
-    ((17.5, 5.1), "resumed"),
+    ((17.5, 8.1), "resumed"),
     ((30.0, 0.0), "killed"),
-    ((33.3, 6.3), "suspected"),
-    ((33.9, 9.9), "voted down"),
+    ((33.3, 6.4), "suspected"),
+    ((33.7, 9.3), "voted down"),
 ];
 
 const ROUNDS_HEADER: &str = "\
