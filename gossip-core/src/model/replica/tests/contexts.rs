@@ -199,3 +199,27 @@ fn a_write_covers_the_eight_latest_tombstones_that_a_live_set_has_dropped() {
     put(&mut writer, 1010, "later", "new");
     assert_eq!(context(&writer, "later"), []);
 }
+
+#[test]
+fn a_context_beyond_the_own_log_does_not_replace_later_writes() {
+    for covered in [2, 3, u64::MAX] {
+        let (mut a, mut forger) = (map(1), map(2));
+        put(&mut a, 1, "other", "kept");
+        sync_from(&mut forger, &a);
+        forger.append(
+            at(2),
+            (b"k", forger.writes.find(b"k")),
+            Put::value(b"forged", Policy::LastWriteWins),
+            Replaces::Own,
+            &[(a.own(), covered)].into_iter().collect(),
+            None,
+        );
+        sync_from(&mut a, &forger);
+
+        put(&mut a, 3, "k", "later");
+        assert_eq!(get(&a, "k").as_deref(), Some("later"), "{covered}");
+        sync_both(&mut forger, &mut a);
+        assert_eq!(get(&forger, "k").as_deref(), Some("later"), "{covered}");
+        assert_eq!(get(&forger, "other").as_deref(), Some("kept"), "{covered}");
+    }
+}
