@@ -300,10 +300,6 @@ impl Map {
             return None;
         }
         merge.merged = merge.merged.saturating_add(1);
-        // A context beyond the own log would replace the next local writes of the key. Only a
-        // forged delta has one without such a frontier.
-        let next_own = merge.own_known.saturating_add(1);
-        merge.is_contested |= write.replaced().covers(self.own, next_own);
         let key_pos = self.writes.find(write.key);
         let mut replaced = None;
         if let Ok(key_pos) = key_pos {

@@ -4,6 +4,7 @@ use core::cmp::Reverse;
 
 use smallvec::SmallVec;
 
+use super::own_log::OwnLog;
 use crate::base::hlc::Stamp;
 use crate::base::key_value::{Key, Policy, parse_count};
 use crate::base::origin::Origin;
@@ -357,29 +358,40 @@ impl Map {
         dots: &DotList,
         moved: Option<WriteSlot>,
     ) -> u64 {
-        let version = self.known(self.own).saturating_add(1);
         let context = CausalContext::encode(dots);
-        let write = Write {
+        let mut write = Write {
             key,
             stamp,
-            version,
+            version: self.known(self.own).saturating_add(1),
             policy: put.policy,
             replaces,
             lifetime: put.lifetime,
             value: put.value,
             context: &context,
         };
-        let Some(log) = self.open(self.own) else {
-            debug_assert!(false, "there is room for the own log");
-            return version;
-        };
-        self.record_own_write(&write, key_pos.ok());
-        let slot = self.insert_at(key_pos, log, write.encode(), moved);
-        self.raise(log, version);
-        debug_assert!(slot.is_some(), "nothing replaces the latest write");
-        if let Some(slot) = slot {
-            self.unpushed.add(version, slot, BatchStamp::of(&write));
+        if self.insert_own(&write, key_pos, moved).is_none() {
+            // A forged context covers versions that this log has yet to write (rule M23).
+            self.reopen(self.generation_unnamed_by(key), OwnLog::Sound);
+            write.version = self.known(self.own).saturating_add(1);
+            let slot = self.insert_own(&write, self.writes.find(key), moved);
+            debug_assert!(slot.is_some(), "nothing replaces the latest write");
         }
-        version
+        write.version
+    }
+
+    /// Inserts the next version of the own log. `None` if a held write replaces it.
+    fn insert_own(
+        &mut self,
+        write: &Write<'_>,
+        key_pos: Result<KeyPosition, KeyPosition>,
+        moved: Option<WriteSlot>,
+    ) -> Option<WriteSlot> {
+        let log = self.open(self.own)?;
+        self.record_own_write(write, key_pos.ok());
+        let slot = self.insert_at(key_pos, log, write.encode(), moved);
+        self.raise(log, write.version);
+        self.unpushed
+            .add(write.version, slot?, BatchStamp::of(write));
+        slot
     }
 }

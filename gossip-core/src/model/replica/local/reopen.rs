@@ -5,7 +5,7 @@
 //! Peers see none, because the replica serves no delta meanwhile. The writes of an atomic batch move
 //! in one step, because a restarted replica serves deltas before it resumes the rewrite.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::ToString;
 
 use smallvec::SmallVec;
@@ -77,6 +77,25 @@ impl Map {
             });
             self.continue_retiring(&mut self.budget());
         }
+    }
+
+    /// The earliest generation for a new own log that no context of this key names.
+    pub(super) fn generation_unnamed_by(&self, key: &[u8]) -> Generation {
+        let writes = (self.first_of(key).into_iter()).flat_map(|first| self.writes_of(first));
+        let named: BTreeSet<Stamp> = writes
+            .flat_map(|(_, write)| write.replaced())
+            .filter(|(origin, _)| origin.id == self.own.id)
+            .map(|(origin, _)| origin.generation.stamp())
+            .collect();
+        // Peers reject a new log at or below their prune stamps.
+        let used = self.own.generation.max(self.pruned_origins.prune_stamp());
+        let mut stamp = used.stamp().next().max(Stamp::at(self.wall));
+        for taken in named {
+            if taken == stamp {
+                stamp = stamp.next();
+            }
+        }
+        Generation::new(stamp)
     }
 
     /// Whether `origin` is this node's current generation, or an earlier one whose writes are being

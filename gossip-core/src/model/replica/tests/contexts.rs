@@ -200,20 +200,27 @@ fn a_write_covers_the_eight_latest_tombstones_that_a_live_set_has_dropped() {
     assert_eq!(context(&writer, "later"), []);
 }
 
+/// A replica that has written the key `k` with a forged context.
+fn forger(peer: &Map, dots: &[(Origin, u64)]) -> Map {
+    let mut forger = map(2);
+    sync_from(&mut forger, peer);
+    forger.append(
+        at(2),
+        (b"k", forger.writes.find(b"k")),
+        Put::value(b"forged", Policy::LastWriteWins),
+        Replaces::Own,
+        &dots.iter().copied().collect(),
+        None,
+    );
+    forger
+}
+
 #[test]
 fn a_context_beyond_the_own_log_does_not_replace_later_writes() {
     for covered in [2, 3, u64::MAX] {
-        let (mut a, mut forger) = (map(1), map(2));
+        let mut a = map(1);
         put(&mut a, 1, "other", "kept");
-        sync_from(&mut forger, &a);
-        forger.append(
-            at(2),
-            (b"k", forger.writes.find(b"k")),
-            Put::value(b"forged", Policy::LastWriteWins),
-            Replaces::Own,
-            &[(a.own(), covered)].into_iter().collect(),
-            None,
-        );
+        let mut forger = forger(&a, &[(a.own(), covered)]);
         sync_from(&mut a, &forger);
 
         put(&mut a, 3, "k", "later");
@@ -221,5 +228,42 @@ fn a_context_beyond_the_own_log_does_not_replace_later_writes() {
         sync_both(&mut forger, &mut a);
         assert_eq!(get(&forger, "k").as_deref(), Some("later"), "{covered}");
         assert_eq!(get(&forger, "other").as_deref(), Some("kept"), "{covered}");
+    }
+}
+
+#[test]
+fn a_context_that_names_future_logs_does_not_replace_their_writes() {
+    for log_state in [OwnLog::Sound, OwnLog::Pruned, OwnLog::Contested] {
+        let mut a = map(1);
+        let mut forger = {
+            let future = core::iter::successors(Some(at(20)), |stamp| Some(stamp.next()));
+            let dots = future.take(3).map(|stamp| {
+                let generation = Generation::new(stamp);
+                (
+                    Origin {
+                        generation,
+                        ..a.own()
+                    },
+                    u64::MAX,
+                )
+            });
+            forger(&a, &dots.collect::<Vec<_>>())
+        };
+        put(&mut a, 3, "k", "concurrent");
+        put(&mut a, 4, "other", "kept");
+        sync_from(&mut a, &forger);
+
+        a.reopen(Generation::new(at(20)), log_state);
+        finish_work(&mut a);
+        assert_eq!(get(&a, "k").as_deref(), Some("concurrent"), "{log_state:?}");
+        put(&mut a, 21, "k", "later");
+        assert_eq!(get(&a, "k").as_deref(), Some("later"), "{log_state:?}");
+        assert!(
+            a.logs_of(a.own().id).count() <= 3,
+            "one further log at most"
+        );
+        sync_both(&mut forger, &mut a);
+        assert_eq!(get(&forger, "k").as_deref(), Some("later"), "{log_state:?}");
+        assert_eq!(get(&forger, "other").as_deref(), Some("kept"));
     }
 }
