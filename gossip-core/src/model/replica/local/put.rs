@@ -4,7 +4,6 @@ use core::cmp::Reverse;
 
 use smallvec::SmallVec;
 
-use super::own_log::OwnLog;
 use crate::base::hlc::Stamp;
 use crate::base::key_value::{Key, Policy, parse_count};
 use crate::base::origin::Origin;
@@ -109,8 +108,13 @@ impl Map {
     /// later than that of the previous write (rule M24). Returns the last version.
     pub fn put_all(&mut self, stamp: Stamp, writes: &[(&Key, Put<'_>)]) -> u64 {
         // Moved writes take versions too, which must not fall inside the batch.
-        for (key, _) in writes {
-            self.move_retiring_key(key.as_str().as_bytes());
+        let keys = writes.iter().map(|(key, _)| key.as_str().as_bytes());
+        for key in keys.clone() {
+            self.move_retiring_key(key);
+        }
+        // The batch must not continue in another log either.
+        if keys.clone().any(|key| self.has_forged_context(key)) {
+            self.escape_contexts(keys);
         }
         for (key, put) in writes {
             self.replace(stamp, key.as_str().as_bytes(), *put);
@@ -370,8 +374,8 @@ impl Map {
             context: &context,
         };
         if self.insert_own(&write, key_pos, moved).is_none() {
-            // A forged context covers versions that this log has yet to write (rule M23).
-            self.reopen(self.generation_unnamed_by(key), OwnLog::Sound);
+            // A forged context covers versions that this log has yet to write.
+            self.escape_contexts([key]);
             write.version = self.known(self.own).saturating_add(1);
             let slot = self.insert_own(&write, self.writes.find(key), moved);
             debug_assert!(slot.is_some(), "nothing replaces the latest write");

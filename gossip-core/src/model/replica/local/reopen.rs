@@ -62,7 +62,7 @@ impl Map {
             Some((origin, _)) => self.history.forked = self.history.started.and(Some(origin)),
             None => {}
         }
-        self.own = Origin { generation, ..old };
+        self.own = self.unused_own_origin(generation, &BTreeSet::new());
         self.begin_tail(old);
         self.drop_unpushed();
         if self.pruned_origins.owes_marker() || retiring.is_some() {
@@ -79,23 +79,43 @@ impl Map {
         }
     }
 
-    /// The earliest generation for a new own log that no context of this key names.
-    pub(super) fn generation_unnamed_by(&self, key: &[u8]) -> Generation {
-        let writes = (self.first_of(key).into_iter()).flat_map(|first| self.writes_of(first));
-        let named: BTreeSet<Stamp> = writes
-            .flat_map(|(_, write)| write.replaced())
-            .filter(|(origin, _)| origin.id == self.own.id)
-            .map(|(origin, _)| origin.generation.stamp())
+    /// Whether a held write of this key replaces versions that the own log has yet to write. Only a
+    /// forged context does.
+    pub(super) fn has_forged_context(&self, key: &[u8]) -> bool {
+        let next = self.known(self.own).saturating_add(1);
+        (self.writes_of_key(key)).any(|write| write.replaced().covers(self.own, next))
+    }
+
+    /// Opens a new own log under a generation that no context of these keys names (rule M23).
+    pub(super) fn escape_contexts<'k>(&mut self, keys: impl IntoIterator<Item = &'k [u8]>) {
+        let named: BTreeSet<Origin> = (keys.into_iter())
+            .flat_map(|key| self.writes_of_key(key))
+            .flat_map(|write| write.replaced())
+            .map(|(origin, _)| origin)
             .collect();
         // Peers reject a new log at or below their prune stamps.
         let used = self.own.generation.max(self.pruned_origins.prune_stamp());
-        let mut stamp = used.stamp().next().max(Stamp::at(self.wall));
-        for taken in named {
-            if taken == stamp {
-                stamp = stamp.next();
-            }
-        }
-        Generation::new(stamp)
+        let earliest = Generation::new(used.stamp().next().max(Stamp::at(self.wall)));
+        let origin = self.unused_own_origin(earliest, &named);
+        self.reopen(origin.generation, OwnLog::Sound);
+    }
+
+    fn writes_of_key<'a>(&'a self, key: &[u8]) -> impl Iterator<Item = Write<'a>> + use<'a> {
+        let writes = (self.first_of(key).into_iter()).flat_map(|first| self.writes_of(first));
+        writes.map(|(_, write)| write)
+    }
+
+    /// This node's first origin from `earliest` on that has no versions and is not `excluded`. A
+    /// forged frontier can leave a future log no version to write.
+    fn unused_own_origin(&self, earliest: Generation, excluded: &BTreeSet<Origin>) -> Origin {
+        let origin_at = |generation| Origin {
+            generation,
+            ..self.own
+        };
+        (earliest.stamp().to_bits()..=u64::MAX)
+            .map(|bits| origin_at(Generation::new(Stamp::from_bits(bits))))
+            .find(|origin| self.known(*origin) == 0 && !excluded.contains(origin))
+            .unwrap_or(origin_at(earliest))
     }
 
     /// Whether `origin` is this node's current generation, or an earlier one whose writes are being

@@ -267,3 +267,36 @@ fn a_context_that_names_future_logs_does_not_replace_their_writes() {
         assert_eq!(get(&forger, "other").as_deref(), Some("kept"));
     }
 }
+
+#[test]
+fn a_context_beyond_the_own_log_does_not_split_an_atomic_batch() {
+    for covered in [2, u64::MAX] {
+        let mut a = map(1);
+        let forger = forger(&a, &[(a.own(), covered)]);
+        sync_from(&mut a, &forger);
+
+        let put = Put::value(b"batch", Policy::LastWriteWins);
+        a.put_all(at(3), &[(&key("first"), put), (&key("k"), put)]);
+        let writers = [b"first".as_slice(), b"k"].map(|key| a.get(key).unwrap().writer);
+        assert_eq!(writers, [a.own(); 2], "{covered}");
+    }
+}
+
+#[test]
+fn a_new_log_avoids_a_generation_that_has_a_forged_frontier() {
+    for is_forced_by_context in [false, true] {
+        let mut a = map(1);
+        let mut forger = forger(&a, &[(a.own(), u64::MAX)]);
+        let log = forger.open(origin(1, 20)).unwrap();
+        forger.raise(log, u64::MAX);
+        sync_from(&mut a, &forger);
+
+        a.tick(UnixTime::from_millis(20));
+        if !is_forced_by_context {
+            a.reopen(Generation::new(at(20)), OwnLog::Sound);
+        }
+        put(&mut a, 21, "k", "later");
+        sync_both(&mut forger, &mut a);
+        assert_eq!(get(&forger, "k").as_deref(), Some("later"));
+    }
+}
