@@ -95,6 +95,7 @@ impl Map {
         if self.merge.is_some() {
             // A new write is the first of its key.
             self.record_next_hider(slot);
+            self.record_skipped_delta_changes(slot);
         }
         self.append_applied(Applied::Write(slot));
         self.after_change(watched);

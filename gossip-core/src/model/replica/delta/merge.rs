@@ -76,7 +76,7 @@ pub(crate) enum MergePhase {
 /// A delta that is being merged.
 #[derive(Clone, Debug)]
 pub(crate) struct Merge {
-    pub(super) phase: MergePhase,
+    pub(crate) phase: MergePhase,
     /// The part of the delta that is not merged yet.
     pub(crate) delta: ReceivedDelta,
     pub(crate) end: ChunkEnd,

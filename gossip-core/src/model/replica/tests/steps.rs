@@ -211,6 +211,23 @@ fn a_merge_in_steps_is_atomic_for_readers_events_and_the_store() {
 }
 
 #[test]
+fn a_delete_in_a_delta_is_reported_if_it_beats_a_write_made_during_the_merge() {
+    let mut sender = map(2);
+    (0..MERGE_KEYS).for_each(|n| delete(&mut sender, 20, &format!("k{n}")));
+    let mut receiver = Observed::new(1, 8);
+    assert!(!receive_from(&mut receiver.map, &sender));
+    while receiver.map.clone().work().is_none() {
+        receiver.map.work();
+    }
+    (0..MERGE_KEYS).for_each(|n| put(&mut receiver.map, 10, &format!("k{n}"), "earlier"));
+    receiver.check_events();
+    assert_eq!(receiver.view.len(), MERGE_KEYS);
+    finish_work(&mut receiver.map);
+    receiver.check_events();
+    assert!(receiver.view.is_empty());
+}
+
+#[test]
 fn a_watch_or_filter_that_is_set_during_a_merge_resynchronises_at_the_commit() {
     let (mut receiver, mut sender) = (map(1), map(2));
     receiver.limit_steps(8);

@@ -6,10 +6,12 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
+use smallvec::SmallVec;
+
 use super::change_queue::{DroppedValue, MapChange, large_bytes};
 use crate::base::key_value::{Key, Value};
 use crate::base::origin::{Origin, Version};
-use crate::model::replica::delta::merge::{DeltaChanges, Effect};
+use crate::model::replica::delta::merge::{DeltaChanges, Effect, MergePhase};
 use crate::model::replica::map::Map;
 use crate::model::replica::section::is_reserved;
 use crate::model::replica::storage::slab::{Held, WriteSlot};
@@ -61,6 +63,29 @@ impl Map {
             let (_, known) = changes.keys.entry(key).or_insert((rank, cause));
             *known = cause.max(*known);
         }
+    }
+
+    /// Records the delta's writes of a key that has just been written during the merge. If the key
+    /// had no value before, they were skipped, but a tombstone among them may now win over one.
+    pub(in crate::model::replica) fn record_skipped_delta_changes(&mut self, first: WriteSlot) {
+        let Some(mut merge) = self.merge.take_if(|merge| merge.phase != MergePhase::Sweep) else {
+            return;
+        };
+        let pending: SmallVec<[WriteSlot; 2]> = (self.writes.linked(first))
+            .map(|(slot, _)| slot)
+            .filter(|slot| self.writes.is_hidden(*slot))
+            .collect();
+        let is_recorded = |slot: &WriteSlot| {
+            let held = self.writes.get(*slot);
+            let key = held.and_then(|held| Key::new(held.write().key_text()).ok());
+            key.is_some_and(|key| merge.changes.keys.contains_key(&key))
+        };
+        if !pending.first().is_some_and(is_recorded) {
+            for slot in pending {
+                self.record_delta_change(&mut merge.changes, first, slot, Effect::Inserts);
+            }
+        }
+        self.merge = Some(merge);
     }
 
     /// The size of the large values among a key's writes, visible or hidden.
