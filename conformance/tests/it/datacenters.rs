@@ -383,6 +383,39 @@ fn a_node_behind_a_gateway_learns_which_remote_members_have_died_together() {
     assert_eq!(failed, []);
 }
 
+/// The last entries of the dead member arrive after the heal, and void the votes of its observers.
+#[test]
+#[ignore = "long"]
+fn a_node_behind_a_gateway_learns_of_a_member_that_died_during_a_partition() {
+    let (viewer, gateways) = (4, 0..4);
+    let mut failed = Vec::new();
+    // The member that dies, and the one that is cut off with it, which may not be its observer.
+    let cases = [(1, 0), (1, 3)].into_iter();
+    for (dying, companion) in cases.chain((6..16).map(|it| (5, it))) {
+        let options = Cluster::of(16).datacenters(&[3, 13]);
+        let options = options.each(|number, config| config.bridge = gateways.contains(&number));
+        let mut cluster = options.warm_up(20 * SECOND).form();
+        cluster.cut_off([dying, companion]);
+        cluster.pass(20 * SECOND);
+        cluster.set(dying, "last", "entry");
+        cluster.until(60 * SECOND, |it| {
+            it.attribute(companion, dying, "last").is_some()
+        });
+        cluster.crash(dying);
+        cluster.pass(20 * SECOND);
+        cluster.heal();
+        cluster.take_events();
+        cluster.pass(80 * SECOND);
+        let id = cluster.id(dying);
+        let is_up = |event: &Event| matches!(event, Event::MemberUp { id: up, .. } if *up == id);
+        if cluster.status(viewer, dying) != Some(Status::Down) || cluster.has_emitted(viewer, is_up)
+        {
+            failed.push((dying, companion));
+        }
+    }
+    assert_eq!(failed, []);
+}
+
 /// Only the gateways have voted against them, and their votes end with their processes.
 #[test]
 fn a_restarted_gateway_does_not_report_a_dead_datacenter_as_up() {
