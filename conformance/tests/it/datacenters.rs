@@ -390,8 +390,10 @@ fn a_node_behind_a_gateway_learns_of_a_member_that_died_during_a_partition() {
     let (viewer, gateways) = (4, 0..4);
     let mut failed = Vec::new();
     // The member that dies, and the one that is cut off with it, which may not be its observer.
-    let cases = [(1, 0), (1, 3)].into_iter();
-    for (dying, companion) in cases.chain((6..16).map(|it| (5, it))) {
+    let pairs = [(1, 0), (1, 3), (5, 6), (5, 7), (5, 8), (5, 9)];
+    // The partition heals before or after the companion has voted.
+    let cases = pairs.map(|pair| [(pair, 0), (pair, 20)]).concat();
+    for ((dying, companion), seconds_to_heal) in cases {
         let options = Cluster::of(16).datacenters(&[3, 13]);
         let options = options.each(|number, config| config.bridge = gateways.contains(&number));
         let mut cluster = options.warm_up(20 * SECOND).form();
@@ -402,18 +404,42 @@ fn a_node_behind_a_gateway_learns_of_a_member_that_died_during_a_partition() {
             it.attribute(companion, dying, "last").is_some()
         });
         cluster.crash(dying);
-        cluster.pass(20 * SECOND);
+        cluster.pass(seconds_to_heal * SECOND);
         cluster.heal();
         cluster.take_events();
         cluster.pass(80 * SECOND);
         let id = cluster.id(dying);
         let is_up = |event: &Event| matches!(event, Event::MemberUp { id: up, .. } if *up == id);
-        if cluster.status(viewer, dying) != Some(Status::Down) || cluster.has_emitted(viewer, is_up)
-        {
-            failed.push((dying, companion));
+        // Until the companion votes, it vouches for the member.
+        let has_flapped = seconds_to_heal > 0 && cluster.has_emitted(viewer, is_up);
+        if has_flapped || cluster.status(viewer, dying) != Some(Status::Down) {
+            failed.push((dying, companion, seconds_to_heal));
         }
     }
     assert_eq!(failed, []);
+}
+
+/// Its observers renew their void votes, and it refutes those through the other datacenter.
+#[test]
+#[ignore = "long"]
+fn votes_against_a_live_member_that_no_observer_hears_are_not_renewed_for_ever() {
+    let (viewer, member, observers) = (2, 1, [3, 4, 5]);
+    let options = Cluster::of(6).datacenters(&[2, 4]);
+    let options = options.each(|number, config| config.bridge = [0, 1, 3].contains(&number));
+    let mut cluster = options.warm_up(20 * SECOND).form();
+    for observer in observers {
+        cluster.break_link(member, observer);
+    }
+    cluster.pass(100 * SECOND);
+    let id = cluster.id(member);
+    let refutations = |cluster: &Cluster| cluster.node(member).metrics().refutations;
+    let settled = refutations(&cluster);
+    cluster.take_events();
+    cluster.pass(200 * SECOND);
+    assert_eq!(refutations(&cluster), settled);
+    let is_down = |event: &Event| matches!(event, Event::MemberDown { id: it, .. } if *it == id);
+    assert!(!cluster.has_emitted(viewer, is_down));
+    assert_eq!(cluster.status(viewer, member), Some(Status::Up));
 }
 
 /// Only the gateways have voted against them, and their votes end with their processes.

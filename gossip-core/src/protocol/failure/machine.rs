@@ -10,6 +10,7 @@ use super::detector::Detector;
 use super::loss::Loss;
 use super::observation::{Heartbeats, Observation, find, position, silent};
 use super::probing::Probing;
+use super::renewal::Renewal;
 use super::stall_state::Stalls;
 use super::timing::max_gap;
 use super::up_checks::UpReports;
@@ -59,6 +60,8 @@ pub(crate) struct Failure {
     /// Down members that this node cannot probe and that come back up unless a vote arrives, each
     /// with the start of that wait (rule D11).
     pub(super) awaiting_votes: compact::Map<NodeId, Instant>,
+    /// The void votes of this node that await renewal or have been renewed, by subject (rule F16).
+    pub(super) renewals: compact::Map<NodeId, Renewal>,
     /// Whether this node was allowed to contact other datacenters in its last round.
     pub(super) has_crossed: bool,
     /// The earliest time at which this node next decides which members are down.
@@ -116,6 +119,7 @@ impl Failure {
             waits_until: None,
             revivable: SmallVec::new(),
             awaiting_votes: compact::Map::default(),
+            renewals: compact::Map::default(),
             has_crossed: false,
             next_verdicts: Instant::ORIGIN,
             isolated: false,

@@ -80,6 +80,7 @@ mod probes;
 mod probing;
 mod refusals;
 mod remote_recovery;
+mod renewal;
 mod reporting;
 mod stall_state;
 mod stalls;

@@ -92,7 +92,7 @@ impl Failure {
         let mut free_slots = max_votes(env).saturating_sub(used);
         for record in silent {
             if let Some(vote) = existing(record) {
-                list.push(*vote);
+                list.push(self.renewed(vote));
             } else if let Some(less) = free_slots.checked_sub(1)
                 && !self.is_vote_withheld(env, members, record.id())
             {
@@ -275,7 +275,7 @@ impl Failure {
 
 /// Creates a vote against a member, tied to the generation and latest version of its log as known
 /// now.
-fn vote_against(env: &Env, subject: &Record) -> PublishedVote {
+pub(super) fn vote_against(env: &Env, subject: &Record) -> PublishedVote {
     PublishedVote {
         subject: subject.id(),
         generation: subject.log().generation(),

@@ -61,6 +61,7 @@ impl Failure {
     /// - members that are down without a vote against them.
     pub(crate) fn sweep(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
         self.review_remote(env, members, effects);
+        self.review_void_votes(env, members, effects);
         if !self.has_silence_reports()
             && members.table.down_len() == 0
             && members.oversized().is_empty()

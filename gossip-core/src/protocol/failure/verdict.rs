@@ -389,11 +389,6 @@ impl Evidence<'_> {
         }
         if self.table.datacenters().len() > 1 {
             tally.hear_own_bridges(self.votes_that_decide());
-            // An entry that arrives after a member's death voids the other votes for good, and this
-            // node cannot probe it (rule D5).
-            if is_unrefuted && tally.witnesses == 0 && !self.table.reaches(self.own, subject) {
-                tally.count_observer(true);
-            }
         }
         if self.finds_silent(subject) {
             tally.witnesses = tally.witnesses.saturating_add(1);
