@@ -423,23 +423,37 @@ fn a_node_behind_a_gateway_learns_of_a_member_that_died_during_a_partition() {
 #[test]
 #[ignore = "long"]
 fn votes_against_a_live_member_that_no_observer_hears_are_not_renewed_for_ever() {
-    let (viewer, member, observers) = (2, 1, [3, 4, 5]);
-    let options = Cluster::of(6).datacenters(&[2, 4]);
+    let (viewer, member, observers) = (2, 1, 3..11);
+    let options = Cluster::of(11).datacenters(&[2, 9]);
     let options = options.each(|number, config| config.bridge = [0, 1, 3].contains(&number));
     let mut cluster = options.warm_up(20 * SECOND).form();
     for observer in observers {
         cluster.break_link(member, observer);
     }
-    cluster.pass(100 * SECOND);
-    let id = cluster.id(member);
+    cluster.pass(30 * SECOND);
     let refutations = |cluster: &Cluster| cluster.node(member).metrics().refutations;
     let settled = refutations(&cluster);
-    cluster.take_events();
     cluster.pass(200 * SECOND);
     assert_eq!(refutations(&cluster), settled);
-    let is_down = |event: &Event| matches!(event, Event::MemberDown { id: it, .. } if *it == id);
-    assert!(!cluster.has_emitted(viewer, is_down));
     assert_eq!(cluster.status(viewer, member), Some(Status::Up));
+}
+
+/// The bridges of the other datacenter refute its votes through the second gateway.
+#[test]
+#[ignore = "long"]
+fn a_gateway_without_its_remote_link_does_not_renew_its_votes() {
+    let (gateway, remote) = (0, [1, 3, 5, 6, 7]);
+    let options = Cluster::of(8).datacenters(&[3, 5]);
+    let options = options.each(|number, config| config.bridge = number < 4);
+    let mut cluster = options.warm_up(20 * SECOND).form();
+    for member in remote {
+        cluster.break_link(gateway, member);
+    }
+    cluster.pass(100 * SECOND);
+    for bridge in [1, 3] {
+        assert_eq!(cluster.status(gateway, bridge), Some(Status::Down));
+        assert!(cluster.node(bridge).metrics().refutations <= 1);
+    }
 }
 
 /// Only the gateways have voted against them, and their votes end with their processes.

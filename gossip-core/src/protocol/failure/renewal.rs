@@ -11,24 +11,15 @@
 use super::machine::Failure;
 use super::own_votes::vote_against;
 use super::timing::UNREFUTED_INTERVALS;
+use super::votes::Renewal;
 use crate::base::identity::NodeId;
-use crate::base::time::Instant;
 use crate::context::{Effects, Env, Members};
 use crate::model::member_log::attribute::PublishedVote;
 use crate::model::membership::{MemberState, Table};
 
-/// The progress of a vote's renewal.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Renewal {
-    /// The subject has been down, with its log at `frontier`, since this time.
-    Waiting { frontier: u64, since: Instant },
-    /// This vote replaces the void one.
-    Cast(PublishedVote),
-}
-
 impl Failure {
-    /// Renews the void votes whose subjects are down and have written nothing for
-    /// `UNREFUTED_INTERVALS`.
+    /// Renews the votes that have been void for `UNREFUTED_INTERVALS`, if their subjects have stayed
+    /// down.
     pub(super) fn review_void_votes(
         &mut self,
         env: &Env,
@@ -43,24 +34,27 @@ impl Failure {
             };
             let (generation, latest) = subject.log().known();
             let is_void = vote.generation == generation && vote.frontier < latest;
+            // A remote bridge is no witness: its own link may be all that has failed.
+            let is_witness = || {
+                self.observers(env, members, vote.subject)
+                    .contains(&env.own_id)
+            };
             let is_needed = is_void
                 && subject.state() == MemberState::Down
-                && is_beyond_some_gateway(&members.table, vote.subject);
+                && is_beyond_some_gateway(&members.table, vote.subject)
+                && is_witness();
             let renewal = match before.get(&vote.subject).copied() {
                 Some(cast @ Renewal::Cast(_)) => cast,
                 _ if !is_needed => continue,
-                Some(Renewal::Waiting { frontier, since }) if frontier == latest => {
+                None => Renewal::WaitingSince(env.now),
+                Some(Renewal::WaitingSince(since)) => {
                     if env.now - since < env.intervals(UNREFUTED_INTERVALS) {
-                        Renewal::Waiting { frontier, since }
+                        Renewal::WaitingSince(since)
                     } else {
                         effects.stale.own_votes = true;
                         Renewal::Cast(vote_against(env, subject))
                     }
                 }
-                _ => Renewal::Waiting {
-                    frontier: latest,
-                    since: env.now,
-                },
             };
             self.renewals.insert(vote.subject, renewal);
         }

@@ -86,6 +86,16 @@ const _: () = assert!(
     "the memory that a datagram may claim includes the votes in it"
 );
 
+/// The progress of the renewal of one of this node's votes (rule F16).
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Renewal {
+    /// The vote has been void, and its subject down, since this time. Later entries do not restart
+    /// the wait, so that all observers renew together.
+    WaitingSince(Instant),
+    /// This vote replaces the void one.
+    Cast(PublishedVote),
+}
+
 /// The published votes of this node and others. A vote states that its author cannot hear some
 /// member.
 #[derive(Debug, Default)]
