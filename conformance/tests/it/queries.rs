@@ -284,6 +284,29 @@ fn an_empty_answer_costs_the_querying_node_at_most_sixty_bytes() {
 }
 
 #[test]
+fn a_backward_clock_step_does_not_hide_the_sleep_of_a_requester() {
+    for steps_before_sleep in [true, false] {
+        let mut cluster = Cluster::of(2).form();
+        cluster.world.set_answers(None);
+        cluster.world.set_sleeps(host(0), true);
+        ask(&mut cluster, 0, Targets::All, 20 * SECOND);
+        cluster.pass(20 * MILLI);
+        if steps_before_sleep {
+            cluster.set_clock(0, -50_000);
+        }
+        cluster.pass(20 * MILLI);
+        cluster.pause(0);
+        cluster.pass(40 * SECOND);
+        cluster.resume(0);
+        cluster.pass(SECOND);
+        cluster.set_clock(0, -50_000);
+        cluster.pass(21 * SECOND);
+        let asked = cluster.count_events(|it| matches!(it, Event::Query { .. }));
+        assert_eq!(asked, 1, "steps before sleep: {steps_before_sleep}");
+    }
+}
+
+#[test]
 fn a_requester_whose_host_has_slept_does_not_repeat_a_forgotten_query() {
     for seconds in [10, 25, 60] {
         let mut cluster = Cluster::of(2).form();

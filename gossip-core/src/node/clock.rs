@@ -41,6 +41,8 @@ impl Node {
             .on_pause(&self.env, &self.members, &mut self.effects, step);
         self.clocks
             .set_wall_clock(&mut self.env, &self.members, &mut self.effects, wall);
+        #[cfg(feature = "queries")]
+        self.queries.on_wall_clock(&self.env);
         self.recover_from_skew();
     }
 

@@ -140,6 +140,11 @@ impl Queries {
         !replies.is_empty()
     }
 
+    /// Handles a new reading of the wall clock.
+    pub(crate) fn on_wall_clock(&mut self, env: &Env) {
+        self.requester.on_wall_clock(env);
+    }
+
     /// Forgets the incoming requests that have expired.
     pub(crate) fn on_round(&mut self, env: &Env) {
         self.responder.forget(env);

@@ -223,6 +223,21 @@ impl Requester {
         }
     }
 
+    /// Adjusts the wall-clock deadlines after the clock was set, so that a backward step does not
+    /// hide a sleep of the host (rule Q4).
+    pub(super) fn on_wall_clock(&mut self, env: &Env) {
+        let wall = env.clock.wall(env.now);
+        for query in &mut self.open {
+            query.wall_until = if is_remembered(env, wall, query.wall_until) {
+                let remaining = query.until - env.now;
+                query.wall_until.min(wall.saturating_add(remaining))
+            } else {
+                // The targets stay without the ticket, whatever the clock shows later.
+                UnixTime::default()
+            };
+        }
+    }
+
     /// Ends finished queries, sends the requests that are due, and sets the timer.
     pub(crate) fn on_due(&mut self, env: &Env, effects: &mut Effects) {
         self.end_where(env, effects, |query, now| {
@@ -425,12 +440,15 @@ impl Requester {
         let TargetState::Awaited { times, .. } = query.targets.get(index)?.state else {
             return None;
         };
-        // If this host has slept, the target may have forgotten the ticket (rule Q4). Half of its
-        // margin allows for small clock steps, and the other half for the request's delay.
-        let margin = env.intervals(REQUEST_LINGER_INTERVALS / 2);
-        let is_remembered = env.clock.wall(now) < query.wall_until.saturating_add(margin);
+        let is_remembered = is_remembered(env, env.clock.wall(now), query.wall_until);
         (times <= 1 || is_remembered).then_some((&query.name, &query.payload, left))
     }
+}
+
+/// Whether the targets of a query still hold its ticket, even if this host has slept (rule Q4). Half
+/// of their margin allows for small clock steps, and the other half for the request's delay.
+fn is_remembered(env: &Env, wall: UnixTime, deadline: UnixTime) -> bool {
+    wall < deadline.saturating_add(env.intervals(REQUEST_LINGER_INTERVALS / 2))
 }
 
 impl Target {
