@@ -21,6 +21,10 @@ from link_bench.base import BenchmarkError
 from link_bench.detection import SITUATIONS, Gossip, Outcome, Serf, Situation
 from link_bench.sandbox import run_isolated
 
+SIDES = ["default", "production", "tolerant", "serf"]
+# The `acceptable_pause` of the production file in docs/operations/deployment.md.
+PRODUCTION_PAUSE = 3.5
+
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
@@ -29,6 +33,7 @@ def parse_arguments() -> argparse.Namespace:
     add("program", type=executable, help="the gossip executable")
     add("rows", nargs="*", help=f"any of {rows} (default: all)")
     add("--baseline", type=executable, help="an agent to compare, with default settings")
+    add("--side", choices=SIDES, action="append", help="a column; repeatable (default: all)")
     add("--runs", type=count, default=3, help="runs per cell (default: 3)")
     add("--members", type=count, help="the size of every cluster, from 2 to 100")
     add("--encrypt", action="store_true", help="give all agents a key")
@@ -40,7 +45,8 @@ def parse_arguments() -> argparse.Namespace:
     victims = max(SITUATIONS[row].victims for row in given.rows or SITUATIONS)
     if given.members and not max(victims, 1) < given.members <= 100:
         parser.error(f"these rows need --members from {max(victims, 1) + 1} to 100")
-    if not shutil.which("serf"):
+    given.side = given.side or SIDES
+    if "serf" in given.side and not shutil.which("serf"):
         parser.error("serf is not in PATH: install it")
     return given
 
@@ -61,11 +67,13 @@ def describe(situation: Situation, outcomes: list[Outcome]) -> str:
 def main() -> None:
     given = parse_arguments()
     key = os.urandom(32) if given.encrypt else None
-    sides: dict[str, Gossip | Serf] = {
-        "gossip": Gossip(given.program, key=key),
-        "`tolerant`": Gossip(given.program, "tolerant", key),
-        "Serf": Serf(key),
+    columns: dict[str, tuple[str, Gossip | Serf]] = {
+        "default": ("Defaults", Gossip(given.program, key=key)),
+        "production": ("Production", Gossip(given.program, key=key, pause=PRODUCTION_PAUSE)),
+        "tolerant": ("`tolerant`", Gossip(given.program, "tolerant", key)),
+        "serf": ("Serf", Serf(key)),
     }
+    sides = dict(columns[side] for side in given.side)
     if given.baseline:
         sides["Baseline"] = Gossip(given.baseline, key=key)
     situations = [SITUATIONS[row] for row in given.rows or SITUATIONS]

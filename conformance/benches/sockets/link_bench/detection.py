@@ -32,6 +32,8 @@ class Gossip:
     program: str
     preset: str = "lan"
     key: bytes | None = None
+    # Overrides the preset's `acceptable_pause`.
+    pause: float | None = None
 
     def command(self, host: Host, seed: Host) -> list[str]:
         command = [self.program, "agent", "--json", "--name", host.name]
@@ -42,7 +44,10 @@ class Gossip:
             path.write_text(self.key.hex())
             command += ["--key-file", str(path)]
         command += ["--seed", f"{seed.ip}:{GOSSIP_PORT}"]
-        return ["env", f"GOSSIP_PRESET={self.preset}", *command]
+        variables = [f"GOSSIP_PRESET={self.preset}"]
+        if self.pause is not None:
+            variables.append(f"GOSSIP_PROTOCOL_ACCEPTABLE_PAUSE={self.pause}")
+        return ["env", *variables, *command]
 
     def parse(self, line: str) -> tuple[str, bool] | None:
         """Returns the member that a log line reports, and whether it is up."""
@@ -134,7 +139,7 @@ SITUATIONS = {
     "no-receive": Situation("A member cannot receive", blocked="daddr"),
     "no-receive-3": Situation("One of three members cannot receive", members=3, blocked="daddr"),
     "no-send": Situation("A member cannot send", blocked="saddr"),
-    "flapping": Situation("A member flaps three times, and crashes", flaps=3),
+    "flapping": Situation("A crash after three pauses of 9 s", flaps=3),
     "pause-4": Situation("A member pauses for 4 s", victims=0, pause_seconds=4),
     "racks-4": Situation("Two racks are cut for 4 s", victims=0, stall_seconds=4, has_racks=True),
     "stall-2": Situation("The switch stalls for 2 s", victims=0, stall_seconds=2),
