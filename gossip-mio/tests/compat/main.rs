@@ -22,6 +22,7 @@ mod mixture;
 mod options;
 mod release;
 mod schema;
+mod since_0_10;
 mod since_0_3;
 mod since_0_4;
 mod since_0_5;

@@ -23,6 +23,11 @@ pub(crate) fn has_capabilities(version: &str) -> bool {
     version != "0.2.0"
 }
 
+/// Whether the store of a release has a journal, and so opens format 4.
+pub(crate) fn has_journal(version: &str) -> bool {
+    numbers(Path::new(version)) >= vec![0, 10]
+}
+
 /// The directory to save new recordings in, if `.ci/compat record` asks for them.
 pub(crate) fn record_into() -> Option<PathBuf> {
     env::var_os("COMPAT_RECORD").map(|_| releases().join(released_version()))

@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::agent::{Agent, eventually};
 use crate::folds::wait_for_total;
 use crate::release::{Subject, current_agent, record_into, released_agent};
-use crate::state::{empty_journal, tar};
+use crate::state::{prepare_rollback, tar};
 
 const ARCHIVE: &str = "killed-folded.tar.gz";
 
@@ -80,6 +80,6 @@ fn a_counter_that_the_release_has_folded_survives_an_upgrade() {
 fn a_mixed_cluster_folds_a_counter_that_survives_a_rollback() {
     let (dir, cluster) = (tempfile::tempdir().unwrap(), "folded-mixed");
     write(&current_agent(), &released_agent(), dir.path(), cluster);
-    empty_journal(dir.path());
+    prepare_rollback(dir.path());
     check(&released_agent(), dir.path(), cluster);
 }

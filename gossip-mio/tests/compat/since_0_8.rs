@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::agent::{Agent, command, eventually};
 use crate::release::{Subject, current_agent, record_into, released_agent};
 use crate::since_0_3::wait_until_ready;
-use crate::state::{empty_journal, tar};
+use crate::state::{prepare_rollback, tar};
 
 const RELEASES_WITHOUT_FILE: [&str; 6] = ["0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"];
 
@@ -128,7 +128,7 @@ fn lost_members_and_a_confirmation_survive_a_rollback() {
     for contact in Contact::ALL {
         let dir = tempfile::tempdir().unwrap();
         write(&current_agent(), dir.path(), "contact-rollback", contact);
-        empty_journal(dir.path());
+        prepare_rollback(dir.path());
         check(&released_agent(), dir.path(), "contact-rollback", contact);
     }
 }

@@ -19,7 +19,8 @@ use serde_json::{Value, json};
 
 use crate::agent::{Agent, command, eventually};
 use crate::release::{
-    Subject, current_agent, has_capabilities, record_into, released_agent, released_version,
+    Subject, current_agent, has_capabilities, has_journal, record_into, released_agent,
+    released_version,
 };
 
 const CLUSTER: &str = "fixture";
@@ -137,8 +138,11 @@ fn the_release_refuses_a_journal_until_the_current_agent_has_stopped_cleanly() {
     assert_eq!(agent.control.entries("key")[0]["value"], "last");
 }
 
-/// Closes the store of agent `a` as a clean stop would, which a rollback requires after a kill.
-pub(crate) fn empty_journal(dir: &Path) {
+/// Closes the store of the killed agent `a` as a clean stop would, if the release requires that.
+pub(crate) fn prepare_rollback(dir: &Path) {
+    if has_journal(&released_version()) {
+        return;
+    }
     let store = Store::open(dir.join("state/a.redb"), Duration::ZERO).unwrap();
     assert_eq!(store.close(), None);
 }
