@@ -400,7 +400,7 @@ fn a_store_error_is_logged() {
         );
         assert!(record.fields["error"].contains("removed or replaced"));
         drop(handle);
-        wait_for("stored", "closed the store with unsaved writes");
+        wait_for("stored", "the store was not closed cleanly");
     });
 }
 

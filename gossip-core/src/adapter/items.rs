@@ -264,8 +264,10 @@ pub enum NotReplicated {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LeaveError {
-    /// The store closed with unsaved changes. Holds the error of its last commit.
-    #[error("the node's last changes are not on its disk: {0}")]
+    /// The store was not closed cleanly. Holds the error of its last commit, whose changes are
+    /// lost, or that of its last checkpoint, which loses nothing. The latter starts with "the
+    /// journal was not emptied".
+    #[error("the node's store was not closed cleanly: {0}")]
     Store(String),
     /// The event loop failed or was dropped. Holds its error.
     #[error("the node failed before it had stopped: {0}")]

@@ -221,9 +221,9 @@ impl Driver {
 
     fn end(&self, outcome: io::Result<()>) {
         let store = self.host.lock().store.take();
-        let lost = store.and_then(|store| store.close());
+        let failure = store.and_then(|store| store.close());
         let mut state = self.host.lock();
-        state.faults.store = lost;
+        state.faults.store = failure;
         let panic = || io::Error::other("a call on one of the node's handles panicked");
         let error = outcome.err().or_else(|| state.has_panicked.then(panic));
         state.phase = Phase::Ended(error.map(Arc::new));
@@ -231,7 +231,7 @@ impl Driver {
         let state = &mut *state;
         let logger = state.node.logger();
         if let Some(error) = &state.faults.store {
-            log!(error, logger, "store", "closed the store with unsaved writes", error = ?error);
+            log!(error, logger, "store", "the store was not closed cleanly", error = ?error);
         }
         match &state.phase {
             Phase::Ended(Some(error)) => {

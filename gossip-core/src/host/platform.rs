@@ -69,6 +69,6 @@ pub trait Storage: Debug + Send + Sync {
     /// The error of the latest commit, if it failed.
     fn failure(&self) -> Option<String>;
     /// Commits the queued batches and closes the store. Blocks on the disk, and returns the error
-    /// if batches were lost.
+    /// if the last commit or the last checkpoint failed.
     fn close(&self) -> Option<String>;
 }

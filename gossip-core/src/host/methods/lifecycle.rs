@@ -129,8 +129,8 @@ macro_rules! lifecycle_methods {
         /// [`Handle::set_seeds`], and then [`Handle::wait_ready`].
         ///
         /// When it returns, the socket and the store are closed.
-        /// [`Faults::store`](crate::Faults::store) shows whether any data could not be stored, and
-        /// is therefore lost.
+        /// [`Faults::store`](crate::Faults::store) then holds the error if the store was not closed
+        /// cleanly.
         ///
         /// # Errors
         /// The I/O error, if the node stopped because its socket failed.
