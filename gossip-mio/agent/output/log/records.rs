@@ -11,7 +11,10 @@ use crate::output::printable::plain;
 /// The target of the agent's diagnostics, which is not shown.
 pub(super) const DIAGNOSTIC: &str = "gossip";
 
-/// The messages of the library records for which the agent logs an event of its own.
+/// The target of the store's records.
+const STORE: &str = "gossip::store";
+
+/// The messages of the library records for which the agent logs an event or an error of its own.
 const REPORTED_AS_EVENTS: &[&str] = &[
     "a member has different settings",
     "a member's clock exceeds max_clock_skew",
@@ -49,6 +52,7 @@ const REPORTED_AS_EVENTS: &[&str] = &[
     "the local clock differs from its peers",
     "the local clock is in sync",
     "the map cannot sync without an unavailable member",
+    "the store was not closed cleanly",
     "UDP has recovered",
     "UDP is failing, falling back to TCP",
 ];
@@ -62,6 +66,8 @@ pub(super) fn is_enabled(metadata: &Metadata<'_>, level: Level) -> bool {
         Some("gossip") => own,
         // No event reports that the advertised address has changed or is lost.
         _ if module == "gossip_net::address_watch" => own,
+        // No event reports a disk error that the store works around.
+        _ if metadata.target() == STORE && own <= Level::Warn => own,
         Some(name) if name.starts_with("gossip_") => own.max(Level::Debug),
         _ => return false,
     };
