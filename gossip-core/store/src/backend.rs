@@ -1,39 +1,98 @@
-//! Storage backends that wrap another backend.
+//! The file as the tree and the journal see it, which survives a failed sync (rule K9).
+//!
+//! After a failed sync, Linux marks the pages clean and keeps them in its cache. Reads return them
+//! until they are evicted, and the next sync succeeds without writing them. Such pages are *in doubt*.
+//!
+//! Invariants:
+//! - While pages are in doubt, only [`Shared::repair`] writes to the file. Whichever of them are
+//!   evicted, the file is therefore one that a power loss could have left.
+//! - The *receipt*, a checksum of redb's header, is written only after a sync of that header has
+//!   succeeded. If it matches, no page of the tree is in doubt, whichever process wrote last.
 
+use std::collections::BTreeSet;
+use std::fmt::Debug;
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use redb::{BackendError, StorageBackend};
+use redb::{BackendError, Error, StorageBackend};
 
-/// A backend that outlives the databases opened on it.
+use crate::error::is_full;
+
+pub(crate) const PAGE_SIZE: u64 = 4096;
+
+/// redb's header begins with this.
+const HEADER_MAGIC: &[u8] = b"redb";
+
+/// The receipt covers the bytes before it. redb uses only the first 320 bytes of their page.
+const RECEIPT_OFFSET: u64 = 512;
+
+/// The layout of a sparse file.
+pub(crate) trait Holes: Debug + Send + Sync {
+    /// Whether the page at `offset` is known to have no block on the disk.
+    fn is_hole(&self, offset: u64) -> bool;
+}
+
+/// A backend that outlives the databases opened on it. See the [module](self).
 ///
 /// redb must be reopened after an I/O error. This type forwards neither `close` nor the lock
 /// methods, so the file stays open and locked in between.
 #[derive(Clone, Debug)]
 pub(crate) struct Shared {
     inner: Arc<dyn StorageBackend>,
-    is_frozen: Arc<AtomicBool>,
+    holes: Option<Arc<dyn Holes>>,
+    state: Arc<Mutex<State>>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    is_frozen: bool,
+    /// The numbers of the pages that were written since the last successful sync.
+    unsynced: BTreeSet<u64>,
+    /// Whether `unsynced` is in doubt.
+    needs_repair: bool,
+    /// The error of the latest failed sync, until it is taken for the log.
+    sync_error: Option<String>,
+}
+
+fn page_numbers(bytes: Range<u64>) -> Range<u64> {
+    bytes.start / PAGE_SIZE..bytes.end.div_ceil(PAGE_SIZE)
 }
 
 impl Shared {
     pub(crate) fn new(backend: impl StorageBackend) -> Self {
         Self {
             inner: Arc::new(backend),
-            is_frozen: Arc::default(),
+            holes: None,
+            state: Arc::default(),
         }
+    }
+
+    pub(crate) fn with_holes(backend: impl StorageBackend, holes: impl Holes + 'static) -> Self {
+        Self {
+            holes: Some(Arc::new(holes)),
+            ..Self::new(backend)
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Makes every further write fail, through all clones.
     pub(crate) fn freeze(&self) {
-        self.is_frozen.store(true, Ordering::Relaxed);
+        self.state().is_frozen = true;
     }
 
-    fn writable(&self) -> io::Result<&dyn StorageBackend> {
-        if self.is_frozen.load(Ordering::Relaxed) {
+    fn writable(&self) -> io::Result<MutexGuard<'_, State>> {
+        let state = self.state();
+        if state.is_frozen {
             return Err(io::Error::other("the store is closed"));
         }
-        Ok(&*self.inner)
+        if state.needs_repair {
+            return Err(io::Error::other("an earlier sync has failed"));
+        }
+        Ok(state)
     }
 
     pub(crate) fn read_vec(&self, offset: u64, len: u64) -> Result<Vec<u8>, BackendError> {
@@ -41,6 +100,81 @@ impl Shared {
         self.read(offset, &mut bytes)?;
         Ok(bytes)
     }
+
+    /// Takes the error of the latest failed sync, which a retry may have hidden.
+    pub(crate) fn take_sync_error(&self) -> Option<String> {
+        self.state().sync_error.take()
+    }
+
+    /// Makes the whole file durable, unless its receipt shows that the tree already is. Call it
+    /// before anything else, because an earlier process may have seen a sync fail.
+    pub(crate) fn repair_at_opening(&self) -> Result<(), Error> {
+        let len = self.len()?;
+        if len < PAGE_SIZE {
+            return Ok(());
+        }
+        // One read, so that no eviction comes between the header and its receipt.
+        let page = self.read_vec(0, PAGE_SIZE)?;
+        let (header, rest) = split_header(&page);
+        // Creation writes such a file again. Any other is foreign or damaged, and stays untouched.
+        if !header.starts_with(HEADER_MAGIC) || rest.starts_with(&receipt(header)) {
+            return Ok(());
+        }
+        self.rewrite(page_numbers(0..len))
+    }
+
+    /// Makes the pages durable that a failed sync has covered. Until that succeeds, writes fail.
+    ///
+    /// Some of the pages may have been evicted, so verify the file again afterwards.
+    pub(crate) fn repair(&self) -> Result<(), Error> {
+        let mut state = self.state();
+        if state.needs_repair {
+            self.rewrite(state.unsynced.iter().copied())?;
+            state.unsynced.clear();
+            state.needs_repair = false;
+        }
+        Ok(())
+    }
+
+    /// Writes pages again as a read returns them, and syncs them.
+    fn rewrite(&self, pages: impl Iterator<Item = u64>) -> Result<(), Error> {
+        let len = self.len()?;
+        for offset in pages.map(|page| page * PAGE_SIZE).filter(|it| *it < len) {
+            // A page that cannot be read is not cached, so a later read returns what the disk holds.
+            let Ok(page) = self.read_vec(offset, PAGE_SIZE.min(len - offset)) else {
+                continue;
+            };
+            // Filling a hole would need space, which a full disk lacks.
+            let is_zero = page.iter().all(|byte| *byte == 0);
+            if is_zero && self.holes.as_ref().is_some_and(|it| it.is_hole(offset)) {
+                continue;
+            }
+            match self.inner.write(offset, &page).map_err(Error::from) {
+                // A copy-on-write file system frees the replaced blocks only at a sync.
+                Err(error) if is_full(&error) => {
+                    self.inner.sync_data()?;
+                    self.inner.write(offset, &page)?;
+                }
+                result => result?,
+            }
+        }
+        Ok(self.inner.sync_data()?)
+    }
+
+    fn write_receipt(&self) -> Result<(), BackendError> {
+        let header = self.read_vec(0, RECEIPT_OFFSET)?;
+        self.inner.write(RECEIPT_OFFSET, &receipt(&header))
+    }
+}
+
+/// Splits the first page at the receipt.
+fn split_header(page: &[u8]) -> (&[u8], &[u8]) {
+    let offset = usize::try_from(RECEIPT_OFFSET).unwrap_or(usize::MAX);
+    page.split_at(offset.min(page.len()))
+}
+
+fn receipt(header: &[u8]) -> [u8; 4] {
+    crc32c::crc32c(header).to_le_bytes()
 }
 
 impl StorageBackend for Shared {
@@ -53,100 +187,28 @@ impl StorageBackend for Shared {
     }
 
     fn set_len(&self, len: u64) -> Result<(), BackendError> {
-        self.writable()?.set_len(len)
+        let _state = self.writable()?;
+        self.inner.set_len(len)
     }
 
     fn sync_data(&self) -> Result<(), BackendError> {
-        self.writable()?.sync_data()
-    }
-
-    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
-        self.writable()?.write(offset, data)
-    }
-}
-
-/// A backend that reads from another one and keeps all writes in memory.
-///
-/// redb's read-only mode refuses a file that needs crash recovery. On an overlay, recovery runs as
-/// usual and leaves the file untouched. It writes only a few pages, so a list of writes is enough.
-#[derive(Debug)]
-pub(crate) struct Overlay {
-    base: Shared,
-    changes: Mutex<Changes>,
-}
-
-#[derive(Debug)]
-struct Changes {
-    len: u64,
-    /// The length of the part of the base that has never been truncated away.
-    base_len: u64,
-    /// Offsets and data, oldest first.
-    writes: Vec<(u64, Vec<u8>)>,
-}
-
-impl Overlay {
-    pub(crate) fn new(base: Shared) -> Result<Self, BackendError> {
-        let len = base.len()?;
-        let changes = Mutex::new(Changes {
-            len,
-            base_len: len,
-            writes: Vec::new(),
-        });
-        Ok(Self { base, changes })
-    }
-
-    fn changes(&self) -> MutexGuard<'_, Changes> {
-        self.changes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// The number of bytes from `start` to `end`, or 0 if `end` comes first.
-fn distance(start: u64, end: u64) -> usize {
-    usize::try_from(end.saturating_sub(start)).unwrap_or(usize::MAX)
-}
-
-impl StorageBackend for Overlay {
-    fn len(&self) -> Result<u64, BackendError> {
-        Ok(self.changes().len)
-    }
-
-    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
-        let changes = self.changes();
-        if out.len() > distance(offset, changes.len) {
-            return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+        let mut state = self.writable()?;
+        if let Err(error) = self.inner.sync_data() {
+            state.needs_repair = true;
+            state.sync_error = Some(error.to_string());
+            return Err(error);
         }
-        let (stored, added) = out.split_at_mut(distance(offset, changes.base_len).min(out.len()));
-        if !stored.is_empty() {
-            self.base.read(offset, stored)?;
+        if std::mem::take(&mut state.unsynced).contains(&0) {
+            // The sync has succeeded. A missing receipt only costs the next opening a pass.
+            let _ = self.write_receipt();
         }
-        added.fill(0);
-        for (start, data) in &changes.writes {
-            let target = out.iter_mut().skip(distance(offset, *start));
-            let source = data.iter().skip(distance(*start, offset));
-            target.zip(source).for_each(|(to, from)| *to = *from);
-        }
-        Ok(())
-    }
-
-    fn set_len(&self, len: u64) -> Result<(), BackendError> {
-        let mut changes = self.changes();
-        changes.len = len;
-        changes.base_len = changes.base_len.min(len);
-        for (start, data) in &mut changes.writes {
-            data.truncate(distance(*start, len));
-        }
-        Ok(())
-    }
-
-    fn sync_data(&self) -> Result<(), BackendError> {
         Ok(())
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
-        let mut changes = self.changes();
+        let mut state = self.writable()?;
         let len = u64::try_from(data.len()).map_err(io::Error::other)?;
-        changes.len = changes.len.max(offset.saturating_add(len));
-        changes.writes.push((offset, data.to_vec()));
-        Ok(())
+        state.unsynced.extend(page_numbers(offset..offset + len));
+        self.inner.write(offset, data)
     }
 }

@@ -1,42 +1,46 @@
-//! The log records of the writer thread.
+//! The log records of a store file.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use gossip_core::Name;
 use gossip_core::logging::{Logger, escape, log, log_limited};
 
-/// Logs the outcome of each commit.
+/// Logs the outcome of each commit, and every disk error. Errors that can repeat are rate-limited.
 #[derive(Debug)]
 pub(crate) struct CommitLog {
     logger: Logger,
+    path: PathBuf,
     origin: Instant,
     /// The number of consecutive failed commits.
     failures: u64,
 }
 
 impl CommitLog {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(path: &Path) -> Self {
         Self {
             logger: Logger::default(),
+            path: path.to_owned(),
             origin: Instant::now(),
             failures: 0,
         }
     }
 
-    /// Logs an attempt to commit the batches up to number `batch`.
-    pub(crate) fn on_commit(
-        &mut self,
-        node: Option<&Name>,
-        path: &Path,
-        batch: u64,
-        result: &Result<(), redb::Error>,
-    ) {
+    fn now(&self) -> gossip_core::Instant {
+        gossip_core::Instant::from_origin(self.origin.elapsed())
+    }
+
+    /// Names the node in later records.
+    #[cfg(feature = "tracing")]
+    pub(crate) fn identify(&mut self, node: Option<&gossip_core::Name>) {
         if let (None, Some(node)) = (self.logger.node(), node) {
             self.logger = Logger::new(node.as_str());
         }
-        let now = gossip_core::Instant::from_origin(self.origin.elapsed());
-        let logger = &mut self.logger;
+    }
+
+    /// Logs an attempt to commit the batches up to number `batch`.
+    pub(crate) fn on_commit(&mut self, batch: u64, result: &Result<(), redb::Error>) {
+        let now = self.now();
+        let (logger, path) = (&mut self.logger, &self.path);
         logger.flush(now);
         match (result, std::mem::take(&mut self.failures)) {
             (Ok(()), 0) => log!(trace, logger, "store", "committed", path = ?path, batch = batch),
@@ -50,5 +54,23 @@ impl CommitLog {
                     path = ?path, error = escape(&error.to_string()));
             }
         }
+    }
+
+    /// Logs a failed frame or sync that did not fail its commit.
+    pub(crate) fn on_hidden_error(&mut self, error: &str) {
+        let now = self.now();
+        log_limited!(warn, self.logger, now, "store", "a disk write failed; no data was lost",
+            path = ?self.path, error = escape(error));
+    }
+
+    pub(crate) fn on_failed_compaction(&mut self, error: &redb::Error) {
+        let now = self.now();
+        log_limited!(warn, self.logger, now, "store", "compaction failed",
+            path = ?self.path, error = escape(&error.to_string()));
+    }
+
+    pub(crate) fn on_failed_closing(&self, error: &redb::Error) {
+        log!(warn, self.logger, "store", "the journal was not emptied",
+            path = ?self.path, error = escape(&error.to_string()));
     }
 }

@@ -8,7 +8,7 @@
 use redb::backends::InMemoryBackend;
 use redb::{BackendError, StorageBackend};
 
-use crate::backend::Shared;
+use crate::backend::{PAGE_SIZE, Shared};
 
 const CREATION_MARKER: &[u8] = b"gossip store: creation in progress\n";
 
@@ -16,15 +16,13 @@ const CREATION_MARKER: &[u8] = b"gossip store: creation in progress\n";
 /// whole number of pages long, so it never ends within the marker.
 const MARKER_OFFSET: u64 = 1 << 20;
 
-pub(crate) const PAGE_SIZE: u64 = 4096;
-
 /// The offsets of the fields "page size" and "region header pages" in redb's file header.
 const PAGE_SIZE_FIELD: u64 = 12;
 const REGION_HEADER_FIELD: u64 = 16;
 /// The value of that field in stores that release 0.2.0 creates. Current redb accepts any value and
 /// writes 0, but release 0.2.0 (redb 2.6) panics when it grows such a file. redb does not use
 /// the pages, so they hold the journal.
-pub(crate) const REGION_HEADER_PAGES: u32 = 130;
+pub(crate) const REGION_HEADER_PAGES: u64 = 130;
 
 /// Whether `REGION_HEADER_PAGES` pages follow the file header, as in every store that a release has
 /// created.
@@ -34,8 +32,7 @@ pub(crate) fn has_unused_pages(file: &Shared) -> Result<bool, BackendError> {
         file.read(offset, &mut bytes)?;
         Ok(u32::from_le_bytes(bytes).into())
     };
-    Ok(field(PAGE_SIZE_FIELD)? == PAGE_SIZE
-        && field(REGION_HEADER_FIELD)? == u64::from(REGION_HEADER_PAGES))
+    Ok(field(PAGE_SIZE_FIELD)? == PAGE_SIZE && field(REGION_HEADER_FIELD)? == REGION_HEADER_PAGES)
 }
 
 /// Whether the file is empty, or the remains of an interrupted [`create`].
@@ -56,9 +53,10 @@ pub(crate) fn create(file: &Shared) -> Result<(), redb::Error> {
     // Copied while it is open, because a store is never closed cleanly (see `Database::drop`).
     let _database = redb::Database::builder().create_with_backend(memory.clone())?;
     // Without a commit, the file header is all there is, so no page has to move.
-    memory.write(REGION_HEADER_FIELD, &REGION_HEADER_PAGES.to_le_bytes())?;
+    let pages = u32::try_from(REGION_HEADER_PAGES).map_err(std::io::Error::other)?;
+    memory.write(REGION_HEADER_FIELD, &pages.to_le_bytes())?;
     let header = memory.read_vec(0, PAGE_SIZE)?;
-    let len = memory.len()? + u64::from(REGION_HEADER_PAGES) * PAGE_SIZE;
+    let len = memory.len()? + REGION_HEADER_PAGES * PAGE_SIZE;
     assert!(len <= MARKER_OFFSET, "an empty database has {len} bytes");
 
     file.write(MARKER_OFFSET, CREATION_MARKER)?;

@@ -166,10 +166,12 @@ impl Database {
     }
 
     /// Runs `work` on the database, and reopens the database first if the previous call failed.
+    /// redb must not verify pages that only the cache holds, so the repair precedes that.
     fn modify<T>(
         &mut self,
         work: impl FnOnce(&mut redb::Database, &mut Usage) -> Result<T, Error>,
     ) -> Result<T, Error> {
+        self.backend.repair()?;
         catch_corruption(|| {
             let mut redb = match self.redb.take() {
                 Some(redb) => redb,

@@ -28,6 +28,17 @@ pub enum OpenError {
     },
 }
 
+/// Whether an operation has failed for lack of space.
+pub(crate) fn is_full(error: &redb::Error) -> bool {
+    let is_full = |kind| {
+        matches!(
+            kind,
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+        )
+    };
+    matches!(error, redb::Error::Io(error) if is_full(error.kind()))
+}
+
 /// What the operator can do about an I/O error.
 fn remedy(error: &io::Error) -> &'static str {
     use io::ErrorKind as Kind;

@@ -5,14 +5,13 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use gossip_core::StoreBatch;
-use gossip_core::logging::{Logger, escape, log};
 use redb::backends::FileBackend;
 
-use crate::backend::Shared;
-use crate::database::Record;
+use crate::backend::{Holes, Shared};
+use crate::commit_log::CommitLog;
 use crate::error::OpenError;
 use crate::journal::{self, Journaled};
-use crate::loaded::Loaded;
+use crate::loaded::{Inspection, Loaded};
 use crate::reserve::ReserveFile;
 use crate::space::Space;
 
@@ -22,6 +21,7 @@ pub(crate) struct File {
     path: PathBuf,
     id: FileId,
     store: Journaled,
+    log: CommitLog,
     /// Declared last, so that the database is closed before the lock is released.
     _lock: Lock,
 }
@@ -44,6 +44,7 @@ impl File {
                 path: path.to_owned(),
                 id: FileId::of(&lock.0.metadata()?),
                 store,
+                log: CommitLog::new(path),
                 _lock: lock,
             };
             file.compact(Space::prepare);
@@ -51,24 +52,23 @@ impl File {
         })
     }
 
+    /// Names the node in later log records.
     #[cfg(feature = "tracing")]
-    pub(crate) fn path(&self) -> &Path {
-        &self.path
+    pub(crate) fn identify(&mut self, node: Option<&gossip_core::Name>) {
+        self.log.identify(node);
     }
 
-    /// Commits a settled batch atomically and durably.
-    pub(crate) fn write(&mut self, batch: &StoreBatch) -> Result<(), redb::Error> {
-        self.check_path()?;
-        self.store.write(|| batch.iter())
+    /// Commits a settled batch atomically and durably. It contains the batches up to `number`.
+    pub(crate) fn write(&mut self, batch: &StoreBatch, number: u64) -> Result<(), redb::Error> {
+        let written = self.run(|store| store.write(|| batch.iter()));
+        self.log.on_commit(number, &written);
+        written
     }
 
     /// Closes the file in a form that earlier releases can open.
-    pub(crate) fn close(self) {
-        let checked = self.check_path().map_err(redb::Error::from);
-        if let Err(error) = checked.and_then(|()| self.store.close()) {
-            log!(warn, Logger::default(), "store", "the journal was not emptied",
-                path = ?self.path, error = escape(&error.to_string()));
-        }
+    pub(crate) fn close(mut self) -> Result<(), redb::Error> {
+        let closed = self.run(Journaled::close);
+        closed.inspect_err(|error| self.log.on_failed_closing(error))
     }
 
     /// Returns unused space to the file system, if that is due.
@@ -80,31 +80,42 @@ impl File {
     /// the next write reports it.
     fn compact(&mut self, how: fn(&mut Space) -> Result<(), redb::Error>) {
         if let Err(error) = how(self.store.space()) {
-            log!(warn, Logger::default(), "store", "compaction failed",
-                path = ?self.path, error = escape(&error.to_string()));
+            self.log.on_failed_compaction(&error);
         }
+    }
+
+    /// Runs a write, and logs a disk error that it has overcome.
+    fn run(
+        &mut self,
+        write: impl FnOnce(&mut Journaled) -> Result<(), redb::Error>,
+    ) -> Result<(), redb::Error> {
+        self.check_path()?;
+        let result = write(&mut self.store);
+        if let (Some(error), Ok(())) = (self.store.take_hidden_error(), &result) {
+            self.log.on_hidden_error(&error);
+        }
+        result
     }
 
     /// Fails if the file was removed, replaced or emptied. The next start would not find further
     /// writes, and a new file would lack the earlier ones.
     fn check_path(&self) -> io::Result<()> {
-        let is_same = fs::metadata(&self.path)
-            .is_ok_and(|file| file.len() > 0 && FileId::of(&file) == self.id);
-        if is_same {
-            return Ok(());
+        match fs::metadata(&self.path) {
+            Ok(file) if file.len() > 0 && FileId::of(&file) == self.id => Ok(()),
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+            _ => Err(io::Error::new(
+                ErrorKind::NotFound,
+                "the store file was removed or replaced while in use: restart this node",
+            )),
         }
-        Err(io::Error::new(
-            ErrorKind::NotFound,
-            "the store file was removed or replaced while in use: restart this node",
-        ))
     }
 }
 
-/// Verifies a store and returns its records, without writing to it.
-pub(crate) fn read(path: &Path) -> Result<Vec<Record>, OpenError> {
+/// Verifies a store and returns its contents, without writing to it.
+pub(crate) fn inspect(path: &Path) -> Result<Inspection, OpenError> {
     with_path(path, || {
         let lock = Lock::acquire(path, Access::Read)?;
-        journal::read(lock.backend()?)
+        journal::inspect(lock.backend()?)
     })
 }
 
@@ -158,7 +169,25 @@ impl Lock {
     }
 
     fn backend(&self) -> io::Result<Shared> {
-        Ok(Shared::new(FileBackend::new(self.0.try_clone()?)))
+        let backend = FileBackend::new(self.0.try_clone()?);
+        Ok(Shared::with_holes(backend, self.0.try_clone()?))
+    }
+}
+
+impl Holes for fs::File {
+    /// It moves the file's position, which redb does not use.
+    #[cfg(any(target_os = "linux", target_os = "macos"))]
+    fn is_hole(&self, offset: u64) -> bool {
+        match rustix::fs::seek(self, rustix::fs::SeekFrom::Data(offset)) {
+            Ok(data) => data >= offset + crate::backend::PAGE_SIZE,
+            // No data follows.
+            Err(error) => error == rustix::io::Errno::NXIO,
+        }
+    }
+
+    #[cfg(not(any(target_os = "linux", target_os = "macos")))]
+    fn is_hole(&self, _: u64) -> bool {
+        false
     }
 }
 
@@ -238,6 +267,31 @@ mod tests {
         file.store.space().write(failing).unwrap_err();
         let again = File::open(&path).unwrap_err();
         assert!(matches!(again, OpenError::Locked(_)), "{again}");
-        file.write(&StoreBatch::default()).unwrap();
+        file.write(&StoreBatch::default(), 1).unwrap();
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn an_inaccessible_file_is_not_reported_as_removed() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("a.redb");
+        let (file, _) = File::open(&path).unwrap();
+        // A loop of links is an error that needs no broken disk.
+        fs::rename(&path, folder.path().join("moved")).unwrap();
+        std::os::unix::fs::symlink(&path, &path).unwrap();
+        let expected = fs::metadata(&path).unwrap_err().raw_os_error();
+        assert_eq!(file.check_path().unwrap_err().raw_os_error(), expected);
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn written_zeros_are_no_hole() {
+        use std::os::unix::fs::FileExt;
+        const MIB: u64 = 1 << 20;
+        let file = tempfile::tempfile().unwrap();
+        file.set_len(16 * MIB).unwrap();
+        file.write_all_at(&[0; 4096], 8 * MIB).unwrap();
+        let holes = [0, 8 * MIB, 15 * MIB].map(|offset| file.is_hole(offset));
+        assert_eq!(holes, [true, false, true]);
     }
 }

@@ -35,7 +35,8 @@
 //! - The file holds a prefix of the batches, and each batch is atomic.
 //! - A batch is *acknowledged* once [`Store::wait`] or [`Store::poll_durable`] reports it. After a
 //!   crash or power loss at any point, including creation and compaction, the store opens with
-//!   every acknowledged batch. This assumes that the disk honours `fsync`.
+//!   every acknowledged batch. That also holds after failed syncs. It assumes that the disk honours
+//!   a successful `fsync`, and that a torn write damages no byte that it does not change.
 //! - Corruption that affects an acknowledged batch is reported as [`OpenError::Damaged`], never
 //!   rolled back silently. A missing or empty file, or an intact older copy, cannot be detected.
 //!   Neither can some damage to the latest page of the journal, in a store that was not closed.
@@ -47,12 +48,11 @@
 //!
 //! # Features
 //!
-//! - `tracing`: logs failed commits under the target `gossip::store`.
+//! - `tracing`: logs disk errors under the target `gossip::store`.
 //! - `unstable`: internals for fuzzing, exempt from the compatibility promise.
 
 mod backend;
 mod bulk;
-#[cfg(feature = "tracing")]
 mod commit_log;
 mod creation;
 mod database;
@@ -61,6 +61,7 @@ mod file;
 mod host;
 mod journal;
 mod loaded;
+mod overlay;
 mod reserve;
 mod space;
 mod writer;
@@ -78,6 +79,7 @@ use file::File;
 #[cfg(feature = "unstable")]
 #[doc(hidden)]
 pub use journal::fuzz;
+pub use loaded::Inspection;
 use loaded::Loaded;
 use writer::Writer;
 
@@ -145,7 +147,15 @@ impl Store {
     /// Fails if the file is missing, open for writing, damaged or inaccessible.
     #[expect(clippy::type_complexity, reason = "the same type as `take_records`")]
     pub fn read(path: impl AsRef<Path>) -> Result<Vec<(Vec<u8>, Vec<u8>)>, OpenError> {
-        file::read(path.as_ref())
+        Ok(Self::inspect(path)?.records)
+    }
+
+    /// As [`read`](Self::read), but also reports whether the store was closed.
+    ///
+    /// # Errors
+    /// Fails if the file is missing, open for writing, damaged or inaccessible.
+    pub fn inspect(path: impl AsRef<Path>) -> Result<Inspection, OpenError> {
+        file::inspect(path.as_ref())
     }
 
     /// Durably deletes a store file without looking at its contents, so it may be damaged.
@@ -253,7 +263,11 @@ impl Store {
     /// Commits the queued batches and closes the file, even if other references to the store exist.
     /// Blocks on the disk. Batches queued afterwards are not written.
     ///
-    /// Returns the error if the last commit failed. Its batches are then lost.
+    /// Returns an error in two cases:
+    ///
+    /// - The last commit failed. Its batches are lost, and [`failure`](Self::failure) has the error too.
+    /// - The journal could not be emptied. Nothing is lost, but releases before 0.10.0 refuse the
+    ///   store until it has been opened and closed again.
     pub fn close(&self) -> Option<String> {
         self.writer.close();
         // The lock is held across the join, so that a concurrent `close` also waits.
@@ -262,7 +276,7 @@ impl Store {
             // The thread panics only on a bug in this crate.
             let _ = thread.join();
         }
-        self.failure()
+        self.failure().or_else(|| self.writer.closing_failure())
     }
 }
 

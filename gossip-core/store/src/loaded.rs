@@ -6,6 +6,17 @@ use crate::database::{Change, Record};
 
 const CHUNK_BYTES: usize = 64 << 10;
 
+/// What [`Store::inspect`](crate::Store::inspect) finds in a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Inspection {
+    /// The keys and values, as [`Store::read`](crate::Store::read) returns them.
+    pub records: Vec<(Vec<u8>, Vec<u8>)>,
+    /// Whether the store was left without being closed, and so has format 4. Releases before 0.10.0
+    /// refuse it until a later release has opened and closed it.
+    pub has_open_journal: bool,
+}
+
 /// Records in chunks, which are freed as the node reads them. Two vectors per record would take
 /// more memory than a small record takes in the map.
 #[derive(Debug, Default)]

@@ -7,12 +7,11 @@
 //! Changes in the journal are *deferred*: they are acknowledged, but have yet to grow the tree. The
 //! reserve covers them in advance, and they may borrow it too.
 
-use std::io::ErrorKind;
-
 use redb::{CompactionMode, Error};
 
-use crate::creation::PAGE_SIZE;
+use crate::backend::PAGE_SIZE;
 use crate::database::{Change, Database, Usage};
+use crate::error::is_full;
 use crate::reserve::Reserve;
 
 /// Files up to this length in bytes are compacted only on a full disk.
@@ -48,11 +47,6 @@ pub(crate) struct Space {
     peak: u64,
     /// Whether there was no commit since the last compaction for a full disk.
     is_squeezed: bool,
-}
-
-pub(crate) fn is_full(error: &Error) -> bool {
-    let is_full = |kind| matches!(kind, ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
-    matches!(error, Error::Io(error) if is_full(error.kind()))
 }
 
 /// A store works without a reserve, for example on a file system that cannot allocate one.

@@ -36,6 +36,8 @@ struct State {
     /// The number of the latest durable batch.
     stored: u64,
     failure: Option<String>,
+    /// The error of the last checkpoint, if it failed.
+    closing_failure: Option<String>,
     is_closing: bool,
     /// Whether the earlier part of `waiting` has been taken out for compaction.
     is_settling: bool,
@@ -109,6 +111,10 @@ impl Writer {
         self.lock().failure.clone()
     }
 
+    pub(crate) fn closing_failure(&self) -> Option<String> {
+        self.lock().closing_failure.clone()
+    }
+
     pub(crate) fn close(&self) {
         self.lock().is_closing = true;
         self.wake_writer.notify_one();
@@ -154,7 +160,10 @@ impl Writer {
             let _ = settler.spawn_scoped(scope, || self.settle_waiting());
             let _ending = ShutdownGuard(self);
             self.write_waiting(&mut file);
-            file.close();
+            let closed = file.close();
+            self.lock().closing_failure = closed
+                .err()
+                .map(|error| format!("the journal was not emptied: {error}"));
         });
     }
 
@@ -181,13 +190,11 @@ impl Writer {
     }
 
     fn write_waiting(&self, file: &mut File) {
-        #[cfg(feature = "tracing")]
-        let mut log = crate::commit_log::CommitLog::new();
         while let Some((mut batch, number)) = self.take() {
             batch.settle();
-            let written = file.write(&batch);
             #[cfg(feature = "tracing")]
-            log.on_commit(self.node.get(), file.path(), number, &written);
+            file.identify(self.node.get());
+            let written = file.write(&batch, number);
             let mut state = self.lock();
             if written.is_err() {
                 // The batch that is being compacted follows this one, so it must be put back first.

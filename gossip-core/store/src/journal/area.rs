@@ -3,14 +3,25 @@
 //! These are the header pages of redb's first region. A field of redb's file header reserves them,
 //! and its file format 3 stores nothing in them.
 
-use redb::{BackendError, StorageBackend};
+use std::ops::Range;
+
+use redb::{BackendError, Error, StorageBackend};
 
 use super::frame::{self, Epoch, MAGIC, SECTOR_BYTES};
-use crate::backend::Shared;
-use crate::creation::{self, PAGE_SIZE, REGION_HEADER_PAGES};
+use crate::backend::{PAGE_SIZE, Shared};
+use crate::creation::{self, REGION_HEADER_PAGES};
 
-const PAGE_BYTES: usize = 4096;
-pub(crate) const AREA_BYTES: usize = 130 * PAGE_BYTES;
+const PAGE_BYTES: usize = to_usize(PAGE_SIZE);
+pub(crate) const AREA_BYTES: usize = to_usize(AREA_SIZE);
+const AREA_SIZE: u64 = REGION_HEADER_PAGES * PAGE_SIZE;
+
+#[expect(
+    clippy::as_conversions,
+    reason = "`try_from` is not const, and the sizes are small"
+)]
+const fn to_usize(size: u64) -> usize {
+    size as usize
+}
 
 /// Where the second seal is. It survives the loss of the page that holds the latest frames.
 const FAR_SEAL_OFFSET: usize = AREA_BYTES - SECTOR_BYTES;
@@ -52,7 +63,7 @@ impl Area {
     }
 
     pub(super) fn read(&self) -> Result<Vec<u8>, BackendError> {
-        (self.backend).read_vec(PAGE_SIZE, u64::from(REGION_HEADER_PAGES) * PAGE_SIZE)
+        self.backend.read_vec(PAGE_SIZE, AREA_SIZE)
     }
 
     fn write(&self, offset: usize, bytes: &[u8]) -> Result<(), BackendError> {
@@ -67,7 +78,8 @@ impl Area {
 
     /// Fills the holes, so that a frame needs neither a new block nor a sync of metadata. It leaves
     /// the frames intact.
-    pub(super) fn allocate(&mut self) -> Result<(), BackendError> {
+    pub(super) fn allocate(&mut self) -> Result<(), Error> {
+        self.backend.repair()?;
         let area = self.read()?;
         // Frames begin at offset 0 and end before the last sector, whose content shows that the
         // area has been filled. Without that, no epoch has begun, and nothing needs to stay.
@@ -79,19 +91,20 @@ impl Area {
                 self.write(page, &[MAGIC; PAGE_BYTES])?;
             }
         }
-        // After a failed sync, the page cache may hold a last sector that the disk lacks.
+        // After an earlier process's failed sync, the cache may hold a last sector that the disk lacks.
         self.write(FAR_SEAL_OFFSET, last_sector)?;
         self.backend.sync_data()?;
         self.is_allocated = true;
         Ok(())
     }
 
-    /// Makes everything durable that a read returns.
-    pub(super) fn rewrite(&self) -> Result<(), BackendError> {
-        let area = self.read()?;
-        for (offset, page) in (0..).step_by(PAGE_BYTES).zip(area.chunks(PAGE_BYTES)) {
-            self.write(offset, page)?;
-        }
+    /// Durably writes the last frame of a recovered journal again. Its sync may have failed, so that
+    /// only the cache holds it. Earlier frames were durable before it was written.
+    pub(super) fn rewrite(&self, area: &[u8], frame: Range<usize>) -> Result<(), BackendError> {
+        let Some(bytes) = area.get(frame.clone()).filter(|bytes| !bytes.is_empty()) else {
+            return Ok(());
+        };
+        self.write(frame.start, bytes)?;
         self.backend.sync_data()
     }
 

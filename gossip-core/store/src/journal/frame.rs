@@ -15,6 +15,8 @@
 //! A change is the length of its key (1 byte), the key, the length of its value (4 bytes) and the
 //! value. A removal has the length [`REMOVAL`].
 
+use std::ops::Range;
+
 use crate::database::Change;
 
 pub(super) const SECTOR_BYTES: usize = 512;
@@ -117,17 +119,27 @@ fn decode(area: &[u8], epoch: Epoch, offset: usize) -> Option<Frame<'_>> {
     (computed == u32::from_le_bytes(*checksum)).then_some(Frame { durable, changes })
 }
 
-/// Returns the encoded changes of an epoch's frames.
+/// The intact frames of an epoch.
+pub(super) struct Frames {
+    /// Their encoded changes, oldest first.
+    pub(super) changes: Vec<u8>,
+    /// The position of the last one.
+    pub(super) last: Range<usize>,
+}
+
+/// Reads an epoch's frames.
 ///
 /// The first frame that is not intact ends the journal. A crash has torn it before it was
 /// acknowledged, unless a later frame or seal states that it was durable.
-pub(super) fn recover(area: &[u8], epoch: Epoch) -> Result<Vec<u8>, Damaged> {
-    let (mut changes, mut end) = (Vec::with_capacity(area.len()), 0);
+pub(super) fn recover(area: &[u8], epoch: Epoch) -> Result<Frames, Damaged> {
+    let mut changes = Vec::with_capacity(area.len());
+    let (mut start, mut end) = (0, 0);
     while let Some(frame) = decode(area, epoch, end).filter(|it| !it.changes.is_empty()) {
         if !is_well_formed(frame.changes) {
             return Err(Damaged);
         }
         changes.extend_from_slice(frame.changes);
+        start = end;
         end += span(frame.changes.len());
     }
     let sectors = (end..area.len()).step_by(SECTOR_BYTES);
@@ -138,5 +150,8 @@ pub(super) fn recover(area: &[u8], epoch: Epoch) -> Result<Vec<u8>, Damaged> {
         return Err(Damaged);
     }
     changes.shrink_to_fit();
-    Ok(changes)
+    Ok(Frames {
+        changes,
+        last: start..end,
+    })
 }

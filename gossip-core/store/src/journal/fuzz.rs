@@ -38,7 +38,7 @@ pub fn journal(mut input: &[u8]) {
         let targets = area.iter_mut().skip(at);
         targets.zip(written).for_each(|(to, from)| *to = from);
     }
-    let Ok(changes) = frame::recover(&area, EPOCH) else {
+    let Ok(frame::Frames { changes, .. }) = frame::recover(&area, EPOCH) else {
         return;
     };
     assert!(changes.capacity() <= area.len());

@@ -8,6 +8,21 @@
 //! - Frames are appended only to an epoch that this process has committed, and only while no write
 //!   has failed since. No frame of an epoch therefore changes, and none follows a torn one.
 //! - A failed checkpoint may have taken effect. The next write then includes its batch.
+//!
+//! The state after each event, and what follows from it:
+//!
+//! | Event | `area` | `pending.epoch` | `tail` | The next write | A restart finds |
+//! |---|---|---|---|---|---|
+//! | The file reserves no pages | `None` | `None` | `None` | A checkpoint without an epoch | The tree |
+//! | A new or closed store opens | Not allocated | `None` | `None` | Allocates, then a checkpoint | The tree |
+//! | A store opens after a crash | Not allocated | The marker's | `None` | The same, with the recovered changes | The tree and the recovered frames |
+//! | The area cannot be allocated | Not allocated | `None` after the checkpoint | `None` | Tries again | The tree |
+//! | A checkpoint succeeds | Allocated | New | Offset 0 | A frame | The tree |
+//! | A frame succeeds | Allocated | Unchanged | Behind it | A frame, if it fits | The tree and all frames |
+//! | A frame fails | Allocated | Unchanged | `None` | Repairs, then a checkpoint | The frames, with or without that one |
+//! | A checkpoint fails | Any | Possibly outdated | `None` | Repairs, verifies, then a checkpoint | The old tree and its frames, or the new tree |
+//! | A checkpoint does not fit the disk | Any | Read again | `None` | Drains the frames, then a checkpoint | A partly drained tree and all frames |
+//! | Closing succeeds | Any | `None` | `None` | None | The tree, without a marker |
 
 mod area;
 mod frame;
@@ -18,17 +33,19 @@ mod marker;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 
-use redb::Error;
+use redb::{Error, StorageBackend};
 
 pub(crate) use area::AREA_BYTES;
 use area::{Area, Tail};
 use frame::Epoch;
 
-use crate::backend::{Overlay, Shared};
-use crate::database::{Change, Database, Record};
-use crate::loaded::Loaded;
+use crate::backend::Shared;
+use crate::database::{Change, Database};
+use crate::error::is_full;
+use crate::loaded::{Inspection, Loaded};
+use crate::overlay::Overlay;
 use crate::reserve::Reserve;
-use crate::space::{Space, is_full};
+use crate::space::Space;
 
 /// A larger batch goes straight to the tree, because it would soon be written a second time.
 const MAX_FRAME_BYTES: usize = AREA_BYTES / 4;
@@ -49,6 +66,7 @@ struct Pending {
 /// A tree and its journal. See the [module](self).
 #[derive(Debug)]
 pub(crate) struct Journaled {
+    backend: Shared,
     space: Space,
     area: Option<Area>,
     pending: Pending,
@@ -56,6 +74,8 @@ pub(crate) struct Journaled {
     tail: Option<Tail>,
     /// The node's `Format` record as of the last checkpoint.
     format: Option<Vec<u8>>,
+    /// Why the journal was last bypassed, until that is taken for the log.
+    journal_error: Option<Error>,
 }
 
 /// What a store holds, as read at opening.
@@ -78,8 +98,11 @@ fn recover(backend: Shared) -> Result<Recovered, Error> {
     };
     if let Some(epoch) = epoch {
         let damaged = || Error::Corrupted("the journal lacks acknowledged writes".to_owned());
-        let bytes = area.as_ref().ok_or_else(damaged)?.read()?;
-        pending.changes = frame::recover(&bytes, epoch).map_err(|frame::Damaged| damaged())?;
+        let area = area.as_ref().ok_or_else(damaged)?;
+        let bytes = area.read()?;
+        let frames = frame::recover(&bytes, epoch).map_err(|frame::Damaged| damaged())?;
+        area.rewrite(&bytes, frames.last)?;
+        pending.changes = frames.changes;
         let changes = frame::decode_changes(&pending.changes);
         records.amend([(marker::KEY, format)].into_iter().chain(changes));
     }
@@ -92,10 +115,13 @@ fn recover(backend: Shared) -> Result<Recovered, Error> {
     })
 }
 
-/// Returns the records that [`Journaled::load`] would, without writing to the backend.
-pub(crate) fn read(backend: Shared) -> Result<Vec<Record>, Error> {
+/// Returns what [`Journaled::load`] would find, without writing to the backend.
+pub(crate) fn inspect(backend: Shared) -> Result<Inspection, Error> {
     let recovered = recover(Shared::new(Overlay::new(backend)?))?;
-    Ok(recovered.records.into_records().collect())
+    Ok(Inspection {
+        records: recovered.records.into_records().collect(),
+        has_open_journal: recovered.pending.epoch.is_some(),
+    })
 }
 
 impl Journaled {
@@ -104,15 +130,18 @@ impl Journaled {
         backend: Shared,
         reserve: impl Reserve + 'static,
     ) -> Result<(Self, Loaded), Error> {
-        let recovered = recover(backend)?;
+        backend.repair_at_opening()?;
+        let recovered = recover(backend.clone())?;
         let mut space = Space::new(recovered.database, reserve);
         space.set_deferred(recovered.pending.changes.len());
         let store = Self {
+            backend,
             space,
             area: recovered.area,
             pending: recovered.pending,
             tail: None,
             format: recovered.format,
+            journal_error: None,
         };
         Ok((store, recovered.records))
     }
@@ -122,6 +151,12 @@ impl Journaled {
         &mut self.space
     }
 
+    /// Takes a disk error that a checkpoint or a retry has hidden from the caller.
+    pub(crate) fn take_hidden_error(&mut self) -> Option<String> {
+        let journal_error = self.journal_error.take().map(|error| error.to_string());
+        journal_error.or(self.backend.take_sync_error())
+    }
+
     /// Applies changes to distinct keys atomically and durably. After an error, they may or may not
     /// have been applied, and the next call has to include them.
     pub(crate) fn write<'a, I: Iterator<Item = Change<'a>>>(
@@ -129,8 +164,11 @@ impl Journaled {
         changes: impl Fn() -> I,
     ) -> Result<(), Error> {
         if let Some(tail) = self.tail.take() {
-            // The checkpoint reports an error that persists.
-            self.tail = self.append(tail, &changes).ok().flatten();
+            match self.append(tail, &changes) {
+                Ok(next) => self.tail = next,
+                // The frame may be torn, so none may follow it.
+                Err(error) => self.journal_error = Some(error),
+            }
         }
         if self.tail.is_none() {
             let epoch = self.prepare_epoch();
@@ -161,7 +199,11 @@ impl Journaled {
         if freed_bytes > AREA_BYTES {
             return Ok(None);
         }
-        (self.space).reserve_deferred(self.pending.changes.len() + encoded.len())?;
+        let deferred = self.pending.changes.len() + encoded.len();
+        // The checkpoint decides whether a full disk takes these changes.
+        if self.space.reserve_deferred(deferred).is_err() {
+            return Ok(None);
+        }
         let tail = area.append(tail, &encoded)?;
         // A vector that doubles would take up to twice the journal's size.
         (self.pending.changes).reserve_exact(AREA_BYTES - self.pending.changes.len());
@@ -175,8 +217,11 @@ impl Journaled {
     fn prepare_epoch(&mut self) -> Option<Epoch> {
         let area = self.area.as_mut()?;
         if !area.is_allocated() {
-            self.space.check_free(AREA_BYTES).ok()?;
-            area.allocate().ok()?;
+            let free = self.space.check_free(AREA_BYTES);
+            if let Err(error) = free.and_then(|()| area.allocate()) {
+                self.journal_error = Some(error);
+                return None;
+            }
         }
         Some(Epoch(RandomState::new().hash_one(0_u8).to_le_bytes()))
     }
@@ -200,14 +245,6 @@ impl Journaled {
     /// disk may not hold all of those at once. The epoch stays, so a restart replays every frame.
     fn drain(&mut self) -> Result<(), Error> {
         self.reread_marker()?;
-        if let Some(area) = &self.area {
-            // A frame whose sync had failed may have been recovered from the page cache alone.
-            match area.rewrite().map_err(Error::from) {
-                // A copy-on-write file system must still be able to delete.
-                Err(error) if is_full(&error) => {}
-                result => result?,
-            }
-        }
         // The failed commit has left the reserve in unused pages. The next write reports an error.
         let _ = self.space.squeeze();
         let mut changes = BTreeMap::from_iter(frame::decode_changes(&self.pending.changes));
@@ -270,11 +307,15 @@ impl Journaled {
 
     /// Empties the journal and removes the marker, so that earlier releases can open the store. An
     /// error loses nothing.
-    pub(crate) fn close(mut self) -> Result<(), Error> {
+    pub(crate) fn close(&mut self) -> Result<(), Error> {
+        self.tail = None;
         self.reread_marker()?;
-        match self.pending.epoch {
-            Some(_) => self.checkpoint(std::iter::empty, None),
-            None => Ok(()),
+        if self.pending.epoch.is_some() {
+            self.checkpoint(std::iter::empty, None)?;
         }
+        // This only stores the receipt, which spares the next opening a pass over the file. The
+        // caller finds an error with `take_hidden_error`.
+        let _ = self.backend.sync_data();
+        Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! Crashes, I/O errors and corruption below the level of a batch, on a simulated disk.
+//! Crashes, failed syncs, evictions and corruption below the level of a batch, on a simulated disk.
 //!
 //! `GOSSIP_CRASHES` sets the number of random crashes (default 400), and `GOSSIP_SEED_OFFSET` selects
 //! other ones:
@@ -13,11 +13,11 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 use redb::StorageBackend;
 
-use super::disk::{Disk, below};
-use super::{Batch, commit, open_store, open_tree, read_tree};
-use crate::backend::Overlay;
+use super::disk::{Device, Disk, below};
+use super::{Batch, commit, open_store, open_tree, read_store, read_tree};
 use crate::database::{Database, Record};
-use crate::journal::{self, Journaled};
+use crate::journal::Journaled;
+use crate::overlay::Overlay;
 
 const PAGE_BYTES: usize = 4096;
 
@@ -96,13 +96,21 @@ impl History {
         Vec::from_iter((0..count).map(change).collect::<BTreeMap<_, _>>())
     }
 
-    /// With a chance of 1 in `odds`, makes the disk fail within the next `span` operations.
+    /// With a chance of 1 in `odds`, makes the disk fail within the next `span` operations. Most of
+    /// those are writes, so with a smaller chance the device fails the syncs.
     fn arm(&mut self, odds: usize, span: usize) {
+        self.disk.set_device(match below(&mut self.rng, 6 * odds) {
+            0 => Device::PoolFull,
+            1 => Device::Failing,
+            _ => Device::Healthy,
+        });
         let fails = below(&mut self.rng, odds) == 0;
         let count = below(&mut self.rng, span);
         self.disk.fail_after(fails.then_some(count));
-        if below(&mut self.rng, 4) == 0 {
-            self.disk.fail_once();
+        match below(&mut self.rng, 4) {
+            0 => self.disk.fail_once(),
+            1 => self.disk.kill_instead(),
+            _ => {}
         }
     }
 
@@ -117,6 +125,9 @@ impl History {
 
     /// Uses the store as a node does, until the disk fails or the store is closed.
     fn run(&mut self) -> Phase {
+        if below(&mut self.rng, 2) == 0 {
+            self.disk.evict_at_random(self.rng.next_u64());
+        }
         match self.is_created {
             true => self.arm(6, 8),
             false => self.arm(1, 14),
@@ -150,7 +161,8 @@ impl History {
         if store.close().is_err() {
             return Phase::Closing;
         }
-        self.check(&read_tree(&self.disk).unwrap());
+        let rebooted = self.disk.after_power_loss(&mut self.rng);
+        self.check(&read_tree(&rebooted).unwrap());
         Phase::Closed
     }
 
@@ -173,7 +185,7 @@ impl History {
                 (self.acknowledged, self.in_flight) = (next, Vec::new());
                 return Ok(());
             }
-            if below(&mut self.rng, 3) > 0 {
+            if below(&mut self.rng, 2) > 0 {
                 return Err(match self.disk.operations() - operations {
                     _ if self.disk.len().unwrap() > len => Phase::Growth,
                     0..4 => Phase::Frame,
@@ -186,13 +198,20 @@ impl History {
     /// Runs until a crash, and checks what is left.
     fn crash(&mut self) -> Phase {
         let phase = self.run();
-        self.disk = match below(&mut self.rng, 4) {
+        self.disk = match below(&mut self.rng, 2) {
             0 => self.disk.after_kill(),
             _ => self.disk.after_power_loss(&mut self.rng),
         };
+        self.disk.set_device(Device::Healthy);
+        if below(&mut self.rng, 4) == 0 {
+            self.disk.fail_writeback(&mut self.rng);
+        }
+        if below(&mut self.rng, 4) == 0 {
+            self.disk.evict(|| below(&mut self.rng, 2) == 0);
+        }
         // Reading leaves recovery to the next run, which may crash during it.
         let operations = self.disk.operations();
-        match journal::read(self.disk.backend()) {
+        match read_store(&self.disk) {
             Ok(found) => self.check(&found),
             Err(error) => panic!("seed {}: after a crash in {phase:?}: {error}", self.seed),
         }
@@ -264,9 +283,12 @@ fn release_0_2_0_opens_a_closed_store_that_is_new_grown_or_compacted() {
 #[test]
 fn a_store_opens_empty_after_a_crash_at_any_point_of_its_creation() {
     let mut rng = ChaCha8Rng::seed_from_u64(1);
-    for count in 0.. {
+    for (count, is_killed) in (0..).flat_map(|count| [(count, false), (count, true)]) {
         let disk = Disk::default();
         disk.fail_after(Some(count));
+        if is_killed {
+            disk.kill_instead();
+        }
         if open_tree(&disk).is_ok() {
             assert!(count >= 5, "creation takes only {count} operations");
             return;

@@ -1,14 +1,18 @@
 //! A simulated file whose unsynced writes are dropped, reordered or torn by a power loss.
+//!
+//! A failed sync does the same to them, as on Linux. Reads still return the lost writes, until the
+//! page cache evicts them or the machine reboots. No later sync writes them.
 
 use std::collections::BTreeSet;
 use std::io;
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use rand_chacha::ChaCha8Rng;
-use rand_core::Rng;
+use rand_core::{Rng, SeedableRng};
 use redb::{BackendError, StorageBackend};
 
-use crate::backend::Shared;
+use crate::backend::{Holes, Shared};
 use crate::reserve::Reserve;
 
 const SECTOR_BYTES: usize = 512;
@@ -21,6 +25,17 @@ pub(super) fn below(rng: &mut ChaCha8Rng, bound: usize) -> usize {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Disk(Arc<Mutex<State>>);
 
+/// A lasting fault below the file system, which only a sync reports.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Device {
+    #[default]
+    Healthy,
+    /// A thin volume whose pool is full. It stores only blocks that it has stored before.
+    PoolFull,
+    /// It stores nothing.
+    Failing,
+}
+
 #[derive(Clone, Debug, Default)]
 struct State {
     /// What reads return: the page cache.
@@ -28,12 +43,21 @@ struct State {
     /// What the last sync left on the disk.
     durable: Vec<u8>,
     unsynced: Vec<Operation>,
+    /// The blocks whose cached contents may differ from the disk, because a sync has failed.
+    stale: BTreeSet<usize>,
+    /// Decides when the cache evicts a block. `None` if it does so only on request.
+    evictions: Option<ChaCha8Rng>,
+    device: Device,
+    /// The blocks that the device has ever stored.
+    provisioned: BTreeSet<usize>,
     /// Successful writes, resizes and syncs so far.
     operations: usize,
     /// Once `operations` has reached this, every further one fails.
     limit: Option<usize>,
     /// Whether only the first of those fails.
     is_transient: bool,
+    /// Whether the process ends there instead, so that its writes stay queued.
+    is_killed: bool,
     /// The syncs so far, and the blocks that they have written.
     cost: (usize, usize),
     /// The size of the disk in bytes, if it is limited.
@@ -55,12 +79,68 @@ impl State {
         }
     }
 
+    fn refuses(&self, operation: &Operation) -> bool {
+        match self.device {
+            Device::Healthy => false,
+            Device::PoolFull => (operation.blocks()).any(|it| !self.provisioned.contains(&it)),
+            Device::Failing => true,
+        }
+    }
+
+    /// Writes the unsynced operations to the disk, with losses.
+    fn fail_writeback(&mut self, rng: &mut ChaCha8Rng) {
+        let loss_percent = [5, 30, 70, 100][below(rng, 4)];
+        for operation in std::mem::take(&mut self.unsynced) {
+            self.stale.extend(operation.blocks());
+            match operation {
+                // The length is metadata, which the file system journals.
+                Operation::Resize(_) => operation.apply(&mut self.durable),
+                Operation::Write { .. } if self.refuses(&operation) => {}
+                Operation::Write { .. } if self.device == Device::PoolFull => {
+                    operation.apply(&mut self.durable);
+                }
+                Operation::Write { .. } => {
+                    operation.apply_partly(&mut self.durable, rng, loss_percent);
+                }
+            }
+        }
+        resize(&mut self.durable, self.visible.len());
+    }
+
+    /// Drops some blocks from the cache. Those with unsynced writes stay.
+    fn evict(&mut self, mut is_evicted: impl FnMut() -> bool) {
+        let is_resize = |operation: &Operation| matches!(operation, Operation::Resize(_));
+        if self.unsynced.iter().any(is_resize) {
+            return;
+        }
+        let dirty = BTreeSet::from_iter(self.unsynced.iter().flat_map(Operation::blocks));
+        self.stale.retain(|block| {
+            if dirty.contains(block) || !is_evicted() {
+                return true;
+            }
+            let end = self.durable.len().min((block + 1) * BLOCK_BYTES);
+            let bytes = end.min(block * BLOCK_BYTES)..end;
+            self.visible[bytes.clone()].copy_from_slice(&self.durable[bytes]);
+            false
+        });
+    }
+
+    fn evict_at_random(&mut self) {
+        let Some(mut rng) = self.evictions.take() else {
+            return;
+        };
+        if !self.stale.is_empty() && below(&mut rng, 50) == 0 {
+            self.evict(|| below(&mut rng, 2) == 0);
+        }
+        self.evictions = Some(rng);
+    }
+
     /// Updates the allocated blocks. A write that does not fit keeps those that do.
     fn allocate(&mut self, operation: &Operation) -> io::Result<()> {
         match operation {
             Operation::Resize(len) => drop(self.blocks.split_off(&len.div_ceil(BLOCK_BYTES))),
-            Operation::Write { offset, data, .. } => {
-                for block in offset / BLOCK_BYTES..(offset + data.len()).div_ceil(BLOCK_BYTES) {
+            Operation::Write { .. } => {
+                for block in operation.blocks() {
                     if !self.blocks.contains(&block) {
                         self.check_capacity(BLOCK_BYTES)?;
                         self.blocks.insert(block);
@@ -84,6 +164,15 @@ enum Operation {
 }
 
 impl Operation {
+    fn blocks(&self) -> Range<usize> {
+        match self {
+            Self::Write { offset, data, .. } => {
+                offset / BLOCK_BYTES..(offset + data.len()).div_ceil(BLOCK_BYTES)
+            }
+            Self::Resize(_) => 0..0,
+        }
+    }
+
     fn apply(&self, file: &mut Vec<u8>) {
         match self {
             Self::Write { offset, data, .. } => write(file, *offset, data),
@@ -171,7 +260,7 @@ impl Disk {
     }
 
     pub(super) fn backend(&self) -> Shared {
-        Shared::new(self.clone())
+        Shared::with_holes(self.clone(), self.clone())
     }
 
     pub(super) fn bytes(&self) -> Vec<u8> {
@@ -187,11 +276,36 @@ impl Disk {
         let mut state = self.state();
         state.limit = count.map(|count| state.operations + count);
         state.is_transient = false;
+        state.is_killed = false;
+    }
+
+    /// Turns the failure that is due into the end of the process.
+    pub(super) fn kill_instead(&self) {
+        self.state().is_killed = true;
     }
 
     /// Makes the failure that is due end after one operation.
     pub(super) fn fail_once(&self) {
         self.state().is_transient = true;
+    }
+
+    pub(super) fn set_device(&self, device: Device) {
+        self.state().device = device;
+    }
+
+    /// Fails the kernel's own writeback, whose error another process then consumes.
+    pub(super) fn fail_writeback(&self, rng: &mut ChaCha8Rng) {
+        self.state().fail_writeback(rng);
+    }
+
+    /// Drops the blocks from the cache for which `is_evicted` returns true.
+    pub(super) fn evict(&self, is_evicted: impl FnMut() -> bool) {
+        self.state().evict(is_evicted);
+    }
+
+    /// Lets the cache evict blocks between any two calls, until the process ends.
+    pub(super) fn evict_at_random(&self, seed: u64) {
+        self.state().evictions = Some(ChaCha8Rng::seed_from_u64(seed));
     }
 
     /// The syncs so far, and the bytes that they have written.
@@ -203,7 +317,9 @@ impl Disk {
     /// The file that a restarted process finds. Unsynced writes are visible, and still at risk.
     pub(super) fn after_kill(&self) -> Self {
         let mut state = self.state().clone();
-        (state.limit, state.reserved) = (None, 0);
+        state.limit = None;
+        state.reserved = 0;
+        state.evictions = None;
         Self(Arc::new(Mutex::new(state)))
     }
 
@@ -223,11 +339,13 @@ impl Disk {
         let disk = Self::with(file);
         disk.state().capacity = state.capacity;
         disk.state().blocks = blocks;
+        disk.state().provisioned = state.provisioned.clone();
         disk
     }
 
     fn begin_operation(&self) -> io::Result<MutexGuard<'_, State>> {
         let mut state = self.state();
+        state.evict_at_random();
         if state.limit == Some(state.operations) {
             if state.is_transient {
                 state.limit = None;
@@ -238,12 +356,35 @@ impl Disk {
         Ok(state)
     }
 
+    fn begin_sync(&self) -> io::Result<MutexGuard<'_, State>> {
+        let error = match self.begin_operation() {
+            Ok(state) if !state.unsynced.iter().any(|it| state.refuses(it)) => return Ok(state),
+            Ok(state) if state.device == Device::PoolFull => io::ErrorKind::StorageFull.into(),
+            Ok(_) => io::Error::other("the device fails"),
+            Err(error) => error,
+        };
+        let mut state = self.state();
+        let draw = state.operations + state.visible.len() + state.unsynced.len();
+        let mut rng = ChaCha8Rng::seed_from_u64(draw.try_into().unwrap());
+        if state.device != Device::Healthy || !state.is_killed {
+            state.fail_writeback(&mut rng);
+        }
+        Err(error)
+    }
+
     fn submit(&self, operation: Operation) -> Result<(), BackendError> {
         let mut state = self.begin_operation()?;
         state.allocate(&operation)?;
         operation.apply(&mut state.visible);
         state.unsynced.push(operation);
         Ok(())
+    }
+}
+
+impl Holes for Disk {
+    fn is_hole(&self, offset: u64) -> bool {
+        let block = usize::try_from(offset).unwrap() / BLOCK_BYTES;
+        !self.state().blocks.contains(&block)
     }
 }
 
@@ -262,7 +403,8 @@ impl StorageBackend for Disk {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
-        let (state, offset) = (self.state(), usize::try_from(offset).unwrap());
+        let (mut state, offset) = (self.state(), usize::try_from(offset).unwrap());
+        state.evict_at_random();
         let bytes = state.visible.get(offset..offset + out.len());
         out.copy_from_slice(bytes.ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?);
         Ok(())
@@ -273,15 +415,14 @@ impl StorageBackend for Disk {
     }
 
     fn sync_data(&self) -> Result<(), BackendError> {
-        let mut state = self.begin_operation()?;
+        let mut state = self.begin_sync()?;
         let mut dirty = BTreeSet::new();
         for operation in std::mem::take(&mut state.unsynced) {
             operation.apply(&mut state.durable);
-            if let Operation::Write { offset, data, .. } = operation {
-                dirty.extend(offset / BLOCK_BYTES..(offset + data.len()).div_ceil(BLOCK_BYTES));
-            }
+            dirty.extend(operation.blocks());
         }
         state.cost = (state.cost.0 + 1, state.cost.1 + dirty.len());
+        state.provisioned.extend(dirty);
         Ok(())
     }
 

@@ -208,7 +208,7 @@ fn a_crash_during_a_checkpoint_in_several_commits_loses_nothing() {
     let mut rng = ChaCha8Rng::seed_from_u64(1);
     let full = with_scattered_changes(600);
     for operations in (0..).step_by(97) {
-        let writer = Writer::open(full.disk.after_kill());
+        let mut writer = Writer::open(full.disk.after_kill());
         writer.disk.fail_after(Some(operations));
         let is_closed = writer.store.close().is_ok();
         let next = Writer::open(writer.disk.after_power_loss(&mut rng));

@@ -6,7 +6,7 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 use super::*;
-use crate::journal::{self, AREA_BYTES};
+use crate::journal::AREA_BYTES;
 
 const PAGE_BYTES: usize = 4096;
 const AREA: Range<usize> = PAGE_BYTES..PAGE_BYTES + AREA_BYTES;
@@ -20,7 +20,7 @@ fn with_frames() -> (Disk, Vec<Record>) {
     let disk = Disk::default();
     let (mut store, _) = open_store(&disk).unwrap();
     (0..13).for_each(|number| commit(&mut store, &record(number, 100)).unwrap());
-    let records = journal::read(disk.backend()).unwrap();
+    let records = read_store(&disk).unwrap();
     assert_eq!(records.len(), 13);
     (disk, records)
 }
@@ -52,12 +52,21 @@ fn a_flipped_bit_in_the_journal_is_harmless_or_reported() {
     for at in sectors.flat_map(|sector| (0..40).map(move |at| AREA.start + sector * 512 + at)) {
         let mut flipped = killed.clone();
         flipped[at] ^= 1 << (at % 8);
-        match journal::read(Disk::with(flipped).backend()) {
+        match read_store(&Disk::with(flipped)) {
             Ok(found) => assert_eq!(found, expected, "byte {at}"),
             Err(_) => reported += 1,
         }
     }
     assert!(reported >= 12 * 40, "only {reported} flips were reported");
+}
+
+#[test]
+fn a_torn_last_frame_is_dropped() {
+    let (disk, expected) = with_frames();
+    let (mut bytes, last) = (disk.bytes(), AREA.start + 11 * 512);
+    // The end of its value, and the seal that would have followed its sync.
+    bytes[last + 100..last + 1024].fill(0);
+    assert_eq!(read_store(&Disk::with(bytes)).unwrap(), expected[..12]);
 }
 
 #[test]
@@ -150,7 +159,7 @@ fn a_small_retry_after_a_failed_checkpoint_is_durable() {
         }
         disk.fail_after(None);
         commit(&mut store, &record(20, 2)).unwrap();
-        let found = journal::read(disk.backend()).unwrap();
+        let found = read_store(&disk).unwrap();
         assert_eq!(found[13].1.len(), 2, "after {operations}");
     }
 }
@@ -183,7 +192,9 @@ fn no_version_of_redb_in_use_touches_the_journal() {
     let (disk, expected) = with_frames();
     let (file, before) = (tempfile::NamedTempFile::new().unwrap(), disk.bytes());
     let check = || {
-        assert!(std::fs::read(&file).unwrap()[AREA] == before[AREA]);
+        // The receipt precedes the journal.
+        let unused = 512..AREA.end;
+        assert!(std::fs::read(&file).unwrap()[unused.clone()] == before[unused]);
         assert_eq!(Store::read(&file).unwrap(), expected);
     };
     std::fs::write(&file, &before).unwrap();

@@ -1,6 +1,7 @@
 mod bulk;
 mod crash;
 mod disk;
+mod failed_sync;
 mod full_disk;
 mod journal;
 mod node_crash;
@@ -22,6 +23,10 @@ fn open_tree(disk: &Disk) -> Result<(Database, Vec<Record>), redb::Error> {
 
 fn read_tree(disk: &Disk) -> Result<Vec<Record>, redb::Error> {
     Ok(open_tree(&disk.after_kill())?.1)
+}
+
+fn read_store(disk: &Disk) -> Result<Vec<Record>, redb::Error> {
+    Ok(crate::journal::inspect(disk.backend())?.records)
 }
 
 fn open_store(disk: &Disk) -> Result<(Journaled, Vec<Record>), redb::Error> {
@@ -209,6 +214,29 @@ fn a_removed_or_replaced_file_is_not_recreated() {
     assert_eq!(lost, Some(why), "the lost commit is reported");
     let text = std::fs::read_to_string(&path).unwrap();
     assert_eq!(text, "another file");
+}
+
+#[cfg(unix)]
+#[test]
+fn a_failed_last_checkpoint_is_reported_and_leaves_the_journal_open() {
+    let folder = tempfile::tempdir().unwrap();
+    let (path, moved) = (folder.path().join("a.redb"), folder.path().join("b.redb"));
+    let mut store = Store::open(&path, Duration::ZERO).unwrap();
+    let mut node = node(&mut store, "a").unwrap();
+    put(&mut node, "key", "value");
+    let number = store.catch_up(&mut node);
+    store.wait(number, Duration::from_secs(60)).unwrap();
+    std::fs::rename(&path, &moved).unwrap();
+    let error = store.close().unwrap();
+    assert!(error.starts_with("the journal was not emptied"), "{error}");
+    assert_eq!(store.failure(), None);
+
+    let open = Store::inspect(&moved).unwrap();
+    assert!(open.has_open_journal);
+    assert_eq!(Store::open(&moved, Duration::ZERO).unwrap().close(), None);
+    let closed = Store::inspect(&moved).unwrap();
+    assert!(!closed.has_open_journal);
+    assert_eq!(closed.records, open.records);
 }
 
 #[test]

@@ -1,0 +1,131 @@
+//! Failed syncs, whose writes stay in the page cache without ever reaching the disk.
+
+use rand_chacha::ChaCha8Rng;
+use rand_core::SeedableRng;
+
+use super::disk::Device;
+use super::*;
+
+fn records(numbers: std::ops::Range<u32>, value: &[u8]) -> Batch {
+    let record = |number: u32| (number.to_be_bytes().to_vec(), Some(value.to_vec()));
+    numbers.map(record).collect()
+}
+
+/// A store with 2 MB in its tree, and frames in its journal.
+fn in_use() -> (Disk, Journaled) {
+    let disk = Disk::default();
+    let (mut store, _) = open_store(&disk).unwrap();
+    commit(&mut store, &records(0..2000, &[1; 1000])).unwrap();
+    for number in 0..10 {
+        commit(&mut store, &records(number * 100..number * 100 + 1, b"2")).unwrap();
+    }
+    (disk, store)
+}
+
+fn after_reboot(disk: &Disk) -> Vec<Record> {
+    let rebooted = disk.after_power_loss(&mut ChaCha8Rng::seed_from_u64(1));
+    read_store(&rebooted).unwrap()
+}
+
+/// The bytes that opening the store writes.
+fn cost_of_opening(disk: &Disk) -> usize {
+    let disk = disk.after_kill();
+    let (_, before) = disk.cost();
+    open_store(&disk).unwrap();
+    disk.cost().1 - before
+}
+
+#[test]
+fn closing_on_a_full_pool_fails_and_loses_nothing() {
+    let (disk, mut store) = in_use();
+    let expected = after_reboot(&disk);
+    disk.set_device(Device::PoolFull);
+    store.close().unwrap_err();
+    assert!(after_reboot(&disk) == expected);
+}
+
+#[test]
+fn writes_after_a_failed_checkpoint_are_durable_with_or_without_a_restart() {
+    for (restarts, evicts) in [(false, false), (false, true), (true, false), (true, true)] {
+        let (mut disk, mut store) = in_use();
+        // Its zeros replace other bytes on the disk, so they are as important as any data.
+        let mut batch = records(0..20, &[0; 20_000]);
+        commit(&mut store, &records(0..20, &[3; 20_000])).unwrap();
+        commit(&mut store, &records(0..20, &[4; 20_000])).unwrap();
+        disk.set_device(Device::Failing);
+        commit(&mut store, &batch).unwrap_err();
+        disk.set_device(Device::Healthy);
+        disk.evict(|| evicts);
+        if restarts {
+            disk = disk.after_kill();
+            store = open_store(&disk).unwrap().0;
+            batch.clear();
+        }
+        batch.extend(records(5000..5001, b"later"));
+        commit(&mut store, &batch).unwrap();
+        let expected = read_store(&disk).unwrap();
+        assert_eq!(expected.len(), 2001);
+        assert!(after_reboot(&disk) == expected, "{restarts}, {evicts}");
+    }
+}
+
+/// The closing checkpoint removes the marker, so the cached file looks like a closed store.
+#[test]
+fn a_store_whose_closing_failed_is_not_taken_for_a_closed_one() {
+    let (disk, _) = in_use();
+    let expected = after_reboot(&disk);
+    for operations in 0.. {
+        let disk = disk.after_kill();
+        let (mut store, _) = open_store(&disk).unwrap();
+        disk.fail_after(Some(operations));
+        if store.close().is_ok() {
+            return assert!(operations > 10);
+        }
+        let disk = disk.after_kill();
+        drop(open_store(&disk).unwrap());
+        assert!(after_reboot(&disk) == expected, "after {operations}");
+    }
+}
+
+/// A node acknowledges a flush without a commit if it has no changes since it was restored.
+#[test]
+fn a_frame_that_is_recovered_from_the_cache_is_durable() {
+    let (disk, mut store) = in_use();
+    disk.set_device(Device::Failing);
+    commit(&mut store, &records(5000..5010, &[5; 1000])).unwrap_err();
+    let disk = disk.after_kill();
+    disk.set_device(Device::Healthy);
+    let (_, found) = open_store(&disk).unwrap();
+    assert_eq!(found.len(), 2010);
+    assert!(after_reboot(&disk) == found);
+}
+
+#[test]
+fn a_failed_frame_is_reported_although_its_commit_succeeds() {
+    let (disk, mut store) = in_use();
+    assert_eq!(store.take_hidden_error(), None);
+    disk.fail_after(Some(0));
+    disk.fail_once();
+    commit(&mut store, &records(0..1, b"3")).unwrap();
+    assert!(store.take_hidden_error().unwrap().contains("injected"));
+    assert_eq!(store.take_hidden_error(), None);
+}
+
+#[test]
+fn opening_rewrites_the_file_only_after_an_interrupted_checkpoint_and_fills_no_hole() {
+    let (disk, mut store) = in_use();
+    assert!(cost_of_opening(&disk) < 50_000, "killed between commits");
+
+    disk.set_device(Device::Failing);
+    store.close().unwrap_err();
+    disk.set_device(Device::Healthy);
+    let restarted = disk.after_kill();
+    restarted.exhaust();
+    assert!(cost_of_opening(&restarted) > 2_000_000);
+
+    let (_, before) = disk.cost();
+    store.close().unwrap();
+    assert!(disk.cost().1 - before < 2_000_000, "only the failed pages");
+    let rebooted = disk.after_power_loss(&mut ChaCha8Rng::seed_from_u64(1));
+    assert!(cost_of_opening(&rebooted) < 50_000, "closed");
+}
