@@ -81,7 +81,7 @@ pub use gossip_core::adapter::{
 };
 pub use gossip_core::member_state::{StateChange, StateOwner, StateSnapshot, StateUpdate};
 #[cfg(feature = "store")]
-pub use gossip_store::{NotStored, OpenError, Store};
+pub use gossip_store::{Inspection, NotStored, OpenError, Store};
 #[cfg(feature = "store")]
 pub use handle::restore;
 pub use handle::{

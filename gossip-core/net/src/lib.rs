@@ -91,7 +91,7 @@ pub use gossip_core::{
 #[cfg(feature = "json")]
 pub use gossip_core::{JsonError, adapter::JsonWatch};
 #[cfg(feature = "store")]
-pub use gossip_store::{NotStored, OpenError, Store};
+pub use gossip_store::{Inspection, NotStored, OpenError, Store};
 
 pub use builder::Builder;
 pub use event_loop::EventLoop;
