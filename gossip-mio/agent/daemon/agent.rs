@@ -37,8 +37,8 @@ use crate::storage::unused::UnusedStores;
 ///
 /// Ctrl-C or SIGTERM leaves the cluster gracefully, and a second signal more than half a second
 /// later exits immediately. A leave that cannot hand over the node's data within --leave-timeout
-/// exits with 1. With config files or TLS, SIGHUP reloads the files. SIGUSR1 prints the status to
-/// standard error.
+/// exits with 1, as does an agent that cannot close its store. With config files or TLS, SIGHUP
+/// reloads the files. SIGUSR1 prints the status to standard error.
 #[derive(Args, Debug)]
 #[command(after_long_help = help::TOPICS)]
 pub(crate) struct Options {
@@ -198,6 +198,7 @@ fn live(
     let forget = {
         let control = Arc::clone(server.control());
         let services = services.clone();
+        let store_file = store_file.clone();
         move || match store_file {
             Some(file) if control.will_remove_store() => {
                 close_saved_files(&services);
@@ -216,20 +217,24 @@ fn live(
     handle
         .join()
         .map_err(|e| Failure::Runtime(format!("the transport failed: {e}; restart the agent")))?;
-    if let Some(reason) = handle.faults().store {
-        print_diagnostic(
-            "warning",
-            &format!("the last changes could not be stored: {reason}"),
-        );
-    }
     close_saved_files(&services);
     forget()?;
+    let mut errors = Vec::new();
+    // A store that was removed on request needs no repair.
+    if let (Some(reason), Some(file)) = (handle.faults().store, &store_file)
+        && !server.control().will_remove_store()
+    {
+        errors.push(store::close_error(&reason, file));
+    }
     if let Some(HandOver::Incomplete(unconfirmed)) = handle.read(Node::hand_over) {
-        let hint = match has_store {
+        let hint = match has_store && errors.is_empty() {
             true => "; the map stays in the state directory, so a restart can still replicate it",
             false => "",
         };
-        return Err(Failure::Runtime(format!("{unconfirmed}{hint}")));
+        errors.push(format!("{unconfirmed}{hint}"));
+    }
+    if !errors.is_empty() {
+        return Err(Failure::Runtime(errors.join("; ")));
     }
     outcome
 }

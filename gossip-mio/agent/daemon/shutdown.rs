@@ -73,11 +73,12 @@ impl Shutdown {
         forget: impl FnOnce() -> Result<(), Failure> + Send + 'static,
     ) -> Result<(), Failure> {
         detach("end", move || {
-            let is_lost = handle.join().is_err()
+            let is_unclean = handle.join().is_err()
+                || handle.faults().store.is_some()
                 || matches!(handle.read(Node::hand_over), Some(HandOver::Incomplete(_)));
             thread::sleep(EXIT_TIMEOUT);
             if !self.has_finished.load(Ordering::Relaxed) {
-                let has_failed = forget().is_err() || is_lost;
+                let has_failed = forget().is_err() || is_unclean;
                 self.exit(i32::from(has_failed), log::FLUSH_TIMEOUT);
             }
         })

@@ -18,7 +18,7 @@ use crate::base::durable::MAX_FILE_NAME_BYTES;
 use crate::base::export_marks::ExportWriter;
 use crate::base::failure::Failure;
 use crate::base::records::{INCOMPLETE_MARKER, export_lines};
-use crate::output::report::{Format, Report, print_diagnostic};
+use crate::output::report::{Format, Output, Report, print_diagnostic};
 use crate::platform::system;
 
 /// Characters of a node name that are percent-encoded in a file name, besides all non-ASCII ones.
@@ -44,6 +44,9 @@ const COMMIT_PACE: Duration = Duration::from_secs(1);
 /// The warning after a leave that was asked to remove the store, and did not.
 pub(crate) const KEPT_WARNING: &str = "the store was kept, because no member has confirmed its \
     data: start the agent and leave again while a member is up, or run gossip store reset";
+
+/// How the error of `Store::close` starts if every write is stored, and only the checkpoint failed.
+const FAILED_CHECKPOINT: &str = "the journal was not emptied";
 
 /// The path of a node's store in a state directory.
 pub(crate) fn file(directory: &Path, name: &Name) -> PathBuf {
@@ -124,6 +127,22 @@ pub(crate) fn explain(error: SpawnError, file: Option<&Path>) -> Failure {
     }
 }
 
+/// Describes the error with which a store was closed, with its consequence and its remedy.
+pub(crate) fn close_error(reason: &str, file: &Path) -> String {
+    let check = format!("gossip store check {}", shell_argument(file));
+    if reason.starts_with(FAILED_CHECKPOINT) {
+        format!(
+            "{reason}; the journal keeps every acknowledged write, but releases before 0.10.0 \
+             cannot read it: fix the disk, start and stop the agent, and run {check}"
+        )
+    } else {
+        format!(
+            "the last changes could not be stored: {reason}; fix the disk, run {check}, and start \
+             the agent, which fetches what its peers hold"
+        )
+    }
+}
+
 fn restore_failure(error: &RestoreError, file: &Path) -> Failure {
     match error {
         RestoreError::Config(_) => Failure::Runtime(error.to_string()),
@@ -196,9 +215,14 @@ pub(crate) struct Options {
 #[derive(Debug, Subcommand)]
 enum What {
     /// Verify a store, and print its owner and a summary of its contents
+    ///
+    /// The second line says whether a release before 0.10.0 can open the store after a rollback.
+    /// It cannot while the journal is open, which is `open_journal` in JSON.
     Check {
         /// The store file: DIR/NAME.redb
         file: PathBuf,
+        #[command(flatten)]
+        output: Output,
     },
     /// Print the contents of a store as JSON
     Dump {
@@ -226,18 +250,9 @@ enum What {
 pub(crate) fn run(options: &Options) -> Result<ExitCode, Failure> {
     let mut report = Report::new(Format::Text);
     match &options.what {
-        What::Check { file } => {
-            let (node, cluster) = read(file)?;
-            let keys = node.entries("").count();
-            let own = node.member(node.id());
-            let attributes = own.map_or(0, |own| own.attributes().count());
-            let name = own.map(|own| own.name().to_string()).unwrap_or_default();
-            report.text(&format!(
-                "sound: node {name} of cluster {cluster:?}, {attributes} attributes, {keys} keys of the shared map"
-            ))?;
-        }
+        What::Check { file, output } => report.text(&check(file, output.format())?)?,
         What::Dump { file } => {
-            let (node, cluster) = read(file)?;
+            let Contents { node, cluster, .. } = read(file)?;
             let own = node.member(node.id());
             let value = |bytes: &[u8]| gossip_core::Value::new(bytes).ok();
             let attributes = own.into_iter().flat_map(|own| own.attributes());
@@ -268,8 +283,41 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// Verifies a store, and returns its summary.
+fn check(file: &Path, format: Format) -> Result<String, Failure> {
+    let Contents {
+        node,
+        cluster,
+        has_open_journal,
+    } = read(file)?;
+    let keys = node.entries("").count();
+    let own = node.member(node.id());
+    let attributes = own.map_or(0, |own| own.attributes().count());
+    let name = own.map(|own| own.name().to_string()).unwrap_or_default();
+    if format == Format::Json {
+        let summary = json!({
+            "name": name,
+            "cluster": cluster,
+            "attributes": attributes,
+            "keys": keys,
+            "open_journal": has_open_journal,
+        });
+        return Ok(summary.to_string());
+    }
+    let journal = if has_open_journal {
+        "open, so releases before 0.10.0 refuse this store; before such a rollback, start the \
+         agent and stop it cleanly"
+    } else {
+        "closed, so it does not prevent a rollback to a release before 0.10.0"
+    };
+    Ok(format!(
+        "sound: node {name} of cluster {cluster:?}, {attributes} attributes, {keys} keys of the \
+         shared map\njournal: {journal}"
+    ))
+}
+
 fn export(file: &Path, prefix: &str) -> Result<(), Failure> {
-    let (node, _) = read(file)?;
+    let node = read(file)?.node;
     let mut entries = node.entries(prefix).peekable();
     if entries.peek().is_none() {
         print_diagnostic("warning", "the store has no keys to export");
@@ -313,10 +361,18 @@ fn require_file(file: &Path) -> Result<(), Failure> {
     )))
 }
 
-/// Restores an offline node from a store, and returns it with the name of its cluster.
-fn read(file: &Path) -> Result<(Node, String), Failure> {
+/// What a store holds.
+struct Contents {
+    /// An offline node that was restored from the store.
+    node: Node,
+    cluster: String,
+    has_open_journal: bool,
+}
+
+fn read(file: &Path) -> Result<Contents, Failure> {
     require_file(file)?;
-    let records = quietly(|| Store::read(file)).map_err(open_failure)?;
+    let inspection = quietly(|| Store::inspect(file)).map_err(open_failure)?;
+    let records = inspection.records;
     if records.is_empty() {
         return Err(Failure::Runtime(format!(
             "{} is empty: no node has written to it yet",
@@ -343,7 +399,13 @@ fn read(file: &Path) -> Result<(Node, String), Failure> {
             wall,
             records,
         ) {
-            Ok(node) => return Ok((node, config.cluster)),
+            Ok(node) => {
+                return Ok(Contents {
+                    node,
+                    cluster: config.cluster,
+                    has_open_journal: inspection.has_open_journal,
+                });
+            }
             // The first attempt reveals the owner.
             Err(RestoreError::Foreign {
                 name: owner,

@@ -17,8 +17,9 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::agent::{Agent, LIMIT, gossip, output};
+use crate::agent::{Agent, LIMIT, cluster, gossip, output};
 use crate::control::{stderr, stdout};
+use crate::harness::{eventually, until};
 
 const AGENTS: usize = 5;
 
@@ -315,6 +316,75 @@ fn store_commands_work_only_while_the_agent_is_stopped() {
 }
 
 #[test]
+fn store_check_says_whether_earlier_releases_can_open_the_store() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("n18.redb");
+    let check = ["store", "check", file.to_str().unwrap()];
+    for is_killed in [true, false] {
+        let mut agent = start(folder.path(), 18, None);
+        agent.json(&["put", "key=value"]);
+        if is_killed {
+            agent.kill();
+        } else {
+            agent.stop();
+        }
+        let checked = output(&check);
+        let text = stdout(&checked);
+        assert!(checked.status.success() && text.starts_with("sound: "));
+        let is_refused = text.contains("releases before 0.10.0 refuse");
+        assert_eq!(is_refused, is_killed, "{text}");
+
+        let text = stdout(&output(&[&check[..], &["--json"]].concat()));
+        let expected = json!({
+            "name": "n18",
+            "cluster": cluster(),
+            "attributes": 0,
+            "keys": 1,
+            "open_journal": is_killed,
+        });
+        assert_eq!(serde_json::from_str::<Value>(&text).unwrap(), expected);
+    }
+}
+
+/// Stops an agent that must fail, and returns its standard error.
+fn stop_with_failure(mut agent: Agent) -> String {
+    agent.signal("-TERM");
+    let status = eventually("the agent exits", || agent.child.try_wait().unwrap());
+    assert_eq!(status.code(), Some(1));
+    until("the error", || agent.records().contains("store check"));
+    agent.records()
+}
+
+#[test]
+fn a_failed_last_commit_fails_the_agent() {
+    let folder = tempfile::tempdir().unwrap();
+    let agent = start(folder.path(), 19, None);
+    agent.json(&["put", "key=stored"]);
+    fs::remove_file(folder.path().join("n19.redb")).unwrap();
+    assert!(!agent.cli(&["put", "key=lost"]).status.success());
+    let errors = stop_with_failure(agent);
+    assert!(errors.contains("could not be stored"), "{errors}");
+}
+
+#[test]
+fn a_failed_last_checkpoint_fails_the_agent_without_claiming_a_loss() {
+    let folder = tempfile::tempdir().unwrap();
+    let agent = start(folder.path(), 20, None);
+    agent.json(&["put", "key=stored"]);
+    let (file, moved) = (folder.path().join("n20.redb"), folder.path().join("moved"));
+    // The store refuses to write to a file that is no longer at its path.
+    fs::rename(&file, &moved).unwrap();
+    let errors = stop_with_failure(agent);
+    let is_logged = |line: &str| line.contains("WARN") && line.contains("gossip::store: ");
+    assert!(errors.lines().any(is_logged), "{errors}");
+    assert!(errors.contains("the journal was not emptied"), "{errors}");
+    assert!(!errors.contains("could not be stored"), "{errors}");
+
+    fs::rename(&moved, &file).unwrap();
+    assert_eq!(read(&start(folder.path(), 20, None))["key"], "stored");
+}
+
+#[test]
 fn store_reset_removes_a_damaged_store_but_no_other_file() {
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
@@ -379,7 +449,7 @@ fn deleting_keys_frees_a_full_disk() {
         }
         post(&agent, "/v1/delete_prefix", json!({"prefix": "k"}));
         // A failed commit is retried after a second.
-        crate::harness::until("the store", || put(&agent, 0) == 200);
+        until("the store", || put(&agent, 0) == 200);
         let again = (0..fitted / 2)
             .take_while(|n| put(&agent, *n) == 200)
             .count();

@@ -1,12 +1,28 @@
 //! The journal that 0.10.0 added to the store, between an agent of a release and a current one.
 
+use gossip_mio::Store;
 use serde_json::json;
 
 use crate::agent::Agent;
-use crate::release::{current_agent, released_agent};
+use crate::release::{Subject, current_agent, has_journal, released_agent};
+use crate::state::tar;
 
 /// An agent's first commit is a checkpoint, so the later ones are only in the journal.
 const PUTS_PER_RUN: usize = 5;
+
+#[test]
+fn only_a_killed_agent_of_a_release_with_a_journal_leaves_it_open() {
+    let current = Subject::current();
+    for (file, is_killed) in [("closed.tar.gz", false), ("killed.tar.gz", true)] {
+        for (version, archive) in current.versions().zip(current.recordings(file)) {
+            let dir = tempfile::tempdir().unwrap();
+            tar("-xzf", &archive, dir.path(), &[]);
+            let inspection = Store::inspect(dir.path().join("state/a.redb")).unwrap();
+            let expected = is_killed && has_journal(version);
+            assert_eq!(inspection.has_open_journal, expected, "{version}: {file}");
+        }
+    }
+}
 
 #[test]
 #[ignore = "needs the agent of a release: run .ci/compat"]
