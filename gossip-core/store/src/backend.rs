@@ -10,16 +10,14 @@
 //!   succeeded. If it matches, no page of the tree is in doubt, whichever process wrote last.
 
 use std::collections::BTreeSet;
-use std::fmt::Debug;
 use std::io;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use redb::{BackendError, Error, StorageBackend};
 
-use crate::error::is_full;
-
-pub(crate) const PAGE_SIZE: u64 = 4096;
+use crate::medium::Medium;
+use crate::size::{PAGE_SIZE, to_u64, to_usize};
 
 /// redb's header begins with this.
 const HEADER_MAGIC: &[u8] = b"redb";
@@ -27,11 +25,8 @@ const HEADER_MAGIC: &[u8] = b"redb";
 /// The receipt covers the bytes before it. redb uses only the first 320 bytes of their page.
 const RECEIPT_OFFSET: u64 = 512;
 
-/// The layout of a sparse file.
-pub(crate) trait Holes: Debug + Send + Sync {
-    /// Whether the page at `offset` is known to have no block on the disk.
-    fn is_hole(&self, offset: u64) -> bool;
-}
+/// The pages that are compared with the disk at once.
+const COMPARED_PAGES: u64 = 256;
 
 /// A backend that outlives the databases opened on it. See the [module](self).
 ///
@@ -40,7 +35,7 @@ pub(crate) trait Holes: Debug + Send + Sync {
 #[derive(Clone, Debug)]
 pub(crate) struct Shared {
     inner: Arc<dyn StorageBackend>,
-    holes: Option<Arc<dyn Holes>>,
+    medium: Option<Arc<dyn Medium>>,
     state: Arc<Mutex<State>>,
 }
 
@@ -51,6 +46,9 @@ struct State {
     unsynced: BTreeSet<u64>,
     /// Whether `unsynced` is in doubt.
     needs_repair: bool,
+    /// The pages in doubt that could not be read, as on ext4 once it has evicted a page that never
+    /// had a block. They read as zeros until the tree is verified, which rejects their commit.
+    unreadable: BTreeSet<u64>,
     /// The error of the latest failed sync, until it is taken for the log.
     sync_error: Option<String>,
 }
@@ -63,14 +61,14 @@ impl Shared {
     pub(crate) fn new(backend: impl StorageBackend) -> Self {
         Self {
             inner: Arc::new(backend),
-            holes: None,
+            medium: None,
             state: Arc::default(),
         }
     }
 
-    pub(crate) fn with_holes(backend: impl StorageBackend, holes: impl Holes + 'static) -> Self {
+    pub(crate) fn on_medium(backend: impl StorageBackend, medium: impl Medium + 'static) -> Self {
         Self {
-            holes: Some(Arc::new(holes)),
+            medium: Some(Arc::new(medium)),
             ..Self::new(backend)
         }
     }
@@ -106,8 +104,8 @@ impl Shared {
         self.state().sync_error.take()
     }
 
-    /// Makes the whole file durable, unless its receipt shows that the tree already is. Call it
-    /// before anything else, because an earlier process may have seen a sync fail.
+    /// Makes the cache agree with the disk, unless the receipt shows that the tree is durable. Call it
+    /// before reading the tree, because an earlier process may have seen a sync fail.
     pub(crate) fn repair_at_opening(&self) -> Result<(), Error> {
         let len = self.len()?;
         if len < PAGE_SIZE {
@@ -115,12 +113,36 @@ impl Shared {
         }
         // One read, so that no eviction comes between the header and its receipt.
         let page = self.read_vec(0, PAGE_SIZE)?;
-        let (header, rest) = split_header(&page);
-        // Creation writes such a file again. Any other is foreign or damaged, and stays untouched.
+        let (header, rest) = page.split_at(to_usize(RECEIPT_OFFSET));
+        // A foreign or damaged file stays untouched.
         if !header.starts_with(HEADER_MAGIC) || rest.starts_with(&receipt(header)) {
             return Ok(());
         }
-        self.rewrite(page_numbers(0..len))
+        let mut state = self.state();
+        // Only clean pages can be evicted. A failure leaves them in doubt, which the rest handles.
+        if let Err(error) = self.inner.sync_data() {
+            state.sync_error = Some(error.to_string());
+        }
+        // Evicting needs no space, but is only advice. The comparison finds the pages that remain.
+        if let Some(medium) = &self.medium {
+            medium.evict();
+        }
+        for start in (0..len).step_by(to_usize(COMPARED_PAGES * PAGE_SIZE)) {
+            let end = len.min(start + COMPARED_PAGES * PAGE_SIZE);
+            let stored = self
+                .medium
+                .as_ref()
+                .and_then(|it| it.read_uncached(start..end));
+            let mut stored = stored
+                .as_deref()
+                .unwrap_or_default()
+                .chunks(to_usize(PAGE_SIZE));
+            for page in page_numbers(start..end) {
+                self.rewrite(&mut state, page, stored.next())?;
+            }
+        }
+        self.inner.sync_data()?;
+        Ok(())
     }
 
     /// Makes the pages durable that a failed sync has covered. Until that succeeds, writes fail.
@@ -129,48 +151,56 @@ impl Shared {
     pub(crate) fn repair(&self) -> Result<(), Error> {
         let mut state = self.state();
         if state.needs_repair {
-            self.rewrite(state.unsynced.iter().copied())?;
+            for page in state.unsynced.clone() {
+                self.rewrite(&mut state, page, None)?;
+            }
+            self.inner.sync_data()?;
             state.unsynced.clear();
             state.needs_repair = false;
         }
         Ok(())
     }
 
-    /// Writes pages again as a read returns them, and syncs them.
-    fn rewrite(&self, pages: impl Iterator<Item = u64>) -> Result<(), Error> {
-        let len = self.len()?;
-        for offset in pages.map(|page| page * PAGE_SIZE).filter(|it| *it < len) {
-            // A page that cannot be read is not cached, so a later read returns what the disk holds.
-            let Ok(page) = self.read_vec(offset, PAGE_SIZE.min(len - offset)) else {
-                continue;
-            };
-            // Filling a hole would need space, which a full disk lacks.
-            let is_zero = page.iter().all(|byte| *byte == 0);
-            if is_zero && self.holes.as_ref().is_some_and(|it| it.is_hole(offset)) {
-                continue;
-            }
-            match self.inner.write(offset, &page).map_err(Error::from) {
-                // A copy-on-write file system frees the replaced blocks only at a sync.
-                Err(error) if is_full(&error) => {
-                    self.inner.sync_data()?;
-                    self.inner.write(offset, &page)?;
-                }
-                result => result?,
-            }
+    /// Writes a page again as a read returns it, unless the disk is known to hold that: `stored`, or a
+    /// hole. A needless write can take space, for example from a snapshot of the file.
+    fn rewrite(&self, state: &mut State, page: u64, stored: Option<&[u8]>) -> Result<(), Error> {
+        let offset = page * PAGE_SIZE;
+        let mut cached = vec![0; to_usize(PAGE_SIZE.min(self.len()?.saturating_sub(offset)))];
+        if !cached.is_empty() && self.inner.read(offset, &mut cached).is_err() {
+            state.unreadable.insert(page);
+            return Ok(());
         }
-        Ok(self.inner.sync_data()?)
+        let is_hole = || self.medium.as_ref().is_some_and(|it| it.is_hole(offset));
+        let is_stored = match stored {
+            Some(stored) => stored == cached,
+            None => cached.iter().all(|byte| *byte == 0) && is_hole(),
+        };
+        if !is_stored && !cached.is_empty() {
+            self.inner.write(offset, &cached)?;
+        }
+        Ok(())
+    }
+
+    /// Runs the verification of the tree that follows a repair. If it needs an unreadable page, the
+    /// result is an I/O error, not corruption.
+    pub(crate) fn verify<T>(&self, verify: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+        let result = verify();
+        let mut state = self.state();
+        let unreadable = std::mem::take(&mut state.unreadable);
+        if result.is_ok() || unreadable.is_empty() {
+            return result;
+        }
+        // The next attempt reads them again.
+        state.unsynced.extend(unreadable);
+        state.needs_repair = true;
+        Err(io::Error::other("a part of the file cannot be read").into())
     }
 
     fn write_receipt(&self) -> Result<(), BackendError> {
-        let header = self.read_vec(0, RECEIPT_OFFSET)?;
+        let mut header = [0; to_usize(RECEIPT_OFFSET)];
+        self.inner.read(0, &mut header)?;
         self.inner.write(RECEIPT_OFFSET, &receipt(&header))
     }
-}
-
-/// Splits the first page at the receipt.
-fn split_header(page: &[u8]) -> (&[u8], &[u8]) {
-    let offset = usize::try_from(RECEIPT_OFFSET).unwrap_or(usize::MAX);
-    page.split_at(offset.min(page.len()))
 }
 
 fn receipt(header: &[u8]) -> [u8; 4] {
@@ -183,6 +213,12 @@ impl StorageBackend for Shared {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        let unreadable = &self.state().unreadable;
+        let pages = page_numbers(offset..offset + to_u64(out.len()));
+        if unreadable.range(pages).next().is_some() {
+            out.fill(0);
+            return Ok(());
+        }
         self.inner.read(offset, out)
     }
 
@@ -207,8 +243,10 @@ impl StorageBackend for Shared {
 
     fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let mut state = self.writable()?;
-        let len = u64::try_from(data.len()).map_err(io::Error::other)?;
-        state.unsynced.extend(page_numbers(offset..offset + len));
-        self.inner.write(offset, data)
+        self.inner.write(offset, data)?;
+        state
+            .unsynced
+            .extend(page_numbers(offset..offset + to_u64(data.len())));
+        Ok(())
     }
 }

@@ -8,7 +8,8 @@
 use redb::backends::InMemoryBackend;
 use redb::{BackendError, StorageBackend};
 
-use crate::backend::{PAGE_SIZE, Shared};
+use crate::backend::Shared;
+use crate::size::PAGE_SIZE;
 
 const CREATION_MARKER: &[u8] = b"gossip store: creation in progress\n";
 
@@ -42,8 +43,9 @@ pub(crate) fn is_pending(file: &Shared) -> Result<bool, BackendError> {
     if !usize::try_from(tail_len).is_ok_and(|len| (1..=CREATION_MARKER.len()).contains(&len)) {
         return Ok(len == 0);
     }
-    // The marker itself may be torn, but then nothing else has been written.
-    Ok(file.read_vec(MARKER_OFFSET, tail_len)? == CREATION_MARKER
+    // The marker itself may be torn or unreadable, but then nothing else has been written.
+    let marker = file.read_vec(MARKER_OFFSET, tail_len);
+    Ok(marker.is_ok_and(|it| it == CREATION_MARKER)
         || file.read_vec(0, MARKER_OFFSET)?.iter().all(|&b| b == 0))
 }
 
@@ -59,6 +61,8 @@ pub(crate) fn create(file: &Shared) -> Result<(), redb::Error> {
     let len = memory.len()? + REGION_HEADER_PAGES * PAGE_SIZE;
     assert!(len <= MARKER_OFFSET, "an empty database has {len} bytes");
 
+    // An earlier attempt may have left pages that a failed sync has made unreadable.
+    file.set_len(0)?;
     file.write(MARKER_OFFSET, CREATION_MARKER)?;
     file.sync_data()?;
     file.write(0, &header)?;

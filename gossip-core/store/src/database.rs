@@ -213,7 +213,7 @@ fn open_verified(backend: &Shared) -> Result<redb::Database, Error> {
     // Plain reads do not verify checksums, and would return corrupt bytes as values.
     builder.set_check_integrity_on_open(true);
     builder.set_cache_size(CACHE_SIZE);
-    Ok(builder.create_with_backend(backend.clone())?)
+    backend.verify(|| catch_corruption(|| Ok(builder.create_with_backend(backend.clone())?)))
 }
 
 type Table = ReadOnlyTable<&'static [u8], &'static [u8]>;

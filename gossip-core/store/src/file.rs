@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use gossip_core::StoreBatch;
 use redb::backends::FileBackend;
 
-use crate::backend::{Holes, Shared};
+use crate::backend::Shared;
 use crate::commit_log::CommitLog;
 use crate::error::OpenError;
 use crate::journal::{self, Journaled};
@@ -170,24 +170,7 @@ impl Lock {
 
     fn backend(&self) -> io::Result<Shared> {
         let backend = FileBackend::new(self.0.try_clone()?);
-        Ok(Shared::with_holes(backend, self.0.try_clone()?))
-    }
-}
-
-impl Holes for fs::File {
-    /// It moves the file's position, which redb does not use.
-    #[cfg(any(target_os = "linux", target_os = "macos"))]
-    fn is_hole(&self, offset: u64) -> bool {
-        match rustix::fs::seek(self, rustix::fs::SeekFrom::Data(offset)) {
-            Ok(data) => data >= offset + crate::backend::PAGE_SIZE,
-            // No data follows.
-            Err(error) => error == rustix::io::Errno::NXIO,
-        }
-    }
-
-    #[cfg(not(any(target_os = "linux", target_os = "macos")))]
-    fn is_hole(&self, _: u64) -> bool {
-        false
+        Ok(Shared::on_medium(backend, self.0.try_clone()?))
     }
 }
 
@@ -281,17 +264,5 @@ mod tests {
         std::os::unix::fs::symlink(&path, &path).unwrap();
         let expected = fs::metadata(&path).unwrap_err().raw_os_error();
         assert_eq!(file.check_path().unwrap_err().raw_os_error(), expected);
-    }
-
-    #[cfg(target_os = "linux")]
-    #[test]
-    fn written_zeros_are_no_hole() {
-        use std::os::unix::fs::FileExt;
-        const MIB: u64 = 1 << 20;
-        let file = tempfile::tempfile().unwrap();
-        file.set_len(16 * MIB).unwrap();
-        file.write_all_at(&[0; 4096], 8 * MIB).unwrap();
-        let holes = [0, 8 * MIB, 15 * MIB].map(|offset| file.is_hole(offset));
-        assert_eq!(holes, [true, false, true]);
     }
 }

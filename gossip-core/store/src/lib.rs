@@ -61,8 +61,10 @@ mod file;
 mod host;
 mod journal;
 mod loaded;
+mod medium;
 mod overlay;
 mod reserve;
+mod size;
 mod space;
 mod writer;
 

@@ -9,10 +9,10 @@
 
 use redb::{CompactionMode, Error};
 
-use crate::backend::PAGE_SIZE;
 use crate::database::{Change, Database, Usage};
 use crate::error::is_full;
 use crate::reserve::Reserve;
+use crate::size::{PAGE_SIZE, to_u64};
 
 /// Files up to this length in bytes are compacted only on a full disk.
 const MIN_COMPACTION_LEN: u64 = 4 << 20;
@@ -60,10 +60,6 @@ fn needed_reserve(usage: Usage, deferred: u64) -> u64 {
     // Deferred changes have to be stored, and then deleted.
     let pages = pages + 2 * deferred;
     (pages * RESERVE_FACTOR).next_multiple_of(RESERVE_STEP) + RESERVE_STEP
-}
-
-fn to_u64(bytes: usize) -> u64 {
-    bytes.try_into().unwrap_or(u64::MAX)
 }
 
 impl Space {

@@ -8,20 +8,13 @@ use std::ops::Range;
 use redb::{BackendError, Error, StorageBackend};
 
 use super::frame::{self, Epoch, MAGIC, SECTOR_BYTES};
-use crate::backend::{PAGE_SIZE, Shared};
+use crate::backend::Shared;
 use crate::creation::{self, REGION_HEADER_PAGES};
+use crate::size::{PAGE_SIZE, to_u64, to_usize};
 
 const PAGE_BYTES: usize = to_usize(PAGE_SIZE);
 pub(crate) const AREA_BYTES: usize = to_usize(AREA_SIZE);
 const AREA_SIZE: u64 = REGION_HEADER_PAGES * PAGE_SIZE;
-
-#[expect(
-    clippy::as_conversions,
-    reason = "`try_from` is not const, and the sizes are small"
-)]
-const fn to_usize(size: u64) -> usize {
-    size as usize
-}
 
 /// Where the second seal is. It survives the loss of the page that holds the latest frames.
 const FAR_SEAL_OFFSET: usize = AREA_BYTES - SECTOR_BYTES;
@@ -68,32 +61,32 @@ impl Area {
 
     fn write(&self, offset: usize, bytes: &[u8]) -> Result<(), BackendError> {
         assert!(offset + bytes.len() <= AREA_BYTES, "this is redb's data");
-        let offset = u64::try_from(offset).map_err(std::io::Error::other)?;
-        self.backend.write(PAGE_SIZE + offset, bytes)
+        self.backend.write(PAGE_SIZE + to_u64(offset), bytes)
     }
 
     pub(super) const fn is_allocated(&self) -> bool {
         self.is_allocated
     }
 
-    /// Fills the holes, so that a frame needs neither a new block nor a sync of metadata. It leaves
-    /// the frames intact.
-    pub(super) fn allocate(&mut self) -> Result<(), Error> {
-        self.backend.repair()?;
-        let area = self.read()?;
-        // Frames begin at offset 0 and end before the last sector, whose content shows that the
-        // area has been filled. Without that, no epoch has begun, and nothing needs to stay.
-        let mut last_sector = area.get(FAR_SEAL_OFFSET..).unwrap_or_default();
-        if last_sector.first() != Some(&MAGIC) {
-            last_sector = &[MAGIC; SECTOR_BYTES];
-            // A larger write could get one large folio in the page cache, which any frame would dirty.
-            for page in (0..AREA_BYTES).step_by(PAGE_BYTES) {
-                self.write(page, &[MAGIC; PAGE_BYTES])?;
+    /// Fills the holes, so that a frame needs neither a new block nor a sync of metadata. An area with
+    /// an `epoch` has been filled before, and keeps its frames.
+    pub(super) fn allocate(&mut self, epoch: Option<Epoch>) -> Result<(), Error> {
+        const LAST_PAGE: usize = AREA_BYTES - PAGE_BYTES;
+        if epoch.is_none() {
+            self.backend.repair()?;
+            // The last sector shows that the pages before it are durable.
+            let first_byte = (self.backend).read_vec(PAGE_SIZE + to_u64(FAR_SEAL_OFFSET), 1);
+            if !first_byte.is_ok_and(|it| it == [MAGIC]) {
+                // A larger write could get one large folio in the page cache, which any frame would dirty.
+                for page in (0..LAST_PAGE).step_by(PAGE_BYTES) {
+                    self.write(page, &[MAGIC; PAGE_BYTES])?;
+                }
+                self.backend.sync_data()?;
             }
+            // After an earlier process's failed sync, only the cache may hold this page.
+            self.write(LAST_PAGE, &[MAGIC; PAGE_BYTES])?;
+            self.backend.sync_data()?;
         }
-        // After an earlier process's failed sync, the cache may hold a last sector that the disk lacks.
-        self.write(FAR_SEAL_OFFSET, last_sector)?;
-        self.backend.sync_data()?;
         self.is_allocated = true;
         Ok(())
     }

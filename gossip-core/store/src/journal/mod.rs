@@ -15,7 +15,7 @@
 //! |---|---|---|---|---|---|
 //! | The file reserves no pages | `None` | `None` | `None` | A checkpoint without an epoch | The tree |
 //! | A new or closed store opens | Not allocated | `None` | `None` | Allocates, then a checkpoint | The tree |
-//! | A store opens after a crash | Not allocated | The marker's | `None` | The same, with the recovered changes | The tree and the recovered frames |
+//! | A store opens after a crash | Not allocated | The marker's | `None` | A checkpoint with the recovered changes | The tree and the recovered frames |
 //! | The area cannot be allocated | Not allocated | `None` after the checkpoint | `None` | Tries again | The tree |
 //! | A checkpoint succeeds | Allocated | New | Offset 0 | A frame | The tree |
 //! | A frame succeeds | Allocated | Unchanged | Behind it | A frame, if it fits | The tree and all frames |
@@ -40,6 +40,7 @@ use area::{Area, Tail};
 use frame::Epoch;
 
 use crate::backend::Shared;
+use crate::creation;
 use crate::database::{Change, Database};
 use crate::error::is_full;
 use crate::loaded::{Inspection, Loaded};
@@ -130,7 +131,9 @@ impl Journaled {
         backend: Shared,
         reserve: impl Reserve + 'static,
     ) -> Result<(Self, Loaded), Error> {
-        backend.repair_at_opening()?;
+        if !creation::is_pending(&backend)? {
+            backend.repair_at_opening()?;
+        }
         let recovered = recover(backend.clone())?;
         let mut space = Space::new(recovered.database, reserve);
         space.set_deferred(recovered.pending.changes.len());
@@ -218,7 +221,7 @@ impl Journaled {
         let area = self.area.as_mut()?;
         if !area.is_allocated() {
             let free = self.space.check_free(AREA_BYTES);
-            if let Err(error) = free.and_then(|()| area.allocate()) {
+            if let Err(error) = free.and_then(|()| area.allocate(self.pending.epoch)) {
                 self.journal_error = Some(error);
                 return None;
             }

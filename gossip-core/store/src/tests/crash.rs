@@ -13,7 +13,7 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 use redb::StorageBackend;
 
-use super::disk::{Device, Disk, below};
+use super::disk::{Device, DirectIo, Disk, below};
 use super::{Batch, commit, open_store, open_tree, read_store, read_tree};
 use crate::database::{Database, Record};
 use crate::journal::Journaled;
@@ -125,6 +125,8 @@ impl History {
 
     /// Uses the store as a node does, until the disk fails or the store is closed.
     fn run(&mut self) -> Phase {
+        let kinds = [DirectIo::Works, DirectIo::Unsupported, DirectIo::Cached];
+        self.disk.set_direct_io(kinds[below(&mut self.rng, 3)]);
         if below(&mut self.rng, 2) == 0 {
             self.disk.evict_at_random(self.rng.next_u64());
         }
@@ -208,6 +210,14 @@ impl History {
         }
         if below(&mut self.rng, 4) == 0 {
             self.disk.evict(|| below(&mut self.rng, 2) == 0);
+        }
+        // Only a writer can recover from that.
+        if self.disk.has_unreadable_blocks() {
+            let opened = open_store(&self.disk.after_kill());
+            let (mut store, found) = opened.unwrap_or_else(|e| panic!("seed {}: {e}", self.seed));
+            self.check(&found);
+            commit(&mut store, &put("key", "value")).unwrap();
+            return phase;
         }
         // Reading leaves recovery to the next run, which may crash during it.
         let operations = self.disk.operations();

@@ -1,7 +1,8 @@
 //! A simulated file whose unsynced writes are dropped, reordered or torn by a power loss.
 //!
 //! A failed sync does the same to them, as on Linux. Reads still return the lost writes, until the
-//! page cache evicts them or the machine reboots. No later sync writes them.
+//! page cache evicts them or the machine reboots. No later sync writes them. As on ext4, an evicted
+//! block that a full pool has refused cannot be read until it is overwritten.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -12,7 +13,8 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 use redb::{BackendError, StorageBackend};
 
-use crate::backend::{Holes, Shared};
+use crate::backend::Shared;
+use crate::medium::Medium;
 use crate::reserve::Reserve;
 
 const SECTOR_BYTES: usize = 512;
@@ -36,6 +38,16 @@ pub(super) enum Device {
     Failing,
 }
 
+/// How a file system treats a read that should bypass the cache.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum DirectIo {
+    #[default]
+    Works,
+    Unsupported,
+    /// It reads from the cache anyway, as btrfs does for compressed data.
+    Cached,
+}
+
 #[derive(Clone, Debug, Default)]
 struct State {
     /// What reads return: the page cache.
@@ -48,6 +60,10 @@ struct State {
     /// Decides when the cache evicts a block. `None` if it does so only on request.
     evictions: Option<ChaCha8Rng>,
     device: Device,
+    direct_io: DirectIo,
+    /// The stale blocks that a full pool has refused, and those of them that were evicted.
+    refused: BTreeSet<usize>,
+    unreadable: BTreeSet<usize>,
     /// The blocks that the device has ever stored.
     provisioned: BTreeSet<usize>,
     /// Successful writes, resizes and syncs so far.
@@ -92,6 +108,12 @@ impl State {
         let loss_percent = [5, 30, 70, 100][below(rng, 4)];
         for operation in std::mem::take(&mut self.unsynced) {
             self.stale.extend(operation.blocks());
+            if self.device == Device::PoolFull {
+                let new = operation
+                    .blocks()
+                    .filter(|it| !self.provisioned.contains(it));
+                self.refused.extend(new);
+            }
             match operation {
                 // The length is metadata, which the file system journals.
                 Operation::Resize(_) => operation.apply(&mut self.durable),
@@ -120,6 +142,9 @@ impl State {
             }
             let end = self.durable.len().min((block + 1) * BLOCK_BYTES);
             let bytes = end.min(block * BLOCK_BYTES)..end;
+            if self.refused.contains(block) && !bytes.is_empty() {
+                self.unreadable.insert(*block);
+            }
             self.visible[bytes.clone()].copy_from_slice(&self.durable[bytes]);
             false
         });
@@ -133,6 +158,29 @@ impl State {
             self.evict(|| below(&mut rng, 2) == 0);
         }
         self.evictions = Some(rng);
+    }
+
+    /// Fails a write that would have to read the rest of an unreadable block.
+    fn overwrite(&mut self, operation: &Operation) -> io::Result<()> {
+        let blocks = operation.blocks();
+        match operation {
+            Operation::Resize(len) => {
+                self.unreadable.retain(|block| block * BLOCK_BYTES < *len);
+                self.refused.retain(|block| block * BLOCK_BYTES < *len);
+            }
+            Operation::Write { data, .. } if data.len() % BLOCK_BYTES == 0 => {
+                self.unreadable.retain(|block| !blocks.contains(block));
+            }
+            Operation::Write { .. } => self.check_readable(blocks)?,
+        }
+        Ok(())
+    }
+
+    fn check_readable(&self, blocks: Range<usize>) -> io::Result<()> {
+        match self.unreadable.range(blocks).next() {
+            Some(_) => Err(io::Error::other("the block is unreadable")),
+            None => Ok(()),
+        }
     }
 
     /// Updates the allocated blocks. A write that does not fit keeps those that do.
@@ -260,7 +308,7 @@ impl Disk {
     }
 
     pub(super) fn backend(&self) -> Shared {
-        Shared::with_holes(self.clone(), self.clone())
+        Shared::on_medium(self.clone(), self.clone())
     }
 
     pub(super) fn bytes(&self) -> Vec<u8> {
@@ -291,6 +339,14 @@ impl Disk {
 
     pub(super) fn set_device(&self, device: Device) {
         self.state().device = device;
+    }
+
+    pub(super) fn set_direct_io(&self, direct_io: DirectIo) {
+        self.state().direct_io = direct_io;
+    }
+
+    pub(super) fn has_unreadable_blocks(&self) -> bool {
+        !self.state().unreadable.is_empty()
     }
 
     /// Fails the kernel's own writeback, whose error another process then consumes.
@@ -375,13 +431,38 @@ impl Disk {
     fn submit(&self, operation: Operation) -> Result<(), BackendError> {
         let mut state = self.begin_operation()?;
         state.allocate(&operation)?;
+        state.overwrite(&operation)?;
         operation.apply(&mut state.visible);
         state.unsynced.push(operation);
         Ok(())
     }
 }
 
-impl Holes for Disk {
+impl Medium for Disk {
+    fn read_uncached(&self, bytes: Range<u64>) -> Option<Vec<u8>> {
+        let state = self.state();
+        let bytes = usize::try_from(bytes.start).unwrap()..usize::try_from(bytes.end).unwrap();
+        let file = match state.direct_io {
+            DirectIo::Works => &state.durable,
+            DirectIo::Unsupported => return None,
+            DirectIo::Cached => &state.visible,
+        };
+        file.get(bytes).map(<[u8]>::to_vec)
+    }
+
+    fn evict(&self) {
+        // The advice has its full effect only where nothing else protects the store.
+        let mut state = self.state();
+        let mut pattern = match state.direct_io {
+            DirectIo::Works => [true, false],
+            DirectIo::Unsupported => [false; 2],
+            DirectIo::Cached => [true; 2],
+        }
+        .into_iter()
+        .cycle();
+        state.evict(|| pattern.next().unwrap());
+    }
+
     fn is_hole(&self, offset: u64) -> bool {
         let block = usize::try_from(offset).unwrap() / BLOCK_BYTES;
         !self.state().blocks.contains(&block)
@@ -405,6 +486,7 @@ impl StorageBackend for Disk {
     fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let (mut state, offset) = (self.state(), usize::try_from(offset).unwrap());
         state.evict_at_random();
+        state.check_readable(offset / BLOCK_BYTES..(offset + out.len()).div_ceil(BLOCK_BYTES))?;
         let bytes = state.visible.get(offset..offset + out.len());
         out.copy_from_slice(bytes.ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?);
         Ok(())
@@ -422,6 +504,7 @@ impl StorageBackend for Disk {
             dirty.extend(operation.blocks());
         }
         state.cost = (state.cost.0 + 1, state.cost.1 + dirty.len());
+        state.refused.retain(|block| !dirty.contains(block));
         state.provisioned.extend(dirty);
         Ok(())
     }

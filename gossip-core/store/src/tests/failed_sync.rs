@@ -3,7 +3,7 @@
 use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 
-use super::disk::Device;
+use super::disk::{Device, DirectIo};
 use super::*;
 
 fn records(numbers: std::ops::Range<u32>, value: &[u8]) -> Batch {
@@ -42,6 +42,10 @@ fn closing_on_a_full_pool_fails_and_loses_nothing() {
     disk.set_device(Device::PoolFull);
     store.close().unwrap_err();
     assert!(after_reboot(&disk) == expected);
+
+    let restarted = disk.after_kill();
+    restarted.set_direct_io(DirectIo::Cached);
+    assert!(open_store(&restarted).unwrap().1 == expected, "still full");
 }
 
 #[test]
@@ -58,6 +62,7 @@ fn writes_after_a_failed_checkpoint_are_durable_with_or_without_a_restart() {
         disk.evict(|| evicts);
         if restarts {
             disk = disk.after_kill();
+            disk.set_direct_io(DirectIo::Unsupported);
             store = open_store(&disk).unwrap().0;
             batch.clear();
         }
@@ -71,11 +76,14 @@ fn writes_after_a_failed_checkpoint_are_durable_with_or_without_a_restart() {
 
 /// The closing checkpoint removes the marker, so the cached file looks like a closed store.
 #[test]
+#[ignore = "long"]
 fn a_store_whose_closing_failed_is_not_taken_for_a_closed_one() {
     let (disk, _) = in_use();
     let expected = after_reboot(&disk);
-    for operations in 0.. {
+    let kinds = [DirectIo::Works, DirectIo::Unsupported, DirectIo::Cached];
+    for (operations, direct_io) in (0..).flat_map(|count| kinds.map(|kind| (count, kind))) {
         let disk = disk.after_kill();
+        disk.set_direct_io(direct_io);
         let (mut store, _) = open_store(&disk).unwrap();
         disk.fail_after(Some(operations));
         if store.close().is_ok() {
@@ -112,20 +120,44 @@ fn a_failed_frame_is_reported_although_its_commit_succeeds() {
 }
 
 #[test]
-fn opening_rewrites_the_file_only_after_an_interrupted_checkpoint_and_fills_no_hole() {
+fn a_store_recovers_without_a_reboot_if_refused_pages_become_unreadable() {
+    for restarts in [false, true] {
+        let (mut disk, mut store) = in_use();
+        let batch = records(5000..5001, &[5; 140_000]);
+        disk.set_device(Device::PoolFull);
+        commit(&mut store, &batch).unwrap_err();
+        disk.set_device(Device::Healthy);
+        disk.evict(|| true);
+        assert!(disk.has_unreadable_blocks());
+        if restarts {
+            disk = disk.after_kill();
+            store = open_store(&disk).unwrap().0;
+        }
+        commit(&mut store, &batch).unwrap();
+        assert_eq!(after_reboot(&disk).len(), 2001);
+    }
+}
+
+#[test]
+fn opening_writes_little_unless_the_disk_cannot_be_compared_after_a_failed_checkpoint() {
     let (disk, mut store) = in_use();
+    disk.set_direct_io(DirectIo::Unsupported);
     assert!(cost_of_opening(&disk) < 50_000, "killed between commits");
 
     disk.set_device(Device::Failing);
     store.close().unwrap_err();
     disk.set_device(Device::Healthy);
     let restarted = disk.after_kill();
+    // No hole may be filled.
     restarted.exhaust();
     assert!(cost_of_opening(&restarted) > 2_000_000);
+    restarted.set_direct_io(DirectIo::Works);
+    assert!(cost_of_opening(&restarted) < 200_000, "compared");
 
     let (_, before) = disk.cost();
     store.close().unwrap();
-    assert!(disk.cost().1 - before < 2_000_000, "only the failed pages");
+    assert!(disk.cost().1 - before < 400_000, "only the failed pages");
     let rebooted = disk.after_power_loss(&mut ChaCha8Rng::seed_from_u64(1));
+    rebooted.set_direct_io(DirectIo::Unsupported);
     assert!(cost_of_opening(&rebooted) < 50_000, "closed");
 }

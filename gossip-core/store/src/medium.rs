@@ -1,0 +1,90 @@
+//! What the disk holds, as opposed to the page cache.
+
+use std::fmt::Debug;
+use std::fs::File;
+use std::ops::Range;
+
+/// The storage behind a file's cache. The defaults know nothing about it, which is safe.
+pub(crate) trait Medium: Debug + Send + Sync {
+    /// Reads from the disk, starting at a page boundary. `None` if that fails or is not supported.
+    fn read_uncached(&self, _bytes: Range<u64>) -> Option<Vec<u8>> {
+        None
+    }
+
+    /// Whether the page at an offset is known to have no block on the disk.
+    fn is_hole(&self, _offset: u64) -> bool {
+        false
+    }
+
+    /// Drops the clean pages from the cache, as far as possible.
+    fn evict(&self) {}
+}
+
+impl Medium for File {
+    #[cfg(target_os = "linux")]
+    fn read_uncached(&self, bytes: Range<u64>) -> Option<Vec<u8>> {
+        use std::os::unix::fs::FileExt;
+
+        use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
+
+        use crate::size::{PAGE_SIZE, to_usize};
+
+        // Direct I/O needs an aligned buffer of whole blocks.
+        let (page, len) = (to_usize(PAGE_SIZE), to_usize(bytes.end - bytes.start));
+        let mut buffer = vec![0; len + 2 * page];
+        let start = buffer.as_ptr().align_offset(page);
+        let aligned = buffer
+            .get_mut(start..)?
+            .get_mut(..len.next_multiple_of(page))?;
+        // The flag also applies to the descriptor's duplicates, which are idle during a repair.
+        let flags = fcntl_getfl(self).ok()?;
+        fcntl_setfl(self, flags | OFlags::DIRECT).ok()?;
+        let read = self.read_at(aligned, bytes.start);
+        fcntl_setfl(self, flags).ok()?;
+        aligned.get(..read.ok()?).map(<[u8]>::to_vec)
+    }
+
+    /// This moves the file's position, which redb does not use.
+    #[cfg(any(target_os = "linux", target_os = "macos"))]
+    fn is_hole(&self, offset: u64) -> bool {
+        match rustix::fs::seek(self, rustix::fs::SeekFrom::Data(offset)) {
+            Ok(data) => data >= offset + crate::size::PAGE_SIZE,
+            // No data follows.
+            Err(error) => error == rustix::io::Errno::NXIO,
+        }
+    }
+
+    #[cfg(target_os = "linux")]
+    fn evict(&self) {
+        // This is only advice, so a failure is no worse than a success without effect.
+        let _ = rustix::fs::fadvise(self, 0, None, rustix::fs::Advice::DontNeed);
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::os::unix::fs::FileExt;
+
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    #[test]
+    fn written_zeros_are_no_hole() {
+        let file = tempfile::tempfile().unwrap();
+        file.set_len(16 * MIB).unwrap();
+        file.write_all_at(&[0; 4096], 8 * MIB).unwrap();
+        let holes = [0, 8 * MIB, 15 * MIB].map(|offset| file.is_hole(offset));
+        assert_eq!(holes, [true, false, true]);
+    }
+
+    #[test]
+    fn an_uncached_read_leaves_the_file_usable_at_any_offset() {
+        let file = tempfile::tempfile().unwrap();
+        file.write_all_at(&[7; 10_000], 0).unwrap();
+        // Some file systems have no direct I/O.
+        let read = file.read_uncached(4096..10_000);
+        assert!(read.is_none_or(|bytes| bytes == [7; 5904]));
+        file.write_all_at(&[8; 3], 1).unwrap();
+    }
+}
