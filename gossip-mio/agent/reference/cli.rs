@@ -1,5 +1,7 @@
 //! `cli.md`, from the clap definitions.
 
+use std::collections::BTreeMap;
+
 use clap::{Arg, Command, CommandFactory};
 
 use super::{check, codes, markdown, table};
@@ -9,6 +11,12 @@ use crate::help::COMMAND_GROUPS;
 
 /// The options of all commands that contact an agent. The page lists them once.
 const COMMON_OPTIONS: [&str; 5] = ["agent", "socket", "timeout", "output", "json"];
+
+/// The length in bytes from which a repeated description becomes a link to its first occurrence.
+const MIN_LINKED_LENGTH: usize = 80;
+
+/// The first command that has each row.
+type FirstUses = BTreeMap<[String; 3], String>;
 
 /// The help of an argument, without the default that some spell out at the end.
 pub(super) fn description(arg: &Arg) -> (String, Option<String>) {
@@ -47,8 +55,21 @@ fn row(arg: &Arg) -> [String; 3] {
     ]
 }
 
-fn arguments<'a>(args: impl Iterator<Item = &'a Arg>) -> String {
-    let rows: Vec<_> = args.map(row).collect();
+/// The row of an argument of the command `name`, without a long description that the page has.
+fn linked_row(arg: &Arg, name: &str, first_uses: &mut FirstUses) -> [String; 3] {
+    let row = row(arg);
+    let first = first_uses
+        .entry(row.clone())
+        .or_insert_with(|| name.to_owned());
+    let [argument, default, mut help] = row;
+    if first != name && help.len() >= MIN_LINKED_LENGTH {
+        help = format!("As for [`{first}`](#{})", first.replace(' ', "-"));
+    }
+    [argument, default, help]
+}
+
+fn arguments(rows: impl Iterator<Item = [String; 3]>) -> String {
+    let rows: Vec<_> = rows.collect();
     match rows.is_empty() {
         true => String::new(),
         false => table(["Argument", "Default", "Description"], &rows) + "\n",
@@ -56,7 +77,7 @@ fn arguments<'a>(args: impl Iterator<Item = &'a Arg>) -> String {
 }
 
 /// The section of a command, followed by those of its subcommands.
-fn section(parent: &str, command: &Command) -> String {
+fn section(parent: &str, command: &Command, first_uses: &mut FirstUses) -> String {
     let name = format!("{parent} {}", command.get_name());
     let about = command.get_long_about().or(command.get_about()).unwrap();
     let mut text = format!("### {name}\n\n");
@@ -77,14 +98,14 @@ fn section(parent: &str, command: &Command) -> String {
         let flags = rows.map(|[flag, ..]| flag).collect::<Vec<_>>().join(", ");
         text += &format!("[Configuration](configuration.md) describes these flags: {flags}.\n\n");
     }
-    text += &arguments(others.into_iter());
+    text += &arguments(others.iter().map(|arg| linked_row(arg, &name, first_uses)));
     if let Some(more) = command.get_after_help() {
         text += &format!("```text\n{more}\n```\n\n");
     }
     let children = command
         .get_subcommands()
         .filter(|one| one.get_name() != "help");
-    text.extend(children.map(|child| section(&name, child)));
+    text.extend(children.map(|child| section(&name, child, first_uses)));
     text
 }
 
@@ -101,13 +122,16 @@ fn the_cli_page_is_up_to_date() {
     });
     let common = command("status").get_arguments();
     let common = common.filter(|arg| arg.get_id() != "help");
+    let mut first_uses = FirstUses::new();
     let groups = COMMAND_GROUPS.map(|(heading, names)| {
-        let sections = names.iter().map(|name| section("gossip", command(name)));
+        let sections = names
+            .iter()
+            .map(|name| section("gossip", command(name), &mut first_uses));
         format!("## {heading}\n\n{}", sections.collect::<String>())
     });
     let parts = [
         ("index", table(["Group", "Commands"], &index)),
-        ("common options", arguments(common)),
+        ("common options", arguments(common.map(row))),
         ("commands", groups.concat()),
         ("stdin", format!("```text\n{STDIN_HELP}\n```")),
     ];
