@@ -47,7 +47,9 @@ pub(crate) struct Unset {
     client: ClientOptions,
 }
 
-/// Send a message to all members
+/// Send a message to all other members
+///
+/// The sending agent does not receive it, so its own handlers do not run.
 #[derive(Args, Debug)]
 pub(crate) struct Broadcast {
     /// The topic and the payload, as TOPIC=TEXT or TOPIC TEXT

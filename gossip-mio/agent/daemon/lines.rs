@@ -24,7 +24,7 @@ Commands for --stdin, one per line of at most 128 KiB; # starts a comment line:
   resolve KEY=VALUE     Replace all siblings of a map key
   delete KEY            Delete a map key
   watch PREFIX...       Log map changes only for these prefixes, or for all
-  broadcast TOPIC=TEXT  Send a message to all members
+  broadcast TOPIC=TEXT  Send a message to all other members
   leave                 Leave the cluster and exit";
 
 /// A parsed input line.

@@ -169,7 +169,7 @@ pub(crate) const ROUTES: &[Route] = &[
     post("/v1/set", &["key", "value"], "Set an attribute").storing().waiting_for_disk(),
     post("/v1/unset", &["key"], "Delete an attribute").waiting_for_disk(),
     post("/v1/set_many", &["changes"], "Change several attributes atomically").storing().waiting_for_disk(),
-    post("/v1/broadcast", &["topic", "payload"], "Send a message to all members"),
+    post("/v1/broadcast", &["topic", "payload"], "Send a message to all other members"),
     post("/v1/query", &["topic", "[payload]", "[targets]", "[timeout_s]"], "Query members and stream the answers").returning("event"),
     post("/v1/seeds", &["seeds"], "Add seeds; repeat the request to follow their outcome").returning("seeds"),
     post("/v1/leave", &["[forget]", "[wait_s]"], "Leave the cluster and stop the agent; 409 if the hand-over fails within wait_s").returning("leave"),

@@ -65,6 +65,18 @@ fn help_and_version_exit_successfully() {
 }
 
 #[test]
+fn the_help_says_that_a_broadcast_skips_its_sender() {
+    for arguments in [
+        ["broadcast", "--help"],
+        ["help", "routes"],
+        ["help", "stdin"],
+    ] {
+        let help = String::from_utf8(output(&arguments).stdout).unwrap();
+        assert!(help.contains("to all other members"), "{help}");
+    }
+}
+
+#[test]
 fn an_address_in_use_gives_exit_code_1() {
     let holder = UdpSocket::bind("127.0.0.1:0").unwrap();
     let address = holder.local_addr().unwrap().to_string();
