@@ -145,6 +145,7 @@ spec:
                 fieldRef:
                   fieldPath: status.podIP
             # Tolerates a pause of 4 s, as on a busy node. A crash is detected about 2 s later.
+            # It counts intervals: use 1.75 with the preset low_traffic, and remove it with wan.
             - name: GOSSIP_PROTOCOL_ACCEPTABLE_PAUSE
               value: "3.5"
             # Keeps values and payloads out of the log.

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
+use gossip_mio::gossip_core::Config;
 
 use crate::base::failure::Failure;
 use crate::output::report::{Format, Report, print_diagnostic};
@@ -20,6 +21,8 @@ pub(crate) struct Options {
 #[derive(Debug, Subcommand)]
 enum Task {
     /// Validate config files with the current GOSSIP_* variables, and warn about likely mistakes
+    ///
+    /// Also prints the pause tolerance in seconds.
     Check {
         /// Config files and directories, merged in this order
         #[arg(value_name = "PATH", required = true)]
@@ -94,7 +97,8 @@ pub(crate) fn run(options: Options) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Validates the files together with the environment. Prints the warnings and returns their number.
+/// Validates the files together with the environment. Prints the warnings and the pause tolerance,
+/// and returns the number of warnings.
 fn check(sources: &Sources) -> Result<usize, Failure> {
     let inspect = |settings: Result<Settings, Failure>| match settings {
         Ok(settings) => (settings.warnings(), settings.check_with_files()),
@@ -120,5 +124,13 @@ fn check(sources: &Sources) -> Result<usize, Failure> {
     for warning in &warnings {
         print_diagnostic("warning", warning);
     }
-    config.map(|_| warnings.len())
+    Report::new(Format::Text).text(&pause_tolerance(&config?.node))?;
+    Ok(warnings.len())
+}
+
+/// `acceptable_pause` counts intervals, so a preset changes what a given value means.
+fn pause_tolerance(config: &Config) -> String {
+    let (intervals, interval) = (config.acceptable_pause, config.interval.as_secs_f64());
+    let seconds = (intervals * interval * 1000.0).round() / 1000.0;
+    format!("acceptable_pause is {seconds} s ({intervals} intervals of {interval} s)")
 }

@@ -465,6 +465,27 @@ fn the_host_name_is_the_default_node_name() {
 }
 
 #[test]
+fn config_check_shows_the_pause_tolerance_in_seconds() {
+    let site = Site::new();
+    let shipped = [("GOSSIP_PROTOCOL_ACCEPTABLE_PAUSE", "3.5")];
+    for (text, variables, expected) in [
+        ("", &[][..], "1.4 s (1.4 intervals of 1 s)"),
+        ("preset = 'wan'", &[], "4.2 s (1.4 intervals of 3 s)"),
+        ("preset = 'local'", &[], "0.5 s (5 intervals of 0.1 s)"),
+        ("preset = 'wan'", &shipped, "10.5 s (3.5 intervals of 3 s)"),
+        (
+            "preset = 'low_traffic'\nprotocol.acceptable_pause = 3.5",
+            &[],
+            "7 s (3.5 intervals of 2 s)",
+        ),
+    ] {
+        let checked = site.check(text, variables);
+        let expected = format!("acceptable_pause is {expected}\n");
+        assert_eq!(checked.is(0, "").stdout, expected, "{text}");
+    }
+}
+
+#[test]
 fn a_directory_is_merged_in_lexical_order() {
     let site = Site::new();
     let handler = "[[on]]\nevent = 'ready'\nrun = ['/bin/sh']\n";
