@@ -63,11 +63,17 @@ fn measure(title: &str, config: &Config) -> Duration {
 #[ignore = "long"]
 fn pauses_are_tolerated_by_acceptable_pause_rather_than_by_phi_convict() {
     let default = measure("`lan` (default)", &Config::lan());
+    let mut production = Config::lan();
+    production.acceptable_pause = 3.5;
+    assert!(measure("`lan`, `acceptable_pause = 3.5`", &production) >= 4 * SECOND);
     assert!(measure("`tolerant`", &Config::tolerant()) >= default + 2 * SECOND);
     let mut config = Config::lan();
     config.phi_convict = 12.0;
     assert!(measure("`lan`, `phi_convict = 12`", &config) < default + SECOND);
     measure("`wan`", &Config::wan());
     measure("`low_traffic`", &Config::low_traffic());
+    let mut config = Config::low_traffic();
+    config.acceptable_pause = 1.75;
+    assert!(measure("`low_traffic`, `acceptable_pause = 1.75`", &config) >= 4 * SECOND);
     measure("`local`", &Config::local());
 }
