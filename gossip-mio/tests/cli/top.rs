@@ -14,6 +14,9 @@ use rustix::termios::{LocalModes, Winsize, tcgetattr, tcsetwinsize};
 use crate::agent::{Agent, LIMIT, gossip, output};
 use crate::control::pair;
 
+/// Columns and rows.
+const SIZE: (u16, u16) = (80, 24);
+
 struct Terminal {
     top: Child,
     keyboard: File,
@@ -47,12 +50,13 @@ fn set_size(line: &File, columns: u16, rows: u16) {
 impl Terminal {
     /// Runs `gossip top` for an agent on a new terminal.
     fn of(agent: &Agent) -> Self {
-        Self::run(gossip(&[]), agent)
+        Self::run(gossip(&[]), agent, SIZE)
     }
 
-    fn run(mut top: Command, agent: &Agent) -> Self {
-        let (columns, rows) = (80, 24);
-        let (keyboard, line) = open_terminal(columns, rows);
+    /// The screen has [`SIZE`], whatever size the terminal reports.
+    fn run(mut top: Command, agent: &Agent, reported: (u16, u16)) -> Self {
+        let (columns, rows) = SIZE;
+        let (keyboard, line) = open_terminal(reported.0, reported.1);
         top.args(["top", "--interval", "100ms"]);
         top.env("GOSSIP_SOCKET", &agent.socket)
             .stdin(line.try_clone().unwrap())
@@ -150,7 +154,7 @@ fn top_follows_the_size_of_its_output_and_not_of_the_controlling_terminal() {
     let mut top = Command::new("setsid");
     top.args(["sh", "-c", r#"exec "$@" 3<>"$0""#, path.to_str().unwrap()]);
     top.arg(crate::harness::GOSSIP);
-    let mut terminal = Terminal::run(top, &a);
+    let mut terminal = Terminal::run(top, &a, SIZE);
     for (columns, rows) in [(80_u16, 24_u16), (100, 30), (90, 20)] {
         let screen = terminal.screen.screen_mut();
         screen.set_size(rows.try_into().unwrap(), columns.try_into().unwrap());
@@ -158,6 +162,20 @@ fn top_follows_the_size_of_its_output_and_not_of_the_controlling_terminal() {
         terminal.wait_for(|screen| {
             let mut lines = screen.rows(0, columns);
             lines.position(|line| line.contains("quit")) == Some(usize::from(rows) - 1)
+        });
+    }
+}
+
+/// A serial console reports 0 x 0 until `stty` sets its columns or rows.
+#[test]
+fn top_assumes_80_by_24_on_a_terminal_without_a_size() {
+    let a = Agent::start("a", &[]);
+    for reported in [(0, 0), (80, 0), (0, 24)] {
+        let mut terminal = Terminal::run(gossip(&[]), &a, reported);
+        terminal.shows("a  up for");
+        terminal.wait_for(|screen| {
+            let mut lines = screen.rows(0, SIZE.0);
+            lines.position(|line| line.contains("quit")) == Some(23)
         });
     }
 }

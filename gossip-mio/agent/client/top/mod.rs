@@ -142,6 +142,9 @@ impl Screen {
 /// The area of the terminal on standard output.
 fn output_area() -> io::Result<Rect> {
     let (columns, rows) = system::terminal_size()?;
+    // A serial console reports 0 x 0.
+    let columns = if columns == 0 { 80 } else { columns };
+    let rows = if rows == 0 { 24 } else { rows };
     Ok(Rect::new(0, 0, columns, rows))
 }
 
