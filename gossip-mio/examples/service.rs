@@ -4,13 +4,19 @@
 //! `cargo run -p gossip-mio --features encryption --example service -- KEY_FILE SEED…`
 
 use std::error::Error;
+use std::process::ExitCode;
 use std::time::Duration;
 
 use futures_lite::StreamExt;
 use gossip_net::{Config, Handle, MemberFilter};
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> ExitCode {
+    let outcome = run().await.inspect_err(|error| eprintln!("error: {error}"));
+    outcome.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+}
+
+async fn run() -> Result<(), Box<dyn Error>> {
     let mut arguments = std::env::args().skip(1);
     let key_file = arguments.next().ok_or("usage: service KEY_FILE SEED…")?;
 

@@ -185,6 +185,15 @@ fn every_rust_block_is_an_excerpt_of_compiled_code() {
     assert!(seen >= 5, "only {seen} blocks were found");
 }
 
+/// An error that `main` returns is printed in its `Debug` form, which lacks the remedy.
+#[test]
+fn no_program_in_the_manual_returns_its_error_from_main() {
+    for page in pages(&book()).into_iter().chain([root().join("README.md")]) {
+        let returns_error = read(&page).contains("fn main() -> Result");
+        assert!(!returns_error, "{}", page.display());
+    }
+}
+
 /// The lines of all shell blocks, in Markdown or in doc comments.
 fn shell_lines(text: &str) -> impl Iterator<Item = &str> {
     let mut is_shell = false;

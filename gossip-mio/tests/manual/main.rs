@@ -12,10 +12,9 @@
 #[path = "../../examples/service.rs"]
 mod service;
 
-use std::error::Error;
 use std::net::UdpSocket;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::{Command, ExitCode, Stdio};
 use std::{env, fs};
 
 use libtest_mimic::{Arguments, Failed, Trial};
@@ -91,7 +90,7 @@ const PAGES: [Page; 6] = [
     },
 ];
 
-fn main() -> Result<(), Box<dyn Error>> {
+fn main() -> ExitCode {
     // The scripts run this executable in place of the example, which Cargo does not always build.
     if env::var("MANUAL_EXAMPLE").as_deref() == Ok("service") {
         return service::main();
