@@ -63,3 +63,13 @@ fn each_planted_bug_is_found_and_its_fix_passes() {
         run(20, planted::Version::Fixed);
     }
 }
+
+#[test]
+fn seeds_are_chosen_by_node_number() {
+    let cluster = Simulation::of(4).seeds([3]).start(|_| async {});
+    let seed = cluster.handle(3).local_addr();
+    for node in 0..3 {
+        let seeds = cluster.handle(node).read(|node| node.seeds().to_vec());
+        assert_eq!(seeds, [seed]);
+    }
+}
