@@ -4,8 +4,9 @@ use core::time::Duration;
 
 use gossip_core::Config;
 
-use crate::sim::network::Delay;
-use crate::sim::{Durability, HostId};
+use crate::sim::network::{Delay, Topology, round_robin};
+use crate::sim::{Durability, HostId, HostSet};
+use crate::testkit::{datacenter, hosts};
 
 /// The settings of a [`Simulation`](super::Simulation).
 ///
@@ -15,6 +16,8 @@ use crate::sim::{Durability, HostId};
 #[must_use]
 pub struct Options {
     pub(super) configs: Vec<Config>,
+    sites: Vec<u32>,
+    gateways: HostSet,
     pub(super) seed: u64,
     pub(super) delay: Delay,
     pub(super) disks: Option<DiskMode>,
@@ -35,6 +38,8 @@ impl Options {
     pub(super) fn of(nodes: usize) -> Self {
         Self {
             configs: vec![Config::lan(); nodes],
+            sites: Vec::new(),
+            gateways: HostSet::default(),
             seed: 1,
             delay: Delay::uniform(Duration::from_millis(1), Duration::from_millis(10)),
             disks: None,
@@ -55,12 +60,61 @@ impl Options {
         started().all(|it| usize::from(it.expect) <= nodes) && started().any(has_seed)
     }
 
+    /// The topology of the configured nodes, which [`fuzz`](super::fuzz) may have made fewer.
+    pub(super) fn topology(&self) -> Topology {
+        let nodes = 0..self.configs.len();
+        let sites = nodes
+            .clone()
+            .map(|it| self.sites.get(it).copied().unwrap_or(0));
+        let gateways = self
+            .gateways
+            .iter()
+            .filter(|it| nodes.contains(&it.position()));
+        Topology::new(sites, gateways.collect())
+    }
+
     /// Changes the settings of each node, which is given by its number. A node whose seeds stay
     /// empty gets the default ones.
     pub fn each(mut self, change: impl Fn(usize, &mut Config)) -> Self {
         for (number, config) in self.configs.iter_mut().enumerate() {
             change(number, config);
         }
+        self
+    }
+
+    /// Assigns the nodes round-robin to datacenters of these sizes. The first datacenter is
+    /// unnamed, and the others are `dc1`, `dc2` and so on.
+    pub fn datacenters(mut self, sizes: &[usize]) -> Self {
+        self.sites = round_robin(sizes).take(self.configs.len()).collect();
+        let topology = self.topology();
+        self.each(|number, config| {
+            config.datacenter = datacenter(topology.site(HostId::at(number)))
+        })
+    }
+
+    /// Puts each datacenter behind a firewall, through which only these nodes reach each other.
+    ///
+    /// The firewall is in force from the start, and [`heal`](super::Simulation::heal) does not remove it. The
+    /// gateways become configured bridges, with each other as seeds. The other nodes get three
+    /// seeds in their own datacenter. This overrides any other setting of `bridge` and `seeds`. A
+    /// datacenter without a gateway has no firewall.
+    ///
+    /// ```
+    /// use conformance::service::Simulation;
+    ///
+    /// // The even nodes are in one datacenter, and the odd ones in the other.
+    /// let options = Simulation::of(8).datacenters(&[4, 4]).gateways(0..4);
+    /// ```
+    ///
+    /// # Panics
+    /// Unless an earlier call of [`datacenters`](Self::datacenters) has created at least two.
+    #[track_caller]
+    pub fn gateways(mut self, numbers: impl IntoIterator<Item = usize>) -> Self {
+        assert!(
+            self.sites.iter().any(|site| *site > 0),
+            "gateways need at least two datacenters: call `datacenters` first"
+        );
+        self.gateways = hosts(numbers);
         self
     }
 

@@ -77,11 +77,15 @@ impl Options {
             eprintln!("warning: {advice}");
         }
         let (seeds, nodes) = (Seeds::new(self.seed), self.configs.len());
-        let platform = Platform::new(Network::new(seeds, self.delay));
+        let topology = self.topology();
+        let mut network = Network::new(seeds, self.delay);
+        network.set_topology(topology.clone());
+        let platform = Platform::new(network);
         let hosts = self.configs.into_iter().enumerate().map(|(number, node)| {
             let id = HostId::at(number);
             let mut config = Config::new(id.name().as_str(), id.address(0));
             config.node = node;
+            topology.configure(id, &mut config.node);
             if config.node.seeds.is_empty() {
                 let first = (0..nodes.min(SEED_NODES)).map(|seed| HostId::at(seed).address(0));
                 config.node.seeds = first.collect();
@@ -417,7 +421,7 @@ impl Simulation {
         lock(&self.platform.state).network.set(id, fault);
     }
 
-    /// Removes all network faults.
+    /// Removes all network faults. The firewall of [`Options::gateways`] stays.
     pub fn heal(&mut self) {
         self.record(None, Kind::Fault, "network: healed");
         lock(&self.platform.state).network.heal();

@@ -209,7 +209,8 @@ impl Cluster {
         self.act(Action::SetClock(host(number), WallClock { ahead_ms }));
     }
 
-    /// Moves a stopped node to a datacenter, numbered as in [`Options::datacenters`].
+    /// Moves a stopped node to a datacenter, numbered as in [`Options::datacenters`]. With
+    /// [gateways](Options::gateways), it also gets the seeds of that datacenter.
     ///
     /// # Panics
     /// If the resulting configuration is invalid.
@@ -217,9 +218,11 @@ impl Cluster {
     pub fn set_datacenter(&mut self, number: usize, site: u32) {
         let mut config = self.world.host(host(number)).config().clone();
         config.datacenter = datacenter(site);
+        self.world.set_site(host(number), site);
+        let topology = self.world.network().topology();
+        topology.configure(host(number), &mut config);
         let set = self.world.set_config(host(number), config);
         set.expect("a valid configuration");
-        self.world.set_site(host(number), site);
     }
 
     /// Sets the capacity of a host's link. [`Bandwidth::UNLIMITED`] removes the limit.
@@ -251,7 +254,7 @@ impl Cluster {
         self.disturb(between(other, one), Effect::Cut);
     }
 
-    /// Removes all network faults.
+    /// Removes all network faults. The firewall of [`Options::gateways`] stays.
     pub fn heal(&mut self) {
         for id in 0..self.faults {
             self.act(Action::Mend(FaultId::new(id)));

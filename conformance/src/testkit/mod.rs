@@ -73,6 +73,8 @@ pub use loopback::{
 };
 pub use namespace::in_namespace;
 pub use options::Options;
+#[cfg(feature = "service")]
+pub(crate) use options::datacenter;
 
 /// The same as [`RecordedEvent`].
 #[deprecated(note = "use `RecordedEvent`")]

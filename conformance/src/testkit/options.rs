@@ -4,11 +4,11 @@ use core::time::Duration;
 
 use gossip_core::{Capability, Config, Name};
 
-use super::cluster::{Cluster, host};
+use super::cluster::{Cluster, host, hosts};
 use super::{MILLI, SECOND};
 use crate::num::{narrow, position};
-use crate::sim::network::{Bandwidth, Delay, Effect, Scope, Shape};
-use crate::sim::{Disk, Durability, Time, World};
+use crate::sim::network::{Bandwidth, Delay, Effect, Scope, Shape, Topology, round_robin};
+use crate::sim::{Disk, Durability, HostSet, Time, World};
 
 /// How long a cluster may take to converge after its warm-up.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -26,6 +26,7 @@ pub struct Options {
     common: Config,
     configs: Vec<Config>,
     sites: Vec<u32>,
+    gateways: HostSet,
     shapes: Vec<(usize, Shape)>,
     bandwidths: Vec<(usize, Bandwidth)>,
     stale_dns: Vec<(usize, Duration)>,
@@ -47,6 +48,7 @@ impl Options {
             configs: vec![common.clone(); nodes],
             common,
             sites: vec![0; nodes],
+            gateways: HostSet::default(),
             shapes: Vec::new(),
             bandwidths: Vec::new(),
             stale_dns: Vec::new(),
@@ -90,17 +92,38 @@ impl Options {
     /// Assigns the nodes round-robin to datacenters of these sizes. The first datacenter is
     /// unnamed, and the others are `dc1`, `dc2` and so on.
     pub fn datacenters(mut self, sizes: &[usize]) -> Self {
-        let largest = sizes.iter().copied().max().unwrap_or(0);
-        let turns = (0..largest).flat_map(|turn| {
-            let open = sizes.iter().zip(0..).filter(move |(size, _)| **size > turn);
-            open.map(|(_, site)| site)
-        });
-        self.sites = turns.take(self.configs.len()).collect();
+        self.sites = round_robin(sizes).take(self.configs.len()).collect();
         let sites = self.sites.clone();
         self.each(|number, config| {
             let site = sites.get(number).copied().unwrap_or(0);
             config.datacenter = datacenter(site);
         })
+    }
+
+    /// Puts each datacenter behind a firewall, through which only these nodes reach each other.
+    ///
+    /// The firewall is in force from the start, and [`heal`](Cluster::heal) does not remove it. The
+    /// gateways become configured bridges, with each other as seeds. The other nodes get three
+    /// seeds in their own datacenter. This overrides any other setting of `bridge` and `seeds`. A
+    /// datacenter without a gateway has no firewall.
+    ///
+    /// ```
+    /// use conformance::testkit::Cluster;
+    ///
+    /// // The even nodes are in one datacenter, and the odd ones in the other.
+    /// let cluster = Cluster::of(8).datacenters(&[4, 4]).gateways(0..4).form();
+    /// ```
+    ///
+    /// # Panics
+    /// Unless an earlier call of [`datacenters`](Self::datacenters) has created at least two.
+    #[track_caller]
+    pub fn gateways(mut self, numbers: impl IntoIterator<Item = usize>) -> Self {
+        assert!(
+            self.sites.iter().any(|site| *site > 0),
+            "gateways need at least two datacenters: call `datacenters` first"
+        );
+        self.gateways = hosts(numbers);
+        self
     }
 
     /// Attaches a host to the network in this way. Seeds remain the primary IPv4 addresses;
@@ -181,19 +204,22 @@ impl Options {
     /// If the configuration is invalid.
     #[track_caller]
     #[must_use]
-    pub fn start(self) -> Cluster {
+    pub fn start(mut self) -> Cluster {
         let nodes = self.configs.len();
+        let topology = Topology::new(self.sites.iter().copied(), self.gateways);
+        // Hosts that are added later are in the first datacenter.
+        topology.configure(host(nodes + self.spare), &mut self.common);
         let mut cluster = Cluster::new(World::new(self.seed, self.delay), self.common.clone());
         let spare = core::iter::repeat_n(self.common, self.spare);
-        for (number, config) in self.configs.into_iter().chain(spare).enumerate() {
+        for (number, mut config) in self.configs.into_iter().chain(spare).enumerate() {
+            topology.configure(host(number), &mut config);
             let name = host(number).name();
             cluster.add_with(name.as_str(), config);
-            let site = self.sites.get(number).copied().unwrap_or(0);
-            cluster.world.set_site(host(number), site);
             if let Some(durability) = self.disks {
                 cluster.world.equip(host(number), Disk::new(durability));
             }
         }
+        cluster.world.set_topology(topology);
         for number in self.devices {
             cluster.world.build_without(host(number), Capability::ALL);
         }
@@ -241,6 +267,6 @@ impl Options {
 }
 
 /// The name of a datacenter.
-pub(super) fn datacenter(site: u32) -> Option<Name> {
+pub(crate) fn datacenter(site: u32) -> Option<Name> {
     (position(site) > 0).then(|| Name::new(&format!("dc{site}")).expect("a valid name"))
 }

@@ -10,6 +10,7 @@ mod fault;
 mod links;
 mod send_queue;
 mod shape;
+mod topology;
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -33,6 +34,8 @@ pub use fault::{Effect, Fault, Scope};
 pub use links::{Links, PATTERNS};
 pub(crate) use send_queue::SendQueue;
 pub use shape::{Nat, Shape, Source, Stack};
+pub use topology::Topology;
+pub(crate) use topology::round_robin;
 
 /// The caller-chosen id of a fault. It seeds the fault's random stream, so removing one fault does
 /// not change the others.
@@ -47,13 +50,14 @@ impl FaultId {
     }
 }
 
-/// A network with a base delay and a set of active faults.
+/// A network with a topology, a base delay and a set of active faults.
 #[derive(Debug)]
 pub struct Network {
     seeds: Seeds,
     delay: Delay,
     rng: ChaCha8Rng,
     damage: ChaCha8Rng,
+    topology: Topology,
     faults: Vec<Active>,
 }
 
@@ -136,8 +140,24 @@ impl Network {
             delay,
             rng: seeds.rng(Stream::Network),
             damage: seeds.rng(Stream::Damage),
+            topology: Topology::default(),
             faults: Vec::new(),
         }
+    }
+
+    /// Sets which hosts have a route to each other.
+    pub fn set_topology(&mut self, topology: Topology) {
+        self.topology = topology;
+    }
+
+    /// The routes that exist without any fault.
+    #[must_use]
+    pub const fn topology(&self) -> &Topology {
+        &self.topology
+    }
+
+    pub(crate) fn set_site(&mut self, host: HostId, site: u32) {
+        self.topology.set_site(host, site);
     }
 
     /// Adds a fault, replacing any with the same id. It lasts until it is removed.
@@ -157,7 +177,7 @@ impl Network {
         self.faults.retain(|active| active.id != id);
     }
 
-    /// Removes all faults.
+    /// Removes all faults. The topology stays.
     pub fn heal(&mut self) {
         self.faults.clear();
     }
@@ -174,13 +194,15 @@ impl Network {
         self.heal();
     }
 
-    /// Whether the link between two hosts is cut in at least one direction.
+    /// Whether two hosts have no route, or their link is cut in at least one direction.
     #[must_use]
     pub fn separates(&self, one: HostId, other: HostId) -> bool {
-        self.faults.iter().any(|active| {
-            let scope = &active.fault.scope;
-            active.fault.effect.severs() && (scope.covers(one, other) || scope.covers(other, one))
-        })
+        !self.topology.has_route(one, other)
+            || self.faults.iter().any(|active| {
+                let scope = &active.fault.scope;
+                active.fault.effect.severs()
+                    && (scope.covers(one, other) || scope.covers(other, one))
+            })
     }
 
     /// Whether a fault has such a high loss rate that exchanges rarely succeed.
@@ -203,6 +225,9 @@ impl Network {
             takes: self.delay.sample(&mut self.rng),
             damage: None,
         };
+        if !self.topology.has_route(from, to) {
+            return Delivery::Lost;
+        }
         let mut duplicate = None;
         for active in &mut self.faults {
             if !active.fault.scope.covers(from, to) {

@@ -192,3 +192,18 @@ fn bandwidth_delays_what_exceeds_it_and_drops_what_waits_too_long() {
     assert!((200_000_000..240_000_000).contains(&longest), "{longest}");
     assert_eq!(lost(&send(&mut network, 1, 0)), 0);
 }
+
+#[test]
+fn healing_leaves_the_topology_alone() {
+    let mut network = network();
+    // Site 2 has no gateway, and so no firewall.
+    network.set_topology(Topology::new([0, 1, 0, 1, 2], set(&[0, 1])));
+    network.heal();
+    let routes = [(0, 1), (0, 2), (1, 3), (0, 4), (1, 4)];
+    for (from, to) in (0..5).flat_map(|from| (0..5).map(move |to| (from, to))) {
+        let has_route = from == to || routes.contains(&(from.min(to), from.max(to)));
+        let delivery = network.carry(Time::START, host(from), host(to), 100);
+        assert_eq!(delivery != Delivery::Lost, has_route, "{from} to {to}");
+        assert_eq!(network.separates(host(from), host(to)), !has_route);
+    }
+}

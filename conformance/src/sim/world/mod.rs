@@ -21,7 +21,7 @@ use super::host::{Host, Traffic};
 use super::hosts::HostId;
 use super::inspector::{Finding, Inspector, Scrutiny, Word};
 use super::meter::{Marker, Meter};
-use super::network::{Bandwidth, Delay, Network, Shape};
+use super::network::{Bandwidth, Delay, Network, Shape, Topology};
 use super::parcels::Parcels;
 use super::queue::{Due, Queue};
 use super::seeds::{Seeds, Stream, between};
@@ -343,7 +343,17 @@ impl World {
     pub fn set_site(&mut self, id: HostId, site: u32) {
         if let Some(host) = self.host_mut(id) {
             host.site = site;
+            self.network.set_site(id, site);
         }
+    }
+
+    /// Sets the sites of all hosts and the firewalls between them. It does not change the nodes'
+    /// configuration.
+    pub fn set_topology(&mut self, topology: Topology) {
+        for host in &mut self.hosts {
+            host.site = topology.site(host.id());
+        }
+        self.network.set_topology(topology);
     }
 
     /// Sets the configuration for a host's future starts.
