@@ -98,6 +98,8 @@ pub(crate) enum TrialStream {
     Fleet,
     SteadyWrites,
     Impairments,
+    Topologies,
+    Outages,
 }
 
 /// The seed of a whole run.
@@ -163,6 +165,8 @@ impl Seeds {
             TrialStream::Fleet => 112,
             TrialStream::SteadyWrites => 113,
             TrialStream::Impairments => 132,
+            TrialStream::Topologies => 133,
+            TrialStream::Outages => 134,
         };
         self.keyed(purpose, 0, 0)
     }

@@ -9,6 +9,8 @@
 //! up with a [sustained load](Sustained). In some plans, links then stay broken, and views must
 //! stabilise.
 //!
+//! [`Trial::draw_with_topology`] draws the sites and firewalls of the manual, which never heal.
+//!
 //! A seed also gives a [`Procedure`]: a rolling restart or a similar operation on slow links.
 
 mod builds;
@@ -41,6 +43,7 @@ mod shared_map;
 mod shrink;
 mod sustained;
 mod timeline;
+mod topologies;
 mod trace_text;
 mod trial;
 mod writes;

@@ -62,7 +62,8 @@ pub(super) fn draw(plan: &Plan, hosts: &mut [HostSettings]) {
     let shapes: Vec<Shape> = hosts.iter().map(|host| host.shape).collect();
     for host in hosts {
         // A seed resolves to any of its addresses to which this host has a route.
-        let seeds = plan.config.seeds.iter().filter_map(|seed| {
+        let seeds = host.seeds.as_ref().unwrap_or(&plan.config.seeds);
+        let seeds = seeds.iter().filter_map(|seed| {
             let seed: HostId = Endpoint::of(*seed)?.host;
             let mut addresses = shapes.get(seed.position())?.addresses(seed);
             addresses.retain(|address| host.shape.stack.reaches(*address));

@@ -10,6 +10,7 @@ use super::episode::{Episode, What};
 use super::final_crash::{self, FinalCrash};
 use super::random::{choose, within};
 use super::sustained::Sustained;
+use super::topologies::Layout;
 use super::{
     capacity, clocks, disks, documents, faults, links, load, member_state, messages, queries,
     restarts, settings, shared_map,
@@ -69,17 +70,17 @@ impl Plan {
     /// parameters.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
-        Self::draw_with(seed, Dimensions::Base)
+        Self::draw_with(seed, Dimensions::Base, None)
     }
 
-    pub(super) fn draw_for_trial(seed: u64) -> Self {
-        Self::draw_with(seed, Dimensions::Trial)
+    pub(super) fn draw_for_trial(seed: u64, layout: Option<&Layout>) -> Self {
+        Self::draw_with(seed, Dimensions::Trial, layout)
     }
 
     /// Draws a plan without correlated clock errors and without tight limits.
     #[must_use]
     pub fn draw_milder(seed: u64) -> Self {
-        Self::draw_with(seed, Dimensions::Mild)
+        Self::draw_with(seed, Dimensions::Mild, None)
     }
 
     /// The same plan with encryption enabled.
@@ -100,11 +101,12 @@ impl Plan {
         ""
     }
 
-    fn draw_with(seed: u64, dimensions: Dimensions) -> Self {
+    fn draw_with(seed: u64, dimensions: Dimensions, layout: Option<&Layout>) -> Self {
         let rng = &mut Seeds::new(seed).rng(Stream::Plan);
         // Small clusters are preferred: they are cheap and expose most bugs.
         let largest = *choose(rng, &[4, 8, 16, 30]);
         let hosts = usize::try_from(between(rng, 2, largest)).unwrap_or(2);
+        let hosts = layout.map_or(hosts, Layout::hosts);
         let mut config = draw_config(rng, hosts);
         if dimensions >= Dimensions::Base {
             tighten(seed, &mut config);
@@ -127,10 +129,17 @@ impl Plan {
                 Some(draw_episode(rng, number, hosts, &config, begins, lasts))
             })
             .collect();
+        if let Some(layout) = layout {
+            layout.keep_first_hosts(&mut episodes, interval);
+            layout.draw_outages(seed, &mut episodes, interval, begins + lasts);
+        }
         let late = starts.iter().copied().max().unwrap_or(Time::START);
         let latest = episodes.iter().map(|episode| episode.ends).max();
         let ends = latest.map_or(late, |latest| latest.max(late));
-        let places = draw_datacenters(seed, &mut config, &mut episodes, hosts, ends);
+        let places = match layout {
+            Some(layout) => layout.places(),
+            None => draw_datacenters(seed, &mut config, &mut episodes, hosts, ends),
+        };
         let mut ends = shared_map::draw(seed, &mut config, &mut episodes, hosts, ends);
         if let Some(fault) = faults::draw_low_mtu(seed, hosts) {
             episodes.push(Episode {
@@ -147,6 +156,9 @@ impl Plan {
             capacity::draw(seed, &mut config, &mut episodes, (hosts, ends));
             restarts::draw(seed, &config, &mut episodes, (hosts, ends), &mut disks);
             ends = episodes.iter().map(|one| one.ends).fold(ends, Time::max);
+        }
+        if let Some(layout) = layout {
+            config.seeds = layout.common_seeds();
         }
         let sustained = load::draw(seed, &config, &mut episodes, &places, &delay, ends);
         let answers = queries::draw(seed, &mut episodes, hosts, ends);

@@ -38,9 +38,10 @@ use super::impairments::{self, ImpairedCrash};
 use super::outcome::{Exploration, Failure, Recording};
 use super::plan::Plan;
 use super::shrink::shrink_with;
+use super::topologies::Layout;
 use super::{builds, hosts, networks, player};
 use crate::invariant::Timings;
-use crate::sim::network::{Shape, Stack};
+use crate::sim::network::{Shape, Stack, Topology};
 
 /// One swarm run: a [`Plan`] of faults and commands, per-host settings, and the checks that apply.
 ///
@@ -61,6 +62,8 @@ pub struct Trial {
     pub hosts: Vec<HostSettings>,
     /// The liveness checks. Safety is always checked.
     pub liveness: Liveness,
+    /// The routes between the hosts, which stay the same for the whole run.
+    pub topology: Topology,
     pub(super) impaired_crash: Option<ImpairedCrash>,
 }
 
@@ -71,6 +74,7 @@ impl From<Plan> for Trial {
             plan,
             hosts: Vec::new(),
             liveness: Liveness::Bounded,
+            topology: Topology::default(),
             impaired_crash: None,
         }
     }
@@ -102,12 +106,30 @@ impl Trial {
                 ..Self::from(plan)
             };
         }
-        let plan = Plan::draw_for_trial(seed);
+        Self::draw_hosts(Plan::draw_for_trial(seed, None))
+    }
+
+    /// Draws a trial like [`Trial::draw`], in one of the manual's topologies: one site, several
+    /// sites with all routes open, or several sites of which only the gateways reach each other.
+    /// Bridges and seeds are set as the manual says, and the plan also has outages of WAN links,
+    /// racks, gateways and whole sites.
+    #[must_use]
+    pub fn draw_with_topology(seed: u64) -> Self {
+        let layout = Layout::draw(seed);
+        let mut trial = Self::draw_hosts(Plan::draw_for_trial(seed, Some(&layout)));
+        layout.configure(&mut trial.hosts);
+        networks::draw(&trial.plan, &mut trial.hosts);
+        trial.topology = layout.into_topology();
+        trial
+    }
+
+    fn draw_hosts(plan: Plan) -> Self {
         let mut hosts = hosts::draw_hosts(&plan);
         builds::draw(&plan, &mut hosts);
         Self {
             hosts,
             liveness: hosts::liveness(&plan),
+            topology: Topology::default(),
             impaired_crash: None,
             plan,
         }
@@ -227,6 +249,10 @@ impl Trial {
 impl fmt::Display for Trial {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}\n      {:?}", self.plan, self.plan.config)?;
+        if self.topology.has_firewall() {
+            let gateways = self.topology.gateways();
+            write!(f, "\n      only {gateways} reach each other across sites")?;
+        }
         for (host, own) in self.hosts.iter().enumerate() {
             if own.bridge {
                 write!(f, "\n      n{host} is a bridge")?;

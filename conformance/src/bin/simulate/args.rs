@@ -407,6 +407,9 @@ pub(crate) struct Swarm {
     /// Run only writes that never pause, on lossy or slow links: every replica must keep advancing
     #[arg(long, conflicts_with_all = ["base", "only", "procedures", "fleet"])]
     pub(crate) steady: bool,
+    /// Draw plans in the manual's topologies: one site, open routes, or a firewall with gateways
+    #[arg(long, conflicts_with_all = ["base", "procedures", "fleet", "steady"])]
+    pub(crate) topologies: bool,
     /// Maximum number of runs spent on shrinking each failure
     #[arg(long, value_name = "RUNS", default_value_t = 200)]
     pub(crate) shrink: usize,
@@ -443,6 +446,9 @@ impl Swarm {
             Self {
                 procedures: true, ..
             } => " --procedures",
+            Self {
+                topologies: true, ..
+            } => " --topologies",
             Self { base: true, .. } => " --base",
             _ => "",
         }

@@ -75,9 +75,12 @@ fn run(swarm: &Swarm, seed: u64) -> Run {
 }
 
 fn draw(swarm: &Swarm, seed: u64) -> Trial {
-    let trial = match swarm.base {
-        true => Trial::from(Plan::draw(seed)),
-        false => Trial::draw(seed),
+    let trial = if swarm.base {
+        Trial::from(Plan::draw(seed))
+    } else if swarm.topologies {
+        Trial::draw_with_topology(seed)
+    } else {
+        Trial::draw(seed)
     };
     #[cfg(feature = "encryption")]
     let trial = match (swarm.encrypt, swarm.base) {
@@ -270,9 +273,9 @@ fn print_failure(swarm: &Swarm, trial: &Trial, failure: &Failure) {
     } else {
         format!(" --only {}", numbers.join(","))
     };
-    let base = if swarm.base { " --base" } else { "" };
+    let kind = swarm.kind_flag();
     eprintln!(
-        "replay: cargo run --release -p gossip-conformance --bin simulate -- swarm --seed {} --seeds 1{only}{base}{} --trace\n",
+        "replay: cargo run --release -p gossip-conformance --bin simulate -- swarm --seed {} --seeds 1{only}{kind}{} --trace\n",
         plan.seed,
         plan.option()
     );

@@ -411,6 +411,10 @@ Each seed also generates an operator procedure, such as a rolling restart, for a
 on slow links. Seeds from 10000 on add long paths, unequal members, small queues and streams. \
 --procedures runs only those; --base and --only leave them out.
 
+With --topologies, a seed generates one to three sites of 2 to 12 nodes, and no procedure. In most \
+seeds only the gateways reach each other, and that firewall never heals. The plan also has outages \
+of WAN links, racks, gateways and whole sites.
+
 With --fleet, a seed generates an orchestrator instead. It kills pods for good, starts others under \
 fresh names, and scales to one and to zero. Every pod must become ready and writable by itself.
 

@@ -10,7 +10,7 @@ use super::args::Swarm;
 
 /// The procedure of a seed, or `None` if the flags select plans only.
 pub(crate) fn draw(swarm: &Swarm, seed: u64) -> Option<Procedure> {
-    if swarm.base || swarm.only.is_some() {
+    if swarm.base || swarm.topologies || swarm.only.is_some() {
         return None;
     }
     let procedure = match swarm {

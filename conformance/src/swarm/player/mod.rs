@@ -129,6 +129,7 @@ impl Player {
                 world.equip(id, Disk::new(durability));
             }
         }
+        world.set_topology(trial.topology.clone());
         Self {
             world,
             recording,
@@ -153,7 +154,8 @@ impl Player {
         }
         self.converge(plan.convergence_timeout());
         // On a plain network this would shift the rest of the run, which regression seeds rely on.
-        if self.findings.is_empty() && !trial.network_features().is_empty() {
+        let is_plain = trial.network_features().is_empty() && !trial.topology.has_firewall();
+        if self.findings.is_empty() && !is_plain {
             self.check_queries();
         }
         if trial.liveness == Liveness::Eventual {

@@ -1,4 +1,5 @@
-//! Checks that in a converged cluster without faults, every node gets an answer from every other.
+//! Checks that in a converged cluster without faults, every node gets an answer from every other
+//! to which it has a route.
 
 use core::time::Duration;
 
@@ -29,7 +30,10 @@ impl Player {
         let hosts = hosts.map(|host| (host.id(), host.node_id()));
         let live: Vec<(HostId, NodeId)> = hosts.filter(|(_, id)| truth.is_live(*id)).collect();
         for (asker, _) in &live {
-            let others = live.iter().filter(|(host, _)| host != asker);
+            let topology = self.world.network().topology();
+            let others = live
+                .iter()
+                .filter(|(host, _)| host != asker && topology.has_route(*asker, *host));
             self.call_roll(*asker, others.map(|(_, id)| *id).collect());
             if !self.findings.is_empty() {
                 break;
