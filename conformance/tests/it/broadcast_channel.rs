@@ -387,6 +387,7 @@ fn broadcasts_are_repaired_across_datacenters_and_nat() {
     for options in [
         (Cluster::of(8).datacenters(&[4, 4]))
             .each(|number, config| config.bridge = number % 4 == 1),
+        Cluster::of(8).datacenters(&[4, 4]).gateways(0..4),
         Cluster::of(8).shape(0, nat).shape(6, nat),
     ] {
         let mut cluster = options.form();

@@ -11,6 +11,7 @@ use conformance::sim::network::{Effect, Scope};
 use conformance::testkit::{Cluster, SECOND, host, hosts};
 use gossip_core::{Config, Dissemination, Event, Mode, Status};
 
+use super::topologies::Routes;
 use super::{figure, play};
 
 /// A cluster of several datacenters.
@@ -277,33 +278,37 @@ fn a_newcomer_learns_that_a_datacenter_is_cut_off() {
 #[test]
 #[ignore = "long"]
 fn a_gateway_that_crashes_after_losing_its_local_links_is_down_everywhere() {
-    let gateways = |number: usize, config: &mut Config| config.bridge = number < 4;
-    let mut cluster = Cluster::of(10).datacenters(&[4, 6]).each(gateways).form();
-    for other in [2, 4, 6] {
-        cluster.break_link(0, other);
-    }
-    cluster.pass(30 * SECOND);
-    cluster.crash(0);
-    cluster.pass(120 * SECOND);
-    let shown: Vec<_> = (1..10).map(|by| cluster.status(by, 0)).collect();
-    assert_eq!(shown, [Some(Status::Down); 9]);
+    Routes::each(|routes| {
+        let options = Cluster::of(10).datacenters(&[4, 6]);
+        let mut cluster = routes.with_gateways(options, &[0, 1, 2, 3]).form();
+        for other in [2, 4, 6] {
+            cluster.break_link(0, other);
+        }
+        cluster.pass(30 * SECOND);
+        cluster.crash(0);
+        cluster.pass(120 * SECOND);
+        let shown: Vec<_> = (1..10).map(|by| cluster.status(by, 0)).collect();
+        assert_eq!(shown, [Some(Status::Down); 9]);
+    });
 }
 
 /// Each recovery of the gateway would also end the other member's turn as a bridge, and with it
 /// that member's evidence about the other datacenter.
 #[test]
 fn a_gateway_stays_down_for_its_only_local_member_while_their_link_is_broken() {
-    let gateway = |number: usize, config: &mut Config| config.bridge = number == 0;
-    let mut cluster = Cluster::of(5).datacenters(&[2, 3]).each(gateway).form();
-    cluster.break_link(0, 2);
-    cluster.pass(40 * SECOND);
-    let recoveries = cluster.node(2).metrics().flaps;
-    for value in ["1", "2", "3"] {
-        cluster.set(0, "key", value);
-        cluster.pass(10 * SECOND);
-    }
-    assert_eq!(cluster.node(2).metrics().flaps, recoveries);
-    assert_eq!(cluster.status(2, 0), Some(Status::Down));
+    Routes::each(|routes| {
+        let options = Cluster::of(5).datacenters(&[2, 3]);
+        let mut cluster = routes.with_gateways(options, &[0]).form();
+        cluster.break_link(0, 2);
+        cluster.pass(40 * SECOND);
+        let recoveries = cluster.node(2).metrics().flaps;
+        for value in ["1", "2", "3"] {
+            cluster.set(0, "key", value);
+            cluster.pass(10 * SECOND);
+        }
+        assert_eq!(cluster.node(2).metrics().flaps, recoveries);
+        assert_eq!(cluster.status(2, 0), Some(Status::Down));
+    });
 }
 
 /// The members that replace the bridges know only the dead bridges of the other datacenter, and no
@@ -342,183 +347,191 @@ fn datacenters_reconnect_after_losing_their_bridges() {
 #[test]
 #[ignore = "long"]
 fn a_node_behind_a_gateway_learns_which_remote_members_have_died_together() {
-    let mut failed = Vec::new();
-    // The size of the remote datacenter, its configured bridges, and the members that die.
-    let cases = [
-        (3, 2, 0..2),
-        (3, 1, 1..3),
-        (5, 0, 0..3),
-        (5, 0, 2..5),
-        (5, 1, 1..5),
-        (12, 1, 0..1),
-        (12, 3, 0..3),
-        (12, 2, 2..10),
-    ];
-    for (size, gateways, dying) in cases {
-        let mut remote: Vec<usize> = [1].into_iter().chain(3..size + 2).collect();
-        let configure = |number: usize, config: &mut Config| {
-            config.bridge = number == 0 || remote[..gateways].contains(&number);
-        };
-        let options = Cluster::of(size + 2).datacenters(&[2, size]);
-        let mut cluster = options.each(configure).form();
-        remote[gateways..].sort_by_key(|it| cluster.id(*it));
-        cluster.pass(20 * SECOND);
-        let dead = &remote[dying.clone()];
-        for member in dead {
-            cluster.crash(*member);
-        }
-        cluster.pass(80 * SECOND);
-        let is_right = |of: &usize| {
-            let status = if dead.contains(of) {
-                Status::Down
-            } else {
-                Status::Up
+    Routes::each(|routes| {
+        let mut failed = Vec::new();
+        // The size of the remote datacenter, its configured bridges, and the members that die.
+        let cases = [
+            (3, 2, 0..2),
+            (3, 1, 1..3),
+            (5, 0, 0..3),
+            (5, 0, 2..5),
+            (5, 1, 1..5),
+            (12, 1, 0..1),
+            (12, 3, 0..3),
+            (12, 2, 2..10),
+        ];
+        for (size, gateways, dying) in cases {
+            let mut remote: Vec<usize> = [1].into_iter().chain(3..size + 2).collect();
+            let bridges = [&[0], &remote[..gateways]].concat();
+            let options = Cluster::of(size + 2).datacenters(&[2, size]);
+            let mut cluster = routes.with_gateways(options, &bridges).form();
+            remote[gateways..].sort_by_key(|it| cluster.id(*it));
+            cluster.pass(20 * SECOND);
+            let dead = &remote[dying.clone()];
+            for member in dead {
+                cluster.crash(*member);
+            }
+            cluster.pass(80 * SECOND);
+            let has_lost_gateways =
+                gateways > 0 && remote[..gateways].iter().all(|it| dead.contains(it));
+            let is_cut_off = routes == Routes::Firewall && has_lost_gateways;
+            let is_right = |of: &usize| {
+                let status = if is_cut_off || dead.contains(of) {
+                    Status::Down
+                } else {
+                    Status::Up
+                };
+                cluster.status(2, *of) == Some(status)
             };
-            cluster.status(2, *of) == Some(status)
-        };
-        if !remote.iter().all(is_right) {
-            failed.push((size, gateways, dying));
+            if !remote.iter().all(is_right) {
+                failed.push((size, gateways, dying));
+            }
         }
-    }
-    assert_eq!(failed, []);
+        assert_eq!(failed, []);
+    });
 }
 
 /// The last entries of the dead member arrive after the heal, and void the votes of its observers.
 #[test]
 #[ignore = "long"]
 fn a_node_behind_a_gateway_learns_of_a_member_that_died_during_a_partition() {
-    let (viewer, gateways) = (4, 0..4);
-    let mut failed = Vec::new();
-    // The member that dies, and the one that is cut off with it, which may not be its observer.
-    let pairs = [(1, 0), (1, 3), (5, 6), (5, 7), (5, 8), (5, 9)];
-    // The partition heals before or after the companion has voted.
-    let cases = pairs.map(|pair| [(pair, 0), (pair, 20)]).concat();
-    for ((dying, companion), seconds_to_heal) in cases {
-        let options = Cluster::of(16).datacenters(&[3, 13]);
-        let options = options.each(|number, config| config.bridge = gateways.contains(&number));
-        let mut cluster = options.warm_up(20 * SECOND).form();
-        cluster.cut_off([dying, companion]);
-        cluster.pass(20 * SECOND);
-        cluster.set(dying, "last", "entry");
-        cluster.until(60 * SECOND, |it| {
-            it.attribute(companion, dying, "last").is_some()
-        });
-        cluster.crash(dying);
-        cluster.pass(seconds_to_heal * SECOND);
-        cluster.heal();
-        cluster.take_events();
-        cluster.pass(80 * SECOND);
-        let id = cluster.id(dying);
-        let is_up = |event: &Event| matches!(event, Event::MemberUp { id: up, .. } if *up == id);
-        // Until the companion votes, it vouches for the member.
-        let has_flapped = seconds_to_heal > 0 && cluster.has_emitted(viewer, is_up);
-        if has_flapped || cluster.status(viewer, dying) != Some(Status::Down) {
-            failed.push((dying, companion, seconds_to_heal));
+    Routes::each(|routes| {
+        let (viewer, gateways) = (4, [0, 1, 2, 3]);
+        let mut failed = Vec::new();
+        // The member that dies, and the one that is cut off with it, which may not be its observer.
+        let pairs = [(1, 0), (1, 3), (5, 6), (5, 7), (5, 8), (5, 9)];
+        // The partition heals before or after the companion has voted.
+        let cases = pairs.map(|pair| [(pair, 0), (pair, 20)]).concat();
+        for ((dying, companion), seconds_to_heal) in cases {
+            let options = Cluster::of(16).datacenters(&[3, 13]);
+            let options = routes.with_gateways(options, &gateways);
+            let mut cluster = options.warm_up(20 * SECOND).form();
+            cluster.cut_off([dying, companion]);
+            cluster.pass(20 * SECOND);
+            cluster.set(dying, "last", "entry");
+            cluster.until(60 * SECOND, |it| {
+                it.attribute(companion, dying, "last").is_some()
+            });
+            cluster.crash(dying);
+            cluster.pass(seconds_to_heal * SECOND);
+            cluster.heal();
+            cluster.take_events();
+            cluster.pass(80 * SECOND);
+            let id = cluster.id(dying);
+            let is_up =
+                |event: &Event| matches!(event, Event::MemberUp { id: up, .. } if *up == id);
+            // Until the companion votes, it vouches for the member.
+            let has_flapped = seconds_to_heal > 0 && cluster.has_emitted(viewer, is_up);
+            if has_flapped || cluster.status(viewer, dying) != Some(Status::Down) {
+                failed.push((dying, companion, seconds_to_heal));
+            }
         }
-    }
-    assert_eq!(failed, []);
+        assert_eq!(failed, []);
+    });
 }
 
 /// Its observers renew their void votes, and it refutes those through the other datacenter.
 #[test]
 #[ignore = "long"]
 fn votes_against_a_live_member_that_no_observer_hears_are_not_renewed_for_ever() {
-    let (viewer, member, observers) = (2, 1, 3..11);
-    let options = Cluster::of(11).datacenters(&[2, 9]);
-    let options = options.each(|number, config| config.bridge = [0, 1, 3].contains(&number));
-    let mut cluster = options.warm_up(20 * SECOND).form();
-    for observer in observers {
-        cluster.break_link(member, observer);
-    }
-    cluster.pass(30 * SECOND);
-    let refutations = |cluster: &Cluster| cluster.node(member).metrics().refutations;
-    let settled = refutations(&cluster);
-    cluster.pass(200 * SECOND);
-    assert_eq!(refutations(&cluster), settled);
-    assert_eq!(cluster.status(viewer, member), Some(Status::Up));
+    Routes::each(|routes| {
+        let (viewer, member, observers) = (2, 1, 3..11);
+        let options = Cluster::of(11).datacenters(&[2, 9]);
+        let options = routes.with_gateways(options, &[0, 1, 3]);
+        let mut cluster = options.warm_up(20 * SECOND).form();
+        for observer in observers {
+            cluster.break_link(member, observer);
+        }
+        cluster.pass(30 * SECOND);
+        let refutations = |cluster: &Cluster| cluster.node(member).metrics().refutations;
+        let settled = refutations(&cluster);
+        cluster.pass(200 * SECOND);
+        assert_eq!(refutations(&cluster), settled);
+        assert_eq!(cluster.status(viewer, member), Some(Status::Up));
+    });
 }
 
 /// The bridges of the other datacenter refute its votes through the second gateway.
 #[test]
 #[ignore = "long"]
 fn a_gateway_without_its_remote_link_does_not_renew_its_votes() {
-    let (gateway, remote) = (0, [1, 3, 5, 6, 7]);
-    let options = Cluster::of(8).datacenters(&[3, 5]);
-    let options = options.each(|number, config| config.bridge = number < 4);
-    let mut cluster = options.warm_up(20 * SECOND).form();
-    for member in remote {
-        cluster.break_link(gateway, member);
-    }
-    cluster.pass(100 * SECOND);
-    for bridge in [1, 3] {
-        assert_eq!(cluster.status(gateway, bridge), Some(Status::Down));
-        assert!(cluster.node(bridge).metrics().refutations <= 1);
-    }
+    Routes::each(|routes| {
+        let (gateway, remote) = (0, [1, 3, 5, 6, 7]);
+        let options = Cluster::of(8).datacenters(&[3, 5]);
+        let options = routes.with_gateways(options, &[0, 1, 2, 3]);
+        let mut cluster = options.warm_up(20 * SECOND).form();
+        for member in remote {
+            cluster.break_link(gateway, member);
+        }
+        cluster.pass(100 * SECOND);
+        for bridge in [1, 3] {
+            assert_eq!(cluster.status(gateway, bridge), Some(Status::Down));
+            assert!(cluster.node(bridge).metrics().refutations <= 1);
+        }
+    });
 }
 
 /// Only the gateways have voted against them, and their votes end with their processes.
 #[test]
 fn a_restarted_gateway_does_not_report_a_dead_datacenter_as_up() {
-    let cases: [(&[usize], &[usize], &[usize]); 4] = [
-        (&[2, 1], &[0], &[1]),
-        (&[2, 2], &[0], &[1, 3]),
-        (&[2, 1, 1], &[0], &[1, 2]),
-        (&[3, 1], &[0, 2], &[1]),
-    ];
-    for (sizes, gateways, dead) in cases {
-        let options = Cluster::of(sizes.iter().sum()).datacenters(sizes);
-        let mut cluster = options
-            .each(|n, config| config.bridge = gateways.contains(&n))
-            .form();
-        for member in dead {
-            cluster.crash(*member);
+    Routes::each(|routes| {
+        let cases: [(&[usize], &[usize], &[usize]); 4] = [
+            (&[2, 1], &[0], &[1]),
+            (&[2, 2], &[0], &[1, 3]),
+            (&[2, 1, 1], &[0], &[1, 2]),
+            (&[3, 1], &[0, 2], &[1]),
+        ];
+        for (sizes, gateways, dead) in cases {
+            let options = Cluster::of(sizes.iter().sum()).datacenters(sizes);
+            let mut cluster = routes.with_gateways(options, gateways).form();
+            for member in dead {
+                cluster.crash(*member);
+            }
+            cluster.pass(30 * SECOND);
+            cluster.take_events();
+            for gateway in gateways {
+                cluster.restart(*gateway);
+            }
+            cluster.pass(30 * SECOND);
+            for member in dead {
+                let is_up = |event: &Event| matches!(event, Event::MemberUp { id, .. } if *id == cluster.id(*member));
+                assert_eq!(cluster.count_events(is_up), 0, "{sizes:?}");
+                assert_eq!(cluster.status(0, *member), Some(Status::Down));
+            }
         }
-        cluster.pass(30 * SECOND);
-        cluster.take_events();
-        for gateway in gateways {
-            cluster.restart(*gateway);
-        }
-        cluster.pass(30 * SECOND);
-        for member in dead {
-            let is_up = |event: &Event| matches!(event, Event::MemberUp { id, .. } if *id == cluster.id(*member));
-            assert_eq!(cluster.count_events(is_up), 0, "{sizes:?}");
-            assert_eq!(cluster.status(0, *member), Some(Status::Down));
-        }
-    }
+    });
 }
 
 #[test]
 fn a_down_member_does_not_hide_its_datacenter_from_a_node_behind_a_gateway() {
-    let options = Cluster::of(6).datacenters(&[3, 3]);
-    let mut cluster = options
-        .each(|n, config| {
-            config.bridge = n < 2;
-            config.seeds.truncate(1);
-        })
-        .form();
-    cluster.crash(5);
-    cluster.pass(30 * SECOND);
-    cluster.restart(2);
-    cluster.pass(8 * SECOND);
-    let statuses = [1, 3, 5].map(|member| cluster.status(2, member));
-    assert_eq!(statuses, [Status::Up, Status::Up, Status::Down].map(Some));
+    Routes::each(|routes| {
+        let options = Cluster::of(6).datacenters(&[3, 3]);
+        let mut cluster = routes.with_gateways(options.seeds([0]), &[0, 1]).form();
+        cluster.crash(5);
+        cluster.pass(30 * SECOND);
+        cluster.restart(2);
+        cluster.pass(8 * SECOND);
+        let statuses = [1, 3, 5].map(|member| cluster.status(2, member));
+        assert_eq!(statuses, [Status::Up, Status::Up, Status::Down].map(Some));
+    });
 }
 
 /// The gateway whose turn it is would have to forward the votes against itself.
 #[test]
 fn the_crash_of_a_gateway_is_pushed_to_other_datacenters_with_one_tree() {
-    for (seed, dead) in (1..=4).flat_map(|seed| [(seed, 0), (seed, 2)]) {
-        let options = Cluster::of(12).seed(seed).datacenters(&[8, 4]);
-        let mut cluster = options
-            .each(|n, config| (config.bridge, config.push_trees) = (n < 3, 1))
-            .form();
-        cluster.pass(20 * SECOND);
-        cluster.crash(dead);
-        let is_down = |cluster: &Cluster, by| cluster.status(by, dead) == Some(Status::Down);
-        cluster.until(6 * SECOND, |cluster| is_down(cluster, 4));
-        cluster.pass(SECOND / 5);
-        assert_eq!([3, 5, 7].map(|by| is_down(&cluster, by)), [true; 3]);
-    }
+    Routes::each(|routes| {
+        for (seed, dead) in (1..=4).flat_map(|seed| [(seed, 0), (seed, 2)]) {
+            let options = Cluster::of(12).seed(seed).datacenters(&[8, 4]);
+            let options = options.config(|config| config.push_trees = 1);
+            let mut cluster = routes.with_gateways(options, &[0, 1, 2]).form();
+            cluster.pass(20 * SECOND);
+            cluster.crash(dead);
+            let is_down = |cluster: &Cluster, by| cluster.status(by, dead) == Some(Status::Down);
+            cluster.until(6 * SECOND, |cluster| is_down(cluster, 4));
+            cluster.pass(SECOND / 5);
+            assert_eq!([3, 5, 7].map(|by| is_down(&cluster, by)), [true; 3]);
+        }
+    });
 }
 
 /// The voters may contact other datacenters only once their votes have taken the gateway down.

@@ -98,6 +98,7 @@ mod swarm;
 mod sweep;
 mod sync_under_writes;
 mod tolerance;
+mod topologies;
 
 use conformance::scenario::{Clock, Figure, Gauges, Outcome, Scenario, Setup};
 use conformance::testkit::{Cluster, SECOND};

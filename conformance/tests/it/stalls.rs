@@ -10,22 +10,27 @@ use gossip_core::split::{Advice, Split, Strategy};
 use gossip_core::{Config, Event, Instant, SecretKey, Status};
 
 use super::tolerance::detection;
+use super::topologies::Routes;
 
-/// Clusters of several shapes, plain and encrypted, at different times between two heartbeats.
+/// Clusters of several shapes, plain and encrypted, at different times between two heartbeats. The
+/// shape `[5, 5]` has gateways, with and without a firewall.
 fn clusters(config: &Config) -> impl Iterator<Item = (String, Cluster)> {
     let shapes: [&[usize]; 7] = [&[3], &[4], &[10], &[30], &[2, 1], &[6, 6], &[5, 5]];
     let runs = shapes.into_iter().cycle().zip(0..28_u32);
-    runs.map(|(sites, seed)| {
+    let open = runs.map(|(sites, seed)| (sites, seed, Routes::Open));
+    let firewalled = (28..32).map(|seed| (&[5, 5][..], seed, Routes::Firewall));
+    open.chain(firewalled).map(|(sites, seed, routes)| {
+        let gateways: &[usize] = if sites == [5, 5] { &[0, 1, 2, 3] } else { &[] };
         let keys = Vec::from_iter((seed % 2 == 1).then(|| SecretKey::new([7; 32])));
         let options = Cluster::of(sites.iter().sum())
             .config(|it| it.clone_from(config))
             .config(|it| it.keys.clone_from(&keys))
             .seeds([0, 1])
             .datacenters(sites)
-            .each(|number, it| it.bridge = sites == [5, 5] && number < 4)
             .seed(seed.into())
             .warm_up(config.interval * 70);
-        (format!("{sites:?}, seed {seed}"), options.form())
+        let cluster = routes.with_gateways(options, gateways).form();
+        (format!("{sites:?}, {routes:?}, seed {seed}"), cluster)
     })
 }
 
@@ -56,13 +61,15 @@ fn a_stall_of_up_to_six_seconds_marks_no_member_down() {
 #[test]
 #[ignore = "long"]
 fn a_node_whose_only_neighbour_is_its_bridge_outlasts_a_stall() {
-    for seed in 0..10 {
-        let options = Cluster::of(4).datacenters(&[2, 2]).seeds([0, 1]).seed(seed);
-        let mut cluster = options.each(|number, it| it.bridge = number < 2).form();
-        stall(&mut cluster, 6 * SECOND);
-        cluster.pass(20 * SECOND);
-        assert_eq!(cluster.downs(), BTreeSet::new(), "seed {seed}");
-    }
+    Routes::each(|routes| {
+        for seed in 0..10 {
+            let options = Cluster::of(4).datacenters(&[2, 2]).seeds([0, 1]).seed(seed);
+            let mut cluster = routes.with_gateways(options, &[0, 1]).form();
+            stall(&mut cluster, 6 * SECOND);
+            cluster.pass(20 * SECOND);
+            assert_eq!(cluster.downs(), BTreeSet::new(), "seed {seed}");
+        }
+    });
 }
 
 #[test]
