@@ -235,14 +235,15 @@ impl Probes {
         }
     }
 
-    /// Discards the probe of a member's previous generation.
-    pub(super) fn restarted(&mut self, id: NodeId) {
+    /// Discards a probe that no longer applies, for example to a member's new generation.
+    pub(super) fn discard(&mut self, id: NodeId) {
         self.remove(id);
     }
 
-    /// Discards the probes of some members, finished or not. Inferred silences stay.
-    pub(super) fn discard(&mut self, of: impl Fn(NodeId) -> bool) {
-        self.0.retain(|(id, probe)| probe.is_inferred() || !of(*id));
+    /// The members that are being probed, or did not answer a full probe.
+    pub(super) fn probed(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let probed = self.0.iter().filter(|(_, probe)| !probe.is_inferred());
+        probed.map(|(id, _)| *id)
     }
 
     /// Discards all that is known or inferred about some members.

@@ -178,7 +178,7 @@ impl Failure {
         if id == env.own_id
             || is_clear
             || self.is_verdict_withheld(id)
-            || !members.table.reaches(env.own_id, id)
+            || !self.evidence(env, members).may_probe(id)
         {
             return;
         }

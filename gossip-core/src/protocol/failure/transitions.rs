@@ -78,6 +78,7 @@ impl Failure {
         if env.now < self.next_verdicts {
             return Some(self.next_verdicts);
         }
+        self.discard_probes(env, members, effects);
         let verdicts = self.evidence(env, members).verdicts();
         debug_assert!(
             verdicts.is_sorted_by(|(one, _), (next, _)| one < next),
@@ -279,10 +280,7 @@ impl Failure {
                 if members.table.reaches(env.own_id, down) {
                     self.probing.probes.start_again(down, env.now);
                 } else {
-                    // It was marked down on the bridges' votes, which no longer show its datacenter
-                    // as unreachable.
-                    self.probing.probes.refuted(down);
-                    self.reconsider(effects, down);
+                    self.end_silence(env, members, effects, down);
                 }
             }
             probe_at_once(env, effects);

@@ -155,6 +155,9 @@ impl Departure {
 pub(crate) const PEERS_PER_REQUEST: usize = 3;
 
 /// Samples the eligible members that stay and that this node may contact. O(members).
+///
+/// A bridge fills the sample with members to which it has no route, because no firewall need be in
+/// the way.
 #[cfg(any(feature = "map", feature = "broadcast-channel"))]
 pub(crate) fn sample_staying(
     env: &Env,
@@ -164,11 +167,18 @@ pub(crate) fn sample_staying(
     count: usize,
     is_eligible: impl Fn(&Record) -> bool,
 ) -> smallvec::SmallVec<[NodeId; 16]> {
+    use crate::model::membership::peers::sample;
+    use alloc::vec::Vec;
+
     let (table, own) = (&members.table, env.own_id);
     let overlay = table.overlay(audience);
     let eligible = table.iter().filter(|it| it.is_staying() && is_eligible(it));
-    let ids = eligible.map(Record::id);
-    let ids: alloc::vec::Vec<_> =
-        (ids.filter(|id| *id != own && overlay.reaches(own, *id))).collect();
-    crate::model::membership::peers::sample(&ids, own, count, &mut effects.rng)
+    let (routed, others): (Vec<_>, Vec<_>) =
+        (eligible.map(Record::id)).partition(|id| overlay.reaches(own, *id));
+    let mut chosen = sample(&routed, own, count, &mut effects.rng);
+    if overlay.may_cross(own) {
+        let missing = count.saturating_sub(chosen.len());
+        chosen.extend(sample(&others, own, missing, &mut effects.rng));
+    }
+    chosen
 }
