@@ -111,10 +111,14 @@ impl Failure {
             if ready.len() >= max {
                 return ControlFlow::Break(());
             }
-            let is_unvouched = || may_lack_votes(env, members, &evidence, record);
+            // Without a route to the member, a fresh entry is the best evidence that there can be.
+            let is_proven =
+                || !members.table.reaches(env.own_id, record.id()) && is_fresh(env, record);
             let doubts = || {
                 may_have_evidence
-                    && (evidence.has_evidence_against(record, settled) || is_unvouched())
+                    && (evidence.is_contested(record.id())
+                        || !is_proven() && evidence.is_unvouched(record, settled)
+                        || may_lack_votes(env, members, &evidence, record))
             };
             match self
                 .up_reports
@@ -257,7 +261,7 @@ mod tests {
                 failure.evidence(&context.env, &context.members),
                 context.members.table.get(member).unwrap(),
             );
-            let is_unvouched = evidence.has_evidence_against(
+            let is_unvouched = evidence.is_unvouched(
                 record,
                 settled_start(&context.env, &context.members, &context.clocks),
             );

@@ -141,7 +141,9 @@ impl UpReports {
         }
         let waited = env.now - record.since();
         let may_wait = waited < env.intervals(DOUBT_INTERVALS).max(MIN_DOUBT_TIME);
-        if record.is_doubted() || has_evidence_against() {
+        // A doubted member must respond itself, which it cannot once its route has ended.
+        let must_respond = record.is_doubted() && members.table.reaches(env.own_id, record.id());
+        if must_respond || has_evidence_against() {
             return match may_wait {
                 true => ReportAction::SendProbe,
                 false => ReportAction::Report,

@@ -382,7 +382,8 @@ impl Evidence<'_> {
         };
         for vote in held.iter().filter(is_of_other) {
             if self.table.datacenter_of(vote.observer) != record.datacenter_id() {
-                tally.remote_votes = tally.remote_votes.saturating_add(1);
+                let has_route = self.table.reaches(vote.observer, subject);
+                tally.remote_votes = tally.remote_votes.saturating_add(has_route.into());
             } else if record.state() == MemberState::Live {
                 tally.non_observer_votes = tally.non_observer_votes.saturating_add(1);
             }
@@ -483,14 +484,11 @@ impl Evidence<'_> {
     /// Whether an observer that this node cannot probe is probably dead (rule D8a). A vote from its
     /// own datacenter has long been unrefuted, or a local bridge confirms that vote.
     fn is_remote_and_unrefuted(&self, observer: NodeId) -> bool {
-        let is_voted_against_by = |time| {
-            (self.votes.valid_against(self.table.get(observer), time))
-                .any(|vote| self.table.share_datacenter(vote.observer, observer))
-        };
         self.table.datacenters().len() > 1
             && !self.table.reaches(self.own, observer)
-            && (is_voted_against_by(self.unrefuted_before)
-                || is_voted_against_by(self.now) && self.is_silent_to_own_bridges(observer))
+            && (self.has_vote_from_there(observer, self.unrefuted_before)
+                || self.has_vote_from_there(observer, self.now)
+                    && self.is_silent_to_own_bridges(observer))
     }
 
     /// Whether more members have died in this member's datacenter than a survivor can vote against.
@@ -500,9 +498,8 @@ impl Evidence<'_> {
         self.votes.saturated().iter().any(is_live_there)
     }
 
-    /// Returns how many votes from bridges (the members that link this datacenter to others) take
-    /// down a remote member that this node cannot probe: two, since one bridge may be degraded, or
-    /// one if there is only one. `None` if this node can probe.
+    /// Returns how many votes from bridges take down a remote member that this node cannot probe:
+    /// two, since one bridge may be degraded, or one if there is only one. `None` if it can probe.
     fn votes_that_decide(&self) -> Option<usize> {
         let datacenter = self.table.datacenter_of(self.own);
         let bridges = self.table.datacenters().bridges_of(datacenter).len();
@@ -520,16 +517,18 @@ impl Evidence<'_> {
         find(self.observations, id)
     }
 
-    /// Whether there is evidence against a member that this node knows only indirectly (rule N4a):
+    /// Whether this node finds a member silent, or there is a vote against it, even a delayed one.
+    pub(super) fn is_contested(&self, id: NodeId) -> bool {
+        self.finds_silent(id) || self.is_voted_against(id)
+    }
+
+    /// Whether a member that this node knows only indirectly could be dead without a vote (rule N4a):
     ///
-    /// - this node finds it silent;
-    /// - there is a vote against it, even one that has not taken effect;
     /// - no observer is left to vouch for it; or
     /// - it is in another datacenter with a down member or a vote against a bridge, and this node
     ///   hears no bridge there that started before `settled`. Newer ones have not had time to vote.
-    pub(super) fn has_evidence_against(&self, member: &Record, settled: UnixTime) -> bool {
-        let is_contested = self.finds_silent(member.id()) || self.is_voted_against(member.id());
-        if is_contested || self.tally_alone(member.id()).vouching == 0 {
+    pub(super) fn is_unvouched(&self, member: &Record, settled: UnixTime) -> bool {
+        if self.tally_alone(member.id()).vouching == 0 {
             return true;
         }
         let datacenters = self.table.datacenters();
@@ -583,14 +582,13 @@ impl Evidence<'_> {
         })
     }
 
-    /// Returns whom to probe to learn whether a member is alive: the member itself if it is local
-    /// or has a vote against it, and, if it is remote, the members that link its datacenter to
-    /// others.
+    /// Returns whom to probe to learn whether a member is alive: the member itself if it is local,
+    /// doubted or voted against, and, if it is remote, the bridges of its datacenter.
     pub(super) fn probe_targets(&self, member: &Record) -> impl Iterator<Item = NodeId> + '_ {
         let is_local = member.datacenter_id() == self.table.datacenter_of(self.own);
         let bridges = self.table.datacenters().bridges_of(member.datacenter_id());
         let bridges = if is_local { &[] } else { bridges };
-        let itself = is_local || self.is_voted_against(member.id());
+        let itself = is_local || member.is_doubted() || self.is_voted_against(member.id());
         bridges.iter().copied().chain(itself.then_some(member.id()))
     }
 
