@@ -173,6 +173,11 @@ impl Datacenters {
         named.live().is_empty() || named.contains(Liveness::Live, id)
     }
 
+    /// Whether configured bridges may leave two members without a route between them.
+    pub(crate) fn has_gateways(&self) -> bool {
+        self.all.len() > 1 && self.all.iter().any(|it| !it.named.is_empty())
+    }
+
     /// The configured bridges of a datacenter that are down.
     pub(crate) fn down_configured_bridges(&self, datacenter: DatacenterId) -> &[NodeId] {
         self.get(datacenter).map_or(&[], |here| here.named.down())

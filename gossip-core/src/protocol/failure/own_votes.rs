@@ -13,6 +13,7 @@ use core::time::Duration;
 
 use super::machine::Failure;
 use super::observation::silent;
+use super::timing::{RENEWAL_INTERVALS, UNREFUTED_INTERVALS};
 use super::votes::LATE_VOTE_INTERVALS;
 use crate::base::compact::ShortList;
 use crate::base::identity::NodeId;
@@ -224,7 +225,7 @@ impl Failure {
             return against_own;
         }
         let (now, max) = (env.now, max_votes(env));
-        let counts_from = counts_from(env, members, author);
+        let counts_from = counts_from(env, members, author, old);
         let (old, votes) = (decode_votes(old), decode_votes(new));
         let withdrawn = self
             .votes
@@ -275,7 +276,7 @@ impl Failure {
 
 /// Creates a vote against a member, tied to the generation and latest version of its log as known
 /// now.
-pub(super) fn vote_against(env: &Env, subject: &Record) -> PublishedVote {
+fn vote_against(env: &Env, subject: &Record) -> PublishedVote {
     PublishedVote {
         subject: subject.id(),
         generation: subject.log().generation(),
@@ -293,13 +294,15 @@ fn is_long_down(env: &Env, members: &Members, vote: &PublishedVote) -> bool {
 }
 
 /// Returns a function that gives the time at which an arriving vote takes effect (rule F20). A late
-/// vote is delayed by an interval, so that its refutation can arrive first. A vote against a member
-/// that was never reported to the application takes effect immediately, since there is no event to
-/// retract.
+/// vote is delayed by an interval, so that its refutation can arrive first. The renewal of one of the
+/// `old` votes waits for longer, because that refutation may have to travel through another
+/// datacenter. A vote against a member that was never reported to the application takes effect
+/// immediately, since there is no event to retract.
 fn counts_from<'a>(
     env: &'a Env,
     members: &'a Members,
     author: NodeId,
+    old: &'a [u8],
 ) -> impl Fn(&PublishedVote) -> Instant + use<'a> {
     let record = members.table.get(author);
     debug_assert!(record.is_some(), "votes of a member that is unknown");
@@ -313,7 +316,10 @@ fn counts_from<'a>(
         let voted_at = generation_start.as_millis().saturating_add(vote.age);
         let subject = members.table.get(vote.subject);
         let is_known = subject.is_some_and(|subject| subject.reported() != Reported::Never);
-        if is_known && wall.saturating_sub(voted_at) > late {
+        let is_original = |it: PublishedVote| it.subject == vote.subject && it.age == vote.age;
+        if is_known && decode_votes(old).any(is_original) {
+            env.in_intervals(UNREFUTED_INTERVALS - RENEWAL_INTERVALS)
+        } else if is_known && wall.saturating_sub(voted_at) > late {
             delayed
         } else {
             now

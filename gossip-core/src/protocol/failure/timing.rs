@@ -11,6 +11,10 @@ pub(super) const FIRST_VOTE_INTERVALS: u32 = 12;
 /// The age from which an unrefuted vote shows that no observer hears its subject (rule F22).
 pub(super) const UNREFUTED_INTERVALS: u32 = 12;
 
+/// The time for which a vote is void before its author renews it (rule F16). By then it is late
+/// (rule F20) even for a release that does not recognise a renewal.
+pub(super) const RENEWAL_INTERVALS: u32 = 3;
+
 /// The time after a message for which its sender counts as recently heard.
 pub(super) const HEARD_INTERVALS: u32 = 3;
 

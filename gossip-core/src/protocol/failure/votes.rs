@@ -86,14 +86,16 @@ const _: () = assert!(
     "the memory that a datagram may claim includes the votes in it"
 );
 
-/// The progress of the renewal of one of this node's votes (rule F16).
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Renewal {
-    /// The vote has been void, and its subject down, since this time. Later entries do not restart
-    /// the wait, so that all observers renew together.
-    WaitingSince(Instant),
-    /// This vote replaces the void one.
-    Cast(PublishedVote),
+/// The renewal of one of this node's votes (rule F16).
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Renewal {
+    /// Since when the vote has been void, and its subject down. Later entries do not restart the
+    /// wait, so that all observers renew together.
+    pub(super) void_since: Option<Instant>,
+    /// The age of the subject's generation at the first renewal, in milliseconds.
+    pub(super) first_age: Option<u64>,
+    /// The frontier of the renewed vote.
+    pub(super) frontier: u64,
 }
 
 /// The published votes of this node and others. A vote states that its author cannot hear some
