@@ -93,18 +93,12 @@ fn a_crash_is_detected_although_most_observers_never_heard_the_member() {
 /// Two datacenters, each with two gateways that are configured as bridges. Only the gateways reach
 /// the other datacenter.
 fn with_gateways(nodes: usize) -> Cluster {
-    let sizes = [nodes / 2, nodes / 2];
-    let options = Cluster::of(nodes).datacenters(&sizes);
-    let mut cluster = options
-        .each(|number, config| config.bridge = number < 4)
-        .form();
-    for from in 4..nodes {
-        let remote = (0..nodes).filter(|to| to % 2 != from % 2);
-        let remote = hosts(remote);
-        cluster.disturb(Scope::Between(hosts([from]), remote.clone()), Effect::Cut);
-        cluster.disturb(Scope::Between(remote, hosts([from])), Effect::Cut);
-    }
-    cluster
+    let options = Cluster::of(nodes).datacenters(&[nodes / 2, nodes / 2]);
+    options.gateways(0..4).form()
+}
+
+fn is_all_up(cluster: &Cluster) -> bool {
+    cluster.show(|_, _| Status::Up).is_ok()
 }
 
 #[test]
@@ -114,7 +108,7 @@ fn gateways_configured_as_bridges_connect_the_datacenters() {
     cluster.take_events();
     cluster.pass(120 * SECOND);
     let all: Vec<usize> = cluster.numbers().collect();
-    assert!(cluster.is_whole(&all));
+    assert!(is_all_up(&cluster));
     assert_eq!(cluster.take_events(), []);
     // The bridges forward the writes of nodes that cannot reach the other datacenter.
     for writer in [9, 12] {
@@ -148,12 +142,8 @@ fn no_member_stays_down_after_an_outage_of_all_local_gateways() {
         cluster.start(gateway);
     }
     cluster.pass(60 * SECOND);
-    // A gateway goes on suspecting remote members that it has observed and cannot reach (F16).
-    for by in cluster.numbers() {
-        let shown: Vec<_> = (0..12).filter_map(|n| cluster.status(by, n)).collect();
-        let is_whole = shown.len() == 12 && !shown.contains(&Status::Down);
-        assert!(is_whole, "n{by}: {shown:?}");
-    }
+    assert_eq!(cluster.show(|_, _| Status::Up), Ok(()));
+    cluster.assert_converged();
 }
 
 /// Other nodes cannot probe remote members, so they rely on their bridges and wait until no vote is
@@ -171,10 +161,8 @@ fn nodes_behind_bridges_learn_that_a_datacenter_is_down_and_up_again() {
     cluster.take_events();
     cluster.pass(100 * SECOND);
     assert_eq!(cluster.take_events(), [], "steady");
-    // This also restores the links between the other nodes, which do not use them.
     cluster.heal();
-    let all: Vec<usize> = cluster.numbers().collect();
-    cluster.until(14 * SECOND, |cluster| cluster.is_whole(&all));
+    cluster.until(14 * SECOND, is_all_up);
 }
 
 #[test]

@@ -42,6 +42,7 @@ mod fleet;
 mod floods;
 mod folding;
 mod freshness;
+mod gateways;
 mod identity;
 mod imports;
 mod invariants;

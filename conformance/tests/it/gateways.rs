@@ -1,0 +1,186 @@
+//! Outages in datacenters of which only the gateways reach each other. The firewall stays.
+//!
+//! With two datacenters, the even nodes are in the first, and nodes 0 to 3 are the gateways.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+
+use conformance::testkit::{Cluster, MINUTE, Options, SECOND};
+use gossip_core::Status;
+
+use super::topologies::Routes;
+
+/// The time after an outage within which all views must be right.
+const RECOVERY_TIME: Duration = Duration::from_secs(30);
+
+fn two_sites(size: usize) -> Options {
+    let options = Cluster::of(2 * size).datacenters(&[size, size]);
+    options.gateways(0..4)
+}
+
+/// The nodes that have a wrong view, and the members that they misjudge, by the status shown.
+fn wrong_views(cluster: &Cluster, dead: &[usize]) -> Vec<String> {
+    let mut wrong: BTreeMap<String, [BTreeSet<usize>; 2]> = BTreeMap::new();
+    for by in cluster.numbers().filter(|it| !dead.contains(it)) {
+        for of in cluster.numbers() {
+            let (fate, expected) = if dead.contains(&of) {
+                ("dead", Status::Down)
+            } else {
+                ("live", Status::Up)
+            };
+            let shown = cluster.status(by, of);
+            if shown != Some(expected) {
+                let [viewers, members] = wrong.entry(format!("{fate} as {shown:?}")).or_default();
+                viewers.insert(by);
+                members.insert(of);
+            }
+        }
+    }
+    let lines = wrong
+        .iter()
+        .map(|(what, [by, of])| format!("{by:?} show {of:?} {what}"));
+    lines.collect()
+}
+
+/// Checks that all views become right in time, and then stay so for a minute.
+fn recover(cluster: &mut Cluster, dead: &[usize]) -> Result<(), String> {
+    cluster.pass(RECOVERY_TIME);
+    cluster.take_events();
+    for seconds in 0..60 {
+        let wrong = wrong_views(cluster, dead);
+        if !wrong.is_empty() {
+            let after = RECOVERY_TIME + seconds * SECOND;
+            cluster.pass(MINUTE);
+            let later = wrong_views(cluster, dead);
+            return Err(format!(
+                "after {after:?}: {wrong:?}; a minute later: {later:?}"
+            ));
+        }
+        cluster.pass(SECOND);
+    }
+    assert_eq!(cluster.downs(), BTreeSet::new());
+    cluster.assert_converged();
+    Ok(())
+}
+
+/// Runs all cases, and lists those that fail.
+#[track_caller]
+fn assert_all<T: Copy + core::fmt::Debug>(
+    cases: impl IntoIterator<Item = T>,
+    run: impl Fn(T) -> Result<(), String>,
+) {
+    let run = |case| run(case).err().map(|error| format!("{case:?}: {error}"));
+    let failed: Vec<String> = cases.into_iter().filter_map(run).collect();
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
+}
+
+#[test]
+#[ignore = "long"]
+fn all_members_are_up_again_after_a_wan_outage() {
+    let cases = [(3, 10), (6, 6), (6, 10), (6, 45), (20, 10)];
+    assert_all(cases, |(size, seconds)| {
+        let mut cluster = two_sites(size).form();
+        cluster.cut_off((0..2 * size).step_by(2));
+        // A member that writes to its log refutes the votes against it. The others do not.
+        cluster.set(5, "key", "value");
+        cluster.pass(seconds * SECOND);
+        cluster.heal();
+        recover(&mut cluster, &[])
+    });
+}
+
+#[test]
+#[ignore = "long"]
+fn all_members_are_up_again_after_a_wan_outage_of_one_site_in_three_over_streams() {
+    let options = Cluster::of(15).datacenters(&[5, 5, 5]).gateways(0..6);
+    let mut cluster = options.streams().form();
+    cluster.cut_off((0..15).step_by(3));
+    cluster.pass(20 * SECOND);
+    cluster.heal();
+    assert_eq!(recover(&mut cluster, &[]), Ok(()));
+}
+
+/// Each rack keeps a gateway. Its members vote against those of the other rack, which refute the
+/// votes through the first datacenter.
+#[test]
+#[ignore = "long"]
+fn a_failed_switch_between_racks_causes_no_late_verdict_in_another_datacenter() {
+    let racks: [&[usize]; 4] = [&[1, 5], &[1, 7], &[1, 9], &[1, 5, 9]];
+    let cases = [Routes::Open, Routes::Firewall].map(|routes| racks.map(|rack| (routes, rack)));
+    assert_all(cases.concat(), |(routes, rack)| {
+        let options = Cluster::of(10).datacenters(&[5, 5]);
+        let mut cluster = routes.with_gateways(options, &[0, 1, 2, 3]).form();
+        for other in (1..10).step_by(2).filter(|it| !rack.contains(it)) {
+            rack.iter().for_each(|one| cluster.break_link(*one, other));
+        }
+        cluster.pass(8 * SECOND);
+        cluster.take_events();
+        cluster.pass(60 * SECOND);
+        let mut late = cluster.downs();
+        late.retain(|(by, _)| by % 2 == 0);
+        if !late.is_empty() {
+            return Err(format!("late down events {late:?}"));
+        }
+        cluster.heal();
+        recover(&mut cluster, &[])
+    });
+}
+
+/// While it hears no gateway, the member acts as a bridge, and observes remote members to which it
+/// has no route.
+#[test]
+#[ignore = "long"]
+fn a_member_that_was_offline_sees_the_other_datacenter_up_again() {
+    assert_all(3..=8, |size| {
+        let mut cluster = two_sites(size).form();
+        cluster.isolate([2 * size - 1]);
+        cluster.pass(20 * SECOND);
+        cluster.heal();
+        recover(&mut cluster, &[])
+    });
+}
+
+#[test]
+#[ignore = "long"]
+fn all_members_are_up_again_after_both_gateways_of_a_datacenter_reboot() {
+    assert_all(3..=8, |size| {
+        let mut cluster = two_sites(size).form();
+        cluster.crash(1);
+        cluster.crash(3);
+        cluster.pass(12 * SECOND);
+        cluster.start(1);
+        cluster.start(3);
+        recover(&mut cluster, &[])
+    });
+}
+
+/// Two members are cut off with the one that dies, and the second holds a later entry of it than
+/// the first. They return one after the other, and each entry voids the votes cast until then.
+#[test]
+#[ignore = "long"]
+fn a_member_that_died_during_a_partition_is_down_although_its_last_entries_arrive_in_batches() {
+    let members = [[5, 6, 7], [5, 8, 9], [9, 10, 11], [1, 12, 13]];
+    // The second member returns before or after the renewal of the void votes (rule F16).
+    let cases = [5, 20, 60].map(|gap| members.map(|it| (it, gap)));
+    assert_all(cases.concat(), |([dying, first, second], gap)| {
+        let options = Cluster::of(16).datacenters(&[3, 13]);
+        let mut cluster = options.gateways(0..4).form();
+        cluster.cut_off([dying, first, second]);
+        cluster.pass(20 * SECOND);
+        for (holder, name) in [(first, "earlier"), (second, "later")] {
+            cluster.set(dying, name, "entry");
+            cluster.until(60 * SECOND, |it| {
+                it.attribute(holder, dying, name).is_some()
+            });
+            cluster.isolate([holder]);
+        }
+        cluster.crash(dying);
+        cluster.pass(20 * SECOND);
+        cluster.heal();
+        cluster.isolate([second]);
+        cluster.pass(gap * SECOND);
+        assert_eq!(cluster.attribute(4, dying, "later"), None);
+        cluster.heal();
+        recover(&mut cluster, &[dying])
+    });
+}
