@@ -31,7 +31,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        flags: ["", --encrypt, --fleet, --fleet --encrypt, --steady --encrypt]
+        flags: ["", --encrypt, --topologies, --fleet, --fleet --encrypt, --steady --encrypt]
     steps:
       - uses: actions/checkout@v7
         with:

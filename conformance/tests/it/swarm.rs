@@ -155,6 +155,14 @@ fn invariants_hold_with_extreme_settings_full_maps_and_wrong_clocks() {
     assert_all_pass(seeds(&TRIALS).into_iter().map(Trial::draw_on_plain_network));
 }
 
+/// Replay one with `simulate swarm --topologies --seeds 1 --seed N`. Seeds from 60,000 on draw every
+/// dimension of a trial.
+#[test]
+#[ignore = "long"]
+fn invariants_hold_in_the_topologies_of_the_manual() {
+    assert_all_pass((60_000..60_030).map(Trial::draw_with_topology));
+}
+
 #[cfg(feature = "encryption")]
 #[test]
 #[ignore = "long"]
