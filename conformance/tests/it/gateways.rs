@@ -154,6 +154,17 @@ fn all_members_are_up_again_after_both_gateways_of_a_datacenter_reboot() {
     });
 }
 
+/// No observer vouches for the gateway, and the nodes behind the other gateways cannot probe it.
+#[test]
+#[ignore = "long"]
+fn a_gateway_that_returns_alone_to_a_dead_datacenter_is_up_behind_other_gateways() {
+    let mut cluster = two_sites(5).form();
+    (1..10).step_by(2).for_each(|number| cluster.crash(number));
+    cluster.pass(40 * SECOND);
+    cluster.start(1);
+    assert_eq!(recover(&mut cluster, &[3, 5, 7, 9]), Ok(()));
+}
+
 /// Two members are cut off with the one that dies, and the second holds a later entry of it than
 /// the first. They return one after the other, and each entry voids the votes cast until then.
 #[test]
