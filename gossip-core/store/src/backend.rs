@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use redb::{BackendError, Error, StorageBackend};
 
 use crate::medium::Medium;
-use crate::size::{PAGE_SIZE, to_u64, to_usize};
+use crate::size::{PAGE_SIZE, REGION_HEADER_PAGES, to_u64, to_usize};
 
 /// redb's header begins with this.
 const HEADER_MAGIC: &[u8] = b"redb";
@@ -119,14 +119,6 @@ impl Shared {
             return Ok(());
         }
         let mut state = self.state();
-        // Only clean pages can be evicted. A failure leaves them in doubt, which the rest handles.
-        if let Err(error) = self.inner.sync_data() {
-            state.sync_error = Some(error.to_string());
-        }
-        // Evicting needs no space, but is only advice. The comparison finds the pages that remain.
-        if let Some(medium) = &self.medium {
-            medium.evict();
-        }
         for start in (0..len).step_by(to_usize(COMPARED_PAGES * PAGE_SIZE)) {
             let end = len.min(start + COMPARED_PAGES * PAGE_SIZE);
             let stored = self
@@ -142,6 +134,11 @@ impl Shared {
             }
         }
         self.inner.sync_data()?;
+        // Some file systems serve a direct read from the cache, which hides a difference. This must
+        // come last, because an earlier release may have built on pages that only the cache holds.
+        if let Some(medium) = &self.medium {
+            medium.evict();
+        }
         Ok(())
     }
 
@@ -187,13 +184,25 @@ impl Shared {
         let result = verify();
         let mut state = self.state();
         let unreadable = std::mem::take(&mut state.unreadable);
-        if result.is_ok() || unreadable.is_empty() {
+        if unreadable.is_empty() {
             return result;
         }
+        let error = match result {
+            Ok(verified) => {
+                drop(state);
+                // The tree does not need these pages, but a backup has to read them.
+                for page in unreadable.range(REGION_HEADER_PAGES + 1..) {
+                    self.write(page * PAGE_SIZE, &[0; to_usize(PAGE_SIZE)])?;
+                }
+                return Ok(verified);
+            }
+            Err(error @ Error::Io(_)) => error,
+            Err(_) => io::Error::other("a part of the file cannot be read").into(),
+        };
         // The next attempt reads them again.
         state.unsynced.extend(unreadable);
         state.needs_repair = true;
-        Err(io::Error::other("a part of the file cannot be read").into())
+        Err(error)
     }
 
     fn write_receipt(&self) -> Result<(), BackendError> {
@@ -244,9 +253,10 @@ impl StorageBackend for Shared {
     fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let mut state = self.writable()?;
         self.inner.write(offset, data)?;
-        state
-            .unsynced
-            .extend(page_numbers(offset..offset + to_u64(data.len())));
+        for page in page_numbers(offset..offset + to_u64(data.len())) {
+            state.unsynced.insert(page);
+            state.unreadable.remove(&page);
+        }
         Ok(())
     }
 }

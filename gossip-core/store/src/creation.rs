@@ -9,7 +9,7 @@ use redb::backends::InMemoryBackend;
 use redb::{BackendError, StorageBackend};
 
 use crate::backend::Shared;
-use crate::size::PAGE_SIZE;
+use crate::size::{PAGE_SIZE, REGION_HEADER_PAGES};
 
 const CREATION_MARKER: &[u8] = b"gossip store: creation in progress\n";
 
@@ -20,10 +20,6 @@ const MARKER_OFFSET: u64 = 1 << 20;
 /// The offsets of the fields "page size" and "region header pages" in redb's file header.
 const PAGE_SIZE_FIELD: u64 = 12;
 const REGION_HEADER_FIELD: u64 = 16;
-/// The value of that field in stores that release 0.2.0 creates. Current redb accepts any value and
-/// writes 0, but release 0.2.0 (redb 2.6) panics when it grows such a file. redb does not use
-/// the pages, so they hold the journal.
-pub(crate) const REGION_HEADER_PAGES: u64 = 130;
 
 /// Whether `REGION_HEADER_PAGES` pages follow the file header, as in every store that a release has
 /// created.

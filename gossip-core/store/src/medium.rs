@@ -25,23 +25,32 @@ impl Medium for File {
     fn read_uncached(&self, bytes: Range<u64>) -> Option<Vec<u8>> {
         use std::os::unix::fs::FileExt;
 
-        use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
+        use rustix::fs::{AtFlags, OFlags, StatxFlags, fcntl_getfl, fcntl_setfl, statx};
 
-        use crate::size::{PAGE_SIZE, to_usize};
+        use crate::size::{PAGE_SIZE, to_u64, to_usize};
 
-        // Direct I/O needs an aligned buffer of whole blocks.
         let (page, len) = (to_usize(PAGE_SIZE), to_usize(bytes.end - bytes.start));
-        let mut buffer = vec![0; len + 2 * page];
+        let whole = len.next_multiple_of(page);
+        let status = statx(self, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN).ok();
+        let step = match status.filter(|it| it.stx_mask & StatxFlags::DIOALIGN.bits() != 0) {
+            Some(status) if status.stx_dio_offset_align == 0 => return None,
+            Some(_) if !is_btrfs(self) => whole,
+            // A longer read may fall back to the cache for all of its remaining pages.
+            _ => page,
+        };
+        // Direct I/O needs an aligned buffer of whole blocks. Filling it maps its memory, without
+        // which btrfs falls back too.
+        let mut buffer = vec![1; whole + page];
         let start = buffer.as_ptr().align_offset(page);
-        let aligned = buffer
-            .get_mut(start..)?
-            .get_mut(..len.next_multiple_of(page))?;
+        let aligned = buffer.get_mut(start..)?.get_mut(..whole)?;
         // The flag also applies to the descriptor's duplicates, which are idle during a repair.
         let flags = fcntl_getfl(self).ok()?;
         fcntl_setfl(self, flags | OFlags::DIRECT).ok()?;
-        let read = self.read_at(aligned, bytes.start);
+        let read = aligned.chunks_mut(step).try_fold(0, |done, part| {
+            Some(done + self.read_at(part, bytes.start + to_u64(done)).ok()?)
+        });
         fcntl_setfl(self, flags).ok()?;
-        aligned.get(..read.ok()?).map(<[u8]>::to_vec)
+        aligned.get(..read?).map(<[u8]>::to_vec)
     }
 
     /// This moves the file's position, which redb does not use.
@@ -59,6 +68,14 @@ impl Medium for File {
         // This is only advice, so a failure is no worse than a success without effect.
         let _ = rustix::fs::fadvise(self, 0, None, rustix::fs::Advice::DontNeed);
     }
+}
+
+/// Also true if the file system is unknown.
+#[cfg(target_os = "linux")]
+fn is_btrfs(file: &File) -> bool {
+    const BTRFS_SUPER_MAGIC: i128 = 0x9123_683e;
+    let magic = rustix::fs::fstatfs(file).map(|it| i128::from(it.f_type) & 0xffff_ffff);
+    magic.ok().is_none_or(|it| it == BTRFS_SUPER_MAGIC)
 }
 
 #[cfg(all(test, target_os = "linux"))]

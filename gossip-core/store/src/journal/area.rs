@@ -9,8 +9,8 @@ use redb::{BackendError, Error, StorageBackend};
 
 use super::frame::{self, Epoch, MAGIC, SECTOR_BYTES};
 use crate::backend::Shared;
-use crate::creation::{self, REGION_HEADER_PAGES};
-use crate::size::{PAGE_SIZE, to_u64, to_usize};
+use crate::creation;
+use crate::size::{PAGE_SIZE, REGION_HEADER_PAGES, to_u64, to_usize};
 
 const PAGE_BYTES: usize = to_usize(PAGE_SIZE);
 pub(crate) const AREA_BYTES: usize = to_usize(AREA_SIZE);

@@ -213,7 +213,9 @@ impl History {
         }
         // Only a writer can recover from that.
         if self.disk.has_unreadable_blocks() {
-            let opened = open_store(&self.disk.after_kill());
+            let restarted = self.disk.after_kill();
+            restarted.set_direct_io(DirectIo::Works);
+            let opened = open_store(&restarted);
             let (mut store, found) = opened.unwrap_or_else(|e| panic!("seed {}: {e}", self.seed));
             self.check(&found);
             commit(&mut store, &put("key", "value")).unwrap();

@@ -2,6 +2,7 @@
 
 use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
+use redb::StorageBackend;
 
 use super::disk::{Device, DirectIo};
 use super::*;
@@ -42,10 +43,27 @@ fn closing_on_a_full_pool_fails_and_loses_nothing() {
     disk.set_device(Device::PoolFull);
     store.close().unwrap_err();
     assert!(after_reboot(&disk) == expected);
+}
 
-    let restarted = disk.after_kill();
-    restarted.set_direct_io(DirectIo::Cached);
-    assert!(open_store(&restarted).unwrap().1 == expected, "still full");
+/// Earlier releases carry on after a failed sync, and leave a file that only the cache holds.
+#[test]
+fn opening_saves_a_store_that_an_earlier_release_has_built_on_lost_pages() {
+    let (disk, mut store) = in_use();
+    store.close().unwrap();
+    let expected = after_reboot(&disk);
+    let mut bytes = disk.bytes();
+    // Such a release writes no receipt.
+    bytes[512..516].fill(0);
+    for direct_io in [DirectIo::Works, DirectIo::Unsupported] {
+        let disk = Disk::with(bytes[..4096].to_vec());
+        disk.set_direct_io(direct_io);
+        disk.write(4096, &bytes[4096..]).unwrap();
+        disk.set_device(Device::Failing);
+        disk.sync_data().unwrap_err();
+        disk.set_device(Device::Healthy);
+        assert!(open_store(&disk).unwrap().1 == expected);
+        assert!(after_reboot(&disk) == expected);
+    }
 }
 
 #[test]
@@ -132,6 +150,7 @@ fn a_store_recovers_without_a_reboot_if_refused_pages_become_unreadable() {
         if restarts {
             disk = disk.after_kill();
             store = open_store(&disk).unwrap().0;
+            assert!(!disk.has_unreadable_blocks(), "a backup would fail");
         }
         commit(&mut store, &batch).unwrap();
         assert_eq!(after_reboot(&disk).len(), 2001);
