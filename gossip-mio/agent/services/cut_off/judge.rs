@@ -1,7 +1,7 @@
 //! Decides, without I/O, what an agent may publish to mirrors, rules and discovery.
 //!
 //! Until the agent has found its cluster, it knows too little, and withholds its view. From then on
-//! it always publishes, and [`Losses`] keeps a partition from emptying a member list.
+//! it always publishes, and [`Losses`] and [`LostSites`] keep a partition from emptying a list.
 
 use std::fmt::{self, Display, Formatter};
 use std::time::{Duration, Instant};
@@ -10,6 +10,7 @@ use gossip_mio::gossip_core::{Member, MemberSnapshot, Node, Readiness, Status};
 use serde::{Deserialize, Serialize};
 
 use super::losses::{Filter, Losses, LostSet};
+use super::sites::LostSites;
 use crate::output::map::is_synced;
 
 /// The gossip intervals in which peers find an agent that has restarted or reconnected.
@@ -27,7 +28,7 @@ pub(crate) enum Doubt {
     Settling,
     /// The agent expects other members, and has met none since it started.
     Unmet,
-    /// A loss left the agent in a minority, and a list has failed open.
+    /// A loss left the agent in a minority or took a datacenter, and a list has failed open.
     Lost,
 }
 
@@ -40,7 +41,7 @@ impl Doubt {
                 "this agent has not found its cluster since it started, so it withholds state from watches, rules or discovery"
             }
             Self::Lost => {
-                "this agent has lost at least half of the members, so a pool or discovery keeps members that are down"
+                "this agent has lost at least half of the members or a datacenter, so a pool or discovery keeps members that are down"
             }
         }
     }
@@ -111,6 +112,7 @@ pub(super) struct Judge {
     /// Whether the operator has declared the absent members gone, and none has appeared since.
     is_confirmed: bool,
     pub(super) losses: Losses,
+    sites: LostSites,
 }
 
 impl Judge {
@@ -122,6 +124,7 @@ impl Judge {
             has_stored_map: false,
             is_confirmed: false,
             losses: Losses::new(interval),
+            sites: LostSites::new(interval),
         }
     }
 
@@ -145,6 +148,7 @@ impl Judge {
         self.phase = Phase::Established;
         self.is_confirmed = true;
         self.losses.clear();
+        self.sites.accept();
     }
 
     pub(super) const fn is_searching(&self) -> bool {
@@ -158,6 +162,7 @@ impl Judge {
     /// Reads the node. The caller completes the facts, and passes them to [`Judge::handle_facts`].
     pub(super) fn sample(&mut self, now: Instant, node: &Node) -> Facts {
         self.losses.observe(now, node);
+        self.sites.observe(now, node);
         let has_log = |one: Member<'_>| {
             one.up_since().is_some() || matches!(one.status(), Status::Leaving | Status::Left)
         };
@@ -183,6 +188,7 @@ impl Judge {
         }
         if self.is_confirmed {
             self.losses.clear();
+            self.sites.accept();
         }
         // The cluster may have returned while this agent was stopped, so its seeds get a chance.
         let is_due = facts.now >= self.started + self.contact_time;
@@ -254,6 +260,11 @@ impl Judge {
         }
     }
 
+    /// Whether a list would keep members that are down if it had none that is up.
+    pub(super) fn would_fail_open(&self, facts: &Facts, filter: &Filter) -> bool {
+        self.losses.fails_open(filter, &[]) || !self.sites.kept(facts.now, filter, &[]).is_empty()
+    }
+
     /// Completes a list of the live members that match a filter, and sorts it by name.
     pub(super) fn members(
         &self,
@@ -270,6 +281,9 @@ impl Judge {
         if is_open {
             members.extend(self.losses.kept(filter).cloned());
         }
+        let remote = self.sites.kept(facts.now, filter, &live);
+        let has_failed_open = live.is_empty() && (is_open || !remote.is_empty());
+        members.extend(remote);
         members.extend(self.losses.undecided().filter(|it| filter(it)).cloned());
         // The sort is stable, so the live copy of a member that has returned comes first.
         members.sort_by(|a, b| a.name.cmp(&b.name));
@@ -281,7 +295,6 @@ impl Judge {
         if members.is_empty() && (may_meet_peer || may_come_up) {
             return Err(Doubt::Settling);
         }
-        let has_failed_open = is_open && live.is_empty();
         Ok(List {
             members,
             has_failed_open,

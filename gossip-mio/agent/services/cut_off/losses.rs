@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
 const LOSS_GAP_INTERVALS: u32 = 15;
 
 /// How long the other members of a loss may take to return after the first, in gossip intervals.
-const RETURN_INTERVALS: u32 = 3;
+pub(super) const RETURN_INTERVALS: u32 = 3;
 
 /// The number of later members that a minority records, as survivors and as lost.
 const MAX_NEWCOMERS: usize = 256;
@@ -99,12 +99,12 @@ impl Lost {
     }
 }
 
-fn is_up(member: &Member<'_>) -> bool {
+pub(super) fn is_up(member: &Member<'_>) -> bool {
     matches!(member.status(), Status::Up | Status::Suspect)
 }
 
 /// Whether a member is down, and had not begun to leave.
-fn has_failed(member: &Member<'_>) -> bool {
+pub(super) fn has_failed(member: &Member<'_>) -> bool {
     member.status() == Status::Down && member.up_since().is_some()
 }
 

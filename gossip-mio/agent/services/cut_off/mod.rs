@@ -7,6 +7,7 @@
 mod histories;
 mod judge;
 mod losses;
+mod sites;
 
 use std::fmt::{self, Debug, Formatter};
 use std::path::PathBuf;
@@ -134,11 +135,11 @@ impl CutOff {
 
     /// Why a consumer does not get the agent's plain view, if that may need an operator.
     pub(crate) fn notice(&self) -> Option<Doubt> {
-        let (mut state, _) = self.observe();
+        let (mut state, facts) = self.observe();
         let is_current = match state.affected.as_ref()? {
             Affected::Unmet => state.judge.is_unmet(),
             Affected::Lost(filter) => {
-                let is_open = state.judge.losses.fails_open(&**filter, &[]);
+                let is_open = state.judge.would_fail_open(&facts, &**filter);
                 is_open && !self.has_live_member(&**filter)
             }
         };
