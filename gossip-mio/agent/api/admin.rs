@@ -173,6 +173,9 @@ pub(crate) struct Forgotten {
     pub(crate) name: Option<Name>,
     /// The agents that did not confirm.
     pub(crate) kept_by: BTreeSet<String>,
+    /// The members to which this agent has no route. The removal reaches them by gossip.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) behind_bridges: BTreeSet<String>,
 }
 
 /// The response of `POST /v1/forget_down`.
@@ -181,6 +184,9 @@ pub(crate) struct Forgotten {
 pub(crate) struct AllForgotten {
     pub(crate) names: Vec<Name>,
     pub(crate) kept_by: BTreeSet<String>,
+    /// The members to which this agent has no route. The removal reaches them by gossip.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) behind_bridges: BTreeSet<String>,
 }
 
 /// The body of `POST /v1/seeds`.

@@ -15,6 +15,7 @@ use crate::client::options::ClientOptions;
 use crate::http::message::HTTP_TIMEOUT;
 use crate::output::printable::plain;
 use crate::output::report::print_diagnostic;
+use crate::services::silence::SilenceCause;
 
 type Bytes = gossip_core::Value;
 
@@ -229,17 +230,27 @@ impl Leave {
 impl Forget {
     pub(super) fn run(self) -> Result<(), Failure> {
         let link = self.client.link()?;
-        let (json, names, kept) = match &self.name {
+        let (json, names, kept, remote) = match &self.name {
             None => {
                 let answer = link.post_as::<AllForgotten>("/v1/forget_down", &Empty {})?;
-                (answer.json, answer.value.names, answer.value.kept_by)
+                (
+                    answer.json,
+                    answer.value.names,
+                    answer.value.kept_by,
+                    answer.value.behind_bridges,
+                )
             }
             Some(name) if self.expel => {
                 let request = Expel {
                     name: name.to_string(),
                 };
                 let answer = link.post_as::<Forgotten>("/v1/expel", &request)?;
-                (answer.json, vec![name.clone()], answer.value.kept_by)
+                (
+                    answer.json,
+                    vec![name.clone()],
+                    answer.value.kept_by,
+                    answer.value.behind_bridges,
+                )
             }
             Some(name) => {
                 // The agent knows an unknown member only by the id in the request.
@@ -252,7 +263,12 @@ impl Forget {
                 };
                 let answer = link.post_as::<Forgotten>("/v1/forget", &writes::Forget { id });
                 let answer = answer.map_err(named)?;
-                (answer.json, vec![name.clone()], answer.value.kept_by)
+                (
+                    answer.json,
+                    vec![name.clone()],
+                    answer.value.kept_by,
+                    answer.value.behind_bridges,
+                )
             }
         };
         let names: Vec<_> = names.iter().map(|name| plain(name.as_str())).collect();
@@ -270,9 +286,18 @@ impl Forget {
         Ok(match names.as_slice() {
             _ if self.client.is_json() => report.text(&json),
             [] => report.text("no member is down"),
-            names => names
+            names if remote.is_empty() => names
                 .iter()
                 .try_for_each(|name| report.text(&format!("{name} was removed from all agents"))),
+            names => {
+                let remote: Vec<_> = remote.iter().map(|name| plain(name)).collect();
+                report.text(&format!(
+                    "removed {}; the removal spreads by gossip to the members {}: {}",
+                    names.join(", "),
+                    SilenceCause::BehindBridges.describe(),
+                    remote.join(", ")
+                ))
+            }
         }?)
     }
 }

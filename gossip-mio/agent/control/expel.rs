@@ -22,6 +22,14 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The interval at which the member's status is polled.
 const LEAVE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
+/// The names of the live members that did not confirm a removal.
+#[derive(Default)]
+struct Unconfirmed {
+    kept_by: BTreeSet<String>,
+    /// Those that the query cannot reach. The tombstone does (rule N10).
+    behind_bridges: BTreeSet<String>,
+}
+
 impl Control {
     /// Asks a member to leave if it is alive, then removes it.
     pub(super) fn expel(&self, request: &Request) -> Result<Timed<Forgotten>, Refusal> {
@@ -82,8 +90,15 @@ impl Control {
             Err(CommandError::UnknownMember(_)) if self.is_forgotten_by_peer(id) => {}
             forgotten => forgotten?,
         }
-        let kept_by = self.forget_on_peers([id])?;
-        Ok(Timed::now(Forgotten { name, kept_by }))
+        let Unconfirmed {
+            kept_by,
+            behind_bridges,
+        } = self.forget_on_peers([id])?;
+        Ok(Timed::now(Forgotten {
+            name,
+            kept_by,
+            behind_bridges,
+        }))
     }
 
     /// Removes all members that are down, or missing since this agent started, on all agents.
@@ -105,8 +120,15 @@ impl Control {
             // The table no longer has the member, unless it has just returned.
             let _ = self.peers.forget(NodeId::of(name));
         }
-        let kept_by = self.forget_on_peers(names.iter().map(NodeId::of))?;
-        Ok(Timed::now(AllForgotten { names, kept_by }))
+        let Unconfirmed {
+            kept_by,
+            behind_bridges,
+        } = self.forget_on_peers(names.iter().map(NodeId::of))?;
+        Ok(Timed::now(AllForgotten {
+            names,
+            kept_by,
+            behind_bridges,
+        }))
     }
 
     /// Asks the other agents to forget a member that this one does not know. Returns whether any did.
@@ -117,12 +139,12 @@ impl Control {
         replies.any(|reply| reply.body.get("was_known") == Some(&Value::Bool(true)))
     }
 
-    /// Asks the other agents to forget members. Returns the names of those that may have kept any.
+    /// Asks the other agents to forget members.
     fn forget_on_peers(
         &self,
         ids: impl IntoIterator<Item = NodeId>,
-    ) -> Result<BTreeSet<String>, Refusal> {
-        let (mut targets, mut kept) = (Targets::All, BTreeSet::new());
+    ) -> Result<Unconfirmed, Refusal> {
+        let (mut targets, mut unconfirmed) = (Targets::All, Unconfirmed::default());
         for id in ids {
             let replies = (self.peers)
                 .ask_about(Question::Forget, &json!(id), targets, PEER_QUERY_TIMEOUT)
@@ -136,12 +158,21 @@ impl Control {
             self.handle.read(|node| {
                 let others = node.members().filter(|one| one.id() != node.id());
                 let live = others.filter(|one| !is_gone(one.status()) && !forgotten(one.id()));
-                kept.extend(live.map(|one| one.name().to_string()));
+                for one in live {
+                    let has_answered = replies.iter().any(|reply| reply.from == one.id());
+                    let silence = SilenceCause::between(node, node.id(), one.id());
+                    let name = one.name().to_string();
+                    if !has_answered && silence == Some(SilenceCause::BehindBridges) {
+                        unconfirmed.behind_bridges.insert(name);
+                    } else {
+                        unconfirmed.kept_by.insert(name);
+                    }
+                }
             });
             // A silent agent costs one timeout, not one for each member.
             targets = Targets::Members(replies.iter().map(|reply| reply.from).collect());
         }
-        Ok(kept)
+        Ok(unconfirmed)
     }
 }
 
