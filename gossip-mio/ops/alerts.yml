@@ -292,8 +292,10 @@ groups:
 
   - name: gossip failure detection
     rules:
+      # When a partition heals, all its members recover within a scrape or two. The last term of this
+      # rule and the next therefore counts the scrapes that saw a recovery.
       - alert: GossipFlapping
-        expr: increase(gossip_flaps_total[1h]) > 3
+        expr: increase(gossip_flaps_total[1h]) > 3 and changes(gossip_flaps_total[1h]) > 3
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} saw members go down and recover {{ $value | humanize }} times in an hour"
@@ -304,6 +306,7 @@ groups:
         expr: |
           sum by(job) (increase(gossip_flaps_total[1d])) / sum by(job) (increase(gossip_verdicts_total[1d])) > 0.05
             and sum by(job) (increase(gossip_verdicts_total[1d])) > 20
+            and max by(job) (changes(gossip_flaps_total[1d])) > 3
         labels: { severity: warning }
         annotations:
           summary: "{{ $value | humanizePercentage }} of the members marked down in {{ $labels.job }} were alive"

@@ -310,6 +310,15 @@ tests:
               summary: "The clock of a is 12s off from its peers"
               description: "Correct the clock. Beyond max_clock_skew, nodes reject each other and a node that is ahead cannot write to the map."
 
+  - name: a healed partition is not flapping
+    interval: 1m
+    input_series:
+      - { series: 'gossip_flaps_total{job="g", instance="a"}', values: "0x10 2 30x60" }
+      - { series: 'gossip_verdicts_total{job="g", instance="a"}', values: "0x5 30x66" }
+    alert_rule_test:
+      - { eval_time: 30m, alertname: GossipFlapping }
+      - { eval_time: 30m, alertname: GossipFalsePositives }
+
   - name: members flap
     interval: 1m
     input_series:

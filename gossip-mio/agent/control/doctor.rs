@@ -103,7 +103,7 @@ impl Control {
             versions(self.config.name.as_str(), &members, &replies),
             self.handle.read(check_capabilities),
             check_convergence(settled),
-            check_flaps(recent),
+            check_flaps(recent, self.diagnosis.flap_incidents()),
             clocks(&members, &replies),
             data::check_attributes(&members, settings.max_state),
             data::check_member_state(&self.current_state_owners(&replies)),
@@ -376,15 +376,18 @@ fn check_convergence(settled: Option<Duration>) -> Finding {
 }
 
 /// Checks how often members that were marked down came back without a restart, which suggests that
-/// they were marked down too early. A few such cases are normal.
-fn check_flaps(recent: Counters) -> Finding {
+/// they were marked down too early. A few incidents are normal, however many members each affects.
+fn check_flaps(recent: Counters, incidents: usize) -> Finding {
     // A member may have been marked down before the last hour.
     let (flaps, verdicts) = (recent.flaps, recent.verdicts.max(recent.flaps));
-    let is_fine = flaps <= 3 || flaps * 100 <= verdicts;
-    let value = format!("{flaps} of {verdicts} down members recovered in the last hour");
+    let is_fine = incidents <= 3 || flaps * 100 <= verdicts;
+    let mut value = format!("{flaps} of {verdicts} down members recovered in the last hour");
+    if incidents > 0 {
+        value += &format!(", incidents: {incidents}");
+    }
     Finding::new("flaps", is_fine, value).advised(
-        "less than 1 in 100, or up to 3",
-        "unless a partition has healed, check for lossy links and overloaded hosts, then raise acceptable_pause",
+        "less than 1 in 100, or up to 3 incidents",
+        "check for lossy links and overloaded hosts, then raise acceptable_pause",
     )
 }
 
@@ -566,16 +569,17 @@ mod tests {
 
     #[test]
     fn a_few_flaps_are_normal() {
-        let flaps = |flaps, verdicts| {
-            check_flaps(Counters {
+        let flaps = |flaps, verdicts, incidents| {
+            let recent = Counters {
                 flaps,
                 verdicts,
                 ..Counters::default()
-            })
-            .is_fine
+            };
+            check_flaps(recent, incidents).is_fine
         };
-        assert!(flaps(0, 0) && flaps(3, 3) && flaps(10, 1000));
-        assert!(!flaps(4, 4) && !flaps(11, 1000));
+        assert!(flaps(0, 0, 0) && flaps(3, 3, 3) && flaps(10, 1000, 10));
+        assert!(flaps(50, 50, 1));
+        assert!(!flaps(4, 4, 4) && !flaps(11, 1000, 11));
     }
 
     #[test]

@@ -31,7 +31,7 @@ use cause::{Cause, Hints};
 use conditions::{Limits, Observations};
 use inbound::{Inbound, Unreachable};
 use probe::{Port, Probes, Protocol};
-use recent::{Counters, History};
+use recent::{Counters, FlapIncidents, History};
 use rejected::Rejected;
 use stalled_sync::StalledSync;
 
@@ -105,6 +105,7 @@ pub(crate) struct Diagnosis {
     limits: Limits,
     observations: Mutex<Observations>,
     history: Mutex<History>,
+    flap_incidents: Mutex<FlapIncidents>,
 }
 
 impl Diagnosis {
@@ -123,6 +124,7 @@ impl Diagnosis {
             limits: Limits::of(node),
             observations: Mutex::default(),
             history: Mutex::new(History::new(Instant::now())),
+            flap_incidents: Mutex::default(),
         }
     }
 
@@ -138,6 +140,13 @@ impl Diagnosis {
         lock(&self.probes).expire(now);
         self.cut_off.tick();
         lock(&self.history).update(now, || Counters::of(&self.handle));
+        self.flap_incidents();
+    }
+
+    /// On how many occasions down members recovered in the last hour.
+    pub(crate) fn flap_incidents(&self) -> usize {
+        let flaps = self.handle.read(|node| node.metrics().flaps);
+        lock(&self.flap_incidents).update(Instant::now(), flaps)
     }
 
     /// The growth of the counters in the last hour, and the time that it covers.

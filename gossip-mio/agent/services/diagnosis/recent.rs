@@ -11,6 +11,9 @@ const INCIDENT_WINDOW: Duration = Duration::from_secs(3600);
 
 const COUNTER_SAMPLE_PERIOD: Duration = Duration::from_secs(60);
 
+/// Recoveries within this time of the first are one incident, such as a partition that heals.
+const RECOVERY_SPREAD: Duration = Duration::from_secs(15);
+
 /// The counters that `gossip doctor` judges.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counters {
@@ -67,9 +70,48 @@ impl History {
     }
 }
 
+/// The occasions on which down members recovered.
+#[derive(Debug, Default)]
+pub(super) struct FlapIncidents {
+    flaps: u64,
+    /// When each incident of the last hour began, oldest first.
+    starts: VecDeque<Instant>,
+}
+
+impl FlapIncidents {
+    /// Takes the node's total of flaps. Returns the number of incidents in the last hour.
+    pub(super) fn update(&mut self, now: Instant, flaps: u64) -> usize {
+        self.starts.retain(|at| now - *at < INCIDENT_WINDOW);
+        let is_ongoing = (self.starts.back()).is_some_and(|at| now - *at < RECOVERY_SPREAD);
+        if flaps > self.flaps && !is_ongoing {
+            self.starts.push_back(now);
+        }
+        self.flaps = self.flaps.max(flaps);
+        self.starts.len()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn members_that_recover_together_are_one_incident() {
+        let (start, mut incidents) = (Instant::now(), FlapIncidents::default());
+        // Seconds, the total of flaps, and the incidents.
+        for (seconds, flaps, expected) in [
+            (0, 0, 0),
+            (10, 2, 1),
+            (20, 50, 1),
+            (30, 51, 2),
+            (100, 51, 2),
+            (3615, 51, 1),
+            (3635, 51, 0),
+        ] {
+            let now = start + Duration::from_secs(seconds);
+            assert_eq!(incidents.update(now, flaps), expected, "{seconds}");
+        }
+    }
 
     #[test]
     fn an_incident_counts_for_an_hour() {
