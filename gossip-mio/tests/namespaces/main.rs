@@ -68,6 +68,7 @@ const TESTS: &[Test] = &[
     ("rolling_restart_without_stores", &[SHAPING], || procedures::restart(Memory)),
     ("rolling_restart_with_stores", &[SHAPING], || procedures::restart(Disk)),
     ("fleet_survives_kills", &[SHAPING], fleet::kills),
+    ("outage_behind_gateways", &[SHAPING, FILTER], datacenters::outage),
     ("key_rotation_behind_bridges", &[SHAPING, FILTER], datacenters::key_rotation),
     ("forty_agents_over_tcp", &[FILTER], transports::forty_agents),
     ("address_survives_a_vpn_restart", &[FILTER], || addresses::vpn_restart(V4, "")),
