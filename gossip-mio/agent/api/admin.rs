@@ -141,6 +141,9 @@ pub(crate) struct PingedMember {
     /// Why it answered no ping, unless that is a fault.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) silence: Option<SilenceCause>,
+    /// Whether it is down, and so is the rest of its datacenter.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) datacenter_down: bool,
 }
 
 /// Measured round-trip times, in milliseconds.

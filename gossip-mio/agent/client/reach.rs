@@ -14,7 +14,7 @@ use crate::client::options::ClientOptions;
 use crate::output::printable::plain;
 use crate::output::report::Tone;
 use crate::output::table::Cell;
-use crate::services::silence::SilenceCause;
+use crate::services::silence::{SilenceCause, UNREACHABLE_SITE_REMEDY};
 
 /// The timeout of the connectivity test request. The test is slow if many members do not answer.
 const REACH_TIMEOUT: Duration = Duration::from_secs(600);
@@ -167,6 +167,9 @@ fn problems(found: &Reach, protocol: &str) -> Vec<String> {
         let is_cut_from_here = cuts.any(|ends| ends.contains(&own) && ends.contains(&name));
         match (one.answered, one.asked) {
             (0, _) if is_cut_from_here || one.silence.is_some() => {}
+            (0, _) if one.datacenter_down => problems.push(format!(
+                "{name} is down with its whole datacenter: {UNREACHABLE_SITE_REMEDY}"
+            )),
             (0, _) if one.status == "down" => problems.push(format!(
                 "{name} is down: check that its agent is running at {}, or remove it with gossip forget {name}",
                 one.address

@@ -28,7 +28,9 @@ use crate::services::diagnosis::rejected;
 use crate::services::diagnosis::rejected::Rejected;
 use crate::services::health::Health;
 use crate::services::peers::{PEER_QUERY_TIMEOUT, Question, Reply, millis};
-use crate::services::silence::{Refusers, SilenceCause, advertises_features};
+use crate::services::silence::{
+    Refusers, SilenceCause, UNREACHABLE_SITE_REMEDY, advertises_features, in_unreachable_sites,
+};
 
 /// How long to wait for all members to have the same member table.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -96,7 +98,11 @@ impl Control {
         let (recent, period) = self.diagnosis.recent();
         let mut findings = check_settings(settings);
         findings.extend([
-            alive(&members, settings.expect),
+            alive(
+                &members,
+                settings.expect,
+                &self.handle.read(in_unreachable_sites),
+            ),
             check_answers(&members, own, &replies, |id| self.peers.silence(id)),
             self.handle.read(|node| seeds::check(node, settings)),
             self.check_same_settings(&replies),
@@ -245,7 +251,7 @@ fn check_settings(settings: &Config) -> Vec<Finding> {
     ]
 }
 
-fn alive(members: &[MemberSnapshot], expected: u16) -> Finding {
+fn alive(members: &[MemberSnapshot], expected: u16, cut_off: &HashSet<NodeId>) -> Finding {
     let with = |status: Status| {
         let those = members.iter().filter(move |one| one.status == status);
         those.map(|one| one.name.as_str()).collect::<Vec<_>>()
@@ -259,9 +265,12 @@ fn alive(members: &[MemberSnapshot], expected: u16) -> Finding {
         true => format!("{up} up"),
         false => format!("{up} up, unreachable: {}", names(&away)),
     };
-    let remedy = match away.is_empty() {
-        true => format!("{expected} members are expected: start the others"),
-        false => "check that they are running, or remove them with gossip forget".to_owned(),
+    let remedy = if away.is_empty() {
+        format!("{expected} members are expected: start the others")
+    } else if cut_off.is_empty() {
+        "check that they are running, or remove them with gossip forget".to_owned()
+    } else {
+        format!("a whole datacenter is down: {UNREACHABLE_SITE_REMEDY}")
     };
     Finding::new("members", away.is_empty() && up >= expected, value).advised("all up", remedy)
 }

@@ -16,7 +16,7 @@ use crate::http::refusal::{Refusal, wrong};
 use crate::output::report::rounded;
 use crate::services::health::Health;
 use crate::services::peers::{PEER_QUERY_TIMEOUT, Peers, Question, Reply, Unreached, takes_part};
-use crate::services::silence::SilenceCause;
+use crate::services::silence::{SilenceCause, in_unreachable_sites};
 
 /// The number of members pinged at once. A node sends this many queries in one burst and delays the
 /// rest, which would inflate their RTT.
@@ -155,6 +155,7 @@ impl Control {
             to: names.get(&cut.to).map(Name::to_string),
             one_way: cut.is_one_way,
         };
+        let cut_off = self.handle.read(in_unreachable_sites);
         let member = |one: &PingTarget| PingedMember {
             id: one.id.to_string(),
             name: one.name.to_string(),
@@ -165,6 +166,7 @@ impl Control {
             rtt_ms: rtt_stats(&one.rtts),
             knows: reports.get(&one.id).map(|report| report.knows),
             silence: self.peers.silence(one.id).filter(|_| one.rtts.is_empty()),
+            datacenter_down: cut_off.contains(&one.id),
         };
         let (address, narrow_paths) = self.handle.read(|node| {
             let own = node.member(own).map(|own| own.address().to_string());

@@ -1,6 +1,6 @@
 //! Why a healthy member may not answer a query.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
@@ -47,6 +47,27 @@ impl SilenceCause {
             Self::BehindBridges => "in another datacenter (bridges do not relay queries)",
         }
     }
+}
+
+/// The advice for members of [`in_unreachable_sites`], which probably run.
+pub(crate) const UNREACHABLE_SITE_REMEDY: &str =
+    "check the link to that datacenter, and the bridges at both ends";
+
+/// The down members of the other datacenters in which no member is up.
+pub(crate) fn in_unreachable_sites(node: &Node) -> HashSet<NodeId> {
+    let members = Vec::from_iter(node.members());
+    let is_present = |it: &&Member<'_>| {
+        it.id() == node.id() || matches!(it.status(), Status::Up | Status::Suspect)
+    };
+    let reachable: HashSet<_> = members
+        .iter()
+        .filter(is_present)
+        .map(Member::datacenter)
+        .collect();
+    let down = members.iter().filter(|it| it.status() == Status::Down);
+    down.filter(|it| !reachable.contains(&it.datacenter()))
+        .map(Member::id)
+        .collect()
 }
 
 /// Whether a member's capabilities show its cargo features. Every release since 0.3.0 has batches

@@ -233,6 +233,9 @@ pub(crate) fn outage() {
     }
     await_statuses(eu, us_names, "down");
     await_statuses(us, eu_names, "down");
+    for command in ["doctor --strict", "reach --count 1"] {
+        expect(&eu[2], command, 4, "check the link to that datacenter");
+    }
     // A pool may shrink before it fails open, and its program runs a little after each change.
     agents[0].await_rounds(5);
     let current_lists = Vec::from_iter(agents.iter().map(|agent| pool_sizes(agent).len() - 1));
