@@ -119,6 +119,10 @@ impl Shared {
             return Ok(());
         }
         let mut state = self.state();
+        // This takes a writeback error that no process has seen yet. The rest repairs its pages.
+        if let Err(error) = self.inner.sync_data() {
+            state.sync_error = Some(error.to_string());
+        }
         for start in (0..len).step_by(to_usize(COMPARED_PAGES * PAGE_SIZE)) {
             let end = len.min(start + COMPARED_PAGES * PAGE_SIZE);
             let stored = self

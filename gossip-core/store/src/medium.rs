@@ -6,7 +6,7 @@ use std::ops::Range;
 
 /// The storage behind a file's cache. The defaults know nothing about it, which is safe.
 pub(crate) trait Medium: Debug + Send + Sync {
-    /// Reads from the disk, starting at a page boundary. `None` if that fails or is not supported.
+    /// Reads from the disk, starting at a page boundary. `None` if that fails or is not reliable.
     fn read_uncached(&self, _bytes: Range<u64>) -> Option<Vec<u8>> {
         None
     }
@@ -35,7 +35,9 @@ impl Medium for File {
         let step = match status.filter(|it| it.stx_mask & StatxFlags::DIOALIGN.bits() != 0) {
             Some(status) if status.stx_dio_offset_align == 0 => return None,
             Some(_) if !is_btrfs(self) => whole,
-            // A longer read may fall back to the cache for all of its remaining pages.
+            // A direct read may come from the cache here, as for compressed data on btrfs. It is
+            // therefore the last resort, and goes page by page, which falls back least often.
+            _ if has_space_for_copy(self) => return None,
             _ => page,
         };
         // Direct I/O needs an aligned buffer of whole blocks. Filling it maps its memory, without
@@ -68,6 +70,13 @@ impl Medium for File {
         // This is only advice, so a failure is no worse than a success without effect.
         let _ = rustix::fs::fadvise(self, 0, None, rustix::fs::Advice::DontNeed);
     }
+}
+
+/// Whether a copy-on-write file system could write the whole file again, with space to spare.
+#[cfg(target_os = "linux")]
+fn has_space_for_copy(file: &File) -> bool {
+    let free = rustix::fs::fstatvfs(file).map_or(0, |it| it.f_bavail.saturating_mul(it.f_frsize));
+    file.metadata().is_ok_and(|it| it.len() < free / 2)
 }
 
 /// Also true if the file system is unknown.

@@ -61,6 +61,7 @@ struct State {
     evictions: Option<ChaCha8Rng>,
     device: Device,
     direct_io: DirectIo,
+    has_unseen_error: bool,
     /// The stale blocks that a full pool has refused, and those of them that were evicted.
     refused: BTreeSet<usize>,
     unreadable: BTreeSet<usize>,
@@ -341,6 +342,10 @@ impl Disk {
         self.state().device = device;
     }
 
+    pub(super) fn fail_next_sync(&self) {
+        self.state().has_unseen_error = true;
+    }
+
     pub(super) fn set_direct_io(&self, direct_io: DirectIo) {
         self.state().direct_io = direct_io;
     }
@@ -413,7 +418,9 @@ impl Disk {
     }
 
     fn begin_sync(&self) -> io::Result<MutexGuard<'_, State>> {
+        let has_unseen_error = std::mem::take(&mut self.state().has_unseen_error);
         let error = match self.begin_operation() {
+            Ok(_) if has_unseen_error => io::Error::other("an earlier writeback has failed"),
             Ok(state) if !state.unsynced.iter().any(|it| state.refuses(it)) => return Ok(state),
             Ok(state) if state.device == Device::PoolFull => io::ErrorKind::StorageFull.into(),
             Ok(_) => io::Error::other("the device fails"),
