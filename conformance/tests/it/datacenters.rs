@@ -433,7 +433,7 @@ fn a_node_behind_a_gateway_learns_of_a_member_that_died_during_a_partition() {
 /// Its observers renew their void votes, and it refutes those through the other datacenter.
 #[test]
 #[ignore = "long"]
-fn votes_against_a_live_member_that_no_observer_hears_are_not_renewed_for_ever() {
+fn votes_against_a_live_member_that_no_observer_hears_are_renewed_ever_more_rarely() {
     Routes::each(|routes| {
         let (viewer, member, observers) = (2, 1, 3..11);
         let options = Cluster::of(11).datacenters(&[2, 9]);
@@ -443,10 +443,14 @@ fn votes_against_a_live_member_that_no_observer_hears_are_not_renewed_for_ever()
             cluster.break_link(member, observer);
         }
         cluster.pass(30 * SECOND);
+        cluster.take_events();
+        cluster.pass(200 * SECOND);
         let refutations = |cluster: &Cluster| cluster.node(member).metrics().refutations;
         let settled = refutations(&cluster);
         cluster.pass(200 * SECOND);
-        assert_eq!(refutations(&cluster), settled);
+        // Each of the eight observers renews its vote once in 96 intervals.
+        assert!(refutations(&cluster) - settled <= 3 * 8);
+        assert!(!cluster.downs().contains(&(viewer, member)));
         assert_eq!(cluster.status(viewer, member), Some(Status::Up));
     });
 }

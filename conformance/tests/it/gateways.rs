@@ -165,6 +165,67 @@ fn a_gateway_that_returns_alone_to_a_dead_datacenter_is_up_behind_other_gateways
     assert_eq!(recover(&mut cluster, &[3, 5, 7, 9]), Ok(()));
 }
 
+/// The gateways of the larger site cannot vote against all of its dead members.
+#[test]
+#[ignore = "long"]
+fn gateways_that_return_first_from_a_power_cut_revive_no_dead_member() {
+    let cases = [Routes::Open, Routes::Firewall].map(|routes| [(routes, 6), (routes, 40)]);
+    assert_all(cases.concat(), |(routes, size)| {
+        let options = Cluster::of(3 + size).datacenters(&[3, size]);
+        let mut cluster = routes.with_gateways(options, &[0, 1, 2, 3]).form();
+        let dead = Vec::from_iter(5..3 + size);
+        dead.iter().chain(&[1, 3]).for_each(|it| cluster.crash(*it));
+        cluster.pass(15 * SECOND);
+        cluster.start(1);
+        cluster.start(3);
+        for _ in 0..120 {
+            cluster.pass(SECOND / 2);
+            for by in [0, 2, 4] {
+                if let Some(of) = dead
+                    .iter()
+                    .find(|of| cluster.status(by, **of) == Some(Status::Up))
+                {
+                    return Err(format!("n{by} shows n{of} as up"));
+                }
+            }
+        }
+        Ok(())
+    });
+}
+
+/// Its members have refuted the votes of the other rack, and their first renewals.
+#[test]
+#[ignore = "long"]
+fn a_rack_that_dies_after_its_switch_has_failed_goes_down_in_another_datacenter() {
+    assert_all([Routes::Open, Routes::Firewall], |routes| {
+        let options = Cluster::of(10).datacenters(&[5, 5]);
+        let mut cluster = routes.with_gateways(options, &[0, 1, 2, 3]).form();
+        let rack = [1, 5, 9];
+        for other in [3, 7] {
+            rack.iter().for_each(|one| cluster.break_link(*one, other));
+        }
+        cluster.pass(25 * SECOND);
+        rack.iter().for_each(|it| cluster.crash(*it));
+        cluster.pass(25 * SECOND);
+        recover(&mut cluster, &rack)
+    });
+}
+
+/// Most observers of each dead member are dead too, and so appear to vouch for it.
+#[test]
+#[ignore = "long"]
+fn a_gateway_does_not_wait_for_the_votes_of_remote_members_that_died_together() {
+    for routes in [Routes::Open, Routes::Firewall] {
+        let options = Cluster::of(15).datacenters(&[3, 12]);
+        let mut cluster = routes.with_gateways(options, &[0, 1, 2, 3]).form();
+        (6..15).for_each(|it| cluster.crash(it));
+        // Unconfirmed votes would take twelve intervals longer (rule D8a).
+        cluster.until(12 * SECOND, |it| {
+            (6..15).all(|of| it.status(0, of) == Some(Status::Down))
+        });
+    }
+}
+
 /// Two members are cut off with the one that dies, and the second holds a later entry of it than
 /// the first. They return one after the other, and each entry voids the votes cast until then.
 #[test]

@@ -227,7 +227,7 @@ impl Failure {
         let (now, max) = (env.now, max_votes(env));
         let counts_from = counts_from(env, members, author, old);
         let (old, votes) = (decode_votes(old), decode_votes(new));
-        let withdrawn = self
+        let mut withdrawn = self
             .votes
             .replace(now, author, max, old, votes, counts_from);
         // Another member's vote releases a withheld one.
@@ -235,6 +235,8 @@ impl Failure {
         // Votes against members that are already down wait for the next round (rule F26).
         effects.stale.verdicts |= log_change == LogChange::Replaced || !withdrawn.is_empty();
         if log_change == LogChange::Continued {
+            // A vote without a route ends because it was no evidence, not because of an answer.
+            withdrawn.retain(|id| members.table.reaches(author, *id));
             for id in withdrawn {
                 self.on_withdrawn(env, members, effects, id);
             }

@@ -92,8 +92,7 @@ pub(super) struct Renewal {
     /// Since when the vote has been void, and its subject down. Later entries do not restart the
     /// wait, so that all observers renew together.
     pub(super) void_since: Option<Instant>,
-    /// The age of the subject's generation at the first renewal, in milliseconds.
-    pub(super) first_age: Option<u64>,
+    pub(super) count: u32,
     /// The frontier of the renewed vote.
     pub(super) frontier: u64,
 }
