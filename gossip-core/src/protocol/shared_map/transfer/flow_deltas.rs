@@ -85,7 +85,6 @@ impl SharedMap {
         if has_loss {
             // A peer requests no batches that a delta carries, so lost chunks are its only signal.
             self.push_budget.on_congestion(env.now);
-            self.uplink.on_lost_chunk(env, peer);
         }
         self.hand_over
             .on_window_request(env, members, peer, timeout)
@@ -123,7 +122,7 @@ impl SharedMap {
         self.on_upload_delivered(env, effects, peer, delta);
         if !delta.is_step && env.now - delta.began < part(env.config.interval, 4) {
             self.pauses.lift(peer.id);
-            self.uplink.on_quick_delta(env);
+            self.uplink.on_quick_delta();
         }
         let as_of = self.sending.sessions.as_of((peer, delta.session));
         let as_of = as_of.unwrap_or_else(|| self.map.latest_position());

@@ -4,7 +4,6 @@
 //! and the flows, so that no delta ever ends. Once several lose chunks, only one of those continues.
 //! The loss may be on their own links, so a peer that loses nothing is never refused.
 
-use super::shared_loss::SharedLoss;
 use crate::base::identity::NodeId;
 use crate::base::time::Instant;
 use crate::context::Env;
@@ -20,7 +19,8 @@ const PROBED_BYTES: usize = 64 * 1024;
 /// See the [module](self).
 #[derive(Debug, Default)]
 pub(super) struct WindowLoss {
-    loss: SharedLoss,
+    /// The last peer that has lost chunks, and when.
+    last_loss: Option<(NodeId, Instant)>,
     shared_until: Instant,
     /// The peer whose delta continues, and until when its next request is awaited.
     served: Option<(NodeId, Instant)>,
@@ -43,8 +43,12 @@ impl WindowLoss {
             chunks,
             has_loss,
         } = request;
-        if has_loss && self.loss.record(env, peer) {
-            self.shared_until = env.now + env.link_intervals(SHARED_LOSS_INTERVALS);
+        if has_loss {
+            let earlier = self.last_loss.replace((peer, env.now));
+            let is_recent = |at| env.now - at < env.link_intervals(1);
+            if earlier.is_some_and(|(other, at)| other != peer && is_recent(at)) {
+                self.shared_until = env.now + env.link_intervals(SHARED_LOSS_INTERVALS);
+            }
         }
         let is_taken = (self.served).is_some_and(|(other, until)| other != peer && env.now < until);
         // A digest draws a single chunk, which must not take the turn.

@@ -74,23 +74,6 @@ fn a_series_of_single_uploads_does_not_postpone_the_next_trial_for_ever() {
 }
 
 #[test]
-fn only_a_delta_far_above_the_capacity_refutes_it() {
-    let mut link = Link::full();
-    link.uploads.on_delivered(100_000, MAX_PERIOD);
-    assert!(link.uploads.waits_for_bandwidth().is_some());
-    link.uploads.on_delivered(100_000, MIN_PERIOD);
-    assert!(link.uploads.waits_for_bandwidth().is_none());
-}
-
-#[test]
-fn a_trial_on_a_full_link_also_dismisses_uploads_that_were_accepted() {
-    let mut link = Link::full();
-    (1..=5).for_each(|id| link.uploads.accept(&link.env, peer(id), SIZE));
-    link.uploads.begin(&link.env, peer(6), SIZE);
-    assert_eq!(link.share(4), [4, 5, 6].map(peer));
-}
-
-#[test]
 fn an_upload_that_begins_around_a_trial_is_not_taken_for_a_gain() {
     for periods_before in [1, 2] {
         let mut link = Link::serving(&[1, 2]);
@@ -126,18 +109,6 @@ fn a_trial_without_a_verdict_exempts_no_peer() {
         link.uploads.end(&link.env, peer);
         assert!(!link.uploads.has_passed(link.env.now, peer));
     }
-}
-
-#[test]
-fn only_the_losses_of_two_uploads_reveal_the_capacity() {
-    let mut link = Link::serving(&[1, 2]);
-    link.share(1);
-    for loser in [1, 1, 7] {
-        link.uploads.on_lost_chunk(&link.env, peer(loser));
-        assert_eq!(link.uploads.capacity, None);
-    }
-    link.uploads.on_lost_chunk(&link.env, peer(2));
-    assert_eq!(link.uploads.capacity, Some(120_000.0));
 }
 
 #[test]
