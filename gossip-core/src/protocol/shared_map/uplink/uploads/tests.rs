@@ -69,7 +69,7 @@ fn a_series_of_single_uploads_does_not_postpone_the_next_trial_for_ever() {
         link.uploads.end(&link.env, peer(1));
         link.uploads.begin(&link.env, peer(1), SIZE);
         link.share(3);
-        link.uploads.has_capacity(link.env.now)
+        link.uploads.has_capacity(&link.env)
     }));
 }
 
@@ -92,10 +92,10 @@ fn an_upload_that_begins_around_a_trial_is_not_taken_for_a_gain() {
 fn one_slow_upload_leaves_a_link_free_but_one_that_fills_it_does_not() {
     let mut link = Link::serving(&[1]);
     (0..3).for_each(|_| _ = link.period(|_| 1000));
-    assert!(link.uploads.is_free(link.env.now));
+    assert!(link.uploads.is_free(&link.env));
     let mut link = Link::serving(&[1, 2]);
     link.share(20);
-    assert!(!link.uploads.is_free(link.env.now));
+    assert!(!link.uploads.is_free(&link.env));
 }
 
 #[test]
@@ -133,4 +133,26 @@ fn a_dismissed_upload_can_continue_while_all_flows_are_taken() {
     link.uploads.set_streams(MAX_STREAMS);
     link.uploads.readmit(&link.env, peer(2), SIZE);
     assert!(link.uploads.serves(peer(2)));
+}
+
+#[test]
+fn brief_uploads_on_a_link_that_has_been_far_faster_hold_up_no_peer() {
+    let mut link = Link::serving(&[]);
+    link.uploads.on_delivered(SIZE, MIN_PERIOD);
+    for id in 1..=4 {
+        assert!(link.uploads.has_capacity(&link.env));
+        link.uploads.begin(&link.env, peer(id), 200_000);
+    }
+    for _ in 0..3 {
+        link.period(|_| 60_000);
+        assert_eq!(link.running().len(), 4);
+    }
+}
+
+#[test]
+fn a_trial_of_long_uploads_corrects_an_inflated_rate() {
+    let mut link = Link::serving(&[1, 2, 3]);
+    link.uploads.on_delivered(SIZE, MIN_PERIOD);
+    assert_eq!(link.share(4).len(), 2);
+    assert!(!link.uploads.has_capacity(&link.env));
 }
