@@ -392,7 +392,9 @@ impl Map {
     ) -> Option<WriteSlot> {
         let log = self.open(self.own)?;
         self.record_own_write(write, key_pos.ok());
-        let slot = self.insert_at(key_pos, log, write.encode(), moved);
+        let encoded = write.encode();
+        self.unpushed.count(encoded.len());
+        let slot = self.insert_at(key_pos, log, encoded, moved);
         self.raise(log, write.version);
         self.unpushed
             .add(write.version, slot?, BatchStamp::of(write));

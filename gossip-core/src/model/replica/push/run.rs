@@ -112,6 +112,11 @@ impl Map {
         self.unpushed.skipped()
     }
 
+    /// Returns the size of the local writes since the last call, without those too large to push.
+    pub(crate) fn take_written_bytes(&mut self) -> usize {
+        core::mem::take(&mut self.unpushed.written_bytes)
+    }
+
     /// Clears the push queue. Peers get those writes through anti-entropy.
     pub fn drop_unpushed(&mut self) {
         self.unpushed.clear();

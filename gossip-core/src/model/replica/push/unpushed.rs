@@ -23,6 +23,8 @@ pub(crate) struct Unpushed {
     writes: VecDeque<Queued>,
     /// The number of writes that were never pushed, and that peers must get through anti-entropy.
     skipped: u64,
+    /// The size of the writes that the owner has yet to take note of.
+    pub(super) written_bytes: usize,
     /// The number of writes at which the queue overflows, if above [`MIN_UNPUSHED_LIMIT`].
     limit: usize,
     /// The size of the copies of dropped writes.
@@ -94,6 +96,13 @@ impl Unpushed {
     /// Removes all writes without counting them as skipped.
     pub(crate) fn clear(&mut self) {
         self.remove(usize::MAX);
+    }
+
+    /// Counts a new write, unless it is too large to be pushed.
+    pub(crate) const fn count(&mut self, bytes: usize) {
+        if bytes <= MAX_COPIED_BYTES {
+            self.written_bytes = self.written_bytes.saturating_add(bytes);
+        }
     }
 
     /// Queues the local write with the next version for pushing.

@@ -7,6 +7,7 @@
 
 use core::time::Duration;
 
+use super::uploads::SIZE_RATIO;
 use crate::base::backoff::Backoff;
 use crate::base::identity::NodeId;
 use crate::base::rtt::RttEstimator;
@@ -53,6 +54,11 @@ pub(super) struct Overload {
     /// The bytes that were pushed, and that peers have requested. Both halve in every round.
     pushed: usize,
     wanted: usize,
+    /// The bytes of local writes in the last round and in this one.
+    written: [usize; 2],
+    /// Those of all rounds, halved in each, and their value when the overload began.
+    written_lately: usize,
+    cause: usize,
     until: Instant,
     relapses: u32,
 }
@@ -101,6 +107,12 @@ impl Overload {
         self.pushed = self.pushed.saturating_add(bytes);
     }
 
+    pub(super) const fn on_written(&mut self, bytes: usize) {
+        let [_, current] = &mut self.written;
+        *current = current.saturating_add(bytes);
+        self.written_lately = self.written_lately.saturating_add(bytes);
+    }
+
     pub(super) const fn on_wanted(&mut self, bytes: usize) {
         self.wanted = self.wanted.saturating_add(bytes);
     }
@@ -111,6 +123,9 @@ impl Overload {
         }
         self.pushed = self.pushed.div_euclid(2);
         self.wanted = self.wanted.div_euclid(2);
+        self.written_lately = self.written_lately.div_euclid(2);
+        let [_, last] = self.written;
+        self.written = [last, 0];
     }
 
     /// Begins an overload if both signs are present.
@@ -135,6 +150,7 @@ impl Overload {
         }
         let time = OVERLOAD_BACKOFF.delay(env.link_intervals(OVERLOAD_INTERVALS), self.relapses);
         self.until = env.now + time;
+        self.cause = self.written_lately;
         self.relapses = self.relapses.saturating_add(1);
         self.late = LatePongs::None;
     }
@@ -148,9 +164,12 @@ impl Overload {
         }
     }
 
-    /// Ends an overload, because the writes that caused it have ended.
-    pub(super) fn end(&mut self, now: Instant) {
-        self.until = self.until.min(now);
+    /// Ends an overload if the recent writes are a small share of those that caused it.
+    pub(super) fn end_without_cause(&mut self, now: Instant) {
+        let recent: usize = self.written.iter().sum();
+        if recent.saturating_mul(SIZE_RATIO) < self.cause {
+            self.until = self.until.min(now);
+        }
     }
 }
 
