@@ -382,6 +382,8 @@ pub(crate) enum MapOutgoing {
         delegation: Delegation,
         batches: Arc<[SharedBatch]>,
         sent: usize,
+        /// The first poll that could have sent it.
+        waits_since: Option<crate::base::time::Instant>,
     },
     /// The latest versions that this node has from some writers, in a push without batches.
     Advertise {

@@ -50,9 +50,9 @@ impl Node {
         buffer: &'b mut [u8],
     ) -> Option<Transmit<'b>> {
         let now = now.max(self.env.now);
-        let body = self.poll_outbox(now, buffer);
         #[cfg(feature = "map")]
-        self.outbox.on_polled(now);
+        self.outbox.on_poll(now);
+        let body = self.poll_outbox(now, buffer);
         // Bulk data goes last, so that it delays no heartbeat.
         #[cfg(feature = "map")]
         let body = body.or_else(|| self.poll_flows(now, buffer));

@@ -15,7 +15,7 @@ use crate::base::{
     time::{Instant, part},
 };
 #[cfg(feature = "map")]
-use crate::context::{Env, MapOutgoing};
+use crate::context::{Env, MapOutgoing, add};
 use crate::context::{Outgoing, Receiver};
 #[cfg(feature = "map")]
 use core::net::SocketAddr;
@@ -52,9 +52,11 @@ pub(crate) struct Outbox {
     queue: VecDeque<Outgoing>,
     capacity: usize,
     dropped: u64,
-    /// Since when every poll has left messages in the queue.
+    /// Whether pushes were queued since the last poll.
     #[cfg(feature = "map")]
-    backlogged_since: Option<Instant>,
+    has_unpolled: bool,
+    #[cfg(feature = "map")]
+    thinned: u64,
 }
 
 impl Outbox {
@@ -65,7 +67,9 @@ impl Outbox {
             capacity,
             dropped: 0,
             #[cfg(feature = "map")]
-            backlogged_since: None,
+            has_unpolled: false,
+            #[cfg(feature = "map")]
+            thinned: 0,
         }
     }
 
@@ -89,6 +93,13 @@ impl Outbox {
                 .count(),
             _ => self.queue.len(),
         };
+        #[cfg(feature = "map")]
+        if let Outgoing::Map(MapOutgoing::Push {
+            waits_since: None, ..
+        }) = message
+        {
+            self.has_unpolled = true;
+        }
         self.queue.insert(at, message);
         debug_assert!(self.queue.len() <= self.capacity);
     }
@@ -103,27 +114,53 @@ impl Outbox {
         })
     }
 
-    /// Records the end of a poll.
+    /// Starts the wait of the new pushes. The time until the first poll is the lateness of the event
+    /// loop, not of the socket.
     #[cfg(feature = "map")]
-    pub(crate) fn on_polled(&mut self, now: Instant) {
-        let since = self.backlogged_since.unwrap_or(now);
-        self.backlogged_since = (!self.queue.is_empty()).then_some(since);
+    pub(crate) fn on_poll(&mut self, now: Instant) {
+        if !core::mem::take(&mut self.has_unpolled) {
+            return;
+        }
+        for message in &mut self.queue {
+            if let Outgoing::Map(MapOutgoing::Push { waits_since, .. }) = message {
+                waits_since.get_or_insert(now);
+            }
+        }
     }
 
-    /// Reduces the pushes in a standing queue to the latest batch for each receiver. A socket on a
-    /// full link may block instead of dropping them. The receiver sees the gap, and fetches the rest
+    /// How many batches [`Outbox::thin`] has dropped.
+    #[cfg(feature = "map")]
+    pub(crate) const fn thinned(&self) -> u64 {
+        self.thinned
+    }
+
+    /// Reduces the pushes that have waited for long to the latest batch for each receiver. A socket on
+    /// a full link may block instead of dropping them. The receiver sees the gap, and fetches the rest
     /// in its turn.
     #[cfg(feature = "map")]
-    pub(crate) fn thin(&self, now: Instant, env: &Env, mut message: Outgoing) -> Option<Outgoing> {
+    pub(crate) fn thin(
+        &mut self,
+        now: Instant,
+        env: &Env,
+        mut message: Outgoing,
+    ) -> Option<Outgoing> {
         let max_wait = part(env.link_intervals(1), 4);
-        let is_standing = (self.backlogged_since).is_some_and(|since| now - since > max_wait);
-        if is_standing && let Some((stream, upto)) = end_of_push(&message) {
+        if let Some((stream, upto)) = end_of_push(&message)
+            && let Outgoing::Map(MapOutgoing::Push {
+                batches,
+                sent,
+                waits_since,
+                ..
+            }) = &mut message
+            && waits_since.is_some_and(|since| now - since > max_wait)
+        {
             let mut queued = self.queue.iter().filter_map(end_of_push);
-            if queued.any(|(other, end)| other == stream && end > upto) {
+            let is_superseded = queued.any(|(other, end)| other == stream && end > upto);
+            let next = batches.len().saturating_sub(usize::from(!is_superseded));
+            add(&mut self.thinned, next.saturating_sub(*sent));
+            *sent = next;
+            if is_superseded {
                 return None;
-            }
-            if let Outgoing::Map(MapOutgoing::Push { batches, sent, .. }) = &mut message {
-                *sent = batches.len().saturating_sub(1);
             }
         }
         Some(message)

@@ -43,3 +43,28 @@ fn a_brief_backlog_and_a_late_loop_lose_no_push() {
     assert_eq!(pushed(2, 1).len(), WRITES);
     assert_eq!(pushed(usize::MAX, 500).len(), WRITES);
 }
+
+#[test]
+fn a_loop_that_limits_its_sends_loses_no_push_although_its_queue_is_never_empty() {
+    let mut nodes = [("a", 1), ("b", 2)].map(|(name, port)| node_with_seed(name, port, 1));
+    play(&mut nodes, 0, 5000);
+    let [writer, _] = &mut nodes;
+    let mut keys = Vec::new();
+    for (number, now) in (5000..).step_by(4).map(at).take(WRITES + 50).enumerate() {
+        if number < WRITES {
+            let key = Key::new(&std::format!("key{number:03}")).unwrap();
+            let put = Command::put(key, Value::new([7; 1000]).unwrap());
+            writer.handle_command(now, put).unwrap();
+        }
+        writer.handle_timeout(now);
+        // A late start leaves a few pushes in the queue for good.
+        let budget = if number < 10 {
+            0
+        } else {
+            1 + number / WRITES * 9
+        };
+        let datagrams = core::iter::from_fn(|| next(writer, now)).take(budget);
+        keys.extend(datagrams.filter_map(|(_, it)| key_in(&it)));
+    }
+    assert_eq!(keys.len(), WRITES);
+}

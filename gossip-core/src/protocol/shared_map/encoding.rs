@@ -167,6 +167,7 @@ impl SharedMap {
                 delegation,
                 batches,
                 sent,
+                waits_since,
             } => {
                 let segment = delegation.segment;
                 let push = PushHead { tree, segment };
@@ -201,6 +202,7 @@ impl SharedMap {
                     delegation,
                     sent: sent.saturating_add(too_long).saturating_add(written),
                     batches: Arc::clone(&batches),
+                    waits_since,
                 };
                 let rest = (written < left.len()).then_some(rest);
                 Some((encoder.len(), rest))

@@ -358,6 +358,7 @@ impl Payload for SharedBatch {
                 delegation,
                 batches: Arc::clone(&batches),
                 sent: 0,
+                waits_since: None,
             }));
         }
     }
