@@ -112,6 +112,18 @@ pub struct Metrics {
     /// Gauge: bytes received of the map deltas in progress.
     #[cfg(feature = "map")]
     pub map_transfer_bytes: u64,
+    /// Gauge: peers that wait for their turn to fetch a long delta from this node, up to 64.
+    #[cfg(feature = "map")]
+    pub map_waiting_peers: u64,
+    /// Gauge: 1 while this node's deltas fill its uplink.
+    #[cfg(feature = "map")]
+    pub map_uplink_full: u64,
+    /// Gauge: 1 while pushes would overload this node's uplink, so that peers fetch its writes.
+    #[cfg(feature = "map")]
+    pub map_push_overload: u64,
+    /// Map write batches that were not pushed to a peer, because they had waited for a blocked socket.
+    #[cfg(feature = "map")]
+    pub map_pushes_thinned: u64,
     /// Tombstones of the shared map that were collected.
     #[cfg(feature = "map")]
     pub map_tombstones_collected: u64,

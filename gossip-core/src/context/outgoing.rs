@@ -383,7 +383,7 @@ pub(crate) enum MapOutgoing {
         batches: Arc<[SharedBatch]>,
         sent: usize,
         /// The first poll that could have sent it.
-        waits_since: Option<crate::base::time::Instant>,
+        waits_since: Option<Instant>,
     },
     /// The latest versions that this node has from some writers, in a push without batches.
     Advertise {

@@ -50,6 +50,19 @@ impl Node {
             #[cfg(feature = "map")]
             map_transfer_bytes: gauge(self.map_transfers().map(|it| it.bytes).sum()),
             #[cfg(feature = "map")]
+            map_waiting_peers: gauge(self.shared_map.uplink().uploads().waiting_len()),
+            #[cfg(feature = "map")]
+            map_uplink_full: self
+                .shared_map
+                .uplink()
+                .uploads()
+                .is_full(self.env.now)
+                .into(),
+            #[cfg(feature = "map")]
+            map_push_overload: self.shared_map.uplink().is_overloaded(self.env.now).into(),
+            #[cfg(feature = "map")]
+            map_pushes_thinned: self.outbox.thinned(),
+            #[cfg(feature = "map")]
             map_tombstones_collected: self.shared_map.map().collected(),
             #[cfg(feature = "broadcast-channel")]
             broadcast_bytes: gauge(self.channel.bytes()),
@@ -170,6 +183,13 @@ impl Node {
     /// The deltas of the shared map that this node is receiving.
     pub fn map_transfers(&self) -> impl Iterator<Item = Transfer> {
         self.shared_map.transfers(self.env.now)
+    }
+
+    /// The member at which this node waits for its turn to fetch a long delta, because that member's
+    /// uplink is busy with other peers. `None` while a delta is being received.
+    #[must_use]
+    pub fn map_awaited_source(&self) -> Option<NodeId> {
+        self.shared_map.awaited_source(self.env.now)
     }
 
     /// The 128-bit hash of the shared map and all member state. It is equal on converged nodes.

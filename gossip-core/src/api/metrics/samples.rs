@@ -127,6 +127,14 @@ impl Metrics {
             #[cfg(feature = "map")]
             map_transfer_bytes,
             #[cfg(feature = "map")]
+            map_waiting_peers,
+            #[cfg(feature = "map")]
+            map_uplink_full,
+            #[cfg(feature = "map")]
+            map_push_overload,
+            #[cfg(feature = "map")]
+            map_pushes_thinned,
+            #[cfg(feature = "map")]
             map_tombstones_collected,
             #[cfg(feature = "map")]
             map_conflicts,
@@ -231,6 +239,14 @@ impl Metrics {
             Sample::gauge("gossip_map_lag_seconds", "Time for which this node has known of map writes that it still lacks.", float(map_lag_ms) / 1000.0),
             #[cfg(feature = "map")]
             gauge("gossip_map_transfer_bytes", "Bytes received of the map deltas in progress.", map_transfer_bytes),
+            #[cfg(feature = "map")]
+            gauge("gossip_map_waiting_peers", "Peers that wait for their turn to fetch a long delta from this node.", map_waiting_peers),
+            #[cfg(feature = "map")]
+            gauge("gossip_map_uplink_full", "1 while the map deltas of this node fill its uplink.", map_uplink_full),
+            #[cfg(feature = "map")]
+            gauge("gossip_map_push_overload", "1 while pushes would overload the uplink, so that peers fetch the map writes of this node.", map_push_overload),
+            #[cfg(feature = "map")]
+            counter("gossip_map_pushes_thinned_total", "Map write batches not pushed to a peer because they had waited for a blocked socket.", map_pushes_thinned),
             #[cfg(feature = "map")]
             counter("gossip_map_tombstones_collected_total", "Map tombstones garbage collected.", map_tombstones_collected),
             #[cfg(feature = "map")]

@@ -278,6 +278,15 @@ impl SharedMap {
         self.lag.current
     }
 
+    pub(crate) const fn uplink(&self) -> &Uplink {
+        &self.uplink
+    }
+
+    /// The member at which this node waits for its turn.
+    pub(crate) fn awaited_source(&self, now: Instant) -> Option<NodeId> {
+        self.receiving.awaited_source(now)
+    }
+
     /// The deltas that are being received.
     pub(crate) fn transfers(&self, now: Instant) -> impl Iterator<Item = Transfer> {
         let progress = self.receiving.progress();
