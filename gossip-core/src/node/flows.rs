@@ -217,7 +217,7 @@ impl Node {
         let (env, members, effects) = (&self.env, &self.members, &mut self.effects);
         self.flows.expire(env, peer);
         let streams = self.flows.streams();
-        self.shared_map.set_streams(streams);
+        self.shared_map.set_flows(streams);
         let Some(flow) = self.flows.get_mut(peer) else {
             return self.flows.after_ack(env.now, peer);
         };

@@ -61,7 +61,7 @@ impl Node {
             return;
         }
         self.flows.expire(&self.env, source.sender);
-        self.shared_map.set_streams(self.flows.streams());
+        self.shared_map.set_flows(self.flows.streams());
         self.on_checks(source, datagram);
         let (map, table) = (self.shared_map.map(), &self.members.table);
         let lacks = |capability| {

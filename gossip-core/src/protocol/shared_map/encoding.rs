@@ -88,7 +88,7 @@ impl SharedMap {
                 }
                 let (len, end) = written?;
                 self.on_chunk_sent(env, session, end);
-                self.uplink.uploads.on_other_traffic(len);
+                self.uplink.on_other_traffic(len);
                 let left = left.saturating_sub(1);
                 let rest = MapOutgoing::Chunks { to, session, left };
                 let rest = (end == ChunkEnd::More).then_some(rest);

@@ -146,7 +146,7 @@ impl SharedMap {
         let action = match peer.flow_delta {
             Some(delta) if is_cancellation(&pull) && delta.session == pull.session => {
                 self.sending.sessions.release(peer.origin);
-                self.uplink.uploads.end(env, peer.origin);
+                self.uplink.on_cancelled(env, peer.origin);
                 self.review_uplink(env, effects);
                 return FlowAction::StopDelta;
             }
@@ -259,7 +259,7 @@ impl SharedMap {
         }
         let may_request = may_request && self.wants_delta_from(env, peer);
         let pull = self.defer_to_flow(peer, *pull);
-        let pull = &match self.takes_turns(peer) && self.uplink.uploads.has_free_flow() {
+        let pull = &match self.takes_turns(peer) && self.uplink.uploads().has_free_flow() {
             true => pull,
             false => self.sending.admit(env.now, pull),
         };
@@ -278,7 +278,7 @@ impl SharedMap {
         let is_request = matches!(window, Window::Adaptive(_));
         let is_new_request = is_request && pull.session == 0 && pull.ask != Ask::Nothing;
         if is_request && pull.ask != Ask::Nothing {
-            self.uplink.recalls.remove(peer.origin.id);
+            self.uplink.on_request(peer.origin.id);
         }
         if is_new_request && self.takes_turns(peer) && self.map.is_busy() {
             // The peer may have been sent here for the delta that is being merged.
@@ -366,7 +366,7 @@ impl SharedMap {
         // Only a delta shows its receiver that nothing else is missing.
         let is_initial = pull.ask == Ask::Delta && self.map.serves_initial_sync();
         // Batches would hold the turn of an upload, and bring only one window per request.
-        let is_delta = is_initial || self.uplink.uploads.serves(peer.origin);
+        let is_delta = is_initial || self.uplink.uploads().serves(peer.origin);
         let lacking = (pull.session == 0 && !is_delta)
             .then(|| self.sending.sessions.lacking(&self.map, session))
             .flatten();

@@ -31,7 +31,7 @@ impl SharedMap {
         delta: &mut FlowDelta,
         mut space: Space<'_>,
     ) -> Option<Payload> {
-        if delta.is_encoded || self.uplink.uploads.is_held(peer) {
+        if delta.is_encoded || self.uplink.uploads().is_held(peer) {
             return None;
         }
         let (session, sessions) = ((peer, delta.session), &mut self.sending.sessions);
@@ -100,7 +100,7 @@ impl SharedMap {
         progress: (usize, Duration),
         timeout: Duration,
     ) -> bool {
-        let may_claim = self.uplink.uploads.on_ack(env, peer, progress, timeout);
+        let may_claim = self.uplink.on_ack(env, peer, progress, timeout);
         self.review_uplink(env, effects);
         may_claim
     }

@@ -68,7 +68,7 @@ impl SharedMap {
         if forwards_slowly(env, members, to, began) && self.is_current(env) {
             self.imports.on_slow_peer(env, to);
             // A member that waits for its turn falls behind as well.
-            if let Some(waiting) = self.uplink.uploads.waits_for_bandwidth() {
+            if let Some(waiting) = self.uplink.uploads().waits_for_bandwidth() {
                 self.imports.on_slow_peer(env, waiting);
             }
         }

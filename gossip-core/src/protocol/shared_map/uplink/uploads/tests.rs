@@ -130,7 +130,7 @@ fn a_trial_does_not_hold_all_uploads_for_a_paused_one() {
 #[test]
 fn a_dismissed_upload_can_continue_while_all_flows_are_taken() {
     let mut link = Link::serving(&[1]);
-    link.uploads.set_streams(MAX_STREAMS);
+    link.uploads.set_flows(MAX_STREAMS);
     link.uploads.readmit(&link.env, peer(2), SIZE);
     assert!(link.uploads.serves(peer(2)));
 }
