@@ -31,7 +31,7 @@ const DRAIN_RTTS: u32 = 3;
 
 /// How long the flow yields to a queue before it competes. The bursts of its own node pass sooner.
 const YIELD_TIME: Duration = Duration::from_millis(500);
-/// The same in RTTs. On a slow link, the trial of another source passes sooner (rule M6i).
+/// The same in RTTs. On a slow link, the race against another source passes sooner (rule M6i).
 const YIELD_RTTS: u32 = 16;
 
 /// The ratio of two flows' queueing delays from which they cannot be in the same queue.

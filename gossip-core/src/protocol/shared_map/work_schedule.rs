@@ -13,7 +13,7 @@ const WORK_PAUSE: Duration = Duration::from_millis(1);
 /// A call runs one more slice for each such time by which it is late. That is several times what a
 /// slice takes, so the slices add only a fraction to the delay that the loop already has.
 const LATENESS_PER_SLICE: Duration = Duration::from_millis(8);
-/// The maximum number of such slices, which a loop with ten turns a second reaches.
+/// The maximum number of such slices, which a loop with ten iterations a second reaches.
 const MAX_EXTRA_SLICES: u64 = 12;
 
 /// The schedule of slices.

@@ -13,11 +13,11 @@ use crate::model::membership::loss::Census;
 use crate::model::membership::{MemberState, Record};
 use crate::model::replica::{FoldPass, FoldPermit, FoldRules, Map, Writer, is_large_group};
 
-/// The length of a member's turn, in which it makes one pass.
-const TURN_INTERVALS: u32 = 16;
+/// The length of a member's slot, in which it makes one pass.
+const FOLD_SLOT_INTERVALS: u32 = 16;
 
-/// Turns get longer in proportion to a map that has more writes than this.
-const WRITES_PER_TURN: usize = 1 << 15;
+/// Slots get longer in proportion to a map that has more writes than this.
+const WRITES_PER_SLOT: usize = 1 << 15;
 
 /// The time in which a subtotal reaches every member, or a member that it misses is marked down.
 const SETTLE_INTERVALS: u32 = 30;
@@ -44,8 +44,8 @@ const KEPT_RECEIPTS_DIVISOR: usize = 16;
 /// Schedules the passes of this node.
 #[derive(Debug, Default)]
 pub(crate) struct Folding {
-    /// The number of the latest turn that this node has seen begin.
-    turn: u64,
+    /// The number of the latest slot that this node has seen begin.
+    slot: u64,
     pass: Option<Box<FoldPass>>,
     /// The first and the last round since the initial sync in which no delta was pending.
     caught_up: Option<(Instant, Instant)>,
@@ -78,7 +78,7 @@ impl Folding {
         Some(members.table.iter().filter(is_returning).count())
     }
 
-    /// Starts a pass if this node's turn has begun. Taking turns only saves work: concurrent passes
+    /// Starts a pass if this node's slot has begun. Slots only save work: concurrent passes
     /// are safe. `now` is the cluster's time.
     pub(crate) fn on_round(
         &mut self,
@@ -89,15 +89,15 @@ impl Folding {
         map: &Map,
     ) {
         // Rounding makes members agree although their maps differ a little.
-        let scale = map.writes().div_ceil(WRITES_PER_TURN).next_power_of_two();
-        let length = millis(env.intervals(TURN_INTERVALS)).saturating_mul(number(scale));
-        let turn = now.as_millis().checked_div(length).unwrap_or(0);
-        if core::mem::replace(&mut self.turn, turn) == turn || self.pass.is_some() {
+        let scale = map.writes().div_ceil(WRITES_PER_SLOT).next_power_of_two();
+        let length = millis(env.intervals(FOLD_SLOT_INTERVALS)).saturating_mul(number(scale));
+        let slot = now.as_millis().checked_div(length).unwrap_or(0);
+        if core::mem::replace(&mut self.slot, slot) == slot || self.pass.is_some() {
             return;
         }
         let active = || (members.table.iter()).filter(|it| it.is_staying() && it.reads_folds());
         let rank = active().filter(|it| it.id() < env.own_id).count();
-        if turn.checked_rem(number(active().count())) == Some(number(rank))
+        if slot.checked_rem(number(active().count())) == Some(number(rank))
             && active().any(|it| it.id() == env.own_id)
             && let Some(returning) = self.returning(now, env, members)
         {

@@ -75,7 +75,7 @@ const fn key_of(head: &ChunkHead) -> ChunkKey {
 
 /// A period in which a delta has to outrun the others if it duplicates them.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Trial {
+pub(crate) struct Race {
     pub(crate) began: Instant,
     /// The bytes that its sender and all others have delivered since.
     pub(crate) own_bytes: usize,
@@ -114,7 +114,7 @@ pub(crate) struct Fetch {
     pub(crate) ignored: IgnoredRequests,
     /// The writer of its latest large write.
     pub(crate) large_writer: Option<Origin>,
-    pub(crate) trial: Trial,
+    pub(crate) race: Race,
     /// The size of the steps that it continues.
     pub(crate) earlier_bytes: usize,
     /// When the first of them began, or else this delta.
@@ -137,9 +137,9 @@ impl Fetch {
             since: now,
             progress: now,
             recovery: WindowRecovery::new(now),
-            trial: Trial {
+            race: Race {
                 began: now,
-                ..Trial::default()
+                ..Race::default()
             },
             ..Self::default()
         }

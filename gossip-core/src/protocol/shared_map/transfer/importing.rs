@@ -2,7 +2,7 @@
 
 use smallvec::SmallVec;
 
-use super::imports::{NOTICE_INTERVALS, TrialTurn};
+use super::imports::{BypassSlot, NOTICE_INTERVALS};
 use crate::base::identity::NodeId;
 use crate::base::origin::Origin;
 use crate::base::time::{Instant, millis};
@@ -64,7 +64,7 @@ impl SharedMap {
         to: NodeId,
         began: Instant,
     ) {
-        // An importer that lags itself is passed by the trials, which need its notices.
+        // An importer that lags itself is bypassed, which needs its notices.
         if forwards_slowly(env, members, to, began) && self.is_current(env) {
             self.imports.on_slow_peer(env, to);
             // A member that waits for its turn falls behind as well.
@@ -160,14 +160,14 @@ impl SharedMap {
         if !is_level || !is_remote || rank == Some(0) {
             return;
         }
-        // While the importer keeps this node up to date, a trial has nothing to gain.
-        let turn = rank.filter(|_| self.lag() > tolerance || !self.map.has_basis());
-        let turn = turn.map(|rank| TrialTurn {
+        // While the importer keeps this node up to date, a bypass has nothing to gain.
+        let slot = rank.filter(|_| self.lag() > tolerance || !self.map.has_basis());
+        let slot = slot.map(|rank| BypassSlot {
             index: rank.saturating_sub(1),
             bridges: bridges().skip(1).count(),
         });
         let from = members.table.datacenter_of(notice.source);
-        self.imports.on_notice(env, from, turn);
+        self.imports.on_notice(env, from, slot);
         if self.avoids_datacenter(env, from) {
             let bytes = usize::try_from(notice.bytes).unwrap_or(usize::MAX);
             let is_there = |id: NodeId| members.table.datacenter_of(id) == from;
@@ -176,7 +176,7 @@ impl SharedMap {
         }
         // As a challenger, the source is admitted beside a slow delta from the importer.
         let sources = &mut self.receiving.sources;
-        if turn.is_some()
+        if slot.is_some()
             && sources.across_link_to(env, members, notice.source).count() == 0
             && let Some((_, source)) = members.locate(Receiver::Member(notice.source))
             && sources.choose_challenger(env, source.into_iter()).is_some()

@@ -17,13 +17,13 @@ use crate::model::membership::datacenter::DatacenterId;
 const MAX_IMPORTS: usize = 32;
 /// The intervals for which a notice holds. It outlasts the loss of the next one.
 pub(crate) const NOTICE_INTERVALS: u32 = 2;
-/// The intervals from one trial to the next. An importer whose own link is slow looks like a slow
+/// The intervals from one bypass to the next. An importer whose own link is slow looks like a slow
 /// link between the datacenters, until another bridge tries.
-const IMPORT_TRIAL_INTERVALS: u32 = 16;
+const BYPASS_INTERVALS: u32 = 16;
 
 /// The intervals after which an importer that has resigned tries again.
 const RESIGNED_INTERVALS: u32 = 300;
-/// The pause after a resignation that has not helped, starting from one period of trials.
+/// The pause after a resignation that has not helped, starting from one period of bypasses.
 const RESIGNATION_BACKOFF: Backoff = Backoff {
     attempts_per_doubling: 1,
     max_doublings: 5,
@@ -35,27 +35,27 @@ struct Import {
     from: DatacenterId,
     since: Instant,
     until: Instant,
-    turn: Option<TrialTurn>,
+    slot: Option<BypassSlot>,
 }
 
 impl Import {
     /// Whether this node may fetch for itself, as one bridge does at the end of each period.
-    fn is_in_trial(&self, env: &Env) -> Option<bool> {
-        let turn = self.turn?;
-        let period = nanos(env.link_intervals(IMPORT_TRIAL_INTERVALS));
+    fn may_bypass(&self, env: &Env) -> Option<bool> {
+        let slot = self.slot?;
+        let period = nanos(env.link_intervals(BYPASS_INTERVALS));
         let waited = nanos(env.now - self.since);
-        let trial = usize::try_from(waited.checked_div(period)?).ok()?;
+        let bypass = usize::try_from(waited.checked_div(period)?).ok()?;
         let remaining = period.saturating_sub(waited.checked_rem(period)?);
         Some(
-            trial.checked_rem(turn.bridges)? == turn.index
+            bypass.checked_rem(slot.bridges)? == slot.index
                 && remaining <= nanos(env.link_intervals(NOTICE_INTERVALS)),
         )
     }
 }
 
-/// This node's place among the bridges that take turns at trials.
+/// This node's place among the bridges that bypass the importer in rotation.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct TrialTurn {
+pub(crate) struct BypassSlot {
     pub(crate) index: usize,
     pub(crate) bridges: usize,
 }
@@ -105,7 +105,7 @@ impl Imports {
         self.lag_at_resignation = self.lag_at_resignation.min(lag);
         let growth = lag.saturating_sub(self.lag_at_resignation);
         if self.has_resigned(env.now) && growth > env.link_intervals(NOTICE_INTERVALS) {
-            let period = env.link_intervals(IMPORT_TRIAL_INTERVALS);
+            let period = env.link_intervals(BYPASS_INTERVALS);
             let pause = RESIGNATION_BACKOFF.delay(period, self.withdrawals);
             self.resigned_until = Instant::ORIGIN;
             self.withdrawals = self.withdrawals.saturating_add(1);
@@ -127,12 +127,12 @@ impl Imports {
     }
 
     /// Records that the importer is receiving from a datacenter.
-    pub(crate) fn on_notice(&mut self, env: &Env, from: DatacenterId, turn: Option<TrialTurn>) {
+    pub(crate) fn on_notice(&mut self, env: &Env, from: DatacenterId, slot: Option<BypassSlot>) {
         self.awaited.retain(|it| env.now < it.until);
         let known = self.awaited.take_first(|it| it.from == from);
         self.awaited.push(Import {
             from,
-            turn,
+            slot,
             since: known.map_or(env.now, |it| it.since),
             until: env.now + env.link_intervals(NOTICE_INTERVALS),
         });
@@ -152,7 +152,7 @@ impl Imports {
     /// Whether this node leaves a datacenter to the importer.
     pub(crate) fn awaits(&self, env: &Env, from: DatacenterId) -> bool {
         self.current(env.now, from)
-            .is_some_and(|it| it.is_in_trial(env) != Some(true))
+            .is_some_and(|it| it.may_bypass(env) != Some(true))
     }
 
     /// Returns whether a notice about a datacenter is due, and counts it as sent.
