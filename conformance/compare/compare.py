@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Compares the working tree with a release, on ordinary situations that are drawn from seeds.
 
-Exits with 1 if a kind of situation has become worse, or if too few situations of a family are
-within their bound. See docs/internals/comparing.md.
+Exits with 1 if a kind of situation has become worse, if too few situations of a family are within
+their bound, or if a backlog takes over twice its estimate. See docs/internals/comparing.md.
 """
 
 import argparse
@@ -25,7 +25,7 @@ WORK = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "co
 TREE = "tree"
 FAMILIES = ["link", "fleet", "replicas", "loops", "stalls", "backlog", "lossy-backlog"]
 MIN_PERCENT_IN_BOUND = 95
-# No backlog without loss may take longer than this multiple of its bound.
+# No backlog without loss may take longer than this multiple of its estimate.
 MAX_SHARE_OF_BOUND = 2
 COUNTS = ["false_verdicts", "among_healthy", "by_degraded"]
 # A figure is worse if it has grown both by this factor and by this amount.
@@ -155,20 +155,31 @@ def print_kind(kind: str, metrics: list[str], pairs: list[Pair]) -> list[str]:
     return found
 
 
+def judge_backlogs(pairs: list[Pair]) -> list[str]:
+    """Returns the findings about backlogs without loss, whose bound is only an estimate."""
+    found = []
+    late = sum(new["outcome"]["share_of_bound"] > MAX_SHARE_OF_BOUND for _, new in pairs)
+    if late:
+        found.append(f"backlog: {late} above {MAX_SHARE_OF_BOUND} times the estimate")
+    lost = sum(is_in_bound(old) and not is_in_bound(new) for old, new in pairs)
+    gained = sum(is_in_bound(new) and not is_in_bound(old) for old, new in pairs)
+    # Runs near the estimate cross it by chance. The excess must exceed two standard deviations.
+    if lost - gained > 2 * math.sqrt(lost + gained):
+        found.append(f"backlog: {lost} no longer meet the estimate, and {gained} newly do")
+    return found
+
+
 def print_family(family: str, pairs: list[Pair]) -> list[str]:
-    """Prints the share of a family that is in bound. Returns a finding if it is too low."""
+    """Prints the share of a family that is in bound. Returns the findings about its bounds."""
     before = 100 * sum(is_in_bound(old) for old, _ in pairs) / len(pairs)
     after = 100 * sum(is_in_bound(new) for _, new in pairs) / len(pairs)
     print(f"{family}: {before:.1f} % > {after:.1f} % in bound")
-    found = []
-    # The bound of a backlog does not apply under loss.
-    if after < MIN_PERCENT_IN_BOUND and family != "lossy-backlog":
-        found.append(f"{family}: fewer than {MIN_PERCENT_IN_BOUND} % in bound")
     if family == "backlog":
-        late = sum(new["outcome"]["share_of_bound"] > MAX_SHARE_OF_BOUND for _, new in pairs)
-        if late:
-            found.append(f"{family}: {late} above {MAX_SHARE_OF_BOUND} times the bound")
-    return found
+        return judge_backlogs(pairs)
+    # The estimate for a backlog does not apply under loss.
+    if after < MIN_PERCENT_IN_BOUND and family != "lossy-backlog":
+        return [f"{family}: fewer than {MIN_PERCENT_IN_BOUND} % in bound"]
+    return []
 
 
 def main() -> int:
