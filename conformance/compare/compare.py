@@ -23,7 +23,7 @@ HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 WORK = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "compare"
 TREE = "tree"
-FAMILIES = ["link", "fleet", "replicas", "loops", "stalls", "backlog", "lossy-backlog"]
+FAMILIES = ["link", "fleet", "replicas", "loops", "stalls", "backlog", "lossy-backlog", "latency"]
 MIN_PERCENT_IN_BOUND = 95
 # No backlog without loss may take longer than this multiple of its estimate.
 MAX_SHARE_OF_BOUND = 2
@@ -32,6 +32,8 @@ COUNTS = ["false_verdicts", "among_healthy", "by_degraded"]
 TOLERANCES = {
     "staleness": (1.5, 1.0),
     "spread_time": (1.3, 1.0),
+    "during_ms": (2.0, 20.0),
+    "after_ms": (2.0, 20.0),
     "copies": (1.3, 0.3),
     "detection": (1.3, 1.0),
     "isolation": (1.0, 0.5),

@@ -110,6 +110,7 @@ fn data(rng: &mut Rng, nodes: usize, rate: f64) -> Stream {
         ttl: None,
         preloaded: keys / batch,
         preloaded_at: Some(LOAD_FROM),
+        span: None,
     }
 }
 

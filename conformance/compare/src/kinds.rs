@@ -13,6 +13,9 @@ impl Situation {
         if let Some(backlog) = &self.backlog {
             return self.kinds_of_backlog(backlog);
         }
+        if self.small_writes.is_some() {
+            return self.kinds_of_latency();
+        }
         if !self.streams.is_empty() {
             return self.kinds_of_replicas();
         }
@@ -118,6 +121,25 @@ impl Situation {
             .into_iter()
             .filter_map(|(applies, kind)| applies.then_some(kind));
         others.chain([links, size, cause]).collect()
+    }
+
+    fn kinds_of_latency(&self) -> Vec<&'static str> {
+        let slow = self.slow.iter().filter(|it| it.downlink.is_some()).count();
+        let bursts = self.streams.iter().filter(|it| it.span.is_some()).count();
+        let has_huge_values = self.streams.iter().any(|it| it.value > 100_000);
+        let kinds = [
+            (self.is_encrypted, "with encryption"),
+            (has_huge_values, "with values over 100 kB"),
+            (slow == 2, "with two slow replicas"),
+            (slow > 2, "with more slow replicas"),
+            (slow > 0 && bursts > 1, "large values in bursts"),
+            (slow > 0 && bursts <= 1, "large values, steady"),
+            (slow == 0, "imports"),
+        ];
+        let kinds = kinds.into_iter();
+        kinds
+            .filter_map(|(applies, kind)| applies.then_some(kind))
+            .collect()
     }
 
     fn kinds_of_replicas(&self) -> Vec<&'static str> {

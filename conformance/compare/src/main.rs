@@ -2,9 +2,11 @@
 //! `compare.py` compares the outcomes of two versions.
 
 mod backlog;
+mod bulk;
 mod cut_off;
 mod draw;
 mod kinds;
+mod latency;
 mod link;
 mod network;
 mod nodes;
@@ -22,7 +24,7 @@ use situation::Situation;
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 const USAGE: &str = "usage: gossip-compare link|fleet|replicas|loops|stalls SEED [--trace|--draw]
-       gossip-compare backlog|lossy-backlog SEED [--trace|--draw]
+       gossip-compare backlog|lossy-backlog|latency SEED [--trace|--draw]
        gossip-compare --file PATH [SEED] [--trace|--draw]";
 
 fn main() -> ExitCode {
@@ -57,6 +59,7 @@ fn report() -> Result<serde_json::Value> {
         ["replicas", _] => replicas::draw(&mut rng),
         ["backlog", _] => backlog::draw(&mut rng),
         ["lossy-backlog", _] => backlog::draw_lossy(&mut rng),
+        ["latency", _] => bulk::draw(&mut rng),
         _ => return Err(USAGE.into()),
     };
     let mut report = serde_json::json!({ "kinds": situation.kinds(), "situation": situation });

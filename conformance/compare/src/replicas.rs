@@ -6,7 +6,7 @@ use crate::draw::pick;
 use crate::situation::{LOAD_FROM, Layout, Situation, SlowMember, Start, Stream, WRITE_OVERHEAD};
 
 /// The guarantees allow a replica to lag by this many transfers of the keys that differ.
-const TRANSFERS: f64 = 5.0;
+pub const TRANSFERS: f64 = 5.0;
 /// The share of a link that is left for writes after the headers of datagrams.
 const GOODPUT: f64 = 0.9;
 /// 256 kbit/s.
@@ -39,7 +39,7 @@ pub fn draw(rng: &mut Rng) -> Situation {
 }
 
 /// The staleness that is acceptable where the writes fit the link.
-fn base_bound(it: &Situation) -> f64 {
+pub fn base_bound(it: &Situation) -> f64 {
     5.0 + 8.0 * it.rtt
 }
 
@@ -77,6 +77,7 @@ fn new_keys(rate: f64, value: usize) -> Stream {
         ttl: None,
         preloaded: 0,
         preloaded_at: None,
+        span: None,
     }
 }
 
@@ -108,7 +109,7 @@ pub fn sites(rng: &mut Rng, near: usize, far: usize, rate: f64) -> Situation {
     }
 }
 
-fn queue(rng: &mut Rng, rate: f64) -> f64 {
+pub fn queue(rng: &mut Rng, rate: f64) -> f64 {
     f64::max(pick(rng, &[0.05, 0.1, 0.2]), 6000.0 / rate)
 }
 

@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use crate::Result;
 use crate::cut_off::CutOff;
+use crate::latency::Arrivals;
 use crate::network::{LAN_LATENCY, LinkId, Network};
 use crate::nodes::{address, create, far_names};
 use crate::situation::{Cause, Failure, LOAD_FROM, Situation, Stress};
@@ -40,6 +41,11 @@ pub struct Outcome {
     /// The time until all nodes have the backlog, or else until the run ends.
     spread_time: Option<f64>,
     spread: Option<Figures>,
+    /// The p90 of the milliseconds in which a small write reaches a healthy member, while some node
+    /// lacks bulk writes.
+    during_ms: Option<f64>,
+    /// The same, shortly after all nodes have them.
+    after_ms: Option<f64>,
     /// The time until all healthy nodes have marked the victim down, or else until the run ends.
     detection: Option<f64>,
     /// The time until a host behind a lasting cut is isolated.
@@ -123,6 +129,7 @@ pub struct Run<'a> {
     sync_times: Vec<f64>,
     verdicts: FalseVerdicts,
     spread: Option<Spread<'a>>,
+    arrivals: Option<Arrivals>,
 }
 
 fn nanos(seconds: f64) -> u64 {
@@ -169,6 +176,7 @@ impl<'a> Run<'a> {
             rng,
             processes,
             network,
+            arrivals: Arrivals::new(it, &workload),
             workload,
             inputs: BTreeMap::new(),
             scheduled: 0,
@@ -394,6 +402,7 @@ impl<'a> Run<'a> {
             self.on_event(now, from, &event);
         }
         self.review_backlog(now, from);
+        self.review_arrivals(now, from);
         let due = self.processes[from].node.poll_timeout();
         let due = due.map_or(u64::MAX, |due| self.runs_at(due.as_nanos().max(at), from));
         // A turn handles its datagrams before its timers.
@@ -410,6 +419,15 @@ impl<'a> Run<'a> {
             if has_backlog && self.is_traced {
                 eprintln!("{now:.3} n{node} has the backlog");
             }
+        }
+    }
+
+    fn review_arrivals(&mut self, now: f64, node: usize) {
+        if self.arrivals.is_some() {
+            self.skip_shown_writes(node);
+        }
+        if let Some(arrivals) = &mut self.arrivals {
+            arrivals.handle_progress(now, node, &self.processes[node].first_missing_writes);
         }
     }
 
@@ -519,9 +537,8 @@ impl<'a> Run<'a> {
         self.failure(f64::INFINITY, node).is_none() && !self.it.is_degraded(node)
     }
 
-    /// The age of the oldest write that a node shows neither itself nor replaced.
-    fn age(&mut self, now: f64, node: usize) -> f64 {
-        let mut age = 0.0;
+    /// Updates a node's `first_missing_writes`.
+    fn skip_shown_writes(&mut self, node: usize) {
         for stream in 0..self.workload.streams() {
             let mut missing = self.processes[node].first_missing_writes[stream];
             let read = |write: usize| {
@@ -533,6 +550,14 @@ impl<'a> Run<'a> {
                 missing += 1;
             }
             self.processes[node].first_missing_writes[stream] = missing;
+        }
+    }
+
+    /// The age of the oldest write that a node shows neither itself nor replaced.
+    fn age(&mut self, now: f64, node: usize) -> f64 {
+        self.skip_shown_writes(node);
+        let mut age = 0.0;
+        for (stream, &missing) in self.processes[node].first_missing_writes.iter().enumerate() {
             age = f64::max(
                 age,
                 now - self.workload.time_of(stream, missing).unwrap_or(now),
@@ -589,6 +614,10 @@ impl<'a> Run<'a> {
             .map(|it| it.cut_off.advised_after)
             .reduce(f64::max);
         let isolation = (cut_off.len() == 1).then(|| cut_off[0].cut_off.isolated_after);
+        let latencies = self
+            .arrivals
+            .map(|arrivals| arrivals.latencies(it, &self.workload));
+        let latencies = latencies.unwrap_or_default();
         let mut outcome = Outcome {
             staleness: p95(&mut self.ages).map(|age| syncs().fold(age, f64::max)),
             share_of_bound: p95(&mut self.shares_of_bound).map(|it| sync_shares.fold(it, f64::max)),
@@ -601,6 +630,8 @@ impl<'a> Run<'a> {
             copies: (written > 0.0).then(|| self.network.crossed() / written),
             spread_time: None,
             spread: None,
+            during_ms: latencies.during,
+            after_ms: latencies.after,
             detection,
             isolation,
             advice,

@@ -79,7 +79,7 @@ pub struct SlowMember {
 }
 
 /// Steady writes to a set of keys that no other stream touches.
-#[derive(Clone, Debug, Deserialize, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Stream {
     pub per_second: f64,
@@ -94,6 +94,8 @@ pub struct Stream {
     pub preloaded: usize,
     /// If set, the preloaded writes are all made at this time instead.
     pub preloaded_at: Option<f64>,
+    /// When the other writes are made. By default, from [`LOAD_FROM`] until the run ends.
+    pub span: Option<Range<f64>>,
 }
 
 impl Stream {
@@ -206,6 +208,9 @@ pub struct Situation {
     pub stalls: Option<Stalls>,
     /// With a backlog, the bounds apply to its spread, and the run may end once all nodes have it.
     pub backlog: Option<Backlog>,
+    /// The position in `streams` of the writes whose latency is measured. Each other stream counts
+    /// as a transfer.
+    pub small_writes: Option<usize>,
 }
 
 impl Situation {
@@ -218,6 +223,7 @@ impl Situation {
             ttl: None,
             preloaded: 0,
             preloaded_at: None,
+            span: None,
         });
         first.into_iter().chain(self.streams.clone()).collect()
     }
@@ -285,6 +291,8 @@ impl Situation {
             Err("start only nodes that do not write, and from 15 s on")
         } else if self.backlog.as_ref().is_some_and(is_invalid_backlog) {
             Err("give a backlog 1 to nodes - 1 holders, some bytes, and a start before judged.end")
+        } else if self.small_writes.is_some_and(|it| it >= self.streams.len()) {
+            Err("set small_writes to a position in streams")
         } else if !streams.iter().all(is_valid) {
             Err(
                 "use values of 8 bytes or more, 1 key or more, at most 10000 writes a second, and TTLs of 1 s or more",

@@ -31,8 +31,15 @@ impl<'a> Workload<'a> {
 
     /// The bytes written from [`LOAD_FROM`] on. Preloaded bytes count if a node starts without them.
     pub fn bytes(&self) -> f64 {
-        let rate: f64 = self.streams.iter().map(Stream::rate).sum();
+        let steady = self.streams.iter().filter(|it| it.span.is_none());
+        let rate: f64 = steady.map(Stream::rate).sum();
         let mut bytes = (self.it.judged.end - LOAD_FROM) * rate;
+        for (stream, it) in self.streams.iter().enumerate() {
+            if it.span.is_some() {
+                bytes +=
+                    self.times(stream).skip(it.preloaded).count() as f64 * it.bytes_per_write();
+            }
+        }
         if !self.it.starts.is_empty() {
             bytes += self
                 .streams
@@ -51,7 +58,16 @@ impl<'a> Workload<'a> {
             let gradual = PRELOAD.start + share * (PRELOAD.end - PRELOAD.start);
             return Some(it.preloaded_at.unwrap_or(gradual));
         };
-        (it.per_second > 0.0).then(|| LOAD_FROM + later as f64 / it.per_second)
+        let span = it.span.clone().unwrap_or(LOAD_FROM..f64::INFINITY);
+        let at = (it.per_second > 0.0).then(|| span.start + later as f64 / it.per_second)?;
+        span.contains(&at).then_some(at)
+    }
+
+    /// The time of each write of a stream, until the run ends.
+    pub fn times(&self, stream: usize) -> impl Iterator<Item = f64> {
+        (0..)
+            .map_while(move |write| self.time_of(stream, write))
+            .take_while(|at| *at < self.it.judged.end)
     }
 
     fn key(&self, stream: usize, write: usize, item: usize) -> String {
