@@ -430,3 +430,95 @@ fn a_fast_newcomer_does_not_wait_for_the_trial_of_slow_ones() {
         check(time < 2500 * MILLI, format_args!("{time:?}"))
     });
 }
+
+/// Node 0 writes a value of 100 kB and a flag every second. Its link is unlimited, but those of the
+/// last `slow` nodes need 0.8 s per value. Returns the median and the worst delay at `reader`.
+fn delays_beside_slow_replicas(slow: usize, reader: usize) -> (Duration, Duration) {
+    let mut cluster = Cluster::of(6).form();
+    let link = Bandwidth::symmetric(125_000).with_queue(50 * MILLI);
+    (6 - slow..6).for_each(|it| cluster.set_bandwidth(it, link));
+    let (mut delays, mut pending) = (Vec::new(), std::collections::VecDeque::new());
+    for tick in 0..6000_u32 {
+        if tick % 100 == 0 && tick < 4000 {
+            cluster.put(0, &format!("value{tick}"), vec![0; 100_000]);
+            cluster.put(0, &format!("flag{tick}"), "1");
+            pending.push_back(tick);
+        }
+        cluster.pass(10 * MILLI);
+        let has_arrived = |at: &u32| !cluster.read(reader, &format!("flag{at}")).is_empty();
+        while let Some(at) = pending.front().copied().filter(has_arrived) {
+            delays.push((tick + 1 - at) * 10 * MILLI);
+            pending.pop_front();
+        }
+    }
+    assert_eq!(pending.len(), 0);
+    delays.sort();
+    (delays[delays.len() / 2], delays[delays.len() - 1])
+}
+
+#[test]
+#[ignore = "long"]
+fn a_fast_replica_does_not_wait_for_slow_ones_on_an_idle_link() {
+    usually(|| {
+        let (median, _) = delays_beside_slow_replicas(3, 1);
+        check(median <= 100 * MILLI, format_args!("{median:?}"))
+    });
+}
+
+#[test]
+#[ignore = "long"]
+fn two_slow_replicas_keep_up_with_writes_that_fit_their_links() {
+    usually(|| {
+        let (_, worst) = delays_beside_slow_replicas(2, 5);
+        check(worst <= 2 * SECOND, format_args!("{worst:?}"))
+    });
+}
+
+#[test]
+#[ignore = "long"]
+fn an_overload_ends_with_its_import_although_small_writes_continue() {
+    usually(|| {
+        let link = Bandwidth::symmetric(1_000_000);
+        let mut cluster = Cluster::of(8).streams().bandwidth([0], link).form();
+        let mut has_overloaded = false;
+        for number in 0..1760 {
+            cluster.put(0, &format!("k{number}"), [0; 900]);
+            cluster.pass(SECOND / 440);
+            has_overloaded |= cluster.node(0).metrics().map_push_overload == 1;
+        }
+        let write_flag = |cluster: &mut Cluster| {
+            cluster.put(0, "flag", "1");
+            cluster.pass(100 * MILLI);
+        };
+        while (1..8).any(|it| cluster.node(it).map().keys() < 1760) {
+            write_flag(&mut cluster);
+        }
+        (0..20).for_each(|_| write_flag(&mut cluster));
+        let has_ended = cluster.node(0).metrics().map_push_overload == 0;
+        check(has_overloaded && has_ended, has_overloaded)
+    });
+}
+
+#[test]
+#[ignore = "long"]
+fn a_waiting_newcomer_and_its_source_report_the_wait() {
+    let link = Bandwidth::symmetric(250_000).with_queue(50 * MILLI);
+    let options = Cluster::of(1).spare(5).seeds([0]);
+    let mut cluster = options.bandwidth([0], link).form();
+    (0..KEYS).for_each(|it| cluster.put(0, &format!("k{it}"), vec![0; 2000]));
+    (1..=5).for_each(|it| cluster.start(it));
+    let (source, awaited) = (cluster.id(0), |it: &Cluster, n| {
+        it.node(n).map_awaited_source()
+    });
+    cluster.until(7 * SECOND, |it| {
+        let metrics = it.node(0).metrics();
+        (1..=5).any(|n| awaited(it, n) == Some(source))
+            && metrics.map_waiting_peers > 0
+            && metrics.map_uplink_full == 1
+    });
+    cluster.until(120 * SECOND, |it| (1..=5).all(|n| has_all(it, n)));
+    cluster.pass(2 * SECOND);
+    assert!((1..=5).all(|n| awaited(&cluster, n).is_none()));
+    let metrics = cluster.node(0).metrics();
+    assert_eq!((metrics.map_waiting_peers, metrics.map_uplink_full), (0, 0));
+}

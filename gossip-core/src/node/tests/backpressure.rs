@@ -58,13 +58,9 @@ fn a_loop_that_limits_its_sends_loses_no_push_although_its_queue_is_never_empty(
         }
         writer.handle_timeout(now);
         // A late start leaves a few pushes in the queue for good.
-        let budget = if number < 10 {
-            0
-        } else {
-            1 + number / WRITES * 9
-        };
-        let datagrams = core::iter::from_fn(|| next(writer, now)).take(budget);
-        keys.extend(datagrams.filter_map(|(_, it)| key_in(&it)));
+        let budget = usize::from(number >= 10);
+        let datagrams = core::iter::from_fn(|| next(writer, now));
+        keys.extend(datagrams.filter_map(|(_, it)| key_in(&it)).take(budget));
     }
     assert_eq!(keys.len(), WRITES);
 }
