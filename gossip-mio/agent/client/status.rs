@@ -74,7 +74,8 @@ fn agent(status: &cluster::Status, lines: &mut Summary) {
     let version = version::of(status.version.as_deref(), status.transport.as_deref());
     lines.add("version", Plain, version);
     lines.add_each("sync", Bad, describe_stall(&status.missing_map_holders));
-    lines.add_each("map lag", Doubt, status.lag.describe());
+    let lag = status.lag.describe().or_else(|| status.lag.describe_wait());
+    lines.add_each("map lag", Doubt, lag);
     lines.add_each("address", Plain, status.address);
 }
 

@@ -225,6 +225,7 @@ pub(super) fn lag(node: &Node) -> Lag {
     Lag {
         map_lag_ms: millis(node.map_lag()),
         map_transfers: transfers.collect(),
+        map_awaited_source: node.map_awaited_source().map(|id| map::name_of(node, id)),
     }
 }
 

@@ -190,6 +190,9 @@ pub(crate) struct Transfer {
 pub(crate) struct Lag {
     pub(crate) map_lag_ms: u64,
     pub(crate) map_transfers: Vec<Transfer>,
+    /// The name of the member at which the node waits for its turn.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) map_awaited_source: Option<String>,
 }
 
 impl Lag {
@@ -198,12 +201,22 @@ impl Lag {
     pub(crate) fn describe(&self) -> Option<String> {
         let lag = Duration::from_millis(self.map_lag_ms);
         let mut text = (lag > MAX_MAP_LAG).then(|| format!("{} s behind", lag.as_secs()))?;
+        // No transfer makes progress during a wait.
+        if let Some(wait) = self.describe_wait() {
+            return Some(format!("{text}, {wait}"));
+        }
         for transfer in &self.map_transfers {
             let from = &transfer.from;
             let (kilobytes, seconds) = (transfer.bytes / 1000, transfer.elapsed_ms / 1000);
             text += &format!(", received {kilobytes} kB from {from} in {seconds} s");
         }
         Some(text)
+    }
+
+    /// Describes the wait for a turn, however small the lag is.
+    pub(crate) fn describe_wait(&self) -> Option<String> {
+        let source = self.map_awaited_source.as_ref()?;
+        Some(format!("waiting for its turn at {source}"))
     }
 }
 
@@ -226,5 +239,18 @@ mod tests {
         );
         // An older agent reports neither field.
         assert_eq!(describe(&json!({})), None);
+    }
+
+    #[test]
+    fn a_wait_is_described_instead_of_an_idle_transfer() {
+        let lag = json!({
+            "map_lag_ms": 12_000,
+            "map_transfers": [{ "from": "a", "bytes": 0, "elapsed_ms": 0 }],
+            "map_awaited_source": "a",
+        });
+        assert_eq!(
+            Lag::deserialize(lag).unwrap().describe().unwrap(),
+            "12 s behind, waiting for its turn at a"
+        );
     }
 }

@@ -52,5 +52,6 @@ impl StalledSync {
 fn is_idle(node: &Node) -> bool {
     node.readiness() == Readiness::Syncing
         && node.map_transfers().next().is_none()
+        && node.map_awaited_source().is_none()
         && node.missing_map_holders().is_empty()
 }
