@@ -244,7 +244,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The shared map of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind"
-          description: "Follow the transfer with gossip status. If the lag keeps growing, lower the write rate or give the node more bandwidth."
+          description: "Follow the transfer with gossip status. If the lag keeps growing, lower the write rate or add bandwidth. gossip doctor names a source whose uplink is full."
 
       - alert: GossipUnsettled
         expr: gossip_unsettled_seconds > 30

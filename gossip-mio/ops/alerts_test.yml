@@ -252,7 +252,7 @@ tests:
           - exp_labels: { job: g, instance: a, severity: warning }
             exp_annotations:
               summary: "The shared map of a is 3m 0s behind"
-              description: "Follow the transfer with gossip status. If the lag keeps growing, lower the write rate or give the node more bandwidth."
+              description: "Follow the transfer with gossip status. If the lag keeps growing, lower the write rate or add bandwidth. gossip doctor names a source whose uplink is full."
 
   - name: one of three nodes does not return after an outage, and another does not converge
     interval: 15s

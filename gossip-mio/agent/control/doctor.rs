@@ -2,6 +2,7 @@
 
 mod conditions;
 mod data;
+mod lag;
 mod seeds;
 mod settings;
 mod tls;

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 
 use crate::output::report::print_diagnostic;
 use crate::services::diagnosis::Diagnosis;
-use crate::services::health::Health;
+use crate::services::health::{Health, Transfers};
 use crate::services::key_changes::{self, ChangeRequest, ChangeResult, KeyReport};
 pub(crate) use crate::services::question::Question;
 use crate::services::shorten::shorten;
@@ -520,6 +520,7 @@ impl Peers {
             embedded: false,
             address_unreachable: unreachable.is_some(),
             map_lag_ms: u64::try_from(lag.as_millis()).unwrap_or(u64::MAX),
+            transfers: self.handle.read(Transfers::of),
             table: Some(format!("{table:032x}")),
             wall_ms: Some(millis(SystemTime::now())),
             version: Some(env!("CARGO_PKG_VERSION").to_owned()),

@@ -4,12 +4,13 @@ use serde_json::{Map, Value};
 
 /// The fields that an answer can do without, the least useful first. A list or a table loses one
 /// item at a time.
-const EXPENDABLE_FIELDS: [&str; 8] = [
+const EXPENDABLE_FIELDS: [&str; 9] = [
     "embedded",
     "settings",
     "coordinates",
     "max_member_state",
     "stores",
+    "transfers",
     "conditions",
     "heard",
     "unheard",

@@ -1,43 +1,14 @@
-//! The checks of replicated data: its size, its lag, and whether it survives a restart.
+//! The checks of replicated data: its size, and whether it survives a restart.
 
 use gossip_mio::gossip_core::{MemberSnapshot, Metrics, Status};
 
 use super::{Control, Finding, names};
-use crate::api::cluster::{DoctorCheck, Lag, StateOwner, Usage};
-use crate::control::status::lag;
-use crate::output::map::MAX_MAP_LAG;
+use crate::api::cluster::{DoctorCheck, StateOwner, Usage};
 use crate::services::health::Health;
 use crate::services::peers::Reply;
 use crate::storage::unused;
 
 impl Control {
-    /// Checks the map's replication lag here, and on the members that report theirs.
-    pub(super) fn check_lag(&self, members: &[MemberSnapshot], replies: &[Reply]) -> Finding {
-        let (id, own) = self.handle.read(|node| (node.id(), lag(node)));
-        let own = own
-            .describe()
-            .map(|lag| format!("{} is {lag}", self.config.name));
-        let others = replies.iter().filter(|reply| reply.from != id);
-        let others = others.filter_map(|reply| {
-            let lag = Lag {
-                map_lag_ms: Health::of(&reply.body).map_lag_ms,
-                ..Lag::default()
-            };
-            let lag = lag.describe()?;
-            let member = members.iter().find(|one| one.id == reply.from)?;
-            Some(format!("{} is {lag}", member.name))
-        });
-        let behind: Vec<_> = own.into_iter().chain(others).collect();
-        let value = match behind.is_empty() {
-            true => format!("none reported above {} s", MAX_MAP_LAG.as_secs()),
-            false => names(&behind.iter().map(String::as_str).collect::<Vec<_>>()),
-        };
-        Finding::new("lag", behind.is_empty(), value).advised(
-            "no member behind",
-            "follow the transfer with gossip status on that member; if the lag keeps growing, lower the write rate or give it more bandwidth",
-        )
-    }
-
     pub(super) fn check_persistence(
         &self,
         metrics: &Metrics,
