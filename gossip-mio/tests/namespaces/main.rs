@@ -26,6 +26,7 @@ mod procedures;
 mod refusals;
 mod topologies;
 mod transports;
+mod uplinks;
 
 use std::collections::BTreeMap;
 use std::num::NonZero;
@@ -91,6 +92,8 @@ const TESTS: &[Test] = &[
     ("low_path_mtu_over_tcp", &[FILTER], transports::low_path_mtu),
     ("large_datagrams_are_never_fragmented", &[IPV6], transports::large_datagrams),
     ("lag_behind_a_slow_link", &[SHAPING], transports::lag),
+    ("newcomers_wait_at_a_full_uplink", &[SHAPING], uplinks::waiting_newcomers),
+    ("import_through_a_blocking_socket", &[SHAPING], uplinks::blocking_socket),
     ("rolling_change_of_transport", &[], transports::rolling_change),
     ("flat_network_over_tcp", &[FILTER], || transports::flat_network(Tcp)),
     ("flat_network_with_auto_without_udp", &[FILTER], || transports::flat_network(AutoWithoutUdp)),
