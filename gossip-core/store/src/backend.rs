@@ -115,13 +115,16 @@ impl Shared {
         let page = self.read_vec(0, PAGE_SIZE)?;
         let (header, rest) = page.split_at(to_usize(RECEIPT_OFFSET));
         // A foreign or damaged file stays untouched.
-        if !header.starts_with(HEADER_MAGIC) || rest.starts_with(&receipt(header)) {
+        if !header.starts_with(HEADER_MAGIC) {
             return Ok(());
         }
         let mut state = self.state();
-        // This takes a writeback error that no process has seen yet. The rest repairs its pages.
+        // This takes a writeback error that no process has seen yet. Its pages are merely in doubt.
         if let Err(error) = self.inner.sync_data() {
             state.sync_error = Some(error.to_string());
+        }
+        if rest.starts_with(&receipt(header)) {
+            return Ok(());
         }
         for start in (0..len).step_by(to_usize(COMPARED_PAGES * PAGE_SIZE)) {
             let end = len.min(start + COMPARED_PAGES * PAGE_SIZE);

@@ -37,7 +37,7 @@ impl Medium for File {
             Some(_) if !is_btrfs(self) => whole,
             // A direct read may come from the cache here, as for compressed data on btrfs. It is
             // therefore the last resort, and goes page by page, which falls back least often.
-            _ if has_space_for_copy(self) => return None,
+            _ if has_space_for_copy(self, bytes.start) => return None,
             _ => page,
         };
         // Direct I/O needs an aligned buffer of whole blocks. Filling it maps its memory, without
@@ -72,11 +72,13 @@ impl Medium for File {
     }
 }
 
-/// Whether a copy-on-write file system could write the whole file again, with space to spare.
+/// Whether a copy-on-write file system could write the file again from `offset`, with space to
+/// spare. Rewriting a part of it keeps that true.
 #[cfg(target_os = "linux")]
-fn has_space_for_copy(file: &File) -> bool {
+fn has_space_for_copy(file: &File, offset: u64) -> bool {
     let free = rustix::fs::fstatvfs(file).map_or(0, |it| it.f_bavail.saturating_mul(it.f_frsize));
-    file.metadata().is_ok_and(|it| it.len() < free / 2)
+    file.metadata()
+        .is_ok_and(|it| it.len().saturating_sub(offset) < free / 2)
 }
 
 /// Also true if the file system is unknown.

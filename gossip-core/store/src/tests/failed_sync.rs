@@ -129,13 +129,17 @@ fn a_frame_that_is_recovered_from_the_cache_is_durable() {
 /// Linux reports a failed writeback to the next process that syncs the file.
 #[test]
 fn an_unseen_writeback_error_does_not_fail_the_next_opening() {
-    let (disk, mut store) = in_use();
-    disk.set_device(Device::Failing);
-    store.close().unwrap_err();
-    let disk = disk.after_kill();
-    disk.set_device(Device::Healthy);
-    disk.fail_next_sync();
-    assert!(open_store(&disk).unwrap().1 == after_reboot(&disk));
+    for was_closing in [false, true] {
+        let (disk, mut store) = in_use();
+        if was_closing {
+            disk.set_device(Device::Failing);
+            store.close().unwrap_err();
+        }
+        let disk = disk.after_kill();
+        disk.set_device(Device::Healthy);
+        disk.fail_next_sync();
+        assert!(open_store(&disk).unwrap().1 == after_reboot(&disk));
+    }
 }
 
 #[test]
