@@ -49,7 +49,7 @@ const MAX_SHARED_WINDOW_CHUNKS: u32 = 128;
 const SHARED_WINDOW_RTT_PER_CHUNK: Duration = Duration::from_micros(100);
 
 impl ChunkWindow {
-    /// The window that large transfers on a path like this one share (rule M6f).
+    /// The window that large transfers on a path like this one share (rule M6c).
     fn shared(self) -> u32 {
         let rtt = self.min_rtt.map_or(u64::MAX, nanos);
         let chunks = rtt.checked_div(nanos(SHARED_WINDOW_RTT_PER_CHUNK));
