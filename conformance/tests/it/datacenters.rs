@@ -448,8 +448,9 @@ fn votes_against_a_live_member_that_no_observer_hears_are_renewed_ever_more_rare
         let refutations = |cluster: &Cluster| cluster.node(member).metrics().refutations;
         let settled = refutations(&cluster);
         cluster.pass(200 * SECOND);
-        // Each of the eight observers renews its vote once in 96 intervals.
-        assert!(refutations(&cluster) - settled <= 3 * 8);
+        // The eight observers renew their votes once in 24 intervals, at slightly different times.
+        let renewals = refutations(&cluster) - settled;
+        assert!(renewals <= 8 * 200 / 24, "{renewals}");
         assert!(!cluster.downs().contains(&(viewer, member)));
         assert_eq!(cluster.status(viewer, member), Some(Status::Up));
     });

@@ -154,6 +154,21 @@ fn all_members_are_up_again_after_both_gateways_of_a_datacenter_reboot() {
     });
 }
 
+/// Members that did not observe the gateways write nothing that would show them to be alive.
+#[test]
+#[ignore = "long"]
+fn a_large_datacenter_is_up_soon_after_both_of_its_gateways_reboot() {
+    let options = Cluster::of(43).datacenters(&[3, 40]);
+    let mut cluster = options.gateways(0..4).form();
+    cluster.crash(1);
+    cluster.crash(3);
+    cluster.pass(12 * SECOND);
+    cluster.start(1);
+    cluster.start(3);
+    // The review of members without votes would take twelve intervals (rule D11).
+    cluster.until(8 * SECOND, |it| wrong_views(it, &[]).is_empty());
+}
+
 /// No observer vouches for the gateway, and the nodes behind the other gateways cannot probe it.
 #[test]
 #[ignore = "long"]
