@@ -186,7 +186,7 @@ impl Node {
     }
 
     /// The member at which this node waits for its turn to fetch a long delta, because that member's
-    /// uplink is busy with other peers. `None` while a delta is being received.
+    /// uplink is busy with other peers. `None` while a long delta is being received.
     #[must_use]
     pub fn map_awaited_source(&self) -> Option<NodeId> {
         self.shared_map.awaited_source(self.env.now)

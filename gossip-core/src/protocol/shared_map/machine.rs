@@ -284,6 +284,10 @@ impl SharedMap {
 
     /// The member at which this node waits for its turn.
     pub(crate) fn awaited_source(&self, now: Instant) -> Option<NodeId> {
+        // Another member may have delivered the writes meanwhile.
+        if self.map.has_basis() && self.lag.current.is_zero() {
+            return None;
+        }
         self.receiving.awaited_source(now)
     }
 
