@@ -460,7 +460,7 @@ fn delays_beside_slow_replicas(slow: usize, reader: usize) -> (Duration, Duratio
 #[ignore = "long"]
 fn a_fast_replica_does_not_wait_for_slow_ones_on_an_idle_link() {
     usually(|| {
-        let (median, _) = delays_beside_slow_replicas(3, 1);
+        let (median, _) = delays_beside_slow_replicas(4, 1);
         check(median <= 100 * MILLI, format_args!("{median:?}"))
     });
 }
