@@ -156,3 +156,12 @@ fn a_trial_of_long_uploads_corrects_an_inflated_rate() {
     assert_eq!(link.share(4).len(), 2);
     assert!(!link.uploads.has_capacity(&link.env));
 }
+
+#[test]
+fn a_series_of_steps_keeps_its_turn_for_a_while_although_peers_wait() {
+    let mut link = Link::serving(&[1]);
+    link.uploads.add_waiting(peer(2).id);
+    assert!(link.uploads.keeps_turn(&link.env, peer(1)));
+    link.env.now += link.env.link_intervals(UPLOAD_TURN_INTERVALS);
+    assert!(!link.uploads.keeps_turn(&link.env, peer(1)));
+}

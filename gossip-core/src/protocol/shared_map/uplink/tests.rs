@@ -1,0 +1,62 @@
+use super::*;
+use crate::base::identity::Generation;
+use crate::base::origin::Origin;
+use crate::protocol::testing::context;
+
+const CHUNKS: u32 = 16;
+
+fn demand(id: u64, location: Location) -> Demand {
+    let id = NodeId::from_u64(id);
+    Demand {
+        peer: Origin {
+            id,
+            generation: Generation::ZERO,
+        },
+        location,
+        part: Part::Start,
+        sent_bytes: 0,
+        left_bytes: 1 << 20,
+        window: WindowRequest {
+            peer: id,
+            chunks: CHUNKS,
+            has_loss: false,
+        },
+    }
+}
+
+#[test]
+fn only_the_first_delta_to_another_datacenter_passes_waiting_peers() {
+    let (env, mut uplink) = (context(|_| ()).env, Uplink::default());
+    let mut admit = |id, location| uplink.admit(&env, demand(id, location));
+    assert_eq!(
+        [1, 2, 3, 4].map(|id| admit(id, Location::Local)),
+        [CHUNKS, CHUNKS, CHUNKS, 0]
+    );
+    assert_eq!(admit(5, Location::FirstRemote), CHUNKS);
+    assert_eq!(admit(6, Location::FurtherRemote), 0);
+}
+
+#[test]
+fn one_delta_without_a_flow_continues_after_a_shared_loss() {
+    let (env, mut uplink) = (context(|_| ()).env, Uplink::default());
+    uplink.set_flows(crate::protocol::flow::MAX_STREAMS);
+    let windows = [1, 2, 3, 1].map(|id| {
+        let mut demand = demand(id, Location::Local);
+        demand.window.has_loss = true;
+        uplink.admit(&env, demand)
+    });
+    assert_eq!(windows, [CHUNKS, 0, 0, CHUNKS]);
+}
+
+#[test]
+fn an_overload_lasts_while_peers_wait() {
+    let (mut context, mut uplink) = (context(|_| ()), Uplink::default());
+    uplink.overload.on_pushed(1);
+    uplink.overload.begin(&context.env, 0);
+    uplink.add_waiting(NodeId::from_u64(1));
+    for _ in 0..20 {
+        context.env.now = context.env.in_intervals(1);
+        let delivery = uplink.on_writes(&context.env, &context.members, &mut context.effects, 1);
+        assert_eq!(delivery, Delivery::Offer);
+    }
+}
