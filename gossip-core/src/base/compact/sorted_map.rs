@@ -65,11 +65,6 @@ impl<K: Ord, V> SortedMap<K, V> {
     pub(crate) fn pop_first(&mut self) -> Option<(K, V)> {
         (!self.0.is_empty()).then(|| self.0.remove(0))
     }
-
-    /// Removes all entries and frees their memory.
-    pub(crate) fn clear(&mut self) {
-        *self = Self::default();
-    }
 }
 
 #[cfg(test)]
@@ -90,11 +85,7 @@ mod tests {
                 prop_assert_eq!(map.get(&key), tree.get(&key));
                 prop_assert_eq!(map.get_mut(&key), tree.get_mut(&key));
                 match operation {
-                    0 => {
-                        map.clear();
-                        tree.clear();
-                    }
-                    1..4 => prop_assert_eq!(map.pop_first(), tree.pop_first()),
+                    0..4 => prop_assert_eq!(map.pop_first(), tree.pop_first()),
                     4..12 => prop_assert_eq!(map.remove(&key), tree.remove(&key)),
                     _ => prop_assert_eq!(map.insert(key, value), tree.insert(key, value)),
                 }

@@ -506,7 +506,6 @@ impl Failure {
             observation.restarted(generation, &self.detector, env.now);
         }
         self.probing.probes.discard(id);
-        self.renewals.remove(&id);
         flaps::on_restart(members, id);
         effects.stale.all_of_liveness();
     }

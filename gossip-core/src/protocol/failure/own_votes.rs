@@ -227,7 +227,7 @@ impl Failure {
         let (now, max) = (env.now, max_votes(env));
         let counts_from = counts_from(env, members, author, old);
         let (old, votes) = (decode_votes(old), decode_votes(new));
-        let mut withdrawn = self
+        let withdrawn = self
             .votes
             .replace(now, author, max, old, votes, counts_from);
         // Another member's vote releases a withheld one.
@@ -235,13 +235,14 @@ impl Failure {
         // Votes against members that are already down wait for the next round (rule F26).
         effects.stale.verdicts |= log_change == LogChange::Replaced || !withdrawn.is_empty();
         if log_change == LogChange::Continued {
-            // A vote without a route ends because it was no evidence, not because of an answer.
-            withdrawn.retain(|id| members.table.reaches(author, *id));
             for id in withdrawn {
-                self.on_withdrawn(env, members, effects, id);
+                // A vote without a route ends because it was no evidence, not because of an answer.
+                if members.table.reaches(author, id) {
+                    self.on_withdrawn(env, members, effects, id);
+                }
             }
         } else {
-            self.on_votes_lost(env, members, withdrawn);
+            self.on_votes_lost(env, members, &withdrawn);
         }
         for vote in decode_votes(new) {
             if vote.subject == env.own_id {
@@ -263,7 +264,7 @@ impl Failure {
         let lost = self
             .votes
             .replace(now, author, max, published, none, |_| now);
-        self.on_votes_lost(env, members, lost);
+        self.on_votes_lost(env, members, &lost);
     }
 
     /// Lets a member come back up because a vote against it was withdrawn.
