@@ -13,7 +13,7 @@ use core::time::Duration;
 
 use super::machine::Failure;
 use super::observation::silent;
-use super::timing::{RENEWAL_INTERVALS, UNREFUTED_INTERVALS};
+use super::timing::{RENEWAL_INTERVALS, STEADY_INTERVALS, UNREFUTED_INTERVALS};
 use super::votes::LATE_VOTE_INTERVALS;
 use crate::base::compact::ShortList;
 use crate::base::identity::NodeId;
@@ -321,7 +321,10 @@ fn counts_from<'a>(
         let is_known = subject.is_some_and(|subject| subject.reported() != Reported::Never);
         let is_original = |it: PublishedVote| it.subject == vote.subject && it.age == vote.age;
         if is_known && decode_votes(old).any(is_original) {
-            env.in_intervals(UNREFUTED_INTERVALS - RENEWAL_INTERVALS)
+            // A lasting fault may delay every refutation, and views must still settle (rule F50).
+            let age = Duration::from_millis(wall.saturating_sub(voted_at));
+            let wait = part(age.min(env.intervals(STEADY_INTERVALS)), 4);
+            now + wait.max(env.intervals(UNREFUTED_INTERVALS - RENEWAL_INTERVALS))
         } else if is_known && wall.saturating_sub(voted_at) > late {
             delayed
         } else {
