@@ -38,6 +38,8 @@ pub(crate) struct Demand {
     pub(crate) peer: Origin,
     pub(crate) location: Location,
     pub(crate) part: Part,
+    /// Whether the peer may be fetching a write that this node has just offered.
+    pub(crate) follows_offer: bool,
     pub(crate) sent_bytes: usize,
     pub(crate) left_bytes: usize,
     pub(crate) window: WindowRequest,
@@ -60,6 +62,7 @@ impl Uplink {
         let is_exempt = uploads.may_overtake(env.now, size) || uploads.has_passed(env.now, peer);
         let has_turn = is_exempt
             || demand.location == Location::FirstRemote
+            || demand.follows_offer && uploads.admits_offered(size)
             || first_rtt.is_some_and(|rtt| uploads.are_outrun(env, rtt))
             || uploads.has_capacity(env);
         let chunks = match (has_turn, uploads.has_free_flow()) {

@@ -167,7 +167,7 @@ impl Overload {
     /// Ends an overload if the recent writes are a small share of those that caused it.
     pub(super) fn end_without_cause(&mut self, now: Instant) {
         let recent: usize = self.written.iter().sum();
-        if recent.saturating_mul(SIZE_RATIO) < self.cause {
+        if recent.saturating_mul(SIZE_RATIO) <= self.cause {
             self.until = self.until.min(now);
         }
     }

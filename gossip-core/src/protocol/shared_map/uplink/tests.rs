@@ -14,6 +14,7 @@ fn demand(id: u64, location: Location) -> Demand {
         },
         location,
         part: Part::Start,
+        follows_offer: false,
         sent_bytes: 0,
         left_bytes: 1 << 20,
         window: WindowRequest {
@@ -34,6 +35,16 @@ fn only_the_first_delta_to_another_datacenter_passes_waiting_peers() {
     );
     assert_eq!(admit(5, Location::FirstRemote), CHUNKS);
     assert_eq!(admit(6, Location::FurtherRemote), 0);
+}
+
+#[test]
+fn an_offered_value_does_not_wait_for_the_first_trial() {
+    let (env, mut uplink) = (context(|_| ()).env, Uplink::default());
+    for id in 1..=5 {
+        let mut demand = demand(id, Location::Local);
+        demand.follows_offer = true;
+        assert_eq!(uplink.admit(&env, demand), CHUNKS);
+    }
 }
 
 #[test]
