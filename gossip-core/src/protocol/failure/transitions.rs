@@ -7,7 +7,7 @@ use super::flaps;
 use super::machine::Failure;
 use super::observation::Observation;
 use super::probing::probe_at_once;
-use super::remote_recovery::has_settled_member;
+use super::remote_recovery::{has_settled_member, is_settled};
 use super::timing::{FIRST_VOTE_INTERVALS, HEARD_INTERVALS, UNREFUTED_INTERVALS};
 use super::verdict::{Evidence, Verdict};
 use crate::api::event::{DownReason, Event};
@@ -255,7 +255,9 @@ impl Failure {
             return;
         }
         let is_deserted = members.table.local_ring(id).live().is_empty()
-            || !members.table.reaches(env.own_id, id) && !has_settled_member(env, members, id);
+            || !members.table.reaches(env.own_id, id)
+                && is_settled(env, members, id)
+                && !has_settled_member(env, members, id);
         let census = Census::new(members.table.live_len(), members.table.down_len());
         let was_cut_off = census.may_be_cut_off();
         members.table.set_state(id, env.now, MemberState::Live);
