@@ -323,7 +323,7 @@ fn counts_from<'a>(
         if is_known && decode_votes(old).any(is_original) {
             // A lasting fault may delay every refutation, and views must still settle (rule F50).
             let age = Duration::from_millis(wall.saturating_sub(voted_at));
-            let wait = part(age.min(env.intervals(STEADY_INTERVALS)), 4);
+            let wait = part(age.min(env.intervals(STEADY_INTERVALS)), 6);
             now + wait.max(env.intervals(UNREFUTED_INTERVALS - RENEWAL_INTERVALS))
         } else if is_known && wall.saturating_sub(voted_at) > late {
             delayed
