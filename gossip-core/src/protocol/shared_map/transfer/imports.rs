@@ -19,7 +19,7 @@ const MAX_IMPORTS: usize = 32;
 pub(crate) const NOTICE_INTERVALS: u32 = 2;
 /// The intervals from one bypass to the next. An importer whose own link is slow looks like a slow
 /// link between the datacenters, until another bridge tries.
-const BYPASS_INTERVALS: u32 = 16;
+const IMPORT_BYPASS_INTERVALS: u32 = 16;
 
 /// The intervals after which an importer that has resigned tries again.
 const RESIGNED_INTERVALS: u32 = 300;
@@ -42,7 +42,7 @@ impl Import {
     /// Whether this node may fetch for itself, as one bridge does at the end of each period.
     fn may_bypass(&self, env: &Env) -> Option<bool> {
         let slot = self.slot?;
-        let period = nanos(env.link_intervals(BYPASS_INTERVALS));
+        let period = nanos(env.link_intervals(IMPORT_BYPASS_INTERVALS));
         let waited = nanos(env.now - self.since);
         let bypass = usize::try_from(waited.checked_div(period)?).ok()?;
         let remaining = period.saturating_sub(waited.checked_rem(period)?);
@@ -105,7 +105,7 @@ impl Imports {
         self.lag_at_resignation = self.lag_at_resignation.min(lag);
         let growth = lag.saturating_sub(self.lag_at_resignation);
         if self.has_resigned(env.now) && growth > env.link_intervals(NOTICE_INTERVALS) {
-            let period = env.link_intervals(BYPASS_INTERVALS);
+            let period = env.link_intervals(IMPORT_BYPASS_INTERVALS);
             let pause = RESIGNATION_BACKOFF.delay(period, self.withdrawals);
             self.resigned_until = Instant::ORIGIN;
             self.withdrawals = self.withdrawals.saturating_add(1);
