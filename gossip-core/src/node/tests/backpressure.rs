@@ -50,7 +50,8 @@ fn a_loop_that_limits_its_sends_loses_no_push_although_its_queue_is_never_empty(
     play(&mut nodes, 0, 5000);
     let [writer, _] = &mut nodes;
     let mut keys = Vec::new();
-    for (number, now) in (5000..).step_by(4).map(at).take(WRITES + 50).enumerate() {
+    // The peer answers no ping, so this has to end before the circuit breaker opens (rule M10k).
+    for (number, now) in (5000..).step_by(2).map(at).take(WRITES + 50).enumerate() {
         if number < WRITES {
             let key = Key::new(&std::format!("key{number:03}")).unwrap();
             let put = Command::put(key, Value::new([7; 1000]).unwrap());
