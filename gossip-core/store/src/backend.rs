@@ -7,7 +7,8 @@
 //! - While pages are in doubt, only [`Shared::repair`] writes to the file. Whichever of them are
 //!   evicted, the file is therefore one that a power loss could have left.
 //! - The *receipt*, a checksum of redb's header, is written only after a sync of that header has
-//!   succeeded. If it matches, no page of the tree is in doubt, whichever process wrote last.
+//!   succeeded, and never for a tree that has yet to be verified. If it matches, no page of the tree
+//!   is in doubt, whichever process wrote last.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -42,6 +43,8 @@ pub(crate) struct Shared {
 #[derive(Debug, Default)]
 struct State {
     is_frozen: bool,
+    /// Whether redb is opening the file. It syncs its header before it reads the tree.
+    is_verifying: bool,
     /// The numbers of the pages that were written since the last successful sync.
     unsynced: BTreeSet<u64>,
     /// Whether `unsynced` is in doubt.
@@ -188,10 +191,15 @@ impl Shared {
     /// Runs the verification of the tree that follows a repair. If it needs an unreadable page, the
     /// result is an I/O error, not corruption.
     pub(crate) fn verify<T>(&self, verify: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+        self.state().is_verifying = true;
         let result = verify();
         let mut state = self.state();
+        state.is_verifying = false;
         let unreadable = std::mem::take(&mut state.unreadable);
         if unreadable.is_empty() {
+            if result.is_ok() && !state.is_frozen && !state.unsynced.contains(&0) {
+                self.write_receipt();
+            }
             return result;
         }
         let error = match result {
@@ -212,10 +220,12 @@ impl Shared {
         Err(error)
     }
 
-    fn write_receipt(&self) -> Result<(), BackendError> {
+    /// Ignores errors, because a missing receipt only costs the next opening a pass.
+    fn write_receipt(&self) {
         let mut header = [0; to_usize(RECEIPT_OFFSET)];
-        self.inner.read(0, &mut header)?;
-        self.inner.write(RECEIPT_OFFSET, &receipt(&header))
+        if self.inner.read(0, &mut header).is_ok() {
+            let _ = self.inner.write(RECEIPT_OFFSET, &receipt(&header));
+        }
     }
 }
 
@@ -250,9 +260,8 @@ impl StorageBackend for Shared {
             state.sync_error = Some(error.to_string());
             return Err(error);
         }
-        if std::mem::take(&mut state.unsynced).contains(&0) {
-            // The sync has succeeded. A missing receipt only costs the next opening a pass.
-            let _ = self.write_receipt();
+        if std::mem::take(&mut state.unsynced).contains(&0) && !state.is_verifying {
+            self.write_receipt();
         }
         Ok(())
     }

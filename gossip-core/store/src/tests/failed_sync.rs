@@ -196,3 +196,17 @@ fn opening_writes_little_unless_the_disk_cannot_be_compared_after_a_failed_check
     rebooted.set_direct_io(DirectIo::Unsupported);
     assert!(cost_of_opening(&rebooted) < 50_000, "closed");
 }
+
+/// The first opening finds no difference, and its eviction makes pages of the last commit unreadable.
+#[test]
+fn a_failed_opening_does_not_vouch_for_unreadable_pages() {
+    let (disk, mut store) = in_use();
+    let expected = after_reboot(&disk);
+    disk.set_device(Device::PoolFull);
+    commit(&mut store, &records(2000..2200, &[3; 1000])).unwrap_err();
+    let disk = disk.after_kill();
+    disk.set_device(Device::Healthy);
+    disk.set_direct_io(DirectIo::Cached);
+    open_store(&disk).unwrap_err();
+    assert!(open_store(&disk.after_kill()).unwrap().1 == expected);
+}
