@@ -264,12 +264,14 @@ impl AntiEntropy {
         }
         if answers {
             // The encoder pops items from the end of the plan.
-            step.plan.reverse();
+            let mut split = step.plan.len();
             if self.catch_up.is_behind() {
                 // Peers that are asked concurrently should deliver different logs.
-                let start = below(&mut effects.rng, step.plan.len());
-                step.plan.rotate_left(start);
+                split = split.saturating_sub(below(&mut effects.rng, split));
             }
+            let (first, second) = step.plan.split_at_mut(split);
+            first.reverse();
+            second.reverse();
             self.postpone_refused(&mut step.plan);
             effects.send(Outgoing::Answer(Answer {
                 to,
@@ -298,7 +300,9 @@ impl AntiEntropy {
             if self.refused.iter().any(|it| it.id.prefix() == prefix)
                 && let Some(moved) = plan.get_mut(front..=at)
             {
-                moved.rotate_right(1);
+                // This is `rotate_right(1)`, which takes much code on embedded targets.
+                moved.reverse();
+                moved.get_mut(1..).unwrap_or_default().reverse();
                 front = front.saturating_add(1);
             }
         }
