@@ -16,7 +16,7 @@ use crate::base::key_value::{Key, Value};
 use crate::base::origin::Origin;
 #[cfg(feature = "queries")]
 use crate::base::query_id::Ticket;
-#[cfg(feature = "broadcast-channel")]
+#[cfg(any(feature = "map", feature = "broadcast-channel"))]
 use crate::base::time::Instant;
 use crate::model::membership::Region;
 use crate::model::membership::segment::Delegation;
