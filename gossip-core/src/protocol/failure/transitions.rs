@@ -254,6 +254,8 @@ impl Failure {
         if !members.table.is_down(id) {
             return;
         }
+        // Members that have just returned from a power cut cannot vote yet. Without the second
+        // case, they would hide that the rest of a datacenter behind gateways has reconnected.
         let is_deserted = members.table.local_ring(id).live().is_empty()
             || !members.table.reaches(env.own_id, id)
                 && is_settled(env, members, id)
