@@ -23,6 +23,9 @@ use crate::sim::{
 /// The intervals within which the cluster must converge after the last fault.
 const CONVERGENCE_INTERVALS: u32 = 200;
 
+/// The timeouts of transfers count an interval as at least a second, and last up to 16 of those.
+const MIN_CONVERGENCE_TIME: Duration = Duration::from_secs(16);
+
 /// A cluster, with a schedule of faults and commands.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Plan {
@@ -240,7 +243,7 @@ impl Plan {
 
     /// The time within which the cluster must converge after the last fault.
     pub(super) fn convergence_timeout(&self) -> Duration {
-        self.config.interval * CONVERGENCE_INTERVALS
+        (self.config.interval * CONVERGENCE_INTERVALS).max(MIN_CONVERGENCE_TIME)
     }
 
     /// All actions of the plan, in chronological order.
