@@ -132,8 +132,8 @@ impl Failure {
     /// The time is shortened if the vote against it takes a slot in a crowded vote list (rule F41),
     /// or if there are more down members than free slots in the table (rule N9c).
     ///
-    /// A refuted vote does not shorten it, nor does a full table while the member writes: it is
-    /// alive, and only unreachable from this node.
+    /// A refuted vote does not shorten it, and nothing does while the member writes: it is alive,
+    /// and only unreachable from this node.
     pub(crate) fn removal_delay(&self, env: &Env, members: &Members, down: &Record) -> Duration {
         let own = &self.votes.own;
         let capacity = max_votes(env).saturating_mul(3);
@@ -153,8 +153,8 @@ impl Failure {
                 Duration::from_millis(it) < env.intervals(EARLY_REMOVAL_INTERVALS)
             })
         };
-        let is_table_full = members.table.is_crowded(&env.config) && !has_written_lately();
-        if occupies_slot || is_table_full {
+        let is_slot_needed = occupies_slot || members.table.is_crowded(&env.config);
+        if is_slot_needed && !has_written_lately() {
             retention.min(env.intervals(EARLY_REMOVAL_INTERVALS))
         } else {
             retention
@@ -445,6 +445,7 @@ mod tests {
                 vote_against(&context.env, context.members.table.get(id).unwrap())
             })
             .collect();
+        context.env.now = context.env.in_intervals(EARLY_REMOVAL_INTERVALS);
         let Context { env, members, .. } = &context;
         let down = members.table.get(votes[0].subject).unwrap();
         failure.votes.own = List::from(&votes[..1]);

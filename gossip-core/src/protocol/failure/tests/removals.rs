@@ -99,6 +99,20 @@ fn a_crowded_vote_list_does_not_remove_a_member_that_has_refuted_the_vote() {
     assert_eq!(retention(2), context.env.intervals(EARLY_REMOVAL_INTERVALS));
 }
 
+/// Each renewal (rule F16) makes the vote valid until its refutation arrives.
+#[test]
+fn a_crowded_vote_list_does_not_remove_a_member_that_has_written_lately() {
+    let (mut failure, mut context) = machine(|_| {});
+    fall_silent(&mut failure, &mut context, 1..=24);
+    context.env.now = at(1_000_000);
+    let table = &mut context.members.table;
+    table.change_log(id(1), |log| log.write(980_000, b"alive", Some(b"yes")));
+    failure.publish_votes(&context.env, &mut context.members, &mut context.effects);
+    let record = context.members.table.get(id(1)).unwrap();
+    let retention = failure.removal_delay(&context.env, &context.members, record);
+    assert_eq!(retention, context.env.config.remove_after);
+}
+
 /// Observations are updated from the table only at the end of an input.
 #[test]
 fn a_neighbour_that_has_just_been_pruned_is_not_live() {
