@@ -226,6 +226,31 @@ fn a_rack_that_dies_after_its_switch_has_failed_goes_down_in_another_datacenter(
     });
 }
 
+/// The other rack renews its votes once in 24 intervals, so the deaths cover a whole period.
+#[test]
+#[ignore = "long"]
+fn a_rack_that_dies_minutes_after_its_switch_has_failed_goes_down_on_gateways_in_time() {
+    // Without a route, the verdict needs the next renewal, its wait (rule F20) and a probe.
+    let limits = [(Routes::Open, 8), (Routes::Firewall, 24 + 9 + 8)];
+    let cases = [300, 306, 312, 318].map(|split| limits.map(|it| (it, split)));
+    assert_all(cases.concat(), |((routes, limit), split)| {
+        let options = Cluster::of(10).datacenters(&[5, 5]);
+        let mut cluster = routes.with_gateways(options, &[0, 1, 2, 3]).form();
+        let rack = [1, 5, 9];
+        for other in [3, 7] {
+            rack.iter().for_each(|one| cluster.break_link(*one, other));
+        }
+        cluster.pass(split * SECOND);
+        rack.iter().for_each(|it| cluster.crash(*it));
+        cluster.pass(limit * SECOND);
+        let shown = [0, 2].map(|by| rack.map(|of| cluster.status(by, of)));
+        match shown == [[Some(Status::Down); 3]; 2] {
+            true => Ok(()),
+            false => Err(format!("{shown:?}")),
+        }
+    });
+}
+
 /// Most observers of each dead member are dead too, and so appear to vouch for it.
 #[test]
 #[ignore = "long"]

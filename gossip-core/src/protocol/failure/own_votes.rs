@@ -321,10 +321,14 @@ fn counts_from<'a>(
         let is_known = subject.is_some_and(|subject| subject.reported() != Reported::Never);
         let is_original = |it: PublishedVote| it.subject == vote.subject && it.age == vote.age;
         if is_known && decode_votes(old).any(is_original) {
-            // A lasting fault may delay every refutation, and views must still settle (rule F50).
+            let earliest = env.in_intervals(UNREFUTED_INTERVALS - RENEWAL_INTERVALS);
+            if env.is_eager() {
+                return earliest;
+            }
+            // Without pushes, a lasting fault may delay every refutation, and views must still
+            // settle (rule F50).
             let age = Duration::from_millis(wall.saturating_sub(voted_at));
-            let wait = part(age.min(env.intervals(STEADY_INTERVALS)), 6);
-            now + wait.max(env.intervals(UNREFUTED_INTERVALS - RENEWAL_INTERVALS))
+            earliest.max(now + part(age.min(env.intervals(STEADY_INTERVALS)), 6))
         } else if is_known && wall.saturating_sub(voted_at) > late {
             delayed
         } else {

@@ -61,6 +61,7 @@ impl Failure {
             is_degraded: self.is_congested() || self.loss.share() >= DEGRADED_LOSS,
             neighbours: usize::from(env.config.neighbours),
             now: env.now,
+            late_until: env.in_intervals(1),
             settled_before: env.intervals_ago(FIRST_VOTE_INTERVALS),
             unrefuted_before: env.intervals_ago(UNREFUTED_INTERVALS),
             recently_down: OnceCell::new(),

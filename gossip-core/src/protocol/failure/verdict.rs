@@ -57,6 +57,8 @@ pub(super) struct Evidence<'a> {
     /// The number of ring neighbours that monitor each member.
     pub(super) neighbours: usize,
     pub(super) now: Instant,
+    /// A late vote takes effect by this time, so one that waits for longer is a renewal (rule F20).
+    pub(super) late_until: Instant,
     /// A member that has been down since this time or earlier no longer counts as monitoring its
     /// ring neighbours.
     pub(super) settled_before: Instant,
@@ -313,10 +315,17 @@ impl Evidence<'_> {
         let record = self.table.get(subject);
         record.is_some_and(|record| {
             let counts = |vote: &HeldVote| {
-                vote.is_valid(record.log(), self.now) || vote.is_refuted(record.log())
+                vote.is_valid(record.log(), self.now) || self.is_refuted(vote, record)
             };
             against.iter().any(counts)
         })
+    }
+
+    /// Whether a member has refuted a vote. That also holds while the vote's renewal waits to take
+    /// effect, because the voter still does not hear the member.
+    fn is_refuted(&self, vote: &HeldVote, member: &Record) -> bool {
+        vote.is_refuted(member.log())
+            || vote.is_delayed(self.late_until) && vote.is_against_generation_of(member.log())
     }
 
     /// Counts the evidence for and against a member, before any of the `contested` members (those
@@ -362,7 +371,7 @@ impl Evidence<'_> {
                 continue;
             }
             let cannot_vouch = || {
-                vote.is_some_and(|vote| vote.is_refuted(record.log()))
+                vote.is_some_and(|vote| self.is_refuted(vote, record))
                     || is_unrefuted && silent_since.is_some()
                     || self.is_oversized(observer) && self.is_long_silent(subject)
                     || self.votes.is_full(observer)

@@ -159,6 +159,7 @@ impl Scene {
             probes: &self.probes,
             neighbours: 8,
             now: NOW,
+            late_until: NOW + SECOND,
             settled_before: Instant::from_nanos(500),
             unrefuted_before: Instant::from_nanos(500),
             recently_down: OnceCell::new(),
