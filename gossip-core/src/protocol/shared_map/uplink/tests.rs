@@ -71,3 +71,14 @@ fn an_overload_lasts_while_peers_wait() {
         assert_eq!(delivery, Delivery::Offer);
     }
 }
+
+#[test]
+fn pushes_overload_a_link_that_a_trial_has_found_full() {
+    let (mut context, mut uplink) = (context(|_| ()), Uplink::default());
+    uplink.uploads = uploads::tests::full_with_a_waiting_peer();
+    let deliveries = [1000, 1 << 20].map(|pushed| {
+        uplink.overload.on_pushed(pushed);
+        uplink.on_writes(&context.env, &context.members, &mut context.effects, 1)
+    });
+    assert_eq!(deliveries, [Delivery::Push, Delivery::Offer]);
+}

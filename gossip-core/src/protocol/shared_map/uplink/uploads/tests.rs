@@ -62,6 +62,10 @@ impl Link {
     }
 }
 
+pub(crate) fn full_with_a_waiting_peer() -> Uploads {
+    Link::full().uploads
+}
+
 #[test]
 fn a_series_of_single_uploads_does_not_postpone_the_next_trial_for_ever() {
     let mut link = Link::full();
