@@ -169,3 +169,11 @@ fn a_series_of_steps_keeps_its_turn_for_a_while_although_peers_wait() {
     link.env.now += link.env.link_intervals(UPLOAD_TURN_INTERVALS);
     assert!(!link.uploads.keeps_turn(&link.env, peer(1)));
 }
+
+#[test]
+fn a_trial_on_a_full_link_also_dismisses_uploads_that_were_accepted() {
+    let mut link = Link::full();
+    (1..=5).for_each(|id| link.uploads.accept(&link.env, peer(id), SIZE));
+    link.uploads.begin(&link.env, peer(6), SIZE);
+    assert_eq!(link.share(4), [4, 5, 6].map(peer));
+}
