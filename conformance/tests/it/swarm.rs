@@ -163,6 +163,13 @@ fn invariants_hold_in_the_topologies_of_the_manual() {
     assert_all_pass((60_000..60_030).map(Trial::draw_with_topology));
 }
 
+/// The member restarts with a clock that is weeks behind, so its new generation is the earlier one.
+#[test]
+#[ignore = "long"]
+fn a_member_behind_gateways_outlives_the_tombstone_of_a_later_generation() {
+    assert_all_pass([Trial::draw_with_topology(1_799_301_199)]);
+}
+
 #[cfg(feature = "encryption")]
 #[test]
 #[ignore = "long"]

@@ -10,7 +10,7 @@ use core::net::SocketAddr;
 
 use smallvec::SmallVec;
 
-use crate::base::identity::NodeId;
+use crate::base::identity::{Generation, NodeId};
 #[cfg(feature = "messages")]
 use crate::base::key_value::{Key, Value};
 use crate::base::origin::Origin;
@@ -312,8 +312,8 @@ pub(crate) enum Planned {
     /// The hashes of the member logs in each equal part of an id range.
     Split(Region),
     /// The tombstone with which peers have removed a member, sent to that member because it is live
-    /// in this node's view (rule N11).
-    Tombstone(NodeId),
+    /// in this node's view (rule N11). The generation may be later than the one in that view.
+    Tombstone(NodeId, Generation),
     /// A list of all member logs that this node holds in an id range.
     List(Region),
     /// A Bloom filter of the member logs that this node holds in an id range, which requests all

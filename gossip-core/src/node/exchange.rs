@@ -232,7 +232,7 @@ impl Node {
                 .failure
                 .accepts_removal(env, members, effects, delta.origin)
         {
-            send_member_tombstone(effects, delta.origin);
+            send_member_tombstone(effects, delta.origin, delta.generation);
             return DeltaOutcome::Done;
         }
         let is_pruned = known.1 == 0 && self.removal.is_pruned(env, delta);

@@ -292,10 +292,6 @@ impl Log {
     /// Turns the log into a member tombstone: a single entry whose `age` is the time of the
     /// removal. All earlier versions count as collected.
     pub(crate) fn make_tombstone(&mut self, age: u64) {
-        debug_assert!(
-            self.frontier > 0,
-            "only a member of which something is known is removed"
-        );
         let fate = if self.get(STATUS).map(Declared::decode) == Some(Declared::Left) {
             Fate::Left
         } else if self.get(CAPABILITIES).is_some_and(reads_folds) {

@@ -15,6 +15,7 @@ use crate::api::config::Mode;
 use crate::base::identity::NodeId;
 use crate::base::time::Instant;
 use crate::context::{Answer, Env, Members, Planned, Receiver};
+use crate::model::member_log::log::Log;
 use crate::model::member_log::table_hash::REGION_DIGEST_BYTES;
 use crate::model::membership::Region;
 use crate::model::membership::region::REGION_PARTS;
@@ -178,10 +179,14 @@ impl AntiEntropy {
             Planned::Summary(id) => {
                 written(encoder.item(&Item::Summary(summary_of(members, salt(members), id))))
             }
-            Planned::Tombstone(id) => {
+            Planned::Tombstone(id, generation) => {
                 let held = members.table.get(id);
                 held.map_or(EncodeProgress::All, |record| {
-                    let mut log = record.log().clone();
+                    // The member has to outlive a later generation. A refutation would not do.
+                    let mut log = match generation > record.log().generation() {
+                        true => Log::new(generation),
+                        false => record.log().clone(),
+                    };
                     log.make_tombstone(env.age_of(log.generation()));
                     write_log(encoder, id, &log, 0, cut)
                 })

@@ -360,8 +360,9 @@ impl AntiEntropy {
 
 /// Sends a removed member the tombstone that records its removal. If it is alive, it refutes the
 /// removal (rule N11).
-pub(crate) fn send_member_tombstone(effects: &mut Effects, id: NodeId) {
-    let tombstone = Answer::unsolicited(id, LAST_EXCHANGE_STEP, vec![Planned::Tombstone(id)], 1);
+pub(crate) fn send_member_tombstone(effects: &mut Effects, id: NodeId, generation: Generation) {
+    let planned = vec![Planned::Tombstone(id, generation)];
+    let tombstone = Answer::unsolicited(id, LAST_EXCHANGE_STEP, planned, 1);
     effects.send(Outgoing::Answer(tombstone));
 }
 
