@@ -78,6 +78,13 @@ pub(crate) fn takes_turns(set: &[u8]) -> bool {
     set.get(1).is_some_and(|byte| byte & TURNS_BIT != 0)
 }
 
+/// Whether a member with this advertised set runs a release that renews votes (rule F16). Turns came
+/// with the same release. A member without a map need not advertise them.
+pub(crate) fn knows_renewals(set: &[u8]) -> bool {
+    set.get(1).is_some_and(|byte| byte & TURNS_BIT != 0)
+        || Capability::LargeWrites.is_omitted_from(set)
+}
+
 /// The bit of the second byte by which a member declares that it takes part in compression. Unlike
 /// the others, it depends on the member's settings.
 #[cfg(feature = "compression")]
