@@ -5,7 +5,7 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-use conformance::testkit::{Cluster, MINUTE, Options, SECOND};
+use conformance::testkit::{Cluster, MINUTE, Options, SECOND, host};
 use gossip_core::Status;
 
 use super::topologies::Routes;
@@ -249,6 +249,54 @@ fn a_rack_that_dies_minutes_after_its_switch_has_failed_goes_down_on_gateways_in
             false => Err(format!("{shown:?}")),
         }
     });
+}
+
+/// Most observers of the larger rack vouch for it, so the gateways do not probe it while it runs.
+#[test]
+#[ignore = "long"]
+fn a_gateway_with_open_routes_detects_the_death_of_a_split_rack_within_seconds() {
+    assert_all(1..=4, |seed| {
+        let options = Cluster::of(14).datacenters(&[7, 7]).seed(seed);
+        let mut cluster = Routes::Open.with_gateways(options, &[0, 1, 2, 3]).form();
+        // While the cluster forms, members that are no gateways may still contact this one.
+        cluster.restart(0);
+        cluster.pass(20 * SECOND);
+        let rack = [1, 5, 9, 11, 13];
+        for other in [3, 7] {
+            rack.iter().for_each(|one| cluster.break_link(*one, other));
+        }
+        cluster.pass(30 * SECOND);
+        rack.iter().for_each(|it| cluster.crash(*it));
+        cluster.pass(7 * SECOND);
+        let shown = [0, 2].map(|by| rack.map(|of| cluster.status(by, of)));
+        match shown == [[Some(Status::Down); 5]; 2] {
+            true => Ok(()),
+            false => Err(format!("{shown:?}")),
+        }
+    });
+}
+
+/// Such a member waits only one interval for the refutation of a renewal.
+#[test]
+#[ignore = "long"]
+fn no_vote_is_renewed_while_a_member_of_an_early_release_is_live() {
+    let mut cluster = two_sites(5).form();
+    cluster.world.withdraw_capabilities(host(4));
+    for other in [3, 7] {
+        for one in [1, 5, 9] {
+            cluster.break_link(one, other);
+        }
+    }
+    cluster.pass(20 * SECOND);
+    let logs_change = |cluster: &mut Cluster| {
+        let before = cluster.node(0).table_hash();
+        cluster.pass(MINUTE);
+        cluster.node(0).table_hash() != before
+    };
+    assert!(!logs_change(&mut cluster));
+    cluster.restart(4);
+    cluster.pass(20 * SECOND);
+    assert!(logs_change(&mut cluster), "it has been upgraded");
 }
 
 /// Most observers of each dead member are dead too, and so appear to vouch for it.

@@ -226,10 +226,10 @@ impl Failure {
         }
         let (now, max) = (env.now, max_votes(env));
         let counts_from = counts_from(env, members, author, old);
-        let (old, votes) = (decode_votes(old), decode_votes(new));
+        let (before, votes) = (decode_votes(old), decode_votes(new));
         let withdrawn = self
             .votes
-            .replace(now, author, max, old, votes, counts_from);
+            .replace(now, author, max, before, votes, counts_from);
         // Another member's vote releases a withheld one.
         effects.stale.own_votes |= self.stalls.is_recent();
         // Votes against members that are already down wait for the next round (rule F26).
@@ -249,6 +249,11 @@ impl Failure {
                 against_own.push(vote);
             }
             effects.stale.verdicts |= members.table.is_live(vote.subject);
+            if self.tests_route(env, members, author, vote.subject)
+                && !decode_votes(old).any(|it| it == vote)
+            {
+                effects.ping(vote.subject);
+            }
         }
         against_own
     }

@@ -321,8 +321,8 @@ impl Evidence<'_> {
         })
     }
 
-    /// Whether a member has refuted a vote. That also holds while the vote's renewal waits to take
-    /// effect, because the voter still does not hear the member.
+    /// Whether a member has refuted a vote. That also holds while the vote's renewal waits, because
+    /// the voter still does not hear the member. In its last interval, it counts as a late vote.
     fn is_refuted(&self, vote: &HeldVote, member: &Record) -> bool {
         vote.is_refuted(member.log())
             || vote.is_delayed(self.late_until) && vote.is_against_generation_of(member.log())
