@@ -30,6 +30,7 @@ mod declared_limit;
 mod devices;
 mod documents;
 #[cfg(feature = "service")]
+mod down_members;
 mod draining;
 mod draws;
 mod eviction;

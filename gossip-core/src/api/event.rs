@@ -159,7 +159,7 @@ pub enum Event {
     /// [`Event::MemberUp`] precedes this event for each member counted in it. A node never emits
     /// `MemberUp` for itself.
     Joined {
-        /// The number of other live members known.
+        /// The number of other live members known, without those that are probably dead.
         members: usize,
         /// Why the join completed.
         cause: JoinCause,

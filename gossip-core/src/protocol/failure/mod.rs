@@ -53,6 +53,7 @@
 //! | Verdict before the own vote | Hastens | The ping burst starts now | `Observation::expedite` |
 //! | Sweep | Hastens | A possible minority probes without votes | `Failure::sweep` |
 //! | Sampling | Hastens | After 64 silent members, fewer pings suffice | `Probes::conclude` |
+//! | Earlier deaths | Hastens | A new node infers silence from votes | `Failure::infer_earlier_deaths` |
 //! | Remote silence | Hastens | It is inferred without a probe | `Evidence::unreachable_members` |
 //! | Unrefuted vote | Hastens | Vouching ends after 12 intervals | `Evidence::is_long_unrefuted` |
 //! | Observer that cannot vouch | Hastens | Fewer votes are a majority | `Evidence::tally` |
@@ -67,6 +68,7 @@
 
 mod congestion;
 mod detector;
+pub(crate) mod earlier_deaths;
 mod flaps;
 mod heartbeats;
 mod loss;

@@ -240,6 +240,7 @@ impl Failure {
             self.congestion.ping(env, effects, id);
         }
         effects.stale.verdicts |= turn.found_silent;
+        self.infer_earlier_deaths(env, members, effects);
         if self.probing.probes.is_probing() {
             let next = env.now + PROBE_TURN_PERIOD;
             effects.timers.set(Timer::Probe, Some(next));

@@ -185,7 +185,9 @@ impl Local {
             self.standing == Standing::Up && core::mem::take(&mut self.joining.is_joined_pending);
         if is_due {
             debug_assert!(members.table.live_len() >= 1, "a node counts itself");
-            let members = members.table.live_len().saturating_sub(1);
+            let doubted = members.table.unreported().filter(|it| it.is_doubted());
+            let others = members.table.live_len().saturating_sub(1);
+            let members = others.saturating_sub(doubted.count());
             let cause = self.joining.cause;
             effects.emit(Event::Joined { members, cause });
         }

@@ -55,10 +55,14 @@ pub(crate) fn candidates<'a>(env: &Env, members: &'a Members) -> impl Iterator<I
     let remote = (bridges.bridges().live().iter())
         .filter(move |id| is_bridge && table.datacenter_of(**id) != datacenter);
     let local = table.overlay(Audience::Map).local(own);
+    // Requests to an earlier process at this node's address would come back to this node.
+    let address = env.address;
+    let is_predecessor = move |it: &Record| it.heard().is_none() && it.address() == Some(address);
     let (before, after) = local.split_at(local.partition_point(|id| *id <= own));
     (after.iter().chain(before).chain(remote))
         .filter(move |id| **id != own)
         .filter_map(|id| table.get(*id))
+        .filter(move |it| !is_predecessor(it))
 }
 
 /// Picks a random candidate from the older half of those older than this node, or from all if none

@@ -69,6 +69,8 @@ pub(crate) struct FirstSync {
     preferred: Option<DatacenterId>,
     /// The facts of the last review, or `None` before the first.
     reviewed: Option<Facts>,
+    /// The number of down members at the last review.
+    down: usize,
     /// The decision of the last review.
     wait: Option<Wait>,
     /// The member to ask again. Each is asked twice unless it answers, because the first request
@@ -162,6 +164,13 @@ impl FirstSync {
             // A review is O(members), and only this wait can end.
             self.is_stale |= self.evidence.cover(peer) && matches!(self.wait, Some(Wait::Peers(_)));
         }
+    }
+
+    /// Records a digest that shows nothing new. Its sender has probably just validated this node's
+    /// address (rule V1b), so a request that it has refused for that reason is repeated now.
+    pub(crate) fn on_equal_digest(&mut self, peer: Origin) {
+        self.on_covered(peer);
+        self.should_request |= self.retry == Some(peer.id);
     }
 
     /// Records a complete delta, which may also have provided the basis.
@@ -292,6 +301,7 @@ impl FirstSync {
         if self.reviewed.map(|it| it.has_basis) != Some(map.has_basis()) {
             (self.idle_rounds, self.should_request) = (0, true);
         }
+        self.replace_down_sources(&members.table);
         let facts = self.facts(env, members, map);
         let has_changed = self.reviewed.replace(facts) != Some(facts);
         if !core::mem::take(&mut self.is_stale) && !has_changed {
@@ -316,6 +326,15 @@ impl FirstSync {
         self.report(env, effects);
         if self.wait.is_none() {
             self.finish(members, effects, map);
+        }
+    }
+
+    /// Turns to other members at once, instead of in the next round, if some have gone down.
+    fn replace_down_sources(&mut self, table: &Table) {
+        let before = core::mem::replace(&mut self.down, table.down_len());
+        if table.down_len() > before {
+            self.retry.take_if(|id| table.is_down(*id));
+            (self.is_stale, self.should_request) = (true, true);
         }
     }
 

@@ -121,7 +121,7 @@ impl SharedMap {
         }
         let hash = summary_of(syn.found.map).hash;
         if hash == 0 || hash == self.map.summary().hash {
-            return self.first_sync.on_covered(peer);
+            return self.first_sync.on_equal_digest(peer);
         }
         let mut frontiers = syn.items.filter_map(|item| match item {
             Item::MapTold(VectorItem::Frontier(origin, version)) => Some((origin, version)),

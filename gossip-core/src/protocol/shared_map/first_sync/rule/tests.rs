@@ -3,7 +3,7 @@
 //! Processes start, write, show and deliver their maps, crash for good, restart and leave in any
 //! order. The data is one shared key and one entry of member state. The member table is shared, but
 //! a crash is detected in a later step. Timeouts do not fire, because running processes reach each
-//! other.
+//! other. One process may be degraded: it votes against all others, which cannot refute that.
 
 use std::collections::{HashMap, VecDeque};
 use std::string::String;
@@ -11,6 +11,7 @@ use std::vec::Vec;
 use std::{format, println};
 
 use super::*;
+use crate::protocol::failure::earlier_deaths::MIN_VOTERS;
 
 type Rule = fn(Facts, &[Dependency]) -> Option<Wait>;
 
@@ -68,7 +69,20 @@ enum Step {
 struct Model<const N: usize> {
     processes: [Process; N],
     written: u8,
+    votes: Votes,
 }
+
+/// The votes from which a process infers that a member is down, unless it has heard it (rule F34).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Votes {
+    degraded: Option<usize>,
+    min_voters: usize,
+}
+
+const HEALTHY: Votes = Votes {
+    degraded: None,
+    min_voters: MIN_VOTERS,
+};
 
 fn id(index: usize) -> NodeId {
     NodeId::from_u64(index.try_into().unwrap())
@@ -114,11 +128,22 @@ impl<const N: usize> Model<N> {
         steps
     }
 
+    /// Whether the votes of other processes make `p` take `q` for dead.
+    fn infers_death(self, p: usize, q: usize) -> bool {
+        let votes = |v: &usize| {
+            self.votes.degraded == Some(*v) || self.processes[q].status == Status::Crashed
+        };
+        let voters = self.running().filter(|v| ![p, q].contains(v)).filter(votes);
+        let has_heard = (self.processes[p].covered | self.processes[p].shown) & 1 << q != 0;
+        !has_heard && voters.count() >= self.votes.min_voters
+    }
+
     fn wait(self, rule: Rule, p: usize, is_overdue: bool) -> Option<Wait> {
         let (own, mut dependencies) = (self.processes[p], Vec::new());
         for q in (0..N).filter(|q| *q != p) {
             let status = self.processes[q].status;
-            let is_live = matches!(status, Status::Syncing | Status::Ready | Status::Crashed);
+            let is_live = matches!(status, Status::Syncing | Status::Ready | Status::Crashed)
+                && !self.infers_death(p, q);
             let is_uncovered = own.covered & 1 << q == 0;
             for (reason, applies) in [
                 (
@@ -311,10 +336,11 @@ impl<const N: usize> Model<N> {
 }
 
 /// Visits every state. Returns each kind of violation with a shortest schedule.
-fn explore<const N: usize>(rule: Rule) -> HashMap<&'static str, String> {
+fn explore<const N: usize>(rule: Rule, votes: Votes) -> HashMap<&'static str, String> {
     let mut first = Model {
         processes: [Process::default(); N],
         written: 0,
+        votes,
     };
     first.start(0);
     let mut parents = HashMap::from([(first, None::<(Model<N>, Step)>)]);
@@ -345,7 +371,24 @@ fn explore<const N: usize>(rule: Rule) -> HashMap<&'static str, String> {
 #[test]
 #[ignore = "long"]
 fn three_processes_hide_no_key_and_wait_only_for_a_missing_one() {
-    assert_eq!(explore::<3>(decide), HashMap::new());
+    assert_eq!(explore::<3>(decide, HEALTHY), HashMap::new());
+}
+
+#[test]
+#[ignore = "long"]
+fn the_votes_of_a_degraded_process_hide_a_key_only_if_one_voter_suffices() {
+    for (min_voters, hides) in [(MIN_VOTERS, false), (1, true)] {
+        let degraded = Some(0);
+        let violations = explore::<3>(
+            decide,
+            Votes {
+                degraded,
+                min_voters,
+            },
+        );
+        let is_hidden = violations.contains_key("a ready node hides the key");
+        assert_eq!(is_hidden, hides, "{violations:#?}");
+    }
 }
 
 /// Release 0.4.0 waits for every write that was shown, and without a basis for every older member
@@ -353,7 +396,7 @@ fn three_processes_hide_no_key_and_wait_only_for_a_missing_one() {
 #[test]
 #[ignore = "long"]
 fn the_model_rejects_waiting_for_every_absent_member() {
-    let violations = explore::<3>(|facts, dependencies| {
+    let rule: Rule = |facts, dependencies| {
         let is_basis = |it: &Dependency| it.reason == Reason::Older && !facts.has_basis;
         let is_shown = |it: &Dependency| matches!(it.reason, Reason::Ahead | Reason::HeldKeys);
         if dependencies.iter().any(|it| it.is_live && is_basis(it)) {
@@ -366,7 +409,8 @@ fn the_model_rejects_waiting_for_every_absent_member() {
             ids if ids.is_empty() => decide(facts, dependencies),
             ids => Some(Wait::Absent(ids)),
         }
-    });
+    };
+    let violations = explore::<3>(rule, HEALTHY);
     for expected in [
         "a node waits beside a ready member",
         "a node waits although no key is missing",
@@ -382,7 +426,7 @@ fn the_model_rejects_waiting_for_every_absent_member() {
 #[test]
 #[ignore = "long"]
 fn the_model_rejects_never_waiting_for_an_absent_member() {
-    let violations = explore::<3>(|facts, dependencies| {
+    let rule: Rule = |facts, dependencies| {
         decide(
             Facts {
                 is_overdue: true,
@@ -390,7 +434,8 @@ fn the_model_rejects_never_waiting_for_an_absent_member() {
             },
             dependencies,
         )
-    });
+    };
+    let violations = explore::<3>(rule, HEALTHY);
     assert!(
         violations.contains_key("a ready node hides the key"),
         "{violations:#?}"
