@@ -111,7 +111,7 @@ impl SharedMap {
         effects: &mut Effects,
     ) {
         let is_pending = self.pending_state().is_some();
-        if self.own_state.needs_section(&self.map, env.generation) {
+        if self.own_state.check_section(&self.map, env.generation) {
             log_limited!(
                 info,
                 effects.logger,

@@ -60,6 +60,9 @@ pub struct OwnState {
     published: Option<(Section, Origin)>,
     /// Whether it has been written but never published.
     is_pending: bool,
+    /// The revision of the map's sections in which the current anchor was last found, and the
+    /// generation that it names.
+    verified: Option<(u32, Generation)>,
 }
 
 impl OwnState {
@@ -132,6 +135,19 @@ impl OwnState {
         self.published.is_some_and(|(section, log)| {
             log != map.own() || map.anchor(section).is_none_or(|(of, _)| of != generation)
         })
+    }
+
+    /// Like [`needs_section`](Self::needs_section), but reads the anchor only if sections have
+    /// changed since the last call. Every input asks this.
+    pub(crate) fn check_section(&mut self, map: &Map, generation: Generation) -> bool {
+        let current = map.sections_revision().map(|it| (it, generation));
+        let has_own_log = self.published.is_some_and(|(_, log)| log == map.own());
+        if has_own_log && current.is_some() && current == self.verified {
+            return false;
+        }
+        let is_needed = self.needs_section(map, generation);
+        self.verified = current.filter(|_| !is_needed);
+        is_needed
     }
 
     /// Replaces the section by a new one with the whole state, in one atomic batch.

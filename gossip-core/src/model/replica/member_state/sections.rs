@@ -35,6 +35,12 @@ impl Map {
         sections.filter_map(|section| Some((section, self.anchor(section)?.0)))
     }
 
+    /// A number that changes with [`sections`](Self::sections). `None` while the replica is busy,
+    /// because a merge also hides and reveals anchors.
+    pub(crate) fn sections_revision(&self) -> Option<u32> {
+        (!self.is_busy()).then(|| self.writes.sections().revision())
+    }
+
     /// The latest section of one generation of a member, unless it has ended.
     #[must_use]
     pub fn section_of(&self, owner: NodeId, generation: Generation) -> Option<Section> {
@@ -105,7 +111,7 @@ impl Map {
         self.writes.sections().value_bytes(section)
     }
 
-    /// The size of the entries of ended sections that have yet to be freed. O(sections).
+    /// The size of the entries of ended sections that have yet to be freed.
     pub(crate) fn ended_bytes(&self) -> usize {
         let ended = self.writes.sections().ended();
         ended.map(|section| self.section_bytes(section)).sum()

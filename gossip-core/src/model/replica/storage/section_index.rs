@@ -21,6 +21,10 @@ struct Contents {
 pub(crate) struct SectionIndex {
     sections: BTreeMap<Section, Contents>,
     bytes: usize,
+    /// The number of sections that have an anchor.
+    anchors: usize,
+    /// Rises, and wraps, whenever an anchor is added or removed.
+    revision: u32,
 }
 
 fn has_value(write: &[u8]) -> bool {
@@ -41,7 +45,11 @@ impl SectionIndex {
                 contents.value_bytes = contents.value_bytes.saturating_add(write.len());
             }
         } else if has_value(write) {
-            self.sections.entry(section).or_default().anchor = Some(slot);
+            let anchor = &mut self.sections.entry(section).or_default().anchor;
+            if anchor.replace(slot).is_none() {
+                self.anchors = self.anchors.saturating_add(1);
+            }
+            self.revision = self.revision.wrapping_add(1);
         }
     }
 
@@ -57,7 +65,11 @@ impl SectionIndex {
                 debug_assert!(contents.value_bytes >= write.len(), "it was added");
                 contents.value_bytes = contents.value_bytes.saturating_sub(write.len());
             }
-            contents.anchor.take_if(|anchor| *anchor == slot);
+            if contents.anchor == Some(slot) {
+                contents.anchor = None;
+                self.anchors = self.anchors.saturating_sub(1);
+                self.revision = self.revision.wrapping_add(1);
+            }
             if *contents == Contents::default() {
                 self.sections.remove(&section);
             }
@@ -67,6 +79,10 @@ impl SectionIndex {
     /// The size of all writes with reserved keys.
     pub(crate) const fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    pub(crate) const fn revision(&self) -> u32 {
+        self.revision
     }
 
     /// The size of a section's entries, without tombstones.
@@ -87,9 +103,10 @@ impl SectionIndex {
         self.sections.range(first..=last).map(|(it, _)| *it)
     }
 
-    /// The sections that have entries but no anchor.
+    /// The sections that have entries but no anchor. O(1) if there are none.
     pub(crate) fn ended(&self) -> impl Iterator<Item = Section> {
+        let count = self.sections.len().saturating_sub(self.anchors);
         let ended = self.sections.iter().filter(|(_, it)| it.anchor.is_none());
-        ended.map(|(section, _)| *section)
+        ended.take(count).map(|(section, _)| *section)
     }
 }

@@ -14,7 +14,7 @@ use crate::context::{Effects, Env, Members};
 use crate::model::member_log::attribute::Fate;
 use crate::model::membership::loss::{Census, Side};
 use crate::model::membership::member::Reported;
-use crate::model::membership::{MemberState, Record};
+use crate::model::membership::{MemberState, Record, Table};
 use crate::model::replica::{Map, Section};
 use crate::protocol::shared_map::limits::{max_map, used_bytes};
 
@@ -43,10 +43,51 @@ struct Orphan {
     is_unseen: bool,
 }
 
+/// Everything that decides which sections have no live owner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Revision {
+    members: u32,
+    sections: u32,
+    own: Option<Section>,
+}
+
+/// The number of members that were removed within `remove_after`.
+#[derive(Clone, Copy, Debug)]
+struct Removals {
+    count: usize,
+    /// The revision of the member table in which they were counted.
+    members: u32,
+    /// When the first of them stops counting.
+    until: Option<Instant>,
+}
+
+impl Removals {
+    /// O(members).
+    fn count(env: &Env, table: &Table) -> Self {
+        let expiries = (table.iter())
+            .filter(|it| it.state() == MemberState::Removed)
+            .filter(|it| it.log().fate().is_some_and(|fate| fate != Fate::Left))
+            .map(|it| it.since() + env.config.remove_after)
+            .filter(|expiry| env.now < *expiry);
+        Self {
+            count: expiries.clone().count(),
+            members: table.revision(),
+            until: expiries.min(),
+        }
+    }
+
+    fn is_current(&self, now: Instant, table: &Table) -> bool {
+        self.members == table.revision() && self.until.is_none_or(|until| now < until)
+    }
+}
+
 /// The sections whose owners are not live.
 #[derive(Debug, Default)]
 pub(crate) struct Orphans {
     sections: BTreeMap<Section, Orphan>,
+    /// What `sections` reflects, if that is known.
+    revision: Option<Revision>,
+    removals: Option<Removals>,
     /// The largest number of live members that this process has seen.
     peak_live: usize,
     /// For how many consecutive rounds the live members have been a majority.
@@ -64,12 +105,13 @@ impl Orphans {
             is_unseen: false,
         };
         let owned = || map.sections().filter(|(it, _)| it.owner == owner);
+        self.revision = None;
         self.sections.extend(owned().map(|(it, _)| (it, orphan)));
         owned().next().is_some()
     }
 
     /// Returns the sections that this node ends in this round. `own` is its current one.
-    /// O(sections), and O(members) while an owner is absent.
+    /// O(sections without a live owner), unless the members or the sections have changed.
     pub(crate) fn on_round(
         &mut self,
         env: &Env,
@@ -120,6 +162,15 @@ impl Orphans {
     }
 
     fn refresh(&mut self, env: &Env, members: &Members, map: &Map, own: Option<Section>) {
+        let revision = map.sections_revision().map(|sections| Revision {
+            members: members.table.revision(),
+            sections,
+            own,
+        });
+        if revision.is_some() && revision == self.revision {
+            return;
+        }
+        self.revision = revision;
         let before = core::mem::take(&mut self.sections);
         for (section, generation) in map.sections().filter(|(it, _)| Some(*it) != own) {
             if let Some(absence) = absence_of(env, members, section, generation) {
@@ -141,12 +192,11 @@ impl Orphans {
     }
 
     /// Counts the members that are down or were removed within `remove_after`.
-    fn census(&self, env: &Env, members: &Members) -> Census {
+    fn census(&mut self, env: &Env, members: &Members) -> Census {
         let table = &members.table;
-        let removed = table.iter().filter(|it| {
-            it.log().fate().is_some_and(|fate| fate != Fate::Left)
-                && env.now - it.since() < env.config.remove_after
-        });
+        let current = self.removals.filter(|it| it.is_current(env.now, table));
+        let removals = current.unwrap_or_else(|| Removals::count(env, table));
+        self.removals = Some(removals);
         // These are not part of the peak: a node that starts while cut off never sees them live.
         let unmet = self.sections.values().filter(|it| match it.absence {
             Absence::Final => false,
@@ -155,7 +205,7 @@ impl Orphans {
         });
         let census = Census {
             present: table.live_len(),
-            lost: table.down_len().saturating_add(removed.count()),
+            lost: table.down_len().saturating_add(removals.count),
             unmet: unmet.count(),
         };
         census.without_replaced(self.peak_live)
