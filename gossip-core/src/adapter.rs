@@ -28,8 +28,8 @@ pub use convergence::Convergence;
 pub use durations::Durations;
 pub use faults::Faults;
 pub use items::{
-    Answer, LeaveError, MapCopy, MapUpdate, MemberFilter, Message, NotReady, NotReplicated, Query,
-    QueryOutcome, RequestError, SendError,
+    Answer, LeaveError, MapCopy, MapUpdate, MemberFilter, Message, NameTaken, NotReady,
+    NotReplicated, Query, QueryOutcome, RequestError, SendError,
 };
 pub use paging::{read_bounded_page, read_page};
 pub use reads::{NoAgreement, agreed, entries, get, holds_value, page};

@@ -3,6 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::net::SocketAddr;
 use core::ops::{Deref, DerefMut};
 
 use crate::api::command::CommandError;
@@ -228,6 +229,15 @@ pub enum RequestError {
     TimedOut,
 }
 
+/// The node has stopped because an older live node has its name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("an older node at {address} has this node's name: restart with another name")]
+#[non_exhaustive]
+pub struct NameTaken {
+    /// The address of the older node.
+    pub address: SocketAddr,
+}
+
 /// The reason why a wait for readiness ended before the node was ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -238,6 +248,9 @@ pub enum NotReady {
     /// The node is leaving or has stopped, so it will never be ready.
     #[error("the node is leaving or has stopped: start a new one")]
     Stopped,
+    /// The node has lost its name. A new node with that name would lose it too.
+    #[error(transparent)]
+    NameTaken(NameTaken),
 }
 
 /// The reason why a wait for replication ended before enough members had the writes.
@@ -275,7 +288,10 @@ pub enum LeaveError {
     /// [`Config::leave_timeout`](crate::Config::leave_timeout) passed before a member had the data.
     #[error(transparent)]
     Incomplete(crate::Unconfirmed),
-    /// The node was shut down, or lost its name, before it had handed over.
+    /// The node was shut down before it had handed over.
     #[error("the node stopped before it had handed over its data, which may be lost")]
     Stopped,
+    /// The node lost its name before it had handed over.
+    #[error(transparent)]
+    NameTaken(NameTaken),
 }

@@ -516,7 +516,7 @@ pub enum CommandError {
     #[error("this node has left the cluster: start a new one")]
     Left,
     /// The adapter that ran this node has stopped: the node left, was shut down, or lost its
-    /// socket. Only adapters return this error.
+    /// name or its socket. Only adapters return this error, and their `join` gives the cause.
     #[error("this node has stopped: start a new one")]
     Stopped,
     /// This node has [`MAX_BROADCASTS`] broadcasts that have not expired.

@@ -16,7 +16,7 @@ impl Host {
     /// # Errors
     /// [`LeaveError`] if the store, the event loop or the hand-over failed.
     pub async fn left(&self) -> Result<HandOver, LeaveError> {
-        let ended = self.join().await;
+        let ended = self.ended().await;
         let state = self.lock();
         if let Some(error) = &state.faults.store {
             return Err(LeaveError::Store(error.clone()));
@@ -25,7 +25,7 @@ impl Host {
         match state.node.hand_over() {
             Some(HandOver::Incomplete(unconfirmed)) => Err(LeaveError::Incomplete(unconfirmed)),
             Some(outcome) => Ok(outcome),
-            None => Err(LeaveError::Stopped),
+            None => Err((state.name_taken()).map_or(LeaveError::Stopped, LeaveError::NameTaken)),
         }
     }
 

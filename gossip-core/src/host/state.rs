@@ -21,6 +21,7 @@ use crate::adapter::clock::Clock;
 use crate::adapter::convergence::Convergence;
 use crate::adapter::durations::Durations;
 use crate::adapter::faults::Faults;
+use crate::adapter::items::NameTaken;
 use crate::api::command::{Command, CommandError};
 use crate::base::key_value::Value;
 use crate::base::query_id::Ticket;
@@ -209,6 +210,11 @@ impl State {
 
     pub(super) const fn has_ended(&self) -> bool {
         matches!(self.phase, Phase::Ended(_))
+    }
+
+    pub(super) fn name_taken(&self) -> Option<NameTaken> {
+        let address = self.node.name_taken_by()?;
+        Some(NameTaken { address })
     }
 
     pub(super) fn command(&mut self, command: Command) -> Result<(), CommandError> {

@@ -167,6 +167,9 @@ fn awaited_readiness(state: &State) -> Readiness {
 }
 
 fn check_ready(state: &State) -> Result<(), NotReady> {
+    if let Some(error) = state.name_taken() {
+        return Err(NotReady::NameTaken(error));
+    }
     match awaited_readiness(state) {
         _ if !state.is_running() => Err(NotReady::Stopped),
         Readiness::Leaving | Readiness::Left => Err(NotReady::Stopped),
@@ -179,7 +182,7 @@ impl Host {
     /// Waits until the node is ready.
     ///
     /// # Errors
-    /// [`NotReady::Stopped`] if the node leaves or stops.
+    /// [`NotReady::Stopped`] if the node leaves or stops, or [`NotReady::NameTaken`].
     pub async fn ready(&self) -> Result<(), NotReady> {
         let check = |state: &mut State| match check_ready(state) {
             Err(NotReady::Yet(_)) => Poll::Pending,
@@ -199,8 +202,18 @@ impl Host {
     /// Waits until the socket and the store are closed.
     ///
     /// # Errors
-    /// The error that ended the event loop.
+    /// The error that ended the event loop, or one that wraps [`NameTaken`](crate::adapter::NameTaken).
     pub async fn join(&self) -> io::Result<()> {
+        self.ended().await?;
+        let taken = self.lock().name_taken();
+        match taken {
+            Some(error) => Err(io::Error::new(io::ErrorKind::AlreadyExists, error)),
+            None => Ok(()),
+        }
+    }
+
+    /// Waits for the end of the event loop, and returns its outcome.
+    pub(super) async fn ended(&self) -> io::Result<()> {
         let outcome = |state: &mut State| match &state.phase {
             Phase::Running | Phase::Stopping => Poll::Pending,
             Phase::Ended(None) => Poll::Ready(Ok(())),

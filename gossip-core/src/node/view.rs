@@ -332,6 +332,13 @@ impl Node {
         self.local.standing()
     }
 
+    /// The address of the older node that has this node's name, if this node has stopped for that
+    /// reason. See [`Event::IdentityConflict`](crate::Event::IdentityConflict).
+    #[must_use]
+    pub fn name_taken_by(&self) -> Option<SocketAddr> {
+        self.local.name_taken_by()
+    }
+
     /// The current seeds.
     #[must_use]
     pub fn seeds(&self) -> &[SocketAddr] {

@@ -214,9 +214,13 @@ fn live(
     Arc::clone(shutdown).exit_after_node(handle.clone(), forget.clone())?;
     let outcome = event_loop.run(events);
     services.reload.handlers().finish(SHUTDOWN_GRACE);
-    handle
-        .join()
-        .map_err(|e| Failure::Runtime(format!("the transport failed: {e}; restart the agent")))?;
+    // For a lost name, `outcome` has the advice that suits the agent.
+    if let Err(error) = handle.join()
+        && handle.read(Node::name_taken_by).is_none()
+    {
+        let message = format!("the transport failed: {error}; restart the agent");
+        return Err(Failure::Runtime(message));
+    }
     close_saved_files(&services);
     forget()?;
     let mut errors = Vec::new();

@@ -110,7 +110,6 @@ impl EventLoop {
         self.names.remember(self.id, &self.name);
         self.print(self.started());
         let mut faults = Faults::default();
-        let mut conflict = None;
         let mut looked = Instant::now();
         let (mut may_be_ready, mut was_ready) = (false, false);
         let (mut period, mut has_events) = (CHECK_INTERVAL, false);
@@ -121,9 +120,6 @@ impl EventLoop {
                     (period, has_events) = (CHECK_INTERVAL, true);
                     self.report_event(&event);
                     may_be_ready |= matches!(event, Event::MapSynced | Event::Lagged);
-                    if let Event::IdentityConflict { address } = event {
-                        conflict = Some(address);
-                    }
                 }
                 Err(NoEvent::Yet) => {}
                 Err(NoEvent::Ended) => break,
@@ -145,7 +141,7 @@ impl EventLoop {
             }
         }
         self.log_suppressed_conflicts();
-        match conflict {
+        match self.handle.read(Node::name_taken_by) {
             Some(address) => Err(Failure::Runtime(format!(
                 "a live node at {address} already has this name: choose another --name"
             ))),

@@ -5,6 +5,7 @@ mod adapter;
 mod broken_reactors;
 mod late;
 mod late_seeds;
+mod lost_name;
 mod paused;
 mod peer_ids;
 mod runtimes;

@@ -18,7 +18,7 @@ macro_rules! lifecycle_methods {
         ///
         /// # Errors
         /// [`NotReady`](crate::NotReady) says what the node is waiting for if `timeout` elapses, or
-        /// that it is leaving or has stopped.
+        /// that it is leaving, has stopped or has lost its name.
         pub $($async)? fn wait_ready(
             &self,
             timeout: ::std::time::Duration,
@@ -133,7 +133,8 @@ macro_rules! lifecycle_methods {
         /// cleanly.
         ///
         /// # Errors
-        /// The I/O error, if the node stopped because its socket failed.
+        /// The I/O error, if the node stopped because its socket failed. If it has lost its name,
+        /// the kind is `AlreadyExists`, and the error wraps [`NameTaken`](crate::NameTaken).
         pub $($async)? fn join(&self) -> ::std::io::Result<()> {
             $crate::handle_methods!(@complete $mode self self.host().join())
         }

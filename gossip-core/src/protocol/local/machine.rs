@@ -190,4 +190,6 @@ pub(super) struct NameConflict {
     /// Whether the other node claims to be older and has yet to prove its address by echoing a
     /// token.
     pub(super) is_unproven: bool,
+    /// Whether the other node has proved that it is older, so that this node has stopped.
+    pub(super) is_lost: bool,
 }

@@ -87,6 +87,12 @@ impl Local {
         self.conflict.is_some_and(|other| other.address == address)
     }
 
+    /// The address of the older node to which this node has lost its name, if it has.
+    pub(crate) fn name_taken_by(&self) -> Option<SocketAddr> {
+        let lost = self.conflict.filter(|other| other.is_lost);
+        lost.map(|other| other.address)
+    }
+
     /// Handles a datagram from another node with this name.
     pub(crate) fn claim_name(
         &mut self,
@@ -120,6 +126,7 @@ impl Local {
             remembered: None,
             reported: false,
             is_unproven: false,
+            is_lost: false,
         })
     }
 
@@ -159,8 +166,9 @@ impl Local {
         from: SocketAddr,
         rival: Origin,
     ) {
-        let is_older = |other: &NameConflict| other.address == from && other.is_unproven;
-        if self.conflict.as_ref().is_some_and(is_older) {
+        let is_older = |other: &&mut NameConflict| other.address == from && other.is_unproven;
+        if let Some(other) = self.conflict.as_mut().filter(is_older) {
+            other.is_lost = true;
             // Lets the older node notify its application.
             let to = Receiver::Peer(from, rival);
             effects.send(Outgoing::NameClaim { to });
