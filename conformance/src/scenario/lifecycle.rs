@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::time::Instant;
 
-use gossip_core::{Command, Node, Standing};
+use gossip_core::{AtomicBatch, Command, Node, Standing};
 
 use super::churn::LEAVE_GRACE;
 use super::cluster::{Clock, SEEDS, Setup, Subject, Unplayable};
@@ -13,6 +13,7 @@ use super::{Gauges, Outcome, ThreadTime};
 use crate::num::{count, position, real};
 use crate::sim::{Action, Host, HostId, Metering};
 use crate::stats::Sample;
+use crate::testkit::{key, value};
 
 /// A cluster forms, one node crashes, and then others are replaced by nodes with new names. Seeds
 /// neither crash nor leave.
@@ -27,7 +28,13 @@ pub struct Lifecycle {
     pub every: Duration,
     /// The maximum time to wait for the cluster to agree after each phase.
     pub limit: Duration,
+    /// The keys of member state that each node publishes before the crash. Unless this is 0, the
+    /// scenario also measures idle CPU time.
+    pub state_keys: u32,
 }
+
+/// How long the cluster runs before idle CPU time is measured, and how long the measurement takes.
+const IDLE_TIME: Duration = Duration::from_secs(20);
 
 /// How often the tables are compared and the curves sampled.
 const SAMPLE: Duration = Duration::from_millis(100);
@@ -41,6 +48,7 @@ impl Lifecycle {
             replace,
             every,
             limit,
+            state_keys: 0,
         }
     }
 
@@ -77,9 +85,14 @@ impl Lifecycle {
             .heap_since(heap)
             .map(|heap| real(heap) / (nodes * nodes));
 
+        let idle = self.idle(&mut cluster);
+        self.publish_state(&mut cluster);
+        let idle_with_state = self.idle(&mut cluster);
+
         let mut hosts = cluster.draw(setup.nodes);
         hosts.retain(|host| host.number() >= SEEDS);
         let crash = self.crash(&mut cluster, hosts.pop());
+        let idle_with_down = self.idle(&mut cluster);
         hosts.truncate(position(self.replace));
         let replacement = self.roll(&mut cluster, &hosts)?;
 
@@ -87,6 +100,9 @@ impl Lifecycle {
         let report = report
             .and(crash)
             .and(replacement)
+            .with("idle_us_per_s", idle)
+            .with("state_idle_us_per_s", idle_with_state)
+            .with("down_idle_us_per_s", idle_with_down)
             .with("wrong_down", cluster.tally.wrong_downs().count())
             .with("heap_bytes_per_member", heap)
             .with("heap_peak_bytes", gauges.heap_peak())
@@ -95,6 +111,31 @@ impl Lifecycle {
         let panel = Panel::new("Bytes sent per node and second", "s", "bytes")
             .with(format!("seed {}", setup.seed), cluster.sampler.byte_rates());
         Ok(Outcome::new(cluster, report, vec![panel]))
+    }
+
+    fn publish_state(&self, cluster: &mut Subject) {
+        if self.state_keys == 0 {
+            return;
+        }
+        let state = (0..self.state_keys).fold(AtomicBatch::new(), |batch, number| {
+            batch.put(key(&format!("key{number}")), value([b'x'; 50]))
+        });
+        for host in (0..cluster.world.hosts().len()).map(HostId::at) {
+            cluster.perform(Action::Command(host, Command::update_state(state.clone())));
+            cluster.run(SAMPLE / 5);
+        }
+    }
+
+    /// The microseconds per second that an idle node takes, if member state is measured.
+    fn idle(&self, cluster: &mut Subject) -> Option<f64> {
+        if self.state_keys == 0 {
+            return None;
+        }
+        cluster.run(IDLE_TIME);
+        let before = cluster.world.meter().core();
+        cluster.run(IDLE_TIME);
+        let core = cluster.world.meter().core().saturating_sub(before);
+        Some(core.div_duration_f64(IDLE_TIME) * 1e6 / real(running(cluster)))
     }
 
     fn crash(&self, cluster: &mut Subject, victim: Option<HostId>) -> Report {

@@ -391,6 +391,20 @@ fn a_cluster_survives_a_crash_and_the_replacement_of_all_but_its_seeds() {
     assert_eq!(figure(&outcome, "wrong_down"), 0.0);
     let hurried = serde_json::to_value(run(core::time::Duration::ZERO).report).unwrap();
     assert!(hurried["detect_last_s"].is_null() && hurried["replace_agreed_s"].is_null());
+    assert!(hurried["idle_us_per_s"].is_null());
+}
+
+#[test]
+#[ignore = "long"]
+fn the_lifecycle_measures_idle_nodes_that_have_member_state() {
+    let mut lifecycle = Lifecycle::new(10 * SECOND, 1, 200 * MILLI, 30 * SECOND);
+    lifecycle.state_keys = 3;
+    let outcome = lifecycle.play(&nodes(6), &Clock::default(), Gauges::default());
+    let outcome = outcome.unwrap();
+    assert_eq!(outcome.findings, []);
+    for name in ["idle_us_per_s", "state_idle_us_per_s", "down_idle_us_per_s"] {
+        assert!(figure(&outcome, name) > 0.0, "{name}");
+    }
 }
 
 /// Members answer the pings of their seed with a SYN, which has to pass its check of its own link.

@@ -144,6 +144,9 @@ Results:
   replace_agreed_s              time from the last replacement until the tables are equal
   replace_bytes_per_node_per_s  traffic from the first replacement until then
   replace_downs                 times that any node was marked down in that period
+  idle_us_per_s                 with --state-keys, real time in an idle node without state
+  state_idle_us_per_s           the same once all nodes have published their state
+  down_idle_us_per_s            the same after the crash
   wrong_down                    times that a running node was marked down, in any phase
   heap_bytes_per_member         heap size after the warm-up, divided by nodes squared
   heap_peak_bytes               peak heap size of the process

@@ -15,10 +15,15 @@ pub(crate) struct LifecycleArgs {
     /// Time between two replacements
     #[arg(long, default_value = "200ms", value_parser = parse::duration)]
     every: Duration,
+    /// Keys of member state per node, at most 100. Unless 0, also measure idle CPU time
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=100))]
+    state_keys: u32,
 }
 
 impl LifecycleArgs {
     pub(crate) const fn scenario(&self, warm_up: Duration, limit: Duration) -> Lifecycle {
-        Lifecycle::new(warm_up, self.replace, self.every, limit)
+        let mut lifecycle = Lifecycle::new(warm_up, self.replace, self.every, limit);
+        lifecycle.state_keys = self.state_keys;
+        lifecycle
     }
 }
