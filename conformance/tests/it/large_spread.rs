@@ -8,6 +8,7 @@ use gossip_core::Event;
 
 use super::draws::{check, usually};
 use super::figure;
+use super::scenarios::nodes;
 
 const ONE_MIB: LargeValue = LargeValue {
     warm_up: SECOND.saturating_mul(8),
@@ -20,13 +21,6 @@ const ONE_MIB: LargeValue = LargeValue {
     kill: 0,
     limit: SECOND.saturating_mul(30),
 };
-
-fn nodes(nodes: u32) -> Setup {
-    Setup {
-        nodes,
-        ..Setup::default()
-    }
-}
 
 /// Checks that every write reaches all nodes in time, and that no running node is suspected.
 fn spreads_within(seconds: f64, large: LargeValue, setup: &Setup) -> Outcome {

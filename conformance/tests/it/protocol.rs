@@ -4,15 +4,13 @@
 use std::collections::BTreeSet;
 use std::collections::HashSet;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+
+use super::documents::{code_spans, root};
 
 const TRACEABILITY: &str = "conformance/tests/traceability.md";
 
 const CLASSES: [&str; 3] = ["(wire contract)", "(safety invariant)", "(local policy)"];
-
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
-}
 
 fn page(name: &str) -> String {
     fs::read_to_string(root().join(name)).unwrap()
@@ -34,10 +32,6 @@ fn read_all(folder: &Path, extension: &str) -> String {
 
 fn protocol() -> String {
     read_all(&root().join("docs/protocol"), "md")
-}
-
-fn code_spans(line: &str) -> impl Iterator<Item = &str> {
-    line.split('`').skip(1).step_by(2)
 }
 
 /// Whether a word has the form of a rule number, such as `E3` or `M14a`.

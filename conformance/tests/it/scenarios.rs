@@ -10,7 +10,7 @@ use gossip_core::{Dissemination, Mode};
 
 use super::{figure, play};
 
-fn nodes(nodes: u32) -> Setup {
+pub(super) fn nodes(nodes: u32) -> Setup {
     Setup {
         nodes,
         ..Setup::default()

@@ -2,13 +2,14 @@
 //! so their tests ignore the seed offset.
 
 use std::fs;
-use std::path::Path;
+
+use super::documents::root;
 
 use conformance::attack::figures::{self, ROWS, Row};
 use conformance::sim::with_seed_offset;
 
 fn page() -> String {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/internals/security.md");
+    let page = root().join("docs/internals/security.md");
     fs::read_to_string(page).unwrap()
 }
 

@@ -87,7 +87,7 @@ fn logged(agent: &Agent, kind: &str) -> Value {
     agent.json(&["events", "--kind", kind, "--since", "1h", "--count", "1"])
 }
 
-fn metric(agent: &Agent, name: &str) -> f64 {
+pub(crate) fn metric(agent: &Agent, name: &str) -> f64 {
     let all = agent.json(&["metrics"]);
     let named = all.as_array().unwrap().iter();
     let named = named.filter(|one| one["name"] == name);

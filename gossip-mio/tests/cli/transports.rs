@@ -8,6 +8,7 @@ use crate::agent::{Agent, gossip, output};
 use crate::config::File;
 use crate::control::{stderr, stdout};
 use crate::schema::check;
+use crate::tls::metric;
 
 fn finding(agent: &Agent, name: &str) -> Value {
     let findings = agent.json(&["doctor"]);
@@ -17,13 +18,6 @@ fn finding(agent: &Agent, name: &str) -> Value {
 }
 
 /// The sum of a metric's samples.
-fn metric(agent: &Agent, name: &str) -> f64 {
-    let metrics = agent.json(&["metrics"]);
-    let samples = metrics.as_array().unwrap().iter();
-    let samples = samples.filter(|one| one["name"] == name);
-    samples.map(|one| one["value"].as_f64().unwrap()).sum()
-}
-
 #[test]
 fn the_flag_overrides_the_variable_which_overrides_the_file() {
     let file = File::new("transport", "transport = 'tcp'");
