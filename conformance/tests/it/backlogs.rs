@@ -465,6 +465,26 @@ fn a_fast_replica_does_not_wait_for_slow_ones_on_an_idle_link() {
     });
 }
 
+/// If the writer served all readers at once, it would send seven copies.
+#[test]
+#[ignore = "long"]
+fn readers_take_turns_for_a_value_after_the_link_of_its_writer_has_slowed() {
+    usually(|| {
+        let mut cluster = Cluster::of(8).form();
+        let sent = |it: &Cluster| it.world.host(host(0)).traffic().bytes_out;
+        let all_have = |it: &Cluster, keys| (1..8).all(|node| it.node(node).map().keys() == keys);
+        cluster.put(0, "before", vec![0; 500_000]);
+        cluster.until(60 * SECOND, |it| all_have(it, 1));
+        cluster.set_bandwidth(0, Bandwidth::symmetric(1_000_000).with_queue(50 * MILLI));
+        cluster.pass(5 * SECOND);
+        let before = sent(&cluster);
+        cluster.put(0, "after", vec![0; 500_000]);
+        cluster.until(60 * SECOND, |it| all_have(it, 2));
+        let bytes = sent(&cluster) - before;
+        check(bytes <= 4 * 500_000, bytes)
+    });
+}
+
 #[test]
 #[ignore = "long"]
 fn two_slow_replicas_keep_up_with_writes_that_fit_their_links() {

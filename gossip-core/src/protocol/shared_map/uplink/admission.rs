@@ -60,9 +60,11 @@ impl Uplink {
         };
         let uploads = &self.uploads;
         let is_exempt = uploads.may_overtake(env.now, size) || uploads.has_passed(env.now, peer);
+        // An overloaded node offers all its writes, and its link is not idle.
+        let is_large_write = demand.follows_offer && !self.is_overloaded(env.now);
         let has_turn = is_exempt
             || demand.location == Location::FirstRemote
-            || demand.follows_offer && uploads.admits_offered(size)
+            || is_large_write && uploads.admits_offered(peer.id, size)
             || first_rtt.is_some_and(|rtt| uploads.are_outrun(env, rtt))
             || uploads.has_capacity(env);
         let chunks = match (has_turn, uploads.has_free_flow()) {
@@ -140,7 +142,7 @@ impl Uplink {
         delta: FlowDelta,
     ) -> Option<[NodeId; 2]> {
         self.uploads
-            .on_delivered(delta.bytes, env.now - delta.began);
+            .on_delivered(env, peer.id, delta.bytes, env.now - delta.began);
         if !self.uploads.serves(peer) {
             return None;
         }

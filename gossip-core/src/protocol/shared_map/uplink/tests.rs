@@ -73,6 +73,19 @@ fn an_overload_lasts_while_peers_wait() {
 }
 
 #[test]
+fn the_offers_of_an_overloaded_link_take_turns() {
+    let (env, mut uplink) = (context(|_| ()).env, Uplink::default());
+    uplink.overload.on_pushed(1);
+    uplink.overload.begin(&env, 0);
+    let windows = [1, 2, 3, 4].map(|id| {
+        let mut demand = demand(id, Location::Local);
+        demand.follows_offer = true;
+        uplink.admit(&env, demand)
+    });
+    assert_eq!(windows, [CHUNKS, CHUNKS, CHUNKS, 0]);
+}
+
+#[test]
 fn pushes_overload_a_link_that_a_trial_has_found_full() {
     let (mut context, mut uplink) = (context(|_| ()), Uplink::default());
     uplink.uploads = uploads::tests::full_with_a_waiting_peer();

@@ -56,6 +56,11 @@ impl Link {
         dismissed.collect()
     }
 
+    /// Records that a peer has received `SIZE` bytes in this time.
+    fn deliver(&mut self, id: u64, time: Duration) {
+        (self.uploads).on_delivered(&self.env, peer(id).id, SIZE, time);
+    }
+
     fn running(&self) -> Vec<Origin> {
         let peers = self.uploads.list.iter().map(|it| it.peer);
         peers.filter(|it| !self.uploads.is_held(*it)).collect()
@@ -142,7 +147,7 @@ fn a_dismissed_upload_can_continue_while_all_flows_are_taken() {
 #[test]
 fn brief_uploads_on_a_link_that_has_been_far_faster_hold_up_no_peer() {
     let mut link = Link::serving(&[]);
-    link.uploads.on_delivered(SIZE, MIN_PERIOD);
+    link.deliver(9, MIN_PERIOD);
     for id in 1..=4 {
         assert!(link.uploads.has_capacity(&link.env));
         link.uploads.begin(&link.env, peer(id), 200_000);
@@ -156,9 +161,46 @@ fn brief_uploads_on_a_link_that_has_been_far_faster_hold_up_no_peer() {
 #[test]
 fn a_trial_of_long_uploads_corrects_an_inflated_rate() {
     let mut link = Link::serving(&[1, 2, 3]);
-    link.uploads.on_delivered(SIZE, MIN_PERIOD);
+    link.deliver(9, MIN_PERIOD);
     assert_eq!(link.share(4).len(), 2);
     assert!(!link.uploads.has_capacity(&link.env));
+}
+
+#[test]
+fn brief_uploads_take_turns_on_a_link_that_is_no_longer_fast() {
+    let mut link = Link::serving(&[]);
+    link.deliver(9, MIN_PERIOD);
+    link.env.now += link.env.link_intervals(RETRIAL_INTERVALS);
+    (1..=3).for_each(|id| link.uploads.begin(&link.env, peer(id), 150_000));
+    assert!(!link.uploads.has_capacity(&link.env));
+    assert_eq!(link.share(4).len(), 2);
+}
+
+#[test]
+fn only_a_fast_peer_gets_an_offered_value_out_of_turn() {
+    let mut link = Link::serving(&[]);
+    link.deliver(1, MIN_PERIOD);
+    link.deliver(2, MAX_PERIOD);
+    let admitted = [1, 2].map(|id| link.uploads.admits_offered(peer(id).id, SIZE));
+    assert_eq!(admitted, [true, false]);
+    assert!(link.uploads.admits_offered(peer(2).id, PERIOD_BYTES / 2));
+}
+
+#[test]
+fn a_fast_peer_tests_a_low_capacity_until_it_has_been_slow_itself() {
+    let mut link = Link::full();
+    link.deliver(3, MIN_PERIOD);
+    assert!(link.uploads.admits_offered(peer(3).id, SIZE));
+    link.deliver(3, Duration::from_secs(9));
+    assert!(!link.uploads.admits_offered(peer(3).id, SIZE));
+}
+
+#[test]
+fn a_fast_peer_that_a_trial_has_dismissed_waits_for_its_turn() {
+    let mut link = Link::serving(&[1, 2]);
+    link.deliver(1, MIN_PERIOD);
+    assert_eq!(link.share(3), [peer(1)]);
+    assert!(!link.uploads.admits_offered(peer(1).id, SIZE));
 }
 
 #[test]
