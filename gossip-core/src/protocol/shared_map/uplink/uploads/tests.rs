@@ -219,3 +219,21 @@ fn a_trial_on_a_full_link_also_dismisses_uploads_that_were_accepted() {
     link.uploads.begin(&link.env, peer(6), SIZE);
     assert_eq!(link.share(4), [4, 5, 6].map(peer));
 }
+
+#[test]
+fn a_failed_trial_of_many_long_uploads_is_repeated() {
+    let mut link = Link::serving(&[1, 2, 3, 4]);
+    (0..4).for_each(|_| _ = link.period(|_| 15_000));
+    assert_eq!(link.running().len(), 4);
+    assert_eq!(link.share(6).len(), 3);
+}
+
+#[test]
+fn slow_receivers_are_held_for_ever_fewer_trials() {
+    let mut link = Link::serving(&[1, 2, 3, 4]);
+    let held_periods = (0..100).filter(|_| {
+        link.period(|_| 1000);
+        link.running().len() < 4
+    });
+    assert!(held_periods.count() <= 10);
+}
