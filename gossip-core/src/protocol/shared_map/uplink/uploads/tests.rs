@@ -237,3 +237,22 @@ fn slow_receivers_are_held_for_ever_fewer_trials() {
     });
     assert!(held_periods.count() <= 10);
 }
+
+#[test]
+fn the_first_partial_period_of_a_new_upload_is_not_taken_for_its_rate() {
+    let mut link = Link::serving(&[1]);
+    link.period(|_| 10_000);
+    link.env.now += MIN_PERIOD;
+    link.uploads.begin(&link.env, peer(2), SIZE);
+    let mut dismissed = link.period(|it| if it == peer(1) { 5000 } else { 6000 });
+    dismissed.extend((0..6).flat_map(|_| link.period(|_| 10_000)));
+    assert_eq!(dismissed, []);
+}
+
+#[test]
+fn an_upload_that_begins_out_of_turn_does_not_hide_a_full_link() {
+    let mut link = Link::serving(&[1, 2]);
+    link.share(2);
+    link.uploads.begin(&link.env, peer(3), SIZE);
+    assert_eq!(link.share(2).len(), 2);
+}
