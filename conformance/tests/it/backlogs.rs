@@ -432,11 +432,11 @@ fn a_fast_newcomer_does_not_wait_for_the_trial_of_slow_ones() {
 }
 
 /// Node 0 writes a value of 100 kB and a flag every second. Its link is unlimited, but those of the
-/// last `slow` nodes need 0.8 s per value. Returns the median and the worst delay at `reader`.
-fn delays_beside_slow_replicas(slow: usize, reader: usize) -> (Duration, Duration) {
+/// last two nodes need 0.8 s per value. Returns the worst delay at one of those.
+fn worst_delay_at_a_slow_replica() -> Duration {
     let mut cluster = Cluster::of(6).form();
     let link = Bandwidth::symmetric(125_000).with_queue(50 * MILLI);
-    (6 - slow..6).for_each(|it| cluster.set_bandwidth(it, link));
+    (4..6).for_each(|it| cluster.set_bandwidth(it, link));
     let (mut delays, mut pending) = (Vec::new(), std::collections::VecDeque::new());
     for tick in 0..6000_u32 {
         if tick % 100 == 0 && tick < 4000 {
@@ -445,23 +445,47 @@ fn delays_beside_slow_replicas(slow: usize, reader: usize) -> (Duration, Duratio
             pending.push_back(tick);
         }
         cluster.pass(10 * MILLI);
-        let has_arrived = |at: &u32| !cluster.read(reader, &format!("flag{at}")).is_empty();
+        let has_arrived = |at: &u32| !cluster.read(5, &format!("flag{at}")).is_empty();
         while let Some(at) = pending.front().copied().filter(has_arrived) {
             delays.push((tick + 1 - at) * 10 * MILLI);
             pending.pop_front();
         }
     }
     assert_eq!(pending.len(), 0);
-    delays.sort();
-    (delays[delays.len() / 2], delays[delays.len() - 1])
+    delays.into_iter().max().unwrap()
 }
 
+/// Node 0 writes three bursts of values. Returns their worst delay at the only reader that is fast.
+fn worst_delay_in_bursts(fast: usize) -> Duration {
+    // A further reader would get its offers from one of the slow ones.
+    let mut cluster = Cluster::of(5).form();
+    let link = Bandwidth::symmetric(125_000).with_queue(50 * MILLI);
+    for slow in (1..5).filter(|it| *it != fast) {
+        cluster.set_bandwidth(slow, link);
+    }
+    let mut worst = Duration::ZERO;
+    for number in 0..12 {
+        cluster.put(0, &format!("value{number}"), vec![0; 100_000]);
+        let delay = cluster.until(60 * SECOND, |it| it.node(fast).map().keys() > number);
+        worst = worst.max(delay);
+        // Between two bursts, the writer forgets the verdicts of its trials.
+        cluster.pass(if number % 4 == 3 {
+            12 * SECOND
+        } else {
+            500 * MILLI
+        });
+    }
+    worst
+}
+
+/// Each reader is the fast one once, so that slow ones ask before it in some runs.
 #[test]
 #[ignore = "long"]
 fn a_fast_replica_does_not_wait_for_slow_ones_on_an_idle_link() {
     usually(|| {
-        let (median, _) = delays_beside_slow_replicas(4, 1);
-        check(median <= 100 * MILLI, format_args!("{median:?}"))
+        let delays = [1, 2, 3, 4].map(worst_delay_in_bursts);
+        let holds = delays.iter().all(|it| *it <= 300 * MILLI);
+        check(holds, format_args!("{delays:?}"))
     });
 }
 
@@ -489,7 +513,7 @@ fn readers_take_turns_for_a_value_after_the_link_of_its_writer_has_slowed() {
 #[ignore = "long"]
 fn two_slow_replicas_keep_up_with_writes_that_fit_their_links() {
     usually(|| {
-        let (_, worst) = delays_beside_slow_replicas(2, 5);
+        let worst = worst_delay_at_a_slow_replica();
         check(worst <= 2 * SECOND, format_args!("{worst:?}"))
     });
 }
