@@ -29,8 +29,8 @@ mod datacenters;
 mod declared_limit;
 mod devices;
 mod documents;
-#[cfg(feature = "service")]
 mod down_members;
+#[cfg(feature = "service")]
 mod draining;
 mod draws;
 mod eviction;
