@@ -122,7 +122,7 @@ impl SharedMap {
         self.on_upload_delivered(env, effects, peer, delta);
         if !delta.is_step && env.now - delta.began < part(env.config.interval, 4) {
             self.pauses.lift(peer.id);
-            self.uplink.on_quick_delta();
+            self.uplink.on_quick_delta(env);
         }
         let as_of = self.sending.sessions.as_of((peer, delta.session));
         let as_of = as_of.unwrap_or_else(|| self.map.latest_position());

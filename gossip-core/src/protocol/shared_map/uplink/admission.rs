@@ -50,6 +50,9 @@ impl Uplink {
     pub(crate) fn admit(&mut self, env: &Env, demand: Demand) -> u32 {
         let (peer, size) = (demand.peer, demand.left_bytes);
         let is_local = demand.location == Location::Local;
+        if size <= LONG_DELTA_BYTES && demand.sent_bytes == 0 && !self.uploads.serves(peer) {
+            self.on_current_peer(env);
+        }
         if self.uploads.serves(peer) || size <= LONG_DELTA_BYTES {
             self.uploads.resize(peer, size);
             return demand.window.chunks;

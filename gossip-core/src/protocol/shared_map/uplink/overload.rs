@@ -28,7 +28,7 @@ const OVERLOAD_BACKOFF: Backoff = Backoff {
     max_doublings: 3,
 };
 /// The intervals for which an overload outlasts the last long delta.
-const PROLONGED_INTERVALS: u32 = 2;
+pub(super) const PROLONGED_INTERVALS: u32 = 2;
 /// The intervals without an overload after which that backoff starts again.
 const RELAPSE_INTERVALS: u32 = 64;
 
