@@ -63,6 +63,8 @@ pub(super) struct CatchUp {
     silent: usize,
     /// The smoothed duration of an exchange.
     rtt: RttEstimator,
+    /// Until when only seeds and members that have been heard are asked. Most others may be dead.
+    wary_until: Instant,
 }
 
 /// A range of node ids whose logs are still to be fetched.
@@ -81,6 +83,7 @@ impl Default for CatchUp {
             fruitless_passes: 0,
             silent: 0,
             rtt: RttEstimator::new(INITIAL_EXCHANGE_TIME),
+            wary_until: Instant::ORIGIN,
         }
     }
 }
@@ -185,7 +188,7 @@ impl CatchUp {
     /// Expires overdue exchanges and starts as many new ones as allowed. Also called when the timer
     /// fires.
     pub(super) fn send_requests(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
-        self.expire_requests(env.now);
+        self.expire_requests(env);
         while self.in_flight() < MAX_CATCH_UP_EXCHANGES && self.request_next(env, members, effects)
         {
         }
@@ -200,8 +203,8 @@ impl CatchUp {
     }
 
     /// Abandons the exchanges that have timed out, and backs off.
-    fn expire_requests(&mut self, now: Instant) {
-        let timeout = self.timeout();
+    fn expire_requests(&mut self, env: &Env) {
+        let (now, timeout) = (env.now, self.timeout());
         let is_late = |(_, since): &mut (_, Instant)| *since + timeout <= now;
         let parts = self.parts.iter_mut();
         let late = parts
@@ -210,6 +213,9 @@ impl CatchUp {
         if late > 0 && self.silent >= TIMEOUTS_BEFORE_BACKOFF {
             // So many consecutive losses are unlikely, so responses are probably slow.
             self.rtt.back_off();
+        }
+        if late >= TIMEOUTS_BEFORE_BACKOFF {
+            self.wary_until = env.in_intervals(1);
         }
         self.silent = self.silent.saturating_add(late);
         if self.silent >= MAX_CATCH_UP_TIMEOUTS {
@@ -259,7 +265,16 @@ impl CatchUp {
                 .iter()
                 .any(|part| part.is_requested_from(address))
         };
-        let live = members.table.local_ring(env.own_id).live();
+        let mut live = members.table.local_ring(env.own_id).live();
+        let mut heard = Vec::new();
+        if env.now < self.wary_until {
+            heard.extend_from_slice(live);
+            heard.retain(|id| {
+                let record = members.table.get(*id).filter(|it| it.heard().is_some());
+                record.is_some_and(|it| it.address().is_some_and(is_free))
+            });
+            live = &heard;
+        }
         let drawn = sample(live, env.own_id, CATCH_UP_CANDIDATES, &mut effects.rng);
         let start = below(&mut effects.rng, drawn.len().max(1));
         if drawn.is_empty() {
