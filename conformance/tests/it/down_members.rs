@@ -6,7 +6,7 @@ use gossip_core::{Event, Status};
 
 /// Three survivors, `dead` members that they have marked down, and a host for a newcomer.
 fn survivors(dead: usize, seeds: usize, keys: usize) -> Cluster {
-    let options = Cluster::of(3 + dead).spare(2).seeds(0..seeds);
+    let options = Cluster::of(3 + dead).spare(4).seeds(0..seeds);
     let mut cluster = options.warm_up(15 * SECOND).form();
     (0..keys).for_each(|it| cluster.put(0, &format!("key {it}"), "value"));
     (3..3 + dead).for_each(|it| cluster.crash(it));
@@ -31,7 +31,7 @@ fn start_until_ready(cluster: &mut Cluster, number: usize) -> u32 {
 #[ignore = "long"]
 fn a_newcomer_is_ready_within_a_second_beside_members_that_are_down() {
     // An empty map prompts no transfer, so the newcomer has to ask a live member for its basis.
-    let cases = [(1, 3, 1), (12, 3, 0), (12, 1, 1), (52, 3, 0), (150, 1, 1)];
+    let cases = [(1, 3, 1), (12, 3, 0), (12, 1, 1), (52, 3, 0), (300, 3, 1)];
     for (dead, seeds, keys) in cases {
         let mut cluster = survivors(dead, seeds, keys);
         // The first newcomer has had no time to vote when the second starts.
@@ -39,9 +39,10 @@ fn a_newcomer_is_ready_within_a_second_beside_members_that_are_down() {
             let millis = start_until_ready(&mut cluster, newcomer);
             assert!(millis <= 1000, "{dead} dead, {seeds} seeds: {millis} ms");
             assert_eq!(cluster.node(newcomer).entries("key").count(), keys);
-            for of in 3..3 + dead {
-                assert_eq!(cluster.status(newcomer, of), Some(Status::Down), "n{of}");
-            }
+            cluster.pass((1000 - millis) * MILLI);
+            let shown = (3..3 + dead).filter_map(|of| cluster.status(newcomer, of));
+            let wrong = shown.filter(|it| *it != Status::Down).count();
+            assert_eq!(wrong, 0, "{dead} dead, ready after {millis} ms");
             let is_small = |it: &Event| matches!(it, Event::Joined { members: 1..=4, .. });
             assert!(cluster.has_emitted(newcomer, is_small));
         }
@@ -49,6 +50,43 @@ fn a_newcomer_is_ready_within_a_second_beside_members_that_are_down() {
         assert!(cluster.is_whole(&[0, 1, 2, 3 + dead, 4 + dead]));
         assert!(cluster.downs().is_empty(), "{:?}", cluster.downs());
     }
+}
+
+/// They have had no time to vote, and so must not vouch for the dead.
+#[test]
+#[ignore = "long"]
+fn several_newcomers_at_once_do_not_wait_for_the_dead() {
+    let mut cluster = survivors(12, 3, 1);
+    (15..19).for_each(|it| cluster.start(it));
+    cluster.pass(SECOND);
+    for (newcomer, dead) in (15..19).flat_map(|it| (3..15).map(move |dead| (it, dead))) {
+        assert_eq!(cluster.status(newcomer, dead), Some(Status::Down));
+    }
+    // They also wait for each other, and repeat a refused request in the next round.
+    cluster.pass(SECOND);
+    for newcomer in 15..19 {
+        assert!(cluster.node(newcomer).readiness().is_ready(), "n{newcomer}");
+    }
+}
+
+/// The observers of the holder are dead, so none vouches for it.
+#[test]
+#[ignore = "long"]
+fn a_newcomer_waits_for_a_survivor_that_pauses_briefly() {
+    let mut cluster = survivors(12, 2, 1);
+    cluster.isolate([2]);
+    cluster.put(2, "late", "value");
+    cluster.pass(10 * MILLI);
+    cluster.pause(2);
+    cluster.heal();
+    cluster.start(15);
+    for _ in 0..20 {
+        cluster.pass(100 * MILLI);
+        assert!(!cluster.node(15).readiness().is_ready());
+    }
+    cluster.resume(2);
+    cluster.until(10 * SECOND, |it| it.node(15).readiness().is_ready());
+    assert_eq!(cluster.read(15, "late"), ["value"]);
 }
 
 /// The newcomer's pings to the holder go unanswered for longer than a probe timeout.

@@ -68,7 +68,7 @@
 
 mod congestion;
 mod detector;
-pub(crate) mod earlier_deaths;
+mod earlier_deaths;
 mod flaps;
 mod heartbeats;
 mod loss;

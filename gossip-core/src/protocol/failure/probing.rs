@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 
+use super::earlier_deaths::has_votes;
 use super::loss::{ProbeLoss, probe_timeout};
 use super::machine::Failure;
 use super::observation::{Observation, last_heard};
@@ -224,8 +225,13 @@ impl Failure {
         let tolerance = (max_gap(env.config.interval).saturating_add(timeout))
             .saturating_add(self.detector.acceptable_pause());
         let may_be_paused = |record: &Record| {
-            record.reported() == Reported::Up
-                && last_heard(&self.observations, record).is_some_and(|at| env.now - at < tolerance)
+            let seen_at = match record.reported() {
+                Reported::Up => last_heard(&self.observations, record),
+                // It may be a survivor, and hold writes that a new node has to wait for.
+                Reported::Never if has_votes(record) => Some(record.since()),
+                _ => None,
+            };
+            seen_at.is_some_and(|at| env.now - at < tolerance)
                 && !self.votes.has_valid_against(Some(record), env.now)
         };
         let infer = |id| match members.table.get(id) {

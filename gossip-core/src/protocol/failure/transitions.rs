@@ -12,7 +12,7 @@ use super::timing::{FIRST_VOTE_INTERVALS, HEARD_INTERVALS, UNREFUTED_INTERVALS};
 use super::verdict::{Evidence, Verdict};
 use crate::api::event::{DownReason, Event};
 use crate::base::identity::NodeId;
-use crate::base::time::{Instant, UnixTime, part};
+use crate::base::time::{Instant, UnixTime, millis, part};
 use crate::context::{Effects, Env, Members, count};
 use crate::model::member_log::attribute::{VOTES, decode_votes};
 use crate::model::membership::loss::{Census, MemberLoss, Side};
@@ -51,6 +51,9 @@ impl Failure {
 
     /// Collects the evidence from which this node decides which members are down.
     pub(super) fn evidence<'a>(&'a self, env: &'a Env, members: &'a Members) -> Evidence<'a> {
+        let settled_before = env.intervals_ago(FIRST_VOTE_INTERVALS);
+        let wall = env.clock.wall(env.now).as_millis();
+        let settling = millis(env.intervals(FIRST_VOTE_INTERVALS));
         Evidence {
             own: env.own_id,
             table: &members.table,
@@ -62,7 +65,8 @@ impl Failure {
             neighbours: usize::from(env.config.neighbours),
             now: env.now,
             late_until: env.in_intervals(1),
-            settled_before: env.intervals_ago(FIRST_VOTE_INTERVALS),
+            settled_before,
+            settled_start: UnixTime::from_millis(wall.saturating_sub(settling)),
             unrefuted_before: env.intervals_ago(UNREFUTED_INTERVALS),
             recently_down: OnceCell::new(),
             heard_after: env.intervals_ago(HEARD_INTERVALS),

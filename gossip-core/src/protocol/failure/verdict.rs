@@ -32,14 +32,14 @@ use core::cell::OnceCell;
 
 use super::observation::{Observation, find, silent};
 use super::probes::Probes;
-use super::votes::{HeldVote, Votes};
+use super::votes::{HeldVote, MIN_VOTERS, Votes};
 use crate::base::compact;
 use crate::base::identity::NodeId;
 use crate::base::time::{Instant, UnixTime};
 use crate::model::member_log::attribute::MEMBERSHIP_SETTINGS;
 use crate::model::membership::observers::{down_since, observers};
 use crate::model::membership::ring::{Liveness, Neighbours};
-use crate::model::membership::{MemberState, Record, Table};
+use crate::model::membership::{MemberState, Record, Reported, Table};
 
 /// Everything from which this node decides which members are down.
 #[derive(Debug)]
@@ -62,6 +62,8 @@ pub(super) struct Evidence<'a> {
     /// A member that has been down since this time or earlier no longer counts as monitoring its
     /// ring neighbours.
     pub(super) settled_before: Instant,
+    /// A member that started after this time has not run for long enough to vote.
+    pub(super) settled_start: UnixTime,
     /// A vote that has been valid since this time has stood for longer than any refutation takes.
     pub(super) unrefuted_before: Instant,
     /// The members that went down after `settled_before`, sorted by id. Computed lazily and cached,
@@ -359,6 +361,9 @@ impl Evidence<'_> {
         let needs_probe = record.state() == MemberState::Live
             && !self.finds_silent(subject)
             && self.table.reaches(self.own, subject);
+        let has_died_earlier = record.reported() == Reported::Never
+            && silent_since.is_some()
+            && self.valid_votes(subject).count() >= MIN_VOTERS;
         for observer in observers.iter().copied() {
             let position = contested.binary_search(&observer).ok();
             if observer == self.own || self.is_out(observer, position.is_some()) {
@@ -376,6 +381,7 @@ impl Evidence<'_> {
                     || self.is_oversized(observer) && self.is_long_silent(subject)
                     || self.votes.is_full(observer)
                     || self.is_new_among_dead(observer)
+                    || has_died_earlier && !self.started_by(observer, self.settled_start)
                     || self.is_remote_and_unrefuted(observer)
             };
             if !votes_against && cannot_vouch() {

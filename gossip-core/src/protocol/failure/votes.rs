@@ -27,6 +27,9 @@ use crate::model::membership::{Record, Table};
 /// only after a delay, so that the member's refutation can arrive first (rule F20).
 pub(super) const LATE_VOTE_INTERVALS: u32 = 2;
 
+/// The number of members that must agree before a new node relies on their votes (rule F34).
+pub(crate) const MIN_VOTERS: usize = 2;
+
 /// Another member's published claim that it cannot hear `subject`, as stored by this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct HeldVote {

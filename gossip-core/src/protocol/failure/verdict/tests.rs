@@ -160,6 +160,7 @@ impl Scene {
             neighbours: 8,
             now: NOW,
             late_until: NOW + SECOND,
+            settled_start: UnixTime::from_millis(u64::MAX),
             settled_before: Instant::from_nanos(500),
             unrefuted_before: Instant::from_nanos(500),
             recently_down: OnceCell::new(),

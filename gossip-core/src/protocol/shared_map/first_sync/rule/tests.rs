@@ -11,7 +11,7 @@ use std::vec::Vec;
 use std::{format, println};
 
 use super::*;
-use crate::protocol::failure::earlier_deaths::MIN_VOTERS;
+use crate::protocol::failure::votes::MIN_VOTERS;
 
 type Rule = fn(Facts, &[Dependency]) -> Option<Wait>;
 
