@@ -520,6 +520,8 @@ mod tests {
     impl Syncing {
         fn among(numbers: impl IntoIterator<Item = u16>) -> Self {
             let mut context = context(|_| ());
+            // A member at the node's own address would count as its predecessor.
+            context.env.address.set_port(0);
             for number in numbers {
                 context.learn(number);
             }
