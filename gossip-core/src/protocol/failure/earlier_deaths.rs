@@ -13,10 +13,9 @@ use alloc::vec::Vec;
 use super::loss::probe_timeout;
 use super::machine::Failure;
 use super::remote_recovery::is_settled;
-use super::votes::MIN_VOTERS;
+use super::votes::{MIN_VOTERS, has_votes};
 use crate::base::identity::NodeId;
 use crate::context::{Effects, Env, Members};
-use crate::model::member_log::attribute::VOTES;
 use crate::model::membership::{Record, Reported};
 
 impl Failure {
@@ -81,9 +80,4 @@ impl Failure {
 /// Whether a member publishes no vote, although it has had the time to cast one.
 fn casts_no_vote(env: &Env, members: &Members, record: &Record) -> bool {
     !has_votes(record) && is_settled(env, members, record.id())
-}
-
-/// Whether a member publishes any vote, as the survivors of a mass failure do.
-pub(super) fn has_votes(record: &Record) -> bool {
-    record.log().get(VOTES).is_some_and(|it| !it.is_empty())
 }

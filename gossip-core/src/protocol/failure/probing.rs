@@ -2,13 +2,12 @@
 
 use alloc::vec::Vec;
 
-use super::earlier_deaths::has_votes;
 use super::loss::{ProbeLoss, probe_timeout};
 use super::machine::Failure;
 use super::observation::{Observation, last_heard};
 use super::probes::{Inference, PROBE_TURN_PERIOD, Probes};
 use super::timing::{HEARD_INTERVALS, max_gap};
-use super::votes::Votes;
+use super::votes::{Votes, has_votes};
 use crate::base::identity::NodeId;
 use crate::base::rng::below;
 use crate::base::time::{Instant, millis};

@@ -18,7 +18,7 @@ use crate::base::compact::ShortList;
 use crate::base::growth::reserve_more;
 use crate::base::identity::{Generation, NodeId};
 use crate::base::time::Instant;
-use crate::model::member_log::attribute::{HELD_VOTE_BYTES, MAX_VOTES, PublishedVote};
+use crate::model::member_log::attribute::{HELD_VOTE_BYTES, MAX_VOTES, PublishedVote, VOTES};
 use crate::model::member_log::log::Log;
 use crate::model::membership::ring::MAX_NEARBY_DOWN;
 use crate::model::membership::{Record, Table};
@@ -29,6 +29,11 @@ pub(super) const LATE_VOTE_INTERVALS: u32 = 2;
 
 /// The number of members that must agree before a new node relies on their votes (rule F34).
 pub(crate) const MIN_VOTERS: usize = 2;
+
+/// Whether a member publishes any vote, as the survivors of a mass failure do.
+pub(super) fn has_votes(record: &Record) -> bool {
+    record.log().get(VOTES).is_some_and(|it| !it.is_empty())
+}
 
 /// Another member's published claim that it cannot hear `subject`, as stored by this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
