@@ -224,10 +224,11 @@ impl Failure {
         let tolerance = (max_gap(env.config.interval).saturating_add(timeout))
             .saturating_add(self.detector.acceptable_pause());
         let may_be_paused = |record: &Record| {
+            let heard = last_heard(&self.observations, record);
             let seen_at = match record.reported() {
-                Reported::Up => last_heard(&self.observations, record),
+                Reported::Up if heard.is_some() => heard,
                 // It may be a survivor, and hold writes that a new node has to wait for.
-                Reported::Never if has_votes(record) => Some(record.since()),
+                Reported::Up | Reported::Never if has_votes(record) => Some(record.since()),
                 _ => None,
             };
             seen_at.is_some_and(|at| env.now - at < tolerance)
