@@ -73,18 +73,36 @@ fn several_newcomers_at_once_do_not_wait_for_the_dead() {
 #[test]
 #[ignore = "long"]
 fn a_newcomer_waits_for_a_survivor_that_pauses_briefly() {
-    let mut cluster = survivors(12, 2, 1);
-    cluster.isolate([2]);
-    cluster.put(2, "late", "value");
-    cluster.pass(10 * MILLI);
-    cluster.pause(2);
+    join_beside_paused_holder(survivors(12, 2, 1), 2);
+}
+
+/// The newcomer may report the holder up on the word of others, without having heard it.
+#[test]
+#[ignore = "long"]
+fn a_newcomer_waits_for_a_paused_survivor_that_it_reports_up() {
+    for holder in 0..3 {
+        let options = Cluster::of(15).spare(1).delay(Delay::constant(MILLI));
+        let mut cluster = options.warm_up(3 * SECOND).form();
+        cluster.put(0, "key", "value");
+        (3..15).for_each(|it| cluster.crash(it));
+        cluster.pass(21 * SECOND);
+        join_beside_paused_holder(cluster, holder);
+    }
+}
+
+/// Starts node 15 while the only holder of a write pauses for two seconds.
+fn join_beside_paused_holder(mut cluster: Cluster, holder: usize) {
+    cluster.isolate([holder]);
+    cluster.put(holder, "late", "value");
+    cluster.pass(100 * MILLI);
+    cluster.pause(holder);
     cluster.heal();
     cluster.start(15);
     for _ in 0..20 {
         cluster.pass(100 * MILLI);
         assert!(!cluster.node(15).readiness().is_ready());
     }
-    cluster.resume(2);
+    cluster.resume(holder);
     cluster.until(10 * SECOND, |it| it.node(15).readiness().is_ready());
     assert_eq!(cluster.read(15, "late"), ["value"]);
 }
