@@ -327,11 +327,13 @@ fn counts_from<'a>(
         let is_original = |it: PublishedVote| it.subject == vote.subject && it.age == vote.age;
         if is_known && decode_votes(old).any(is_original) {
             let earliest = env.in_intervals(UNREFUTED_INTERVALS - RENEWAL_INTERVALS);
-            if env.is_eager() {
+            // A refutation is pushed, and a lost push is soon repaired by one of several peers.
+            let is_prompt = env.is_eager() && env.config.fanout > 1;
+            if is_prompt && !members.table.reaches(env.own_id, vote.subject) {
                 return earliest;
             }
-            // Without pushes, a lasting fault may delay every refutation, and views must still
-            // settle (rule F50).
+            // A lasting fault may delay every refutation, and views must still settle (rule F50).
+            // A node with a route loses nothing by waiting, because it can probe.
             let age = Duration::from_millis(wall.saturating_sub(voted_at));
             earliest.max(now + part(age.min(env.intervals(STEADY_INTERVALS)), 6))
         } else if is_known && wall.saturating_sub(voted_at) > late {
@@ -535,6 +537,18 @@ mod tests {
             "the last withdrawal does not wait"
         );
         assert!(!context.effects.timers.take_due(Timer::OwnVotes, at(900)));
+    }
+
+    #[test]
+    fn the_renewal_of_an_old_vote_waits_longest_on_a_node_that_can_probe() {
+        let mut context = context(|_| ());
+        let [subject, author] = [1, 2].map(|member| context.learn(member));
+        let vote = vote_against(&context.env, context.members.table.get(subject).unwrap());
+        let old = encode_votes([vote].iter(), vote_list_budget(&context.env));
+        context.env.now = context.env.in_intervals(STEADY_INTERVALS);
+        let Context { env, members, .. } = &context;
+        let counts_from = counts_from(env, members, author, &old);
+        assert_eq!(counts_from(&vote), env.in_intervals(50));
     }
 
     #[test]
