@@ -269,6 +269,11 @@ impl Probes {
         self.get(id).is_some_and(Probe::is_silent)
     }
 
+    /// Whether a member did not answer, but is pinged further because the loss estimate has risen.
+    pub(super) fn is_resumed(&self, id: NodeId) -> bool {
+        matches!(self.get(id), Some(Probe::Pinging { found_at, .. }) if found_at.is_some())
+    }
+
     /// When a member was last found not to answer.
     pub(super) fn silent_since(&self, id: NodeId) -> Option<Instant> {
         match *self.get(id)? {

@@ -133,11 +133,11 @@ impl Failure {
             }
         }
         // A member stays down until there is new evidence from it or a voter withdraws its vote.
-        // The disappearance of voters does not revive it (rule F27).
+        // The disappearance of voters does not revive it (rule F27), nor does a resumed probe.
         for id in revivable {
             let at = verdicts.binary_search_by_key(&id, |(subject, _)| *subject);
             let verdict = at.ok().and_then(|at| verdicts.get(at));
-            if verdict != Some(&(id, Verdict::Down)) {
+            if verdict != Some(&(id, Verdict::Down)) && !self.probing.probes.is_resumed(id) {
                 self.revive(env, members, effects, id);
             }
         }

@@ -2,6 +2,27 @@
 
 use super::*;
 
+/// A rise of the loss estimate resumes the probe, which is no sign of life (rule F32).
+#[test]
+fn a_write_during_a_resumed_probe_does_not_revive_a_silent_member() {
+    let (mut failure, mut context) = machine(|_| {});
+    let member = context.learn(7);
+    let Context {
+        env,
+        members,
+        effects,
+        ..
+    } = &mut context;
+    failure.probing.probes.infer_silence(member, env.now);
+    failure.evaluate_verdicts(env, members, effects);
+    assert!(members.table.is_down(member));
+    env.now = env.in_intervals(1);
+    failure.probing.probes.reopen_doubtful(None);
+    failure.on_progress(members, effects, member);
+    failure.evaluate_verdicts(env, members, effects);
+    assert!(members.table.is_down(member));
+}
+
 /// Otherwise a node that can send but not receive would flap indefinitely.
 #[test]
 fn one_way_traffic_does_not_end_a_silence() {
