@@ -133,11 +133,16 @@ impl Failure {
             }
         }
         // A member stays down until there is new evidence from it or a voter withdraws its vote.
-        // The disappearance of voters does not revive it (rule F27), nor does a resumed probe.
+        // The disappearance of voters does not revive it (rule F27).
         for id in revivable {
             let at = verdicts.binary_search_by_key(&id, |(subject, _)| *subject);
             let verdict = at.ok().and_then(|at| verdicts.get(at));
-            if verdict != Some(&(id, Verdict::Down)) && !self.probing.probes.is_resumed(id) {
+            if self.probing.probes.is_resumed(id) {
+                // This node's own evidence is missing until the probe ends (rule F32).
+                if !self.revivable.contains(&id) {
+                    self.revivable.push(id);
+                }
+            } else if verdict != Some(&(id, Verdict::Down)) {
                 self.revive(env, members, effects, id);
             }
         }

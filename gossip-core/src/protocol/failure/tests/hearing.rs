@@ -4,7 +4,7 @@ use super::*;
 
 /// A rise of the loss estimate resumes the probe, which is no sign of life (rule F32).
 #[test]
-fn a_write_during_a_resumed_probe_does_not_revive_a_silent_member() {
+fn a_write_during_a_resumed_probe_revives_a_member_only_after_that_probe() {
     let (mut failure, mut context) = machine(|_| {});
     let member = context.learn(7);
     let Context {
@@ -21,6 +21,11 @@ fn a_write_during_a_resumed_probe_does_not_revive_a_silent_member() {
     failure.on_progress(members, effects, member);
     failure.evaluate_verdicts(env, members, effects);
     assert!(members.table.is_down(member));
+    // The write still counts when the probe has ended.
+    env.now = env.in_intervals(1);
+    failure.probing.probes.discard(member);
+    failure.evaluate_verdicts(env, members, effects);
+    assert!(members.table.is_live(member));
 }
 
 /// Otherwise a node that can send but not receive would flap indefinitely.
