@@ -349,18 +349,19 @@ impl Evidence<'_> {
         let held = self.votes.against(subject);
         let observers = self.observers(subject);
         tally.observers = observers.len();
-        let is_unrefuted = self.is_long_unrefuted(record);
         let silent_since = self.silent_since(subject);
+        let is_live = record.state() == MemberState::Live;
+        // The check reads logs, and most tallies in an idle cluster do not need it.
+        let is_unrefuted = (is_live || silent_since.is_some()) && self.is_long_unrefuted(record);
         let unreadable = observers
             .iter()
             .filter(|id| self.is_oversized(**id))
             .count();
-        tally.lacks_evidence = record.state() == MemberState::Live
-            && (is_unrefuted || unreadable.saturating_mul(2) >= observers.len());
+        tally.lacks_evidence =
+            is_live && (is_unrefuted || unreadable.saturating_mul(2) >= observers.len());
         // Whether this node can still check a doubtful vote itself.
-        let needs_probe = record.state() == MemberState::Live
-            && !self.finds_silent(subject)
-            && self.table.reaches(self.own, subject);
+        let needs_probe =
+            is_live && !self.finds_silent(subject) && self.table.reaches(self.own, subject);
         let has_died_earlier = record.reported() == Reported::Never
             && silent_since.is_some()
             && self.valid_votes(subject).count() >= MIN_VOTERS;
@@ -399,7 +400,7 @@ impl Evidence<'_> {
             if self.table.datacenter_of(vote.observer) != record.datacenter_id() {
                 let has_route = self.table.reaches(vote.observer, subject);
                 tally.remote_votes = tally.remote_votes.saturating_add(has_route.into());
-            } else if record.state() == MemberState::Live {
+            } else if is_live {
                 tally.non_observer_votes = tally.non_observer_votes.saturating_add(1);
             }
         }
