@@ -43,6 +43,7 @@ fn an_offered_value_does_not_wait_for_the_first_trial() {
     for id in 1..=5 {
         let mut demand = demand(id, Location::Local);
         demand.follows_offer = true;
+        demand.left_bytes = 100_000;
         assert_eq!(uplink.admit(&env, demand), CHUNKS);
     }
 }
@@ -80,6 +81,7 @@ fn the_offers_of_an_overloaded_link_take_turns() {
     let windows = [1, 2, 3, 4].map(|id| {
         let mut demand = demand(id, Location::Local);
         demand.follows_offer = true;
+        demand.left_bytes = 100_000;
         uplink.admit(&env, demand)
     });
     assert_eq!(windows, [CHUNKS, CHUNKS, CHUNKS, 0]);

@@ -187,6 +187,13 @@ fn only_a_fast_peer_gets_an_offered_value_out_of_turn() {
 }
 
 #[test]
+fn a_link_without_history_sends_no_long_value_out_of_turn() {
+    let link = Link::serving(&[1, 2, 3]);
+    let admitted = [100_000, SIZE].map(|size| link.uploads.admits_offered(peer(4).id, size));
+    assert_eq!(admitted, [true, false]);
+}
+
+#[test]
 fn a_fast_peer_tests_a_low_capacity_until_it_has_been_slow_itself() {
     let mut link = Link::full();
     link.deliver(3, MIN_PERIOD);
@@ -241,12 +248,23 @@ fn slow_receivers_are_held_for_ever_fewer_trials() {
 #[test]
 fn the_first_partial_period_of_a_new_upload_is_not_taken_for_its_rate() {
     let mut link = Link::serving(&[1]);
+    link.deliver(3, MIN_PERIOD);
     link.period(|_| 10_000);
     link.env.now += MIN_PERIOD;
     link.uploads.begin(&link.env, peer(2), SIZE);
     let mut dismissed = link.period(|it| if it == peer(1) { 5000 } else { 6000 });
     dismissed.extend((0..6).flat_map(|_| link.period(|_| 10_000)));
     assert_eq!(dismissed, []);
+}
+
+#[test]
+fn a_new_upload_does_not_delay_the_trial_of_a_link_that_was_never_faster() {
+    let mut link = Link::serving(&[1]);
+    link.share(1);
+    link.env.now += MIN_PERIOD;
+    link.uploads.begin(&link.env, peer(2), SIZE);
+    link.share(1);
+    assert_eq!(link.running().len(), 1);
 }
 
 #[test]
