@@ -220,6 +220,13 @@ impl Fetch {
         is_mostly_held || held > 0 && needed == 0
     }
 
+    /// Whether it is redundant, and long enough for that to show that its request was outdated.
+    pub(crate) fn is_outdated(&self, map: &Map) -> bool {
+        self.receiver.bytes() >= FIRST_WINDOW_BYTES
+            && !self.is_mostly_live_set()
+            && self.is_redundant(map)
+    }
+
     /// Whether the map already holds the write that is arriving.
     pub(crate) fn repeats_write(&self, map: &Map) -> bool {
         let latest = self.receiver.sample().next();

@@ -80,6 +80,7 @@ impl Receiving {
         map: &Map,
         max_retries: Option<u32>,
     ) {
+        self.sources.discard_outdated(env, map);
         self.sources.on_round(env.now);
         // A peer with nothing to send does not answer, so a later chunk is no RTT sample.
         self.requested.take_if(|(peer, at)| {
