@@ -82,6 +82,26 @@ pub(crate) struct Race {
     pub(crate) rival_bytes: usize,
 }
 
+impl Race {
+    /// Whether the other senders have delivered next to nothing.
+    pub(crate) const fn is_unrivalled(&self) -> bool {
+        self.rival_bytes.saturating_mul(8) <= self.own_bytes
+    }
+
+    /// Whether its sender has only taken bandwidth from the others, which alone had delivered
+    /// `bytes` in `time`. The bottleneck is then on the receiver's side.
+    #[expect(clippy::as_conversions, reason = "a rate needs no precision")]
+    pub(crate) fn has_displaced_rivals(
+        &self,
+        elapsed: Duration,
+        (bytes, time): (usize, Duration),
+    ) -> bool {
+        let total = self.own_bytes.saturating_add(self.rival_bytes);
+        let is_shared = self.rival_bytes > 0 && self.own_bytes.saturating_mul(4) >= total;
+        is_shared && total as f64 * time.as_secs_f64() < 1.5 * bytes as f64 * elapsed.as_secs_f64()
+    }
+}
+
 /// How a delta is doing. Each round sets this, and any progress resets it (rule M8).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum FetchState {
