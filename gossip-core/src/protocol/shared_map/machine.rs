@@ -201,7 +201,7 @@ impl SharedMap {
         max_retries: Option<u32>,
     ) {
         self.sending.begin_round(&self.map);
-        self.uplink.on_round(env);
+        self.uplink.on_round(env, members);
         self.recall_referred(env, effects);
         self.review_uplink(env, effects);
         self.map.age_logs();

@@ -1,6 +1,7 @@
 use super::*;
 use crate::base::identity::Generation;
 use crate::base::origin::Origin;
+use crate::model::membership::MemberState;
 use crate::protocol::testing::context;
 
 const CHUNKS: u32 = 16;
@@ -46,6 +47,22 @@ fn an_offered_value_does_not_wait_for_the_first_trial() {
         demand.left_bytes = 100_000;
         assert_eq!(uplink.admit(&env, demand), CHUNKS);
     }
+}
+
+#[test]
+fn a_fast_peer_that_is_gone_does_not_keep_out_the_others() {
+    let (mut context, mut uplink) = (context(|_| ()), Uplink::default());
+    let [fast, other] = [1, 2].map(|member| context.learn(member));
+    let (env, members) = (&context.env, &mut context.members);
+    (uplink.uploads).on_delivered(env, fast, 1 << 20, Duration::from_millis(1));
+    let admitted = [MemberState::Live, MemberState::Down].map(|state| {
+        if state == MemberState::Down {
+            members.table.set_state(fast, env.now, state);
+        }
+        uplink.on_round(env, members);
+        uplink.uploads.admits_offered(other, 100_000)
+    });
+    assert_eq!(admitted, [false, true]);
 }
 
 #[test]
