@@ -489,6 +489,34 @@ fn a_fast_replica_does_not_wait_for_slow_ones_on_an_idle_link() {
     });
 }
 
+/// Node 0 writes 40 kB five times a second. Three readers cannot keep up, and with the two fast ones
+/// they use three quarters of its link. Returns the worst delay at a fast reader.
+fn worst_delay_on_a_busy_link() -> Duration {
+    let mut cluster = Cluster::of(6).delay(Delay::constant(MILLI / 4)).form();
+    // Neither fast reader gets its offers from a slow one.
+    for (node, rate) in [(0, 1_000_000), (3, 125_000), (4, 125_000), (5, 125_000)] {
+        cluster.set_bandwidth(node, Bandwidth::symmetric(rate).with_queue(50 * MILLI));
+    }
+    let delays = (0..800_u32).map(|tick| {
+        if tick % 20 == 0 {
+            cluster.put(0, &format!("value{tick}"), vec![0; 40_000]);
+        }
+        cluster.pass(10 * MILLI);
+        let held = (1..3).map(|it| cluster.node(it).map().keys()).min();
+        let missing_since = u32::try_from(held.unwrap()).unwrap() * 20;
+        (tick + 1).saturating_sub(missing_since) * 10 * MILLI
+    });
+    delays.max().unwrap()
+}
+
+/// A trial that holds the fast readers delays them in about half of the runs.
+#[test]
+#[ignore = "long"]
+fn fast_replicas_of_a_busy_link_are_not_held_beside_lagging_ones() {
+    let delays: Vec<_> = each_draw(8, worst_delay_on_a_busy_link).collect();
+    assert!(delays.iter().all(|it| *it <= 500 * MILLI), "{delays:?}");
+}
+
 /// If the writer served all readers at once, it would send seven copies.
 #[test]
 #[ignore = "long"]
