@@ -100,6 +100,21 @@ fn all_members_are_up_again_after_a_wan_outage_of_one_site_in_three_over_streams
     assert_eq!(recover(&mut cluster, &[]), Ok(()));
 }
 
+/// With fourteen gateways, some sites have none that observes those of the lost one.
+#[test]
+#[ignore = "long"]
+fn the_loss_of_one_site_in_seven_is_known_behind_all_gateways() {
+    assert_all(0..7, |lost| {
+        let options = Cluster::of(28).datacenters(&[4; 7]);
+        let mut cluster = options.gateways(0..14).form();
+        let site = Vec::from_iter((lost..28).step_by(7));
+        site.iter().for_each(|it| cluster.crash(*it));
+        recover(&mut cluster, &site)?;
+        site.iter().for_each(|it| cluster.start(*it));
+        recover(&mut cluster, &[])
+    });
+}
+
 /// Each rack keeps a gateway. Its members vote against those of the other rack, which refute the
 /// votes through the first datacenter.
 #[test]

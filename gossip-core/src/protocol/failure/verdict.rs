@@ -423,7 +423,7 @@ impl Evidence<'_> {
     }
 
     /// Whether a vote against a member has stood for longer than any refutation takes.
-    fn is_long_unrefuted(&self, member: &Record) -> bool {
+    pub(super) fn is_long_unrefuted(&self, member: &Record) -> bool {
         let (id, log) = (member.id(), member.log());
         let has_own_vote = || {
             let since = self.observation(id).and_then(Observation::silent_since);
@@ -504,7 +504,7 @@ impl Evidence<'_> {
             && !self.table.reaches(self.own, observer)
             && (self.has_vote_from_there(observer, self.unrefuted_before)
                 || self.has_vote_from_there(observer, self.now)
-                    && self.is_silent_to_own_bridges(observer))
+                    && self.is_silent_to_bridges(observer))
     }
 
     /// Whether more members have died in this member's datacenter than a survivor can vote against.
