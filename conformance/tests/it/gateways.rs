@@ -18,6 +18,11 @@ fn two_sites(size: usize) -> Options {
     options.gateways(0..4)
 }
 
+/// Node `n` is in site `n % 7`. There are too many gateways for each to observe all others.
+fn seven_sites() -> Options {
+    Cluster::of(28).datacenters(&[4; 7]).gateways(0..14)
+}
+
 /// The nodes that have a wrong view, and the members that they misjudge, by the status shown.
 fn wrong_views(cluster: &Cluster, dead: &[usize]) -> Vec<String> {
     let mut wrong: BTreeMap<String, [BTreeSet<usize>; 2]> = BTreeMap::new();
@@ -100,13 +105,12 @@ fn all_members_are_up_again_after_a_wan_outage_of_one_site_in_three_over_streams
     assert_eq!(recover(&mut cluster, &[]), Ok(()));
 }
 
-/// With fourteen gateways, some sites have none that observes those of the lost one.
+/// Some sites have no gateway that observes those of the lost one.
 #[test]
 #[ignore = "long"]
 fn the_loss_of_one_site_in_seven_is_known_behind_all_gateways() {
     assert_all(0..7, |lost| {
-        let options = Cluster::of(28).datacenters(&[4; 7]);
-        let mut cluster = options.gateways(0..14).form();
+        let mut cluster = seven_sites().form();
         let site = Vec::from_iter((lost..28).step_by(7));
         site.iter().for_each(|it| cluster.crash(*it));
         recover(&mut cluster, &site)?;
@@ -166,6 +170,28 @@ fn all_members_are_up_again_after_both_gateways_of_a_datacenter_reboot() {
         cluster.start(1);
         cluster.start(3);
         recover(&mut cluster, &[])
+    });
+}
+
+/// The votes against the remote site end with the restart, so nothing there refutes them. Only the
+/// votes against the dead gateway remain. If the other one observes no local gateway, it writes
+/// nothing that would show it to be alive.
+#[test]
+#[ignore = "long"]
+fn a_site_with_a_dead_gateway_is_up_again_after_the_local_gateways_reboot_in_an_outage() {
+    assert_all(7..13, |dead| {
+        let mut cluster = seven_sites().form();
+        cluster.pass(15 * SECOND);
+        cluster.crash(dead);
+        cluster.pass(20 * SECOND);
+        cluster.cut_off((6..28).step_by(7));
+        cluster.pass(40 * SECOND);
+        cluster.crash(6);
+        cluster.crash(13);
+        cluster.heal();
+        cluster.start(6);
+        cluster.start(13);
+        recover(&mut cluster, &[dead])
     });
 }
 
