@@ -11,10 +11,10 @@ import time
 from collections.abc import Iterable
 from dataclasses import dataclass
 from math import inf
-from pathlib import Path
 
 from .base import GOSSIP_PORT, BenchmarkError, now, run, wait_until
 from .hosts import Host, switched_hosts
+from .launch import agent_command
 
 # Serf repairs a missed join only with its state exchange, every 30 s.
 FORMATION_TIMEOUT_SECONDS = 100
@@ -36,18 +36,10 @@ class Gossip:
     pause: float | None = None
 
     def command(self, host: Host, seed: Host) -> list[str]:
-        command = [self.program, "agent", "--json", "--name", host.name]
-        command += ["--socket", f"/run/{host.name}.sock", "--bind", f"{host.ip}:{GOSSIP_PORT}"]
-        if self.key:
-            path = Path(f"/run/{host.name}.key")
-            path.touch(0o600)
-            path.write_text(self.key.hex())
-            command += ["--key-file", str(path)]
-        command += ["--seed", f"{seed.ip}:{GOSSIP_PORT}"]
         variables = [f"GOSSIP_PRESET={self.preset}"]
         if self.pause is not None:
             variables.append(f"GOSSIP_PROTOCOL_ACCEPTABLE_PAUSE={self.pause}")
-        return ["env", *variables, *command]
+        return ["env", *variables, *agent_command(self.program, host, seed, self.key), "--json"]
 
     def parse(self, line: str) -> tuple[str, bool] | None:
         """Returns the member that a log line reports, and whether it is up."""

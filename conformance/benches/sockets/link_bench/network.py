@@ -11,20 +11,14 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
-from .base import (
-    GOSSIP_PORT,
-    SETUP_TIMEOUT_SECONDS,
-    BenchmarkError,
-    Options,
-    now,
-    require,
-)
+from .base import SETUP_TIMEOUT_SECONDS, BenchmarkError, Options, now, require
 from .hosts import Host, RoutedHost, routed_hosts
+from .launch import agent_command, control_socket
 
 VALUE_BYTES = 1000
 # After this, a newcomer gets the map as a delta instead of as recent write batches.
 BATCH_RETENTION_SECONDS = 7
-KEY_FILE = Path("/run/key")
+KEY = os.urandom(32)
 
 
 class Agent:
@@ -32,18 +26,11 @@ class Agent:
 
     def __init__(self, options: Options, host: Host, seed: Host) -> None:
         self.program = options.program
-        self.path = f"/run/{host.name}.sock"
+        self.path = control_socket(host)
         log = Path(f"/run/{host.name}.log")
-        command = ["nsenter", f"--net={host.namespace}", options.program, "agent"]
-        command += ["--name", host.name, "--socket", self.path, "--transport", options.transport]
-        command += ["--bind", f"{host.ip}:{GOSSIP_PORT}", "--watch-map", "unused/", "--stdin"]
-        if seed is not host:
-            command += ["--seed", f"{seed.ip}:{GOSSIP_PORT}"]
-        if not options.plaintext:
-            if not KEY_FILE.exists():
-                KEY_FILE.touch(0o600)
-                KEY_FILE.write_text(subprocess.check_output([self.program, "keygen"], text=True))
-            command += ["--key-file", str(KEY_FILE)]
+        command = ["nsenter", f"--net={host.namespace}"]
+        command += agent_command(options.program, host, seed, None if options.plaintext else KEY)
+        command += ["--transport", options.transport, "--watch-map", "unused/", "--stdin"]
         environment = {**os.environ, "GOSSIP_PROTOCOL_MAX_MAP": "1GiB"}
         with log.open("w") as output:
             self.process = subprocess.Popen(
