@@ -313,8 +313,10 @@ fn repairs_for_a_hundred_members_do_not_starve_the_first_copy_of_an_import() {
         let link = Bandwidth::symmetric(125_000).with_queue(500 * MILLI);
         let mut cluster = Cluster::of(100).bandwidth([0], link).form();
         (0..KEYS).for_each(|it| cluster.put(0, &format!("k{it}"), vec![0; 210]));
-        let time = cluster.until(120 * SECOND, |it| (1..100).all(|node| has_all(it, node)));
-        check(time <= 4 * COPY_TIME + 3 * SECOND, format_args!("{time:?}"))
+        let first = cluster.until(120 * SECOND, |it| (1..100).any(|node| has_all(it, node)));
+        let all = first + cluster.until(120 * SECOND, |it| (1..100).all(|node| has_all(it, node)));
+        let is_quick = first <= 3 * COPY_TIME && all <= 4 * COPY_TIME + 3 * SECOND;
+        check(is_quick, format_args!("{first:?}, {all:?}"))
     });
 }
 
