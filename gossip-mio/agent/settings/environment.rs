@@ -221,9 +221,13 @@ fn assignment(key: &'static str, default: &Json, text: &str) -> Result<Assignmen
     Ok(assignment)
 }
 
-/// Whether a variable is one that handlers receive, or one that Kubernetes sets for a Service whose
-/// name starts with `gossip`.
+/// Whether a variable is one that handlers receive, one that Kubernetes sets for a Service whose
+/// name starts with `gossip`, or the simulator's seed offset.
 fn is_foreign(name: &str, value: &str) -> bool {
+    // A test suite that runs simulations may also start agents, which inherit this.
+    if name == "GOSSIP_SEED_OFFSET" {
+        return true;
+    }
     let words: Vec<_> = name.split('_').collect();
     let is_service = words.windows(2).any(|pair| match pair {
         ["SERVICE", "HOST" | "PORT"] => true,

@@ -257,6 +257,7 @@ fn unknown_variables_get_a_warning_unless_another_program_sets_them() {
             ("GOSSIP_PORT_7946_UDP_PROTO", "udp"),
             ("GOSSIP_HTTP_PORT", "tcp://10.0.0.1:7980"),
             ("GOSSIP_HTTP_SERVICE_PORT", "7980"),
+            ("GOSSIP_SEED_OFFSET", "7"),
             ("GOSSIP_UNSET", ""),
         ],
     );
