@@ -122,8 +122,9 @@ fn a_coordinate_does_not_count_towards_max_state() {
         let mut cluster = Cluster::of(2)
             .config(|config| (config.max_state, config.coordinates) = (256, coordinates))
             .form();
-        let own = cluster.node(0).coordinate(cluster.id(0));
-        assert_eq!(own.is_some(), coordinates);
+        cluster.until(MINUTE, |it| {
+            it.node(0).coordinate(it.id(0)).is_some() == coordinates
+        });
         let (key, value) = (key("k"), value([0; 300]));
         match cluster.ask(0, Command::Set { key, value }) {
             Err(CommandError::StateFull { size, limit }) => 300 - (size - limit),
