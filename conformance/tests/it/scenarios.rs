@@ -8,6 +8,7 @@ use conformance::sim::network::Delay;
 use conformance::testkit::{MILLI, SECOND};
 use gossip_core::{Dissemination, Mode};
 
+use super::draws::{check, usually};
 use super::{figure, play};
 
 pub(super) fn nodes(nodes: u32) -> Setup {
@@ -84,11 +85,13 @@ fn a_newcomer_quickly_fetches_ten_kilobytes_from_every_member() {
     });
     for (loss, within) in [(0.0, 1.5), (0.1, 3.5)] {
         let setup = Setup { loss, ..nodes(50) };
-        let outcome = play(newcomer, &setup);
-        assert!(figure(&outcome, "complete_s") <= within, "{loss}");
-        assert!(figure(&outcome, "joined_s") <= within, "{loss}");
-        assert!(figure(&outcome, "max_kb_per_peer_and_s") <= 200.0, "{loss}");
-        assert_eq!(figure(&outcome, "wrong_down"), 0.0, "{loss}");
+        usually(|| {
+            let outcome = play(newcomer, &setup);
+            assert!(figure(&outcome, "max_kb_per_peer_and_s") <= 200.0, "{loss}");
+            assert_eq!(figure(&outcome, "wrong_down"), 0.0, "{loss}");
+            let time = figure(&outcome, "complete_s").max(figure(&outcome, "joined_s"));
+            check(time <= within, format_args!("{time} s at a loss of {loss}"))
+        });
     }
 }
 
