@@ -40,6 +40,21 @@ jobs:
       - run: cargo build --locked --profile checked -p gossip-conformance --features encryption --bin simulate
       # Each run sweeps a new range, and prints it. If a seed hangs, `timeout` makes the sweep name it.
       - run: timeout 40m target/checked/simulate swarm --sweep 30m ${{ matrix.flags }}
+  volume:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        flags: ["", --encrypt]
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/rust
+      - run: cargo build --locked --release -p gossip-conformance --features encryption --bin simulate
+      # Each run draws a new seed, and prints it.
+      - run: target/release/simulate volume ${{ matrix.flags }}
   mutations:
     runs-on: ubuntu-24.04
     timeout-minutes: 300

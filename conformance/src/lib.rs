@@ -9,6 +9,7 @@
 //! - [`suite`]: the test suite that every adapter must pass, over real sockets.
 //! - [`scenario`]: experiments on a simulated cluster that report measurements.
 //! - [`swarm`]: random clusters, faults and commands, checked against every invariant.
+//! - [`volume`]: millions of operations on three nodes, with every result checked.
 //! - [`map`]: random schedules over shared map replicas, optionally with one rule disabled.
 //! - [`attack`]: the effects of replayed and spoofed datagrams.
 //! - [`fuzz`]: the logic of the fuzz targets.
@@ -30,3 +31,4 @@ pub mod stats;
 pub mod suite;
 pub mod swarm;
 pub mod testkit;
+pub mod volume;

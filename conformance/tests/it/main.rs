@@ -101,6 +101,7 @@ mod sweep;
 mod sync_under_writes;
 mod tolerance;
 mod topologies;
+mod volume;
 
 use conformance::scenario::{Clock, Figure, Gauges, Outcome, Scenario, Setup};
 use conformance::testkit::{Cluster, SECOND};

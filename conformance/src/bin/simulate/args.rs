@@ -18,6 +18,7 @@ use super::large_value::LargeValueArgs;
 use super::lifecycle::LifecycleArgs;
 use super::links::LinksArg;
 use super::parse;
+use super::volume::VolumeArgs;
 
 /// Runs scenarios on a simulated cluster of real nodes, in virtual time.
 ///
@@ -304,6 +305,9 @@ pub(crate) enum Command {
     /// Random clusters under random faults, checked against every invariant
     #[command(after_help = help::SWARM)]
     Swarm(Swarm),
+    /// Millions of requests, messages, broadcasts, puts and increments, with every result checked
+    #[command(after_help = help::VOLUME)]
+    Volume(VolumeArgs),
     /// Regenerates the figures of the manual
     #[command(after_help = help::BOOK)]
     Book {

@@ -447,6 +447,15 @@ Results per seed, with --json:
   procedure_trace  the same hashes for the procedure; with --procedures, see `trace`
   procedure_violations  violations in the procedure; with --procedures, see `violations`";
 
+pub(crate) const VOLUME: &str = "\
+Three nodes run each workload at 10,000 operations a second. The network loses 1% of the datagrams, \
+duplicates 1% and delays 2% by up to 30 ms. About twice a minute, a node crashes, is replaced or is \
+partitioned, or one link is cut. Every result is compared with the guarantees, and no operation may \
+fail between the faults.
+
+Each workload prints the command that replays it, what it counted, and a line that starts with \
+FAILED for each rule that was broken. The exit code is then 1.";
+
 pub(crate) const BOOK: &str = "\
 phi.svg is drawn from the trace phi.csv in the same directory. The other figures are simulated, \
 which takes over ten minutes in a release build.";

@@ -19,6 +19,7 @@ mod runs;
 mod sweep;
 mod table;
 mod task;
+mod volume;
 
 use std::process::ExitCode;
 
@@ -59,6 +60,7 @@ fn main() -> ExitCode {
             runs::play(&scenario, common, gauges)
         }
         Task::Explore(swarm) => explore::explore(swarm),
+        Task::Volume(args) => args.run(),
         Task::Book(folder, only) => match book::write(folder, only) {
             Ok(()) => true,
             Err(error) => {

@@ -93,7 +93,7 @@ impl Sweep {
 
 /// The Unix time in microseconds. No sweep runs a million seeds per second, so it lies beyond the
 /// ranges of all earlier sweeps.
-fn fresh_seed() -> u64 {
+pub(crate) fn fresh_seed() -> u64 {
     let time = UNIX_EPOCH.elapsed().unwrap_or_default();
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }

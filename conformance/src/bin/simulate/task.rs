@@ -14,6 +14,7 @@ use super::book::Part;
 use super::choices::{PlaceArg, PolicyArg};
 use super::experiment::Experiment;
 use super::parse;
+use super::volume::VolumeArgs;
 
 /// What a command line asks for.
 pub(crate) enum Task<'a> {
@@ -21,6 +22,8 @@ pub(crate) enum Task<'a> {
     Play(Experiment, &'a Common),
     /// Run the swarm.
     Explore(&'a Swarm),
+    /// Check the results of millions of operations.
+    Volume(&'a VolumeArgs),
     /// Write these figures of the manual to this folder, or all if none is given.
     Book(&'a Path, &'a [Part]),
 }
@@ -37,6 +40,7 @@ impl Command {
     pub(crate) fn task(&self) -> Task<'_> {
         let (scenario, common) = match self {
             Self::Swarm(swarm) => return Task::Explore(swarm),
+            Self::Volume(args) => return Task::Volume(args),
             Self::Book { folder, only } => return Task::Book(folder, only),
             Self::Join(common) => {
                 let limit = common.seconds(300);
