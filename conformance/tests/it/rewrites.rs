@@ -209,6 +209,62 @@ fn a_subtotal_that_continues_from_a_receipt_counts_once() {
     assert_eq!(peer.count(b"count"), Some(1101));
 }
 
+/// Two keys with the same `Fingerprint`.
+const SIMILAR_KEYS: [&str; 2] = ["ratelimit/10.0.5.104/count", "ratelimit/10.0.9.108/count"];
+
+#[test]
+fn similar_keys_keep_their_own_bases_after_a_revert() {
+    let [first, second] = SIMILAR_KEYS;
+    // The second key has another base, or none.
+    for base in [Some(5000), None] {
+        let (mut node, mut peer) = (start(1), start(2));
+        add(&mut node, first, 100);
+        if let Some(base) = base {
+            add(&mut node, second, base);
+        }
+        pull(&mut peer, &node);
+        let log = node.own();
+        node.on_peer_frontier(log, peer.frontier(log));
+        let mut lost = node.clone();
+        for name in SIMILAR_KEYS {
+            add(&mut lost, name, 1);
+            add(&mut node, name, 10);
+        }
+        pull(&mut peer, &lost);
+        assert_eq!(node.on_check(peer.check_of(log)), OwnLog::Contested);
+        node.reopen(generation(), OwnLog::Contested);
+        converge(&mut node, &mut peer);
+        let totals = SIMILAR_KEYS.map(|name| peer.count(name.as_bytes()));
+        assert_eq!(totals, [Some(111), Some(base.unwrap_or(0) + 11)]);
+    }
+}
+
+#[test]
+fn similar_keys_keep_their_own_bases_across_a_restart() {
+    let (mut peer, mut node) = (start(2), start(1));
+    for (name, base) in SIMILAR_KEYS.into_iter().zip([100, 5000]) {
+        add(&mut peer, name, 1000);
+        add(&mut node, name, base);
+    }
+    peer.reopen(generation(), OwnLog::Sound);
+    pull(&mut peer, &node);
+    let log = node.own();
+    node.on_peer_frontier(log, peer.frontier(log));
+    fold(&mut peer);
+    pull(&mut node, &peer);
+    for name in SIMILAR_KEYS {
+        add(&mut node, name, 1);
+    }
+    let mut store = Store::new();
+    save(&mut node, &mut store);
+    let mut node = restart(1, &store);
+    forget(&mut peer, log);
+    (0..10).for_each(|_| fold(&mut peer));
+    converge(&mut node, &mut peer);
+    let totals = SIMILAR_KEYS.map(|name| peer.count(name.as_bytes()));
+    assert_eq!(totals, [Some(1101), Some(6001)]);
+}
+
 #[test]
 fn only_recent_mismatches_of_one_log_corroborate_each_other() {
     let mut node = start(1);

@@ -1,4 +1,7 @@
 //! A fast 32-bit hash that distinguishes two histories of a log. It is not cryptographic.
+//!
+//! Inputs that differ in only two bytes can collide in all 64 bits of the state, so it must not
+//! identify a key.
 
 /// Whether this build compares logs with their writers (rule M28). Targets without `std` do not run
 /// in virtual machines, and save the code.

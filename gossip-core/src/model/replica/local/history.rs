@@ -7,6 +7,8 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
+use siphasher::sip::SipHasher13;
+
 use super::own_log::Rewrite;
 use crate::base::fingerprint::{CHECKS_LOGS, Fingerprint};
 use crate::base::identity::{Generation, NodeId};
@@ -61,7 +63,7 @@ pub(crate) struct Tail {
     /// The log's frontier when a peer last showed that the log had not forked.
     pub(crate) confirmed: u64,
     /// The confirmed subtotals that later ones have replaced, by the hash of their key.
-    pub(crate) bases: BTreeMap<u64, Base>,
+    pub(crate) bases: BTreeMap<KeyHash, Base>,
     /// Whether the rewrite of the forgotten log has begun.
     pub(crate) is_rewriting: bool,
     /// Whether the log is closed and no message has to wait for a check of it.
@@ -82,13 +84,32 @@ pub(crate) struct Base {
     pub(crate) write: Option<Box<[u8]>>,
 }
 
-fn key_hash(key: &[u8]) -> u64 {
-    Fingerprint::default().bytes(key).0
+/// Identifies the key of a base, in memory and in a store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct KeyHash {
+    /// The hash by which releases up to 0.11.0 find a stored base. Similar keys can share it.
+    pub(crate) weak: u64,
+    /// The key's SipHash. `None` if one of those releases has stored the base.
+    pub(crate) strong: Option<i64>,
+}
+
+impl KeyHash {
+    pub(crate) fn of(key: &[u8]) -> Self {
+        Self {
+            weak: Fingerprint::default().bytes(key).0,
+            strong: Some(SipHasher13::new().hash(key).cast_signed()),
+        }
+    }
 }
 
 impl Tail {
-    pub(super) fn base(&self, key: &[u8]) -> Option<&Base> {
-        self.bases.get(&key_hash(key))
+    pub(crate) fn base(&self, key: &[u8]) -> Option<&Base> {
+        let hash = KeyHash::of(key);
+        let weak_only = KeyHash {
+            strong: None,
+            ..hash
+        };
+        self.bases.get(&hash).or_else(|| self.bases.get(&weak_only))
     }
 
     /// The fingerprint of a version that was written, unless it is confirmed or too old.
@@ -179,16 +200,18 @@ impl Map {
                     subtotal,
                     write: Some(Box::from(&*held.bytes)),
                 };
-                tail.bases.insert(key_hash(write.key), base);
+                tail.bases.insert(KeyHash::of(write.key), base);
             }
             (None, Some(subtotal)) => {
                 let base = Base {
                     subtotal,
                     write: None,
                 };
-                tail.bases.insert(key_hash(write.key), base);
+                tail.bases.insert(KeyHash::of(write.key), base);
             }
-            (None, None) if !tail.bases.is_empty() => drop(tail.bases.remove(&key_hash(write.key))),
+            (None, None) if !tail.bases.is_empty() => {
+                drop(tail.bases.remove(&KeyHash::of(write.key)))
+            }
             _ => {}
         }
     }

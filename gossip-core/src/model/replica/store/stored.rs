@@ -17,7 +17,7 @@ use crate::base::origin::Origin;
 use crate::base::time::UnixTime;
 use crate::base::{codec, fixed};
 use crate::model::replica::gc::pruned_origins::PrunedOrigins;
-use crate::model::replica::local::history::{Base, Tail};
+use crate::model::replica::local::history::{Base, KeyHash, Tail};
 use crate::model::replica::map::Map;
 use crate::model::replica::watch::change_queue::ChangeQueue;
 use crate::model::replica::write::{CausalContext, Write};
@@ -34,14 +34,21 @@ struct StoredLog {
 /// The maximum number of bases in a log's record, which is rewritten with every batch.
 const MAX_STORED_BASES: usize = 1024;
 
-/// What follows the record of one of this node's logs while peers may lack some of it. The key hash
-/// and subtotal of each base follow. Releases up to 0.4.0 ignore all of that.
+/// What follows the record of one of this node's logs while peers may lack some of it. Releases up to
+/// 0.4.0 ignore it.
+///
+/// Two entries follow for each base: its weak key hash with the strong one, and the same weak hash
+/// with its subtotal. Releases up to 0.11.0 write only the second. When they read both, the second
+/// replaces the first.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct StoredTail {
     replicated: u64,
     confirmed: u64,
     is_rewriting: bool,
 }
+
+/// A weak key hash, and a strong one or a subtotal.
+type BaseEntry = ([u8; 8], i64);
 
 fn write_tail(record: &mut Vec<u8>, tail: &Tail) {
     let stored = StoredTail {
@@ -55,7 +62,11 @@ fn write_tail(record: &mut Vec<u8>, tail: &Tail) {
     };
     codec::append(record, &stored);
     for (hash, base) in tail.bases.iter().take(MAX_STORED_BASES) {
-        codec::append(record, &(hash.to_le_bytes(), base.subtotal));
+        let weak = hash.weak.to_le_bytes();
+        if let Some(strong) = hash.strong {
+            codec::append(record, &(weak, strong));
+        }
+        codec::append(record, &(weak, base.subtotal));
     }
 }
 
@@ -63,10 +74,18 @@ fn read_tail(bytes: &[u8]) -> postcard::Result<Tail> {
     let (stored, mut rest): (StoredTail, _) = postcard::take_from_bytes(bytes)?;
     let mut bases = BTreeMap::new();
     while !rest.is_empty() {
-        let (hash, subtotal);
-        ((hash, subtotal), rest) = postcard::take_from_bytes(rest)?;
+        let ((weak, mut subtotal), after): (BaseEntry, _) = postcard::take_from_bytes(rest)?;
+        rest = after;
+        let mut strong = None;
+        if rest.starts_with(&weak) {
+            let ((_, second), after): (BaseEntry, _) = postcard::take_from_bytes(rest)?;
+            rest = after;
+            strong = Some(subtotal);
+            subtotal = second;
+        }
+        let weak = u64::from_le_bytes(weak);
         let write = None;
-        bases.insert(u64::from_le_bytes(hash), Base { subtotal, write });
+        bases.insert(KeyHash { weak, strong }, Base { subtotal, write });
     }
     Ok(Tail {
         replicated: stored.replicated,
@@ -277,4 +296,50 @@ fn encode(value: &impl Serialize) -> Vec<u8> {
     let mut bytes = Vec::new();
     codec::append(&mut bytes, value);
     bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KEY: &[u8] = b"ratelimit/10.0.5.104/count";
+
+    /// The tail that release 0.11.0 stores for a base of 100 under `KEY`.
+    const EARLIER_TAIL: [u8; 13] = [0, 0, 0, 23, 68, 75, 97, 58, 76, 120, 9, 200, 1];
+
+    #[test]
+    fn the_bases_of_earlier_releases_are_found_and_stored_again() {
+        let tail = read_tail(&EARLIER_TAIL).unwrap();
+        assert_eq!(tail.base(KEY).map(|base| base.subtotal), Some(100));
+        assert!(tail.base(b"other").is_none());
+        let mut record = Vec::new();
+        write_tail(&mut record, &tail);
+        assert_eq!(record, EARLIER_TAIL);
+    }
+
+    /// The bases that release 0.11.0 reads from a tail.
+    fn read_as_earlier_release(record: &[u8]) -> BTreeMap<[u8; 8], i64> {
+        let (_, mut rest): (StoredTail, _) = postcard::take_from_bytes(record).unwrap();
+        let mut bases = BTreeMap::new();
+        while !rest.is_empty() {
+            let ((hash, subtotal), after) = postcard::take_from_bytes(rest).unwrap();
+            bases.insert(hash, subtotal);
+            rest = after;
+        }
+        bases
+    }
+
+    #[test]
+    fn earlier_releases_find_the_stored_bases() {
+        let mut tail = Tail::default();
+        let base = Base {
+            subtotal: 100,
+            write: None,
+        };
+        tail.bases.insert(KeyHash::of(KEY), base);
+        let mut record = Vec::new();
+        write_tail(&mut record, &tail);
+        let expected = read_as_earlier_release(&EARLIER_TAIL);
+        assert_eq!(read_as_earlier_release(&record), expected);
+    }
 }
