@@ -154,6 +154,12 @@ impl HybridClock {
         self.last
     }
 
+    /// Like [`tick`](Self::tick), but skips `count` stamps, which is less than a millisecond.
+    pub(crate) fn tick_after(&mut self, clock: &WallClock, now: Instant, count: u16) -> Stamp {
+        self.last = Stamp(self.tick(clock, now).0.saturating_add(count.into()));
+        self.last
+    }
+
     /// Whether the latest stamp is more than `max_clock_skew` ahead of the wall clock, which means
     /// that the wall clock was ahead and has been corrected.
     pub(crate) fn ran_ahead(&self, clock: &WallClock, now: Instant) -> bool {

@@ -7,7 +7,7 @@ use crate::base::memory_budget::MemoryBudget;
 use crate::base::origin::Origin;
 use crate::context::{Outgoing, Receiver, count};
 use crate::protocol::anti_entropy::step::{FIRST_EXCHANGE_STEP, LAST_EXCHANGE_STEP};
-use crate::protocol::failure::{Sign, record_first_contact};
+use crate::protocol::failure::{Sign, heartbeat_sender, record_first_contact};
 use crate::protocol::local::{NameClaim, Standing};
 use crate::protocol::trust::Source;
 #[cfg(feature = "compression")]
@@ -52,7 +52,7 @@ impl Node {
     pub(super) fn on_frame(&mut self, from: SocketAddr, opened: Opened<'_>) {
         let table = &self.members.table;
         let read = Datagram::read(opened.body, |short| match short {
-            Short::Hint(hint) => self.failure.recognise(table, hint),
+            Short::Hint(hint) => heartbeat_sender(table, hint, from),
             #[cfg(feature = "queries")]
             Short::Ticket(ticket) => self.queries.requester.recognise(table, ticket),
         });

@@ -27,7 +27,7 @@ use crate::model::replica::{Run, VectorItem};
 ///
 /// Heartbeats use it, because they matter only to nodes that already know the sender. The lower
 /// four bytes differ between incarnations: they hold about a minute's range of milliseconds and a
-/// counter that starts at random.
+/// random counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Hint(pub(crate) [u8; HINT_BYTES]);
 

@@ -275,3 +275,19 @@ fn restart_at_a_new_address_supersedes_the_old_generation() {
     let b = nodes[0].member(id).unwrap();
     assert_eq!((b.address(), b.status()), (address(3), Status::Up));
 }
+
+#[test]
+fn generations_that_are_raised_in_the_same_millisecond_differ() {
+    let mut generations = alloc::collections::BTreeSet::new();
+    for seed in 0..20 {
+        let identity = Identity::new("a", address(1)).unwrap();
+        let mut node = Node::new(Config::lan(), identity, [seed; 32], at(0), WALL).unwrap();
+        node.handle_timeout(at(1000));
+        node.raise_generation();
+        assert_eq!(
+            node.generation().stamp().time(),
+            generation_after(1).stamp().time()
+        );
+        assert!(generations.insert(node.generation()), "{seed}");
+    }
+}

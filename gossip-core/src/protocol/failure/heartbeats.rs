@@ -1,5 +1,7 @@
 //! Heartbeats, other evidence of liveness, and the suspicion that follows from their absence.
 
+use core::net::SocketAddr;
+
 use super::flaps;
 use super::loss::{Loss, MAX_HEARING_INTERVALS};
 use super::machine::{Failure, Sign};
@@ -35,6 +37,28 @@ pub(crate) fn record_first_contact(env: &Env, members: &mut Members, sender: Ori
     {
         record.record_contact(ContactKey(()), env.now, Contact::Sends);
     }
+}
+
+/// Returns the member and generation that match the abbreviated sender in a heartbeat (rule W2a).
+///
+/// If several match, only the source address can decide. A guess would let one member's heartbeats
+/// keep another up after its crash.
+pub(crate) fn heartbeat_sender(table: &Table, hint: Hint, from: SocketAddr) -> Option<Origin> {
+    let matches = table
+        .region(hint.region())
+        .filter(|record| Hint::at(record.id(), record.log().generation()) == hint);
+    let at_source = matches.clone().filter(|it| it.address() == Some(from));
+    let record = only(matches).or_else(|| only(at_source))?;
+    Some(Origin {
+        id: record.id(),
+        generation: record.log().generation(),
+    })
+}
+
+/// The item of an iterator that has exactly one.
+fn only<T>(mut items: impl Iterator<Item = T>) -> Option<T> {
+    let first = items.next()?;
+    items.next().is_none().then_some(first)
 }
 
 impl Failure {
@@ -143,20 +167,6 @@ impl Failure {
             record.log().generation() == sender.generation
                 && (record.state() == MemberState::Down || is_probing())
         })
-    }
-
-    /// Returns the member and generation that match the abbreviated sender id in a heartbeat.
-    pub(crate) fn recognise(&self, table: &Table, hint: Hint) -> Option<Origin> {
-        let is_match = |(id, generation): &(NodeId, Generation)| Hint::at(*id, *generation) == hint;
-        // The sender is usually a neighbour.
-        let mut observed = self.observations.iter().map(|o| (o.id, o.generation));
-        let found = observed.find(is_match).or_else(|| {
-            let alike = table.region(hint.region());
-            alike
-                .map(|record| (record.id(), record.log().generation()))
-                .find(is_match)
-        });
-        found.map(|(id, generation)| Origin { id, generation })
     }
 
     /// Whether a message's sender is a live member under the generation that it states. In steady
@@ -526,7 +536,7 @@ mod tests {
     use super::*;
     use crate::base::hlc::Stamp;
     use crate::model::member_log::log::Log;
-    use crate::protocol::testing::{Context, context, generation};
+    use crate::protocol::testing::{Context, address, context, generation};
 
     #[test]
     fn a_heartbeats_short_sender_id_resolves_to_the_matching_generation() {
@@ -539,12 +549,9 @@ mod tests {
             id,
             generation: Generation::new(Stamp::from_bits(bits)),
         });
-        let failure = Failure::new(&context.env.config);
         let recognised = |context: &Context, sender: Origin| {
-            failure.recognise(
-                &context.members.table,
-                Hint::at(sender.id, sender.generation),
-            )
+            let hint = Hint::at(sender.id, sender.generation);
+            heartbeat_sender(&context.members.table, hint, address(9))
         };
         assert_eq!(recognised(&context, later), None);
         context
@@ -553,5 +560,17 @@ mod tests {
             .change_log(id, |log| *log = Log::new(later.generation));
         assert_eq!(recognised(&context, later), Some(later));
         assert_ne!(recognised(&context, earlier), Some(earlier));
+    }
+
+    #[test]
+    fn members_with_the_same_hint_are_distinguished_by_address_or_not_at_all() {
+        let mut context = context(|_| ());
+        let [first, second] = [2, 3].map(|number| context.learn(number));
+        let hint = Hint::at(first, generation());
+        assert_eq!(hint, Hint::at(second, generation()));
+        for (port, expected) in [(2, Some(first)), (3, Some(second)), (9, None)] {
+            let sender = heartbeat_sender(&context.members.table, hint, address(port));
+            assert_eq!(sender.map(|it| it.id), expected, "{port}");
+        }
     }
 }

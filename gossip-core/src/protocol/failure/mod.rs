@@ -93,7 +93,7 @@ mod verdict;
 pub(crate) mod votes;
 mod window;
 
-pub(crate) use heartbeats::record_first_contact;
+pub(crate) use heartbeats::{heartbeat_sender, record_first_contact};
 pub(crate) use machine::{Failure, Sign};
 pub use observation::Heartbeats;
 

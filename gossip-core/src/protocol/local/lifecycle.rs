@@ -2,6 +2,8 @@
 
 use core::time::Duration;
 
+use rand_core::Rng;
+
 use super::departure::{Departure, LeaveStage};
 use super::machine::Local;
 use super::readiness::{JOIN_IDLE_INTERVALS, awaits_members};
@@ -410,7 +412,11 @@ pub(crate) fn request_new_generation(
 /// reset](crate::base::hlc::HybridClock::reset).
 pub(crate) fn raise_generation(env: &mut Env, members: &mut Members, effects: &mut Effects) {
     count(&mut effects.metrics.outlived);
-    let generation = Generation::new(effects.hlc.tick(&env.clock, env.now));
+    // Heartbeats name their sender mostly by the generation, and a whole fleet may correct its
+    // clocks in the same millisecond (rule N17a).
+    let [a, b, ..] = effects.rng.next_u32().to_le_bytes();
+    let skipped = u16::from_le_bytes([a, b]);
+    let generation = Generation::new(effects.hlc.tick_after(&env.clock, env.now, skipped));
     debug_assert_ne!(generation, env.generation);
     env.generation = generation;
     log_limited!(info, effects.logger, env.now, "repair",
