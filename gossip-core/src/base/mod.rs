@@ -26,6 +26,8 @@ pub(crate) mod optional_seconds;
 pub(crate) mod origin;
 pub(crate) mod query_id;
 #[cfg(feature = "encryption")]
+pub(crate) mod recent_arrivals;
+#[cfg(feature = "encryption")]
 pub(crate) mod replay_window;
 pub(crate) mod rng;
 pub(crate) mod rtt;

@@ -2,8 +2,12 @@
 
 /// The largest jump in sequence numbers that is accepted without confirmation. Otherwise one
 /// datagram with the maximum number, from any key holder, would make a receiver treat all of a
-/// member's traffic as replays.
-const MAX_SEQUENCE_JUMP: u64 = 1 << 16;
+/// member's traffic as replays. Numbers run across all receivers, so this has to exceed what a busy
+/// sender uses between two heartbeats: it lasts 84 s at 200,000 datagrams a second.
+const MAX_SEQUENCE_JUMP: u64 = 1 << 24;
+
+/// The highest first number that is accepted without confirmation, which is needed only once.
+const MAX_FIRST_SEQUENCE: u64 = 1 << 16;
 
 /// The sequence number of datagrams that are not evidence of their sender's liveness, and so may be
 /// replayed.
@@ -22,13 +26,13 @@ pub(crate) enum Arrival {
     Unnumbered,
     /// It is a duplicate, or too old for the window.
     Replay,
-    /// It is more than `MAX_SEQUENCE_JUMP` ahead, so its sender has to confirm it by echoing a
-    /// token.
+    /// It is too far ahead, so its sender has to confirm it by echoing a token.
     Leap,
 }
 
 /// The replay window over a sender's sequence numbers (RFC 4303, section 3.4.3). Anything sent
 /// before the first recorded datagram counts as a replay.
+/// [`RecentArrivals`](super::recent_arrivals::RecentArrivals) extends it for a busy sender.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ReplayWindow {
     /// The highest number received, or 0 before the first.
@@ -50,7 +54,6 @@ impl ReplayWindow {
     }
 
     /// The highest number received.
-    #[cfg(all(feature = "map", feature = "encryption"))]
     pub(crate) const fn latest(&self) -> u64 {
         self.latest
     }
@@ -81,7 +84,12 @@ impl ReplayWindow {
         }
         if sequence > self.latest {
             let by = sequence.saturating_sub(self.latest);
-            if by > MAX_SEQUENCE_JUMP {
+            let max_jump = if self.is_new() {
+                MAX_FIRST_SEQUENCE
+            } else {
+                MAX_SEQUENCE_JUMP
+            };
+            if by > max_jump {
                 return Arrival::Leap;
             }
             if self.is_new() {
@@ -159,13 +167,14 @@ mod tests {
     fn a_number_that_is_far_ahead_has_to_be_confirmed() {
         let mut window = ReplayWindow::default();
         assert_eq!(
-            window.record(MAX_SEQUENCE_JUMP + 1),
+            window.record(MAX_FIRST_SEQUENCE + 1),
             Arrival::Leap,
             "also the first"
         );
         assert_eq!(window.record(10), Arrival::New);
         assert_eq!(window.record(u64::MAX), Arrival::Leap);
         assert_eq!(window.record(11), Arrival::New, "the jump is ignored");
+        assert_eq!(window.record(12 + MAX_SEQUENCE_JUMP), Arrival::Leap);
         window.confirm(MAX_SEQUENCE_JUMP * 3);
         assert_eq!(window.record(MAX_SEQUENCE_JUMP * 3 - 1), Arrival::Replay);
         assert_eq!(window.record(MAX_SEQUENCE_JUMP * 4), Arrival::New);

@@ -5,6 +5,7 @@ use core::net::SocketAddr;
 
 use crate::base::bounded::Bounded;
 use crate::base::origin::Origin;
+use crate::base::recent_arrivals::RecentArrivals;
 use crate::base::time::Instant;
 use crate::wire::encryption::Addressee;
 
@@ -26,6 +27,8 @@ pub(super) struct Keys {
     seeds: Bounded<(SocketAddr, Origin), MAX_KNOWN_SEEDS>,
     /// The address and time of the last `Event::EncryptionMismatch` since the keys changed.
     pub(super) mismatch: Option<(SocketAddr, Instant)>,
+    /// The extension of the members' replay windows.
+    pub(super) recent_arrivals: RecentArrivals,
 }
 
 impl Keys {

@@ -161,6 +161,7 @@ impl Node {
             .replay_window(sender.id, sender.generation)
         {
             replay_window.confirm(sequence);
+            self.keys.recent_arrivals.forget(sender.id);
         }
     }
 
@@ -180,6 +181,7 @@ impl Node {
         let sender = datagram.sender;
         let members = &mut self.members;
         let replay_window = members.table.replay_window(sender.id, sender.generation)?;
+        let previous = replay_window.latest();
         let arrival = match replay_window.is_new() && may_be_forgotten {
             true => Arrival::Leap,
             // A query that arrives after its ticket is forgotten would be handled twice (rule Q4).
@@ -189,7 +191,8 @@ impl Node {
             false => replay_window.record_datagram(sequence, len),
         };
         if arrival != Arrival::Leap {
-            return Some(arrival);
+            let recent = &mut self.keys.recent_arrivals;
+            return Some(recent.record(self.env.now, sender.id, previous, sequence, arrival));
         }
         // The ping goes to the member's published address. Its datagrams, including the response,
         // may come from another one.

@@ -107,6 +107,12 @@ impl Keyring {
         self.sequence
     }
 
+    /// Uses up sequence numbers, as datagrams to other receivers would.
+    #[cfg(test)]
+    pub(crate) const fn skip_sequences(&mut self, count: u64) {
+        self.sequence += count;
+    }
+
     /// Creates a keyring from the first [`MAX_KEYS`] keys. All its randomness derives from the
     /// node's `seed`.
     pub(crate) fn new(keys: &[SecretKey], encryption: Encryption, seed: [u8; 32]) -> Self {

@@ -318,7 +318,6 @@ fn a_syn_that_echoes_a_token_proves_that_its_sender_can_receive() {
 /// A multihomed host may send from an address other than its published one.
 #[cfg(feature = "encryption")]
 #[test]
-#[ignore = "long"]
 fn sequence_jump_is_confirmed_from_another_address() {
     let with_key = |name, port, seeds: &[SocketAddr]| {
         node_with(name, port, |config| {
@@ -329,9 +328,7 @@ fn sequence_jump_is_confirmed_from_another_address() {
     let mut nodes = [with_key("a", 1, &[]), with_key("b", 2, &[address(1)])];
     play(&mut nodes, 0, 3_000);
     let ([mut a, mut b], now) = (nodes, at(3_000));
-    for _ in 0..70_000 {
-        b.framing.seal(&mut [0; 128], 1, None, true).unwrap();
-    }
+    b.framing.keyring.skip_sequences(1 << 25);
     b.effects.confirm_pong(a.id());
     b.apply_effects();
     let mut turns = 0;

@@ -1,9 +1,9 @@
-//! Replay protection on a stream, where short datagrams overtake long ones.
+//! Replay protection when datagrams overtake each other, as short ones do on a stream.
 
 use super::*;
 
-/// Returns a reader, and the long datagrams for it that have waited since a writer's `command`.
-fn overtaken(command: Command) -> (Node, Vec<Vec<u8>>) {
+/// Two nodes that have been in an encrypted cluster for five seconds.
+fn encrypted_pair() -> [Node; 2] {
     let mut nodes = [("a", 1), ("b", 2)].map(|(name, port)| {
         node_with(name, port, |config| {
             config.seeds = [address(1)].into();
@@ -11,7 +11,12 @@ fn overtaken(command: Command) -> (Node, Vec<Vec<u8>>) {
         })
     });
     play(&mut nodes, 0, 5000);
-    let [mut writer, mut reader] = nodes;
+    nodes
+}
+
+/// Returns a reader, and the long datagrams for it that have waited since a writer's `command`.
+fn overtaken(command: Command) -> (Node, Vec<Vec<u8>>) {
+    let [mut writer, mut reader] = encrypted_pair();
     writer.handle_command(at(5000), command).unwrap();
     let mut queue = Vec::new();
     for now in (5000..7500).step_by(5).map(at) {
@@ -57,4 +62,37 @@ fn a_long_query_is_accepted_only_within_the_window() {
         reader.handle_datagram(at(7500), address(1), datagram);
     }
     assert_eq!(reader.metrics().dropped.replayed, 1);
+}
+
+/// A short datagram that needs no response, after `skipped` datagrams to other receivers.
+fn pong_after(skipped: u64, sender: &mut Node, receiver: &Node) -> Vec<u8> {
+    sender.framing.keyring.skip_sequences(skipped);
+    sender.effects.confirm_pong(receiver.id());
+    sender.apply_effects();
+    next(sender, at(5000)).unwrap().1
+}
+
+#[test]
+fn reordered_datagrams_of_a_busy_sender_are_accepted_once() {
+    let [mut sender, mut receiver] = encrypted_pair();
+    // One in each millisecond, of 200,000 a second.
+    let datagrams: Vec<_> = (0..=30)
+        .map(|_| pong_after(199, &mut sender, &receiver))
+        .collect();
+    for (start, replayed) in [(5030, 0), (5061, 31), (6000, 62)] {
+        for (millis, datagram) in (start..).zip(datagrams.iter().rev()) {
+            receiver.handle_datagram(at(millis), address(1), datagram);
+        }
+        assert_eq!(receiver.metrics().dropped.replayed, replayed);
+    }
+}
+
+#[test]
+fn the_numbers_that_a_busy_sender_uses_between_heartbeats_need_no_confirmation() {
+    let [mut sender, mut receiver] = encrypted_pair();
+    let datagram = pong_after(200_000, &mut sender, &receiver);
+    for replayed in [0, 1] {
+        receiver.handle_datagram(at(5000), address(1), &datagram);
+        assert_eq!(receiver.metrics().dropped.replayed, replayed);
+    }
 }
