@@ -6,10 +6,10 @@ use async_std::task::block_on;
 use futures_lite::{StreamExt, future};
 
 use super::{poll_while, soon, start, until_up};
-use crate::adapter::gossip_core::adapter::{MapCopy, MemberFilter, RequestError, SendError};
+use crate::adapter::gossip_core::adapter::{MapCopy, MemberFilter, RequestError};
 use crate::adapter::gossip_core::placement::AgreedRing;
 use crate::adapter::gossip_core::{
-    Command, CommandError, Event, Key, MAX_QUERIES, MAX_VALUE, NodeId, Value,
+    Command, CommandError, Event, Key, MAX_MAP_VALUE, MAX_QUERIES, MAX_VALUE, NodeId, Value,
 };
 use crate::adapter::{Events, Handle};
 
@@ -30,10 +30,6 @@ async fn is_idle(stream: &mut (impl StreamExt + Unpin)) -> bool {
         && future::poll_once(stream.next()).await.is_none()
 }
 
-fn refusal(error: CommandError) -> Result<Value, RequestError> {
-    Err(SendError::from(error).into())
-}
-
 #[test]
 fn one_receiver_serves_the_requests_of_a_peer_and_of_its_own_node() {
     block_on(async {
@@ -43,14 +39,31 @@ fn one_receiver_serves_the_requests_of_a_peer_and_of_its_own_node() {
             let serve = async {
                 let request = soon(requests.next()).await.unwrap();
                 assert_eq!(request.from, client.id());
-                let too_long = vec![0; MAX_VALUE + 1];
-                assert!(server.answer(request.token, too_long).is_err());
                 server.answer(request.token, request.payload).unwrap();
                 let again = server.answer(request.token, "again");
                 assert_eq!(again, Err(CommandError::QuestionOver.into()));
             };
             let request = client.request(server.id(), "echo", "hello", Duration::MAX);
             assert_eq!(future::zip(soon(request), serve).await.0.unwrap(), "hello");
+        }
+    });
+}
+
+#[test]
+fn an_oversized_answer_fails_its_request_at_once() {
+    block_on(async {
+        let [(server, _events), (peer, _)] = pair().await;
+        let mut requests = server.queries("echo").unwrap();
+        for client in [&peer, &server] {
+            for size in [MAX_VALUE + 1, MAX_MAP_VALUE + 1] {
+                let serve = async {
+                    let request = soon(requests.next()).await.unwrap();
+                    assert!(server.answer(request.token, vec![0; size]).is_err());
+                };
+                let request = client.request(server.id(), "echo", "", Duration::MAX);
+                let (answer, ()) = future::zip(soon(request), serve).await;
+                assert_eq!(answer, Err(RequestError::AnswerTooLarge));
+            }
         }
     });
 }
@@ -106,8 +119,11 @@ fn a_request_without_an_answer_reports_the_reason() {
         let [own, remote] = [&node, &peer].map(|to| node.request(to.id(), "slow", "", LIMIT));
         let both = future::zip(own, remote);
         let ((own, remote), ()) = future::zip(both, async { node.shutdown() }).await;
-        assert_eq!(own, refusal(CommandError::Stopped));
-        assert_eq!(remote, refusal(CommandError::Stopped));
+        assert_eq!(own, Err(RequestError::Interrupted(CommandError::Stopped)));
+        assert_eq!(
+            remote,
+            Err(RequestError::Interrupted(CommandError::Stopped))
+        );
     });
 }
 
@@ -120,9 +136,14 @@ fn requests_to_the_own_node_are_bounded_and_cancelling_frees_them() {
         for request in &mut open {
             assert_eq!(future::poll_once(request).await, None);
         }
-        assert_eq!(request().await, refusal(CommandError::TooManyQueries));
+        let short = node.request(node.id(), "slow", "", Duration::from_millis(20));
+        assert_eq!(short.await, Err(RequestError::Busy));
+        let mut requests = node.queries("next").unwrap();
+        let mut next = Box::pin(node.request(node.id(), "next", "", LIMIT));
+        assert_eq!(future::poll_once(&mut next).await, None);
+        assert!(is_idle(&mut requests).await);
         open.pop();
-        assert_eq!(future::poll_once(request()).await, None);
+        assert!(soon(requests.next()).await.is_some());
     });
 }
 

@@ -37,11 +37,13 @@ mod platform;
 mod prefix_delete;
 mod prefix_watch;
 mod pump;
+mod request_table;
 mod requests;
 mod ring_watch;
 mod router;
 mod shared_set;
 mod sources;
+mod stalls;
 mod state;
 mod state_view;
 #[cfg(test)]

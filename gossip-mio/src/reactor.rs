@@ -223,10 +223,6 @@ impl DatagramSocket for Registered<UdpSocket> {
     fn socket(&self) -> SockRef<'_> {
         (&self.socket).into()
     }
-
-    fn mark_drained(&mut self) {
-        self.set_ready(Direction::Read, false);
-    }
 }
 
 impl Listener for Registered<TcpListener> {

@@ -138,10 +138,6 @@ impl DatagramSocket for Valved<Box<dyn DatagramSocket>> {
         self.0.poll_recv_from(cx, buffer)
     }
 
-    fn mark_drained(&mut self) {
-        self.0.mark_drained();
-    }
-
     fn socket(&self) -> SockRef<'_> {
         self.0.socket()
     }

@@ -83,6 +83,7 @@ mod refusals;
 mod removal;
 mod repair_floods;
 #[cfg(feature = "service")]
+mod request_outcomes;
 mod requests;
 mod reverts;
 mod rewrites;

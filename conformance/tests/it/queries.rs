@@ -203,14 +203,14 @@ fn a_member_that_never_answers_is_missing_at_the_timeout() {
 }
 
 #[test]
-fn a_restarted_target_is_queried_again_and_a_restarted_sender_forgets_its_query() {
+fn a_restarted_target_is_not_queried_again_and_a_restarted_sender_forgets_its_query() {
     let mut cluster = Cluster::of(6).form();
     cluster.world.set_answers(answers(SECOND, 0));
     ask(&mut cluster, 0, Targets::All, 10 * SECOND);
     cluster.pass(500 * MILLI);
     cluster.restart(4);
     let outcome = done(&mut cluster, 10 * SECOND);
-    assert_eq!((outcome.answered, &outcome.missing[..]), (5, &[][..]));
+    assert_eq!((outcome.answered, &outcome.missing[..]), (4, &[4][..]));
     cluster.pass(10 * SECOND);
     ask(&mut cluster, 0, Targets::All, 10 * SECOND);
     cluster.pass(500 * MILLI);

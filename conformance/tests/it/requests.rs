@@ -12,7 +12,7 @@ use conformance::service::Simulation;
 use conformance::testkit::{MILLI, SECOND};
 use futures_lite::StreamExt;
 use futures_lite::future::{block_on, poll_once, zip};
-use gossip_net::{CommandError, Handle, NodeId, RequestError, SendError};
+use gossip_net::{CommandError, Handle, NodeId, RequestError};
 
 async fn serve(node: Handle) {
     let requests = node.queries("echo").unwrap();
@@ -32,22 +32,22 @@ fn a_crashed_or_stalled_member_fails_no_request_to_the_others() {
         if is_crashed {
             cluster.crash(2);
         }
-        let (answered, refused) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(0)));
+        let (answered, failed) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(0)));
         for (to, payload) in ids.into_iter().zip(["", "", "stall"]).cycle().take(1200) {
-            let (node, answered, refused) =
-                (cluster.handle(0), Rc::clone(&answered), Rc::clone(&refused));
+            let node = cluster.handle(0);
+            let (answered, failed) = (Rc::clone(&answered), Rc::clone(&failed));
             cluster.spawn(0, async move {
-                let answer = node.request(to, "echo", payload, 5 * SECOND).await;
-                if answer == Err(SendError::from(CommandError::TooManyQueries).into()) {
-                    refused.set(refused.get() + 1);
-                } else if answer.is_ok() {
-                    answered.set(answered.get() + 1);
+                match node.request(to, "echo", payload, 5 * SECOND).await {
+                    Ok(_) => answered.set(answered.get() + 1),
+                    Err(_) => failed.set(failed.get() + 1),
                 }
             });
             cluster.pass(MILLI);
         }
         cluster.pass(200 * MILLI);
-        assert_eq!((answered.get(), refused.get()), (800, 400 - 256));
+        assert_eq!((answered.get(), failed.get()), (800, 0));
+        cluster.pass(5 * SECOND);
+        assert_eq!(failed.get(), 400);
     }
 }
 
@@ -107,7 +107,7 @@ fn a_request_that_outlasts_draining_fails_with_a_local_error() {
     let ((short, long), left) =
         cluster.block_on(20 * SECOND, zip(zip(short, long), node.leave_and_wait()));
     assert_eq!(short, Err(RequestError::TimedOut));
-    assert_eq!(long, Err(SendError::from(CommandError::Left).into()));
+    assert_eq!(long, Err(RequestError::Interrupted(CommandError::Left)));
     left.unwrap();
 }
 

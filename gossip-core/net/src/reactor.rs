@@ -47,6 +47,9 @@ pub trait DatagramSocket: Debug + Send {
     ///
     /// If a write is `Pending`, the transport tries it once more on [`socket`](Self::socket). To
     /// simulate a full socket, store the waker and return a `WouldBlock` error instead.
+    ///
+    /// On Linux, a read also returns `WouldBlock` if it has emptied the socket. That is safe,
+    /// because epoll reports each new datagram.
     fn poll_io(
         &mut self,
         cx: &mut Context<'_>,
@@ -59,12 +62,6 @@ pub trait DatagramSocket: Debug + Send {
         cx: &mut Context<'_>,
         buffer: &mut [u8],
     ) -> Poll<io::Result<(usize, SocketAddr)>>;
-    /// Records that a short `recvmmsg` has emptied the socket, which saves the call that would
-    /// return `WouldBlock`. It is an optimisation: by default, it does nothing.
-    ///
-    /// It is called only on Linux, whose epoll reports each new datagram even if no read has
-    /// returned `WouldBlock`. mio itself promises another event only after that error.
-    fn mark_drained(&mut self) {}
     /// The socket, for options and for sending regardless of readiness.
     fn socket(&self) -> SockRef<'_>;
 }

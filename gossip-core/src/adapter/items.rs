@@ -154,6 +154,10 @@ pub struct Query {
     pub payload: Value,
     /// When the requester stops waiting, on this node's [`Clock`](super::Clock). Skip the query if
     /// less time remains than the work and one network round trip take.
+    ///
+    /// It allows for the time that the query has waited in the socket. That is measured for UDP on
+    /// Linux. Elsewhere it is estimated from missed timers, so part of a stall of under two gossip
+    /// intervals can go unnoticed.
     pub deadline: std::time::Instant,
 }
 
@@ -185,10 +189,11 @@ pub struct Answer {
 pub struct QueryOutcome {
     /// The number of members that answered.
     pub answered: usize,
-    /// The targets that did not respond: they were not up, went down, left or timed out.
+    /// The targets that did not answer: they were not up, went down, left, restarted or timed out.
+    /// They may have served the query.
     pub missing: Vec<NodeId>,
-    /// The targets that refused the query because they had too many open. One that lost its answer
-    /// to the overload has run its handler.
+    /// The targets that refused the query, and have not served it. They are overloaded, are leaving,
+    /// or have no consumer for the topic.
     pub overloaded: Vec<NodeId>,
 }
 
@@ -211,22 +216,78 @@ pub enum SendError {
 }
 
 /// The reason why a request has no answer.
+///
+/// | The request | Variants | [`is_retry_safe`](Self::is_retry_safe) |
+/// |---|---|---|
+/// | Was not served | `Send`, `NotUp`, `Refused`, `Busy` | Yes |
+/// | May have been served | `TimedOut`, `MemberLost`, `AnswerLost`, `Interrupted` | No |
+/// | Was served | `AnswerTooLarge` | No |
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestError {
-    /// This node did not send the request, or stopped or finished draining while it waited.
-    #[error(transparent)]
-    Send(#[from] SendError),
-    /// The member is unknown or not up. If it went down during the wait, it may have served the
-    /// request.
-    #[error("the member is not up: send the request to another member")]
+    /// The request is invalid, or this node has left or stopped.
+    #[error("the request was not sent: {0}")]
+    Send(SendError),
+    /// The member is unknown, down or leaving.
+    #[error("the request was not served, because the member is not up: send it to another member")]
     NotUp,
-    /// The member refused the request. If it lost its answer to an overload, it has served it.
-    #[error("the member is overloaded or does not serve the topic: retry later")]
+    /// The member is overloaded, or has no consumer for the topic.
+    #[error(
+        "the request was not served, because the member is overloaded or does not serve the topic: retry later"
+    )]
     Refused,
-    /// The timeout elapsed. The member may have served the request, or may still do so.
-    #[error("the member did not answer in time: check that it serves the topic, or wait longer")]
+    /// The timeout elapsed while the request waited for one of the member's
+    /// [`MAX_QUERIES`](crate::MAX_QUERIES) slots.
+    #[error(
+        "the request was not sent, because earlier ones to this member are unanswered: retry later"
+    )]
+    Busy,
+    /// The timeout elapsed. The member may still serve the request.
+    #[error(
+        "the outcome of the request is unknown, because the member did not answer in time: check that it serves the topic, or wait longer"
+    )]
     TimedOut,
+    /// The member went down, left or restarted after the request was sent.
+    #[error(
+        "the outcome of the request is unknown, because the member went down, left or restarted: repeat it only if that is harmless"
+    )]
+    MemberLost,
+    /// The request or its answer was lost, and a retransmission cannot help. Usually, a busy member
+    /// has had to discard the answer.
+    #[error(
+        "the outcome of the request is unknown, because it or its answer was lost: repeat it only if that is harmless"
+    )]
+    AnswerLost,
+    /// This node finished draining ([`CommandError::Left`]) or stopped ([`CommandError::Stopped`])
+    /// after the request was sent.
+    #[error("the outcome of the request is unknown, because {0}")]
+    Interrupted(CommandError),
+    /// The member's answer exceeds [`MAX_VALUE`](crate::MAX_VALUE), or does not fit a datagram.
+    #[error("the request was served, but its answer is too large: make the handler send less")]
+    AnswerTooLarge,
+}
+
+impl RequestError {
+    /// Whether the request was not served and never will be, so that sending it again, to any
+    /// member, cannot repeat its effect.
+    #[must_use]
+    pub const fn is_retry_safe(&self) -> bool {
+        match self {
+            Self::Send(_) | Self::NotUp | Self::Refused | Self::Busy => true,
+            Self::TimedOut
+            | Self::MemberLost
+            | Self::AnswerLost
+            | Self::Interrupted(_)
+            | Self::AnswerTooLarge => false,
+        }
+    }
+}
+
+// The message includes the cause, so it is not a `source` as well.
+impl From<SendError> for RequestError {
+    fn from(error: SendError) -> Self {
+        Self::Send(error)
+    }
 }
 
 /// The node has stopped because an older live node has its name.

@@ -121,7 +121,8 @@ pub enum Command {
         timeout: Duration,
     },
     /// Answers a query from another member. An empty answer is the cheapest: the requester receives
-    /// 16 bytes.
+    /// 16 bytes. One that exceeds `Node::max_answer` is rejected, and the requester stops waiting
+    /// for this node.
     Answer {
         /// The token from [`Event::Query`](crate::Event::Query).
         token: AnswerToken,

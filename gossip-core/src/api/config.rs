@@ -348,8 +348,8 @@ pub struct Config {
     /// Map events also overflow when their values exceed 16 MiB plus 2 KiB per slot.
     pub event_queue: u16,
     /// The capacity of the send queue, in messages. When it is full, repair messages are dropped.
-    /// Most messages are one datagram; a response is up to 12 and a large push up to 128. Range 64
-    /// to 65,535. Default 1024.
+    /// Most messages are one datagram; a response is up to 12 and a large push up to 128. Queries
+    /// have a separate queue of four times this size. Range 64 to 65,535. Default 1024.
     pub outbox: u16,
     /// Whether the node itself answers the read-only queries of `gossip reach`, `gossip doctor` and
     /// `gossip keys`. Otherwise they reach the application like any other query. Their topics start

@@ -357,7 +357,9 @@ pub enum Event {
     /// [`Command::Answer`](crate::Command::Answer); otherwise the requester lists this node as
     /// missing.
     ///
-    /// Each query is delivered at most once per process.
+    /// Each query is delivered at most once, with two exceptions. The network may deliver a copy
+    /// more than ten intervals after the timeout. Or, in a cluster without a key, this node may
+    /// restart and rejoin before the requester has learned of the restart.
     #[cfg(feature = "queries")]
     Query {
         /// The requester.
@@ -380,12 +382,8 @@ pub enum Event {
         /// The response payload.
         payload: Value,
     },
-    /// A target refused one of this node's queries because it is overloaded or has no consumer for
-    /// the topic. It is not asked again,
-    /// and [`Event::QueryDone`] lists it as missing. Version 0.2.0 stays silent instead.
-    ///
-    /// Its handler may have run: a target also refuses a retransmission if it has had to discard
-    /// the answer.
+    /// A target refused one of this node's queries, and will not serve it. It is overloaded, is
+    /// leaving, or has no consumer for the topic. [`Event::QueryDone`] lists it as missing.
     #[cfg(feature = "queries")]
     #[non_exhaustive]
     QueryRefused {
@@ -401,7 +399,8 @@ pub enum Event {
         query: QueryId,
         /// The number of members that answered.
         answered: usize,
-        /// The targets that did not answer: they were not up, went down, left or timed out.
+        /// The targets that did not answer: they were not up, refused, went down, left, restarted
+        /// or timed out, or their answer was too large or is lost.
         missing: Vec<NodeId>,
     },
 

@@ -134,7 +134,7 @@ pub struct Metrics {
     /// [`Event::MapDropped`](crate::Event::MapDropped).
     #[cfg(feature = "map")]
     pub map_values_dropped: u64,
-    /// Incoming queries refused because the node tracks too many, or has discarded the answer.
+    /// Incoming queries refused because the node tracks too many, or their topic has no consumer.
     #[cfg(feature = "queries")]
     pub questions_refused: u64,
     /// Direct messages accepted for sending.

@@ -85,6 +85,15 @@ pub(crate) fn knows_renewals(set: &[u8]) -> bool {
         || Capability::LargeWrites.is_omitted_from(set)
 }
 
+/// The bit of the second byte by which a member declares that its queries have exact outcomes.
+const EXACT_QUERIES_BIT: u8 = 0x20;
+
+/// Whether a member with this advertised set follows rule Q7a. Release 0.11.0 does not.
+#[cfg(feature = "queries")]
+pub(crate) fn has_exact_queries(set: &[u8]) -> bool {
+    set.get(1).is_some_and(|byte| byte & EXACT_QUERIES_BIT != 0)
+}
+
 /// The bit of the second byte by which a member declares that it takes part in compression. Unlike
 /// the others, it depends on the member's settings.
 #[cfg(feature = "compression")]
@@ -130,7 +139,11 @@ pub(crate) const fn with_large_datagrams(set: &[u8]) -> Option<[u8; OWN_SET_BYTE
 }
 
 /// The length of this build's set, which has no trailing zero byte.
-const OWN_SET_BYTES: usize = if cfg!(feature = "map") { 2 } else { 1 };
+const OWN_SET_BYTES: usize = if cfg!(any(feature = "map", feature = "queries")) {
+    2
+} else {
+    1
+};
 
 /// Whether a member with this advertised set combines the folds of a counter (rule M26f).
 pub(crate) fn reads_folds(set: &[u8]) -> bool {
@@ -188,7 +201,7 @@ impl Capability {
     /// The set of a build without the cargo features that provide these capabilities.
     #[cfg(feature = "unstable")]
     pub(crate) fn set_without(omitted: &[Self]) -> alloc::vec::Vec<u8> {
-        let [mut first, second] = Self::own_set();
+        let [mut first, mut second] = Self::own_set();
         for capability in omitted {
             first &= !match capability {
                 Self::Messages | Self::QueryRefusals => capability.bit(),
@@ -198,7 +211,13 @@ impl Capability {
                 }
             };
         }
-        let second = Self::Batches.is_in(&[first]).then_some(second);
+        if !Self::Batches.is_in(&[first]) {
+            second &= EXACT_QUERIES_BIT;
+        }
+        if !Self::QueryRefusals.is_in(&[first]) {
+            second &= !EXACT_QUERIES_BIT;
+        }
+        let second = (second != 0).then_some(second);
         core::iter::once(first).chain(second).collect()
     }
 
@@ -216,11 +235,16 @@ impl Capability {
             0
         };
         let first = built.fold(declared | ends, |byte, it| byte | it.bit());
-        let second = FOLDS_BIT
-            | STEPS_BIT
-            | LATENESS_BIT
-            | TURNS_BIT
-            | if CHECKS_LOGS { CHECKS_BIT } else { 0 };
+        let mut second = 0;
+        if cfg!(feature = "map") {
+            second |= FOLDS_BIT | STEPS_BIT | LATENESS_BIT | TURNS_BIT;
+        }
+        if CHECKS_LOGS {
+            second |= CHECKS_BIT;
+        }
+        if cfg!(feature = "queries") {
+            second |= EXACT_QUERIES_BIT;
+        }
         core::array::from_fn(|at| if at == 0 { first } else { second })
     }
 }

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 /// queries, with any number of targets, share one more limit of this size. While 2,048 queries are
 /// open in total, each limit is 32.
 ///
-/// To send more, wait for a [`QueryDone`](crate::Event::QueryDone), or use
-/// [direct messages](crate::Command::SendAcked).
+/// To send more, wait for a [`QueryDone`](crate::Event::QueryDone). A handle's `request` does so
+/// itself.
 pub const MAX_QUERIES: usize = 256;
 
 /// The maximum [`timeout`](crate::Command::Query::timeout). Longer ones are clamped to it.
@@ -116,8 +116,8 @@ pub struct AnswerToken {
     pub(crate) ticket: Ticket,
 }
 
-/// Identifies a query and one of its targets: the target's index, combined with a secret of the
-/// query. Only the target learns it, so no other node can answer in its place.
+/// Identifies the request of a query to one of its targets. Only the target learns it, so no other
+/// node can answer in its place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct Ticket(pub(crate) [u8; TICKET_BYTES]);
 

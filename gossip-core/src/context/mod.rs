@@ -25,11 +25,11 @@ pub(crate) use log_records::log_drop;
 pub(crate) use members::Members;
 #[cfg(feature = "messages")]
 pub(crate) use outgoing::DirectOutgoing;
-#[cfg(feature = "queries")]
-pub(crate) use outgoing::QueryOutgoing;
 pub(crate) use outgoing::{Answer, Outgoing, PathProbe, Planned, Receiver, Updates};
 #[cfg(feature = "broadcast-channel")]
 pub(crate) use outgoing::{BroadcastItem, BroadcastOutgoing};
 #[cfg(feature = "map")]
 pub(crate) use outgoing::{MapOutgoing, SharedBatch};
+#[cfg(feature = "queries")]
+pub(crate) use outgoing::{QueryOutgoing, QueryResponse};
 pub(crate) use timers::Timer;

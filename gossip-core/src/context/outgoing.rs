@@ -477,18 +477,24 @@ pub(crate) enum QueryOutgoing {
         ticket: Ticket,
         attempt: u8,
     },
-    /// The refusal of a member's request.
-    Refusal {
-        to: SocketAddr,
-        requester: Origin,
-        ticket: Ticket,
-    },
     /// The response to a member's request.
-    Answer {
+    Response {
         to: SocketAddr,
         requester: Origin,
         ticket: Ticket,
+        response: QueryResponse,
     },
+}
+
+#[cfg(feature = "queries")]
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum QueryResponse {
+    /// The cached answer with this number.
+    Answer {
+        number: u32,
+    },
+    Refusal,
+    Failure(crate::wire::message::FailureCause),
 }
 
 #[cfg(feature = "queries")]
@@ -497,9 +503,7 @@ impl QueryOutgoing {
     const fn receiver(&self) -> Receiver {
         match self {
             Self::Ask { to, .. } => Receiver::Member(*to),
-            Self::Answer { to, requester, .. } | Self::Refusal { to, requester, .. } => {
-                Receiver::Peer(*to, *requester)
-            }
+            Self::Response { to, requester, .. } => Receiver::Peer(*to, *requester),
         }
     }
 }

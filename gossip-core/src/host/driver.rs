@@ -12,6 +12,7 @@ use std::panic::catch_unwind;
 
 use super::heap::HeapGrowth;
 use super::lock::Caller;
+use super::stalls::Stalls;
 use super::state::{Host, Phase, State};
 use super::waiters::Interest;
 use super::waits::Waiter;
@@ -32,6 +33,8 @@ pub struct Driver {
     heap: HeapGrowth,
     /// The deadline that the previous turn set.
     deadline: Option<Instant>,
+    last_turn: Instant,
+    pub(super) stalls: Stalls,
     /// When the seed resolver must next be polled.
     seed_deadline: Option<Instant>,
     /// The node's address and gossip interval at the start of the turn.
@@ -60,6 +63,8 @@ impl Driver {
             send_buffer: vec![0; max_datagram],
             heap: HeapGrowth::default(),
             deadline: None,
+            last_turn: Instant::ORIGIN,
+            stalls: Stalls::default(),
             seed_deadline: None,
             node_settings: None,
             has_segmentation_offload: false,
@@ -69,6 +74,14 @@ impl Driver {
     pub(super) fn enable_large_datagrams(&mut self) {
         self.send_buffer = vec![0; Node::LARGE_DATAGRAM];
         self.host.lock().node.enable_large_datagrams();
+    }
+
+    /// Notes whether the loop has stalled. It precedes the datagrams of a turn.
+    pub(super) fn begin_receiving(&mut self) {
+        if let Some(deadline) = self.deadline {
+            self.stalls
+                .on_turn(self.host.now(), self.last_turn, deadline);
+        }
     }
 
     /// Records the loop's lag, runs the node's expired timers and applies resolved seeds.
@@ -92,6 +105,7 @@ impl Driver {
             state.update_wall_clock(now);
             state.node.handle_timeout(now);
         }
+        state.start_waiting_requests(now);
         self.seed_deadline = state.poll_seeds();
         let own = state.node.member(state.node.id());
         self.node_settings = own.map(|own| (own.address(), state.node.interval()));
@@ -104,19 +118,23 @@ impl Driver {
         collect(now, &mut state, &mut self.send_buffer, outbound);
     }
 
-    /// Passes datagrams to the node, and adds its replies to `outbound`. It stops early when the
-    /// replies fill the batch, and returns the number handled.
-    pub fn handle_datagrams<'a>(
+    /// Passes at most `limit` datagrams to the node, and adds its replies to `outbound`. It stops
+    /// early when the replies fill the batch, and returns the number handled.
+    pub fn handle_datagrams(
         &mut self,
-        inbound: impl Iterator<Item = (SocketAddr, &'a [u8])>,
+        inbound: &Datagrams,
+        limit: usize,
         outbound: &mut Datagrams,
     ) -> usize {
         let state = &mut *self.host.lock();
         let (was_full, mut handled) = (outbound.is_full(), 0_usize);
-        for (from, payload) in inbound {
+        for ((from, payload), queue_time) in inbound.iter().zip(inbound.queue_times()).take(limit) {
             let (now, from) = (state.now(), state.network.incoming(from));
             self.heap.on_received(payload.len());
-            state.node.handle_datagram(now, from, payload);
+            let queue_time = queue_time.unwrap_or_else(|| self.stalls.queue_time(now));
+            state
+                .node
+                .handle_queued_datagram(now, queue_time, from, payload);
             handled = handled.saturating_add(1);
             // The node's queues of events and replies are bounded, and a batch could overflow them.
             state.router.route(&mut state.node, &mut state.waiters);
@@ -170,6 +188,7 @@ impl Driver {
         let state = &mut *guard;
         let now = state.now();
         state.last_turn = now;
+        self.last_turn = now;
         state.convergence.look(now, &state.node);
         let store_deadline = state.store.as_ref().and_then(|store| {
             let delay = store.follow(&mut state.node);

@@ -103,6 +103,7 @@ impl Pump {
         if let Some(deadline) = self.flush_deadline {
             return Ok(self.flush(cx, deadline));
         }
+        self.driver.begin_receiving();
         let receive = self.receive(cx)?;
         self.driver.has_segmentation_offload = self.transport.has_segmentation_offload();
         self.driver.begin_turn();
@@ -144,6 +145,7 @@ impl Pump {
     fn receive_budget(&mut self) -> usize {
         if let Some(at) = self.yielded_at.take() {
             self.executor_delay = self.driver.host.clock().now().saturating_duration_since(at);
+            self.inbound.add_queue_time(self.executor_delay);
         }
         let waits = (self.executor_delay.as_nanos()).div_euclid(WAIT_PER_RECEIVE_BUDGET.as_nanos());
         let budgets = waits.saturating_add(1).min(MAX_RECEIVE_BUDGETS);
@@ -170,14 +172,17 @@ impl Pump {
                         continue;
                     }
                     result => {
+                        self.driver.stalls.on_drained();
                         (self.receive_errors, self.icmp_errors) = (0, 0);
                         return Ok(result.is_ready().then_some(STALL_DELAY));
                     }
                 }
                 (self.receive_errors, self.icmp_errors) = (0, 0);
             }
-            let inbound = self.inbound.iter().take(budget.min(RECEIVES_PER_REPLY));
-            let handled = self.driver.handle_datagrams(inbound, &mut self.outbound);
+            let limit = budget.min(RECEIVES_PER_REPLY);
+            let handled = self
+                .driver
+                .handle_datagrams(&self.inbound, limit, &mut self.outbound);
             self.inbound.advance(handled);
             budget = budget.saturating_sub(handled);
             if self.outbound.is_full() || handled == RECEIVES_PER_REPLY {

@@ -1,26 +1,27 @@
 //! A query with one target and one answer.
 //!
+//! A request beyond the open ones of its target waits here for a slot. The event loop starts it,
+//! so a caller that is slow to poll delays no other.
+//!
 //! The protocol never queries the node itself, so the host keeps such requests. They reach the
 //! application as the same event, and their answers arrive as the same command.
 
-use alloc::vec;
 use alloc::vec::Vec;
-use core::future::poll_fn;
 use core::task::Poll;
 use core::time::Duration;
 
-use super::sources::Source;
-use super::state::{Host, OwnRequest, State};
-use super::waiters::Interest;
+use super::request_table::{NewRequest, Outcome, take_next};
+use super::state::{Host, State};
+use super::waiters::{Interest, WaiterId};
 use super::waits::{Waiter, yield_on_error};
 use crate::adapter::items::{Query, RequestError, SendError};
 use crate::api::command::{Command, CommandError};
 use crate::api::event::Event;
 use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, Value};
-use crate::base::query_id::{AnswerToken, MAX_QUERIES, MAX_QUERY_TIMEOUT, Targets, Ticket};
+use crate::base::query_id::{AnswerToken, MAX_QUERIES, MAX_QUERY_TIMEOUT, QueryId, Ticket};
 use crate::base::time::Instant;
-use crate::node::{Node, Standing, Status};
+use crate::node::{NoAnswer, Standing, Status};
 
 impl State {
     /// Takes the oldest query of a topic whose requester still waits, and discards those before it.
@@ -28,12 +29,11 @@ impl State {
         let now = self.now();
         loop {
             let query = self.router.next_query(topic)?;
-            let deadline = match query.from == self.node.id() {
-                true => self
-                    .own_requests
-                    .get(&query.token.ticket)
-                    .map(|it| it.deadline),
-                false => self.node.request_deadline(query.token),
+            let deadline = if query.from == self.node.id() {
+                let own = self.requests.own.get(&query.token.ticket);
+                own.map(|(_, deadline)| *deadline)
+            } else {
+                self.node.request_deadline(query.token)
             };
             if let Some(deadline) = deadline
                 .filter(|it| now < *it)
@@ -59,92 +59,278 @@ impl State {
         // The node checks the answer like any other, and then finds that it has no such request.
         let answer = payload.clone();
         match self.command(Command::Answer { token, payload }) {
-            Err(CommandError::QuestionOver) => {}
-            result => return result,
+            Err(CommandError::QuestionOver) => self.end_own(token.ticket, Ok(answer)),
+            Err(
+                error @ (CommandError::PayloadTooLarge { .. } | CommandError::EntryTooLarge { .. }),
+            ) => {
+                self.on_oversized_answer(token);
+                Err(error)
+            }
+            result => result,
         }
-        let request = self.own_requests.get_mut(&token.ticket);
-        let request = request.filter(|request| request.answer.is_none());
-        let request = request.ok_or(CommandError::QuestionOver)?;
-        request.answer = Some(answer);
-        self.waiters.wake_one(request.requester);
-        self.count_own_requests();
+    }
+
+    /// Fails an incoming request, because the application's answer is too large.
+    pub(super) fn on_oversized_answer(&mut self, token: AnswerToken) {
+        if token.asker == self.node.id() {
+            // The request may have ended already.
+            let _ = self.end_own(token.ticket, Err(RequestError::AnswerTooLarge));
+        } else {
+            self.node.fail_request(token);
+        }
+        self.request_turn();
+    }
+
+    /// Refuses an incoming request that no consumer will read.
+    pub(super) fn abandon_request(&mut self, token: AnswerToken) {
+        if token.asker == self.node.id() {
+            // The request may have ended already.
+            let _ = self.end_own(token.ticket, Err(RequestError::Refused));
+        } else {
+            self.node.abandon_request(token);
+        }
+    }
+
+    fn end_own(&mut self, ticket: Ticket, outcome: Outcome) -> Result<(), CommandError> {
+        let own = self.requests.own.remove(&ticket);
+        let (caller, _) = own.ok_or(CommandError::QuestionOver)?;
+        self.node.set_own_requests(self.requests.own.len());
+        self.complete(caller, outcome);
         Ok(())
     }
 
-    fn count_own_requests(&mut self) {
-        let unanswered = self.own_requests.values().filter(|it| it.answer.is_none());
-        let unanswered = unanswered.count();
-        self.node.set_own_requests(unanswered);
+    fn complete(&mut self, caller: WaiterId, outcome: Outcome) {
+        self.requests.outcomes.insert(caller, outcome);
+        self.waiters.wake_one(caller);
     }
-}
 
-/// A request of a node to itself, which is closed when this is dropped.
-struct OwnRequestWait {
-    waiter: Waiter,
-    ticket: Ticket,
-}
+    /// Passes the results of finished requests to their callers.
+    pub(super) fn route_request_results(&mut self) {
+        while self.node.has_request_result()
+            && let Some((id, result)) = self.node.poll_request_result()
+        {
+            let caller = self.router.consumer_of(id.0);
+            self.complete(caller, result.map_err(request_error));
+        }
+    }
 
-impl OwnRequestWait {
-    fn begin(
-        host: &Host,
-        topic: &str,
-        payload: Vec<u8>,
-        deadline: Instant,
-    ) -> Result<Self, RequestError> {
-        let name = Key::new(topic).map_err(SendError::from)?;
-        let payload = Value::new(payload).map_err(SendError::from)?;
-        let waiter = Waiter::new(host, Interest::Item);
-        let mut state = host.lock();
-        if state.node.standing() == Standing::Leaving {
+    /// Starts the waiting requests whose targets have a free slot.
+    pub(super) fn start_waiting_requests(&mut self, now: Instant) {
+        if self.requests.waiting.is_empty() {
+            return;
+        }
+        let mut waiting = core::mem::take(&mut self.requests.waiting);
+        waiting.retain(|to, queue| {
+            while self.has_slot(*to)
+                && let Some((caller, request)) = take_next(now, queue)
+            {
+                let started = if request.deadline <= now {
+                    Err(RequestError::Busy)
+                } else {
+                    self.start(now, caller, *to, request)
+                };
+                if let Err(error) = started {
+                    self.complete(caller, Err(error));
+                }
+            }
+            !queue.is_empty()
+        });
+        self.requests.waiting = waiting;
+    }
+
+    /// Wakes the event loop if a request may be waiting for a slot that was just freed.
+    pub(super) fn on_slot_freed(&mut self) {
+        if !self.requests.waiting.is_empty() {
+            self.request_turn();
+        }
+    }
+
+    fn has_slot(&self, to: NodeId) -> bool {
+        if to == self.node.id() {
+            self.requests.own.len() < MAX_QUERIES
+        } else {
+            self.node.has_request_slot(to)
+        }
+    }
+
+    /// Starts a request whose target has a free slot.
+    fn start(
+        &mut self,
+        now: Instant,
+        caller: WaiterId,
+        to: NodeId,
+        request: NewRequest,
+    ) -> Result<(), RequestError> {
+        let (topic, payload) = (request.topic, request.payload);
+        (self.node.check_request(&topic, &payload)).map_err(SendError::from)?;
+        if to != self.node.id() {
+            let id = QueryId(self.router.random_id(caller));
+            let timeout = request.deadline - now;
+            let begun = self
+                .node
+                .begin_request(now, id, to, topic, payload, timeout);
+            return Ok(begun.map_err(SendError::from)?);
+        }
+        if self.node.standing() == Standing::Leaving {
             return Err(RequestError::NotUp);
         }
-        if (state.router.served_topics()).is_some_and(|topics| !topics.contains(&name)) {
+        if !self.node.serves(&topic) {
             return Err(RequestError::Refused);
         }
-        if state.own_requests.len() >= MAX_QUERIES {
-            return Err(SendError::from(CommandError::TooManyQueries).into());
-        }
-        let (from, requester) = (state.node.id(), waiter.id());
-        let [a, b, c, d, e, f, ..] = state.router.random_id(requester).to_le_bytes();
-        let (ticket, answer) = (Ticket([a, b, c, d, e, f]), None);
-        (state.own_requests).insert(
-            ticket,
-            OwnRequest {
-                requester,
-                deadline,
-                answer,
-            },
-        );
-        state.count_own_requests();
-        state.node.emit_event(Event::Query {
-            from,
-            token: AnswerToken {
-                asker: from,
-                ticket,
-            },
-            name,
+        let ticket = self.own_ticket(caller);
+        self.requests.own.insert(ticket, (caller, request.deadline));
+        self.node.set_own_requests(self.requests.own.len());
+        self.node.emit_event(Event::Query {
+            from: to,
+            token: AnswerToken { asker: to, ticket },
+            name: topic,
             payload,
         });
-        state.request_turn();
-        Ok(Self { waiter, ticket })
+        Ok(())
     }
 
-    async fn answer(&self) -> Value {
+    const fn own_ticket(&self, caller: WaiterId) -> Ticket {
+        let [a, b, c, d, e, f, ..] = self.router.random_id(caller).to_le_bytes();
+        Ticket([a, b, c, d, e, f])
+    }
+
+    fn is_waiting_for_slot(&self, caller: WaiterId, to: NodeId) -> bool {
+        let queue = self.requests.waiting.get(&to);
+        queue.is_some_and(|it| it.contains_key(&caller))
+    }
+
+    /// Removes a request whose caller no longer waits.
+    fn cancel_request(&mut self, caller: WaiterId, to: NodeId) {
+        if self.requests.outcomes.remove(&caller).is_some() {
+            return;
+        }
+        if let Some(queue) = self.requests.waiting.get_mut(&to)
+            && queue.remove(&caller).is_some()
+        {
+            if queue.is_empty() {
+                self.requests.waiting.remove(&to);
+            }
+            return;
+        }
+        if to == self.node.id() {
+            let ticket = self.own_ticket(caller);
+            self.requests.own.remove(&ticket);
+            self.node.set_own_requests(self.requests.own.len());
+        } else {
+            let id = QueryId(self.router.random_id(caller));
+            self.node.cancel_query(id);
+        }
+        self.on_slot_freed();
+    }
+}
+
+const fn request_error(reason: NoAnswer) -> RequestError {
+    match reason {
+        NoAnswer::NotUp => RequestError::NotUp,
+        NoAnswer::Refused => RequestError::Refused,
+        NoAnswer::TimedOut => RequestError::TimedOut,
+        NoAnswer::MemberLost => RequestError::MemberLost,
+        NoAnswer::AnswerTooLarge => RequestError::AnswerTooLarge,
+        NoAnswer::AnswerLost => RequestError::AnswerLost,
+        NoAnswer::Left => RequestError::Interrupted(CommandError::Left),
+    }
+}
+
+/// A request that has been accepted. Dropping this before its outcome cancels it.
+struct RequestWait<'a> {
+    waiter: &'a Waiter,
+    to: NodeId,
+    /// Whether the node times it out. It does not while the request is kept by the host.
+    is_in_node: bool,
+    is_done: bool,
+}
+
+impl<'a> RequestWait<'a> {
+    fn begin(
+        waiter: &'a Waiter,
+        to: NodeId,
+        topic: Key,
+        payload: Value,
+        timeout: Duration,
+    ) -> Result<Self, RequestError> {
+        let mut state = waiter.lock();
+        if !state.is_running() {
+            return Err(SendError::from(CommandError::Stopped).into());
+        }
+        let now = state.now();
+        state.update_wall_clock(now);
+        let request = NewRequest {
+            topic,
+            payload,
+            began: now,
+            deadline: now + timeout,
+        };
+        let must_wait = state.requests.waiting.contains_key(&to) || !state.has_slot(to);
+        if must_wait {
+            let checked = state.node.check_request(&request.topic, &request.payload);
+            checked.map_err(SendError::from)?;
+            let queue = state.requests.waiting.entry(to).or_default();
+            queue.insert(waiter.id(), request);
+        } else {
+            state.start(now, waiter.id(), to, request)?;
+            state.request_turn();
+        }
+        Ok(Self {
+            waiter,
+            to,
+            is_in_node: !must_wait && to != state.node.id(),
+            is_done: false,
+        })
+    }
+
+    async fn outcome(&mut self) -> Outcome {
+        let (caller, to) = (self.waiter.id(), self.to);
         let check = |state: &mut State| {
-            let request = state.own_requests.get(&self.ticket);
-            let answer = request.and_then(|request| request.answer.clone());
-            answer.map_or(Poll::Pending, Poll::Ready)
+            if let Some(mut outcome) = state.requests.outcomes.remove(&caller) {
+                if outcome == Err(RequestError::Refused) && is_leaving(state, to) {
+                    outcome = Err(RequestError::NotUp);
+                }
+                self.is_done = true;
+                return Poll::Ready(outcome);
+            }
+            if !state.has_ended() {
+                return Poll::Pending;
+            }
+            Poll::Ready(Err(if state.is_waiting_for_slot(caller, to) {
+                SendError::from(CommandError::Stopped).into()
+            } else {
+                RequestError::Interrupted(CommandError::Stopped)
+            }))
         };
         self.waiter.until(check).await
     }
+
+    /// Ends a request whose timeout has elapsed. One lock covers both steps, so that the event loop
+    /// cannot send a request that is reported as not sent.
+    fn time_out(&mut self) -> RequestError {
+        let mut state = self.waiter.lock();
+        let is_unsent = state.is_waiting_for_slot(self.waiter.id(), self.to);
+        state.cancel_request(self.waiter.id(), self.to);
+        self.is_done = true;
+        if is_unsent {
+            RequestError::Busy
+        } else {
+            RequestError::TimedOut
+        }
+    }
 }
 
-impl Drop for OwnRequestWait {
+impl Drop for RequestWait<'_> {
     fn drop(&mut self) {
-        let mut state = self.waiter.lock();
-        state.own_requests.remove(&self.ticket);
-        state.count_own_requests();
+        if !self.is_done {
+            self.waiter.lock().cancel_request(self.waiter.id(), self.to);
+        }
     }
+}
+
+fn is_leaving(state: &State, id: NodeId) -> bool {
+    let status = state.node.member(id).map(|member| member.status());
+    matches!(status, Some(Status::Leaving | Status::Left))
 }
 
 impl Host {
@@ -169,39 +355,15 @@ impl Host {
         payload: Vec<u8>,
         timeout: Duration,
     ) -> Result<Value, RequestError> {
+        let topic = Key::new(topic).map_err(SendError::from)?;
+        let payload = Value::new(payload).map_err(SendError::from)?;
         let timeout = timeout.min(MAX_QUERY_TIMEOUT);
-        let deadline = self.now() + timeout;
-        let own_payload = (to == self.read_map(Node::id)).then(|| payload.clone());
-        // A query to the node itself ends at once, but it applies the same limits.
-        let mut answers = self.query(Targets::Members(vec![to]), topic, payload, timeout)?;
-        let answer = if let Some(payload) = own_payload {
-            let wait = OwnRequestWait::begin(self, topic, payload, deadline)?;
-            (self.timeout(timeout, wait.answer())).await
-        } else {
-            poll_fn(|cx| answers.poll_next(Some(cx.waker())))
-                .await
-                .map(|answer| answer.payload)
-        };
-        answer.ok_or_else(|| {
-            let state = self.lock();
-            let status = state.node.member(to).map(|member| member.status());
-            let is_leaving = matches!(state.node.standing(), Standing::Leaving | Standing::Left);
-            match status {
-                _ if (answers.outcome()).is_some_and(|it| !it.overloaded.is_empty()) => {
-                    match status {
-                        Some(Status::Leaving | Status::Left) => RequestError::NotUp,
-                        _ => RequestError::Refused,
-                    }
-                }
-                _ if !state.is_running() => SendError::from(CommandError::Stopped).into(),
-                // Only the end of draining ends the wait for a healthy member early.
-                Some(Status::Up | Status::Suspect) if is_leaving && state.now() < deadline => {
-                    SendError::from(CommandError::Left).into()
-                }
-                Some(Status::Up | Status::Suspect) => RequestError::TimedOut,
-                _ if to == state.node.id() => RequestError::TimedOut,
-                _ => RequestError::NotUp,
-            }
-        })
+        let waiter = Waiter::new(self, Interest::Item);
+        let mut wait = RequestWait::begin(&waiter, to, topic, payload, timeout)?;
+        if wait.is_in_node {
+            return wait.outcome().await;
+        }
+        let outcome = self.timeout(timeout, wait.outcome()).await;
+        outcome.unwrap_or_else(|| Err(wait.time_out()))
     }
 }

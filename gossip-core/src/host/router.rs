@@ -6,6 +6,7 @@
 //! Without such consumers, events go straight to the node's queue.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::vec::Vec;
 
 use siphasher::sip::SipHasher13;
 
@@ -90,6 +91,11 @@ impl Router {
         self.first_id.wrapping_add(consumer.0)
     }
 
+    /// The consumer that has this [`random_id`](Self::random_id).
+    pub(super) const fn consumer_of(&self, id: u64) -> WaiterId {
+        WaiterId(id.wrapping_sub(self.first_id))
+    }
+
     pub(super) fn subscribe(&mut self, node: &mut Node, id: WaiterId) {
         let queue = Events::with_byte_limit(node.event_capacity(), MAX_SUBSCRIPTION_BYTES);
         self.subscriptions.insert(id, queue);
@@ -115,7 +121,7 @@ impl Router {
     }
 
     /// The only topics whose queries have a consumer. `None` if one reads all events.
-    pub(super) fn served_topics(&self) -> Option<BTreeSet<Key>> {
+    fn served_topics(&self) -> Option<BTreeSet<Key>> {
         let has_subscriber = self.subscriptions.len() > self.broadcast_topics.len();
         (self.is_queue_closed && !has_subscriber).then(|| self.topics.keys().cloned().collect())
     }
@@ -153,9 +159,15 @@ impl Router {
         node.divert_events();
     }
 
-    /// Removes a server. The last one of a topic returns its unread queries to the node's queue,
-    /// or gives them up if nothing reads that.
-    pub(super) fn stop_serving(&mut self, node: &mut Node, topic: &Key, id: WaiterId) {
+    /// Removes a server. The last one of a topic returns its unread queries to the node's queue.
+    /// If nothing reads that, it returns their tokens instead.
+    pub(super) fn stop_serving(
+        &mut self,
+        node: &mut Node,
+        topic: &Key,
+        id: WaiterId,
+    ) -> Vec<AnswerToken> {
+        let mut abandoned = Vec::new();
         let is_last = self.topics.get_mut(topic).is_some_and(|topic| {
             topic.servers.remove(&id);
             topic.servers.is_empty()
@@ -164,7 +176,7 @@ impl Router {
             self.is_served_stale = true;
             for query in topic.queries {
                 if self.is_queue_closed {
-                    node.abandon_request(query.token);
+                    abandoned.push(query.token);
                     continue;
                 }
                 node.queue_event(Event::Query {
@@ -175,6 +187,7 @@ impl Router {
                 });
             }
         }
+        abandoned
     }
 
     pub(super) fn next_query(&mut self, topic: &Key) -> Option<UnreadQuery> {

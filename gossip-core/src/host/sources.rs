@@ -98,7 +98,10 @@ impl Source for QuerySource {
 impl Drop for QuerySource {
     fn drop(&mut self) {
         let state = &mut *self.waiter.lock();
-        (state.router).stop_serving(&mut state.node, &self.topic, self.waiter.id());
+        let id = self.waiter.id();
+        for token in state.router.stop_serving(&mut state.node, &self.topic, id) {
+            state.abandon_request(token);
+        }
         state.request_turn();
     }
 }
@@ -145,6 +148,7 @@ impl Drop for AnswerSource {
     fn drop(&mut self) {
         let state = &mut *self.waiter.lock();
         state.router.close_query(&mut state.node, self.query);
+        state.on_slot_freed();
     }
 }
 
@@ -229,7 +233,12 @@ impl Host {
     /// # Errors
     /// The payload is too large, or the node refuses the command.
     pub fn answer(&self, token: AnswerToken, payload: Vec<u8>) -> Result<(), SendError> {
-        let payload = Value::new(payload)?;
-        Ok(self.command(Command::Answer { token, payload })?)
+        match Value::new(payload) {
+            Ok(payload) => Ok(self.command(Command::Answer { token, payload })?),
+            Err(error) => {
+                self.lock().on_oversized_answer(token);
+                Err(error.into())
+            }
+        }
     }
 }

@@ -15,6 +15,7 @@ use super::leases::{Lease, Leased, Readers};
 use super::lock::{Caller, PriorityLock};
 use super::member_views::MemberViews;
 use super::platform::{Network, Storage};
+use super::request_table::Requests;
 use super::router::Router;
 use super::waiters::{Interest, Released, WaiterId, Waiters};
 use crate::adapter::clock::Clock;
@@ -23,8 +24,6 @@ use crate::adapter::durations::Durations;
 use crate::adapter::faults::Faults;
 use crate::adapter::items::NameTaken;
 use crate::api::command::{Command, CommandError};
-use crate::base::key_value::Value;
-use crate::base::query_id::Ticket;
 use crate::base::time::{Instant, UnixTime};
 use crate::node::{Node, ReplicationWait, StateWatcher};
 
@@ -77,8 +76,7 @@ pub(super) struct State {
     pub(super) state_watchers: BTreeMap<WaiterId, StateWatcher>,
     /// Each replication wait, with the number of members that it needs.
     pub(super) replication_waits: BTreeMap<WaiterId, (ReplicationWait, usize)>,
-    /// The open requests of this node to itself.
-    pub(super) own_requests: BTreeMap<Ticket, OwnRequest>,
+    pub(super) requests: Requests,
     /// Whether the event loop has been given work since its current turn began.
     pub(super) needs_turn: bool,
     pub(super) coalescer: Coalescer,
@@ -86,13 +84,6 @@ pub(super) struct State {
     clock: NodeClock,
     /// The wall-clock time that was last passed to the node.
     last_wall: Option<UnixTime>,
-}
-
-#[derive(Debug)]
-pub(super) struct OwnRequest {
-    pub(super) requester: WaiterId,
-    pub(super) deadline: Instant,
-    pub(super) answer: Option<Value>,
 }
 
 #[derive(Debug)]
@@ -130,7 +121,7 @@ impl Host {
             member_views: MemberViews::default(),
             state_watchers: BTreeMap::new(),
             replication_waits: BTreeMap::new(),
-            own_requests: BTreeMap::new(),
+            requests: Requests::default(),
             needs_turn: false,
             coalescer: Coalescer::default(),
             clock: clock.clone(),
@@ -365,6 +356,7 @@ impl Drop for Guard<'_> {
             state.stop();
         } else {
             state.router.route(&mut state.node, &mut state.waiters);
+            state.route_request_results();
         }
         self.released = state.waiters.take_released();
     }

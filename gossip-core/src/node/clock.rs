@@ -42,7 +42,7 @@ impl Node {
         self.clocks
             .set_wall_clock(&mut self.env, &self.members, &mut self.effects, wall);
         #[cfg(feature = "queries")]
-        self.queries.on_wall_clock(&self.env);
+        self.queries.requester.on_clock_step(step);
         self.recover_from_skew();
     }
 

@@ -16,7 +16,7 @@ use crate::protocol::capabilities::{check_map_write, is_large_write};
 use crate::protocol::local::Standing;
 use crate::protocol::local::attributes;
 #[cfg(feature = "queries")]
-use crate::protocol::query::NewQuery;
+use crate::protocol::query::{NewQuery, Report};
 #[cfg(feature = "map")]
 use crate::protocol::shared_map::NewValue;
 
@@ -24,7 +24,8 @@ impl Node {
     /// Executes an application command.
     ///
     /// # Errors
-    /// [`CommandError`] if the command is rejected. It then has no effect.
+    /// [`CommandError`] if the command is rejected. It then has no effect, except that an
+    /// oversized [`Answer`](Command::Answer) fails its request.
     pub fn handle_command(&mut self, now: Instant, command: Command) -> Result<(), CommandError> {
         self.advance(now);
         let result = self.on_command(command);
@@ -150,12 +151,13 @@ impl Node {
             } => {
                 let query = NewQuery {
                     id,
+                    report: Report::Events,
                     targets: &targets,
                     name,
                     payload,
                     timeout,
                 };
-                self.queries.requester.begin(env, members, effects, query)
+                self.begin_query(query)
             }
             #[cfg(feature = "queries")]
             Command::Answer { token, payload } => self.answer(token, payload),
@@ -291,18 +293,13 @@ impl Node {
     }
 }
 
-/// Checks the size of an attribute, topic or payload. `SetMany` checks its own.
+/// Checks the size of an attribute, topic or payload. `SetMany` and queries check their own.
 fn check_sizes(command: &Command) -> Result<(), CommandError> {
     match command {
         Command::Set { key, value }
         | Command::Broadcast {
             name: key,
             payload: value,
-        }
-        | Command::Query {
-            name: key,
-            payload: value,
-            ..
         }
         | Command::Send {
             topic: key,
@@ -315,7 +312,6 @@ fn check_sizes(command: &Command) -> Result<(), CommandError> {
             ..
         } => check_small(Some(key), Some(value)),
         Command::Unset { key } | Command::Watch { key } => check_small(Some(key), None),
-        Command::Answer { payload, .. } => check_small(None, Some(payload)),
         _ => Ok(()),
     }
 }

@@ -267,7 +267,8 @@ impl Node {
             }
             #[cfg(feature = "queries")]
             Outgoing::Query(message) => {
-                (self.queries).write_message(&self.env, now, &message, space)?
+                self.queries
+                    .write_message(now, &self.env, &self.members, &message, space)?
             }
             #[cfg(feature = "messages")]
             Outgoing::Direct(message) => write_direct(&self.env, &message, space)?,

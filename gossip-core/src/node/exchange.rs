@@ -319,9 +319,7 @@ impl Node {
             self.failure.on_progress(members, effects, id);
         }
         #[cfg(feature = "queries")]
-        self.queries
-            .requester
-            .review(env, members, effects, Some(id));
+        self.queries.requester.review(members, effects, Some(id));
         #[cfg(feature = "map")]
         self.shared_map.on_member_changed(members, id);
         #[cfg(feature = "messages")]

@@ -1,7 +1,6 @@
 //! What the [host](crate::host) needs from a node, beyond its public API, in order to serve several
 //! consumers. Each method is one operation: none hands out a component.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use super::machine::Node;
@@ -10,7 +9,6 @@ use crate::api::event::Event;
 use crate::api::message::{MessageId, SendFailure};
 use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, Value};
-use crate::base::query_id::{AnswerToken, QueryId};
 use crate::base::time::{Instant, UnixTime};
 use crate::context::Timer;
 pub(crate) use crate::model::replica::MAX_CHANGED_KEYS;
@@ -110,31 +108,6 @@ impl Node {
     /// The number of keys in the map, including deleted ones.
     pub(crate) const fn held_keys(&self) -> usize {
         self.shared_map.map().keys()
-    }
-
-    /// Ends an open query without an event.
-    pub(crate) fn cancel_query(&mut self, id: QueryId) {
-        self.queries.requester.cancel(&mut self.effects, id);
-    }
-
-    /// Refuses the queries of all other topics. `None` accepts every topic.
-    pub(crate) fn set_served_topics(&mut self, topics: Option<BTreeSet<Key>>) {
-        self.queries.responder.set_served(topics);
-    }
-
-    /// Sets the number of unanswered requests of this node to itself, for which a leave waits.
-    pub(crate) fn set_own_requests(&mut self, unanswered: usize) {
-        self.queries.responder.set_own_requests(unanswered);
-    }
-
-    /// The deadline of an incoming query. `None` if it was answered or given up.
-    pub(crate) fn request_deadline(&self, token: AnswerToken) -> Option<Instant> {
-        self.queries.responder.expiry(token)
-    }
-
-    /// Gives up an incoming query that no consumer will read.
-    pub(crate) fn abandon_request(&mut self, token: AnswerToken) {
-        self.queries.responder.abandon(token);
     }
 }
 

@@ -116,7 +116,7 @@ impl Node {
             | Message::Flow(_)
             | Message::FlowAck(_) => {}
             // Their sender learns of a restart by gossip, and then fails its messages.
-            Message::QueryRefusal { .. } | Message::Direct(_) => {}
+            Message::QueryRefusal { .. } | Message::QueryFailure { .. } | Message::Direct(_) => {}
             Message::Exchange(_)
             | Message::Push(_)
             | Message::NameClaim { .. }

@@ -307,7 +307,10 @@ impl Node {
             #[cfg(feature = "map")]
             acks: Acknowledgements::default(),
             #[cfg(feature = "queries")]
-            queries: Box::default(),
+            queries: Box::new(Queries::new(SipHasher13::new_with_keys(
+                secrets.next_u64(),
+                secrets.next_u64(),
+            ))),
             #[cfg(feature = "messages")]
             direct: Box::default(),
             #[cfg(feature = "broadcast-channel")]
@@ -477,7 +480,7 @@ impl Node {
                 self.on_map_timer(timer)
             }
             #[cfg(feature = "queries")]
-            Timer::Query => self.queries.requester.on_due(env, effects),
+            Timer::Query => self.queries.requester.on_due(env, members, effects),
             #[cfg(not(feature = "queries"))]
             Timer::Query => {}
             #[cfg(feature = "messages")]
@@ -568,7 +571,7 @@ impl Node {
                 coordinates.on_pause();
             }
             #[cfg(feature = "queries")]
-            self.queries.responder.on_pause(env.now, gap);
+            self.queries.responder.on_pause(env, gap);
         }
     }
 }

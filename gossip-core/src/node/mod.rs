@@ -35,7 +35,7 @@
 //! | `padding` | equal lengths for segmentation offload (feature `std`) |
 //! | `keys`, `addressees` | keys and replay protection (feature `encryption`) |
 //! | `rejections`, `rejection_log` | the senders of rejected datagrams (feature `std`) |
-//! | `hosting` | the host's interface: subscriptions, watches and claimed messages (feature `std`) |
+//! | `hosting`, `hosted_queries` | the host's interface: subscriptions, watches, claimed messages and requests (feature `std`) |
 //! | `storing`, `stored` | state that survives a restart (feature `store`) |
 //!
 //! # Invariants
@@ -106,6 +106,8 @@ mod exchange;
 #[cfg(feature = "map")]
 mod flows;
 #[cfg(feature = "std")]
+mod hosted_queries;
+#[cfg(feature = "std")]
 mod hosting;
 #[cfg(feature = "encryption")]
 mod keys;
@@ -156,4 +158,7 @@ pub use snapshot::MemberSnapshot;
 pub use state_watcher::{StateChange, StateUpdate, StateWatcher};
 pub use view::{Member, Status, Vote};
 #[cfg(feature = "std")]
-pub(crate) use {events::Events, hosting::MAX_CHANGED_KEYS, members_revision::MembersRevision};
+pub(crate) use {
+    events::Events, hosted_queries::NoAnswer, hosting::MAX_CHANGED_KEYS,
+    members_revision::MembersRevision,
+};

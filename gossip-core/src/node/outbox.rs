@@ -4,7 +4,10 @@
 //! full, the oldest repair message is dropped, since periodic rounds make up for it. If there is
 //! none, the oldest message is dropped (rule E14).
 //!
-//! Invariant: the queue never exceeds its capacity.
+//! Queries have a queue of their own, which takes turns with the other. A flood of requests thus
+//! neither displaces nor holds up heartbeats and the map.
+//!
+//! Invariant: neither queue exceeds its capacity.
 
 use alloc::collections::VecDeque;
 
@@ -19,6 +22,11 @@ use crate::context::{Env, MapOutgoing, add};
 use crate::context::{Outgoing, Receiver};
 #[cfg(feature = "map")]
 use core::net::SocketAddr;
+
+/// The capacity for queries, as a multiple of that for other messages. By default, it holds the
+/// answers to all open requests.
+#[cfg(feature = "queries")]
+const QUERY_CAPACITY_FACTOR: usize = 4;
 
 /// An encoded body that is ready to be framed.
 pub(super) struct Body {
@@ -50,6 +58,11 @@ fn end_of_push(message: &Outgoing) -> Option<((NodeId, Origin), u64)> {
 #[derive(Debug)]
 pub(crate) struct Outbox {
     queue: VecDeque<Outgoing>,
+    #[cfg(feature = "queries")]
+    queries: VecDeque<crate::context::QueryOutgoing>,
+    /// Whether the latest message was taken from `queue`.
+    #[cfg(feature = "queries")]
+    is_turn_of_queries: bool,
     capacity: usize,
     dropped: u64,
     /// Whether pushes were queued since the last poll.
@@ -64,6 +77,10 @@ impl Outbox {
         debug_assert!(capacity > 0);
         Self {
             queue: VecDeque::new(),
+            #[cfg(feature = "queries")]
+            queries: VecDeque::new(),
+            #[cfg(feature = "queries")]
+            is_turn_of_queries: false,
             capacity,
             dropped: 0,
             #[cfg(feature = "map")]
@@ -80,6 +97,14 @@ impl Outbox {
 
     /// Queues a message.
     pub(crate) fn push(&mut self, message: Outgoing) {
+        #[cfg(feature = "queries")]
+        if let Outgoing::Query(message) = message {
+            if self.queries.len() >= self.capacity.saturating_mul(QUERY_CAPACITY_FACTOR) {
+                self.dropped = self.dropped.saturating_add(1);
+                self.queries.pop_front();
+            }
+            return self.queries.push_back(message);
+        }
         if self.queue.len() >= self.capacity {
             self.dropped = self.dropped.saturating_add(1);
             let repair = self.queue.iter().position(Outgoing::is_repair);
@@ -169,10 +194,22 @@ impl Outbox {
     /// Releases spare capacity, except for `messages` messages.
     pub(crate) fn trim(&mut self, messages: usize) {
         self.queue.shrink_to(messages);
+        #[cfg(feature = "queries")]
+        self.queries.shrink_to_fit();
     }
 
     /// Takes the next message.
     pub(crate) fn pop(&mut self) -> Option<Outgoing> {
+        #[cfg(feature = "queries")]
+        {
+            if (self.is_turn_of_queries || self.queue.is_empty())
+                && let Some(message) = self.queries.pop_front()
+            {
+                self.is_turn_of_queries = false;
+                return Some(Outgoing::Query(message));
+            }
+            self.is_turn_of_queries = !self.queue.is_empty();
+        }
         self.queue.pop_front()
     }
 }
@@ -183,6 +220,32 @@ mod tests {
     use crate::context::Answer;
     use crate::wire::message::ModeTag;
     use std::vec::Vec;
+
+    #[cfg(feature = "queries")]
+    #[test]
+    fn queries_neither_displace_nor_hold_up_other_messages() {
+        use crate::base::{identity::NodeId, query_id::Ticket};
+
+        let to = NodeId::from_u64(1);
+        let mut outbox = Outbox::new(2);
+        for attempt in 0..100 {
+            let ticket = Ticket([0; 6]);
+            let request = crate::context::QueryOutgoing::Ask {
+                to,
+                ticket,
+                attempt,
+            };
+            outbox.push(Outgoing::Query(request));
+            if attempt == 50 || attempt == 99 {
+                outbox.push(Outgoing::Ping { to, token: 0 });
+            }
+        }
+        let order = core::iter::from_fn(|| outbox.pop()).map(|message| match message {
+            Outgoing::Query(_) => 'q',
+            _ => 'p',
+        });
+        assert_eq!(order.collect::<std::string::String>(), "pqpqqqqqqq");
+    }
 
     #[test]
     fn a_full_queue_drops_the_oldest_answer_first() {

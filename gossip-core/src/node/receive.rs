@@ -54,7 +54,7 @@ impl Node {
         let read = Datagram::read(opened.body, |short| match short {
             Short::Hint(hint) => heartbeat_sender(table, hint, from),
             #[cfg(feature = "queries")]
-            Short::Ticket(ticket) => self.queries.requester.recognise(table, ticket),
+            Short::Ticket(ticket) => self.queries.requester.recognise(ticket),
         });
         let dropped = &mut self.effects.metrics.dropped;
         let datagram = match read {
@@ -227,7 +227,10 @@ impl Node {
             Message::FlowAck(ack) => self.on_flow_ack(&datagram, ack),
             // Decoding replaces these with the message that follows them.
             Message::Padding | Message::Flow(_) => {}
-            Message::Ask { .. } | Message::Answer { .. } | Message::QueryRefusal { .. } => {
+            Message::Ask { .. }
+            | Message::Answer { .. }
+            | Message::QueryRefusal { .. }
+            | Message::QueryFailure { .. } => {
                 // Without the feature, these kinds are dropped as unknown when decoding.
                 #[cfg(feature = "queries")]
                 self.on_query_message(source, &datagram);
@@ -297,6 +300,7 @@ impl Node {
             Message::Ask { .. }
             | Message::Answer { .. }
             | Message::QueryRefusal { .. }
+            | Message::QueryFailure { .. }
             | Message::Direct(_)
             | Message::Broadcasts(_) => {
                 count(&mut effects.metrics.dropped.own);
@@ -364,6 +368,8 @@ pub(super) const fn sign_of(datagram: &Datagram<'_>) -> Sign {
             Sign::Unsolicited
         }
         // An application may take a minute to respond, so this is no recent proof.
-        Message::Answer { .. } | Message::QueryRefusal { .. } => Sign::Unsolicited,
+        Message::Answer { .. } | Message::QueryRefusal { .. } | Message::QueryFailure { .. } => {
+            Sign::Unsolicited
+        }
     }
 }

@@ -25,7 +25,7 @@ impl Node {
     pub(super) fn settle(&mut self) {
         #[cfg(feature = "queries")]
         if !self.local.accepts_commands() {
-            self.queries.requester.end(&self.env, &mut self.effects);
+            self.queries.requester.end(&mut self.effects);
         }
         #[cfg(feature = "messages")]
         if self.local.has_left() || self.hand_over().is_some() {
@@ -64,7 +64,7 @@ impl Node {
                 #[cfg(feature = "queries")]
                 self.queries
                     .requester
-                    .review(&self.env, &self.members, &mut self.effects, None);
+                    .review(&self.members, &mut self.effects, None);
                 #[cfg(feature = "messages")]
                 self.direct.sender.review(&self.members, &mut self.effects);
             }

@@ -18,6 +18,7 @@ pub(crate) mod flow;
 pub(crate) mod local;
 pub(crate) mod member_events;
 pub(crate) mod path_mtu;
+#[cfg(feature = "queries")]
 pub(crate) mod query;
 pub(crate) mod removal;
 pub(crate) mod removed_addresses;

@@ -101,6 +101,7 @@ fn body_of(body: &[u8]) -> Vec<Part> {
         | Message::Ping { .. }
         | Message::Pong { .. }
         | Message::QueryRefusal { .. }
+        | Message::QueryFailure { .. }
         | Message::Direct(_)
         | Message::Padding
         | Message::Flow(_)

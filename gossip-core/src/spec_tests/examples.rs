@@ -32,8 +32,8 @@ use crate::wire::direct::{DirectHead, SessionId};
 use crate::wire::flow::{FlowAck, FlowHead};
 use crate::wire::frame::{self, ClusterTag, FRAME_HEADER_BYTES, FRAME_TRAILER_BYTES};
 use crate::wire::message::{
-    Delta, ExchangeHead, Extent, Hint, Item, MapSummary, Message, ModeTag, PushHead, Resume, Split,
-    Summary,
+    Delta, ExchangeHead, Extent, FailureCause, Hint, Item, MapSummary, Message, ModeTag, PushHead,
+    Resume, Split, Summary,
 };
 use crate::{Config, SettingsDigest};
 
@@ -227,6 +227,7 @@ pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
         content: b"\x06deployv5",
     };
     let ticket = Ticket([0, 0, 0xd1, 0x5e, 0xa5, 0xed]);
+    let failure = |cause| from_a(Message::QueryFailure { ticket, cause }, &[]);
     let (log, rare) = (log_of_a(), rare_entries());
     let [first, second] = writes();
     let runs = [with_length(&first), with_length(&second)].concat();
@@ -372,6 +373,11 @@ pub(super) fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
         (
             "query-refusal",
             from_a(Message::QueryRefusal { ticket }, &[]),
+        ),
+        ("query-forgotten", failure(FailureCause::Forgotten)),
+        (
+            "query-answer-too-large",
+            failure(FailureCause::AnswerTooLarge),
         ),
         (
             "direct-open",

@@ -207,7 +207,9 @@ impl<'a> Datagram<'a> {
             Message::Ask { .. } | Message::Direct(DirectHead::Data { .. }) => {
                 read_query(rest).map(|_| nothing)
             }
-            Message::QueryRefusal { .. } | Message::Direct(_) => rest.is_empty().then_some(nothing),
+            Message::QueryRefusal { .. } | Message::QueryFailure { .. } | Message::Direct(_) => {
+                rest.is_empty().then_some(nothing)
+            }
             Message::Broadcasts(head) => {
                 let is_built = cfg!(feature = "broadcast-channel");
                 (is_built && Parts::new(rest).are_valid(head)).then_some(nothing)

@@ -201,6 +201,7 @@ impl<'a> Dissection<'a> {
             | Message::Ping { .. }
             | Message::Pong { .. }
             | Message::QueryRefusal { .. }
+            | Message::QueryFailure { .. }
             | Message::Padding
             | Message::Flow(_)
             | Message::NameClaim { .. } => {}

@@ -85,7 +85,7 @@ pub(crate) enum Message {
     /// An answer to a query. The payload follows. An empty answer has a short form, which is only
     /// its [`Ticket`].
     Answer { ticket: Ticket },
-    /// The refusal of a query by an overloaded responder.
+    /// The refusal of a query, which the responder has not served and will not serve.
     QueryRefusal { ticket: Ticket },
     /// A step of the direct message protocol.
     Direct(DirectHead),
@@ -98,6 +98,17 @@ pub(crate) enum Message {
     FlowAck(FlowAck),
     /// One byte of [padding](super::padding). A decoded datagram has the message that follows it.
     Padding,
+    /// The end of a query that the responder may have served, but has no answer for.
+    QueryFailure { ticket: Ticket, cause: FailureCause },
+}
+
+/// The reason for a [`Message::QueryFailure`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum FailureCause {
+    /// The responder has discarded its answer, or its record of the request.
+    Forgotten,
+    /// The application's answer exceeds the size limit.
+    AnswerTooLarge,
 }
 
 /// Whether this build has the shared map. Without it, map items are skipped unparsed.
@@ -111,7 +122,7 @@ pub(super) const fn is_known(kind: u8) -> bool {
     match kind {
         1..=5 | 10 => true,
         6..=9 | 16..=18 => HAS_MAP,
-        11..=13 => cfg!(feature = "queries"),
+        11..=13 | 19 => cfg!(feature = "queries"),
         14 => cfg!(feature = "messages"),
         15 => cfg!(feature = "broadcast-channel"),
         _ => false,
@@ -433,7 +444,10 @@ mod tests {
         match message {
             Message::MapPull | Message::MapChunk | Message::MapWant | Message::MapRuns => HAS_MAP,
             Message::Flow(_) | Message::FlowAck(_) | Message::Padding => HAS_MAP,
-            Message::Ask { .. } | Message::Answer { .. } | Message::QueryRefusal { .. } => {
+            Message::Ask { .. }
+            | Message::Answer { .. }
+            | Message::QueryRefusal { .. }
+            | Message::QueryFailure { .. } => {
                 cfg!(feature = "queries")
             }
             Message::Direct(_) => cfg!(feature = "messages"),

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use gossip_mio::Handle;
-use gossip_mio::gossip_core::CommandError;
-use gossip_mio::gossip_core::{Command, Event, Value};
+use gossip_mio::gossip_core::{Command, Event, Node, Value};
 use serde_json::json;
 
 use crate::base::answer::{AnswerError, ErrorKind};
@@ -40,17 +39,13 @@ fn start_handler(handle: &Handle, handlers: &Arc<Handlers>, event: &Event) -> bo
     let fields = timed(json!(Line::of(event, &names)));
     let (handle, token) = (handle.clone(), *token);
     handlers.answer(&fields, payload.as_bytes(), move |outcome| {
-        let send = |bytes: Vec<u8>| {
-            // Both an answer and an error are far below the size limit of a `Value`.
-            let payload = Value::new(bytes).ok()?;
-            // If the answer is too late, the requester lists this node as missing.
-            handle.command(Command::Answer { token, payload }).err()
-        };
-        let refusal = send(outcome.unwrap_or_else(|error| error.encode()));
-        if let Some(CommandError::EntryTooLarge { .. }) = refusal {
+        let mut bytes = outcome.unwrap_or_else(|error| error.encode());
+        if bytes.len() > handle.read(Node::max_answer) {
             let problem = "wrote an answer that exceeds max_datagram";
             print_diagnostic("warning", &format!("a query handler {problem}"));
-            send(AnswerError::new(ErrorKind::TooLarge, problem).encode());
+            bytes = AnswerError::new(ErrorKind::TooLarge, problem).encode();
         }
+        // If the answer is too late, the requester lists this node as missing.
+        let _ = handle.answer(token, bytes);
     })
 }

@@ -504,11 +504,12 @@ impl Peers {
 
     /// Replies with as much of `body` as `max_datagram` allows.
     fn reply_fitting(&self, token: AnswerToken, body: Value) {
-        let payload = encoded(&body);
-        let sent = self.handle.command(Command::Answer { token, payload });
-        if let Err(CommandError::EntryTooLarge { limit, .. }) = sent {
-            self.reply(token, encoded(&shorten(body, limit)));
+        let limit = self.handle.read(Node::max_answer);
+        let mut payload = encoded(&body);
+        if payload.as_bytes().len() > limit {
+            payload = encoded(&shorten(body, limit));
         }
+        self.reply(token, payload);
     }
 
     /// The answer to `Question::Health`, which reveals diverged member tables and clock skew.

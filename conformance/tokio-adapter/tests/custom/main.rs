@@ -9,5 +9,7 @@ mod lost_name;
 mod paused;
 mod peer_ids;
 mod runtimes;
+#[cfg(target_os = "linux")]
+mod stalled;
 mod stress;
 mod under_turmoil;

@@ -1,9 +1,10 @@
 //! Receiving, in batches where the platform has them.
 
-use std::io::{self, IoSliceMut};
+use std::io::{self, ErrorKind, IoSliceMut};
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::{Instant, SystemTime};
 
 use gossip_core::adapter::transport::Datagrams;
 use quinn_udp::{RecvMeta, UdpSocketState};
@@ -29,6 +30,8 @@ pub(super) struct Receiver {
     pub(super) arrivals: Option<Arrivals>,
     /// Zeroed by the allocator, so a page costs memory only once a datagram has been written to it.
     buffer: Vec<u8>,
+    /// When a call last left the socket empty.
+    emptied_at: Instant,
 }
 
 impl Receiver {
@@ -36,12 +39,16 @@ impl Receiver {
         let batching = offload.filter(|_| cfg!(target_os = "linux"));
         // The portable path cannot split coalesced datagrams, and a supplied socket may use GRO.
         let has_offload = set_gro(socket, batching.is_some()) && batching.is_some();
+        if batching.is_some() {
+            request_timestamps(socket);
+        }
         let slots = if batching.is_some() { MIN_SLOTS } else { 1 };
         Self {
             batching,
             has_offload,
             arrivals: None,
             buffer: vec![0; slots * SLOT_BYTES],
+            emptied_at: Instant::now(),
         }
     }
 
@@ -63,12 +70,24 @@ impl Receiver {
         };
         let slots = self.buffer.len() / SLOT_BYTES;
         let arrivals = self.arrivals.as_ref();
+        let emptied_at = &mut self.emptied_at;
+        let mut is_drained = false;
         let receive = &mut |socket: SockRef<'_>| {
-            receive_batch(state, &socket, &mut self.buffer, datagrams, arrivals)
+            if is_drained {
+                // More has arrived since. The next call takes it.
+                return Ok(0);
+            }
+            let buffer = &mut self.buffer;
+            let used = receive_batch(state, &socket, buffer, datagrams, arrivals, emptied_at)?;
+            if used == slots {
+                return Ok(used);
+            }
+            // This makes the reactor wait, and saves the call that would find the socket empty.
+            is_drained = true;
+            Err(ErrorKind::WouldBlock.into())
         };
-        if ready!(socket.poll_io(cx, Direction::Read, receive))? < slots {
-            socket.mark_drained();
-        } else if slots < MAX_SLOTS {
+        let result = socket.poll_io(cx, Direction::Read, receive);
+        if !is_drained && ready!(result)? == slots && slots < MAX_SLOTS {
             self.buffer = vec![0; 2 * slots * SLOT_BYTES];
         }
         Poll::Ready(Ok(()))
@@ -82,6 +101,7 @@ fn receive_batch(
     buffer: &mut [u8],
     datagrams: &mut Datagrams,
     arrivals: Option<&Arrivals>,
+    emptied_at: &mut Instant,
 ) -> io::Result<usize> {
     let mut chunks = buffer.chunks_mut(SLOT_BYTES);
     let count = chunks.len();
@@ -89,6 +109,13 @@ fn receive_batch(
     let slots = slots.get_mut(..count).unwrap_or_default();
     let mut metadata = [RecvMeta::default(); MAX_SLOTS];
     let used = state.recv(socket.into(), slots, &mut metadata)?;
+    let now = Instant::now();
+    let wall = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    // The kernel's timestamps follow the wall clock, which may have been set since.
+    let max_queue_time = now.saturating_duration_since(*emptied_at);
+    if used < count {
+        *emptied_at = now;
+    }
     for (slot, meta) in slots.iter().zip(&metadata).take(used) {
         let bytes = slot.get(..meta.len).unwrap_or_default();
         if let (Some(arrivals), Some(to)) = (arrivals, meta.dst_ip) {
@@ -97,8 +124,11 @@ fn receive_batch(
         if bytes.is_empty() {
             datagrams.push(meta.addr, bytes);
         }
+        let queue_time = meta
+            .timestamp
+            .map(|arrived| wall.saturating_sub(arrived).min(max_queue_time));
         for payload in bytes.chunks(meta.stride.max(1)) {
-            datagrams.push(meta.addr, payload);
+            datagrams.push_received(meta.addr, payload, queue_time);
         }
     }
     Ok(used)
@@ -115,6 +145,16 @@ fn set_gro(socket: &UdpSocket, is_on: bool) -> bool {
 fn set_gro(_: &UdpSocket, _: bool) -> bool {
     false
 }
+
+/// Asks for the arrival time of each datagram. After a refusal, the node estimates it.
+#[cfg(target_os = "linux")]
+fn request_timestamps(socket: &UdpSocket) {
+    use nix::sys::socket::{setsockopt, sockopt::ReceiveTimestampns};
+    let _ = setsockopt(socket, ReceiveTimestampns, &true);
+}
+
+#[cfg(not(target_os = "linux"))]
+fn request_timestamps(_: &UdpSocket) {}
 
 /// Asks for the destination address of each datagram. After a refusal, it stays unknown.
 #[cfg(target_os = "linux")]

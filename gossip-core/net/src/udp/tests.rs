@@ -55,7 +55,6 @@ impl DatagramSocket for Polled {
     ) -> Poll<io::Result<(usize, SocketAddr)>> {
         to_poll(self.0.recv_from(buffer))
     }
-    fn mark_drained(&mut self) {}
     fn socket(&self) -> SockRef<'_> {
         (&self.0).into()
     }

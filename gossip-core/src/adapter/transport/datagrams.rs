@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::ops::Range;
+use core::time::Duration;
 
 const FULL_BATCH_DATAGRAMS: usize = 256;
 const FULL_BATCH_BYTES: usize = 256 << 10;
@@ -13,9 +14,16 @@ const FULL_BATCH_BYTES: usize = 256 << 10;
 #[derive(Clone, Debug, Default)]
 pub struct Datagrams {
     bytes: Vec<u8>,
-    entries: Vec<(SocketAddr, Range<usize>)>,
+    entries: Vec<Entry>,
     /// The number of entries at the front that have been removed.
     removed: usize,
+}
+
+#[derive(Clone, Debug)]
+struct Entry {
+    address: SocketAddr,
+    bytes: Range<usize>,
+    queue_time: Option<Duration>,
 }
 
 impl Datagrams {
@@ -45,9 +53,37 @@ impl Datagrams {
 
     /// Appends a copy of a datagram.
     pub fn push(&mut self, address: SocketAddr, payload: &[u8]) {
+        self.push_received(address, payload, None);
+    }
+
+    /// Appends a copy of a received datagram, with the time that it has waited in the socket, if
+    /// that is known. The deadline of a request allows for it. Without it, the node estimates the
+    /// time from the lateness of its event loop.
+    pub fn push_received(
+        &mut self,
+        from: SocketAddr,
+        payload: &[u8],
+        queue_time: Option<Duration>,
+    ) {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(payload);
-        self.entries.push((address, start..self.bytes.len()));
+        self.entries.push(Entry {
+            address: from,
+            bytes: start..self.bytes.len(),
+            queue_time,
+        });
+    }
+
+    /// The time that each datagram has waited, in order.
+    pub(crate) fn queue_times(&self) -> impl Iterator<Item = Option<Duration>> {
+        self.entries().iter().map(|entry| entry.queue_time)
+    }
+
+    /// Records that the datagrams have waited longer, in this batch.
+    pub(crate) fn add_queue_time(&mut self, time: Duration) {
+        for known in self.entries.iter_mut().flat_map(|it| &mut it.queue_time) {
+            *known = known.saturating_add(time);
+        }
     }
 
     /// The address and the payload of one datagram.
@@ -66,7 +102,7 @@ impl Datagrams {
     pub fn payloads(&self, range: Range<usize>) -> Option<&[u8]> {
         let entries = self.entries().get(range)?;
         let (first, last) = (entries.first()?, entries.last()?);
-        self.bytes.get(first.1.start..last.1.end)
+        self.bytes.get(first.bytes.start..last.bytes.end)
     }
 
     /// Removes the first `count` datagrams, or all if there are fewer.
@@ -86,11 +122,11 @@ impl Datagrams {
 
     /// Makes the datagrams of each address adjacent, and keeps their order.
     pub(crate) fn group_by_address(&mut self, scratch: &mut Self) {
-        if self.len() <= 2 || self.entries().is_sorted_by_key(|entry| entry.0) {
+        if self.len() <= 2 || self.entries().is_sorted_by_key(|entry| entry.address) {
             return;
         }
         if let Some(entries) = self.entries.get_mut(self.removed..) {
-            entries.sort_by_key(|entry| entry.0);
+            entries.sort_by_key(|entry| entry.address);
         }
         scratch.clear();
         for (address, payload) in self.iter() {
@@ -99,12 +135,13 @@ impl Datagrams {
         core::mem::swap(self, scratch);
     }
 
-    fn entries(&self) -> &[(SocketAddr, Range<usize>)] {
+    fn entries(&self) -> &[Entry] {
         self.entries.get(self.removed..).unwrap_or_default()
     }
 
-    fn resolve(&self, (address, range): &(SocketAddr, Range<usize>)) -> (SocketAddr, &[u8]) {
-        (*address, self.bytes.get(range.clone()).unwrap_or_default())
+    fn resolve(&self, entry: &Entry) -> (SocketAddr, &[u8]) {
+        let payload = self.bytes.get(entry.bytes.clone());
+        (entry.address, payload.unwrap_or_default())
     }
 }
 

@@ -88,7 +88,7 @@ fn describe(event: &Event, f: &mut Escaping<'_, '_>) -> fmt::Result {
         }
         #[cfg(feature = "queries")]
         Event::QueryRefused { query, from } => {
-            write!(f, "member {from} is overloaded and refused query {query}")
+            write!(f, "member {from} refused query {query}")
         }
         #[cfg(feature = "messages")]
         Event::Message {

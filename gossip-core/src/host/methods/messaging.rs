@@ -13,15 +13,21 @@ macro_rules! messaging_methods {
         /// Sends a request to one member and returns its answer. The member serves it with
         /// [`Handle::queries`] and [`Handle::answer`], even if it is this node.
         ///
-        /// The request is retransmitted until `timeout`, which is at most one minute, and is served
-        /// at most once. It has the limits of [`Handle::query`]. Abandoning the wait cancels it.
+        /// The request is retransmitted until `timeout`, which is at most one minute. Abandoning the
+        /// wait stops that, but the member may still serve it.
+        ///
+        /// **It is served at most once,** with two exceptions. The network may deliver a copy more
+        /// than ten intervals after the timeout. Or, in a cluster without a key, the member may
+        /// restart and rejoin before this node has learned of the restart.
         ///
         /// Each member has its own [limit](gossip_core::MAX_QUERIES) of open requests, so one that
-        /// does not answer blocks no request to another. A request can fail without waiting. The
-        /// async form then yields once, but a retry should still sleep first.
+        /// does not answer blocks no request to another. A further request waits for a slot until
+        /// its timeout. A request can fail without waiting. The async form then yields once, but a
+        /// retry should still sleep first.
         ///
         /// # Errors
-        /// [`RequestError`](crate::RequestError) says why there is no answer.
+        /// [`RequestError`](crate::RequestError) says why there is no answer, and
+        /// [whether a retry is safe](crate::RequestError::is_retry_safe).
         #[doc(alias = "call", alias = "rpc")]
         pub $($async)? fn request(
             &self,
@@ -73,7 +79,8 @@ macro_rules! messaging_methods {
         ///
         /// # Errors
         /// [`SendError`](crate::SendError) if the payload is too large, the query has timed out or
-        /// was already answered, or the node has stopped.
+        /// was already answered, or the node has stopped. An answer that is too large also fails the
+        /// request.
         pub fn answer(
             &self,
             token: $crate::AnswerToken,

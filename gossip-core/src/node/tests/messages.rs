@@ -416,7 +416,7 @@ fn consecutive_queries_are_answered_beyond_the_number_remembered_in_full() {
 }
 
 #[test]
-fn an_overloaded_responder_refuses_a_query_if_the_requester_understands_that() {
+fn an_overloaded_responder_refuses_a_query() {
     let mut nodes = pair();
     let responder = nodes[1].id();
     let sender = nodes[0].env.sender();
@@ -444,12 +444,7 @@ fn an_overloaded_responder_refuses_a_query_if_the_requester_understands_that() {
         },
     ];
     assert_eq!(play(&mut nodes, FORMED, FORMED + 2)[0], expected);
-
-    nodes[0].withdraw_capabilities();
-    play(&mut nodes, FORMED + 2, FORMED + 20);
-    nodes[1].handle_datagram(at(FORMED + 20), address(1), &request(1024));
-    assert!(sent(&mut nodes[1], at(FORMED + 20)).is_empty());
-    assert_eq!(nodes[1].metrics().questions_refused, 2);
+    assert_eq!(nodes[1].metrics().questions_refused, 1);
 }
 
 /// Starts 100 queries, which the second node answers with 1,000 bytes each before it transmits.
@@ -485,11 +480,11 @@ fn every_accepted_answer_is_sent() {
 }
 
 #[test]
-fn a_retransmitted_query_is_refused_if_its_answer_is_gone() {
+fn every_lost_answer_is_sent_again() {
     let mut nodes = pair();
     answer_a_burst(&mut nodes);
     let lost = sent(&mut nodes[1], at(FORMED + 10));
-    assert!(lost.len() >= 65);
+    assert!(lost.len() >= 100);
     let emitted = play(&mut nodes, FORMED + 10, FORMED + 2000);
-    assert_eq!(responses(&emitted[0]), (65, 35));
+    assert_eq!(responses(&emitted[0]), (100, 0));
 }

@@ -9,7 +9,7 @@ use super::responder::QueryRequest;
 use crate::base::bounded::Bounded;
 use crate::base::key_value::{Key, Value};
 use crate::base::origin::Origin;
-use crate::base::query_id::{MAX_QUERY_TIMEOUT, Ticket};
+use crate::base::query_id::Ticket;
 use crate::base::time::Instant;
 use crate::protocol::trust::Source;
 
@@ -26,6 +26,7 @@ pub(crate) struct DeferredRequest {
     source: Source,
     ticket: Ticket,
     until: Instant,
+    waited: Duration,
     name: Key,
     payload: Value,
 }
@@ -43,11 +44,12 @@ impl Deferred {
             return;
         };
         self.remove(source.sender, incoming.ticket);
-        let until = now + Duration::from_millis(incoming.left.into()).min(MAX_QUERY_TIMEOUT);
+        let until = now + incoming.timeout();
         self.0.push(DeferredRequest {
             source,
             ticket: incoming.ticket,
             until: latest.map_or(until, |latest| latest.min(until)),
+            waited: incoming.waited,
             name: incoming.name,
             payload,
         });
@@ -81,6 +83,7 @@ impl DeferredRequest {
         QueryRequest {
             ticket: self.ticket,
             left: u16::try_from(left).unwrap_or(u16::MAX),
+            waited: self.waited,
             name: self.name.clone(),
             payload: self.payload.as_bytes(),
         }
@@ -106,6 +109,7 @@ mod tests {
         QueryRequest {
             ticket: Ticket([ticket; 6]),
             left: 1000,
+            waited: Duration::ZERO,
             name: Key::new("who").unwrap(),
             payload: b"",
         }

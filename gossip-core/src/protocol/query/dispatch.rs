@@ -2,15 +2,19 @@
 
 use super::Queries;
 use super::diagnostic::Diagnostic;
-use super::responder::{QueryRequest, Reply};
-use crate::base::capability::Capability;
+use super::finished::Outcome;
+use super::requester::NoAnswer;
+use super::responder::{Circumstances, Handled, QueryRequest, Reply};
+use crate::base::capability::has_exact_queries;
+use crate::base::identity::NodeId;
 use crate::base::logging::log_limited;
 use crate::base::origin::Origin;
-use crate::base::query_id::{AnswerToken, Ticket};
-use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing, count};
+use crate::base::query_id::AnswerToken;
+use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing, QueryResponse, count};
+use crate::model::member_log::attribute::CAPABILITIES;
 use crate::protocol::trust::Source;
 use crate::wire::datagram::{Datagram, read_query};
-use crate::wire::message::Message;
+use crate::wire::message::{FailureCause, Message};
 
 /// Whether a request from a source may be delivered to the application.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,7 +22,8 @@ pub(crate) enum Access {
     Granted,
     /// The source address is not known to belong to the member.
     Unauthorised,
-    /// This node is leaving. It refuses the request, so that the requester can turn elsewhere.
+    /// This node is leaving. It repeats its answers, and refuses new requests, so that the
+    /// requester can turn elsewhere.
     Closed,
     /// This node is not up yet. It ignores the request, which is retransmitted.
     Unavailable,
@@ -48,7 +53,8 @@ impl Queries {
         datagram: &Datagram<'_>,
     ) -> FollowUp {
         let body = datagram.items.bytes();
-        match datagram.message {
+        let sender = source.sender;
+        let (ticket, reason) = match datagram.message {
             Message::Ask { ticket, left } => {
                 let Some((name, payload)) = read_query(body) else {
                     return FollowUp::None;
@@ -56,129 +62,132 @@ impl Queries {
                 let request = QueryRequest {
                     ticket,
                     left,
+                    waited: self.queue_time,
                     name,
                     payload,
                 };
-                match access {
-                    Access::Granted => self.accept(env, members, effects, source, request),
-                    Access::Unauthorised => {
-                        self.defer(env, members, source, request);
-                        FollowUp::Validate
-                    }
-                    Access::Closed => {
-                        refuse(members, effects, source, ticket);
-                        FollowUp::None
-                    }
-                    Access::Unavailable => FollowUp::None,
-                }
+                return self.on_request(env, members, effects, source, access, request);
             }
             Message::Answer { ticket } => {
                 self.requester
-                    .on_answer(env, effects, source.sender.id, ticket, body);
-                FollowUp::None
+                    .on_answer(env, effects, sender.id, ticket, body);
+                return FollowUp::None;
             }
-            Message::QueryRefusal { ticket } => {
-                self.requester
-                    .on_refusal(env, effects, source.sender.id, ticket);
-                FollowUp::None
-            }
-            _ => FollowUp::None,
-        }
+            Message::QueryRefusal { ticket } => (ticket, NoAnswer::Refused),
+            Message::QueryFailure { ticket, cause } => match cause {
+                FailureCause::Forgotten => (ticket, NoAnswer::AnswerLost),
+                FailureCause::AnswerTooLarge => (ticket, NoAnswer::AnswerTooLarge),
+            },
+            _ => return FollowUp::None,
+        };
+        let is_exact = is_exact(members, sender.id);
+        self.requester
+            .on_no_answer(effects, sender, ticket, reason, is_exact);
+        FollowUp::None
     }
 
-    /// Keeps a member's request until it has validated its source address (rule Q5).
-    fn defer(&mut self, env: &Env, members: &Members, source: Source, request: QueryRequest<'_>) {
-        let Origin { id, generation } = source.sender;
-        if members.table.is_live_under(id, generation) {
-            // A duplicate must not outlast the record of its original (rule Q4).
-            let latest = self.responder.deadline(source.sender, request.ticket);
-            self.deferred.push(env.now, source, request, latest);
-        }
-    }
-
-    /// Handles a request from an authorised source.
-    pub(crate) fn accept(
+    /// Handles a request that has just arrived, or whose source has just been validated.
+    pub(crate) fn on_request(
         &mut self,
         env: &Env,
         members: &Members,
         effects: &mut Effects,
         source: Source,
+        access: Access,
         request: QueryRequest<'_>,
     ) -> FollowUp {
-        let Source { address, sender } = source;
-        self.deferred.remove(sender, request.ticket);
-        let ticket = request.ticket;
-        if !self.responder.admit(env, sender, &request)
-            || self.responder.has_lost_answer(env.now, sender, ticket)
-        {
-            log_limited!(warn, effects.logger, env.now, "message",
-                "refused a query because too many are open or its topic has no consumer",
-                peer = %sender.id, topic = %request.name);
-            count(&mut effects.metrics.questions_refused);
-            refuse(members, effects, source, ticket);
-            return FollowUp::None;
+        let Origin { id, generation } = source.sender;
+        let token = AnswerToken {
+            asker: id,
+            ticket: request.ticket,
+        };
+        match access {
+            Access::Granted | Access::Closed => self.deferred.remove(source.sender, token.ticket),
+            Access::Unavailable => return FollowUp::None,
+            Access::Unauthorised => {
+                // The request waits until its source is validated (rule Q5), but a duplicate must
+                // not outlast the record of its original (rule Q4).
+                if members.table.is_live_under(id, generation) {
+                    let latest = self.responder.deadline(token);
+                    self.deferred.push(env.now, source, request, latest);
+                }
+                return FollowUp::Validate;
+            }
         }
+        let circumstances = Circumstances {
+            is_closed: access == Access::Closed,
+            keeps_generation: is_exact(members, id),
+        };
         let diagnostic = Diagnostic::of(env, &request.name);
-        let reply = self
-            .responder
-            .on_request(env, effects, address, sender, request);
-        let asker = sender.id;
-        match (reply, diagnostic) {
-            (Some(reply), _) => FollowUp::Reply(reply),
-            (None, Some(it)) => FollowUp::Diagnose(it, AnswerToken { asker, ticket }),
-            (None, None) => FollowUp::None,
+        let topic = request.name.clone();
+        let responder = &mut self.responder;
+        match responder.on_request(env, effects, source, circumstances, request) {
+            Handled::Opened => {
+                diagnostic.map_or(FollowUp::None, |it| FollowUp::Diagnose(it, token))
+            }
+            Handled::Repeated(reply) => FollowUp::Reply(reply),
+            Handled::Ignored => FollowUp::None,
+            Handled::Refused(reply) => {
+                if access == Access::Granted {
+                    log_limited!(warn, effects.logger, env.now, "message",
+                        "refused a query because too many are open or its topic has no consumer",
+                        peer = %id, topic = %topic);
+                    count(&mut effects.metrics.questions_refused);
+                }
+                reply.map_or(FollowUp::None, FollowUp::Reply)
+            }
         }
     }
 
     /// Sends the responses that waited for the validation of `source`. Returns whether there were
     /// any.
-    pub(crate) fn release_replies(&mut self, effects: &mut Effects, source: Source) -> bool {
-        let replies = self.responder.release(source.address, source.sender);
+    pub(crate) fn release_replies(
+        &mut self,
+        members: &Members,
+        effects: &mut Effects,
+        source: Source,
+    ) -> bool {
+        let replies = self.responder.release(source);
         for reply in &replies {
-            reply.send(effects);
+            reply.send(members, effects);
         }
         !replies.is_empty()
     }
 
-    /// Handles a new reading of the wall clock.
-    pub(crate) fn on_wall_clock(&mut self, env: &Env) {
-        self.requester.on_wall_clock(env);
-    }
-
-    /// Forgets the incoming requests that have expired.
+    /// Forgets the incoming requests that have expired, and frees unused memory.
     pub(crate) fn on_round(&mut self, env: &Env) {
-        self.responder.forget(env);
-        self.responder.forget_retired(env);
+        self.requester.release_if_idle();
+        self.responder.on_round(env);
         self.deferred.expire(env.now);
     }
 }
 
-/// Queues the refusal of a request.
-fn refuse(members: &Members, effects: &mut Effects, source: Source, ticket: Ticket) {
-    // An older requester would count the refusal as an unknown message.
-    let record = members.table.get(source.sender.id);
-    if record.is_some_and(|it| it.has_capability(Capability::QueryRefusals)) {
-        effects.send(Outgoing::Query(QueryOutgoing::Refusal {
-            to: source.address,
-            requester: source.sender,
-            ticket,
-        }));
-    }
+/// Whether a member has the exact outcomes of rule Q7a.
+fn is_exact(members: &Members, id: NodeId) -> bool {
+    let set = members
+        .table
+        .get(id)
+        .and_then(|it| it.log().get(CAPABILITIES));
+    set.is_some_and(has_exact_queries)
 }
 
 impl Reply {
     /// Queues the response.
-    pub(crate) fn send(self, effects: &mut Effects) {
-        let Self {
-            to,
-            requester,
-            ticket,
-            ..
-        } = self;
-        effects.send(Outgoing::Query(QueryOutgoing::Answer {
-            to,
-            requester,
-            ticket,
+    pub(crate) fn send(self, members: &Members, effects: &mut Effects) {
+        let response = match self.outcome {
+            Outcome::Answered { number, .. } => QueryResponse::Answer { number },
+            Outcome::Refused => QueryResponse::Refusal,
+            Outcome::Failed(cause) if is_exact(members, self.to.sender.id) => {
+                QueryResponse::Failure(cause)
+            }
+            // The requester would count an unknown message, and a refusal would be untrue.
+            Outcome::Failed(_) => return,
+        };
+        effects.send(Outgoing::Query(QueryOutgoing::Response {
+            to: self.to.address,
+            requester: self.to.sender,
+            ticket: self.ticket,
+            response,
         }));
     }
 }

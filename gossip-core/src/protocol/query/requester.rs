@@ -1,80 +1,71 @@
 //! Outgoing queries.
 //!
-//! Requests are sent in paced batches, so that neither they nor the answers overflow a socket
-//! buffer. An unanswered request is retransmitted after a timeout derived from the measured RTT
-//! (RFC 6298), with exponential backoff.
+//! # Invariants
+//!
+//! - A request travels only between the two generations that were current when it first left. A
+//!   restarted target would serve it a second time (rule Q4).
+//! - A target counts as having refused only if it cannot have served the request (rule Q7).
+//! - Starting, answering and ending a request take O(log n) for n open ones.
 
+#[cfg(feature = "std")]
+use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use core::mem::take;
 use core::time::Duration;
 
-use rand_core::Rng;
+use siphasher::sip::SipHasher13;
+use smallvec::SmallVec;
 
-use super::responder::REQUEST_LINGER_INTERVALS;
-use super::retired::EPOCH_FLAG;
+use super::finished::linger;
+use super::schedule::{Attempt, Lane, Schedule};
+use super::tally::Tally;
+use super::targets::{choose, has_stopped_serving, is_up};
+use super::tickets::{TicketTime, Tickets};
 use crate::api::command::CommandError;
 use crate::api::event::Event;
-use crate::base::backoff::Backoff;
-use crate::base::identity::NodeId;
+use crate::base::identity::{Generation, NodeId};
 use crate::base::key_value::{Key, Value};
 use crate::base::origin::Origin;
 use crate::base::query_id::{MAX_QUERIES, MAX_QUERY_TIMEOUT, QueryId, Targets, Ticket};
-use crate::base::rtt::RttEstimator;
-use crate::base::time::{Instant, UnixTime};
+use crate::base::time::{Instant, part};
 use crate::context::{Effects, Env, Members, Outgoing, QueryOutgoing, Timer};
-use crate::model::member_log::attribute::{Declared, STATUS, is_draining};
-use crate::model::membership::{MemberState, Record, Reported, Table};
-
-/// The maximum number of requests sent per [`QUERY_BATCH_PAUSE`]: 1,000 in 50 ms.
-const MAX_REQUESTS_PER_PAUSE: usize = 40;
-const QUERY_BATCH_PAUSE: Duration = Duration::from_millis(2);
+use crate::model::membership::{MemberState, Record, Table};
 
 /// From this number of open queries on, each budget shrinks to [`MIN_QUERY_BUDGET`]. That bounds
-/// the memory and the scans when many members fail at once.
+/// the memory when many members fail at once.
 const QUERY_PRESSURE_THRESHOLD: usize = 8 * MAX_QUERIES;
 const MIN_QUERY_BUDGET: usize = 32;
 
-/// The initial RTT estimate.
-const INITIAL_QUERY_RTT: Duration = Duration::from_millis(100);
-
-/// The lower bound on the timeout before the first retransmission.
-const MIN_QUERY_RTO: Duration = Duration::from_millis(50);
-/// The upper bound on the timeout before the first retransmission.
-const MAX_QUERY_RTO: Duration = Duration::from_secs(1);
-
-/// The timeout doubles with each retransmission.
-const QUERY_BACKOFF: Backoff = Backoff {
-    attempts_per_doubling: 1,
-    max_doublings: u32::MAX,
-};
+/// A smaller step of the wall clock is the rounding of its readings, not a sleep of the host.
+const MIN_SLEEP: Duration = Duration::from_millis(10);
 
 /// The open queries. See the [module](self).
 #[derive(Debug)]
 pub(crate) struct Requester {
-    open: Vec<Query>,
-    /// Includes the time that applications take to answer.
-    rtt: RttEstimator,
-    /// No request is sent before this time.
-    pauses_until: Instant,
-    /// The wall clock minus the monotonic clock at the first query, in seconds.
-    epoch_offset: Option<u64>,
+    open: Open,
+    tickets: Tickets,
+    schedule: Schedule,
+    /// The sum of the wall clock's forward steps. The monotonic clock misses a sleep of the host.
+    slept: Duration,
 }
 
-impl Default for Requester {
-    fn default() -> Self {
-        Self {
-            open: Vec::new(),
-            rtt: RttEstimator::new(INITIAL_QUERY_RTT),
-            pauses_until: Instant::default(),
-            epoch_offset: None,
-        }
-    }
+/// The state that exists only while queries are open.
+#[derive(Debug, Default)]
+struct Open {
+    /// By the number of each query's first request.
+    queries: BTreeMap<u64, Query>,
+    numbers: BTreeMap<QueryId, u64>,
+    deadlines: BTreeSet<(Instant, u64)>,
+    budgets: Tally<Budget>,
+    /// The results that [`Requester::poll_result`] has yet to return.
+    #[cfg(feature = "std")]
+    results: VecDeque<(QueryId, Result<Value, NoAnswer>)>,
 }
 
 /// The limit that a query counts against (rule Q7). Each member has its own, so one that does not
 /// answer blocks no request to another.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Budget {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Budget {
     Member(NodeId),
     /// For all queries that do not name exactly one member.
     Shared,
@@ -91,22 +82,49 @@ impl Budget {
     }
 }
 
+/// How a query reports what happens to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Report {
+    Events,
+    /// Through [`Requester::poll_result`]. Such a query has one target.
+    #[cfg(feature = "std")]
+    Result,
+}
+
+/// The reason why a target has not answered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NoAnswer {
+    /// It was not asked, because it was not up.
+    NotUp,
+    /// It has refused the request, and will never serve it.
+    Refused,
+    TimedOut,
+    /// It went down, left or restarted after it was asked.
+    MemberLost,
+    AnswerTooLarge,
+    /// The request or its answer was lost, and the target could not tell a repetition from a new one,
+    /// or has discarded the answer.
+    AnswerLost,
+    /// This node has finished draining.
+    Left,
+}
+
 /// An open query.
 #[derive(Debug)]
 struct Query {
     id: QueryId,
+    report: Report,
     budget: Budget,
-    /// The random part of this query's tickets, the per-target tokens that answers must echo.
-    secret: [u8; 4],
-    /// Takes the place of the high byte of the index in its tickets. Zero if there is none.
-    epoch: u8,
+    time: TicketTime,
+    /// This node's generation when the query began.
+    generation: Generation,
     name: Key,
     payload: Value,
     until: Instant,
-    /// The deadline by the wall clock, which keeps running while the host sleeps.
-    wall_until: UnixTime,
-    /// The members that are queried. A ticket begins with an index into this list.
-    targets: Vec<Target>,
+    /// [`Requester::slept`] when the query began.
+    slept: Duration,
+    /// The members that are queried, whose requests have consecutive numbers.
+    targets: SmallVec<[Target; 1]>,
     /// The number of targets whose answers are outstanding.
     awaited: usize,
 }
@@ -114,22 +132,29 @@ struct Query {
 #[derive(Debug)]
 struct Target {
     id: NodeId,
+    /// The generation that was asked. `None` until the request is first sent.
+    generation: Option<Generation>,
     state: TargetState,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum TargetState {
-    /// The request has been sent `times` times, most recently at `at`.
-    Awaited { times: u8, at: Instant },
-    /// It has answered.
+    Awaited(Attempt),
     Answered,
-    /// It is down, has left, is unknown, or has refused the request.
-    Gone,
+    Missing(NoAnswer),
+}
+
+/// The position of a request: the key of its query, and the index of its target.
+#[derive(Clone, Copy, Debug)]
+struct Position {
+    query: u64,
+    index: usize,
 }
 
 /// The parameters of [`Command::Query`](crate::Command::Query).
 pub(crate) struct NewQuery<'a> {
     pub(crate) id: QueryId,
+    pub(crate) report: Report,
     pub(crate) targets: &'a Targets,
     pub(crate) name: Key,
     pub(crate) payload: Value,
@@ -137,11 +162,20 @@ pub(crate) struct NewQuery<'a> {
 }
 
 impl Requester {
+    /// `key` encrypts the numbers in tickets, and must be unknown to peers.
+    pub(crate) fn new(key: SipHasher13) -> Self {
+        Self {
+            open: Open::default(),
+            tickets: Tickets::new(key),
+            schedule: Schedule::default(),
+            slept: Duration::ZERO,
+        }
+    }
+
     /// Starts a query and sends the first requests.
     ///
     /// # Errors
-    /// [`CommandError`] if too many queries are open, the id is in use, or the request does not fit
-    /// a datagram.
+    /// [`CommandError`] if too many queries are open, or the id is in use.
     pub(crate) fn begin(
         &mut self,
         env: &Env,
@@ -149,152 +183,165 @@ impl Requester {
         effects: &mut Effects,
         query: NewQuery<'_>,
     ) -> Result<(), CommandError> {
-        let NewQuery {
-            id,
-            targets,
-            name,
-            payload,
-            timeout,
-        } = query;
-        if self.open.iter().any(|query| query.id == id) {
-            return Err(CommandError::QueryOpen(id));
+        if self.open.numbers.contains_key(&query.id) {
+            return Err(CommandError::QueryOpen(query.id));
         }
-        let budget = Budget::of(targets);
-        if self.is_exhausted(budget) {
+        let budget = Budget::of(query.targets);
+        if !self.has_slot(budget) {
             return Err(CommandError::TooManyQueries);
         }
-        let size = name.as_str().len().saturating_add(payload.as_bytes().len());
-        let limit = env.max_entry_bytes();
-        if size > limit {
-            return Err(CommandError::EntryTooLarge { size, limit });
+        let ids = choose(env, &members.table, query.targets);
+        let first = self.tickets.reserve(ids.len());
+        let lane = match ids.len() {
+            0 | 1 => Lane::Immediate,
+            _ => Lane::Paced,
+        };
+        let mut targets = SmallVec::with_capacity(ids.len());
+        let mut awaited = 0_usize;
+        for (id, number) in ids.into_iter().zip(first..) {
+            let mut state = TargetState::Missing(NoAnswer::NotUp);
+            if members.table.get(id).is_some_and(|it| is_up(env, it)) {
+                let attempt = Attempt {
+                    lane,
+                    times: 0,
+                    at: env.now,
+                    number,
+                };
+                self.schedule.insert(attempt);
+                state = TargetState::Awaited(attempt);
+                awaited = awaited.saturating_add(1);
+            }
+            targets.push(Target {
+                id,
+                generation: None,
+                state,
+            });
         }
-        let secret = self.new_secret(effects);
-        let targets = choose(env, members, targets);
-        let awaited = targets.iter().filter(|target| target.is_awaited()).count();
-        let fits_byte = u8::try_from(targets.len()).is_ok();
-        let epoch = if fits_byte { self.epoch(env) } else { 0 };
-        let timeout = timeout.min(MAX_QUERY_TIMEOUT);
-        self.open.push(Query {
-            id,
+        let until = env.now + query.timeout.min(MAX_QUERY_TIMEOUT);
+        self.open.numbers.insert(query.id, first);
+        self.open.deadlines.insert((until, first));
+        self.open.budgets.add(budget);
+        let query = Query {
+            id: query.id,
+            report: query.report,
             budget,
-            secret,
-            epoch,
-            name,
-            payload,
-            until: env.now + timeout,
-            wall_until: env.clock.wall(env.now).saturating_add(timeout),
+            time: self.tickets.time(env),
+            generation: env.generation,
+            name: query.name,
+            payload: query.payload,
+            until,
+            slept: self.slept,
             targets,
             awaited,
-        });
-        self.on_due(env, effects);
+        };
+        self.open.queries.insert(first, query);
+        if awaited == 0 {
+            self.end_query(effects, first, NoAnswer::NotUp);
+        }
+        self.on_due(env, members, effects);
         Ok(())
     }
 
-    /// The current epoch (rule Q4a). It starts from the wall clock, so that a restart does not
-    /// repeat recent epochs, and ignores later steps of that clock for the same reason.
-    fn epoch(&mut self, env: &Env) -> u8 {
-        let elapsed = (env.now - Instant::ORIGIN).as_secs();
-        let wall = env.clock.wall(env.now).as_millis() / 1000;
-        let offset = self.epoch_offset.get_or_insert(wall.wrapping_sub(elapsed));
-        let [epoch, ..] = offset.wrapping_add(elapsed).to_le_bytes();
-        EPOCH_FLAG | epoch
-    }
-
     /// Whether any query awaits an answer.
-    pub(crate) const fn is_waiting(&self) -> bool {
-        !self.open.is_empty()
+    pub(crate) fn is_waiting(&self) -> bool {
+        !self.open.queries.is_empty()
     }
 
-    fn is_exhausted(&self, budget: Budget) -> bool {
-        let limit = match self.open.len() {
+    /// Whether another query of this budget may begin.
+    pub(crate) fn has_slot(&self, budget: Budget) -> bool {
+        let limit = match self.open.queries.len() {
             QUERY_PRESSURE_THRESHOLD.. => MIN_QUERY_BUDGET,
             _ => MAX_QUERIES,
         };
-        self.open.iter().filter(|it| it.budget == budget).count() >= limit
+        self.open.budgets.get(&budget) < limit
     }
 
-    /// Draws a secret that no open query uses.
-    fn new_secret(&self, effects: &mut Effects) -> [u8; 4] {
-        loop {
-            let secret = effects.rng.next_u32().to_le_bytes();
-            if self.open.iter().all(|query| query.secret != secret) {
-                return secret;
-            }
+    /// Records a forward step of the wall clock, which may be a sleep of the host (rule Q4).
+    pub(crate) fn on_clock_step(&mut self, step: Duration) {
+        if step >= MIN_SLEEP {
+            self.slept = self.slept.saturating_add(step);
         }
     }
 
-    /// Adjusts the wall-clock deadlines after the clock was set, so that a backward step does not
-    /// hide a sleep of the host (rule Q4).
-    pub(super) fn on_wall_clock(&mut self, env: &Env) {
-        let wall = env.clock.wall(env.now);
-        for query in &mut self.open {
-            query.wall_until = if is_remembered(env, wall, query.wall_until) {
-                let remaining = query.until - env.now;
-                query.wall_until.min(wall.saturating_add(remaining))
-            } else {
-                // The targets stay without the ticket, whatever the clock shows later.
-                UnixTime::default()
-            };
+    /// Ends the queries that have timed out, sends the requests that are due, and sets the timer.
+    pub(crate) fn on_due(&mut self, env: &Env, members: &Members, effects: &mut Effects) {
+        while let Some((until, query)) = self.open.deadlines.first().copied()
+            && until <= env.now
+        {
+            self.end_query(effects, query, NoAnswer::TimedOut);
         }
-    }
-
-    /// Ends finished queries, sends the requests that are due, and sets the timer.
-    pub(crate) fn on_due(&mut self, env: &Env, effects: &mut Effects) {
-        self.end_where(env, effects, |query, now| {
-            query.awaited == 0 || query.until <= now
-        });
-        let now = env.now;
-        // Leave room in the outbox for heartbeats.
-        let share = usize::from(env.config.outbox).div_ceil(2);
-        let burst = (env.lateness).scale(MAX_REQUESTS_PER_PAUSE, QUERY_BATCH_PAUSE);
-        let burst = burst.min(share.max(MAX_REQUESTS_PER_PAUSE));
-        let mut left = if self.pauses_until <= now { burst } else { 0 };
-        let mut next: Option<Instant> = None;
-        for query in &mut self.open {
-            let (epoch, secret) = (query.epoch, query.secret);
-            for (index, target) in query.targets.iter_mut().enumerate() {
-                let TargetState::Awaited { times, at } = &mut target.state else {
-                    continue;
-                };
-                let mut due = *at + timeout_after(&self.rtt, *times);
-                if due <= now && left > 0 {
-                    left = left.saturating_sub(1);
-                    (*times, *at) = (times.saturating_add(1), now);
-                    due = now + timeout_after(&self.rtt, *times);
-                    let (to, ticket) = (target.id, ticket(index, epoch, secret));
-                    let attempt = *times;
-                    effects.send(Outgoing::Query(QueryOutgoing::Ask {
-                        to,
-                        ticket,
-                        attempt,
-                    }));
-                }
-                next = Some(next.map_or(due, |next| next.min(due)));
-            }
+        while let Some(attempt) = self.schedule.take_due(env) {
+            self.send(env, members, effects, attempt);
         }
-        if left < burst && self.pauses_until <= now {
-            self.pauses_until = now + QUERY_BATCH_PAUSE;
-        }
-        let next = next.map(|next| next.max(self.pauses_until));
-        let ends = self.open.iter().map(|query| query.until);
-        let next = ends.chain(next).min();
+        let deadline = self.open.deadlines.first().map(|(until, _)| *until);
+        let next = deadline.into_iter().chain(self.schedule.next_due()).min();
         effects.timers.set(Timer::Query, next);
+    }
+
+    /// Sends a request that is due, unless its target can no longer answer.
+    fn send(&mut self, env: &Env, members: &Members, effects: &mut Effects, attempt: Attempt) {
+        let Some(position) = self.position_of(attempt.number) else {
+            return debug_assert!(false, "only open queries have requests");
+        };
+        let Some(query) = self.open.queries.get_mut(&position.query) else {
+            return;
+        };
+        let Some(target) = query.targets.get_mut(position.index) else {
+            return;
+        };
+        // A leaving member is given up only now, because its announcement can overtake its answer
+        // or its refusal.
+        let record = target.live_record(&members.table);
+        let Some(record) = record.filter(|record| !has_stopped_serving(record)) else {
+            let reason = target.reason_if_gone();
+            return self.give_up(effects, position, reason);
+        };
+        if query.generation != env.generation {
+            return self.give_up(effects, position, NoAnswer::AnswerLost);
+        }
+        let attempt = Attempt {
+            times: attempt.times.saturating_add(1),
+            at: env.now,
+            ..attempt
+        };
+        target.generation = Some(record.log().generation());
+        target.state = TargetState::Awaited(attempt);
+        self.schedule.insert(attempt);
+        effects.send(Outgoing::Query(QueryOutgoing::Ask {
+            to: target.id,
+            ticket: self.tickets.ticket(query.time, attempt.number),
+            attempt: attempt.times,
+        }));
+    }
+
+    fn position_of(&self, number: u64) -> Option<Position> {
+        let (first, _) = self.open.queries.range(..=number).next_back()?;
+        Some(Position {
+            query: *first,
+            index: usize::try_from(number.saturating_sub(*first)).ok()?,
+        })
+    }
+
+    /// The request that has this ticket, while its query is open.
+    fn find(&self, ticket: Ticket) -> Option<(Position, &Query, &Target)> {
+        let (time, number) = self.tickets.open(ticket);
+        let position = self.position_of(number)?;
+        let query = self.open.queries.get(&position.query)?;
+        let target = query.targets.get(position.index)?;
+        (query.time == time).then_some((position, query, target))
     }
 
     /// The member to which a ticket was sent, while its query is open. This identifies the sender
     /// of an empty answer.
-    pub(crate) fn recognise(&self, table: &Table, ticket: Ticket) -> Option<Origin> {
-        let Ticket([_, _, secret @ ..]) = ticket;
-        let query = self.open.iter().find(|query| query.secret == secret)?;
-        let index = query.index_of(ticket);
-        let record = table.get(query.targets.get(index)?.id)?;
+    pub(crate) fn recognise(&self, ticket: Ticket) -> Option<Origin> {
+        let (_, _, target) = self.find(ticket)?;
         Some(Origin {
-            id: record.id(),
-            generation: record.log().generation(),
+            id: target.id,
+            generation: target.generation?,
         })
     }
 
-    /// Handles an answer. Emits it if the ticket is this member's and it has not answered yet.
+    /// Handles an answer. Reports it if the ticket is this member's and it has not answered yet.
     pub(crate) fn on_answer(
         &mut self,
         env: &Env,
@@ -303,228 +350,235 @@ impl Requester {
         ticket: Ticket,
         payload: &[u8],
     ) {
-        let Ticket([_, _, secret @ ..]) = ticket;
-        let mut open = self.open.iter_mut();
-        let Some(query) = open.find(|query| query.secret == secret) else {
+        let Some((position, query, target)) = self.find(ticket) else {
             return;
         };
-        let index = query.index_of(ticket);
-        let targets = query.targets.get_mut(index);
-        let Some(target) = targets.filter(|target| target.id == from) else {
+        if target.id != from || target.state == TargetState::Answered {
             return;
-        };
+        }
         let Ok(payload) = Value::new(payload) else {
             return;
         };
-        match core::mem::replace(&mut target.state, TargetState::Answered) {
-            TargetState::Answered => return,
-            TargetState::Gone => {}
-            TargetState::Awaited { times, at } => {
-                query.awaited = query.awaited.saturating_sub(1);
-                // The RTT of a retransmitted request is ambiguous (Karn and Partridge 1987).
-                if times == 1 {
-                    self.rtt.update(env.now - at);
-                }
+        let state = target.state;
+        match query.report {
+            Report::Events => effects.emit(Event::Answer {
+                query: query.id,
+                from,
+                payload,
+            }),
+            #[cfg(feature = "std")]
+            Report::Result => {
+                let result = (query.id, Ok(payload));
+                self.open.results.push_back(result);
             }
         }
-        effects.emit(Event::Answer {
-            query: query.id,
-            from,
-            payload,
-        });
-        if query.awaited == 0 {
-            self.end_where(env, effects, |query, _| query.awaited == 0);
+        if let TargetState::Awaited(attempt) = state {
+            self.schedule.on_answer(env.now, &attempt);
         }
+        self.settle_target(effects, position, TargetState::Answered);
     }
 
-    /// Handles an overloaded target's refusal, and stops waiting for it (rule Q7).
-    pub(crate) fn on_refusal(
+    /// Handles a target's notice that it will not answer, and stops waiting for it (rule Q7).
+    /// `has_exact_refusals` is whether it refuses only what it has not served.
+    pub(crate) fn on_no_answer(
         &mut self,
-        env: &Env,
         effects: &mut Effects,
-        from: NodeId,
+        from: Origin,
         ticket: Ticket,
+        mut reason: NoAnswer,
+        has_exact_refusals: bool,
     ) {
-        let Ticket([_, _, secret @ ..]) = ticket;
-        let Some(query) = self.open.iter_mut().find(|query| query.secret == secret) else {
+        let Some((position, query, target)) = self.find(ticket) else {
             return;
         };
-        let index = query.index_of(ticket);
-        let target = query.targets.get_mut(index);
-        let Some(target) = target.filter(|it| it.id == from && it.is_awaited()) else {
+        let TargetState::Awaited(attempt) = target.state else {
             return;
         };
-        target.state = TargetState::Gone;
-        query.awaited = query.awaited.saturating_sub(1);
-        effects.emit(Event::QueryRefused {
-            query: query.id,
-            from,
-        });
-        self.end_where(env, effects, |query, _| query.awaited == 0);
+        if target.id != from.id {
+            return;
+        }
+        if target.generation != Some(from.generation) {
+            reason = NoAnswer::MemberLost;
+        } else if reason == NoAnswer::Refused && !has_exact_refusals && attempt.times > 1 {
+            reason = NoAnswer::AnswerLost;
+        }
+        if reason == NoAnswer::Refused && query.report == Report::Events {
+            effects.emit(Event::QueryRefused {
+                query: query.id,
+                from: from.id,
+            });
+        }
+        self.give_up(effects, position, reason);
     }
 
     /// Stops waiting for targets that are gone. Checks only `one` if given, otherwise all.
-    pub(crate) fn review(
-        &mut self,
-        env: &Env,
-        members: &Members,
-        effects: &mut Effects,
-        one: Option<NodeId>,
-    ) {
-        for query in &mut self.open {
-            for target in &mut query.targets {
-                let is_match = one.is_none_or(|one| one == target.id);
-                if is_match && target.is_awaited() && has_gone(members.table.get(target.id)) {
-                    target.state = TargetState::Gone;
-                    query.awaited = query.awaited.saturating_sub(1);
+    pub(crate) fn review(&mut self, members: &Members, effects: &mut Effects, one: Option<NodeId>) {
+        let mut gone = Vec::new();
+        for (first, query) in &self.open.queries {
+            for (index, target) in query.targets.iter().enumerate() {
+                if one.is_none_or(|one| one == target.id)
+                    && matches!(target.state, TargetState::Awaited(_))
+                    && target.live_record(&members.table).is_none()
+                {
+                    let position = Position {
+                        query: *first,
+                        index,
+                    };
+                    gone.push((position, target.reason_if_gone()));
                 }
             }
         }
-        self.end_where(env, effects, |query, _| query.awaited == 0);
+        for (position, reason) in gone {
+            self.give_up(effects, position, reason);
+        }
     }
 
-    /// Ends a query without an event, because nothing waits for its answers.
+    fn give_up(&mut self, effects: &mut Effects, position: Position, reason: NoAnswer) {
+        self.settle_target(effects, position, TargetState::Missing(reason));
+    }
+
+    /// Records the final state of a target, and ends its query if no other is outstanding.
+    fn settle_target(&mut self, effects: &mut Effects, position: Position, state: TargetState) {
+        let Some(query) = self.open.queries.get_mut(&position.query) else {
+            return;
+        };
+        let Some(target) = query.targets.get_mut(position.index) else {
+            return;
+        };
+        if let TargetState::Awaited(attempt) = target.state {
+            self.schedule.remove(&attempt);
+            query.awaited = query.awaited.saturating_sub(1);
+        }
+        target.state = state;
+        if query.awaited == 0 {
+            self.end_query(effects, position.query, NoAnswer::TimedOut);
+        }
+    }
+
+    /// Ends a query without a report, because nothing waits for its answers.
     #[cfg(feature = "std")]
     pub(crate) fn cancel(&mut self, effects: &mut Effects, id: QueryId) {
-        self.open.retain(|query| query.id != id);
-        if self.open.is_empty() {
-            effects.timers.set(Timer::Query, None);
+        if let Some(first) = self.open.numbers.get(&id).copied() {
+            self.remove(effects, first);
         }
     }
 
     /// Ends all queries, because this node is leaving.
-    pub(crate) fn end(&mut self, env: &Env, effects: &mut Effects) {
-        self.end_where(env, effects, |_, _| true);
+    pub(crate) fn end(&mut self, effects: &mut Effects) {
+        while let Some(first) = self.open.queries.keys().next().copied() {
+            self.end_query(effects, first, NoAnswer::Left);
+        }
     }
 
-    /// Ends the matching queries and emits `QueryDone` for each.
-    fn end_where(
-        &mut self,
-        env: &Env,
-        effects: &mut Effects,
-        is_over: impl Fn(&Query, Instant) -> bool,
-    ) {
-        if self.open.is_empty() {
+    /// Ends a query and reports that. `reason` applies to the targets that are still awaited.
+    fn end_query(&mut self, effects: &mut Effects, first: u64, reason: NoAnswer) {
+        let Some(query) = self.remove(effects, first) else {
+            return;
+        };
+        let mut missing = query.targets.iter().filter_map(|it| match it.state {
+            TargetState::Answered => None,
+            TargetState::Awaited(_) => Some((it.id, reason)),
+            TargetState::Missing(reason) => Some((it.id, reason)),
+        });
+        match query.report {
+            Report::Events => {
+                let missing: Vec<NodeId> = missing.by_ref().map(|(id, _)| id).collect();
+                effects.emit(Event::QueryDone {
+                    query: query.id,
+                    answered: query.targets.len().saturating_sub(missing.len()),
+                    missing,
+                });
+            }
+            #[cfg(feature = "std")]
+            Report::Result => {
+                if let Some((_, reason)) = missing.next() {
+                    self.open.results.push_back((query.id, Err(reason)));
+                }
+            }
+        }
+    }
+
+    fn remove(&mut self, effects: &mut Effects, first: u64) -> Option<Query> {
+        let query = self.open.queries.remove(&first)?;
+        self.open.numbers.remove(&query.id);
+        self.open.deadlines.remove(&(query.until, first));
+        self.open.budgets.remove(&query.budget);
+        for target in &query.targets {
+            if let TargetState::Awaited(attempt) = &target.state {
+                self.schedule.remove(attempt);
+            }
+        }
+        if self.open.queries.is_empty() {
+            effects.timers.set(Timer::Query, None);
+        }
+        Some(query)
+    }
+
+    #[cfg(feature = "std")]
+    pub(crate) fn has_result(&self) -> bool {
+        !self.open.results.is_empty()
+    }
+
+    /// The next result of a query with [`Report::Result`].
+    #[cfg(feature = "std")]
+    pub(crate) fn poll_result(&mut self) -> Option<(QueryId, Result<Value, NoAnswer>)> {
+        self.open.results.pop_front()
+    }
+
+    /// Frees the memory of finished queries if none is open.
+    pub(super) fn release_if_idle(&mut self) {
+        #[cfg(feature = "std")]
+        if self.has_result() {
             return;
         }
-        let now = env.now;
-        for query in self.open.extract_if(.., |query| is_over(query, now)) {
-            let has_answered = |target: &&Target| target.state == TargetState::Answered;
-            let answered = query.targets.iter().filter(has_answered).count();
-            let missing = query.targets.iter().filter(|target| !has_answered(target));
-            effects.emit(Event::QueryDone {
-                query: query.id,
-                answered,
-                missing: missing.map(|target| target.id).collect(),
-            });
-        }
-        if self.open.is_empty() {
-            take(&mut self.open);
-            effects.timers.set(Timer::Query, None);
+        if !self.is_waiting() {
+            self.open = Open::default();
+            self.schedule.release();
         }
     }
 
     /// The topic, payload and remaining milliseconds of a ticket's request. `None` if it is no
-    /// longer awaited, or may not be repeated.
+    /// longer awaited, or may not be sent.
     pub(super) fn request(
         &self,
         now: Instant,
         env: &Env,
+        table: &Table,
         ticket: Ticket,
     ) -> Option<(&Key, &Value, u16)> {
-        let Ticket([_, _, secret @ ..]) = ticket;
-        let query = self.open.iter().find(|query| query.secret == secret)?;
-        let index = query.index_of(ticket);
-        let left = (query.until - now).as_millis();
-        let left = u16::try_from(left).ok().filter(|left| *left > 0)?;
-        let TargetState::Awaited { times, .. } = query.targets.get(index)?.state else {
+        let (_, query, target) = self.find(ticket)?;
+        let TargetState::Awaited(attempt) = target.state else {
             return None;
         };
-        let is_remembered = is_remembered(env, env.clock.wall(now), query.wall_until);
-        (times <= 1 || is_remembered).then_some((&query.name, &query.payload, left))
+        if query.generation != env.generation || target.live_record(table).is_none() {
+            return None;
+        }
+        // Half of the time for which the target keeps the ticket allows for small clock steps, and
+        // the other half for the request's delay.
+        let slept = self.slept.saturating_sub(query.slept);
+        let is_remembered = now + slept < query.until + part(linger(env), 2);
+        if attempt.times > 1 && !is_remembered {
+            return None;
+        }
+        let left = u16::try_from((query.until - now).as_millis()).ok()?;
+        (left > 0).then_some((&query.name, &query.payload, left))
     }
-}
-
-/// Whether the targets of a query still hold its ticket, even if this host has slept (rule Q4). Half
-/// of their margin allows for small clock steps, and the other half for the request's delay.
-fn is_remembered(env: &Env, wall: UnixTime, deadline: UnixTime) -> bool {
-    wall < deadline.saturating_add(env.intervals(REQUEST_LINGER_INTERVALS / 2))
 }
 
 impl Target {
-    const fn is_awaited(&self) -> bool {
-        matches!(self.state, TargetState::Awaited { .. })
+    /// The member's record, unless it is down, has left, or has restarted since it was asked.
+    fn live_record<'a>(&self, table: &'a Table) -> Option<&'a Record> {
+        let record = table.get(self.id)?;
+        let is_same_process = self
+            .generation
+            .is_none_or(|asked| asked == record.log().generation());
+        (record.state() == MemberState::Live && is_same_process).then_some(record)
     }
-}
 
-/// The token that the target at this index must echo in its answer: the index, then the query's
-/// secret.
-fn ticket(index: usize, epoch: u8, [c, d, e, f]: [u8; 4]) -> Ticket {
-    let index = u16::try_from(index);
-    debug_assert!(index.is_ok(), "`choose` leaves out the others");
-    let [a, b] = index.unwrap_or(u16::MAX).to_le_bytes();
-    Ticket([a, b ^ epoch, c, d, e, f])
-}
-
-impl Query {
-    /// The index of the target to which a ticket of this query was sent.
-    fn index_of(&self, Ticket([a, b, ..]): Ticket) -> usize {
-        u16::from_le_bytes([a, b ^ self.epoch]).into()
+    const fn reason_if_gone(&self) -> NoAnswer {
+        match self.generation {
+            Some(_) => NoAnswer::MemberLost,
+            None => NoAnswer::NotUp,
+        }
     }
-}
-
-/// Resolves the targets of a query.
-fn choose(env: &Env, members: &Members, targets: &Targets) -> Vec<Target> {
-    let (own, table) = (env.own_id, &members.table);
-    // Match the views, so that no member is awaited that was never reported as up.
-    let is_up = |record: &Record| {
-        record.id() != own
-            && record.state() == MemberState::Live
-            && record.declared() == Declared::Up
-            && record.reported() == Reported::Up
-    };
-    let others = table.iter().filter(|record| is_up(record));
-    let ids: Vec<NodeId> = match targets {
-        Targets::All => others.map(|record| record.id()).collect(),
-        Targets::Showing { key, value } => {
-            let key = key.as_str().as_bytes();
-            let shows = |record: &&Record| record.log().get(key) == Some(value.as_bytes());
-            others.filter(shows).map(|record| record.id()).collect()
-        }
-        Targets::Members(ids) => {
-            let mut ids = ids.clone();
-            ids.sort_unstable();
-            ids.dedup();
-            ids
-        }
-    };
-    let target = |(index, id)| {
-        // A ticket holds a 16-bit index, which is enough for the 10,000 members of a cluster.
-        let is_eligible = table.get(id).is_some_and(is_up) && u16::try_from(index).is_ok();
-        let (times, at) = (0, Instant::ORIGIN);
-        let state = if is_eligible {
-            TargetState::Awaited { times, at }
-        } else {
-            TargetState::Gone
-        };
-        Target { id, state }
-    };
-    ids.into_iter().enumerate().map(target).collect()
-}
-
-/// Whether a member can no longer answer. One that has restarted or is draining still can.
-fn has_gone(record: Option<&Record>) -> bool {
-    record.is_none_or(|record| {
-        record.state() != MemberState::Live
-            || !(record.is_staying() || record.log().get(STATUS).is_some_and(is_draining))
-    })
-}
-
-/// The timeout after a request has been sent `times` times. Zero if it has not been sent.
-fn timeout_after(rtt: &RttEstimator, times: u8) -> Duration {
-    let Some(retransmissions) = times.checked_sub(1) else {
-        return Duration::ZERO;
-    };
-    let initial = rtt.timeout().clamp(MIN_QUERY_RTO, MAX_QUERY_RTO);
-    QUERY_BACKOFF.delay(initial, retransmissions.into())
 }

@@ -1,44 +1,46 @@
-//! Incoming queries.
+//! Incoming requests.
 //!
-//! Each request is emitted to the application once, however often it arrives. Its answer is cached
-//! and sent again for each retransmission. The answer is dropped after the requester's timeout, and
-//! the request a little later, when no duplicate can still be in flight.
+//! A request is *open* until the application answers it or its deadline passes. It is then
+//! [finished](super::finished), and each retransmission gets the same response.
 //!
-//! Under load, requests that have expired or whose answer has been sent are *retired*: only their
-//! tickets are kept. An answer that waits to be sent is neither retired nor evicted. If that frees no
-//! slot, a request displaces an unanswered one of a busier topic or requester.
+//! # Invariants
+//!
+//! - A request is emitted at most once, however often it arrives (rule Q4).
+//! - A request is never both emitted and refused, in either order (rule Q7).
+//! - Each operation takes O(log n) for n open or finished requests, amortised.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::diagnostic::Diagnostic;
-use super::retired::{Retired, after_pause};
+use super::finished::{Finished, Outcome, Record, Signature};
+use super::tally::Tally;
 use crate::api::command::CommandError;
 use crate::api::event::Event;
+use crate::base::fingerprint::Fingerprint;
 use crate::base::identity::NodeId;
 use crate::base::key_value::{Key, Value};
-use crate::base::origin::Origin;
-use crate::base::query_id::{AnswerToken, MAX_QUERY_TIMEOUT, Ticket};
+use crate::base::query_id::{AnswerToken, MAX_QUERY_TIMEOUT, TICKET_BYTES, Ticket};
 use crate::base::time::{Instant, part};
 use crate::context::{Effects, Env};
+use crate::protocol::trust::Source;
+use crate::wire::message::FailureCause;
 
-/// The maximum number of requests that are remembered in full.
-const MAX_REMEMBERED_REQUESTS: usize = 1024;
+/// The slots for open requests. One member can fill a third of them with one topic.
+const REQUEST_SLOTS: usize = 3072;
 
-/// The maximum total size of the answers that have been sent. Beyond it, the oldest is evicted.
-const MAX_CACHED_ANSWER_BYTES: usize = 65_536;
-
-/// The number of intervals after its deadline for which a request is recognised as a duplicate.
-pub(super) const REQUEST_LINGER_INTERVALS: u32 = 10;
+/// The maximum number of answers that wait for address validation. A further one is sent when its
+/// request is retransmitted.
+const MAX_HELD_ANSWERS: usize = 1024;
 
 /// The requests that this node has received. See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct Responder {
-    /// Oldest first.
-    requests: Vec<ReceivedRequest>,
-    retired: Retired,
+    open: Open,
+    finished: Finished,
+    /// The answers that wait for address validation, with the deadlines of their requests.
+    held: BTreeMap<AnswerToken, (Reply, Instant)>,
     /// When an answer was last given or requested again.
     answered_at: Option<Instant>,
     /// The only topics that have a consumer. `None` if the application reads all queries.
@@ -47,123 +49,286 @@ pub(crate) struct Responder {
     has_own_requests: bool,
 }
 
+/// The requests that the application has yet to answer.
+#[derive(Debug, Default)]
+struct Open {
+    requests: BTreeMap<AnswerToken, OpenRequest>,
+    deadlines: BTreeSet<(Instant, AnswerToken)>,
+    by_requester: Tally<NodeId>,
+    by_topic: Tally<Key>,
+}
+
 #[derive(Debug)]
-struct ReceivedRequest {
-    /// The requester, with the generation and address of its latest retransmission.
-    requester: Origin,
-    address: SocketAddr,
-    ticket: Ticket,
+struct OpenRequest {
+    /// The source of the latest retransmission.
+    source: Source,
+    signature: Signature,
     topic: Key,
     /// The size of its topic and payload, in bytes.
     size: usize,
-    /// The deadline for the answer.
+    /// The latest time at which the requester may stop waiting.
     until: Instant,
-    /// When the requester stops waiting. Unlike `until`, a pause of this process does not extend it.
+    /// How long before `until` it may do so, because the request has waited in the socket.
     #[cfg(feature = "std")]
-    expires_at: Instant,
-    answer: AnswerState,
-    /// Whether the answer is waiting for address validation.
-    is_held: bool,
-}
-
-#[derive(Debug, PartialEq, Eq)]
-enum AnswerState {
-    /// The application has not answered yet.
-    Awaited,
-    /// The answer waits in the outbox or for address validation.
-    Unsent(Value),
-    /// The answer has been sent, and is kept for retransmissions.
-    Cached(Value),
-    /// The answer has been evicted or has expired, or there will be none.
-    Dropped,
+    waited: Duration,
 }
 
 /// A decoded request.
 #[derive(Debug)]
 pub(crate) struct QueryRequest<'a> {
     pub(crate) ticket: Ticket,
-    /// The milliseconds left for the answer.
+    /// The milliseconds that were left for the answer when it was sent.
     pub(crate) left: u16,
+    /// How long it may have waited in the socket.
+    pub(crate) waited: Duration,
     pub(crate) name: Key,
     pub(crate) payload: &'a [u8],
 }
 
-/// An answer that is ready to send.
+impl QueryRequest<'_> {
+    pub(super) fn timeout(&self) -> Duration {
+        Duration::from_millis(self.left.into()).min(MAX_QUERY_TIMEOUT)
+    }
+}
+
+/// What the node knows about a request, beyond its contents.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Circumstances {
+    /// Whether this node is leaving, and so takes no new request.
+    pub(crate) is_closed: bool,
+    /// Whether the requester repeats a request only in the generation in which it first sent it.
+    pub(crate) keeps_generation: bool,
+}
+
+/// A response that is ready to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Reply {
-    pub(crate) to: SocketAddr,
-    pub(crate) requester: Origin,
+    pub(crate) to: Source,
     pub(crate) ticket: Ticket,
-    /// Whether the answer is no longer than the request, so it may go to an unvalidated address.
-    pub(crate) is_short: bool,
+    pub(super) outcome: Outcome,
+}
+
+impl Reply {
+    /// Whether it is no longer than the request, so that it may go to an unvalidated address.
+    pub(crate) const fn is_short(&self) -> bool {
+        match self.outcome {
+            Outcome::Answered { is_short, .. } => is_short,
+            Outcome::Refused | Outcome::Failed(_) => true,
+        }
+    }
+
+    const fn token(&self) -> AnswerToken {
+        AnswerToken {
+            asker: self.to.sender.id,
+            ticket: self.ticket,
+        }
+    }
+}
+
+/// What has become of an incoming request.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Handled {
+    /// It is new and open, and has been emitted unless it is a [`Diagnostic`].
+    Opened,
+    /// It is new, and has been refused. There is no response if the refusal cannot be remembered.
+    Refused(Option<Reply>),
+    /// It was finished before, and gets the same response again.
+    Repeated(Reply),
+    /// It is open already, or its requester no longer waits.
+    Ignored,
 }
 
 impl Responder {
-    /// Makes room for a request if it is new. Returns `false` if this node is overloaded, or the
-    /// topic has no consumer.
-    pub(crate) fn admit(
+    /// Handles a request from an authorised source.
+    pub(crate) fn on_request(
         &mut self,
         env: &Env,
-        requester: Origin,
-        incoming: &QueryRequest<'_>,
-    ) -> bool {
-        if self.deadline(requester, incoming.ticket).is_some() {
-            return true;
+        effects: &mut Effects,
+        source: Source,
+        circumstances: Circumstances,
+        request: QueryRequest<'_>,
+    ) -> Handled {
+        self.expire(env);
+        let token = AnswerToken {
+            asker: source.sender.id,
+            ticket: request.ticket,
+        };
+        let digest = Fingerprint::default()
+            .bytes(request.name.as_str().as_bytes())
+            .bytes(request.payload);
+        let signature = Signature {
+            generation: source.sender.generation,
+            digest: digest.finish(),
+        };
+        if let Some(handled) = self.on_known(env, source, token, signature, circumstances) {
+            return handled;
         }
-        let topic = &incoming.name;
-        if self.served.as_ref().is_some_and(|it| !it.contains(topic))
-            && Diagnostic::of(env, topic).is_none()
-        {
-            return false;
+        // A requester that is still waiting sends the request again.
+        if request.timeout() <= request.waited {
+            return Handled::Ignored;
         }
-        self.forget(env);
-        if self.requests.len() >= MAX_REMEMBERED_REQUESTS
-            && !self.retired.is_full()
-            && let Some(oldest) = self
-                .next_to_retire()
-                .or_else(|| self.next_to_displace(requester.id, topic))
-        {
-            let request = self.requests.remove(oldest);
-            self.retired
-                .insert(env.now, request.requester.id, request.ticket, request.until);
+        if self.finished.is_full() {
+            return Handled::Refused(None);
         }
-        self.requests.len() < MAX_REMEMBERED_REQUESTS
+        let until = env.now + request.timeout();
+        let is_diagnostic = Diagnostic::of(env, &request.name).is_some();
+        let has_consumer = is_diagnostic || self.is_served(&request.name);
+        if circumstances.is_closed || !has_consumer || !self.has_slot(token.asker, &request.name) {
+            let reply = self.finish(env, source, token, signature, until, Outcome::Refused);
+            return Handled::Refused(Some(reply));
+        }
+        let Ok(payload) = Value::new(request.payload) else {
+            return Handled::Ignored;
+        };
+        let open = OpenRequest {
+            source,
+            signature,
+            topic: request.name.clone(),
+            size: request
+                .name
+                .as_str()
+                .len()
+                .saturating_add(request.payload.len()),
+            until,
+            #[cfg(feature = "std")]
+            waited: request.waited,
+        };
+        self.open.insert(token, open);
+        if !is_diagnostic {
+            effects.emit(Event::Query {
+                from: token.asker,
+                token,
+                name: request.name,
+                payload,
+            });
+        }
+        Handled::Opened
     }
 
-    /// The oldest request that has no answer left to lose, or else the oldest with a sent answer.
-    fn next_to_retire(&self) -> Option<usize> {
-        let answers = || self.requests.iter().map(|request| &request.answer);
-        (answers().position(|answer| *answer == AnswerState::Dropped))
-            .or_else(|| answers().position(|answer| matches!(answer, AnswerState::Cached(_))))
-    }
-
-    /// The oldest unanswered request with the highest load, if a new request of this requester and
-    /// topic would have a lower one (rule Q7). The load of a request is the number of requests of
-    /// its requester plus the number of its topic.
-    fn next_to_displace(&self, requester: NodeId, topic: &Key) -> Option<usize> {
-        let (mut requesters, mut topics) = (BTreeMap::new(), BTreeMap::new());
-        let tracked = self.requests.iter().map(|it| (it.requester.id, &it.topic));
-        for (requester, topic) in tracked.chain([(requester, topic)]) {
-            for count in [
-                requesters.entry(requester).or_insert(0_usize),
-                topics.entry(topic).or_insert(0),
-            ] {
-                *count = count.saturating_add(1);
+    /// Handles a request whose ticket may have arrived before. `None` if it has not.
+    fn on_known(
+        &mut self,
+        env: &Env,
+        source: Source,
+        token: AnswerToken,
+        signature: Signature,
+        circumstances: Circumstances,
+    ) -> Option<Handled> {
+        let reply = |outcome| Reply {
+            to: source,
+            ticket: token.ticket,
+            outcome,
+        };
+        let generation = circumstances
+            .keeps_generation
+            .then_some(signature.generation);
+        let (known, outcome) = if let Some(open) = self.open.requests.get(&token) {
+            (open.signature, None)
+        } else if let Some(record) = self.finished.get(token) {
+            (record.signature, Some(record.outcome))
+        } else {
+            self.finished.summary_deadline(token, generation)?;
+            (signature, Some(Outcome::Failed(FailureCause::Forgotten)))
+        };
+        if known.digest != signature.digest || generation.is_some_and(|it| it != known.generation) {
+            // Another request has this ticket, and its answer must not be taken for this one's.
+            return Some(Handled::Refused(Some(reply(Outcome::Refused))));
+        }
+        let Some(mut outcome) = outcome else {
+            self.open.requests.get_mut(&token)?.source = source;
+            return Some(Handled::Ignored);
+        };
+        if let Outcome::Answered { number, .. } = outcome {
+            if self.finished.answer(number).is_some() {
+                self.answered_at = Some(env.now);
+            } else {
+                outcome = Outcome::Failed(FailureCause::Forgotten);
             }
         }
-        let load = |requester, topic| {
-            Some(
-                requesters
-                    .get(&requester)?
-                    .saturating_add(*topics.get(topic)?),
-            )
+        Some(Handled::Repeated(reply(outcome)))
+    }
+
+    /// Whether a topic has a consumer.
+    pub(crate) fn is_served(&self, topic: &Key) -> bool {
+        self.served.as_ref().is_none_or(|it| it.contains(topic))
+    }
+
+    /// Whether more slots are free than this requester and this topic use together (rule Q7). A
+    /// flood thus always leaves room for a quieter member or topic.
+    fn has_slot(&self, requester: NodeId, topic: &Key) -> bool {
+        let of_requester = self.open.by_requester.get(&requester);
+        let of_topic = self.open.by_topic.get(topic);
+        let free = REQUEST_SLOTS.saturating_sub(self.open.requests.len());
+        of_requester.saturating_add(of_topic) < free
+    }
+
+    fn finish(
+        &mut self,
+        env: &Env,
+        to: Source,
+        token: AnswerToken,
+        signature: Signature,
+        until: Instant,
+        outcome: Outcome,
+    ) -> Reply {
+        let record = Record {
+            signature,
+            until,
+            outcome,
         };
-        let requests = self.requests.iter().enumerate().rev();
-        let (index, highest) = requests
-            .filter(|(_, it)| it.answer == AnswerState::Awaited)
-            .map(|(index, it)| (index, load(it.requester.id, &it.topic)))
-            .max_by_key(|(_, load)| *load)?;
-        (highest > load(requester, topic)).then_some(index)
+        self.finished.insert(env, token, record);
+        Reply {
+            to,
+            ticket: token.ticket,
+            outcome,
+        }
+    }
+
+    /// Finishes the open requests whose deadline has passed.
+    fn expire(&mut self, env: &Env) {
+        while let Some((until, token)) = self.open.deadlines.first().copied()
+            && until <= env.now
+        {
+            self.close(env, token, Outcome::Failed(FailureCause::Forgotten));
+        }
+    }
+
+    /// Finishes an open request without an answer.
+    fn close(&mut self, env: &Env, token: AnswerToken, outcome: Outcome) -> Option<Reply> {
+        let open = self.open.remove(token)?;
+        Some(self.finish(env, open.source, token, open.signature, open.until, outcome))
+    }
+
+    /// Records the application's answer.
+    ///
+    /// # Errors
+    /// [`CommandError::QuestionOver`] if the request has timed out or was answered.
+    pub(crate) fn answer(
+        &mut self,
+        env: &Env,
+        token: AnswerToken,
+        payload: Value,
+    ) -> Result<Reply, CommandError> {
+        self.expire(env);
+        let open = self.open.remove(token).ok_or(CommandError::QuestionOver)?;
+        let outcome = Outcome::Answered {
+            // A request has a few more bytes of overhead than an answer.
+            is_short: payload.as_bytes().len() <= open.size,
+            number: self.finished.cache(open.until, payload),
+        };
+        self.answered_at = Some(env.now);
+        Ok(self.finish(env, open.source, token, open.signature, open.until, outcome))
+    }
+
+    /// Fails an open request, because the application's answer is too large.
+    pub(crate) fn on_oversized_answer(&mut self, env: &Env, token: AnswerToken) -> Option<Reply> {
+        self.close(env, token, Outcome::Failed(FailureCause::AnswerTooLarge))
+    }
+
+    /// Refuses an open request that the application will never see.
+    #[cfg(feature = "std")]
+    pub(crate) fn abandon(&mut self, env: &Env, token: AnswerToken) -> Option<Reply> {
+        self.close(env, token, Outcome::Refused)
     }
 
     /// Admits new requests only for these topics, or for all if `None`.
@@ -177,259 +342,105 @@ impl Responder {
         self.has_own_requests = unanswered > 0;
     }
 
-    /// Gives up a request that the application will never see. Its retransmission is refused.
-    #[cfg(feature = "std")]
-    pub(crate) fn abandon(&mut self, token: AnswerToken) {
-        if let Some(request) = self.requests.iter_mut().find(|it| it.awaits(token)) {
-            request.answer = AnswerState::Dropped;
-        }
-    }
-
-    /// When the sender of an unanswered request stops waiting.
+    /// The earliest time at which the sender of an open request may stop waiting.
     #[cfg(feature = "std")]
     pub(crate) fn expiry(&self, token: AnswerToken) -> Option<Instant> {
-        let request = self.requests.iter().rfind(|it| it.awaits(token));
-        request.map(|it| it.expires_at)
+        let open = self.open.requests.get(&token)?;
+        Some(open.until - open.waited)
     }
 
-    /// Whether a request is still open but its answer has been evicted or retired.
-    pub(crate) fn has_lost_answer(&self, now: Instant, requester: Origin, ticket: Ticket) -> bool {
-        match self.requests.iter().find(|it| it.is(requester, ticket)) {
-            Some(request) => request.answer == AnswerState::Dropped && now < request.until,
-            None => (self.retired.deadline(requester.id, ticket)).is_some_and(|until| now < until),
-        }
+    /// The deadline of a request that may have arrived before.
+    pub(super) fn deadline(&self, token: AnswerToken) -> Option<Instant> {
+        let open = self.open.requests.get(&token).map(|it| it.until);
+        open.or_else(|| self.finished.get(token).map(|it| it.until))
+            .or_else(|| self.finished.summary_deadline(token, None))
     }
 
-    /// Handles a request that [`Responder::admit`] has accepted. Emits it if it is new and not a
-    /// [`Diagnostic`]; for a duplicate, returns the cached answer, if any.
-    pub(crate) fn on_request(
-        &mut self,
-        env: &Env,
-        effects: &mut Effects,
-        address: SocketAddr,
-        requester: Origin,
-        incoming: QueryRequest<'_>,
-    ) -> Option<Reply> {
-        let is_known = |request: &&mut ReceivedRequest| request.is(requester, incoming.ticket);
-        if let Some(request) = self.requests.iter_mut().find(is_known) {
-            (request.requester, request.address) = (requester, address);
-            if let AnswerState::Cached(answer) = &mut request.answer {
-                request.answer = AnswerState::Unsent(core::mem::take(answer));
-                self.answered_at = Some(env.now);
-            }
-            return request.reply();
-        }
-        if self
-            .retired
-            .deadline(requester.id, incoming.ticket)
-            .is_some()
-        {
-            return None;
-        }
-        debug_assert!(self.requests.len() < MAX_REMEMBERED_REQUESTS);
-        let payload = Value::new(incoming.payload).ok()?;
-        let left = Duration::from_millis(incoming.left.into()).min(MAX_QUERY_TIMEOUT);
-        self.requests.push(ReceivedRequest {
-            requester,
-            address,
-            ticket: incoming.ticket,
-            topic: incoming.name.clone(),
-            size: incoming
-                .name
-                .as_str()
-                .len()
-                .saturating_add(incoming.payload.len()),
-            until: env.now + left,
-            #[cfg(feature = "std")]
-            expires_at: env.now + left,
-            answer: AnswerState::Awaited,
-            is_held: false,
-        });
-        if Diagnostic::of(env, &incoming.name).is_some() {
-            return None;
-        }
-        effects.emit(Event::Query {
-            from: requester.id,
-            token: AnswerToken {
-                asker: requester.id,
-                ticket: incoming.ticket,
-            },
-            name: incoming.name,
-            payload,
-        });
-        None
-    }
-
-    /// Records the application's answer.
-    ///
-    /// # Errors
-    /// [`CommandError::QuestionOver`] if the query has timed out, was displaced or was answered, and
-    /// [`CommandError::EntryTooLarge`] if the answer does not fit a datagram.
-    pub(crate) fn answer(
-        &mut self,
-        env: &Env,
-        token: AnswerToken,
-        payload: Value,
-    ) -> Result<Reply, CommandError> {
-        let (size, limit) = (payload.as_bytes().len(), env.max_entry_bytes());
-        if size > limit {
-            return Err(CommandError::EntryTooLarge { size, limit });
-        }
-        let is_open = |it: &&mut ReceivedRequest| it.awaits(token) && env.now < it.until;
-        let request = self.requests.iter_mut().find(is_open);
-        let request = request.ok_or(CommandError::QuestionOver)?;
-        request.answer = AnswerState::Unsent(payload);
-        self.answered_at = Some(env.now);
-        request.reply().ok_or(CommandError::QuestionOver)
-    }
-
-    /// Records that an answer has been encoded, after which it may be evicted.
-    pub(super) fn on_sent(&mut self, requester: Origin, ticket: Ticket) {
-        if let Some(request) = self.requests.iter_mut().find(|it| it.is(requester, ticket))
-            && let AnswerState::Unsent(answer) = &mut request.answer
-        {
-            request.answer = AnswerState::Cached(core::mem::take(answer));
-            self.bound();
-        }
-    }
-
-    /// Evicts the oldest sent answers until the rest fit in `MAX_CACHED_ANSWER_BYTES`.
-    fn bound(&mut self) {
-        let sizes = self.requests.iter().map(|request| request.cached_bytes());
-        let mut held: usize = sizes.fold(0, usize::saturating_add);
-        for request in &mut self.requests {
-            if held <= MAX_CACHED_ANSWER_BYTES {
-                break;
-            }
-            if request.cached_bytes() > 0 {
-                held = held.saturating_sub(request.cached_bytes());
-                request.answer = AnswerState::Dropped;
-            }
-        }
+    /// A cached answer.
+    pub(super) fn cached(&self, number: u32) -> Option<&Value> {
+        self.finished.answer(number)
     }
 
     /// Holds an answer until the requester has validated its address.
-    pub(crate) fn hold(&mut self, reply: &Reply) {
-        let mut requests = self.requests.iter_mut();
-        if let Some(request) = requests.find(|request| request.is(reply.requester, reply.ticket)) {
-            request.is_held = true;
+    pub(crate) fn hold(&mut self, reply: Reply) {
+        if self.held.len() < MAX_HELD_ANSWERS
+            && let Some(record) = self.finished.get(reply.token())
+        {
+            self.held.insert(reply.token(), (reply, record.until));
         }
     }
 
-    /// Returns the answers that were waiting for this address to be validated.
-    pub(crate) fn release(&mut self, address: SocketAddr, requester: Origin) -> Vec<Reply> {
-        let held = self.requests.iter_mut();
-        let released = held.filter(|request| request.awaits_proof(address, requester));
-        let released = released.filter_map(|request| {
-            request.is_held = false;
-            request.reply()
+    /// Returns the answers that were waiting for this source to be validated.
+    pub(crate) fn release(&mut self, source: Source) -> Vec<Reply> {
+        let [first, last] = [0, u8::MAX].map(|byte| AnswerToken {
+            asker: source.sender.id,
+            ticket: Ticket([byte; TICKET_BYTES]),
         });
-        released.collect()
+        let of_requester = self.held.range(first..=last).map(|(_, (reply, _))| *reply);
+        let released: Vec<Reply> = of_requester.filter(|it| it.to == source).collect();
+        for reply in &released {
+            self.held.remove(&reply.token());
+        }
+        released
     }
 
-    /// Whether a request is unanswered, or its answer is so recent that a requester that has missed
+    /// Whether a request is unanswered, or an answer is so recent that a requester that has missed
     /// it may still ask again.
     pub(crate) fn is_answering(&self, env: &Env) -> bool {
-        let is_recent = |at| env.now - at < part(env.config.interval, 4);
-        let mut open = self.requests.iter().filter(|it| env.now < it.until);
+        let latest_deadline = self.open.deadlines.last();
+        let answer_age = self.answered_at.map(|at| env.now - at);
         self.has_own_requests
-            || open.any(|request| match request.answer {
-                AnswerState::Awaited | AnswerState::Unsent(_) => true,
-                AnswerState::Cached(_) => self.answered_at.is_some_and(is_recent),
-                AnswerState::Dropped => false,
-            })
+            || latest_deadline.is_some_and(|(until, _)| env.now < *until)
+            || answer_age.is_some_and(|age| age < part(env.config.interval, 4))
+            || self.has_unsent_answers(env.now)
     }
 
-    /// Whether the answer to an open request is held for address validation.
+    /// Whether an answer that is still awaited is held for address validation.
     pub(crate) fn has_unsent_answers(&self, now: Instant) -> bool {
-        (self.requests.iter()).any(|request| request.is_held && now < request.until)
-    }
-
-    /// The deadline of a request that has been emitted.
-    pub(crate) fn deadline(&self, requester: Origin, ticket: Ticket) -> Option<Instant> {
-        let mut requests = self.requests.iter();
-        let request = requests.find(|request| request.is(requester, ticket));
-        let retired = || self.retired.deadline(requester.id, ticket);
-        request.map(|request| request.until).or_else(retired)
-    }
-
-    /// The cached answer to a request.
-    pub(super) fn cached(&self, requester: Origin, ticket: Ticket) -> Option<&Value> {
-        let mut requests = self.requests.iter();
-        match &requests
-            .find(|request| request.is(requester, ticket))?
-            .answer
-        {
-            AnswerState::Unsent(answer) | AnswerState::Cached(answer) => Some(answer),
-            AnswerState::Awaited | AnswerState::Dropped => None,
-        }
+        self.held.values().any(|(_, until)| now < *until)
     }
 
     /// Keeps the requests whose duplicates may have waited in the socket during a process pause.
-    pub(crate) fn on_pause(&mut self, now: Instant, gap: Duration) {
-        for request in &mut self.requests {
-            request.until = after_pause(now, request.until, gap);
+    pub(crate) fn on_pause(&mut self, env: &Env, gap: Duration) {
+        // An eviction must see the extended deadlines, and those that expire now need them too.
+        self.finished.on_pause(env.now, gap);
+        while let Some((until, token)) = self.open.deadlines.first().copied()
+            && until <= env.now
+            && let Some(open) = self.open.remove(token)
+        {
+            let until = (until + gap).min(env.now);
+            let outcome = Outcome::Failed(FailureCause::Forgotten);
+            self.finish(env, open.source, token, open.signature, until, outcome);
         }
-        self.retired.on_pause(now, gap);
     }
 
-    /// Forgets the retired requests whose duplicates can no longer arrive.
-    pub(crate) fn forget_retired(&mut self, env: &Env) {
-        let lingers = env.intervals(REQUEST_LINGER_INTERVALS);
-        self.retired.on_round(env.now, lingers);
-    }
-
-    /// Drops expired answers, and forgets requests whose duplicates can no longer arrive.
-    pub(crate) fn forget(&mut self, env: &Env) {
-        let (now, lingers) = (env.now, env.intervals(REQUEST_LINGER_INTERVALS));
-        self.requests
-            .retain(|request| now < request.until + lingers);
-        for request in &mut self.requests {
-            if request.until <= now {
-                request.answer = AnswerState::Dropped;
-            }
+    /// Forgets what has expired, and frees its memory.
+    pub(super) fn on_round(&mut self, env: &Env) {
+        self.expire(env);
+        self.finished.on_round(env);
+        self.held.retain(|_, (_, until)| env.now < *until);
+        if self.held.is_empty() {
+            self.held = BTreeMap::new();
         }
-        if self.requests.is_empty() {
-            self.requests = Vec::new();
+        if self.open.requests.is_empty() {
+            self.open = Open::default();
         }
     }
 }
 
-impl ReceivedRequest {
-    /// Whether this request has this ticket and comes from this member, in any of its generations.
-    fn is(&self, requester: Origin, ticket: Ticket) -> bool {
-        self.requester.id == requester.id && self.ticket == ticket
+impl Open {
+    fn insert(&mut self, token: AnswerToken, request: OpenRequest) {
+        self.deadlines.insert((request.until, token));
+        self.by_requester.add(token.asker);
+        self.by_topic.add(request.topic.clone());
+        self.requests.insert(token, request);
     }
 
-    /// Whether this is the request of `token`, and is unanswered.
-    fn awaits(&self, token: AnswerToken) -> bool {
-        let is_match = self.requester.id == token.asker && self.ticket == token.ticket;
-        is_match && self.answer == AnswerState::Awaited
-    }
-
-    fn awaits_proof(&self, address: SocketAddr, requester: Origin) -> bool {
-        self.is_held && self.requester == requester && self.address == address
-    }
-
-    /// The size of its answer, if that may be evicted.
-    fn cached_bytes(&self) -> usize {
-        match &self.answer {
-            AnswerState::Cached(answer) => answer.as_bytes().len(),
-            AnswerState::Awaited | AnswerState::Unsent(_) | AnswerState::Dropped => 0,
-        }
-    }
-
-    /// The reply to send, if an answer is cached.
-    fn reply(&self) -> Option<Reply> {
-        let (AnswerState::Unsent(answer) | AnswerState::Cached(answer)) = &self.answer else {
-            return None;
-        };
-        Some(Reply {
-            to: self.address,
-            requester: self.requester,
-            ticket: self.ticket,
-            // A request has a few more bytes of overhead than an answer.
-            is_short: answer.as_bytes().len() <= self.size,
-        })
+    fn remove(&mut self, token: AnswerToken) -> Option<OpenRequest> {
+        let request = self.requests.remove(&token)?;
+        self.deadlines.remove(&(request.until, token));
+        self.by_requester.remove(&token.asker);
+        self.by_topic.remove(&request.topic);
+        Some(request)
     }
 }

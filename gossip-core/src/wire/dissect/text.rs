@@ -142,6 +142,9 @@ impl fmt::Display for Dissection<'_> {
             Message::Answer { ticket } if items.is_empty() => write!(f, "answer to {ticket}"),
             Message::Answer { ticket } => write!(f, "answer to {ticket} {from}\n  {}", Text(items)),
             Message::QueryRefusal { ticket } => write!(f, "refusal of query {ticket} {from}"),
+            Message::QueryFailure { ticket, cause } => {
+                write!(f, "failure of query {ticket} {from}: {cause:?}")
+            }
             Message::Direct(head) => {
                 write!(f, "{head} {from}")?;
                 let Some((topic, payload)) = read_query(items) else {

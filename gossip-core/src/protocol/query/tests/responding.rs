@@ -1,0 +1,238 @@
+//! Unit tests of the answering side of queries.
+
+use core::time::Duration;
+use std::vec::Vec;
+
+use super::{key, value};
+use crate::api::command::CommandError;
+use crate::api::event::Event;
+use crate::base::identity::{Generation, NodeId};
+use crate::base::origin::Origin;
+use crate::base::query_id::{AnswerToken, Ticket};
+use crate::protocol::query::finished::Outcome;
+use crate::protocol::query::responder::{Circumstances, Handled, QueryRequest, Reply, Responder};
+use crate::protocol::testing::{Context, address, at, context, generation};
+use crate::protocol::trust::Source;
+use crate::wire::message::FailureCause;
+
+const FORGOTTEN: Outcome = Outcome::Failed(FailureCause::Forgotten);
+
+/// A request with a timeout of two seconds.
+#[derive(Clone, Copy)]
+struct Request<'a> {
+    member: u64,
+    generation: Generation,
+    keeps_generation: bool,
+    number: u16,
+    topic: &'a str,
+    payload: &'a str,
+    waited: Duration,
+}
+
+fn request(number: u16) -> Request<'static> {
+    Request {
+        member: 5,
+        generation: generation(),
+        keeps_generation: true,
+        number,
+        topic: "who",
+        payload: "",
+        waited: Duration::ZERO,
+    }
+}
+
+struct Server {
+    context: Context,
+    responder: Responder,
+}
+
+impl Server {
+    fn new() -> Self {
+        Self {
+            context: context(|_| ()),
+            responder: Responder::default(),
+        }
+    }
+
+    fn ask(&mut self, request: Request<'_>) -> Handled {
+        let source = Source {
+            address: address(5),
+            sender: Origin {
+                id: NodeId::from_u64(request.member),
+                generation: request.generation,
+            },
+        };
+        let circumstances = Circumstances {
+            is_closed: false,
+            keeps_generation: request.keeps_generation,
+        };
+        let [a, b] = request.number.to_le_bytes();
+        let request = QueryRequest {
+            ticket: Ticket([0, 0, a, b, 0, 0]),
+            left: 2000,
+            waited: request.waited,
+            name: key(request.topic),
+            payload: request.payload.as_bytes(),
+        };
+        let Context { env, effects, .. } = &mut self.context;
+        self.responder
+            .on_request(env, effects, source, circumstances, request)
+    }
+
+    /// Delivers a request, and returns its token if it is emitted.
+    fn offer(&mut self, request: Request<'_>) -> Option<AnswerToken> {
+        let handled = self.ask(request);
+        let token = self
+            .context
+            .effects
+            .drain_events()
+            .next()
+            .map(|it| match it {
+                Event::Query { token, .. } => token,
+                other => panic!("{other:?}"),
+            });
+        assert_eq!(token.is_some(), handled == Handled::Opened);
+        token
+    }
+
+    /// Delivers a request that is not new, and returns the response.
+    fn repeat(&mut self, request: Request<'_>) -> Outcome {
+        match self.ask(request) {
+            Handled::Repeated(reply) | Handled::Refused(Some(reply)) => reply.outcome,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn answer(&mut self, token: AnswerToken, text: &str) -> Result<Reply, CommandError> {
+        self.responder.answer(&self.context.env, token, value(text))
+    }
+
+    fn round_at(&mut self, millis: u64) {
+        self.context.env.now = at(millis);
+        self.responder.on_round(&self.context.env);
+    }
+}
+
+#[test]
+fn a_request_is_emitted_once_and_its_answer_cached() {
+    let mut server = Server::new();
+    let token = server.offer(request(1)).unwrap();
+    assert_eq!(server.ask(request(1)), Handled::Ignored);
+    let reply = server.answer(token, "me").unwrap();
+    let Outcome::Answered { number, .. } = reply.outcome else {
+        panic!("{reply:?}");
+    };
+    assert_eq!(server.responder.cached(number), Some(&value("me")));
+    assert_eq!(server.answer(token, "you"), Err(CommandError::QuestionOver));
+    server.round_at(1999);
+    assert_eq!(server.ask(request(1)), Handled::Repeated(reply));
+    server.round_at(2000);
+    assert_eq!(server.responder.cached(number), None);
+    assert_eq!(server.repeat(request(1)), FORGOTTEN, "it is a late copy");
+    server.round_at(12_000);
+    assert!(
+        server.offer(request(1)).is_some(),
+        "nothing is kept for ever"
+    );
+}
+
+#[test]
+fn a_long_answer_waits_for_address_validation() {
+    let mut server = Server::new();
+    // Five bytes are asked: a name of three and a payload of two.
+    let [short, long] = [(1, "12345"), (2, "123456")].map(|(number, answer)| {
+        let token = server.offer(Request {
+            payload: "12",
+            ..request(number)
+        });
+        server.answer(token.unwrap(), answer).unwrap()
+    });
+    assert!(short.is_short() && !long.is_short());
+    server.responder.hold(long);
+    let elsewhere = Source {
+        address: address(6),
+        ..long.to
+    };
+    assert_eq!(server.responder.release(elsewhere), []);
+    assert_eq!(server.responder.release(long.to), [long]);
+    assert_eq!(server.responder.release(long.to), []);
+}
+
+#[test]
+fn a_refused_request_is_never_emitted_and_an_emitted_one_never_refused() {
+    let mut server = Server::new();
+    let tokens: Vec<_> = (0..).map_while(|it| server.offer(request(it))).collect();
+    assert_eq!(tokens.len(), 1024);
+    server.answer(tokens[0], "").unwrap();
+    assert_eq!(server.repeat(request(1024)), Outcome::Refused);
+    assert!(server.offer(request(1025)).is_some());
+
+    server.context.env.now = at(2000);
+    let refilled = (2000..).map_while(|it| server.offer(request(it)));
+    assert_eq!(refilled.count(), 1024, "expired requests take no slot");
+    assert_eq!(server.repeat(request(1)), FORGOTTEN);
+    assert_eq!(server.repeat(request(1024)), Outcome::Refused);
+}
+
+#[test]
+fn another_request_with_a_known_ticket_never_gets_its_answer() {
+    let mut server = Server::new();
+    let other_payload = Request {
+        payload: "other",
+        ..request(1)
+    };
+    let restarted = Request {
+        generation: Generation::ZERO,
+        ..request(1)
+    };
+    let token = server.offer(request(1)).unwrap();
+    assert_eq!(server.repeat(other_payload), Outcome::Refused);
+    let reply = server.answer(token, "me").unwrap();
+    assert_eq!(server.repeat(other_payload), Outcome::Refused);
+    assert_eq!(server.repeat(restarted), Outcome::Refused);
+    let raised = Request {
+        keeps_generation: false,
+        ..restarted
+    };
+    assert_eq!(server.repeat(raised), reply.outcome);
+}
+
+#[test]
+fn a_request_that_has_expired_in_the_socket_is_left_to_its_retransmission() {
+    let mut server = Server::new();
+    let waited = |millis| Request {
+        waited: Duration::from_millis(millis),
+        ..request(1)
+    };
+    assert_eq!(server.ask(waited(2000)), Handled::Ignored);
+    assert!(server.offer(waited(1999)).is_some());
+}
+
+#[test]
+fn one_topic_or_requester_cannot_block_the_others() {
+    // The numbers of requesters and of topics in the flood, and the request that follows it.
+    for (members, topics, member, topic) in [
+        (4, 1, 0, "health"),
+        (1024, 1, 0, "health"),
+        (1, 1, 9, "t0"),
+        (1, 1024, 9, "health"),
+    ] {
+        let mut server = Server::new();
+        let flood = (0..4000).filter_map(|number: u16| {
+            server.offer(Request {
+                member: (number % members).into(),
+                topic: &std::format!("t{}", number % topics),
+                ..request(number)
+            })
+        });
+        let mut tokens: Vec<_> = flood.collect();
+        assert!((1024..=1536).contains(&tokens.len()), "{}", tokens.len());
+        let next = Request {
+            member,
+            topic,
+            ..request(5000)
+        };
+        tokens.push(server.offer(next).unwrap());
+        assert!(tokens.into_iter().all(|it| server.answer(it, "").is_ok()));
+    }
+}
