@@ -1,5 +1,6 @@
 //! The short form of `simulate volume`.
 
+use conformance::sim::with_seed_offset;
 use conformance::volume::{Outcome, Soak, Workload};
 use gossip_core::SecretKey;
 
@@ -51,4 +52,29 @@ fn puts_keep_their_guarantees_under_every_fault() {
 #[ignore = "long"]
 fn increments_keep_their_guarantees_under_every_fault() {
     assert_passes_every_fault(&short(Workload::Increments));
+}
+
+#[test]
+#[ignore = "long"]
+fn requests_keep_their_guarantees_under_every_fault() {
+    assert_passes_every_fault(&encrypted(short(Workload::Requests)));
+}
+
+#[test]
+#[ignore = "long"]
+fn a_lost_answer_is_sent_again_at_the_full_rate() {
+    // The last quarter of the answers has 1,000 bytes each.
+    assert_passes(&Soak::new(Workload::Requests, 1, 80_000));
+}
+
+#[test]
+#[ignore = "long"]
+fn a_request_gets_its_own_answer_although_the_random_stream_repeats() {
+    // With these seeds, the busiest requester's generator repeats a 32-bit value within 500 draws.
+    // If tickets were plain draws, a request would get the cached answer of an earlier one.
+    for seed in [2719, 3061, 3102, 13_517] {
+        let mut soak = Soak::new(Workload::Requests, seed, 5000);
+        soak.operations_per_ms = 2;
+        with_seed_offset(0, || assert_passes(&soak));
+    }
 }
