@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::env;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use conformance::testkit::Cluster;
@@ -39,18 +40,25 @@ enum Step {
     PassRemoveAfter,
 }
 
+/// `LIST_SEEDS=FIRST..END` selects other histories.
+pub(super) fn seeds() -> Range<u64> {
+    let range = env::var("LIST_SEEDS").unwrap_or_else(|_| "0..24".to_owned());
+    let (first, end) = range.split_once("..").unwrap();
+    first.parse().unwrap()..end.parse().unwrap()
+}
+
 /// SplitMix64.
-struct Dice(u64);
+pub(super) struct Dice(pub(super) u64);
 
 impl Dice {
-    fn below(&mut self, bound: usize) -> usize {
+    pub(super) fn below(&mut self, bound: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         usize::try_from((mixed ^ (mixed >> 31)) >> 33).unwrap() % bound
     }
 
-    fn pick(&mut self, set: &Set) -> Option<usize> {
+    pub(super) fn pick(&mut self, set: &Set) -> Option<usize> {
         set.iter().copied().nth(self.below(set.len().max(1)))
     }
 
@@ -588,13 +596,10 @@ fn the_separate_losses_that_release_0_8_saved_are_merged() {
     assert_eq!(history.pools[0], [3, 4].into());
 }
 
-/// `LIST_SEEDS=FIRST..END` selects other histories.
 #[test]
 fn pools_follow_every_change_and_fail_open_only_if_a_loss_emptied_them() {
-    let range = env::var("LIST_SEEDS").unwrap_or_else(|_| "0..24".to_owned());
-    let (first, end) = range.split_once("..").unwrap();
     let mut open_pools = 0;
-    for seed in first.parse().unwrap()..end.parse().unwrap() {
+    for seed in seeds() {
         println!("seed {seed}");
         let mut dice = Dice(seed);
         let mut history = History::new(seed, &mut dice);

@@ -1,7 +1,7 @@
 //! Decides, without I/O, what an agent may publish to mirrors, rules and discovery.
 //!
 //! Until the agent has found its cluster, it knows too little, and withholds its view. From then on
-//! it always publishes, and [`Losses`] and [`LostSites`] keep a partition from emptying a list.
+//! it always publishes, and [`Losses`] keeps a partition from emptying a list.
 
 use std::fmt::{self, Display, Formatter};
 use std::time::{Duration, Instant};
@@ -10,7 +10,6 @@ use gossip_mio::gossip_core::{Member, MemberSnapshot, Node, Readiness, Status};
 use serde::{Deserialize, Serialize};
 
 use super::losses::{Filter, Losses, LostSet};
-use super::sites::LostSites;
 use crate::output::map::is_synced;
 
 /// The gossip intervals in which peers find an agent that has restarted or reconnected.
@@ -112,7 +111,6 @@ pub(super) struct Judge {
     /// Whether the operator has declared the absent members gone, and none has appeared since.
     is_confirmed: bool,
     pub(super) losses: Losses,
-    sites: LostSites,
 }
 
 impl Judge {
@@ -124,7 +122,6 @@ impl Judge {
             has_stored_map: false,
             is_confirmed: false,
             losses: Losses::new(interval),
-            sites: LostSites::new(interval),
         }
     }
 
@@ -148,7 +145,6 @@ impl Judge {
         self.phase = Phase::Established;
         self.is_confirmed = true;
         self.losses.clear();
-        self.sites.accept();
     }
 
     pub(super) const fn is_searching(&self) -> bool {
@@ -162,7 +158,6 @@ impl Judge {
     /// Reads the node. The caller completes the facts, and passes them to [`Judge::handle_facts`].
     pub(super) fn sample(&mut self, now: Instant, node: &Node) -> Facts {
         self.losses.observe(now, node);
-        self.sites.observe(now, node);
         let has_log = |one: Member<'_>| {
             one.up_since().is_some() || matches!(one.status(), Status::Leaving | Status::Left)
         };
@@ -188,7 +183,6 @@ impl Judge {
         }
         if self.is_confirmed {
             self.losses.clear();
-            self.sites.accept();
         }
         // The cluster may have returned while this agent was stopped, so its seeds get a chance.
         let is_due = facts.now >= self.started + self.contact_time;
@@ -261,8 +255,8 @@ impl Judge {
     }
 
     /// Whether a list would keep members that are down if it had none that is up.
-    pub(super) fn would_fail_open(&self, facts: &Facts, filter: &Filter) -> bool {
-        self.losses.fails_open(filter, &[]) || !self.sites.kept(facts.now, filter, &[]).is_empty()
+    pub(super) fn would_fail_open(&self, filter: &Filter) -> bool {
+        !self.losses.kept(filter, &[]).is_empty()
     }
 
     /// Completes a list of the live members that match a filter, and sorts it by name.
@@ -275,15 +269,10 @@ impl Judge {
         if let Some(doubt) = self.table(facts) {
             return Err(doubt);
         }
-        let mut live: Vec<_> = members.iter().map(MemberSnapshot::id).collect();
-        live.sort_unstable();
-        let is_open = self.losses.fails_open(filter, &live);
-        if is_open {
-            members.extend(self.losses.kept(filter).cloned());
-        }
-        let remote = self.sites.kept(facts.now, filter, &live);
-        let has_failed_open = live.is_empty() && (is_open || !remote.is_empty());
-        members.extend(remote);
+        let live: Vec<_> = members.iter().map(MemberSnapshot::id).collect();
+        let kept = self.losses.kept(filter, &live);
+        let has_failed_open = live.is_empty() && !kept.is_empty();
+        members.extend(kept.into_iter().cloned());
         members.extend(self.losses.undecided().filter(|it| filter(it)).cloned());
         // The sort is stable, so the live copy of a member that has returned comes first.
         members.sort_by(|a, b| a.name.cmp(&b.name));
@@ -292,7 +281,7 @@ impl Judge {
         let may_meet_peer = self.phase == Phase::Starting && !facts.has_met_peer;
         // Peers that have just been learned are not reported as up yet.
         let may_come_up = facts.has_joining_peer && self.has_just_started(facts);
-        if members.is_empty() && (may_meet_peer || may_come_up) {
+        if members.is_empty() && (may_meet_peer || may_come_up || self.losses.awaits(filter)) {
             return Err(Doubt::Settling);
         }
         Ok(List {

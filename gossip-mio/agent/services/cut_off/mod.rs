@@ -3,11 +3,13 @@
 //! Readiness cannot do that: a first seed is ready on its own, and a ready agent stays ready.
 //! This module connects the decisions of [`judge`] to the node, the disk and the log.
 
+mod datacenters;
 #[cfg(test)]
 mod histories;
 mod judge;
 mod losses;
-mod sites;
+#[cfg(test)]
+mod outages;
 
 use std::fmt::{self, Debug, Formatter};
 use std::path::PathBuf;
@@ -135,11 +137,11 @@ impl CutOff {
 
     /// Why a consumer does not get the agent's plain view, if that may need an operator.
     pub(crate) fn notice(&self) -> Option<Doubt> {
-        let (mut state, facts) = self.observe();
+        let (mut state, _) = self.observe();
         let is_current = match state.affected.as_ref()? {
             Affected::Unmet => state.judge.is_unmet(),
             Affected::Lost(filter) => {
-                let is_open = state.judge.would_fail_open(&facts, &**filter);
+                let is_open = state.judge.would_fail_open(&**filter);
                 is_open && !self.has_live_member(&**filter)
             }
         };
