@@ -70,7 +70,7 @@ fn recover(cluster: &mut Cluster, dead: &[usize]) -> Result<(), String> {
 
 /// Runs all cases, and lists those that fail.
 #[track_caller]
-fn assert_all<T: Copy + core::fmt::Debug>(
+pub(super) fn assert_all<T: Copy + core::fmt::Debug>(
     cases: impl IntoIterator<Item = T>,
     run: impl Fn(T) -> Result<(), String>,
 ) {

@@ -73,6 +73,7 @@ mod flaps;
 mod heartbeats;
 mod loss;
 mod machine;
+mod missing_votes;
 mod neighbours;
 mod observation;
 pub(crate) mod own_votes;

@@ -540,12 +540,17 @@ impl Evidence<'_> {
 
     /// Whether a member that this node knows only indirectly could be dead without a vote (rule N4a):
     ///
-    /// - no observer is left to vouch for it; or
+    /// - no observer is left to vouch for it, unless it has no route and is known as a survivor; or
     /// - it is in another datacenter with a down member or a vote against a bridge, and this node
     ///   hears no bridge there that started before `settled`. Newer ones have not had time to vote.
     pub(super) fn is_unvouched(&self, member: &Record, settled: UnixTime) -> bool {
         if self.tally_alone(member.id()).vouching == 0 {
-            return true;
+            // To a new node, all observers are new or have just gone down. Without a route, no probe
+            // would end that doubt.
+            let has_route = self.table.reaches(self.own, member.id());
+            if has_route || !self.is_survivor(member) {
+                return true;
+            }
         }
         let datacenters = self.table.datacenters();
         let bridges = datacenters.bridges_of(member.datacenter_id());
