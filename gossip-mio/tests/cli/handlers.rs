@@ -34,6 +34,24 @@ fn writes(event: &str, filter: &str, file: &File) -> String {
 }
 
 #[test]
+fn a_handler_does_not_inherit_the_variables_of_the_service_manager() {
+    let [result, socket] = ["manager-result", "manager-socket"].map(|name| File::new(name, ""));
+    let script = "{ echo ${NOTIFY_SOCKET-a} ${WATCHDOG_USEC-b} ${WATCHDOG_PID-c}; echo end; }";
+    let rule = format!(
+        "[[on]]\nevent = 'map_changed'\nrun = ['sh', '-c', '{script} > {}']\n",
+        result.path()
+    );
+    let settings = File::new("manager", &rule);
+    let mut command = gossip(&[]);
+    command.env("NOTIFY_SOCKET", socket.path());
+    command.env("WATCHDOG_USEC", "30000000");
+    command.env("WATCHDOG_PID", "1");
+    let agent = Agent::spawn(command, "100ms", "a", &["--config", settings.path()]);
+    agent.json(&["put", "key=value"]);
+    assert_eq!(written(&result), "a b c\nend\n");
+}
+
+#[test]
 fn a_configured_handler_runs_for_matching_events() {
     let [first, second] = ["first", "second"].map(|name| File::new(name, ""));
     let settings = File::new("on", &writes("map_changed", "key = 'deploy/*'", &first));

@@ -92,6 +92,10 @@ impl Invocation<'_> {
                 command.env_remove(name);
             }
         }
+        // These address the agent. A program such as systemctl would notify in its name.
+        for name in ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"] {
+            command.env_remove(name);
+        }
         heap::hide_variables(&mut command);
         command.envs(self.variables.iter().cloned());
         command.envs(self.socket.map(|path| ("GOSSIP_SOCKET", path)));
