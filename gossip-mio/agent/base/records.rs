@@ -282,9 +282,14 @@ fn is_comment(line: &[u8]) -> bool {
 /// Recognises the first line of a common format, and says how to convert it.
 fn other_format(line: &[u8]) -> Option<&'static str> {
     Some(match line.trim_ascii() {
+        line if line.starts_with(br#"[{"LockIndex":"#) || line.starts_with(br#"{"LockIndex":"#) => {
+            "the input looks like a response of Consul's HTTP API: convert the array with \
+             jq -c '.[] | {key: .Key, value: {base64: (.Value // \"\")}}'"
+        }
         b"[" | [b'[', b'{' | b']' | b' ', ..] => {
             "the line starts an array, not a JSON object: convert an array of records with jq -c '.[]', \
-             or consul kv export with jq -c '.[] | {key, value: {base64: .value}}'; \
+             or Consul's (consul kv export, or its HTTP API) with \
+             jq -c '.[] | {key: (.key // .Key), value: {base64: (.value // .Value // \"\")}}'; \
              instead of gossip ls --json, use gossip export"
         }
         b"{" => {

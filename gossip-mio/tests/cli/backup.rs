@@ -99,6 +99,8 @@ fn other_formats_are_refused_with_their_conversion() {
     for (input, remedy) in [
         (r#"[{"key":"k","value":"v"}]"#, "jq -c '.[]'"),
         ("[\n\t{\n", "consul kv export"),
+        ("[\n    {\n", "(.key // .Key)"),
+        (r#"[{"LockIndex":0,"Key":"k","Value":null}]"#, "key: .Key"),
         ("{\r\n  \"key\": \"k\"\r\n}", "pretty-printed"),
         (r#"{"header":{},"kvs":[]}"#, "etcdctl"),
         (r#"{"key":"n","counter":"5"}"#, "without quotes"),
