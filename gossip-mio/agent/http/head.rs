@@ -55,7 +55,7 @@ impl Head {
             persistence == Persistence::KeepAlive || values(headers, "User-Agent").next().is_some();
         let method = parsed.method.unwrap_or_default();
         let omits_body = method == "HEAD";
-        let request = Request {
+        let mut request = Request {
             host: authority
                 .map(Cow::from)
                 .or(host)
@@ -66,6 +66,10 @@ impl Head {
                 .into_owned(),
             ..Request::new(if omits_body { "GET" } else { method }, target, Vec::new())
         };
+        // HAProxy's health check sends this method unless it is given another.
+        if method == "OPTIONS" && request.is_probe() {
+            request.method = "GET".to_owned();
+        }
         let head = Self {
             request,
             framing: framing(headers, is_http_10)?,
@@ -244,6 +248,19 @@ mod tests {
         );
         let many = "\r\nA: b".repeat(MAX_HEADERS + 1);
         assert_eq!(parse(&format!("GET / HTTP/1.1{many}")).err(), Some(431));
+    }
+
+    #[test]
+    fn options_is_a_get_only_for_the_probes() {
+        for (target, method) in [
+            ("/readyz?verbose", "GET"),
+            ("/livez", "GET"),
+            ("/", "OPTIONS"),
+            ("/v1/map", "OPTIONS"),
+        ] {
+            let head = parse(&format!("OPTIONS {target} HTTP/1.0")).unwrap();
+            assert_eq!(head.request.method, method, "{target}");
+        }
     }
 
     #[test]

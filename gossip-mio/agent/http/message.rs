@@ -39,7 +39,7 @@ pub(crate) enum Persistence {
 /// A parsed HTTP request.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Request {
-    /// `HEAD` appears as `GET`.
+    /// `HEAD` appears as `GET`, as does `OPTIONS` for a probe.
     pub(crate) method: String,
     /// The percent-decoded path segments.
     pub(crate) path: Vec<String>,
@@ -78,9 +78,13 @@ impl Request {
         .as_bytes()
     }
 
+    pub(crate) fn is_probe(&self) -> bool {
+        matches!(self.path.as_slice(), [one] if one == "livez" || one == "readyz")
+    }
+
     /// Whether the request is for a probe or the status page, which are cheap and need no token.
     pub(crate) fn is_probe_or_page(&self) -> bool {
-        matches!(self.path.as_slice(), [one] if ["livez", "readyz", ""].contains(&one.as_str()))
+        self.is_probe() || self.path == [""]
     }
 
     /// A boolean query parameter, which is true if it has no value.
